@@ -57,8 +57,14 @@ nav:
           - how-to/continuous-loads.md
           - how-to/scheduled-loads.md
           - Upserts and change files: how-to/upsert.md
+          - how-to/history-of-a-key.md
           - how-to/schema-drift.md
           - how-to/deploy-from-git.md
+      - Change a live table:
+          - how-to/backfill.md
+          - how-to/reload.md
+          - how-to/repartition.md
+          - how-to/erase-a-person.md
       - Correct data:
           - how-to/find-bad-rows.md
           - how-to/trace-a-row.md

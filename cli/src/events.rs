@@ -7,6 +7,13 @@ use std::io::Write;
 use serde::Serialize;
 use stevedore_types::Error;
 
+const FILE_VARIABLE: &str = "STEVEDORE_EVENTS_FILE";
+
+/// Whether the Python module has started this process.
+pub(crate) fn is_enabled() -> bool {
+    std::env::var_os(FILE_VARIABLE).is_some()
+}
+
 #[derive(Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(crate) enum Event<'a> {
@@ -17,7 +24,7 @@ pub(crate) enum Event<'a> {
 impl Event<'_> {
     /// A failure is ignored, as it is for standard error.
     pub(crate) fn emit(&self) {
-        if let Some(path) = std::env::var_os("STEVEDORE_EVENTS_FILE")
+        if let Some(path) = std::env::var_os(FILE_VARIABLE)
             && let Ok(mut file) = File::options().append(true).create(true).open(path)
             && let Ok(line) = serde_json::to_string(self)
         {

@@ -4,14 +4,15 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::config::{
     AuditConfig, CoordinatorConfig, IssuerConfig, Limits, Peer, Scheduling, Stopping,
 };
+use stevedore_coordinator::engine::Engine;
 use stevedore_coordinator::node::StartOptions;
+use stevedore_coordinator::{Coordinator, refresh_pending};
 use stevedore_server::container;
 use stevedore_server::http_port::Metrics;
 use stevedore_server::tls::ServerTls;
@@ -24,6 +25,9 @@ use stevedore_worker::read::ReadLimits;
 use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+
+use crate::json_output;
+use crate::shell::print_message;
 
 /// The memory budget for slices and queries when there is no container limit, in bytes.
 pub const DEFAULT_MEMORY: u64 = 512 << 20;
@@ -112,6 +116,8 @@ pub struct Instance {
     pub client_address: SocketAddr,
     /// The bound address of the HTTP port.
     pub http_address: Option<SocketAddr>,
+    /// Weak, so that a coordinator that has ended releases its data directory.
+    engine: Weak<Engine>,
     shutdown: CancellationToken,
     coordinator: JoinHandle<Result<()>>,
     worker: JoinHandle<Result<()>>,
@@ -245,8 +251,9 @@ impl Instance {
         let worker = tokio::spawn(worker.serve(shutdown.clone()));
         // If the worker fails to register, its error is reported when it ends.
         let _ = tokio::time::timeout(READY_WITHIN, coordinator.engine.has_worker()).await;
+        let engine = Arc::downgrade(&coordinator.engine);
         let coordinator = tokio::spawn(coordinator.wait());
-        Ok(Self { client_address, http_address, shutdown, coordinator, worker })
+        Ok(Self { client_address, http_address, engine, shutdown, coordinator, worker })
     }
 
     /// The client port as a URL.
@@ -261,6 +268,26 @@ impl Instance {
             ended = &mut self.worker => ended,
         };
         result.map_err(|e| Error::internal(format!("the instance panicked: {e}")))?
+    }
+
+    /// Applies the pending changes of keyed tables, which would otherwise wait for a later start. Prints a warning for each table
+    /// that fails, or is not current when `give_up` completes.
+    pub(crate) async fn refresh_keyed_tables(&self, give_up: impl Future<Output = ()>) -> Result<()> {
+        let Some(context) = self.engine.upgrade().map(|engine| engine.context()) else { return Ok(()) };
+        let given_up = CancellationToken::new();
+        let mut refreshing = refresh_pending(&context, &given_up);
+        let notes = tokio::select! {
+            notes = &mut refreshing => notes,
+            () = give_up => {
+                given_up.cancel();
+                refreshing.await
+            }
+        };
+        for note in notes? {
+            json_output::warn(&note);
+            print_message(&format!("{}: {note}", json_output::label(&note)));
+        }
+        Ok(())
     }
 
     /// Stops the instance and returns the coordinator's result.

@@ -3,17 +3,21 @@
 mod adoption;
 mod bad_files;
 mod change_retention;
+mod column_changes;
 mod constraints;
 mod corrections;
 mod dismissal;
 mod keyed;
+mod layout;
 mod overwrites;
+mod pipe_reload;
 mod problems;
 mod purge;
 mod reloads;
 mod selection;
 mod store_faults;
 mod strict;
+mod swaps;
 mod warnings;
 
 use stevedore_integration_tests::files;

@@ -24,7 +24,7 @@ use stevedore_integration_tests::settings::{number, seed};
 use self::operations::Script;
 use self::oracle::Rule;
 
-const FIXED_SEEDS: u64 = 7;
+const FIXED_SEEDS: u64 = generator::alterations::CYCLE;
 const FIXED_KEYED_SEEDS: u64 = 1;
 
 /// Shrinks the first failure of each rule, and returns all failed seeds.
@@ -71,6 +71,38 @@ async fn keyed_tables_depend_only_on_the_loaded_files() {
     if std::env::var("STEVEDORE_MODEL_SCRIPT").is_err() {
         let failed = run_seeds(generator::keyed::script, FIXED_KEYED_SEEDS).await;
         assert!(failed.is_empty(), "failed seeds: {failed:?}");
+    }
+}
+
+#[test]
+fn the_fixed_seeds_draw_every_alteration() {
+    let plain = (1..=FIXED_SEEDS).map(generator::script);
+    let keyed = (1..=FIXED_KEYED_SEEDS).map(generator::keyed::script);
+    let printed: String = plain.chain(keyed).map(|script| script.to_string()).collect();
+    let alterations = [
+        // Layout
+        "Partition",
+        "Cluster",
+        "DropClusterKey",
+        // NOT NULL
+        "SetNotNull",
+        "DropNotNull",
+        // Type changes
+        "RewriteColumn",
+        // Replaced keyed tables
+        "ReplaceKeyed",
+        "ReplaceKeyedBadly",
+        // Statements on the name of a keyed table
+        "NameKeyedTable",
+        // Reloads
+        "Reload",
+        "DryRun",
+        // Rebuilds
+        "SwapWith",
+        "AdoptOnTable",
+    ];
+    for name in alterations {
+        assert!(printed.contains(&format!("\"{name}\"")), "no fixed seed draws {name}");
     }
 }
 

@@ -168,6 +168,38 @@ ALTER TABLE newest DETACH CHANGES
 CREATE OR ALTER TABLE latest FROM CHANGES versions ON (id) SEQUENCE BY (lsn) DELETE WHEN op = 'D' MAX_DELAY = 2 HOUR COMMENT = 'redefined'
 CREATE OR ALTER VIEW stock_count AS SELECT max(id) AS n FROM stock
 CREATE OR ALTER STREAM stock_new ON TABLE stock COMMENT = 'redefined'
+CREATE TABLE live (id BIGINT, row INT, text VARCHAR)
+COPY INTO live FROM @raw/numbered/ MAX_FILES = 2
+CREATE STREAM of_live ON TABLE live
+CREATE TABLE rebuilt AS SELECT * FROM live
+COPY INTO live FROM @raw/numbered/
+ALTER TABLE live SWAP WITH rebuilt
+COPY INTO live FROM @raw/numbered/
+ALTER TABLE live SWAP WITH rebuilt
+DROP STREAM of_live
+CREATE TABLE adopting AS SELECT * FROM live
+DELETE FROM live WHERE row = 1
+! ALTER TABLE live SWAP WITH adopting
+ALTER TABLE adopting ADOPT HISTORY
+CREATE TABLE queried AS SELECT $1::BIGINT AS id, $2::INT AS row, $3 AS text FROM @raw/numbered/
+! COPY INTO queried FROM @raw/numbered/ ON_WARNING = ABORT (copied_rows)
+ALTER TABLE queried SWAP WITH adopting
+ALTER TABLE adopting ADOPT FILES FROM @raw/numbered/ PATTERN = '.*[0-2][.]csv'
+ALTER TABLE adopting ADOPT NOTHING
+ALTER TABLE live SET PARTITION BY (row)
+ALTER TABLE live CLUSTER BY (id)
+OPTIMIZE TABLE live
+ALTER TABLE live ALTER COLUMN id SET NOT NULL
+CREATE TABLE feed_changes (id BIGINT NOT NULL, row INT NOT NULL, text VARCHAR)
+CREATE TABLE feed_state FROM CHANGES feed_changes ON (id) SEQUENCE BY (row)
+COPY INTO feed_changes FROM @raw/numbered/
+CREATE OR REPLACE TABLE feed_state FROM CHANGES feed_changes ON (id) SEQUENCE BY (row) DELETE WHEN id = 0
+ALTER TABLE feed_state SET PARTITION BY (row)
+CREATE TABLE reloaded (id BIGINT, row INT, text VARCHAR)
+COPY INTO reloaded FROM @raw/numbered/
+CREATE PIPE reloading AS COPY INTO reloaded FROM (SELECT $1, $2, upper($3) FROM @raw/numbered/)
+ALTER PIPE reloading RELOAD
+DROP PIPE reloading
 ";
 
 /// Statements as in [`WORKLOAD`]. `until` waits for a row of `system.pipes` that satisfies a condition.

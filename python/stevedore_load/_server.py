@@ -12,15 +12,18 @@ import shutil
 import socket
 import subprocess
 import time
+import warnings
 from importlib import metadata
 from pathlib import Path
 from urllib.parse import urlsplit
 
 from ._errors import StevedoreError, of_program
 from ._events import EVENTS_VARIABLE, read_events
+from ._report import StevedoreWarning
 
 _STARTS_WITHIN_SECONDS = 60.0
 _STOPS_WITHIN_SECONDS = 30.0
+_STALE_LABEL = "warning[stale_keyed_table]: "
 # Stops the server when standard input closes, which happens however the parent process exits.
 _KEEPER = '"$@" </dev/null & exec >/dev/null 2>&1; read -r _; kill "$!"; wait "$!"'
 
@@ -95,11 +98,20 @@ def _start(data_dir: Path, address: Path, log: int) -> str:
     if not found:
         _stop(keeper)
         raise of_program(event, (data_dir / "server.log").read_text(errors="replace"), "unavailable")
-    atexit.register(_stop, keeper)
+    atexit.register(_stop_at_exit, keeper, (data_dir / "server.log").absolute())
     written = address.with_suffix(".new")
     written.write_text(found)
     written.replace(address)
     return found
+
+
+def _stop_at_exit(keeper: "subprocess.Popen[str]", log: Path) -> None:
+    """The server first refreshes its keyed tables, and logs those that it could not."""
+    _stop(keeper)
+    with contextlib.suppress(OSError):
+        for line in log.read_text(errors="replace").splitlines():
+            if line.startswith(_STALE_LABEL):
+                warnings.warn(f"stale_keyed_table: {line.removeprefix(_STALE_LABEL)}", StevedoreWarning, stacklevel=1)
 
 
 def _stop(keeper: "subprocess.Popen[str]") -> None:

@@ -95,6 +95,7 @@ impl Bench {
                 }),
                 from_snapshot,
                 append_only: false,
+                order_names: false,
             };
             QuerySpec {
                 sql: "SELECT * FROM s".to_owned(),

@@ -1,6 +1,7 @@
 //! `stevedore local`: runs a coordinator and a worker in one process.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use stevedore_coordinator::config::Scheduling;
@@ -17,6 +18,9 @@ use super::vending::VendingArgs;
 use super::{address, asked_to_stop, metrics};
 use crate::config::{CoordinatorFile, IssuerFile, WorkerFile};
 use crate::instance::{INSTANCE_SHARE, Instance, InstanceConfig, default_memory};
+
+/// The Python module waits 30 seconds for its server to exit.
+const LAST_REFRESH_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub(super) struct LocalArgs {
@@ -126,7 +130,13 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
         eprint!("Web console: {url}/\n{}", catalog_lines(&format!("{url}/iceberg")));
     }
     tokio::select! {
-        () = asked_to_stop() => instance.stop().await,
-        ended = instance.ended() => ended,
+        () = asked_to_stop() => {}
+        ended = instance.ended() => return ended,
     }
+    let mut refreshed = Ok(());
+    // A script's server may never run for as long as MAX_DELAY.
+    if crate::events::is_enabled() {
+        refreshed = instance.refresh_keyed_tables(tokio::time::sleep(LAST_REFRESH_TIMEOUT)).await;
+    }
+    instance.stop().await.and(refreshed)
 }

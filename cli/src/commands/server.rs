@@ -9,6 +9,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::account::AccountArgs;
+use super::asked_to_stop;
 use super::network::{NetworkArgs, ProcessArgs};
 use crate::client::Client;
 use crate::instance::{Instance, InstanceConfig, no_metrics};
@@ -220,6 +221,13 @@ impl ServerArgs {
             Ok(client) => run(client).await,
             Err(error) => Err(error),
         };
-        instance.stop().await.and(result)
+        let is_interrupted = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Cancelled);
+        let give_up = async {
+            if !is_interrupted {
+                asked_to_stop().await;
+            }
+        };
+        let refreshed = instance.refresh_keyed_tables(give_up).await;
+        instance.stop().await.and(result).and(refreshed)
     }
 }

@@ -74,9 +74,14 @@ pub(super) async fn run(args: VerifyArgs) -> Result<()> {
 }
 
 async fn verify(client: &Client, sql: &str) -> Result<()> {
-    let (mut rows, mut summary) = (client.stream(sql).await?, Summary::default());
+    let statement = client.prepare(sql).await?;
+    let mut rows = client.run(&statement).await?;
+    let mut summary = Summary::default();
     while let Some(batch) = rows.batches.try_next().await? {
         summary.add(&batch)?;
+    }
+    for note in statement.late_notes() {
+        shell::print_message(&format!("note: {note}"));
     }
     // A mistyped path must not pass.
     if summary.statuses.is_empty() {

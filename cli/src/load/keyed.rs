@@ -26,6 +26,8 @@ use crate::shell::{Format, Options};
 
 /// How many rows are read to find the directory that a table is loaded from.
 const SAMPLED_ROWS: usize = 10_000;
+const UNORDERED_UPLOADS: &str =
+    "uploaded changes with equal sequences are ordered by file name without the directory";
 
 /// The flags that define a keyed table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -220,17 +222,26 @@ impl<'a> Keyed<'a> {
             .hint("use --sequence-by for a new table, or name the directories like day=2026-03-02"));
         }
         if !self.with_ties {
-            print_note(
-                "uploaded changes with equal sequences are ordered by file name without the directory",
-            );
+            print_note(UNORDERED_UPLOADS);
         }
         Ok(())
     }
 
-    /// Names from different directories are not comparable. The server checks this only for files that it reads in place.
+    /// The names of uploads from different directories are not comparable. The server sees only the names.
     pub(super) async fn check_folder(&self, files: &[Sending]) -> Result<()> {
-        let Some(file) = files.first().filter(|_| self.is_by_name) else { return Ok(()) };
-        let mut earlier = self.loaded_names().await?;
+        let Some(file) = files.first().filter(|_| self.is_by_name || !self.with_ties) else { return Ok(()) };
+        let mut earlier = match self.loaded_names().await {
+            Ok(names) => names,
+            // With a sequence, names decide only ties.
+            Err(_) if !self.is_by_name => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                print_note(
+                    "file names order the changes, so always load from the same directory; checking that needs SELECT on the change table",
+                );
+                return Ok(());
+            }
+            Err(error) => return Err(error.without_position()),
+        };
         earlier
             .retain(|upload| local_part_of_upload(upload).is_some() && !is_upload_from(upload, INPUT_PREFIX));
         let folders: Vec<&str> =
@@ -238,6 +249,10 @@ impl<'a> Keyed<'a> {
         let plain = folders.iter().rposition(|part| !part.contains('=')).map_or(0, |last| last + 1);
         let root = folders[..plain].concat();
         if earlier.is_empty() || earlier.iter().any(|upload| is_upload_from(upload, &root)) {
+            return Ok(());
+        }
+        if !self.is_by_name {
+            print_note(UNORDERED_UPLOADS);
             return Ok(());
         }
         Err(Error::invalid(format!(
@@ -252,16 +267,8 @@ impl<'a> Keyed<'a> {
     /// A sample of the files whose rows the change table has.
     async fn loaded_names(&self) -> Result<Vec<String>> {
         let sample = format!("SELECT source$file AS name FROM {} LIMIT {SAMPLED_ROWS}", self.changes);
-        match self.client.query(&format!("SELECT DISTINCT name FROM ({sample})")).await {
-            Ok(batches) => Ok(rows_of(&batches)?.concat()),
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                print_note(
-                    "file names order the changes, so always load from the same directory; checking that needs SELECT on the change table",
-                );
-                Ok(Vec::new())
-            }
-            Err(error) => Err(error.without_position()),
-        }
+        let batches = self.client.query(&format!("SELECT DISTINCT name FROM ({sample})")).await?;
+        Ok(rows_of(&batches)?.concat())
     }
 
     fn create_statement(&self) -> String {

@@ -25,8 +25,6 @@ pub(super) struct Widening<'a> {
     pub(super) known: &'a [Column],
     pub(super) files: &'a Files,
     pub(super) format: &'a FormatOptions,
-    /// A change table refuses conversions that rewrite it.
-    pub(super) has_keyed_table: bool,
 }
 
 impl Widening<'_> {
@@ -47,7 +45,6 @@ impl Widening<'_> {
             _ => Vec::new(),
         };
         let mut changed = Vec::new();
-        let mut steps = "run this statement and load again";
         for (position, column) in self.known.iter().enumerate() {
             let inferred = |columns: &[Column]| {
                 let found = match self.format.kind.is_delimited() && !self.format.has_header() {
@@ -79,15 +76,13 @@ impl Widening<'_> {
                 ));
             }
             let is_possible = ty != old && (widens_to(&old, &ty) || converts_to(&old, &ty));
-            if self.has_keyed_table && is_possible && !widens_to(&old, &ty) {
-                steps = "drop the keyed table, run this statement, and load again with the flags that define the table";
-            }
             changed.extend(is_possible.then(|| Column { name: column.name.clone(), ty: ty.to_string() }));
         }
+        let statement = modify_statement(self.table, &changed);
         changed
             .iter()
             .any(|column| column.name == failed.name)
-            .then(|| format!("if the value is correct, {steps}: {}", modify_statement(self.table, &changed)))
+            .then(|| format!("if the value is correct, run this statement and load again: {statement}"))
     }
 
     async fn has_large_integers(&self, column: &Column) -> bool {

@@ -2,8 +2,19 @@
 //!
 //! Iceberg allows few type changes under one field id, so the column gets a new one. The table property
 //! `stevedore.field.<id>.converted-from` records the old one, for the readers and writers of files from before the change.
+//! Such files can also have NULL in a column that is NOT NULL now, which `stevedore.field.<id>.was-nullable` records.
 
 use std::collections::HashMap;
+
+use iceberg::spec::TableMetadata;
+
+/// The setting of a rewrite that has the file format in which it reads strings, as JSON.
+#[doc(hidden)]
+pub const FORMAT_SETTING: &str = "__text_format";
+
+/// The setting of a rewrite that names the columns whose values may change as in CAST, as a JSON array.
+#[doc(hidden)]
+pub const LOSSY_SETTING: &str = "__lossy_columns";
 
 /// The field whose values a later field took over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +33,42 @@ impl Predecessor<'_> {
     pub fn property(self, successor: i32) -> (String, String) {
         (key(successor), format!("{} {}", self.id, self.timezone))
     }
+}
+
+/// The table property with the file format in which the strings of the field's predecessor were read, as JSON.
+#[doc(hidden)]
+pub fn format_property(id: i32) -> String {
+    format!("stevedore.field.{id}.converted-format")
+}
+
+/// The table property that marks a field whose conversion was allowed to change values as CAST does.
+#[doc(hidden)]
+pub fn lossy_property(id: i32) -> String {
+    format!("stevedore.field.{id}.converted-lossy")
+}
+
+/// The id of the column that has taken over the values of a field, or else `id`.
+#[doc(hidden)]
+pub fn current_id(metadata: &TableMetadata, id: i32) -> i32 {
+    let columns = metadata.current_schema().as_struct();
+    if columns.field_by_id(id).is_some() {
+        return id;
+    }
+    let is_successor = |new: &i32| predecessors(metadata.properties(), *new).any(|old| old.id == id);
+    columns.fields().iter().map(|field| field.id).find(is_successor).unwrap_or(id)
+}
+
+/// The table property that marks a field which became NOT NULL after rows were written.
+#[doc(hidden)]
+pub fn was_nullable_property(id: i32) -> String {
+    format!("stevedore.field.{id}.was-nullable")
+}
+
+/// Whether deleted rows can have NULL in the field, even if it is NOT NULL.
+#[doc(hidden)]
+pub fn was_nullable(properties: &HashMap<String, String>, id: i32) -> bool {
+    let mut ids = predecessors(properties, id).map(|old| old.id).chain([id]);
+    ids.any(|id| properties.contains_key(&was_nullable_property(id)))
 }
 
 /// The predecessors of a field, latest first.

@@ -3,7 +3,7 @@
 //! This is Iceberg's own JSON, extended where it would lose partition values: JSON has neither NaN nor infinities, and JSON
 //! readers may round the last digit of a number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use iceberg::spec::{
     DataFile, DataFileBuilder, FormatVersion, Literal, PrimitiveLiteral, PrimitiveType, Schema, Struct,
@@ -131,13 +131,26 @@ pub(crate) fn convert_partition(
     if partition == *file.partition() { Ok(file) } else { with_partition(&file, spec_id, partition) }
 }
 
+/// A copy of a file's description without the least and greatest values of its columns.
+pub(crate) fn without_bounds(file: &DataFile, spec_id: i32) -> Result<DataFile> {
+    let mut builder = to_builder(file, spec_id);
+    builder.lower_bounds(HashMap::new()).upper_bounds(HashMap::new());
+    build(builder)
+}
+
 fn with_partition(file: &DataFile, spec_id: i32, partition: Struct) -> Result<DataFile> {
+    let mut builder = to_builder(file, spec_id);
+    builder.partition(partition);
+    build(builder)
+}
+
+fn to_builder(file: &DataFile, spec_id: i32) -> DataFileBuilder {
     let mut builder = DataFileBuilder::default();
     builder
         .content(file.content_type())
         .file_path(file.file_path().to_owned())
         .file_format(file.file_format())
-        .partition(partition)
+        .partition(file.partition().clone())
         .record_count(file.record_count())
         .file_size_in_bytes(file.file_size_in_bytes())
         .column_sizes(file.column_sizes().clone())
@@ -157,6 +170,10 @@ fn with_partition(file: &DataFile, spec_id: i32, partition: Struct) -> Result<Da
     if let Some(order) = file.sort_order_id() {
         builder.sort_order_id(order);
     }
+    builder
+}
+
+fn build(builder: DataFileBuilder) -> Result<DataFile> {
     builder.build().map_err(|e| Error::internal(format!("building a data file: {e}")))
 }
 

@@ -20,6 +20,8 @@ pub mod metadata_size;
 pub mod metrics_modes;
 pub mod name_mapping;
 #[doc(hidden)]
+pub mod order_name;
+#[doc(hidden)]
 pub mod partitioning;
 #[doc(hidden)]
 pub mod position_deletes;

@@ -36,6 +36,8 @@ pub const MAX_SEGMENT: u32 = (1 << (63 - RECORD_BITS)) - 1;
 
 /// The start of a footer value in the current format.
 const VERSION: &str = "1:";
+/// Likewise, if it has order names. Earlier releases would lose them in a rewrite, so they must not read it.
+const VERSION_WITH_ORDER_NAMES: &str = "2:";
 /// The limit on a decompressed footer value.
 const MAX_FOOTER_BYTES: u64 = 1 << 30;
 
@@ -72,9 +74,12 @@ pub struct Segment {
     pub records_before: u64,
 }
 
+/// By segment number, the [order names](crate::order_name) that differ from the files' names.
+type OrderNames = BTreeMap<u32, Arc<str>>;
+
 /// The segments of one slice, shared by the producers of its rows and its writers.
 #[derive(Debug, Default)]
-pub struct SegmentRegistry(Mutex<BTreeMap<u32, Segment>>);
+pub struct SegmentRegistry(Mutex<BTreeMap<u32, Segment>>, Mutex<OrderNames>);
 
 impl SegmentRegistry {
     /// Defines or redefines a segment. This must happen before a data file with its rows is finished.
@@ -89,6 +94,16 @@ impl SegmentRegistry {
         Ok(())
     }
 
+    /// Like [`Self::insert`], for a file that may have an order name.
+    #[doc(hidden)]
+    pub fn insert_ordered(&self, number: u32, segment: Segment, order_name: Option<&str>) -> Result<()> {
+        match order_name {
+            Some(name) => self.1.lock().insert(number, name.into()),
+            None => self.1.lock().remove(&number),
+        };
+        self.insert(number, segment)
+    }
+
     /// The definitions of the segments that a data file uses.
     ///
     /// # Errors
@@ -99,22 +114,38 @@ impl SegmentRegistry {
             Some(segment) => Ok((*number, segment.clone())),
             None => Err(Error::internal(format!("a row comes from segment {number}, which is not defined"))),
         };
-        used.iter().map(define).collect::<Result<_>>().map(SegmentMap)
+        let defined = used.iter().map(define).collect::<Result<_>>()?;
+        let order_names = self.1.lock();
+        let order_name = |number: &u32| Some((*number, Arc::clone(order_names.get(number)?)));
+        Ok(SegmentMap(defined, used.iter().filter_map(order_name).collect()))
     }
 }
 
 /// The segments of one data file, in ascending order of their numbers.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct SegmentMap(Vec<(u32, Segment)>);
+pub struct SegmentMap(Vec<(u32, Segment)>, OrderNames);
 
-/// The stored form of a [`SegmentMap`]: segment numbers, jobs, file indexes, names and preceding records. It is columnar, with
-/// numbers and indexes as differences, so that it compresses well.
+/// The stored form of a [`SegmentMap`]: segment numbers, jobs, file indexes, names, preceding records and order names. It is
+/// columnar, with numbers and indexes as differences, so that it compresses well.
 #[derive(Default, Serialize, Deserialize)]
-struct Stored(Vec<u32>, Vec<JobId>, Vec<i32>, Vec<Arc<str>>, Vec<u64>);
+struct Stored(
+    Vec<u32>,
+    Vec<JobId>,
+    Vec<i32>,
+    Vec<Arc<str>>,
+    Vec<u64>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")] OrderNames,
+);
 
 impl SegmentMap {
     pub fn segments(&self) -> impl ExactSizeIterator<Item = &Segment> + Clone {
         self.0.iter().map(|(_, segment)| segment)
+    }
+
+    /// Like [`Self::segments`], each with its order name if it has one.
+    #[doc(hidden)]
+    pub fn with_order_names(&self) -> impl Iterator<Item = (&Segment, Option<&str>)> {
+        self.0.iter().map(|(number, segment)| (segment, self.1.get(number).map(|name| &**name)))
     }
 
     pub fn index(&self) -> SegmentIndex {
@@ -124,7 +155,8 @@ impl SegmentMap {
     /// The footer value: a version, then JSON that is compressed with zstd and encoded in Base64.
     pub fn encode(&self) -> Result<String> {
         let mut stored = Stored::default();
-        let Stored(numbers, jobs, files, names, records_before) = &mut stored;
+        let Stored(numbers, jobs, files, names, records_before, order_names) = &mut stored;
+        order_names.clone_from(&self.1);
         let (mut last_number, mut last_file) = (0, 0);
         for (number, segment) in &self.0 {
             numbers.push(number - last_number);
@@ -136,7 +168,8 @@ impl SegmentMap {
         }
         let compress = || zstd::bulk::compress(&serde_json::to_vec(&stored)?, 1);
         let compressed = compress().map_err(|e| Error::internal(format!("encoding row sources: {e}")))?;
-        Ok(format!("{VERSION}{}", STANDARD_NO_PAD.encode(compressed)))
+        let version = if self.1.is_empty() { VERSION } else { VERSION_WITH_ORDER_NAMES };
+        Ok(format!("{version}{}", STANDARD_NO_PAD.encode(compressed)))
     }
 
     /// Parses a footer value.
@@ -146,6 +179,7 @@ impl SegmentMap {
     pub fn decode(value: &str) -> Result<Self> {
         let encoded = value
             .strip_prefix(VERSION)
+            .or_else(|| value.strip_prefix(VERSION_WITH_ORDER_NAMES))
             .ok_or_else(|| Error::not_supported("the format of the row sources in the Parquet footer"))?;
         Self::parse(encoded).ok_or_else(corrupt)
     }
@@ -155,7 +189,8 @@ impl SegmentMap {
         let mut json = Vec::new();
         let decoder = zstd::Decoder::with_buffer(compressed.as_slice()).ok()?;
         decoder.take(MAX_FOOTER_BYTES).read_to_end(&mut json).ok()?;
-        let Stored(numbers, jobs, files, names, records_before) = serde_json::from_slice(&json).ok()?;
+        let Stored(numbers, jobs, files, names, records_before, order_names) =
+            serde_json::from_slice(&json).ok()?;
         let (mut number, mut file) = (0u32, 0u32);
         let segment = |(index, name): (usize, Arc<str>)| {
             number = number.checked_add(*numbers.get(index)?)?;
@@ -163,7 +198,8 @@ impl SegmentMap {
             let records_before = *records_before.get(index).filter(|records| **records <= MAX_RECORD)?;
             Some((number, Segment { job: *jobs.get(index)?, file, name, records_before }))
         };
-        names.into_iter().enumerate().map(segment).collect::<Option<_>>().map(Self)
+        let segments = names.into_iter().enumerate().map(segment).collect::<Option<_>>()?;
+        Some(Self(segments, order_names))
     }
 }
 
@@ -215,7 +251,7 @@ pub(crate) mod tests {
             name: name.as_ref().into(),
             records_before: u64::from(*id),
         };
-        SegmentMap((0..).step_by(2).zip(files.iter().map(segment)).collect())
+        SegmentMap((0..).step_by(2).zip(files.iter().map(segment)).collect(), OrderNames::new())
     }
 
     #[test]
@@ -231,6 +267,21 @@ pub(crate) mod tests {
         let segments = map(&[(7, u32::MAX, "a \"b\".csv"), (2, 0, "城市/1.csv"), (7, 5, "")]);
         let decoded = SegmentMap::decode(&segments.encode().unwrap()).unwrap();
         assert_eq!(decoded, segments);
+    }
+
+    #[test]
+    fn only_a_footer_with_order_names_has_the_new_version() {
+        let registry = SegmentRegistry::default();
+        for (number, segment) in map(&[(1, 0, "a"), (2, 0, "b")]).0 {
+            registry.insert_ordered(number, segment, (number > 0).then_some("09/b")).unwrap();
+        }
+        let encode =
+            |used: &[u32]| registry.select(&used.iter().copied().collect()).unwrap().encode().unwrap();
+        assert!(encode(&[0]).starts_with(VERSION));
+        assert!(encode(&[0, 2]).starts_with(VERSION_WITH_ORDER_NAMES));
+        let decoded = SegmentMap::decode(&encode(&[0, 2])).unwrap();
+        let names: Vec<_> = decoded.with_order_names().map(|(_, name)| name).collect();
+        assert_eq!(names, [None, Some("09/b")]);
     }
 
     #[test]
@@ -258,7 +309,7 @@ pub(crate) mod tests {
         for end in VERSION.len()..value.len() {
             assert_eq!(SegmentMap::decode(&value[..end]).unwrap_err().kind(), ErrorKind::BadData);
         }
-        assert_eq!(SegmentMap::decode("2:AAAA").unwrap_err().kind(), ErrorKind::Unsupported);
+        assert_eq!(SegmentMap::decode("3:AAAA").unwrap_err().kind(), ErrorKind::Unsupported);
     }
 
     #[test]

@@ -15,6 +15,7 @@ pub const SETTING: &str = "__load_rules";
 pub const LEVEL: u32 = 3;
 /// The feature level of strict tables and IMPLICIT_DEFAULTS.
 pub const STRICT_LEVEL: u32 = 4;
+pub const RELOAD_LEVEL: u32 = 4;
 /// The value of ON_ERROR.
 pub const SKIP_DELIVERY: &str = "skip_delivery";
 
@@ -33,6 +34,9 @@ pub struct LoadRules {
     pub only_declared_defaults: bool,
     #[serde(skip_serializing_if = "Aliases::is_empty")]
     pub aliases: Aliases,
+    /// ALTER PIPE … RELOAD: the job loads the files that the statement has selected, instead of those of a listing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_reload: bool,
 }
 
 impl LoadRules {
@@ -41,7 +45,9 @@ impl LoadRules {
     }
 
     fn level(&self) -> u32 {
-        if self.only_declared_defaults || !self.aliases.is_empty() {
+        if self.is_reload {
+            RELOAD_LEVEL
+        } else if self.only_declared_defaults || !self.aliases.is_empty() {
             STRICT_LEVEL
         } else {
             self.on_warning.level()

@@ -5,7 +5,7 @@
 
 use Answer::{Alias, Hint};
 use Kind::{
-    Aggregate, Column, Database, Feature, Function, OptionName, Syntax, TableFunction, Type, Variable,
+    Aggregate, Column, Database, Feature, Function, OptionName, Syntax, Table, TableFunction, Type, Variable,
 };
 
 use crate::Error;
@@ -22,12 +22,14 @@ pub enum Kind {
     Variable,
     /// A schema that is taken for a database.
     Database,
+    /// A table that does not exist. Those of `system` are named with their database.
+    Table,
     /// An option of a stage, a table, a task or COPY INTO.
     OptionName,
     /// What a "not supported" or "not supported yet" error names.
     Feature,
     /// A pattern of tokens. Those before `…` start the statement, apart from OR REPLACE and OR ALTER. Those after it surround the
-    /// syntax error, whose position `^` marks. `_` is any token.
+    /// syntax error, whose position `^` marks; without `^`, they may be anywhere. `_` is any token.
     Syntax,
 }
 
@@ -43,14 +45,28 @@ pub const NO_SCHEMAS: &str =
     "a database has no schemas: of database.schema, keep one name, and write schema.table or database.table";
 pub const NO_TABLE_STAGES: &str = "a table has no stage: write CREATE STAGE, or use your own stage @~";
 
-const UNIQUE_KEY: Answer =
-    Hint("remove it; to keep one row per key, use MERGE INTO or a keyed table (CREATE TABLE … FROM CHANGES)");
+const UNIQUE_KEY: Answer = Hint(
+    "remove it; to keep one row per key, use MERGE INTO or a keyed table: CREATE OR REPLACE TABLE k FROM CHANGES … ON (…) \
+     creates one, or changes its key",
+);
 const FOREIGN_KEY: Answer = Hint("remove it; references between tables are not enforced");
 const GENERATED_KEY: Answer =
     Hint("write VARCHAR DEFAULT uuid(), or number the rows with row_number() in INSERT … SELECT");
 const CLUSTERING: Answer =
-    Hint("remove it; to let filters skip files, create the table with PARTITION BY (…)");
+    Hint("remove it; to let filters skip files, give the table PARTITION BY (…) or CLUSTER BY (…)");
 const VACUUM: Answer = Hint("write OPTIMIZE TABLE t, or VACUUM DROP TABLE for the files of dropped tables");
+const MAINTENANCE: Answer = Hint("write OPTIMIZE TABLE t, which compacts files and expires snapshots");
+const PARTITIONING: Answer = Hint("write ALTER TABLE t SET PARTITION BY (…), and list all fields");
+const COMPUTED_COLUMN: Answer = Hint("compute the value in the SELECT of COPY INTO or INSERT, or in a view");
+const DELETE_QUALIFY: Answer = Hint(
+    "write WHERE (id) IN (SELECT id FROM t QUALIFY …), where id differs in every row; for loaded rows, use \
+     source$job, source$file, source$row",
+);
+const SHOW_SUBQUERY: Answer = Hint(
+    "SHOW cannot be a subquery: select from a table such as system.problems; SHOW TABLES FROM system lists them",
+);
+const LOAD_WARNINGS: Answer =
+    Hint("write SELECT * FROM system.load_warnings, or SHOW PROBLEMS for those that need attention");
 const CONNECTION: Answer = Hint("use CREATE CONNECTION, and put its CONNECTION_NAME in CONNECTION = (…)");
 const ROW_COUNT: Answer = Hint(
     "keep the statement's result: LET r RESULTSET := UPDATE …; FOR c IN r DO n := c.\"number of rows updated\"; END FOR",
@@ -119,6 +135,9 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
 
     (Database, &["public"], Hint("a database has no schemas: omit PUBLIC from names, and remove USE SCHEMA PUBLIC")),
 
+    (Table, &["show"], SHOW_SUBQUERY),
+    (Table, &["system.warnings"], LOAD_WARNINGS),
+
     (OptionName, &["CREDENTIALS"], Hint("put ACCESS_KEY_ID and SECRET_ACCESS_KEY in CONNECTION = (…)")),
     (OptionName, &["DATA_RETENTION_TIME_IN_DAYS"], Hint("set the table's DATA_RETENTION_PERIOD_IN_HOURS")),
     (OptionName, &["DIRECTORY"], Hint("remove it; list_stage(location => '@stage') returns the files of any stage")),
@@ -134,7 +153,9 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Feature, &["PRIMARY KEY", "PRIMARY KEY on a column", "UNIQUE", "UNIQUE on a column"], UNIQUE_KEY),
     (Feature, &["FOREIGN KEY", "REFERENCES on a column"], FOREIGN_KEY),
     (Feature, &["AUTOINCREMENT on a column", "AUTO_INCREMENT on a column", "IDENTITY on a column", "CREATE SEQUENCE"], GENERATED_KEY),
-    (Feature, &["CLUSTER BY", "ALTER TABLE CLUSTER BY", "CREATE INDEX"], CLUSTERING),
+    (Feature, &["AS on a column"], COMPUTED_COLUMN),
+    (Feature, &["QUALIFY in DELETE"], DELETE_QUALIFY),
+    (Feature, &["CREATE INDEX"], CLUSTERING),
     (Feature, &["CREATE TEMPORARY TABLE"], Hint("write CREATE TABLE, and DROP TABLE afterwards")),
     (Feature, &["CREATE TEMPORARY STAGE"], Hint("write CREATE STAGE, or use your own stage @~")),
     (Feature, &["ATTACH TABLE"], Hint("for an Iceberg table, write CREATE TABLE t FROM ICEBERG '<metadata file>'")),
@@ -143,8 +164,6 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Feature, &["SEMI JOIN"], Hint("write LEFT SEMI JOIN")),
     (Feature, &["ANTI JOIN"], Hint("write LEFT ANTI JOIN")),
     (Feature, &["ALTER TABLE UNSET OPTIONS"], Hint("SET the option to its default; SET COMMENT = '' removes a comment")),
-    (Feature, &["ALTER TABLE SWAP WITH"],
-        Hint("write INSERT OVERWRITE t SELECT * FROM other; or use RENAME TABLE, after which each table keeps its own load history")),
     (Feature, &["ALTER TABLE FLASHBACK"],
         Hint("undo a load with REVERT JOB, or write INSERT OVERWRITE t SELECT * FROM t AT (SNAPSHOT => '<id>')")),
 
@@ -156,10 +175,13 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Syntax, &["CREATE … ^ USING TEMPLATE"],
         Hint("`stevedore load` creates a table from files, and infer_schema(location => '@stage') returns their columns")),
     (Syntax, &["CREATE … ^ GENERATED _ AS IDENTITY", "CREATE … ^ GENERATED BY DEFAULT"], GENERATED_KEY),
+    (Syntax, &["CREATE … ^ GENERATED ALWAYS AS (", "ALTER TABLE … ^ GENERATED ALWAYS AS ("], COMPUTED_COLUMN),
     (Syntax, &["CREATE … ^ PRIMARY KEY", "CREATE … ^ UNIQUE", "CREATE … ^ CONSTRAINT _ PRIMARY KEY"], UNIQUE_KEY),
     (Syntax, &["CREATE … ^ FOREIGN KEY", "CREATE … ^ REFERENCES"], FOREIGN_KEY),
-    (Syntax, &["CREATE TABLE _ CLUSTER BY"], CLUSTERING),
+    (Syntax, &["CREATE TABLE _ CLUSTER BY"], Hint("write CLUSTER BY (…) after the columns, and before AS")),
     (Syntax, &["CREATE … ^ COLLATE"], Hint("remove it; to ignore letter case, compare lower(s)")),
+    (Syntax, &["CREATE … ^ COPY GRANTS FROM CHANGES", "CREATE TABLE _ FROM CHANGES … ^ COPY GRANTS", "CREATE TABLE _ . _ FROM CHANGES … ^ COPY GRANTS"],
+        Hint("remove it; a keyed table that is replaced keeps its grants if it follows the same change table")),
     (Syntax, &["CREATE … ^ COPY GRANTS"], Hint("remove it; CREATE OR ALTER changes an object and keeps its grants")),
     (Syntax, &["CREATE SCHEMA … ^ COMMENT", "CREATE DATABASE … ^ COMMENT", "CREATE TRANSIENT SCHEMA", "CREATE TRANSIENT DATABASE"],
         Hint("write only CREATE DATABASE and the name")),
@@ -172,18 +194,33 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Syntax, &["CREATE STREAM … ON ^ STAGE"], Hint("to load the new files of a stage, write CREATE PIPE")),
     (Syntax, &["CREATE STREAM … ^ SHOW_INITIAL_ROWS"],
         Hint("remove it; create the stream before the first load, or copy the existing rows with INSERT … SELECT")),
-    (Syntax, &["ALTER TABLE … PARTITION ^ FIELD", "ALTER TABLE … ^ PARTITION BY"],
-        Hint("write CREATE TABLE new PARTITION BY (…) AS SELECT * FROM t, which starts a new load history")),
+    (Syntax, &["ALTER TABLE … PARTITION ^ FIELD", "ALTER TABLE … ^ PARTITION BY"], PARTITIONING),
+    (Syntax, &["ALTER TABLE … ^ REPLACE PARTITION FIELD", "ALTER TABLE … SET PROPERTIES ^ PARTITIONING"], PARTITIONING),
+    (Syntax, &["ALTER TABLE … SET PROPERTIES ^ SORTED_BY"], Hint("write ALTER TABLE t CLUSTER BY (…)")),
+    (Syntax, &["ALTER TABLE … SET PROPERTIES ^ _", "ALTER TABLE … SET TBLPROPERTIES ^ _"], Hint("write SET OPTIONS (NAME = value, …)")),
+    (Syntax, &["ALTER TABLE … ^ EXECUTE OPTIMIZE", "ALTER TABLE … ^ EXECUTE EXPIRE_SNAPSHOTS"], MAINTENANCE),
+    (Syntax, &["CALL … ^ . REWRITE_DATA_FILES", "CALL … ^ . SYSTEM . REWRITE_DATA_FILES"], MAINTENANCE),
+    (Syntax, &["CALL … ^ . EXPIRE_SNAPSHOTS", "CALL … ^ . SYSTEM . EXPIRE_SNAPSHOTS"], MAINTENANCE),
+    (Syntax, &["ALTER TABLE … DROP COLUMN _ ^ ,", "ALTER TABLE … DROP _ ^ ,", "ALTER TABLE … DROP COLUMNS ^ _"],
+        Hint("write one ALTER TABLE t DROP COLUMN c for each column")),
+    (Syntax, &["ALTER TABLE … SET KEY ^ _", "ALTER TABLE … SET PRIMARY ^ KEY", "ALTER TABLE … IDENTIFIER ^ FIELDS"],
+        Hint("only a keyed table has a key: CREATE OR REPLACE TABLE k FROM CHANGES … ON (…) creates one, or changes its key")),
     (Syntax, &["ALTER TABLE … ^ DROP DEFAULT"], Hint("write SET DEFAULT NULL, or omit the DEFAULT in CREATE OR ALTER TABLE")),
     (Syntax, &["ALTER TABLE … MODIFY COLUMN _ ^ SET", "ALTER TABLE … MODIFY COLUMN _ ^ DROP"], Hint("write ALTER instead of MODIFY")),
     (Syntax, &["ALTER TABLE … MODIFY _ ^ SET", "ALTER TABLE … MODIFY _ ^ DROP"], Hint("write ALTER instead of MODIFY")),
-    (Syntax, &["ALTER TABLE … ^ USING"], Hint("remove USING; the values are cast, so correct them with UPDATE first")),
+    (Syntax, &["ALTER TABLE … ^ USING"], Hint("write ALTER COLUMN c TYPE t USING c::t, which lets values change as in CAST")),
+    (Syntax, &["ALTER PIPE … SET AS ^ _"], Hint("write CREATE OR ALTER PIPE p … AS COPY INTO …, and repeat the pipe's options")),
+    (Syntax, &["ALTER PIPE _ RELOAD … ^ FORCE", "ALTER PIPE IF EXISTS _ RELOAD … ^ FORCE"],
+        Hint("to reload all files and undo later deletes and updates, run the pipe's COPY with FORCE = TRUE ON_CHANGE = REPLACE")),
     (Syntax, &["DROP … ^ CASCADE"], Hint("remove CASCADE; a database is always dropped with its contents, and a table without its views")),
     (Syntax, &["DROP … ^ ,"], Hint("write one DROP for each object")),
     (Syntax, &["TRUNCATE … IF ^ EXISTS"], Hint("write TRUNCATE TABLE t, after CREATE TABLE IF NOT EXISTS if it may be missing")),
     (Syntax, &["INSERT … ^ ON CONFLICT", "INSERT … ^ ON DUPLICATE", "INSERT OR"], Hint("write REPLACE INTO t ON (key) …, or MERGE INTO")),
     (Syntax, &["INSERT … ^ BY NAME"], Hint("list the columns: INSERT INTO t (a, b) SELECT a, b …")),
     (Syntax, &["… ^ RETURNING", "DELETE … RETURNING ^ _"], Hint("remove RETURNING, and read the rows with a separate SELECT")),
+    (Syntax, &["DELETE … ^ QUALIFY", "DELETE … QUALIFY ^ _"], DELETE_QUALIFY),
+    (Syntax, &["… FROM ( SHOW", "… JOIN ( SHOW", "… AS ( SHOW"], SHOW_SUBQUERY),
+    (Syntax, &["SHOW WARNINGS"], LOAD_WARNINGS),
     (Syntax, &["GRANT … ^ TABLES IN", "REVOKE … ^ TABLES IN"], Hint("write ON <database>.*, which covers existing and future tables")),
     (Syntax, &["SHOW GRANTS TO"], Hint("write SHOW GRANTS FOR ROLE r, or FOR USER u")),
     (Syntax, &["SET TIME ZONE"], Hint("write SET timezone = 'Europe/Berlin'")),

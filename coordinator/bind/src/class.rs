@@ -7,7 +7,7 @@ use stevedore_parser::ast::{
     Statement,
 };
 
-use crate::columns::pipes::{FILES_ADOPTED, FILES_DISMISSED, FILES_QUEUED, PIPES};
+use crate::columns::pipes::{FILES_ADOPTED, FILES_DISMISSED, FILES_QUEUED, FILES_RELOADED, PIPES};
 use crate::columns::statements::{
     CATALOGS, CONNECTIONS, COPY_INTO, CREATE_OR_ALTER, DATABASES, DESC_PROCEDURE, DESC_TABLE, EXPLAIN_COPY,
     FILE_FORMATS, FILES, INSERT, INTEGRATIONS, JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCEDURES,
@@ -180,6 +180,9 @@ impl<'a> Class<'a> {
                 },
             },
             Statement::AdoptFiles(_) => command(ResultKind::RowsAndChanges(FILES_ADOPTED)),
+            Statement::ReloadFiles(reload) if reload.dry_run => listing(FILES_RELOADED),
+            Statement::ReloadFiles(_) => command(ResultKind::RowsAndChanges(FILES_RELOADED)),
+            Statement::AdoptIntoTable(_) => command(ResultKind::RowsAndChanges(FILES_ADOPTED)),
             Statement::DismissFiles(_) => command(ResultKind::RowsAndChanges(FILES_DISMISSED)),
             Statement::Pipe(statement) => match statement {
                 PipeStatement::Describe { .. } | PipeStatement::Show { .. } => listing(PIPES),
@@ -236,6 +239,7 @@ impl<'a> Class<'a> {
             | Statement::RegisterTable { .. }
             | Statement::UndropTable { .. }
             | Statement::RenameTable { .. }
+            | Statement::SwapTables { .. }
             | Statement::AlterTableDropMissingFiles { .. }
             | Statement::AlterTableDropColumn { .. }
             | Statement::AlterTableRenameColumn { .. }
@@ -243,6 +247,7 @@ impl<'a> Class<'a> {
             | Statement::AlterTableConstraints { .. }
             | Statement::AlterTableAddColumn { .. }
             | Statement::AlterTableAddField { .. }
+            | Statement::AlterTableLayout { .. }
             | Statement::AlterTableComment { .. }
             | Statement::AlterTableSetOptions { .. }
             | Statement::CreateConnection { .. }

@@ -3,12 +3,14 @@
 #![doc(hidden)]
 
 pub mod audited;
+pub mod change_table;
 pub mod class;
 pub mod columns;
 pub mod execution;
 pub mod external;
 pub mod formats;
 pub mod legacy;
+pub mod name_errors;
 pub mod names;
 pub mod results;
 pub mod rows;

@@ -87,7 +87,7 @@ pub fn existing_table(view: &dyn ReadView, handle: &StatementHandle, table: &Obj
             .about(name)
             .hint("a stream is read-only and follows the changes of its table"));
     }
-    Err(Error::not_found(format!("table '{database}.{name}' does not exist"))
+    let error = Error::not_found(format!("table '{database}.{name}' does not exist"))
         .diagnosed(Code::MISSING_TABLE)
         .about(name)
         .hint(match namesakes(view, handle, table)?.as_slice() {
@@ -97,7 +97,8 @@ pub fn existing_table(view: &dyn ReadView, handle: &StatementHandle, table: &Obj
             }
             [] => "SHOW TABLES lists them".to_owned(),
             names => format!("another database has it: write {}", names.join(" or ")),
-        }))
+        });
+    Err(Kind::Table.explain(&table.name, error))
 }
 
 /// A few tables that an unqualified name would mean in other databases, if the user may see them.

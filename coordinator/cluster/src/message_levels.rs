@@ -203,12 +203,14 @@ fn of_scan(scan: &StageScan) -> u32 {
         let folders = from.and_then(|from| file.path.get(from..));
         folders.is_some_and(|folders| !folder_values(folders).is_empty())
     };
+    let of_order_names = if files.iter().all(|file| file.order_name.is_empty()) { 0 } else { 4 };
     let mut secrets = storage.iter().flat_map(|storage| storage.secrets.keys());
     let of_url = if secrets.any(|key| signatures::is_placeholder(key)) { signatures::LEVEL } else { 0 };
     format
         .max(of_url)
         .max(highest(storage.iter().map(of_access)))
         .max(u32::from(files.iter().any(has_columns)))
+        .max(of_order_names)
 }
 
 #[cfg(test)]

@@ -360,7 +360,11 @@ fn needs_checkpoint(mut command: &Command) -> bool {
     {
         command = inner;
     }
-    if let Command::External(ExternalCommand::Commit { created, changed }) = command {
+    if let Command::External(
+        ExternalCommand::Commit { created, changed }
+        | ExternalCommand::CommitWithWarnings { created, changed, .. },
+    ) = command
+    {
         return created.len() + changed.len() > 1;
     }
     matches!(

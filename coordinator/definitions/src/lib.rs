@@ -9,10 +9,13 @@
 mod definition;
 pub mod guards;
 pub mod in_place;
+pub mod positions;
 pub mod preview;
+pub mod rebuild_notes;
 mod render;
 mod script_warnings;
 mod stored;
+pub mod stored_copies;
 pub mod tables;
 mod users;
 pub mod warnings;

@@ -16,6 +16,10 @@ use stevedore_state::view::ReadView;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 
+/// Ends a hint that proposes to replace a table.
+pub(crate) const STREAMS_END: &str =
+    "; that ends any streams on the table and discards their unconsumed changes, so consume them first";
+
 /// The object that a statement names.
 #[derive(Debug, Clone)]
 pub struct Target {
@@ -112,7 +116,8 @@ impl Target {
     }
 
     pub(crate) fn needs_replacement(&self, reason: &str) -> Error {
-        self.refusal(reason, &format!("CREATE OR REPLACE {} …", self.in_sql()))
+        let consequence = if self.kind == ObjectKind::Table { STREAMS_END } else { "" };
+        self.refusal(reason, &format!("CREATE OR REPLACE {} …{consequence}", self.in_sql()))
     }
 }
 

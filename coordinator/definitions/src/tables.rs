@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 
 use iceberg::spec::{TableMetadata, Transform};
 use stevedore_iceberg::converted_fields::predecessors;
-use stevedore_parser::ast::{CreateTable, PartitionField, PartitionTransform};
+use stevedore_parser::ast::{CreateTable, LayoutChange, PartitionField, PartitionTransform};
 use stevedore_parser::stored_default;
 use stevedore_parser::stored_text::normalized;
-use stevedore_state::catalog::Table;
 use stevedore_state::catalog::external::COMMENT;
+use stevedore_state::catalog::{Table, quoted_name};
 use stevedore_state::keyed::{KeyedDefinition, KeyedOptions};
+use stevedore_tables::committer::layout::cluster_key;
 use stevedore_tables::committer::options::{self, LOAD_FORMAT, as_properties};
 use stevedore_tables::committer::redefine::TableEdits;
 use stevedore_types::quote::{identifier, literal};
@@ -21,6 +22,7 @@ use stevedore_types::schema::{
 };
 use stevedore_types::{Error, Result};
 
+use crate::stored::STREAMS_END;
 use crate::{Definition, Target};
 
 /// What a statement says about a table.
@@ -45,11 +47,6 @@ impl Declared<'_> {
     /// A refusal, for a change that could lose values or needs a rewrite.
     pub fn compare(&self, table: &Table, metadata: &TableMetadata) -> Result<Difference> {
         let (schema, mut difference) = (TableSchema::from_metadata(metadata)?, Difference::default());
-        let folded = |field: &PartitionField| (field.column.to_lowercase(), field.transform);
-        let partitions = partition_fields(metadata, &schema.columns);
-        if !partitions.iter().map(folded).eq(self.create.partition_by.iter().map(folded)) {
-            return Err(self.needs_rebuild("PARTITION BY differs"));
-        }
         if table.transient != self.create.transient {
             return Err(self.needs_rebuild("TRANSIENT differs"));
         }
@@ -58,8 +55,25 @@ impl Declared<'_> {
             self.compare_aliases(&Aliases::from_properties(metadata.properties(), &schema), &mut difference)?;
             self.compare_checks(metadata, &schema, &mut difference)?;
         }
+        difference.changes.extend(describe_layout(&self.layout_change(metadata)?));
         self.compare_attributes(table, &mut difference);
         Ok(difference)
+    }
+
+    /// The parts of the declared partitioning and cluster key that the table does not have.
+    pub fn layout_change(&self, metadata: &TableMetadata) -> Result<LayoutChange> {
+        let mut change = LayoutChange::default();
+        let partitions = partition_fields(metadata, &TableSchema::from_metadata(metadata)?.columns);
+        let folded = |field: &PartitionField| (field.column.to_lowercase(), field.transform);
+        if !partitions.iter().map(folded).eq(self.create.partition_by.iter().map(folded)) {
+            change.partition_by = Some(self.create.partition_by.clone());
+        }
+        let declared = self.create.cluster_key()?;
+        let folded = |name: &String| name.to_lowercase();
+        if !cluster_key(metadata).iter().map(folded).eq(declared.iter().map(folded)) {
+            change.cluster_by = Some(declared);
+        }
+        Ok(change)
     }
 
     pub fn comment(&self) -> &str {
@@ -82,7 +96,7 @@ impl Declared<'_> {
         self.target.refusal(
             reason,
             &format!(
-                "CREATE OR REPLACE TABLE {name} … AS SELECT … FROM {name}, which starts a new load history"
+                "CREATE OR REPLACE TABLE {name} … AS SELECT … FROM {name}, which starts a new load history{STREAMS_END}"
             ),
         )
     }
@@ -150,13 +164,7 @@ impl Declared<'_> {
             (is_inferred || options::takes_new_columns(&self.options)) && extends_to(&new.ty, &old.ty);
         if old.ty != new.ty && !has_evolved {
             let from_to = format!("column '{}' from {} to {}", old.name, old.ty, new.ty);
-            if converts_to(&old.ty, &new.ty) {
-                let explicit = format!("ALTER {} MODIFY COLUMN {name} {}", self.target.in_sql(), new.ty);
-                return Err(self
-                    .target
-                    .refusal(&format!("changing {from_to} rewrites its values"), &explicit));
-            }
-            if !extends_to(&old.ty, &new.ty) {
+            if !extends_to(&old.ty, &new.ty) && !converts_to(&old.ty, &new.ty) {
                 return Err(self.needs_rebuild(&format!("changing {from_to} could lose values")));
             }
             parts.push(new.ty.to_string());
@@ -183,6 +191,9 @@ impl Declared<'_> {
         if old.comment.as_deref().unwrap_or_default() != comment {
             parts.push(format!("COMMENT {}", literal(comment)));
             change.comment = Some(comment.to_owned());
+        }
+        if change.ty.is_some() && converts_to(&old.ty, &new.ty) {
+            parts.push("(rewrites the table)".to_owned());
         }
         if !parts.is_empty() {
             difference.changes.push(format!("modify column {name} {}", parts.join(" ")));
@@ -255,6 +266,45 @@ impl Declared<'_> {
             edits.properties.insert(COMMENT.to_owned(), self.comment().to_owned());
         }
     }
+}
+
+fn describe_layout(change: &LayoutChange) -> Vec<String> {
+    let mut changes = Vec::new();
+    if let Some(fields) = &change.partition_by {
+        changes.push(format!("set {}", partition_clause(fields)));
+    }
+    match change.cluster_by.as_deref() {
+        Some([]) => changes.push("drop CLUSTER KEY".to_owned()),
+        Some(columns) => changes.push(format!("set {}", cluster_clause(columns))),
+        None => {}
+    }
+    changes
+}
+
+fn partition_clause(fields: &[PartitionField]) -> String {
+    let quoted = |field: &PartitionField| {
+        PartitionField { column: quoted_name(&field.column), transform: field.transform }.to_string()
+    };
+    format!("PARTITION BY ({})", fields.iter().map(quoted).collect::<Vec<_>>().join(", "))
+}
+
+fn cluster_clause(columns: &[String]) -> String {
+    let names: Vec<String> = columns.iter().map(String::as_str).map(quoted_name).collect();
+    format!("CLUSTER BY ({})", names.join(", "))
+}
+
+/// PARTITION BY and CLUSTER BY of a table with these columns, each after a space.
+pub fn layout_clauses(metadata: &TableMetadata, columns: &[Column]) -> String {
+    let mut text = String::new();
+    let partitions = partition_fields(metadata, columns);
+    if !partitions.is_empty() {
+        text += &format!(" {}", partition_clause(&partitions));
+    }
+    let key = cluster_key(metadata);
+    if !key.is_empty() {
+        text += &format!(" {}", cluster_clause(&key));
+    }
+    text
 }
 
 /// Whether schema evolution has added the column, or fields of it.

@@ -2,23 +2,29 @@
 
 use stevedore_bind::legacy;
 use stevedore_parser::ast::{
-    AlterTask, AlterTaskAction, CreateMode, ObjectKind, PipeOption, PipeStatement, Statement, StreamStart,
+    AlterTask, AlterTaskAction, CreateMode, KeyedAction, ObjectKind, PipeOption, PipeStatement, Statement,
+    StreamStart,
 };
 use stevedore_parser::legacy::{MARKER, mark};
 use stevedore_state::accounts::{self, Object, whole};
 use stevedore_state::catalog::{self, StageKind};
 use stevedore_state::view::ReadView;
-use stevedore_state::{streams, tasks};
+use stevedore_state::{keyed, streams, tasks};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::ids::TableId;
 
 use crate::guards::{is_behind, other_database};
+use crate::rebuild_notes::{left_behind, of_rename, unordered_changes};
 use crate::script_warnings::{defines_script, script_notes};
 use crate::{Stored, Target, users};
 
 /// Whether [`of`] can return any for this statement.
 pub fn can_arise(statement: &Statement) -> bool {
-    matches!(statement, Statement::DropStage { .. } | Statement::DropFileFormat { .. })
+    matches!(
+        statement,
+        Statement::DropStage { .. } | Statement::DropFileFormat { .. } | Statement::RenameTable { .. }
+    ) || matches!(statement.without_or_alter(), Statement::Keyed(_))
         || defines_script(statement)
         || matches!(statement.defined(), Some((_, _, CreateMode::OrReplace)))
 }
@@ -26,6 +32,20 @@ pub fn can_arise(statement: &Statement) -> bool {
 /// The warnings to give if the statement succeeds. `seen` is the state before it, as its user sees it.
 pub fn of(seen: &dyn ReadView, statement: &Statement, database: &str) -> Result<Vec<Note>> {
     let mut notes = discard_notes(seen, statement, database)?;
+    if let Statement::Keyed(statement) = statement
+        && let KeyedAction::Create(create) = &statement.action
+    {
+        notes.extend(unordered_changes(seen, create, database)?);
+    }
+    if let Statement::Keyed(statement) = statement.without_or_alter()
+        && let KeyedAction::Create(create) = &statement.action
+        && create.table.mode != CreateMode::OrReplace
+    {
+        notes.extend(left_behind(seen, create, database)?);
+    }
+    if let Statement::RenameTable { table, to, .. } = statement {
+        notes.extend(of_rename(seen, table, to, database)?);
+    }
     // The statement itself reports an invalid script or a missing task.
     notes.extend(script_notes(seen, statement, database).unwrap_or_default());
     Ok(notes)
@@ -69,11 +89,21 @@ fn of_replacement(
         );
         notes.push(Note::new(Diagnostic::from(Code::OTHER_DATABASE).with_value(other), text));
     }
-    let lost = discarded(view, &stored, create)?;
+    let lost = discarded(view, &stored, create, database)?;
     if !lost.is_empty() {
+        let mut text = format!("replacing {target} discarded {}", lost.join(" and "));
+        // Only OR REPLACE changes the definition of a keyed table.
+        if !matches!(create, Statement::Keyed(_)) {
+            text.push_str("; CREATE OR ALTER changes it in place");
+        }
+        notes.push(Note::new(Code::DISCARDED_STATE, text));
+    }
+    if let (Stored::Table(table), Statement::CreateTable(_)) = (&stored, create)
+        && keyed::keyed_table(view, table.id)?.is_some()
+    {
         let text = format!(
-            "replacing {target} discarded {}; CREATE OR ALTER changes it in place",
-            lost.join(" and ")
+            "{target} was a keyed table, and is now an ordinary one that no longer follows its change table; to rebuild a keyed \
+             table, write FROM CHANGES"
         );
         notes.push(Note::new(Code::DISCARDED_STATE, text));
     }
@@ -132,7 +162,20 @@ fn changed_meaning_note(object: &str) -> Note {
     Note::new(Code::DISCARDED_STATE, text)
 }
 
-fn discarded(view: &dyn ReadView, stored: &Stored, create: &Statement) -> Result<Vec<&'static str>> {
+fn keeps_grants(view: &dyn ReadView, replaced: TableId, create: &Statement, database: &str) -> Result<bool> {
+    let Statement::Keyed(statement) = create else { return Ok(false) };
+    let KeyedAction::Create(create) = &statement.action else { return Ok(false) };
+    let database = create.changes.database.as_deref().unwrap_or(database);
+    let Some(changes) = catalog::table(view, database, &create.changes.name)? else { return Ok(false) };
+    keyed::inherits_grants(view, replaced, changes.id)
+}
+
+fn discarded(
+    view: &dyn ReadView,
+    stored: &Stored,
+    create: &Statement,
+    database: &str,
+) -> Result<Vec<&'static str>> {
     let grants =
         |object: Object| accounts::grants(view, Some(&object)).map(|all| (!all.is_empty(), "its grants"));
     let parts = match (stored, create) {
@@ -145,11 +188,17 @@ fn discarded(view: &dyn ReadView, stored: &Stored, create: &Statement) -> Result
         (Stored::Table(table), _) => {
             // With AS or FROM CHANGES, new rows are the purpose of the statement.
             let is_emptied = matches!(create, Statement::CreateTable(new) if new.as_query.is_none());
-            vec![
+            let mut parts = vec![
                 (is_emptied && table.snapshot_id.is_some(), "its rows with their load history"),
-                (!streams::streams_on(view, table.id)?.is_empty(), "the offsets of its streams"),
-                grants(Object::Table(table.id))?,
-            ]
+                (
+                    !streams::streams_on(view, table.id)?.is_empty(),
+                    "the unconsumed changes and offsets of its streams",
+                ),
+            ];
+            if !keeps_grants(view, table.id, create, database)? {
+                parts.push(grants(Object::Table(table.id))?);
+            }
+            parts
         }
         (Stored::View(found), _) => vec![grants(Object::View(found.id))?],
         (Stored::Stage(stage), _) => {

@@ -76,6 +76,7 @@ fn is_write(statement: &Statement) -> bool {
         // The transaction rejects these, so that a rollback cannot seem to undo them.
         Statement::TruncateTable { .. } => true,
         Statement::Revert(_) | Statement::RevertDeliveries(..) => Class::of(statement).is_job,
+        Statement::ReloadFiles(reload) => !reload.dry_run,
         _ if statement.runs_script() => true,
         Statement::Query(query) => query.relations.iter().any(
             |relation| matches!(&relation.target, RelationTarget::Stream { options, .. } if options.consume),

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 
-use stevedore_parser::ast::{ObjectKind, ObjectRef, Statement};
+use stevedore_parser::ast::{ConstraintChange, ObjectKind, ObjectRef, Statement};
 use stevedore_state::catalog::views::ViewChange;
 use stevedore_state::command::Command;
 use stevedore_state::tasks::TaskCommand;
@@ -15,6 +15,8 @@ use crate::session::handle::StatementHandle;
 use crate::statements::alter_table::{TableEdit, set_table_comment};
 use crate::statements::create_or_alter::CreateOrAlter;
 use crate::statements::keyed::KeyedStatements;
+use crate::statements::layout::alter_layout;
+use crate::statements::rebuilds;
 use crate::statements::vacuum;
 
 /// For large futures. Without optimization, each arm of `dispatch` would reserve stack for its own, over 1 MiB in all.
@@ -111,6 +113,12 @@ impl Engine {
                 on_heap(|| vacuum::run(self, handle, table, database, dry_run)).await
             }
             Statement::TruncateTable { table } => self.truncate_table(handle, &table).await,
+            Statement::SwapTables { table, if_exists, other } => {
+                on_heap(|| rebuilds::swap(self, handle, &table, if_exists, &other)).await
+            }
+            Statement::AdoptIntoTable(adoption) => {
+                on_heap(|| rebuilds::adopt_into_table(self, handle, &adoption)).await
+            }
             Statement::RenameTable { table, if_exists, to } => {
                 self.rename_table(handle, &table, if_exists, to).await
             }
@@ -121,9 +129,14 @@ impl Engine {
             Statement::AlterTableAddField { table, if_exists, if_not_exists, field } => {
                 self.add_column(handle, &table, if_exists, if_not_exists, TableEdit::AddField(field)).await
             }
-            Statement::AlterTableConstraints { table, if_exists, change } => {
-                self.alter_constraints(handle, &table, if_exists, &change).await
-            }
+            Statement::AlterTableConstraints { table, if_exists, change } => match *change {
+                ConstraintChange::ModifyColumns { changes, lossy_columns, .. }
+                    if !lossy_columns.is_empty() =>
+                {
+                    on_heap(|| self.modify_columns(handle, &table, if_exists, changes, &lossy_columns)).await
+                }
+                change => self.alter_constraints(handle, &table, if_exists, &change).await,
+            },
             Statement::AlterTableDropMissingFiles { table, if_exists } => {
                 self.drop_missing_files(handle, &table, if_exists).await
             }
@@ -135,7 +148,10 @@ impl Engine {
                 self.alter_columns(handle, &table, if_exists, edit).await
             }
             Statement::AlterTableModifyColumns { table, if_exists, changes } => {
-                on_heap(|| self.modify_columns(handle, &table, if_exists, changes)).await
+                on_heap(|| self.modify_columns(handle, &table, if_exists, changes, &[])).await
+            }
+            Statement::AlterTableLayout { table, if_exists, change } => {
+                on_heap(|| alter_layout(self, handle, &table, if_exists, &change)).await
             }
             Statement::AlterTableComment { table, if_exists, comment } => {
                 on_heap(|| set_table_comment(self, handle, &table, if_exists, comment)).await
@@ -243,6 +259,9 @@ impl Engine {
             Statement::Procedure(statement) => on_heap(|| crate::scripts::run(self, handle, statement)).await,
             Statement::AdoptFiles(adopt) => on_heap(|| self.adopt_files(handle, &adopt)).await,
             Statement::DismissFiles(dismiss) => on_heap(|| self.dismiss_files(handle, &dismiss)).await,
+            Statement::ReloadFiles(reload) => {
+                on_heap(|| crate::statements::copy::reload::run(self, handle, &reload)).await
+            }
             Statement::Pipe(statement) => on_heap(|| self.run_pipe_statement(handle, statement)).await,
             Statement::CreateNotification { options, mode } => {
                 self.proposer.command(handle, self.bind_webhook(handle, &options, &[], mode).await?).await

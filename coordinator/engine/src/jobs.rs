@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use stevedore_cluster::proposal::JobCreated;
-use stevedore_jobs::planner::level;
 use stevedore_jobs::planner::plan::JobPlan;
+use stevedore_jobs::planner::{level, query_inputs};
 use stevedore_jobs::schedule::TASK_SESSION_PREFIX;
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::external_catalogs::was_sent;
@@ -94,7 +94,9 @@ impl Engine {
             (_, Some(options)) if self.replica.level()? >= 2 => {
                 Command::CreateLoadJob { job, spec, options: Box::new(options) }
             }
-            (JobKind::Insert | JobKind::CreateTableAs, _) => Command::CreateQueryJob { job, spec },
+            (JobKind::Insert | JobKind::CreateTableAs, _) => {
+                query_inputs::create_job_command(&self.context(), job, spec).await?
+            }
             _ => Command::CreateJob { job, spec },
         };
         let JobCreated { job, existing } = self.replica.propose_for(command).await?;

@@ -6,7 +6,6 @@
 
 #![doc(hidden)]
 
-mod access;
 mod accounts;
 #[doc(hidden)]
 pub mod client_writes;
@@ -38,8 +37,10 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Schema};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use stevedore_access as access;
 #[doc(hidden)]
 pub use stevedore_bind::legacy;
+use stevedore_bind::name_errors::with_name_position;
 pub use stevedore_bind::results;
 use stevedore_bind::schemas::SharedSchema;
 use stevedore_bind::{audited, class, columns, execution, external, formats, names, rows, session};
@@ -48,13 +49,11 @@ use stevedore_definitions::warnings;
 use stevedore_parser::ast::Statement;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Identity;
+use stevedore_types::Result;
 use stevedore_types::ids::JobId;
-use stevedore_types::{Error, Result, quote};
 use tracing::Instrument;
 use uuid::Uuid;
 
-#[doc(hidden)]
-pub use self::access::row_values;
 use self::class::{Class, ResultKind};
 pub use self::columns::system::{CATALOG, SYSTEM_VIEW};
 pub use self::core::Engine;
@@ -85,6 +84,9 @@ pub use self::statements::copy::for_pipe::PipeBinder;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
 use crate::audited::begin_entry;
 use crate::results::schema_of;
+use crate::statements::keyed_names::FollowUp;
+#[doc(hidden)]
+pub use stevedore_access::row_values;
 
 impl Engine {
     /// Returns the kind of a statement and the schema of its rows. Changes nothing.
@@ -275,13 +277,39 @@ impl Engine {
             notes.push(schema.check(&*self.replica.read().await?)?);
         }
         let stream_notes = statements::stream_notes::notes(self, handle, &statement).boxed().await;
+        let reload_note =
+            statements::pipe_notes::earlier_definition_note(self, handle, &statement).boxed().await;
         let pipe_note = statements::pipe_notes::unknown_rows_note(self, handle, &statement).boxed().await;
+        let overwrite_note = statements::overwrite_note::note(self, handle, &statement).boxed().await;
         // The statement itself reports what is wrong with it.
+        notes.extend(overwrite_note.unwrap_or_default());
+        let reinserted_note = statements::rebuilds::reinserted_rows_note(self, handle, &statement);
+        notes.extend(reinserted_note.unwrap_or_default());
         notes.extend(stream_notes.unwrap_or_default());
         notes.extend(pipe_note.unwrap_or_default());
+        notes.extend(reload_note.unwrap_or_default());
+        notes.extend(statements::pipe_notes::check_column_edit(self, handle, &statement).boxed().await?);
+        let table_losing_column = statements::view_notes::table_losing_column(&statement).cloned();
+        let follow_up = FollowUp::plan(self, handle, &statement).boxed().await?;
+        let replaced =
+            statements::rebuilds::ReplacedTable::find(self, handle, &statement).unwrap_or_default();
         // Boxed, because this future contains those of all statements.
         let running = self.dispatch(handle, statement).boxed();
-        let result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));
+        let mut result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));
+        if result.is_ok() {
+            match follow_up.run(self, handle).boxed().await {
+                Ok(more) => notes.extend(more),
+                Err(error) => result = Err(error),
+            }
+        }
+        if let Some(replaced) = replaced.filter(|_| result.is_ok()) {
+            notes.extend(replaced.note(self).boxed().await.unwrap_or_default());
+        }
+        if let Some(table) = table_losing_column.filter(|_| result.is_ok()) {
+            notes.extend(
+                statements::view_notes::broken_views(self, handle, &table).boxed().await.unwrap_or_default(),
+            );
+        }
         if result.is_ok() && !notes.is_empty() {
             notes.extend(self.workers.take_notes(handle.id, &handle.user));
             self.workers.put_notes(handle.id, &handle.user, notes);
@@ -322,26 +350,4 @@ impl Engine {
         }
         self.cancel_runs(id).await
     }
-}
-
-/// Adds the position of a name in the statement to an error about that name.
-fn with_name_position(error: Error, handle: &StatementHandle) -> Error {
-    let place =
-        error.subject().and_then(|name| stevedore_parser::script::position_of_name(&handle.sql, name));
-    let error = with_quoting_hint(error, &handle.sql);
-    match place {
-        Some(place) => error.at(place.line, place.column),
-        None => error,
-    }
-}
-
-/// An unknown column in `name = "Ada"` was probably meant to be a string.
-fn with_quoting_hint(error: Error, sql: &str) -> Error {
-    let name = error.subject().filter(|_| error.kind() == stevedore_types::ErrorKind::NotFound);
-    let Some(spelled) = name.and_then(|name| stevedore_parser::script::double_quoted_operand(sql, name))
-    else {
-        return error;
-    };
-    let more = error.hint_text().map(|hint| format!("; {hint}")).unwrap_or_default();
-    error.hint(format!("double quotes enclose names: for a string, write {}{more}", quote::literal(&spelled)))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use stevedore_bind::change_table;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::Statement;
 use stevedore_parser::session::Session;
@@ -36,7 +37,7 @@ impl Engine {
             return Err(error);
         }
         entry.is_statement();
-        let statement = match statement {
+        let mut statement = match statement {
             Statement::WithSettings { settings, statement } => {
                 let names_identity = settings.iter().any(|(name, _)| name == IDENTIFY_AS);
                 for (name, value) in settings {
@@ -62,6 +63,7 @@ impl Engine {
                 })?;
             }
         }
+        change_table::resolve(&self.replica, &handle, &mut statement).await?;
         let mut statement = self.access.authorized(&mut handle, statement, entry).await?;
         let state = self.replica.local();
         stevedore_parser::view::expand(&mut statement, &|name| {

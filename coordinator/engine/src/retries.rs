@@ -19,6 +19,7 @@ use crate::session::handle::{StatementHandle, age_ms};
 use crate::statement_results::key_of;
 use crate::statements::create_or_alter::CreateOrAlter;
 use crate::statements::keyed::KeyedStatements;
+use crate::statements::keyed_names::FollowUp;
 use crate::statements::vacuum;
 
 /// Whether the statement itself is at fault, so that its retries should fail in the same way.
@@ -84,6 +85,7 @@ impl Engine {
         first: CommandResult,
     ) -> Result<Execution> {
         let first = first.into_result()?;
+        Box::pin(FollowUp::resume(self, handle, statement)).await?;
         let expired =
             || Error::not_found(format!("statement {} has run, but its rows have expired", handle.id));
         match (statement, first) {
@@ -99,7 +101,10 @@ impl Engine {
                 vacuum::result(self.proposer.saved(handle).await?.ok_or_else(expired)?)
             }
             (Statement::DismissFiles(_), _) => self.dismissed_files(handle).await,
-            (Statement::AdoptFiles(_), _) => crate::statements::adopt::result(0),
+            (Statement::AdoptFiles(_) | Statement::AdoptIntoTable(_), _) => {
+                crate::statements::adopt::result(0)
+            }
+            (Statement::ReloadFiles(_), _) => Ok(crate::statements::copy::reload::result(Vec::new())),
             (Statement::Keyed(_), first) => KeyedStatements { engine: self, handle }.build(first).await,
             (Statement::CreateToken(create), first) => repeated_token(create, &first),
             // The first run may have been interrupted before it deleted the files.

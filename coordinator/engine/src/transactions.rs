@@ -73,6 +73,7 @@ async fn note_immediate(
 ) -> Result<()> {
     let truncated = match statement {
         Statement::Revert(_) | Statement::RevertDeliveries(..) => None,
+        Statement::ReloadFiles(reload) if !reload.dry_run => None,
         Statement::TruncateTable { table } => {
             let (database, name) = qualified(handle, table);
             let table = catalog::table(&*replica.local(), &database, &name)?;

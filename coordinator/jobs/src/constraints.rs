@@ -1,4 +1,4 @@
-//! Adds and drops CHECK constraints.
+//! Adds and drops CHECK constraints, and makes columns NOT NULL.
 //!
 //! A worker checks the existing rows while loads continue. The rows that arrive meanwhile are checked under the table's lock, and
 //! the constraint is committed only on a version that was checked. So a failed or interrupted statement leaves nothing behind.
@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
 use iceberg::spec::{TableMetadata, TableMetadataRef};
+use stevedore_cluster::replica::Replica;
 use stevedore_iceberg::row_lineage::explained_ranges;
 use stevedore_parser::ast::ConstraintChange;
 use stevedore_proto::v1;
@@ -29,6 +30,8 @@ use crate::planner::relations::relation;
 use crate::planner::spec::table_target;
 
 const RELATION: &str = "__rel_0";
+/// The feature level of workers that check existing rows for NULL.
+const NOT_NULL_LEVEL: u32 = 4;
 /// Each attempt on an external table reads all its rows.
 const MAX_EXTERNAL_ATTEMPTS: u32 = 5;
 
@@ -43,6 +46,11 @@ pub fn compile_request(metadata: &TableMetadata, name: &str) -> Result<v1::Query
     Ok(request(table_target(metadata, metadata.current_schema(), &[], name, &[])?))
 }
 
+/// Fails unless the cluster can make a column with rows NOT NULL.
+pub fn require_not_null_level(replica: &Replica) -> Result<()> {
+    replica.require_level(NOT_NULL_LEVEL, "NOT NULL for a column that has rows")
+}
+
 fn request(target: v1::TableTarget) -> v1::QuerySpec {
     let check = v1::CopyCheck { target: Some(target), ..Default::default() };
     v1::QuerySpec { check: Some(check), ..Default::default() }
@@ -51,7 +59,7 @@ fn request(target: v1::TableTarget) -> v1::QuerySpec {
 /// A change of a table that may add constraints.
 #[async_trait]
 pub trait CheckedChange: Sync {
-    /// Whether the table's rows must be checked.
+    /// Whether it adds CHECK constraints.
     fn adds_checks(&self) -> bool;
 
     /// `None` if there is nothing to change.
@@ -98,7 +106,8 @@ impl AlterConstraints<'_> {
             return self.run_external(table).await;
         }
         let mut commit = OwnCommit { alter: self, checked: None };
-        if self.change.adds_checks() && commit.plan_current().await?.is_some() {
+        commit.plan_current().await?;
+        if commit.checked.is_some() {
             self.wait_for_writers().await?;
             commit.plan_current().await?;
         }
@@ -142,7 +151,7 @@ impl AlterConstraints<'_> {
         let Some(mut pending) = self.plan_external(&committer, &table).await? else {
             return Ok(true);
         };
-        if self.change.adds_checks() {
+        if self.restricts_rows(base, &pending)? {
             pending = committer.with_fence(base, pending, context.replica.now_ms()).await?;
         }
         Ok(table.alter(pending).await?.is_ok())
@@ -157,7 +166,7 @@ impl AlterConstraints<'_> {
         // Loads reserve no field ids there.
         let (base, record) = (table.metadata(), Table { last_field_id: 0, ..self.table.clone() });
         let Some(pending) = self.change.plan(committer, &record, base).await? else { return Ok(None) };
-        if self.change.adds_checks() {
+        if self.restricts_rows(base, &pending)? {
             let (name, metadata) = (table.name.clone(), table.metadata_for_scan(None).await?);
             let rows = RelationTarget::ExternalTable { name, uuid: base.uuid(), metadata, snapshot_id: None };
             self.check_rows(base, &pending, rows).await?;
@@ -178,7 +187,16 @@ impl AlterConstraints<'_> {
         Ok(())
     }
 
-    /// Fails if one of the `rows` violates a constraint that `pending` adds.
+    /// Whether the table's rows must be checked.
+    fn restricts_rows(&self, base: &TableMetadata, pending: &PendingCommit) -> Result<bool> {
+        if self.change.adds_checks() {
+            return Ok(true);
+        }
+        let new = pending.apply(base, None)?.metadata;
+        Ok(!newly_required(base, &new).is_empty())
+    }
+
+    /// Fails if one of the `rows` violates a constraint or a NOT NULL that `pending` adds.
     async fn check_rows(
         &self,
         base: &TableMetadata,
@@ -190,8 +208,12 @@ impl AlterConstraints<'_> {
         target.properties.retain(|key, value| {
             !key.starts_with(checks::PREFIX) || base.properties().get(key) != Some(value)
         });
+        let required = newly_required(base, &new);
+        if !required.is_empty() {
+            require_not_null_level(&self.context.replica)?;
+        }
         let names: Vec<String>;
-        (target.field_ids, names) = columns_to_read(base, &target.properties)?.into_iter().unzip();
+        (target.field_ids, names) = columns_to_read(base, &target.properties, required)?.into_iter().unzip();
         let mut sql = format!("SELECT {} FROM \"{RELATION}\"", names.join(", "));
         if let RelationTarget::Stream { .. } = rows {
             sql += " WHERE \"change$action\" = 'INSERT'";
@@ -202,14 +224,27 @@ impl AlterConstraints<'_> {
     }
 }
 
-/// The ids and quoted names of the existing columns that constraints use. If all are new, any column gives the rows.
+/// The ids of the columns that become NOT NULL, unless the table has never had rows.
+fn newly_required(base: &TableMetadata, new: &TableMetadata) -> Vec<i32> {
+    if base.current_snapshot().is_none() {
+        return Vec::new();
+    }
+    let is_required = |id: &i32| new.current_schema().field_by_id(*id).is_some_and(|field| field.required);
+    let optional = base.current_schema().as_struct().fields().iter().filter(|field| !field.required);
+    optional.map(|field| field.id).filter(is_required).collect()
+}
+
+/// The ids and quoted names of the `required` columns, and of the existing ones that constraints use. If there are none, any
+/// column gives the rows.
 fn columns_to_read(
     base: &TableMetadata,
     properties: &HashMap<String, String>,
+    required: Vec<i32>,
 ) -> Result<BTreeMap<i32, String>> {
     let existing = base.current_schema().as_struct();
     let used = checks::stored(properties)?.into_iter().flat_map(|check| check.columns);
-    let mut fields: Vec<_> = used.filter_map(|column| existing.field_by_id(column.id)).collect();
+    let ids = used.map(|column| column.id).chain(required);
+    let mut fields: Vec<_> = ids.filter_map(|id| existing.field_by_id(id)).collect();
     if fields.is_empty() {
         fields.extend(existing.fields().first());
     }
@@ -233,7 +268,9 @@ impl OwnCommit<'_> {
         let base = TableVersion { metadata: context.committer.load(&location).await?, location };
         let planned = change.plan(&context.committer, &current, &base.metadata);
         let Some(pending) = planned.await? else { return Ok(None) };
-        if let Some(rows) = self.unchecked_rows(&base).filter(|_| change.adds_checks()) {
+        if self.alter.restricts_rows(&base.metadata, &pending)?
+            && let Some(rows) = self.unchecked_rows(&base)
+        {
             self.alter.check_rows(&base.metadata, &pending, rows).await?;
             self.checked = Some(base.metadata.clone());
         }

@@ -15,7 +15,8 @@ use stevedore_state::jobs::{JobKind, JobSpec};
 use stevedore_tables::committer::check_rewritable;
 use stevedore_tables::context::Context;
 use stevedore_tables::external::ExternalTable;
-use stevedore_types::ids::{JobId, StreamId};
+use stevedore_tables::new_table::NewTablePlan;
+use stevedore_types::ids::{JobId, StreamId, TableId};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
@@ -24,7 +25,7 @@ use crate::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, Relat
 use crate::planner::relations::query_source;
 use crate::planner::table_size::TableSize;
 
-/// Fewer new changes never cause a rebuild, which streams on the keyed table see as a replacement of all rows.
+/// Fewer new changes never cause a rebuild, which rewrites the whole keyed table.
 const MIN_ROWS_TO_REBUILD: u64 = 1_000_000;
 
 /// Which changes win. Columns are field ids of the change table.
@@ -42,6 +43,18 @@ impl KeyRules {
     fn plan(&self, mode: KeyedMode) -> KeyedPlan {
         let Self { keys, sequence, delete_when, with_ties, settings: _ } = self.clone();
         KeyedPlan { mode, keys, sequence, delete_when, with_ties }
+    }
+
+    fn job_plan(&self, mode: KeyedMode, query: QueryPlan, target: &TableMetadata, parts: u32) -> JobPlan {
+        let mutation = MutationPlan {
+            query,
+            target: TARGET.to_owned(),
+            base_snapshot: target.current_snapshot_id(),
+            parts,
+            insertions: None,
+            rewritten: Vec::new(),
+        };
+        JobPlan::Keyed(Box::new(mutation), Box::new(self.plan(mode)))
     }
 
     fn query(&self, relations: Vec<(&str, RelationTarget)>) -> QueryPlan {
@@ -166,15 +179,7 @@ impl KeyedTable<'_> {
             }
             _ => (JobKind::Merge, format!("ALTER TABLE {} REFRESH", self.name)),
         };
-        let mutation = MutationPlan {
-            query: self.rules.query(relations),
-            target: TARGET.to_owned(),
-            base_snapshot: target.current_snapshot_id(),
-            parts,
-            insertions: None,
-            rewritten: Vec::new(),
-        };
-        let plan = JobPlan::Keyed(Box::new(mutation), Box::new(self.rules.plan(mode)));
+        let plan = self.rules.job_plan(mode, self.rules.query(relations), target, parts);
         let plan = plan.store(job, context.stores.warehouse().store()).await?;
         Ok(JobSpec {
             table: Some(self.target.id),
@@ -185,6 +190,38 @@ impl KeyedTable<'_> {
             ..JobSpec::without_files(kind, statement, plan, self.group.clone())
         })
     }
+}
+
+/// The job that writes all winners to a table that its commit creates. The caller adds the statement.
+pub(crate) async fn build_job(
+    context: &Context,
+    job: JobId,
+    rules: KeyRules,
+    changes: &Table,
+    table: NewTablePlan,
+    group: WorkerGroup,
+) -> Result<JobSpec> {
+    let source = context.committer.load(&changes.metadata_location).await?;
+    let target = context.committer.load(&table.metadata_location).await?;
+    let table_name = format!("{}.{}", table.database, table.name);
+    let version = RelationTarget::Table {
+        // It has no id yet, and workers need none.
+        table: TableId(0),
+        metadata_location: table.metadata_location.clone(),
+        empty: false,
+        snapshot_id: None,
+    };
+    let relations = vec![(CHANGES, own_version(changes)), (TARGET, version)];
+    let query = QueryPlan { new_table: Some(table), ..rules.query(relations) };
+    let parts = TableSize::at(&source, None).parts(context.scheduling.slice_bytes);
+    let plan = rules.job_plan(KeyedMode::Rebuild, query, &target, parts);
+    let plan = plan.store(job, context.stores.warehouse().store()).await?;
+    Ok(JobSpec {
+        table_name,
+        schema_id: target.current_schema_id(),
+        spec_id: target.default_partition_spec_id(),
+        ..JobSpec::without_files(JobKind::CreateTableAs, String::new(), plan, group)
+    })
 }
 
 /// The job that deletes each sealed change that another sealed change beats. `sealed` is a condition on a numbered scan.

@@ -45,10 +45,11 @@ pub fn note_for_unknown_rows(view: &dyn ReadView, bound: &BoundPipe) -> Result<O
 /// ADOPT FILES. Without a time, it covers all files of the listing.
 pub fn of_files(pipe: &Pipe, before_ms: Option<UnixMillis>) -> Adoption {
     Adoption {
-        pipe: pipe.id,
+        pipe: Some(pipe.id),
         from: Vec::new(),
         before_ms: before_ms.unwrap_or(UnixMillis::MAX),
         is_strict: false,
+        through_commit: None,
     }
 }
 
@@ -81,16 +82,17 @@ pub async fn of_history(
         ));
     }
     Ok(Adoption {
-        pipe: pipe.id,
+        pipe: Some(pipe.id),
         from,
         before_ms: before_ms.unwrap_or(begun_ms(view, replica.clock(), &bound.table)?),
         is_strict: before_ms.is_none(),
+        through_commit: None,
     })
 }
 
 /// Whether every load of the histories had PURGE. Otherwise the next version of an adopted file may be a correction, which
 /// must not load as a new delivery.
-fn all_had_purge(view: &dyn ReadView, histories: &[LoadHistory]) -> Result<bool> {
+pub(crate) fn all_had_purge(view: &dyn ReadView, histories: &[LoadHistory]) -> Result<bool> {
     for history in histories {
         let Some(verdicts) = history.open(view)? else { continue };
         let ledger = verdicts.ledger();

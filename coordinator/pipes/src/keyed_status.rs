@@ -8,6 +8,7 @@ use stevedore_jobs::keyed::retention::Policy;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::keyed::{self, KeyedStatus, KeyedTable};
+use stevedore_state::problems;
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::seals::Seals;
 use stevedore_tables::context::Context;
@@ -73,6 +74,8 @@ pub struct KeyedReport {
     pub change_database: Option<String>,
     pub change_table: String,
     pub health: Health,
+    /// Another table has taken the name of its change table, and is in use.
+    pub is_left_behind: bool,
     pub sealed_through_ms: Option<UnixMillis>,
     /// Why CHANGE_RETENTION deletes no rows.
     pub retention_error: Option<String>,
@@ -103,6 +106,7 @@ impl KeyedReport {
                 retention_error = retention_error.map(|_| WITHHELD.to_owned());
             }
             let change_database = databases.iter().find(|database| database.id == changes.database);
+            let takeover = problems::change_table_takeover(view, &keyed)?;
             reports.push(Self {
                 database,
                 table,
@@ -110,6 +114,7 @@ impl KeyedReport {
                 change_database: change_database.map(|database| database.name.clone()),
                 change_table: changes.name,
                 health,
+                is_left_behind: takeover.is_some_and(|takeover| takeover.is_in_use),
                 sealed_through_ms,
                 retention_error,
             });

@@ -31,6 +31,7 @@ mod routes;
 mod selection;
 pub mod settling;
 mod store_access;
+pub mod table_adoption;
 mod table_directories;
 mod transitions;
 mod warning_metrics;

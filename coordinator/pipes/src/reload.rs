@@ -1,12 +1,14 @@
 //! Recognizes files that are new to a table's ledger, although the table may have their rows: it was rebuilt or swapped, or the
 //! files have a new address. A pipe stops before it loads such a file, until its owner decides with ALTER PIPE … ADOPT.
 
+use stevedore_jobs::planner::copied_files::CopiedFiles;
 use stevedore_jobs::planner::source_ledger::SourceLedger;
 use stevedore_jobs::webhooks::timestamp;
 use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{LoadHistory, Verdicts, VersionStatus};
 use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{self, EarlierTarget, Pipe};
+use stevedore_state::rebuilds;
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::clock::{Clock, UnixMillis};
@@ -41,7 +43,8 @@ pub(crate) struct Reload {
     pub(crate) file: FileEntry,
     /// A predicate for the file.
     finding: String,
-    has_history: bool,
+    /// The statement to run if the table has its rows.
+    remedy: String,
     /// The table cannot have its rows.
     pub(crate) is_safe: bool,
     /// That will no longer be evident once the first files are loaded.
@@ -55,6 +58,14 @@ pub(crate) fn begun_ms(view: &dyn ReadView, clock: &dyn Clock, table: &Table) ->
         let (seconds, nanos) = time.to_unix();
         clock.to_clock_ms(seconds.cast_signed() * 1_000 + i64::from(nanos / 1_000_000))
     }))
+}
+
+/// Otherwise the batch reports `copied_rows`, so that the pipes of earlier releases keep running.
+fn stops_for_copied_rows(view: &dyn ReadView, bound: &BoundPipe) -> Result<bool> {
+    if bound.rules.is_strict() {
+        return Ok(bound.rules.on_warning.applies_to(&Code::COPIED_ROWS));
+    }
+    Ok(rebuilds::origins(view, &bound.table)?.is_swapped)
 }
 
 impl<'a> EarlierLoads<'a> {
@@ -73,7 +84,13 @@ impl<'a> EarlierLoads<'a> {
             begun_ms: clock.to_real_ms(begun_ms(view, clock, table)?),
             histories: Vec::new(),
         };
-        for EarlierTarget { history, last_load_ms } in pipes::earlier_targets(view, pipe)? {
+        let is_decided = rebuilds::origins(view, table)?.is_decided;
+        for EarlierTarget { mut history, last_load_ms } in pipes::earlier_targets(view, pipe)? {
+            // The table's own ledger has all that counts of other histories, but the files may have moved too.
+            if is_decided {
+                history.table = table.id;
+                history.generation = table.ledger_generation;
+            }
             let last_load_ms = last_load_ms.map(|ms| clock.to_real_ms(ms));
             // The stage's URL may have changed while the files stayed where they were.
             let in_place = LoadHistory { folder: scope.folder.clone(), ..history.clone() };
@@ -88,7 +105,7 @@ impl<'a> EarlierLoads<'a> {
         };
         // A new pipe has no earlier targets.
         for replaced in pipes::replaced_tables(view, table)? {
-            if earlier.histories.iter().all(|(history, _)| history.table == table.id) {
+            if !is_decided && earlier.histories.iter().all(|(history, _)| history.table == table.id) {
                 earlier.add(
                     LoadHistory {
                         table: replaced.id,
@@ -180,13 +197,19 @@ impl Reload {
             return Ok(None);
         }
         let (earlier, mut found) = (EarlierLoads::open(view, clock, pipe, bound)?, Vec::new());
+        let copied = CopiedFiles::open(view, clock, &bound.table, &bound.source, bound.on_change)?;
         for (history, evidence) in &earlier.histories {
-            for file in files {
+            for file in files.iter().filter(|file| !copied.is_decided(&file.path)) {
                 if earlier.was_loaded(history, evidence, file)?
                     && earlier.own.of(view, &file.path, &file.version)?.entry.loaded_by.is_none()
                 {
-                    let (is_own, has_history) =
-                        (earlier.is_of_own_ledger(history), !matches!(evidence, Evidence::Age(_)));
+                    let is_own = earlier.is_of_own_ledger(history);
+                    let adopted = match evidence {
+                        Evidence::Age(_) => "FILES BEFORE '<the time up to which it has all files>'",
+                        Evidence::Paths(_) | Evidence::Copies(_) => "HISTORY",
+                    };
+                    let remedy =
+                        format!("ALTER PIPE {} ADOPT {adopted}", stevedore_parser::quote::name(&pipe.name));
                     let finding = match evidence {
                         Evidence::Age(ms) => format!(
                             "may be in a load history that TRUNCATE or a restore has lost, which ended at about {}",
@@ -197,12 +220,38 @@ impl Reload {
                     };
                     let (is_safe, needs_decision) =
                         (earlier.lacks_rows_of(history)?, is_own || bound.is_external);
-                    found.push(Self { file: file.clone(), finding, has_history, is_safe, needs_decision });
+                    found.push(Self { file: file.clone(), finding, remedy, is_safe, needs_decision });
                     break;
                 }
             }
         }
+        if found.is_empty() && stops_for_copied_rows(view, bound)? {
+            return Self::among_copied(view, &copied, &earlier.own, files);
+        }
         Ok(found.into_iter().min_by_key(|reload| (reload.is_safe, !reload.needs_decision)))
+    }
+
+    /// Finds a file about which a COPY would warn.
+    fn among_copied(
+        view: &dyn ReadView,
+        copied: &CopiedFiles,
+        own: &Verdicts,
+        files: &[FileEntry],
+    ) -> Result<Option<Self>> {
+        for file in files {
+            if let Some(suspicion) = copied.suspect(view, file)?
+                && own.of(view, &file.path, &file.version)?.entry.loaded_by.is_none()
+            {
+                return Ok(Some(Self {
+                    file: file.clone(),
+                    finding: format!("was {}", suspicion.finding),
+                    remedy: suspicion.remedy.clone(),
+                    is_safe: false,
+                    needs_decision: false,
+                }));
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) fn warning(&self, pipe: &Pipe) -> Note {
@@ -215,15 +264,10 @@ impl Reload {
     pub(crate) fn reason(&self, pipe: &Pipe) -> String {
         format!(
             "the table already has rows, and the pipe would load files again: '{}' {}; if the table has the rows of \
-             those files, run ALTER PIPE {} ADOPT {}; to load them again, use ADOPT NOTHING",
+             those files, run {}; to load them again, use ADOPT NOTHING",
             pipe.scope.name_of(&self.file.path),
             self.finding,
-            stevedore_parser::quote::name(&pipe.name),
-            if self.has_history {
-                "HISTORY"
-            } else {
-                "FILES BEFORE '<the time up to which it has all files>'"
-            },
+            self.remedy,
         )
     }
 }

@@ -14,7 +14,7 @@ use crate::target::Target;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 
-/// How long a problem must last before webhooks are told. The list has it at once.
+/// How long a problem must last before it is sent to webhooks. The list has it at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Delay {
     /// Something has failed, and stays so.
@@ -81,7 +81,7 @@ pub(crate) struct Finding {
     pub(crate) occurrence: Option<u64>,
     pub(crate) delay: Delay,
     pub(crate) alerting: Alerting,
-    /// How many files have failed. A webhook hears of the problem again if that grows.
+    /// How many files have failed. The problem is sent to webhooks again if that number grows.
     pub(crate) failed_files: u64,
     /// Another open problem that causes this one.
     pub(crate) explained_by: Option<ProblemKey>,

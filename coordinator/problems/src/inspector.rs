@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
+use stevedore_state::keyed::KeyedTable;
 use stevedore_state::streams::Stream;
 use stevedore_state::view::ReadView;
+use stevedore_tables::context::Context;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TableId;
 
 #[derive(Debug, Clone, Default)]
 pub struct StreamBacklog {
@@ -21,6 +24,14 @@ pub struct StreamBacklog {
 pub trait Inspector: Send + Sync {
     /// Reads the metadata of the stream's table.
     async fn stream_backlog(&self, view: &dyn ReadView, stream: Stream) -> Result<StreamBacklog>;
+
+    /// The CREATE OR REPLACE that keeps the definition of a keyed table, but makes it follow `changes`.
+    async fn keyed_replacement(
+        &self,
+        context: &Context,
+        keyed: &KeyedTable,
+        changes: TableId,
+    ) -> Result<String>;
 
     /// The databases of the tables that statements change, whether or not these exist. If they change none, of those that they read.
     fn databases_of(

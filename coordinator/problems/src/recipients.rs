@@ -1,4 +1,4 @@
-//! Which problems each webhook is told about, and what it may see of them.
+//! Which problems each webhook receives, and what it may see of them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

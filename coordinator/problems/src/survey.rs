@@ -79,11 +79,12 @@ impl Surveyor {
                 false => Vec::new(),
             }
         };
-        let (coordinators, workers, backlogs, retention_errors) = tokio::join!(
+        let (coordinators, workers, backlogs, retention_errors, keyed_replacements) = tokio::join!(
             coordinators,
             timeout(WORKERS_TIMEOUT, self.context.directory.listed()),
             self.stream_backlogs(&*view, now_ms),
             self.retention_errors(&view),
+            self.keyed_replacements(&*view),
         );
         let hours = i64::from(coverage.warning_hours);
         let facts = Facts {
@@ -94,6 +95,7 @@ impl Surveyor {
             autoscaled: self.node_stats.queries.autoscaled(),
             backlogs: backlogs?,
             retention_errors: retention_errors?,
+            keyed_replacements: keyed_replacements?,
             view,
         };
         blocking(move || {
@@ -166,6 +168,23 @@ impl Surveyor {
         };
         timeout(METADATA_TIMEOUT, read_all).await.unwrap_or(Ok(()))?;
         Ok(errors)
+    }
+
+    async fn keyed_replacements(&self, view: &dyn ReadView) -> Result<HashMap<TableId, String>> {
+        let mut statements = HashMap::new();
+        for keyed in keyed::keyed_tables(view)? {
+            let takeover = problems::change_table_takeover(view, &keyed)?;
+            let Some(takeover) = takeover.filter(|takeover| takeover.is_in_use) else { continue };
+            if keyed::record(view, keyed.table)?.is_external() {
+                continue;
+            }
+            let rendered = self.inspector.keyed_replacement(&self.context, &keyed, takeover.table);
+            let Ok(rendered) = timeout(METADATA_TIMEOUT, rendered).await else { break };
+            if let Ok(statement) = rendered {
+                statements.insert(keyed.table, statement);
+            }
+        }
+        Ok(statements)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Decides from one survey to the next which problems open, close, or have lasted long enough to be announced. Pure logic.
 //!
-//! Only the waits are kept here, so a new leader merely waits again. What is open and who has been told is in the state.
+//! Only the waits are kept here, so a new leader merely waits again. The state has the open problems and their announcements.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -152,6 +152,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::Task(command) => scheduled_tasks::command::run(writes, command),
         Command::Transaction(command) => transactions::command::run(writes, command),
         Command::Session(command) => crate::sessions::run(writes, command),
+        Command::Rebuild(command) => crate::rebuilds::run(writes, command),
         Command::Problem(command) => crate::problems::run(writes, command),
         Command::AdmitTable { transaction, table } => {
             transactions::outside::admit_table(writes, *transaction, *table)

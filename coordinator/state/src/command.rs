@@ -61,6 +61,7 @@ use crate::members::MemberCommand;
 use crate::pipes::PipeCommand;
 use crate::problems::ProblemCommand;
 use crate::procedures::ProcedureCommand;
+use crate::rebuilds::RebuildCommand;
 use crate::sealing::SealingCommand;
 use crate::sessions::SessionCommand;
 use crate::statements::StatementCommand;
@@ -459,9 +460,12 @@ pub enum Command {
     /// What clients have set in their sessions.
     #[doc(hidden)]
     Session(SessionCommand),
-    /// Open problems, and what webhooks have been told about them.
+    /// Open problems, and their announcements to webhooks.
     #[doc(hidden)]
     Problem(ProblemCommand),
+    /// Where the rows of rebuilt tables are from, and swaps.
+    #[doc(hidden)]
+    Rebuild(RebuildCommand),
     /// The coordinators of the cluster.
     Member(MemberCommand),
     /// Users, roles, grants.
@@ -571,6 +575,7 @@ impl Command {
             Self::Transaction(command) => command.name(),
             Self::Session(command) => command.name(),
             Self::Problem(command) => command.name(),
+            Self::Rebuild(command) => command.name(),
             Self::AdmitTable { .. } => "admit_table",
             Self::NoteOutsideJob { .. } => "note_outside_job",
             Self::Member(command) => command.name(),
@@ -594,6 +599,7 @@ impl Command {
                 | Self::External(
                     ExternalCommand::CreateDatabase { .. }
                         | ExternalCommand::Commit { .. }
+                        | ExternalCommand::CommitWithWarnings { .. }
                         | ExternalCommand::Register(_)
                 )
                 | Self::CreateConnection { .. }

@@ -31,12 +31,13 @@ pub mod legacy;
 pub mod level;
 pub mod members;
 pub mod memory;
-pub mod overlay;
 pub mod pipes;
 #[doc(hidden)]
 pub mod problems;
 #[doc(hidden)]
 pub mod procedures;
+#[doc(hidden)]
+pub mod rebuilds;
 #[doc(hidden)]
 pub mod redefine;
 pub mod restore;
@@ -48,7 +49,6 @@ pub mod statements;
 pub mod streams;
 pub mod tasks;
 pub mod transactions;
-pub mod view;
 #[doc(hidden)]
 pub mod warnings;
 pub mod worker_groups;
@@ -62,6 +62,7 @@ pub use event::Event;
 pub use memory::MemoryState;
 pub use overlay::Overlay;
 pub use result::{ClaimOutcome, CommandResult, CommitOutcome, CommitSummary, TableCommitOutcome};
+pub use stevedore_records::{overlay, view};
 pub use view::{ReadView, WriteBatch};
 
 #[cfg(test)]

@@ -16,6 +16,9 @@ use crate::result::{CommandResult, TableCommitOutcome};
 use crate::streams::{self, Stream};
 use crate::write_set::{Outcome, WriteSet, refuse};
 
+/// The feature level at which the partitioning and the cluster key of a table can be changed.
+pub const LAYOUT_LEVEL: u32 = 4;
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Redefinition {
@@ -48,6 +51,15 @@ pub struct TableAttributes {
     pub options: BTreeMap<String, String>,
     /// Sets the options of a keyed table.
     pub keyed: Option<Command>,
+    /// The fields of its change table that a keyed table is now partitioned or clustered by. Needs [`LAYOUT_LEVEL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keyed_layout: Option<Vec<i32>>,
+}
+
+impl Redefinition {
+    pub(crate) fn sets_keyed_layout(&self) -> bool {
+        matches!(self, Self::Table { attributes, .. } if attributes.keyed_layout.is_some())
+    }
 }
 
 pub(crate) fn run(writes: &mut WriteSet<'_>, redefinition: &Redefinition) -> Outcome<CommandResult> {
@@ -82,13 +94,16 @@ fn commit(
     change: &TableChange,
     attributes: TableAttributes,
 ) -> Outcome<CommandResult> {
-    let TableAttributes { comment, options, keyed } = attributes;
+    let TableAttributes { comment, options, keyed, keyed_layout } = attributes;
     let result = tables::commit(writes, change)?;
     if let CommandResult::TableCommit(TableCommitOutcome::Committed { .. }) = result {
         let table = require(catalog::table_by_id(writes.view(), change.table)?)?;
         tables::put(writes, &Table { comment, options, ..table })?;
         if let Some(command) = keyed {
             apply::run(writes, &command)?;
+        }
+        if let Some(fields) = keyed_layout {
+            crate::keyed::set_layout(writes, change.table, fields)?;
         }
     }
     Ok(result)

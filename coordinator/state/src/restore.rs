@@ -225,6 +225,16 @@ pub fn rename_table(
     })
 }
 
+/// Exchanges the names of two tables that were swapped after the backup.
+#[doc(hidden)]
+pub fn exchange_names(view: &dyn ReadView, now_ms: UnixMillis, tables: [TableId; 2]) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| {
+        let first = require(writes.view(), tables[0])?;
+        let second = require(writes.view(), tables[1])?;
+        crate::rebuilds::exchange_names(writes, first, second)
+    })
+}
+
 /// Drops a table that was dropped after the backup.
 ///
 /// # Errors
@@ -491,6 +501,16 @@ pub fn put_keyed(
     offset: Option<i64>,
 ) -> Result<WriteBatch> {
     written(view, now_ms, |writes| keyed::restore(writes, table, offset))
+}
+
+#[doc(hidden)]
+pub fn put_base_folder(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    change_table: TableId,
+    base: &keyed::BaseFolder,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| keyed::restore_base_folder(writes, change_table, base))
 }
 
 #[doc(hidden)]

@@ -15,7 +15,7 @@ import pytest
 from pyiceberg.catalog import load_catalog
 from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.table import StaticTable
-from pyiceberg.transforms import BucketTransform
+from pyiceberg.transforms import BucketTransform, IdentityTransform
 from pyiceberg.types import LongType
 
 from operations import test_clouds
@@ -387,6 +387,74 @@ def test_partition_evolution(db, kind, engine):
     db.check(cities(1, 3, 3, 4, 5, 7))
     some = "SELECT * FROM t WHERE id IN (1, 5, 7) AND city <> 'c7'"
     assert sorted(engine.rows(some)) == db.rows(some) == cities(1, 5)
+
+
+@duckdb_and_spark
+def test_engines_read_a_table_that_is_repartitioned_and_clustered(db, engine):
+    create_table(db, 4, 1)
+    for layout, added in [("bucket(2, id)", 3), ("city, bucket(4, id)", 2), ("", 6), ("bucket(2, id)", 5)]:
+        db.rows(f"ALTER TABLE t SET PARTITION BY ({layout})")
+        db.copy(added)
+    specs = db.table().specs().values()
+    fields = [(field.field_id, field.name) for spec in specs for field in spec.fields]
+    assert sorted(fields) == [(1000, "id_bucket"), (1001, "city"), (1002, "id_bucket_")]
+    assert db.table().spec().spec_id == 1
+    db.rows("ALTER TABLE t CLUSTER BY (id)")
+    for _ in range(2):
+        db.check(cities(1, 2, 3, 4, 5, 6), engine)
+        assert sorted(engine.rows("SELECT * FROM t WHERE id IN (1, 2, 5) AND city <> 'c5'")) == cities(1, 2)
+        db.rows("OPTIMIZE TABLE t COMPACT")
+    assert {(task.file.spec_id, task.file.sort_order_id) for task in db.table().scan().plan_files()} == {(1, 1)}
+
+
+@engines("duckdb")
+def test_duckdb_inserts_into_a_clustered_table_only_with_a_setting(db, engine):
+    create_table(db, 1)
+    db.rows("ALTER TABLE t CLUSTER BY (id)")
+    with pytest.raises(RuntimeError, match="sorted iceberg table"):
+        engine.rows(f"INSERT INTO t {values(3, 2)}")
+    engine.rows("SET unsafe_iceberg_ignore_sort_order = true")
+    engine.rows(f"INSERT INTO t {values(3, 2)}")
+    engine.rows("SET unsafe_iceberg_ignore_sort_order = false")
+    db.check(cities(1, 2, 3), engine)
+
+
+def test_a_point_query_reads_one_small_row_group_of_a_clustered_table(db):
+    def data_file():
+        [task] = db.table().scan().plan_files()
+        return task.file
+
+    db.rows("CREATE TABLE t (id BIGINT, n BIGINT) CLUSTER BY (id) AUTO_OPTIMIZE = FALSE")
+    pq.write_table(pa.table({"id": [n * 48271 % 400009 for n in range(400_000)], "n": range(400_000)}), db.files / "a")
+    db.copy()
+    assert not any(task.file.sort_order_id for task in db.table().scan().plan_files())
+    db.rows("OPTIMIZE TABLE t COMPACT")
+    file = data_file()
+    footer = pq.read_metadata(file.file_path.removeprefix("file://"))
+    groups = [footer.row_group(index) for index in range(footer.num_row_groups)]
+    # That is under 1 % of 10 million rows.
+    assert max(group.num_rows for group in groups) < 100_000
+    [row] = run(db.connection, "EXPLAIN ANALYZE SELECT * FROM t WHERE id = 48271")
+    assert f"row_groups_pruned_statistics={len(groups)} total → 1 matched" in row["plan"]
+    db.rows("OPTIMIZE TABLE t COMPACT")
+    assert data_file().file_path == file.file_path
+
+
+def test_optimize_moves_no_files_after_another_engine_has_repartitioned(db):
+    create_table(db, 1, 2)
+    with db.table().update_spec() as spec:
+        spec.add_identity("city")
+    assert db.rows("OPTIMIZE TABLE t COMPACT") == [["write files together", 0, 0]]
+
+
+def test_a_definition_keeps_the_sort_order_of_another_engine(db):
+    create_table(db, 1)
+    with db.table().update_sort_order() as order:
+        order.asc("id", IdentityTransform())
+    [row] = run(db.connection, "CREATE OR ALTER TABLE t (id BIGINT, city VARCHAR) AUTO_OPTIMIZE = FALSE")
+    assert row["action"] == "unchanged"
+    db.rows("ALTER TABLE t DROP CLUSTER KEY")
+    assert db.table().sort_order().is_unsorted
 
 
 @engines("spark", "trino")

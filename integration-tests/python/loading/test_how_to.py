@@ -20,7 +20,7 @@ import guide_files
 import test_azblob
 from fake_gcs import FakeGcs
 from stevedore_server import Server, binary, run
-from test_docs import DOCS, run_page, statements
+from test_docs import DOCS, edits, run_page, statements
 
 HOW_TO = DOCS / "how-to"
 ORDERS = guide_files.orders(1, 10).encode()
@@ -294,3 +294,30 @@ def test_the_troubleshooting_page_quotes_existing_messages():
     source = product_source()
     patterns = {message: r'[^"\n]*'.join(map(re.escape, re.split(" ?… ?", message))) for message in messages}
     assert [message for message, pattern in patterns.items() if not re.search(pattern, source)] == []
+
+
+def test_backfill_while_the_pipe_loads_a_file_after_each_statement(connection, samples):
+    page = HOW_TO / "backfill.md"
+    [(_, script)] = edits(page, {"fs:///data/": f"fs://{samples}/"})
+    shell(script, {})
+    steps = [sql.replace("fs:///data/", f"fs://{samples}/") for _, sql, *_ in statements(page)]
+    ids = [1, 2, 3]
+    for id, sql in enumerate(steps, 100):
+        if "AUTO_INGEST" in sql:
+            sql = sql.replace("AUTO_INGEST = TRUE", "AUTO_INGEST = TRUE MAX_DELAY = 0") + " SETTLE_TIME = 0"
+        run(connection, sql)
+        if run(connection, "SHOW PIPES"):
+            (samples / "upload").write_text(f"id,day,amount,channel\n{id},2026-01-01,5.00,web\n")
+            (samples / "upload").rename(samples / f"sales/2026-{id}.csv")
+            wait_until(lambda id=id: count(connection, f"sales WHERE id = {id}"))
+            ids.append(id)
+    assert [row["id"] for row in run(connection, "SELECT id FROM sales ORDER BY id")] == ids
+    assert count(connection, "sales WHERE channel IS NULL OR tax IS NULL") == 0
+
+
+def test_change_retention_leaves_only_the_last_version_in_the_history_of_a_key(connection, samples):
+    run_page(connection, HOW_TO / "history-of-a-key.md", {"fs:///data/": f"fs://{samples}/"})
+    run(connection, "ALTER TABLE customers SET CHANGE_RETENTION = 1 SECOND")
+    wait_until(lambda: count(connection, "customer_changes") == 2)
+    assert run(connection, "SELECT city FROM customer_history") == [{"city": "Rome"}]
+    assert run_script(connection, example("history-of-a-key.md", "Get the state at a date", "sql", {})) == []

@@ -32,11 +32,9 @@ def test_later_loads_follow_the_definition(loads):
     assert loads.rows() == [(2, 2, "I"), (3, 5, "I")]
     loads.write({"3.csv": "ID,lsn,op\nA7,1,I\n"})
     error = loads.failed()
-    assert "drop the keyed table" in error
-    loads.sql("DROP TABLE t")
     loads.sql(error[error.index("ALTER TABLE") :])
-    loads.loaded("--sequence-by", "lsn", "--with-ties")
-    assert loads.rows() == [("3", 5, "I")]
+    loads.loaded()
+    assert loads.rows() == [("2", 2, "I"), ("3", 5, "I"), ("A7", 1, "I")]
 
 
 @pytest.mark.parametrize(
@@ -93,22 +91,29 @@ def test_uploads_are_not_ordered_by_directories_that_they_lose(loads, server, tm
 
 
 @pytest.mark.parametrize("is_uploaded", [False, True])
-def test_names_from_different_directories_are_refused(loads, tmp_path, is_uploaded):
+def test_files_from_different_directories_are_ordered_by_path_or_refused(loads, tmp_path, is_uploaded):
     loads.folder = tmp_path if is_uploaded else loads.folder
     loads.write({"01/31.csv": "id,v\n1,old\n", "02/01.csv": "id,v\n1,new\n", "01/32.csv": "id,v\n1,last\n"})
     loads.loaded("--key=id", path="01/31.csv")
-    assert "another directory" in loads.failed(path="02/01.csv")
+    if is_uploaded:
+        assert "another directory" in loads.failed(path="02/01.csv")
+    else:
+        loads.loaded(path="02/01.csv")
     loads.loaded(path="01")
-    assert loads.rows() == [(1, "last")]
+    assert loads.rows() == [(1, "last" if is_uploaded else "new")]
 
     loads.sql("TRUNCATE TABLE t_changes")
     loads.write({"y/day=1/b.csv": "id,v\n1,old\n", "y/day=2/a.csv": "id,v\n1,new\n"})
     loads.loaded(path="y/day=1")
-    if not is_uploaded:
-        assert "truncate the change table" in loads.failed(path="y/day=2")
-        loads.sql("TRUNCATE TABLE t_changes")
-    loads.loaded(path="y/day=2" if is_uploaded else "y")
+    loads.loaded(path="y/day=2")
     assert loads.rows() == [(1, "new")]
+
+
+def test_ties_of_uploads_from_different_directories_get_a_note(loads, server, tmp_path):
+    loads.folder = tmp_path
+    loads.write({"08/part-1.csv": "id,day\n1,1\n", "09/part-0.csv": "id,day\n1,1\n"})
+    loads.loaded("--key=id", "--sequence-by=day", path="08")
+    assert "without the directory" in server.load(tmp_path / "09", "--into", loads.table).stderr
 
 
 @pytest.mark.parametrize("rules", ["ON (id)", "WITH TIES"])
@@ -203,8 +208,7 @@ def test_a_strict_change_table_proposes_one_wider_type(loads):
     loads.loaded(*flags)
     loads.write({"2.csv": "id,day,n\n1,2,1.5\n"})
     error = loads.failed(*flags)
-    assert error.count("ALTER TABLE") == 1 and "drop any keyed table" in error
-    loads.sql("DROP TABLE t")
+    assert error.count("ALTER TABLE") == 1
     loads.sql(error[error.index("ALTER TABLE") :].splitlines()[0].split(";")[0])
     loads.loaded(*flags)
     assert loads.rows() == [(1, 2, 1.5)]

@@ -105,7 +105,8 @@ OBJECTS = [
         n DOUBLE DEFAULT 1 / 2,
         d DATE DEFAULT DATE '2020-01-02', v VARIANT DEFAULT parse_json('{"a": [1]}'):a[0], ts TIMESTAMP DEFAULT now(),
         p TUPLE("X y" INT, m MAP(VARCHAR, ARRAY(DECIMAL(5, 2)))), CONSTRAINT "C" CHECK (d IS NOT NULL OR n < 1))
-        PARTITION BY (bucket(4, "Id"), month(d)) WRITE_MODE = MERGE_ON_READ TARGET_FILE_SIZE = 1048576 COMMENT = 't'""",
+        PARTITION BY (bucket(4, "Id"), month(d)) CLUSTER BY ("Id", d)
+        WRITE_MODE = MERGE_ON_READ TARGET_FILE_SIZE = 1048576 COMMENT = 't'""",
         None,
     ),
     ("TABLE", "t", "(id INT NOT NULL)", "(id BIGINT NOT NULL, v VARCHAR)"),
@@ -159,11 +160,10 @@ def test_a_table_changes_in_one_commit_or_not_at_all(db):
     changed = "TABLE t (id BIGINT, v VARCHAR COMMENT 'v', n INT, CONSTRAINT c CHECK (id > {})) COMMENT = 't'"
     db.rejects(changed.format(1), "id = 1")
     db.rejects("TABLE t (id INT, w VARCHAR)", "DROP COLUMN v")
-    db.rejects("TABLE t (id VARCHAR, v VARCHAR)", "MODIFY COLUMN id VARCHAR")
     db.rejects("TABLE t (id SMALLINT, v VARCHAR)", "could lose values")
     db.rejects("TABLE t (id INT, n INT, v VARCHAR)", "column 'v' would move")
     db.rejects("TABLE t (id INT, v VARCHAR, n INT NOT NULL)", "existing rows")
-    db.rejects("TABLE t (id INT, v VARCHAR) PARTITION BY (v)", "PARTITION BY differs")
+    db.rejects("TABLE t (id INT, v VARCHAR) PARTITION BY (day(v))", "cannot be partitioned")
     assert db.show("TABLE t") == before
     assert db.deploy(changed.format(0)).splitlines() == [
         "modify column id BIGINT NULL",

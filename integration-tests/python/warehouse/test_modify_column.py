@@ -86,3 +86,16 @@ def test_concurrent_position_deletes_are_kept(leader, table, statement, pause, l
             assert table.iceberg().current_snapshot().summary["added-position-deletes"] == "2"
     result()
     assert ids(table)[1] == left
+
+
+def test_writers_that_began_before_not_null_cannot_commit_null(leader, table):
+    stale = table.iceberg()
+    with leader.connect() as connection:
+        run(connection, "BEGIN")
+        run(connection, f"INSERT INTO {table.name} VALUES (NULL, 0)")
+        table.sql("ALTER TABLE {t} ALTER COLUMN id SET NOT NULL")
+        with fails("column 'id' was made NOT NULL"):
+            run(connection, "COMMIT")
+    with pytest.raises(Exception, match="has NULL in column 'id'"):
+        stale.append(pa.table({"id": pa.array([None], pa.int64()), "v": [1]}))
+    assert ids(table) == (pa.int64(), [1, 2, 3, 4])

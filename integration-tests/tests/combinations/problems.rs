@@ -216,6 +216,27 @@ async fn a_swap_by_renaming_leaves_streams_and_keyed_tables_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stream_on_a_replaced_table_reports_its_lost_changes() {
+    let site = Site::start().await;
+    site.run("CREATE TABLE c (id INT NOT NULL, n INT NOT NULL)").await;
+    site.run("CREATE TABLE k FROM CHANGES c ON (id)").await;
+    site.run("CREATE STREAM changes ON TABLE k APPEND_ONLY = FALSE").await;
+    site.run("INSERT INTO c VALUES (1, 1)").await;
+    site.run("ALTER TABLE k REFRESH").await;
+    let refusal = site.try_run("CREATE OR ALTER TABLE k FROM CHANGES c ON (id, n)").await.unwrap_err();
+    assert_contains(refusal, "discards their unconsumed changes");
+    site.run("CREATE OR REPLACE TABLE k FROM CHANGES c ON (id, n)").await;
+    let problem =
+        site.run("SELECT cause, remedy FROM system.problems WHERE name = 'changes'").await.remove(0);
+    assert_contains(&problem["cause"], "its unconsumed changes are lost");
+    assert_contains(&problem["remedy"], "skips the lost changes");
+    let (_, first_rows) = problem["cause"].split_once("which are ").unwrap();
+    assert_eq!(site.run(first_rows).await[0]["id"], "1");
+    site.run(&problem["remedy"]).await;
+    assert_eq!(problems(&site).await, NONE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_deployment_that_stops_a_task_is_a_problem_until_someone_decides() {
     let site = Site::start().await;
     let create = "CREATE OR REPLACE TASK load SCHEDULE = 1 HOUR AS COPY INTO t FROM @s";

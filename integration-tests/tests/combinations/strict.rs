@@ -39,17 +39,37 @@ async fn a_correction_that_undoes_a_delete_is_held_alone() {
     site.put("a.csv", "id,v\n1,x\n2,x\n");
     site.pipe("ON_CHANGE = REPLACE").await;
     site.run("DELETE FROM t WHERE id = 2").await;
+    site.run("UPDATE t SET v = 'edited'").await;
     site.put("a.csv", "id,v\n1,y\n2,x\n");
     site.put("b.csv", "id,v\n3,x\n");
     site.settle().await;
     assert_eq!(site.ids().await, [1, 3]);
 
-    let remedy = "REVERT FILE 'a.csv' IN default.t FORGET";
+    let remedy = "REVERT FILE 'a.csv' IN default.t FORGET ON_UPDATED = DELETE";
     assert_contains(reason(&site).await, remedy);
     site.run(remedy).await;
     site.run("ALTER PIPE p RETRY").await;
     site.settle().await;
     assert_eq!(site.ids().await, [1, 2, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_problem_of_a_changed_file_names_the_choices_instead_of_a_retry() {
+    let site = strict_site().await;
+    site.put("a.csv", "id,v\n1,x\n");
+    site.pipe("").await;
+    site.put("a.csv", "id,v\n1,x\n2,x\n");
+    site.settle().await;
+    let query = "SELECT cause FROM system.problems WHERE code = 'files_failed' AND remedy IS NULL";
+    site.advance_until("the problem is listed", async || !site.run(query).await.is_empty()).await;
+
+    let problem = site.run(query).await.remove(0);
+    let dismiss = "ALTER PIPE p DISMISS FILES = ('a.csv')";
+    assert_contains(&problem["cause"], "set ON_CHANGE");
+    assert_contains(&problem["cause"], dismiss);
+    site.run(dismiss).await;
+    assert_eq!(site.pipe_files().await, ["a.csv: dismissed"]);
+    assert_eq!(site.ids().await, [1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

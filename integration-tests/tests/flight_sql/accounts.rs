@@ -61,6 +61,36 @@ pub(super) async fn with_ada() -> (TestInstance, Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn swap_needs_both_tables_and_leaves_privileges_with_the_names() {
+    const SWAP: &str = "ALTER TABLE live SWAP WITH draft";
+    let (instance, ada) = with_ada().await;
+    for sql in [
+        "CREATE USER bob IDENTIFIED BY 'some password'",
+        "CREATE USER eve IDENTIFIED BY 'some password'",
+        "CREATE TABLE live AS SELECT 1 AS n",
+        "CREATE TABLE draft AS SELECT 2 AS n",
+        "GRANT SELECT ON default.live TO USER eve",
+        "GRANT ALL ON default.live TO USER bob",
+        "GRANT OWNERSHIP ON default.draft TO USER bob",
+    ] {
+        rows(&ada, sql).await;
+    }
+    let bob = signed_in(instance.url(), "bob", "some password").await;
+    let eve = signed_in(instance.url(), "eve", "some password").await;
+    assert_eq!(refused(&bob, SWAP).await.kind(), ErrorKind::PermissionDenied);
+
+    rows(&ada, SWAP).await;
+    assert_eq!(rows(&eve, "SELECT n FROM live").await, ["2"]);
+    refused(&eve, "SELECT n FROM draft").await;
+    assert_eq!(rows(&bob, "SELECT n FROM draft").await, ["1"]);
+    refused(&bob, "GRANT INSERT ON default.live TO USER eve").await;
+
+    rows(&ada, "GRANT OWNERSHIP ON default.live TO USER bob").await;
+    rows(&bob, SWAP).await;
+    assert_eq!(rows(&eve, "SELECT n FROM live").await, ["1"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn from_the_first_user_on_every_door_wants_a_sign_in() {
     let http = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
     let instance = TestInstance::start_with(|config| config.http = Some(http)).await;

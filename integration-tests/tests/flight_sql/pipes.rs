@@ -38,6 +38,10 @@ async fn a_pipe_has_its_owners_privileges_and_shows_errors_only_to_monitors() {
     let audit = "SELECT objects FROM system.audit_log WHERE action = 'CREATE PIPE' LIMIT 1";
     assert_eq!(rows(&ada, audit).await, ["pipe p, table default.t, stage s"]);
 
+    fails(&bob, "ALTER PIPE p RELOAD", "needs INSERT and DELETE on table 'default.t'").await;
+    rows(&ada, "GRANT DELETE ON t TO bob").await;
+    assert!(rows(&bob, "ALTER PIPE p RELOAD DRY RUN").await.is_empty());
+
     assert!(rows(&eve, "SHOW PIPES").await.is_empty());
     rows(&eve, "DROP PIPE IF EXISTS p").await;
     rows(&bob, "GRANT OPERATE ON PIPE p TO eve").await;

@@ -30,13 +30,21 @@ pub enum Op {
     MergeOnRead,
     /// Applies to the whole history: a keyed table follows the table.
     Key(Keying),
+    /// From here on, REVERT and VERIFY FROM name the first keyed table, unless operations overlap.
+    NameKeyedTable,
     /// Refreshes the keyed tables.
     ApplyChanges,
     CompactKeyed,
+    /// Replaces the first keyed table with one that gains or loses its DELETE WHEN.
+    ReplaceKeyed,
+    /// Tries to replace it with one whose DELETE WHEN fails on every row.
+    ReplaceKeyedBadly,
     /// Drops the pipe and all keyed tables but the first, whose CHANGE_RETENTION then seals and prunes the loads so far.
     Seal,
     /// Validates a copy of every staged delivery, which must be a duplicate exactly if the delivery is loaded.
     SendCopies,
+    /// Validates a file with a NULL in the column `note`.
+    SendNull,
 
     Load(Route, Options),
     /// A COPY or an upload between BEGIN and ROLLBACK. It must change nothing.
@@ -52,6 +60,7 @@ pub enum Op {
     /// Dismisses all failed and skipped files. Takes effect only in a step of its own.
     Dismiss,
     Adopt(Adoption),
+    Reload(Reloading),
 
     /// Changes the rows seen so far whose id has this remainder, modulo 4.
     Change(Dml, u32),
@@ -70,6 +79,12 @@ pub enum Op {
     Rebuild,
     /// Likewise, by renaming.
     Swap,
+    /// Copies the rows to the table `spare`.
+    CopyToSpare,
+    /// SWAP WITH that table. Takes effect if there have been only loads since the copy.
+    SwapWith,
+    /// ALTER TABLE … ADOPT. Takes effect right after `Rebuild` or `Swap`.
+    AdoptOnTable(Adoption),
     /// Replaces the table with an empty one.
     Recreate,
     DropAndUndrop,
@@ -77,10 +92,22 @@ pub enum Op {
     AddColumn,
     /// One that all rows satisfy.
     AddConstraint,
+    /// Updates the rows in which `n` or `note` is NULL, as it is after a load.
+    FillNulls,
+    /// Forbids NULL in `note`, and gives later loads a default for it.
+    SetNotNull {
+        with_modify: bool,
+    },
+    DropNotNull,
     /// A type change that rewrites the data files.
     RewriteColumn,
     /// Promotes that column to BIGINT, or converts it back from VARCHAR.
     NumberColumn,
+    /// SET PARTITION BY with these fields.
+    Partition(String),
+    /// CLUSTER BY with these columns.
+    Cluster(String),
+    DropClusterKey,
     EnableEvolution,
     RecreateStage,
     /// Changes the definitions of all objects with CREATE OR ALTER, which must not affect any row.
@@ -112,6 +139,21 @@ impl Op {
                 | Self::SmallSlices
                 | Self::MergeOnRead
                 | Self::Key(_)
+                | Self::NameKeyedTable
+        )
+    }
+
+    /// Whether it changes only how the rows are stored, which streams must not show.
+    pub fn reorganizes(&self) -> bool {
+        matches!(
+            self,
+            Self::Compact
+                | Self::RewriteFiles
+                | Self::RewriteColumn
+                | Self::NumberColumn
+                | Self::Partition(_)
+                | Self::Cluster(_)
+                | Self::DropClusterKey
         )
     }
 
@@ -121,7 +163,7 @@ impl Op {
                 held.applies_changes() || others.iter().any(Self::applies_changes)
             }
             Self::Failing(.., op) => op.applies_changes(),
-            _ => *self == Self::ApplyChanges,
+            _ => matches!(self, Self::ApplyChanges | Self::ReplaceKeyed | Self::ReplaceKeyedBadly),
         }
     }
 }
@@ -220,6 +262,14 @@ pub enum Adoption {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Reloading {
+    All,
+    /// Only the files named `a.csv`.
+    Pattern,
+    DryRun,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub enum Request {
     List,
     Read,
@@ -246,6 +296,15 @@ impl Script {
             .iter()
             .filter_map(|op| if let Op::Key(keying) = op { Some(keying.clone()) } else { None })
             .collect()
+    }
+
+    /// Those after [`Op::ReplaceKeyed`].
+    pub fn replaced_keyings(&self) -> Vec<Keying> {
+        let mut keyings = self.keyings();
+        if let Some(first) = keyings.first_mut() {
+            first.deletes = !first.deletes;
+        }
+        keyings
     }
 
     pub fn parse(text: &str) -> Self {

@@ -3,12 +3,14 @@
 use stevedore_integration_tests::site::{STAGE, create_pipe};
 use uuid::Uuid;
 
-use super::operations::{Dml, Keying, Op, Opt, Options, Reversal, rescues, skips_deliveries};
+use super::operations::{
+    Adoption, Dml, Keying, Op, Opt, Options, Reloading, Reversal, rescues, skips_deliveries,
+};
 use super::oracle::Intent;
 
 /// `token` identifies one load of a row. Copies of the table keep it, and a second load gets another.
 const COLUMNS: &str = "(id INT CHECK (id >= 0), v VARCHAR, n INT CHECK (n::INT = 0), p TUPLE(a INT), \
-                       rest VARIANT, token VARCHAR DEFAULT uuid())";
+                       rest VARIANT, token VARCHAR DEFAULT uuid(), note VARCHAR)";
 
 const FORMAT: &str = "TYPE = CSV PARSE_HEADER = TRUE MISSING_FIELD_AS = FIELD_DEFAULT";
 
@@ -20,6 +22,8 @@ pub const START_STREAM: [&str; 2] = [
     "CREATE OR REPLACE STREAM changes ON TABLE t APPEND_ONLY = FALSE",
     "CREATE OR REPLACE TABLE mirror AS SELECT token, v, 1::INT AS weight FROM t",
 ];
+
+pub const PENDING_CHANGES: &str = "SELECT token, v, change$action FROM changes ORDER BY 1, 2, 3";
 
 pub const MERGE_ON_READ: [&str; 2] = [
     "ALTER TABLE t SET OPTIONS (WRITE_MODE = MERGE_ON_READ, DEFER_REWRITES = TRUE)",
@@ -61,14 +65,14 @@ pub fn copy(options: &Options) -> String {
     format!("COPY INTO t {source} {}", clauses.join(" "))
 }
 
-/// The statements of an operation that consists only of SQL, separated by semicolons.
-pub fn of(intent: &Intent) -> String {
+/// The statements of an operation that consists only of SQL, separated by semicolons. REVERT names `target`.
+pub fn of(intent: &Intent, target: &str) -> String {
     let rows = || {
         let tokens: String = intent.tokens.iter().map(|token| format!(", '{token}'")).collect();
         format!("token IN (''{tokens})")
     };
     let copy_of = |table: &str| {
-        format!("{COLUMNS} PARTITION BY (v) AS SELECT id, v, 0, NULL, rest, token FROM {table}")
+        format!("{COLUMNS} PARTITION BY (v) AS SELECT id, v, 0, NULL, rest, token, note FROM {table}")
     };
     let name = unique_name();
     match &intent.op {
@@ -85,6 +89,9 @@ pub fn of(intent: &Intent) -> String {
         Op::Retry => "ALTER PIPE p RETRY".into(),
         Op::Dismiss => "ALTER PIPE p DISMISS".into(),
         Op::Adopt(what) => format!("ALTER PIPE p ADOPT {}", format!("{what:?}").to_uppercase()),
+        Op::Reload(Reloading::All) => "ALTER PIPE p RELOAD".into(),
+        Op::Reload(Reloading::Pattern) => "ALTER PIPE p RELOAD PATTERN = '.*a[.]csv'".into(),
+        Op::Reload(Reloading::DryRun) => "ALTER PIPE p RELOAD DRY RUN".into(),
         Op::Change(Dml::Delete, _) => format!("DELETE FROM t WHERE {}", rows()),
         Op::Change(Dml::Update, _) => format!("UPDATE t SET v = 'updated' WHERE {}", rows()),
         Op::Change(Dml::Merge, _) => format!(
@@ -99,10 +106,10 @@ pub fn of(intent: &Intent) -> String {
         Op::Deduplicate => "INSERT OVERWRITE t SELECT DISTINCT * FROM t".into(),
         Op::Truncate => "TRUNCATE TABLE t".into(),
         Op::Revert(file, reversal) => match reversal {
-            Reversal::File => format!("REVERT FILE '{file}' IN t ON_UPDATED = DELETE"),
-            Reversal::Forget => format!("REVERT FILE '{file}' IN t FORGET ON_UPDATED = DELETE"),
-            Reversal::AllDeliveries => format!("REVERT FILE '{file}' IN t ALL DELIVERIES ON_UPDATED = DELETE"),
-            Reversal::Job => format!("REVERT JOB '{}' IN t ON_UPDATED = DELETE", intent.job.as_ref().unwrap()),
+            Reversal::File => format!("REVERT FILE '{file}' IN {target} ON_UPDATED = DELETE"),
+            Reversal::Forget => format!("REVERT FILE '{file}' IN {target} FORGET ON_UPDATED = DELETE"),
+            Reversal::AllDeliveries => format!("REVERT FILE '{file}' IN {target} ALL DELIVERIES ON_UPDATED = DELETE"),
+            Reversal::Job => format!("REVERT JOB '{}' IN {target} ON_UPDATED = DELETE", intent.job.as_ref().unwrap()),
         },
         Op::Compact => "OPTIMIZE TABLE t ALL".into(),
         Op::RewriteFiles => "OPTIMIZE TABLE t REWRITE".into(),
@@ -114,13 +121,29 @@ pub fn of(intent: &Intent) -> String {
             .into(),
         Op::Rebuild => format!("CREATE OR REPLACE TABLE t {}", copy_of("t")),
         Op::Swap => format!("CREATE TABLE fresh {}; RENAME TABLE t TO {name}; RENAME TABLE fresh TO t", copy_of("t")),
+        Op::CopyToSpare => format!("CREATE OR REPLACE TABLE spare {}", copy_of("t")),
+        Op::SwapWith => "ALTER TABLE t SWAP WITH spare".into(),
+        Op::AdoptOnTable(Adoption::History) => "ALTER TABLE t ADOPT HISTORY".into(),
+        Op::AdoptOnTable(Adoption::Files) => "ALTER TABLE t ADOPT FILES FROM @s".into(),
+        Op::AdoptOnTable(Adoption::Nothing) => "ALTER TABLE t ADOPT NOTHING".into(),
         Op::Recreate => create_table(),
         Op::DropAndUndrop => "DROP TABLE t; UNDROP TABLE t".into(),
         Op::RenameAndBack => format!("RENAME TABLE t TO {name}; RENAME TABLE {name} TO t"),
         Op::AddColumn => format!("ALTER TABLE t ADD COLUMN {name} INT"),
         Op::AddConstraint => format!("ALTER TABLE t ADD CHECK (v <> '{name}')"),
+        Op::FillNulls => "UPDATE t SET n = 0, note = 'filled' WHERE n IS NULL OR note IS NULL".into(),
+        Op::SetNotNull { with_modify: true } => "ALTER TABLE t MODIFY COLUMN note NOT NULL DEFAULT 'none'".into(),
+        Op::SetNotNull { with_modify: false } => {
+            "ALTER TABLE t MODIFY COLUMN note DEFAULT 'none'; ALTER TABLE t ALTER COLUMN note SET NOT NULL".into()
+        }
+        Op::DropNotNull => {
+            "ALTER TABLE t ALTER COLUMN note DROP NOT NULL; ALTER TABLE t MODIFY COLUMN note DEFAULT NULL".into()
+        }
         Op::RewriteColumn => "ALTER TABLE t MODIFY COLUMN n VARCHAR".into(),
         Op::NumberColumn => "ALTER TABLE t MODIFY COLUMN n BIGINT".into(),
+        Op::Partition(fields) => format!("ALTER TABLE t SET PARTITION BY ({fields})"),
+        Op::Cluster(columns) => format!("ALTER TABLE t CLUSTER BY ({columns})"),
+        Op::DropClusterKey => "ALTER TABLE t DROP CLUSTER KEY".into(),
         Op::EnableEvolution => "ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)".into(),
         Op::RecreateStage => format!("DROP STAGE s; {}", create_stage()),
         op => unreachable!("{op:?} is not a statement"),
@@ -155,8 +178,16 @@ pub fn create_keyed_table(keying: &Keying) -> String {
     )
 }
 
+pub fn replace_keyed_table(keying: &Keying) -> String {
+    create_keyed_table(keying).replacen("CREATE", "CREATE OR REPLACE", 1)
+}
+
+pub fn replace_keyed_table_badly(keying: &Keying) -> String {
+    replace_keyed_table(&Keying { deletes: true, ..keying.clone() }).replace("id % 3", "v::INT")
+}
+
 pub fn read(table: &str) -> String {
-    format!("SELECT *, source$job AS job FROM {table}")
+    format!("SELECT *, source$job AS job, source$file AS file, source$row AS record FROM {table}")
 }
 
 pub fn refresh(keying: &Keying) -> String {
@@ -170,7 +201,7 @@ pub fn create_formats(has_titles: bool, splits: bool) -> [String; 2] {
         .map(|(name, count)| format!("CREATE FILE FORMAT {name} {FORMAT} {members} {header} {count}"))
 }
 
-pub fn validate_copies(directory: &str) -> String {
+pub fn validate_files(directory: &str) -> String {
     format!(
         "COPY INTO t FROM 's3://{directory}' CONNECTION = (CONNECTION_NAME = 'lake') FILE_FORMAT = (FORMAT_NAME = 'feed') \
          ON_WARNING = SKIP_FILE (duplicate_content) VALIDATION_MODE = RETURN_ERRORS"

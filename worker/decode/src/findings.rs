@@ -29,6 +29,7 @@ pub(crate) enum Finding {
     CutNanoseconds,
     RoundedIntegers,
     RoundedFloats,
+    RoundedNumbers,
     GarbledUtf8,
     FieldsByPosition,
     WholeRecords,
@@ -58,6 +59,10 @@ impl Finding {
             Self::RoundedFloats => {
                 (Code::ROUNDED_FLOATS, "FLOAT has about 7 digits (DOUBLE has 15), so values were rounded in")
             }
+            Self::RoundedNumbers => (
+                Code::ROUNDED_NUMBERS,
+                "values had too many decimal places (LOSSLESS = TRUE rejects such rows), and lost them in",
+            ),
             Self::GarbledUtf8 => (Code::GARBLED_TEXT, "ENCODING garbled the text of UTF-8 files"),
             Self::FieldsByPosition => {
                 (Code::FIELDS_BY_POSITION, "no field name matched, so fields were loaded by position in")
@@ -255,7 +260,7 @@ impl Findings {
     pub(crate) fn add_unskipped_footer(&self, line: &str, option: &str) {
         self.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, option, format!(
                 "the line '{line}' at the end of a file was read as a row; if it is a footer, use {option} and \
-                 load again with FORCE = TRUE ON_CHANGE = REPLACE")));
+                 load again with FORCE = TRUE ON_CHANGE = REPLACE (in a pipe, with ALTER PIPE … RELOAD)")));
     }
 
     pub(crate) fn set_footer(&self, footer: Vec<u8>) {

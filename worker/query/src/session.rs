@@ -149,6 +149,7 @@ impl PlannedQuery {
         let expr = keys(self.plan.schema())?;
         if !expr.is_empty() {
             self.plan = LogicalPlan::Sort(Sort { expr, input: Arc::new(self.plan), fetch: None });
+            self.state.config_mut().options_mut().execution.batch_size = batch_rows::COMPACTION_SORT_ROWS;
         }
         Ok(self)
     }

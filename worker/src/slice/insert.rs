@@ -16,6 +16,7 @@ use stevedore_decode::cast::{CastContext, check_field};
 use stevedore_decode::errors::null_value;
 use stevedore_decode::spec::CastOptions;
 use stevedore_files::write::BatchSink;
+use stevedore_iceberg::converted_fields::lossy_property;
 use stevedore_proto::v1::{QuerySpec, TableTarget};
 use stevedore_query::QueryEngine;
 use stevedore_query::planning::values::cast_to_columns;
@@ -23,6 +24,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use super::conversion_error::RejectedValue;
 use super::{SliceCounters, SliceFailure, SliceRunner};
 use crate::transform::{Checks, DefaultValue};
 
@@ -105,6 +107,8 @@ pub(super) struct Insert {
     formats: Vec<Option<FieldFormat>>,
     schema: SchemaRef,
     cast: CastOptions,
+    /// The ids of the columns that [`Self::lossless`] does not apply to.
+    lossy_fields: Vec<i32>,
     checks: Checks,
     /// The name of the rows' source in error messages.
     rows_of: &'static str,
@@ -168,6 +172,7 @@ impl Insert {
             formats: Vec::new(),
             schema: table.to_arrow(),
             cast,
+            lossy_fields: Vec::new(),
             checks: Checks::default(),
             rows_of,
         })
@@ -181,10 +186,17 @@ impl Insert {
         Self { checks, ..self }
     }
 
-    /// Also rejects values that a cast would round.
+    /// Also rejects values that a cast would round, and explains rejected values as those of a type change.
     pub(super) fn lossless(mut self) -> Self {
         self.cast.lossless = true;
         self
+    }
+
+    /// Exempts the columns that ALTER TABLE converts with USING from [`Self::lossless`].
+    pub(super) fn with_lossy_fields(self, target: &TableTarget) -> Self {
+        let ids = self.columns.iter().map(|(column, _)| column.id);
+        let lossy_fields = ids.filter(|id| target.properties.contains_key(&lossy_property(*id))).collect();
+        Self { lossy_fields, ..self }
     }
 
     /// The result column for each table column; `None` if any column gets its default.
@@ -233,16 +245,19 @@ impl Insert {
             ValueSource::Result(position) => {
                 let context = CastContext { column_number: position + 1, column_name: column.name.clone() };
                 let values = batch.column(*position);
-                let cast = cast_column(
-                    self.formats.get(*position).and_then(Option::as_ref),
-                    values,
-                    self.result.field(*position),
-                    &column.ty,
-                    &self.cast,
-                    &context,
-                )?;
+                let lossless = self.cast.lossless && !self.lossy_fields.contains(&column.id);
+                let options = CastOptions { lossless, ..self.cast.clone() };
+                let format = self.formats.get(*position).and_then(Option::as_ref);
+                let field = self.result.field(*position);
+                let cast = cast_column(format, values, field, &column.ty, &options, &context)?;
                 if let Some((row, fault)) = cast.rejects.into_iter().next() {
-                    return Err(bad_row(row, fault.to_string()));
+                    if !self.cast.lossless {
+                        return Err(bad_row(row, fault.to_string()));
+                    }
+                    let value = values.slice(row, 1);
+                    let rejected =
+                        RejectedValue { value, field, format, column, options: &options, context: &context };
+                    return Err(self.in_row(rejected.explain(fault)?, first, row));
                 }
                 (position + 1, cast.values)
             }

@@ -11,6 +11,7 @@
 mod advice;
 mod check;
 mod constraints;
+mod conversion_error;
 mod copy;
 mod errors;
 mod filtered_files;

@@ -50,10 +50,12 @@ pub(super) struct Mutated {
     pub(super) deleted: u64,
 }
 
-/// Whether the new files can have rows from old ones. A rebuilt keyed table has only new rows.
+/// Whether the new files can have rows from old ones. A rebuilt keyed table without streams has only new rows.
 pub(super) fn needs_lineage(source: &MutationSource) -> bool {
-    let keyed = source.changes.as_ref().and_then(|query| query.keyed.as_ref());
-    keyed.is_none_or(|keyed| keyed.mode() != KeyedMode::Rebuild)
+    source.changes.as_ref().is_none_or(|query| {
+        let is_rebuild = query.keyed.as_ref().is_some_and(|keyed| keyed.mode() == KeyedMode::Rebuild);
+        !is_rebuild || keyed::keeps_lineage(query)
+    })
 }
 
 /// The scan of the table being modified.

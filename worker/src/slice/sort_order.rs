@@ -11,6 +11,12 @@ use stevedore_compute::error::to_datafusion;
 use stevedore_files::write::{TransformedField, to_storage};
 use stevedore_types::Result;
 
+/// The id that marks data files as sorted. `None` if the table has no sort order.
+pub(super) fn id(table: &TableMetadata) -> Option<i32> {
+    let order = table.default_sort_order();
+    i32::try_from(order.order_id).ok().filter(|_| !order.is_unsorted())
+}
+
 /// The sort keys for rows that start with the table's columns. Empty if the table has no sort order.
 ///
 /// # Errors

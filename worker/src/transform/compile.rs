@@ -91,8 +91,13 @@ impl Transform {
         compiled.spec.column_casts = compiled.decoded_for.iter().map(cast_of).collect();
         compiled.spec.findings.clone_from(&rules.findings);
         compiled.spec.contract = Arc::clone(contract);
-        Arc::make_mut(&mut compiled.spec.selection).has_fixed_columns |=
-            targets.len() < request.table.columns.len();
+        let selection = Arc::make_mut(&mut compiled.spec.selection);
+        selection.has_fixed_columns |= targets.len() < request.table.columns.len();
+        for source in &compiled.sources {
+            if let OutputSource::Expression { direct: Some(column), .. } = source {
+                selection.stored_as_decoded.insert(*column);
+            }
+        }
         compiled.spec.keeps_faults = true;
         let mut sources: HashMap<i32, (usize, OutputSource)> = targets
             .iter()

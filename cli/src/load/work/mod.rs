@@ -356,7 +356,6 @@ impl<'a> Work<'a> {
                     known,
                     files,
                     format: &plan.format,
-                    has_keyed_table: self.keyed.is_some(),
                 };
                 let hint = self.unless_interrupted(async { Ok(widening.hint(&error).await) }).await;
                 Err(hint.ok().flatten().into_iter().fold(error, Error::hint))

@@ -8,8 +8,9 @@ use std::collections::HashSet;
 use futures::FutureExt;
 use iceberg::io::{FileIO, OutputFile};
 use iceberg::spec::{
-    DataFile, FormatVersion, ManifestContentType, ManifestFile, ManifestMetadata, ManifestWriterBuilder,
-    NestedField, PartitionField, PartitionSpec, PrimitiveType, Schema, StructType, Transform, Type,
+    DataContentType, DataFile, FormatVersion, ManifestContentType, ManifestFile, ManifestMetadata,
+    ManifestWriterBuilder, NestedField, PartitionField, PartitionSpec, PrimitiveType, Schema, StructType,
+    Transform, Type,
 };
 use iceberg::{Error, ErrorKind, Result};
 use serde_json::{Value, json};
@@ -52,11 +53,18 @@ impl ManifestWriter {
     }
 
     /// Carries over an entry of another manifest, as an existing or a deleted file.
+    ///
+    /// A deleted data file loses its bounds. They are values of its rows, which would otherwise stay in the current snapshot
+    /// after the rows were erased.
     pub fn carry_over(&mut self, entry: &iceberg::spec::ManifestEntry, is_deleted: bool) -> Result<()> {
         let (Some(added_by), Some(sequence)) = (entry.snapshot_id(), entry.sequence_number()) else {
             return Err(invalid(format!("{} has no sequence number", entry.file_path())));
         };
-        let file = self.encodable(entry.data_file.clone())?;
+        let mut file = self.encodable(entry.data_file.clone())?;
+        if is_deleted && file.content_type() == DataContentType::Data {
+            let spec_id = self.header.partition_spec.spec_id();
+            file = data_file_json::without_bounds(&file, spec_id).map_err(|e| invalid(e.to_string()))?;
+        }
         let file_sequence = entry.file_sequence_number.or(Some(sequence));
         match is_deleted {
             true => self.encoder.add_delete_file(file, sequence, file_sequence),

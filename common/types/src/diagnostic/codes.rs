@@ -63,10 +63,12 @@ impl Code {
     pub const SKIPPED_NAME: Self = Self::new("skipped_name");
     pub const NOT_READY: Self = Self::new("not_ready");
     pub const POSSIBLE_DUPLICATE: Self = Self::new("possible_duplicate");
+    pub const COPIED_ROWS: Self = Self::new("copied_rows");
     pub const NOW_EMPTY: Self = Self::new("now_empty");
     pub const PREFIX_MATCH: Self = Self::new("prefix_match");
     pub const MANIFEST: Self = Self::new("manifest");
     pub const REPLACED_ROWS: Self = Self::new("replaced_rows");
+    pub const EARLIER_DEFINITION: Self = Self::new("earlier_definition");
     pub const APPEND_ONLY_STREAM: Self = Self::new("append_only_stream");
     pub const ROLLED_BACK: Self = Self::new("rolled_back");
     pub const OUTSIDE_TRANSACTION: Self = Self::new("outside_transaction");
@@ -91,6 +93,7 @@ impl Code {
     pub const JOINED_ROWS: Self = Self::new("joined_rows");
     pub const LOST_PRECISION: Self = Self::new("lost_precision");
     pub const ROUNDED_FLOATS: Self = Self::new("rounded_floats");
+    pub const ROUNDED_NUMBERS: Self = Self::new("rounded_numbers");
     pub const GARBLED_TEXT: Self = Self::new("garbled_text");
     pub const CELL_VALUES: Self = Self::new("cell_values");
     pub const EMPTY_FILE: Self = Self::new("empty_file");
@@ -115,10 +118,14 @@ impl Code {
     pub const UNDONE_DELETE: Self = Self::new("undone_delete");
     pub const UNRELATED_CORRECTION: Self = Self::new("unrelated_correction");
     pub const OUTDATED_CHANGES: Self = Self::new("outdated_changes");
+    pub const LOST_SOURCES: Self = Self::new("lost_sources");
+    pub const CHANGE_TABLE: Self = Self::new("change_table");
+    pub const STALE_KEYED_TABLE: Self = Self::new("stale_keyed_table");
     pub const SIMILAR_TABLE: Self = Self::new("similar_table");
 
     // Notes of CREATE OR REPLACE and DROP.
     pub const DISCARDED_STATE: Self = Self::new("discarded_state");
+    pub const OUTDATED_COPY: Self = Self::new("outdated_copy");
     pub const OTHER_DATABASE: Self = Self::new("other_database");
     pub const OBJECT_IN_USE: Self = Self::new("object_in_use");
 
@@ -128,6 +135,7 @@ impl Code {
     pub const STREAM_CONSUMED_TWICE: Self = Self::new("stream_consumed_twice");
     pub const OTHER_OVERLOAD: Self = Self::new("other_overload");
     pub const BROKEN_DEPENDENT: Self = Self::new("broken_dependent");
+    pub const SHIFTED_COLUMNS: Self = Self::new("shifted_columns");
     pub const PARTIAL_HISTORY: Self = Self::new("partial_history");
 
     // Notes of format detection.

@@ -37,6 +37,7 @@ const WARNINGS: &[Code] = &[
 
 /// So that the loads of earlier releases keep running, these stop a load only if its table is strict or ON_WARNING names them.
 const OF_LEVEL_4: &[Code] = &[
+    Code::COPIED_ROWS,
     Code::INVENTED_VALUES,
     Code::MISPLACED_FIELDS,
     Code::MISSING_SELECTED_FIELDS,
@@ -44,6 +45,7 @@ const OF_LEVEL_4: &[Code] = &[
     Code::PROBABLE_RENAME,
     Code::REWRITTEN_DELIVERY,
     Code::ROUNDED_FLOATS,
+    Code::ROUNDED_NUMBERS,
     Code::SHORT_ROWS,
     Code::TEXT_COMPARISON,
     Code::UNCALCULATED_FORMULAS,
@@ -94,6 +96,8 @@ const INFORMATION: &[Code] = &[
 
 /// Information about a statement as a whole. It includes guesses of format detection whose losses the readers report.
 const OTHER_INFORMATION: &[Code] = &[
+    Code::CHANGE_TABLE,
+    Code::EARLIER_DEFINITION,
     Code::EMPTY_EXPANSION,
     Code::EPOCH_UNIT,
     Code::FORMAT_GUESS,

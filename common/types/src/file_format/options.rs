@@ -26,7 +26,8 @@ impl FileFormat {
         }
         let kind = kind.ok_or_else(|| {
             let kinds: Vec<&str> = FormatKind::ALL.iter().map(|kind| kind.as_str()).collect();
-            Error::invalid("a file format needs TYPE = …").hint(format!("allowed: {}", kinds.join(", ")))
+            Error::invalid("a file format needs TYPE = …")
+                .hint(format!("it inherits no options from a stage's format; allowed: {}", kinds.join(", ")))
         })?;
         let mut format = Self::defaults(kind);
         let mut given: Vec<(String, OptionValue)> = Vec::new();

@@ -12,7 +12,7 @@ use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use stevedore_jobs::maintenance::descriptions::Description;
-use stevedore_state::keyed::{self, KeyedTable};
+use stevedore_state::keyed::{self, BaseFolder, KeyedTable};
 use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{self, Pipe, PipeDefinition, PipeId};
 use stevedore_state::streams::{self, Stream};
@@ -76,17 +76,22 @@ pub(crate) struct KeyedState {
     pub(crate) offset: Option<i64>,
     /// The table's snapshot and schema at that offset.
     pub(crate) version: (Option<i64>, i32),
+    /// Of the change table. From feature level 4.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) base_folders: Vec<BaseFolder>,
 }
 
 impl KeyedState {
     fn of(view: &dyn ReadView, keyed: KeyedTable) -> Result<Self> {
         let table = keyed::record(view, keyed.table)?;
+        let changes = keyed::record(view, keyed.definition.change_table)?;
         Ok(Self {
             name: keyed::full_name(view, table.id)?,
             uuid: table.uuid,
-            change_uuid: keyed::record(view, keyed.definition.change_table)?.uuid,
+            change_uuid: changes.uuid,
             offset: keyed.offset(view)?,
             version: (table.snapshot_id, table.schema_id),
+            base_folders: keyed::base_folders(view, &changes)?,
             keyed,
         })
     }

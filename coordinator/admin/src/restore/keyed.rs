@@ -23,6 +23,11 @@ pub(super) fn restore(
     let mut detached = keyed::keyed_tables(&seed.view())?;
     for state in latest {
         let name = &state.name;
+        if let Some(change_table) = ids.get(&state.change_uuid) {
+            for base in &state.base_folders {
+                seed.write(&restore::put_base_folder(&seed.view(), now_ms, *change_table, base)?)?;
+            }
+        }
         let Some(keyed) = with_restored_ids(seed, state, ids)? else {
             warnings.push(format!(
                 "table '{name}': no longer refreshed, because it or its change table was not restored; create it again"

@@ -247,10 +247,26 @@ impl Tables<'_> {
                 }
             }
             if refused.len() == waiting.len() {
+                self.repeat_swaps(&refused, &mut notes)?;
                 return Ok(notes);
             }
             waiting = refused;
         }
+    }
+
+    /// Gives their names to tables that wait for each other, and removes their notes.
+    fn repeat_swaps(&self, waiting: &[&Known], notes: &mut BTreeMap<TableId, String>) -> Result<()> {
+        for known in waiting {
+            let Some(now) = &known.description else { continue };
+            let holder = catalog::table(&self.seed.view(), &now.database, &now.name)?;
+            let Some(holder) = holder.filter(|holder| notes.contains_key(&holder.id)) else { continue };
+            if holder.id != known.table.id {
+                let tables = [known.table.id, holder.id];
+                self.seed.write(&restore::exchange_names(&self.seed.view(), self.now_ms, tables)?)?;
+            }
+            notes.remove(&known.table.id);
+        }
+        Ok(())
     }
 
     fn rename(&self, known: &Known) -> Result<()> {

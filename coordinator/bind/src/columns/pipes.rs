@@ -63,6 +63,14 @@ pub const PIPE_FILES: Columns = &[
 pub const PIPE_STATUS: Columns = &[("status", Text)];
 pub const FILES_ADOPTED: Columns = &[("files_marked", UnsignedBigInt)];
 pub const FILES_DISMISSED: Columns = &[("files_dismissed", UnsignedBigInt), ("withheld_files", Text)];
+pub const FILES_RELOADED: Columns = &[
+    ("file", Text),
+    ("status", Text),
+    ("rows_before", UnsignedBigInt),
+    ("rows_after", UnsignedBigInt),
+    ("errors_seen", UnsignedBigInt),
+    ("detail", Text),
+];
 
 /// The columns of REFRESH and RETRY.
 pub const FILES_QUEUED: Columns = &[("files_queued", UnsignedBigInt)];

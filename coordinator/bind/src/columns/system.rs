@@ -1,6 +1,7 @@
 //! The tables of `system` and `information_schema`, and the columns of table functions.
 
 use stevedore_types::diagnostic::Code;
+use stevedore_types::spellings::Kind;
 use stevedore_types::{Error, Result};
 
 use super::pipes::{PIPE_FILES, PIPES};
@@ -381,10 +382,11 @@ pub fn columns_of(database: &str, name: &str) -> Result<Columns> {
         .find(|(of, known, _)| *of == database && *known == name)
         .map(|(_, _, columns)| *columns)
         .ok_or_else(|| {
-            Error::not_found(format!("table '{database}.{name}' does not exist"))
+            let error = Error::not_found(format!("table '{database}.{name}' does not exist"))
                 .diagnosed(Code::MISSING_TABLE)
                 .about(name)
-                .hint(format!("SHOW TABLES FROM {database} lists them"))
+                .hint(format!("SHOW TABLES FROM {database} lists them"));
+            Kind::Table.explain(&format!("{database}.{name}"), error)
         })
 }
 

@@ -57,7 +57,7 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<TableName>) -> 
         .filter(|(tab, _)| details.summary.is_some() || !matches!(*tab, "health" | "connect"))
         .filter(|(tab, _)| view.is_none() || matches!(*tab, "" | "rows"))
         // Files are loaded into the change table.
-        .filter(|(tab, _)| keyed.is_none() || !matches!(*tab, "files" | "loads" | "verify"));
+        .filter(|(tab, _)| keyed.is_none() || !matches!(*tab, "files" | "loads"));
     let content = html! {
         (own_problems_card(&own_problems))
         @if let Some(summary) = &details.summary {

@@ -12,16 +12,20 @@ use crate::html::url::url;
 use crate::html::widgets::{badge, card_with, number_cell, or_error, select_field, table, text_field};
 use crate::request::{Form, Path};
 use crate::resources::corrections::{Verification, Verify, is_difference};
-use crate::resources::stages;
 use crate::resources::tables::TableName;
+use crate::resources::{keyed_tables, stages};
 use crate::user::User;
 
 pub(super) async fn tab(user: &User, name: &TableName) -> Result<Markup> {
-    let (stage, path) = last_source(user, name).await?.unwrap_or_default();
+    let changes = change_table(user, name).await?;
+    let (stage, path) = last_source(user, changes.as_ref().unwrap_or(name)).await?.unwrap_or_default();
     let stages = stages::list(user).await?;
     let stages =
         stages.iter().map(|stage| stage.name.as_str()).chain(["~"]).map(|name| (name, format!("@{name}")));
     Ok(html! {
+        @if let Some(changes) = &changes {
+            p.muted { "The files are compared with the change table " (changes.database) "." (changes.table) "." }
+        }
         form.fields method="post" action=(url(&["tables", &name.database, &name.table, "verify"])) {
             (select_field("Stage", "stage", &stage, stages))
             (text_field("Path", "path", &path, "The whole stage"))
@@ -32,6 +36,14 @@ pub(super) async fn tab(user: &User, name: &TableName) -> Result<Markup> {
             p.muted { "VERIFY compares the files of a stage with the table's rows. It changes nothing." }
         }
     })
+}
+
+/// `None` unless the table is keyed.
+async fn change_table(user: &User, name: &TableName) -> Result<Option<TableName>> {
+    let all = keyed_tables::list(user).await?;
+    let keyed = all.into_iter().find(|keyed| keyed.is_named(&name.database, &name.table));
+    Ok(keyed
+        .and_then(|keyed| Some(TableName { database: keyed.change_database?, table: keyed.change_table })))
 }
 
 /// The stage and the path from which the table was last loaded.

@@ -2,7 +2,7 @@
 
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::Operation;
-use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode};
+use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode, Rewrite};
 use stevedore_jobs::maintenance::history;
 use stevedore_state::catalog::Table;
 use stevedore_tables::committer::Moment;
@@ -49,6 +49,10 @@ impl Listings {
         }
         if with_deletes > 0 {
             reasons.push(format!("{with_deletes} files can be rewritten without their deleted rows"));
+        }
+        let (misplaced, _) = Rewrite::of_misplaced(context, table).await?.size();
+        if misplaced > 0 {
+            reasons.push(format!("{misplaced} files can be repartitioned or sorted by OPTIMIZE TABLE"));
         }
         if expired > 0 {
             reasons.push(format!("{expired} snapshots are past their retention period"));

@@ -11,16 +11,19 @@ use super::external_catalogs::loaded_tables;
 use super::system_tables::all_tables;
 use crate::results::Value;
 
+const LEFT_BEHIND: &str = "it misses the changes of the table that has taken the name of its change table; SHOW PROBLEMS has the remedy";
+
 pub(super) fn keyed_row(report: KeyedReport) -> Vec<Value> {
     let (state, status, options) = (report.health.state(), report.health.status, report.keyed.options);
     let (last, num_rows) =
         (status.last_refresh, (!report.table.is_external()).then_some(report.table.num_rows));
+    let left_behind = report.is_left_behind.then(|| LEFT_BEHIND.to_owned());
     vec![
         report.database.into(),
         report.table.name.into(),
         state.into(),
         (report.health.lag_ms / 1_000).into(),
-        report.health.error.into(),
+        report.health.error.or(left_behind).into(),
         status.failure.map(|failure| failure.since_ms).into(),
         num_rows.into(),
         status.rows.inserted.into(),

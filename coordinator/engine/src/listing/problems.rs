@@ -6,13 +6,17 @@ use async_trait::async_trait;
 use stevedore_parser::ast::{Acknowledge, ObjectKind};
 use stevedore_problems::{Inspector, ObjectType, Problem, ProblemFilter, ProblemObject, StreamBacklog};
 use stevedore_state::accounts::Rights;
+use stevedore_state::keyed::KeyedTable;
 use stevedore_state::streams::{self, Stream};
 use stevedore_state::view::ReadView;
+use stevedore_tables::context::Context;
 use stevedore_types::Result;
+use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
 
 use super::Listings;
 use super::like::Like;
+use super::tables::replace_keyed_statement;
 use crate::access::{Need, On, needs_of_stored};
 use crate::columns::system::{PROBLEMS, PROBLEMS_ACKNOWLEDGED};
 use crate::execution::Execution;
@@ -85,6 +89,15 @@ impl Inspector for History {
             invalid_reason: Some(status.invalid_reason().to_owned()).filter(|reason| !reason.is_empty()),
             is_readable: status.behind.is_ok(),
         })
+    }
+
+    async fn keyed_replacement(
+        &self,
+        context: &Context,
+        keyed: &KeyedTable,
+        changes: TableId,
+    ) -> Result<String> {
+        replace_keyed_statement(context, keyed, changes).await
     }
 
     fn databases_of(

@@ -3,14 +3,18 @@
 use arrow::datatypes::Schema;
 use iceberg::spec::TableMetadata;
 use stevedore_definitions::settings_clause;
-use stevedore_definitions::tables::partition_fields;
+use stevedore_definitions::tables::layout_clauses;
+use stevedore_jobs::keyed::define;
 use stevedore_parser::variables::text_literal;
-use stevedore_parser::{ast, quote, stored_default};
+use stevedore_parser::{quote, stored_default};
 use stevedore_state::accounts::Identity;
-use stevedore_state::catalog::{self, quoted_name};
+use stevedore_state::catalog::{self, Table, quoted_name};
+use stevedore_state::keyed::KeyedTable;
 use stevedore_state::{keyed, streams};
 use stevedore_tables::committer::constraints;
+use stevedore_tables::context::Context;
 use stevedore_types::Result;
+use stevedore_types::ids::TableId;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::aliases::{self, Aliases};
 
@@ -61,38 +65,58 @@ fn column_list(metadata: &TableMetadata, schema: &TableSchema) -> Result<String>
     Ok(text)
 }
 
+/// Follows the columns, or the clauses that a keyed table has in their place.
+fn table_attributes(table: &Table, metadata: &TableMetadata) -> Result<String> {
+    let mut text = layout_clauses(metadata, &TableSchema::from_metadata(metadata)?.columns);
+    for (name, value) in &table.options {
+        text.push_str(&format!(" {name} = {}", text_literal(value)));
+    }
+    if !table.comment.is_empty() {
+        text.push_str(&format!(" COMMENT = {}", text_literal(&table.comment)));
+    }
+    Ok(text)
+}
+
+fn table_keyword(table: &Table) -> &'static str {
+    if table.transient { "TRANSIENT TABLE" } else { "TABLE" }
+}
+
+fn with_settings(keyed: &KeyedTable, statement: String) -> String {
+    match settings_clause(&keyed.definition.settings) {
+        Some(settings) => format!("{settings} {statement}"),
+        None => statement,
+    }
+}
+
+/// The statement that builds a keyed table again from another change table. It must not be external.
+pub(super) async fn replace_keyed_statement(
+    context: &Context,
+    keyed: &KeyedTable,
+    changes: TableId,
+) -> Result<String> {
+    let table = keyed::record(&*context.replica.local(), keyed.table)?;
+    let name = keyed::sql_name(&*context.replica.local(), keyed.table)?;
+    let metadata = context.committer.head(&table.metadata_location).await?;
+    let clauses = define::clauses(context, keyed, changes).await?;
+    let attributes = table_attributes(&table, &metadata)?;
+    let statement = format!("CREATE OR REPLACE {} {name} {clauses}{attributes}", table_keyword(&table));
+    Ok(with_settings(keyed, statement))
+}
+
 impl Listings {
     /// The CREATE TABLE statement that reproduces this table's definition.
     pub(crate) async fn create_statement(&self, table: &ResolvedTable) -> Result<String> {
+        let context = &self.tables.context;
         let metadata = self.tables.metadata_of(table).await?;
-        let schema = TableSchema::from_metadata(&metadata)?;
-        let mut text = format!(
-            "CREATE {}TABLE {} ",
-            if table.transient { "TRANSIENT " } else { "" },
-            quoted_name(&table.name)
-        );
-        let keyed = keyed::keyed_table(&*self.tables.context.replica.local(), table.id)?;
-        if let Some(settings) = keyed.as_ref().and_then(|keyed| settings_clause(&keyed.definition.settings)) {
-            text = format!("{settings} {text}");
-        }
-        text += &match keyed {
-            Some(keyed) => stevedore_jobs::keyed::define::clauses(&self.tables.context, &keyed).await?,
-            None => column_list(&metadata, &schema)?,
+        let start = format!("CREATE {} {}", table_keyword(table), quoted_name(&table.name));
+        let attributes = table_attributes(table, &metadata)?;
+        let keyed = keyed::keyed_table(&*context.replica.local(), table.id)?;
+        let Some(keyed) = keyed else {
+            let columns = column_list(&metadata, &TableSchema::from_metadata(&metadata)?)?;
+            return Ok(format!("{start} {columns}{attributes}"));
         };
-        let partitions: Vec<String> = partition_fields(&metadata, &schema.columns)
-            .into_iter()
-            .map(|field| ast::PartitionField { column: quoted_name(&field.column), ..field }.to_string())
-            .collect();
-        if !partitions.is_empty() {
-            text.push_str(&format!(" PARTITION BY ({})", partitions.join(", ")));
-        }
-        for (name, value) in &table.options {
-            text.push_str(&format!(" {name} = {}", text_literal(value)));
-        }
-        if !table.comment.is_empty() {
-            text.push_str(&format!(" COMMENT = {}", text_literal(&table.comment)));
-        }
-        Ok(text)
+        let clauses = define::clauses(context, &keyed, keyed.definition.change_table).await?;
+        Ok(with_settings(&keyed, format!("{start} {clauses}{attributes}")))
     }
 
     /// The names of all databases that a user can see, including virtual ones.

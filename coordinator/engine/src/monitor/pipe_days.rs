@@ -1,4 +1,4 @@
-//! What a pipe has loaded on each of the last days, and the files that it has been told to leave.
+//! What a pipe has loaded on each of the last days, and its dismissed files.
 
 use stevedore_state::accounts::{Identity, Object, Seen};
 use stevedore_state::pipes::{self, DayTotals};

@@ -142,24 +142,12 @@ impl Engine {
         spec: &v1::QuerySpec,
         relations: &[RelationPlan],
     ) -> Result<(SchemaRef, Vec<DataType>)> {
-        let (group, query) = (handle.group()?, new_query(handle));
-        let stopped = stopped(
-            self.replica.timer().clone(),
-            query.token.clone(),
-            statement_timeout::of(&handle.settings),
-        );
-        let listed = async {
-            tokio::time::sleep(LISTED_AFTER).await;
-            let _running = self.list_query(query);
-            std::future::pending().await
+        let group = handle.group()?;
+        let describe = async {
+            let described = self.workers.describe_with_parameters(&group, spec).await;
+            described.map_err(|e| about_empty(e, spec, relations))
         };
-        tokio::select! {
-            described = self.workers.describe_with_parameters(&group, spec) => {
-                described.map_err(|e| about_empty(e, spec, relations))
-            }
-            error = stopped => Err(error),
-            never = listed => never,
-        }
+        run_cancellable(self, handle, describe).await
     }
 
     /// Adds a query to SHOW PROCESSLIST.
@@ -276,6 +264,27 @@ pub(crate) struct Running {
 impl Drop for Running {
     fn drop(&mut self) {
         self.queries.remove(&self.key);
+    }
+}
+
+/// Runs a step that prepares a statement, until KILL or the timeout stops it. SHOW PROCESSLIST lists it if it takes long.
+pub(crate) async fn run_cancellable<T>(
+    engine: &Engine,
+    handle: &StatementHandle,
+    step: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let query = new_query(handle);
+    let timeout = statement_timeout::of(&handle.settings);
+    let stopped = stopped(engine.replica.timer().clone(), query.token.clone(), timeout);
+    let listed = async {
+        tokio::time::sleep(LISTED_AFTER).await;
+        let _running = engine.list_query(query);
+        std::future::pending().await
+    };
+    tokio::select! {
+        result = step => result,
+        error = stopped => Err(error),
+        never = listed => never,
     }
 }
 

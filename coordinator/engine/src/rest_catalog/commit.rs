@@ -11,7 +11,7 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_jobs::keyed::guards::check_foreign_commit;
 use stevedore_state::accounts::{Rights, Seen};
-use stevedore_state::catalog::external::COMMENT;
+use stevedore_state::catalog::external::{COMMENT, CommitWarning, WARNINGS_LEVEL};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::TableChangeKind;
 use stevedore_state::statements::{self};
@@ -22,6 +22,7 @@ use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operati
 use stevedore_tables::committer::{ExternalPlan, Reservations};
 use stevedore_tables::context::Context;
 use stevedore_tables::staging::Staging;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::checks;
@@ -133,7 +134,7 @@ impl CommitTables<'_> {
         if let Some(table) = &table {
             check_foreign_commit(view, table.id, &base.metadata, &plan)?;
         }
-        let ExternalPlan { pending, metadata, replaces, privileges } = plan;
+        let ExternalPlan { pending, metadata, replaces, privileges, lost_sources } = plan;
         replica.require_level(checks::level(metadata.properties()), "a CHECK constraint")?;
         let comment = metadata.properties().get(COMMENT);
         let is_new_comment = comment != base.metadata.properties().get(COMMENT);
@@ -149,12 +150,19 @@ impl CommitTables<'_> {
                 return Err(error);
             }
         }
+        let mut warning = None;
+        if let Some(lost) = lost_sources {
+            let message = lost.admit(&table.options)?;
+            if replica.level()? >= WARNINGS_LEVEL {
+                warning = Some(CommitWarning { table: table.id, code: Code::LOST_SOURCES, message });
+            }
+        }
         let kind = match replaces {
             true => TableChangeKind::Truncate,
             false => TableChangeKind::Alter { comment: is_new_comment.then_some(comment) },
         };
         let privileges = &privileges - &commit.declared_privileges();
-        Ok(Some(Planned { changes, table: ExternalTable::Changed { table, kind }, privileges }))
+        Ok(Some(Planned { changes, table: ExternalTable::Changed { table, kind, warning }, privileges }))
     }
 }
 

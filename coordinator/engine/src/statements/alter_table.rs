@@ -256,11 +256,6 @@ impl Engine {
         if table.external.is_some() {
             external_tables::check_options(&options)?;
         }
-        if options::is_strict(&options)
-            && stevedore_state::keyed::keyed_table(&*self.replica.local(), table.id)?.is_some()
-        {
-            return Err(super::keyed::strict_error());
-        }
         // Every option in the statement already applies to all tables.
         if options.is_empty() {
             return Ok(Execution::nothing());

@@ -11,6 +11,7 @@ use stevedore_types::Result;
 use stevedore_types::schema::checks::LEVEL;
 use stevedore_types::schema::{TableSchema, aliases};
 
+use super::modify_columns::authorize_null_check;
 use crate::core::Engine;
 use crate::execution::Execution;
 use crate::session::handle::StatementHandle;
@@ -33,6 +34,10 @@ impl Engine {
             stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
             if let ConstraintChange::AddColumn { column, .. } = change {
                 self.check_new_names(handle, &table, &[&column.name]).await?;
+            }
+            if let ConstraintChange::ModifyColumns { changes, .. } = change {
+                let metadata = self.tables.metadata_of(&table).await?;
+                authorize_null_check(self, handle, &metadata, changes).await?;
             }
             if !change.adds() && table.external.is_none() {
                 let base = self.tables.metadata_of(&table).await?;

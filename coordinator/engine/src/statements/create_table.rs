@@ -2,24 +2,23 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use iceberg::spec::Transform;
 use stevedore_cluster::proposal::Proposal;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::tables::partition_fields;
 use stevedore_jobs::planner::plan::{JobPlan, NewTablePlan};
-use stevedore_parser::ast::{CreateMode, CreateTable, PartitionTransform};
+use stevedore_parser::ast::{CreateMode, CreateTable};
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
+use stevedore_state::redefine::LAYOUT_LEVEL;
 use stevedore_state::{CommandResult, catalog};
 use stevedore_tables::committer;
-use stevedore_tables::committer::{Created, check_column_name, constraints, options};
+use stevedore_tables::committer::{Created, check_column_name, constraints, layout, options};
 use stevedore_tables::staging::table_location;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::{Column, TableSchema};
-use stevedore_types::spellings::missing_feature;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -35,40 +34,18 @@ use crate::query::query_plan;
 use crate::query::streams::consumed;
 use crate::session::handle::StatementHandle;
 
-fn transform_of(transform: PartitionTransform) -> Transform {
-    match transform {
-        PartitionTransform::Identity => Transform::Identity,
-        PartitionTransform::Year => Transform::Year,
-        PartitionTransform::Month => Transform::Month,
-        PartitionTransform::Day => Transform::Day,
-        PartitionTransform::Hour => Transform::Hour,
-        PartitionTransform::Bucket(n) => Transform::Bucket(n),
-        PartitionTransform::Truncate(n) => Transform::Truncate(n),
-    }
-}
-
 /// Validates a new table, and returns it without a location, and its options.
 pub(super) fn definition(
     create: &CreateTable,
     columns: Vec<Column>,
 ) -> Result<(committer::NewTable, BTreeMap<String, String>)> {
-    if !create.cluster_by.is_empty() {
-        return Err(missing_feature("CLUSTER BY"));
-    }
     if columns.is_empty() {
         return Err(Error::invalid("a table needs at least one column"));
     }
     for column in &columns {
         check_column_name(&column.name)?;
     }
-    let partition_by = create
-        .partition_by
-        .iter()
-        .map(|field| committer::PartitionField {
-            column: field.column.clone(),
-            transform: transform_of(field.transform),
-        })
-        .collect();
+    let partition_by = create.partition_by.iter().map(layout::partition_field).collect();
     let options = options::checked(&create.table_options())?;
     let new = committer::NewTable {
         location: String::new(),
@@ -77,6 +54,14 @@ pub(super) fn definition(
         properties: options::iceberg_properties(&options),
     };
     Ok((new, options))
+}
+
+/// The columns of CLUSTER BY, if the cluster supports it.
+pub(super) fn cluster_key(engine: &Engine, create: &CreateTable) -> Result<Vec<String>> {
+    if !create.cluster_by.is_empty() {
+        engine.replica.require_level(LAYOUT_LEVEL, "CLUSTER BY")?;
+    }
+    create.cluster_key()
 }
 
 /// Applies IF NOT EXISTS to the result of creating an external table.
@@ -109,7 +94,7 @@ impl Engine {
         let database = catalog::database(&*view, database)?.ok_or_else(|| no_database(database))?;
         new.location = table_location(&*view, self.stores.warehouse(), &database, &create.table.name)?;
         drop(view);
-        Ok((self.committer.create_table(&new).await?, options))
+        Ok((self.committer.create_clustered_table(&new, &cluster_key(self, create)?).await?, options))
     }
 
     pub(crate) async fn create_table(
@@ -133,7 +118,10 @@ impl Engine {
             None => None,
         };
         if let Some(name) = external {
-            alike.iter_mut().for_each(|alike| alike.options.retain(|(name, _)| !is_maintenance_option(name)));
+            if let Some(alike) = &mut alike {
+                alike.options.retain(|(name, _)| !is_maintenance_option(name));
+                alike.cluster_by.clear();
+            }
             let create = alike.as_ref().unwrap_or(create);
             unless_existing(
                 self.create_external_table(handle, name, create, create.columns.clone()).await,
@@ -183,6 +171,10 @@ impl Engine {
         let columns = TableSchema::from_metadata(&metadata)?.columns;
         let mut create = CreateTable {
             partition_by: partition_fields(&metadata, &columns),
+            cluster_by: layout::cluster_key(&metadata)
+                .iter()
+                .map(|name| catalog::quoted_name(name))
+                .collect(),
             columns: columns.iter().map(|column| Column { id: 0, ..column.clone() }).collect(),
             options: like.options.clone().into_iter().collect(),
             ..create.clone()

@@ -42,6 +42,9 @@ pub(super) fn check_definition(create: &CreateTable, options: &BTreeMap<String, 
     if create.mode == CreateMode::OrReplace {
         return Err(unsupported("CREATE OR REPLACE TABLE"));
     }
+    if !create.cluster_by.is_empty() {
+        return Err(unsupported("CLUSTER BY"));
+    }
     if create.transient {
         return Err(unsupported("CREATE TRANSIENT TABLE"));
     }

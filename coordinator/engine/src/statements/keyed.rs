@@ -1,26 +1,34 @@
 //! CREATE TABLE … FROM CHANGES, and ALTER TABLE and VERIFY of a keyed table.
 
-use stevedore_jobs::keyed::{define, guards, prepare_detach, refresh, verify};
+use stevedore_cluster::security::audit::Entry;
+use stevedore_jobs::keyed::{BuildRequest, define, guards, prepare_detach, refresh, verify};
 use stevedore_parser::ast::{CreateKeyed, CreateMode, CreateTable, KeyedAction, KeyedOption, KeyedStatement};
 use stevedore_pipes::keyed_status::redacted_refresh_error;
 use stevedore_state::accounts::Object;
+use stevedore_state::command::{NewTable, TableContents};
 use stevedore_state::keyed::{
-    self, KeyedCommand, KeyedDefinition, KeyedOptions, KeyedTable, KeyedTarget, RowCounts,
+    self, BUILD_LEVEL, KeyedBuild, KeyedCommand, KeyedDefinition, KeyedOptions, KeyedTable, KeyedTarget,
+    RowCounts,
 };
-use stevedore_state::{Command, CommandResult, catalog};
-use stevedore_tables::committer::options::{MERGE_ON_READ, STRICT, WRITE_MODE};
+use stevedore_state::{Command, CommandResult, catalog, jobs};
+use stevedore_tables::committer::options::{MERGE_ON_READ, WRITE_MODE};
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
 use super::constraints::Relay;
+use super::create_table::unless_existing;
 use super::pipes::kept_settings;
+use crate::access::{Need, Needs, On, sponsors};
 use crate::columns::statements::{REFRESH, VERIFY_KEYED};
 use crate::core::Engine;
 use crate::execution::Execution;
 use crate::external::external_name;
-use crate::names::qualified;
+use crate::jobs::{MAX_RUNS, job_of_run, recorded_text};
+use crate::names::{mode_flags, qualified};
 use crate::session::handle::StatementHandle;
+use crate::statement_results::key_of;
 
 pub(crate) struct KeyedStatements<'a> {
     pub(crate) engine: &'a Engine,
@@ -93,35 +101,107 @@ impl KeyedStatements<'_> {
         Ok(Some(keyed))
     }
 
+    /// Builds the table again if the columns of its change table change meanwhile.
     pub(super) async fn create(&self, create: &CreateKeyed) -> Result<Execution> {
+        let Self { engine, handle } = *self;
+        for run in 0..MAX_RUNS {
+            let job = job_of_run(handle.id, run);
+            let is_started = jobs::job(&*engine.replica.read().await?, job)?.is_some();
+            if !is_started && !self.start_create(create, job).await? {
+                return Ok(Execution::nothing());
+            }
+            match unless_existing(engine.job_result(job).await, &create.table) {
+                Ok(_) => break,
+                Err(error) if error.is_lost_race() && run + 1 < MAX_RUNS => {}
+                Err(error) => return Err(error),
+            }
+        }
+        // A restore finds the definition only there.
+        engine.replica.wait_for_checkpoint().await;
+        // Otherwise a retried CREATE OR ALTER would report the table as unchanged.
+        if let Err(error) = engine.proposer.record(key_of(handle), CommandResult::Done).await {
+            tracing::warn!(statement = %handle.id, %error, "the result of a statement was not recorded");
+        }
+        Ok(Execution::nothing())
+    }
+
+    /// Returns whether `job` builds the table. Otherwise the statement is complete.
+    async fn start_create(&self, create: &CreateKeyed, job: JobId) -> Result<bool> {
         let Self { engine, handle } = *self;
         let (view, (database, name)) = (engine.replica.read().await?, qualified(handle, &create.table.table));
         if create.table.mode == CreateMode::IfNotExists && catalog::table(&*view, &database, &name)?.is_some()
         {
-            return Ok(Execution::nothing());
+            return Ok(false);
         }
         let external = external_name(&*view, handle, &create.table.table)?;
         drop(view);
-        let BoundKeyed { table, definition, options, schema_id } = self.bind(create).await?;
-        engine.expect_workers(Some(options.warehouse.as_str())).await?;
+        let bound = self.bind(create).await?;
+        engine.expect_workers(Some(bound.options.warehouse.as_str())).await?;
+        let changes = keyed::record(&*engine.replica.local(), bound.definition.change_table)?;
+        if external.is_none() && changes.snapshot_id.is_some() && engine.replica.level()? >= BUILD_LEVEL {
+            self.require_privileges_again(create).await?;
+            self.start_build(bound, job).await?;
+            return Ok(true);
+        }
+        let BoundKeyed { table, definition, options, schema_id } = bound;
         let command =
             |target| Command::Keyed(KeyedCommand::Create { target, definition, options, schema_id });
-        if let Some(name) = external {
-            let Some(id) = self.create_external(name, &table).await? else { return Ok(Execution::nothing()) };
-            return self
-                .build(engine.proposer.propose_once(handle, command(KeyedTarget::Linked(id))).await?)
-                .await;
+        let created = match external {
+            Some(name) => {
+                let Some(id) = self.create_external(name, &table).await? else { return Ok(false) };
+                engine.proposer.propose_once(handle, command(KeyedTarget::Linked(id))).await?
+            }
+            None => {
+                engine.propose_table(handle, &table, |new| command(KeyedTarget::New(Box::new(new)))).await?
+            }
+        };
+        self.build(created).await?;
+        Ok(false)
+    }
+
+    /// The names may refer to other tables than when the statement was authorized.
+    async fn require_privileges_again(&self, create: &CreateKeyed) -> Result<()> {
+        let mut needs = Needs::default();
+        needs.relation(Privilege::Select, &create.changes);
+        needs.relation(Privilege::Alter, &create.changes);
+        if create.table.mode == CreateMode::OrReplace {
+            needs.0.push(Need::Replacing(Privilege::Drop, On::Relation(create.table.table.clone())));
         }
-        self.build(
-            engine.propose_table(handle, &table, |new| command(KeyedTarget::New(Box::new(new)))).await?,
-        )
-        .await
+        self.engine.access.require(self.handle, &needs, &mut Entry::default()).await?;
+        Ok(())
+    }
+
+    async fn start_build(&self, bound: BoundKeyed, job: JobId) -> Result<()> {
+        let Self { engine, handle } = *self;
+        let BoundKeyed { table: create, definition, options, schema_id } = bound;
+        let mut build =
+            KeyedBuild { definition: *definition, options, schema_id, offset: None, sponsors: Vec::new() };
+        let rights = engine.access.rights(&handle.who).await?;
+        let (database, name) = qualified(handle, &create.table);
+        let (if_not_exists, or_replace) = mode_flags(create.mode);
+        let (created, options) =
+            engine.write_new_table(handle, &create, &database, create.columns.clone()).await?;
+        let table = NewTable {
+            database,
+            name,
+            uuid: created.metadata.uuid(),
+            metadata_location: created.metadata_location.clone(),
+            schema_id: created.metadata.current_schema_id(),
+            spec_id: created.metadata.default_partition_spec_id(),
+            comment: create.comment.clone().unwrap_or_default(),
+            transient: create.transient,
+            options,
+            if_not_exists,
+            or_replace,
+            contents: TableContents::default(),
+        };
+        build.sponsors = sponsors::changes(&rights, &build.create_command(&table))?;
+        let statement = recorded_text(&handle.sql);
+        let request = BuildRequest { job, table, build, statement, asked_by: handle.asked_by.clone() };
+        request.start(&engine.context()).await
     }
 
     pub(super) async fn bind(&self, create: &CreateKeyed) -> Result<BoundKeyed> {
-        if create.table.is_enabled(STRICT) {
-            return Err(strict_error());
-        }
         let Self { engine, handle } = *self;
         let view = handle.state(&engine.replica).await?;
         let is_external = external_name(&*view, handle, &create.table.table)?.is_some();
@@ -191,9 +271,4 @@ impl KeyedStatements<'_> {
         let name = keyed::full_name(&**rights.view(), changes)?;
         Err(Error::denied(format!("{} has no {privilege} on the change table '{name}'", rights.shown())))
     }
-}
-
-pub(super) fn strict_error() -> Error {
-    Error::invalid("a keyed table loads no files, so it cannot be strict")
-        .hint("set STRICT = TRUE on its change table")
 }

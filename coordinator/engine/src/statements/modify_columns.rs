@@ -1,95 +1,97 @@
 //! ALTER TABLE MODIFY COLUMN: a change of metadata if Iceberg can promote the types, otherwise a job that rewrites the table.
 
+use std::collections::BTreeMap;
+
+use futures::FutureExt;
+use iceberg::spec::TableMetadata;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_jobs::keyed::guards;
+use stevedore_detect::remembered::stored_format;
+use stevedore_iceberg::converted_fields::{FORMAT_SETTING, LOSSY_SETTING};
+use stevedore_jobs::constraints::require_not_null_level;
+use stevedore_jobs::keyed::type_change::{check_followers, refresh_followers};
 use stevedore_jobs::planner::plan::{ColumnRewritePlan, JobPlan};
-use stevedore_parser::ast::ObjectRef;
-use stevedore_state::catalog;
+use stevedore_parser::ast::{ConstraintChange, ObjectRef};
+use stevedore_parser::stored_default;
 use stevedore_state::jobs::{self, JobKind, JobSpec};
-use stevedore_tables::committer::{assign_ids, check_no_branches, converted_columns};
-use stevedore_types::ids::JobId;
+use stevedore_state::view::ReadView;
+use stevedore_state::{catalog, keyed};
+use stevedore_tables::committer::options::LOAD_FORMAT;
+use stevedore_tables::committer::{adds_not_null, converted_columns};
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::ColumnChange;
-use stevedore_types::{Error, Result};
+use stevedore_types::schema::aliases::Aliases;
+use stevedore_types::schema::{Column, ColumnChange, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result, quote};
 
 use super::alter_table::TableEdit;
+use super::conversion_hints;
+use super::conversion_streams::check_streams;
 use crate::access::Needs;
 use crate::core::Engine;
 use crate::execution::Execution;
+use crate::external::ResolvedTable;
 use crate::jobs::query_job;
 use crate::names::qualified;
 use crate::session::handle::StatementHandle;
 
 const REWRITE: &str = "a type change that rewrites the table";
+/// To a user without privileges on it, the change table does not exist.
+const NEEDS_ALTER: &str = "as a user with ALTER on its change table";
+/// The feature level of workers that convert strings in a table's LOAD_FORMAT, and know USING.
+const FORMAT_LEVEL: u32 = 4;
+
+/// The column changes of a statement, and how it converts values.
+pub(super) struct RewriteRequest<'a> {
+    pub(super) name: &'a ObjectRef,
+    pub(super) changes: &'a [ColumnChange],
+    /// The columns with USING, whose values may change as in CAST.
+    pub(super) lossy_columns: &'a [String],
+    /// The LOAD_FORMAT that the statement gives the table.
+    pub(super) new_load_format: Option<&'a str>,
+}
+
+impl RewriteRequest<'_> {
+    /// Empty if there is none.
+    pub(super) fn load_format<'a>(&'a self, table_options: &'a BTreeMap<String, String>) -> &'a str {
+        let current = table_options.get(LOAD_FORMAT).map(String::as_str);
+        self.new_load_format.or(current).unwrap_or_default().trim()
+    }
+}
 
 impl Engine {
     pub(crate) async fn modify_columns(
         &self,
         handle: &StatementHandle,
-        table: &ObjectRef,
-        if_exists: bool,
-        changes: Vec<ColumnChange>,
-    ) -> Result<Execution> {
-        if !self.job_exists(handle).await? {
-            self.wait_for_column_rewrite(handle, table).await?;
-            let Some(spec) = self.bind_column_rewrite(handle, table, if_exists, &changes).await? else {
-                return self.alter_columns(handle, table, if_exists, TableEdit::ModifyColumns(changes)).await;
-            };
-            self.create_job(JobId(handle.id), spec).await?;
-        }
-        self.job_result(JobId(handle.id)).await.map(|_| Execution::nothing())
-    }
-
-    /// Returns `None` if no rewrite is needed.
-    async fn bind_column_rewrite(
-        &self,
-        handle: &StatementHandle,
         name: &ObjectRef,
         if_exists: bool,
-        changes: &[ColumnChange],
-    ) -> Result<Option<JobSpec>> {
-        let Some(table) = self.table_to_alter(handle, name, if_exists).await? else { return Ok(None) };
-        let metadata = self.tables.metadata_of(&table).await?;
-        let mut columns = converted_columns(&metadata, changes)?;
-        if columns.is_empty() {
-            return Ok(None);
+        changes: Vec<ColumnChange>,
+        lossy_columns: &[String],
+    ) -> Result<Execution> {
+        let request = RewriteRequest { name, changes: &changes, lossy_columns, new_load_format: None };
+        let mut notes = Vec::new();
+        if !self.job_exists(handle).await? {
+            self.wait_for_column_rewrite(handle, name).await?;
+            let Some(table) = self.table_to_alter(handle, name, if_exists).await? else {
+                return Ok(Execution::nothing());
+            };
+            check_not_keyed(&*self.replica.local(), table.id, &request)?;
+            let metadata = self.tables.metadata_of(&table).await?;
+            let Some(plan) = plan_rewrite(self, handle, &request, &table, &metadata).await? else {
+                if adds_not_null(&metadata, &changes)? {
+                    let change = ConstraintChange::ModifyColumns {
+                        changes,
+                        aliases: Aliases::default(),
+                        lossy_columns: Vec::new(),
+                    };
+                    return self.alter_constraints(handle, name, if_exists, &change).boxed().await;
+                }
+                return self.alter_columns(handle, name, if_exists, TableEdit::ModifyColumns(changes)).await;
+            };
+            notes = start_rewrite(self, handle, name, &table, plan).await?;
         }
-        guards::check_conversion(&*self.replica.local(), table.id, &columns)?;
-        if table.external.is_some() {
-            return Err(Error::not_supported(format!("{REWRITE}, in an external catalog"))
-                .hint("add a column and fill it"));
-        }
-        self.replica.require_level(2, REWRITE)?;
-        let mut needs = Needs::default();
-        // An error shows the value that does not fit.
-        needs.relation(Privilege::Select, name);
-        needs.warehouse(handle.group()?.as_str());
-        self.access
-            .require(handle, &needs, &mut Entry::default())
-            .await
-            .map_err(|error| error.context(REWRITE))?;
-
-        let plan = ColumnRewritePlan {
-            table: table.id,
-            changes: changes.to_vec(),
-            base_snapshot: metadata.current_snapshot_id(),
-            parts: self.parts_of(&metadata, None),
-            settings: handle.settings.clone(),
-        };
-        // Report errors in the statement before a job is created.
-        check_no_branches(&metadata)?;
-        assign_ids(&mut columns, metadata.last_column_id());
-        plan.conversion(metadata.current_schema_id(), columns).apply(&metadata)?;
-        let plan = self.store_plan(JobId(handle.id), JobPlan::ColumnRewrite(Box::new(plan))).await?;
-        Ok(Some(JobSpec {
-            table: Some(table.id),
-            table_name: format!("{}.{}", qualified(handle, name).0, table.name),
-            epoch: table.epoch,
-            schema_id: table.schema_id,
-            spec_id: table.spec_id,
-            transaction: None,
-            ..query_job(JobKind::AlterTable, handle, plan)?
-        }))
+        finish_rewrite(self, handle, &request, notes).await.map(|()| Execution::nothing())
     }
 
     /// Lets a statement that writes to a table start with the column types that a running rewrite is about to commit.
@@ -111,4 +113,156 @@ impl Engine {
         }
         Ok(())
     }
+}
+
+/// Refuses to change a keyed table, and names the statement for its change table.
+fn check_not_keyed(view: &dyn ReadView, table: TableId, request: &RewriteRequest<'_>) -> Result<()> {
+    let Some(definition) = keyed::keyed_table(view, table)?.map(|keyed| keyed.definition) else {
+        return Ok(());
+    };
+    let change_table = keyed::sql_name(view, definition.change_table)?;
+    let hint = if request.lossy_columns.is_empty() {
+        let columns: Vec<String> = request.changes.iter().map(format_change).collect();
+        format!("{NEEDS_ALTER}, run ALTER TABLE {change_table} MODIFY COLUMN {}", columns.join(", "))
+    } else {
+        format!("{NEEDS_ALTER}, run this statement on {change_table}")
+    };
+    keyed::check_writable(view, table).map_err(|error| error.hint(hint))
+}
+
+fn format_change(change: &ColumnChange) -> String {
+    let mut parts = vec![quote::identifier(&change.name)];
+    parts.extend(change.ty.as_ref().map(ToString::to_string));
+    parts.extend(change.nullable.map(|nullable| if nullable { "NULL" } else { "NOT NULL" }.to_owned()));
+    parts.extend(change.default.as_ref().map(|sql| format!("DEFAULT {}", stored_default::in_dialect(sql))));
+    parts.extend(change.comment.as_ref().map(|comment| format!("COMMENT {}", quote::literal(comment))));
+    parts.join(" ")
+}
+
+/// Making a column NOT NULL reads its rows on a worker.
+pub(super) async fn authorize_null_check(
+    engine: &Engine,
+    handle: &StatementHandle,
+    metadata: &TableMetadata,
+    changes: &[ColumnChange],
+) -> Result<()> {
+    if adds_not_null(metadata, changes)? {
+        let mut needs = Needs::default();
+        needs.warehouse(handle.group()?.as_str());
+        engine.access.require(handle, &needs, &mut Entry::default()).await?;
+    }
+    Ok(())
+}
+
+/// Authorizes and checks the changes, and changes nothing. Returns `None` if no rewrite is needed.
+pub(super) async fn plan_rewrite(
+    engine: &Engine,
+    handle: &StatementHandle,
+    request: &RewriteRequest<'_>,
+    table: &ResolvedTable,
+    metadata: &TableMetadata,
+) -> Result<Option<ColumnRewritePlan>> {
+    let changes = request.changes;
+    let columns = converted_columns(metadata, changes)?;
+    if columns.is_empty() {
+        return Ok(None);
+    }
+    keyed::check_writable(&*engine.replica.local(), table.id)?;
+    if table.external.is_some() {
+        return Err(Error::not_supported(format!("{REWRITE}, in an external catalog"))
+            .hint("add a column and fill it"));
+    }
+    engine.replica.require_level(2, REWRITE)?;
+    if adds_not_null(metadata, changes)? {
+        require_not_null_level(&engine.replica)?;
+    }
+    let mut needs = Needs::default();
+    // An error shows the value that does not fit.
+    needs.relation(Privilege::Select, request.name);
+    needs.warehouse(handle.group()?.as_str());
+    engine
+        .access
+        .require(handle, &needs, &mut Entry::default())
+        .await
+        .map_err(|error| error.context(REWRITE))?;
+
+    let mut settings = handle.settings.clone();
+    let schema = TableSchema::from_metadata(metadata)?;
+    let is_string = |new: &Column| schema.column(&new.name).is_some_and(|old| old.ty == SqlType::String);
+    let load_format = request.load_format(&table.options);
+    if !load_format.is_empty() && columns.iter().any(is_string) && engine.replica.level()? >= FORMAT_LEVEL {
+        let format = stored_format(load_format).map_err(|error| with_format_remedy(&error))?;
+        settings.insert(FORMAT_SETTING.to_owned(), serde_json::json!(format).to_string());
+    }
+    if !request.lossy_columns.is_empty() {
+        engine.replica.require_level(FORMAT_LEVEL, "ALTER COLUMN with USING")?;
+        settings.insert(LOSSY_SETTING.to_owned(), serde_json::json!(request.lossy_columns).to_string());
+    }
+    let plan = ColumnRewritePlan {
+        table: table.id,
+        changes: changes.to_vec(),
+        base_snapshot: metadata.current_snapshot_id(),
+        parts: engine.parts_of(metadata, None),
+        settings,
+    };
+    let converted = plan.preview(metadata)?;
+    check_followers(&engine.context(), table.id, metadata, &converted).await?;
+    Ok(Some(plan))
+}
+
+/// Keeps the parser's hint, which may name the option that was meant.
+fn with_format_remedy(error: &Error) -> Error {
+    let remedy = "correct it, or clear it with ALTER TABLE … SET LOAD_FORMAT = ''";
+    let hint = error.hint_text().map_or_else(|| remedy.to_owned(), |hint| format!("{remedy}; {hint}"));
+    error.clone().hint(hint)
+}
+
+/// Creates the job, which has the statement's id. Returns the warnings for [`finish_rewrite`].
+pub(super) async fn start_rewrite(
+    engine: &Engine,
+    handle: &StatementHandle,
+    name: &ObjectRef,
+    table: &ResolvedTable,
+    plan: ColumnRewritePlan,
+) -> Result<Vec<Note>> {
+    refresh_followers(&engine.context(), table.id).await?;
+    let notes = check_streams(engine, handle, table, &plan.changes).boxed().await?;
+    let plan = engine.store_plan(JobId(handle.id), JobPlan::ColumnRewrite(Box::new(plan))).await?;
+    let spec = JobSpec {
+        table: Some(table.id),
+        table_name: format!("{}.{}", qualified(handle, name).0, table.name),
+        epoch: table.epoch,
+        schema_id: table.schema_id,
+        spec_id: table.spec_id,
+        transaction: None,
+        ..query_job(JobKind::AlterTable, handle, plan)?
+    };
+    engine.create_job(JobId(handle.id), spec).await.map(|_| notes)
+}
+
+/// Waits for the job, and adds a remedy if it has rejected a value.
+pub(super) async fn finish_rewrite(
+    engine: &Engine,
+    handle: &StatementHandle,
+    request: &RewriteRequest<'_>,
+    notes: Vec<Note>,
+) -> Result<()> {
+    let Err(error) = engine.job_result(JobId(handle.id)).await else {
+        if !notes.is_empty() {
+            engine.workers.put_notes(handle.id, &handle.user, notes);
+        }
+        return Ok(());
+    };
+    let Some(rejected) = error.diagnostic().filter(|found| found.code == Code::INVALID_VALUE) else {
+        return Err(error);
+    };
+    if engine.replica.level()? < FORMAT_LEVEL {
+        return Err(error);
+    }
+    let (database, name) = qualified(handle, request.name);
+    let table = catalog::table(&*engine.replica.local(), &database, &name)?;
+    let options = table.map(|table| table.options).unwrap_or_default();
+    let sql_name = quote::table_name(&database, &name);
+    let hint = conversion_hints::remedy(&sql_name, request.changes, request.load_format(&options), rejected);
+    Err(error.hint(hint))
 }

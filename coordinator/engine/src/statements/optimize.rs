@@ -1,9 +1,10 @@
 //! OPTIMIZE TABLE.
 //!
 //! Runs the leader's automatic table maintenance (`tables::maintenance`) immediately and in full. Any coordinator can run it: a
-//! job compacts the files, and a metadata commit expires old snapshots.
+//! job compacts the files, and a metadata commit expires old snapshots. Unlike the leader, it first rewrites the files that do not
+//! have the table's partitioning or cluster key.
 
-use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode};
+use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode, Rewrite};
 use stevedore_jobs::maintenance::{compaction, history};
 use stevedore_parser::ast::{ObjectRef, OptimizeWhat};
 use stevedore_state::catalog::Table;
@@ -20,6 +21,8 @@ use crate::session::handle::StatementHandle;
 
 /// The `action` value in the result of COMPACT.
 const COMPACT_ACTION: &str = "write files together";
+/// That of the additional row for files that were repartitioned or sorted.
+const LAYOUT_ACTION: &str = "repartition or sort files";
 /// How many times a compaction yields to statements that change rows.
 pub(super) const MAX_TRIES: u32 = 5;
 
@@ -49,8 +52,25 @@ impl Engine {
         let name = format!("{database}.{name}");
         let context = self.context();
         let mut rows = Vec::new();
+        let mut layout_row = None;
         if what != OptimizeWhat::Purge {
-            rows.push(self.compact(handle, &context, table, &name, dry_run).await?);
+            let current = existing_table(&*self.replica.read().await?, handle, table)?;
+            let misplaced = Rewrite::of_misplaced(&context, &current).await?;
+            let (files, bytes) = misplaced.size();
+            if files > 0 {
+                layout_row = Some(done(LAYOUT_ACTION, files, Some(bytes)));
+            }
+            if dry_run {
+                let mut candidates = Candidates::of(&context, &current).await?;
+                candidates.exclude(&misplaced);
+                let (files, bytes) = candidates.compaction(CompactionMode::Full).size();
+                rows.push(done(COMPACT_ACTION, files, Some(bytes)));
+            } else {
+                if files > 0 {
+                    self.run_rewrite(handle, table, &misplaced).await?;
+                }
+                rows.push(self.compact(handle, &context, table, &name).await?);
+            }
         }
         if what != OptimizeWhat::Compact {
             let table = existing_table(&*self.replica.read().await?, handle, table)?;
@@ -59,6 +79,8 @@ impl Engine {
             }
             rows.extend(purge(&context, &table, dry_run).await?);
         }
+        // It comes last, so that the other rows keep their positions.
+        rows.extend(layout_row);
         self.proposer.save(handle, &rows).await?;
         result_of(rows)
     }
@@ -74,7 +96,6 @@ impl Engine {
         context: &Context,
         table: &ObjectRef,
         name: &str,
-        dry_run: bool,
     ) -> Result<Done> {
         let (mut files, mut bytes) = (0, 0);
         let mut tries = 0;
@@ -86,9 +107,6 @@ impl Engine {
             let left = left.get_or_insert(2 * candidates.count());
             let compaction = candidates.compaction(CompactionMode::Full);
             let size = compaction.size();
-            if dry_run {
-                return Ok(done(COMPACT_ACTION, size.0, Some(size.1)));
-            }
             if size.0 == 0 || *left == 0 {
                 return Ok(done(COMPACT_ACTION, files, Some(bytes)));
             }

@@ -1,16 +1,22 @@
 //! Warns about statements that affect a pipe in a way that their user may not expect. Names only pipes that the user can see.
+//! For a strict table, refuses those that would make a pipe or task fill the wrong columns.
 
-use stevedore_parser::ast::{CopySource, CreatePipe, ObjectRef, PipeOption, PipeStatement, Statement};
+use stevedore_definitions::positions::Positions;
+use stevedore_definitions::stored_copies::{ColumnEdit, expressions_without_column_list, stored_copies};
+use stevedore_jobs::planner::source_ledger::SourceLedger;
+use stevedore_parser::ast::{CreateMode, CreatePipe, ObjectRef, PipeOption, PipeStatement, Statement};
 use stevedore_pipes::adoption;
 use stevedore_pipes::bound::BoundPipe;
 use stevedore_state::accounts::Seen;
 use stevedore_state::pipes::{self, Pipe, Scope};
+use stevedore_tables::committer::options::is_strict;
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::load_rules::RELOAD_LEVEL;
 use stevedore_types::{Result, quote};
 
-use super::copy::for_pipe::{bind_pipe, bind_pipe_copy};
+use super::copy::for_pipe::{bind_pipe, bind_pipe_copy, format_of_copy};
 use crate::core::Engine;
-use crate::names::existing_table;
+use crate::names::{existing_table, full_name};
 use crate::session::handle::StatementHandle;
 
 pub(crate) async fn notes(engine: &Engine, handle: &StatementHandle, statement: &Statement) -> Vec<String> {
@@ -42,6 +48,84 @@ pub(crate) async fn unknown_rows_note(
     let new = bind_new_pipe(engine, handle, create).await?;
     let text = adoption::note_for_unknown_rows(&*engine.replica.local(), &new)?;
     Ok(text.map(|text| Note::new(Code::POSSIBLE_DUPLICATE, text)))
+}
+
+/// Must be called before the statement runs, because it compares the pipe with its new definition.
+pub(crate) async fn earlier_definition_note(
+    engine: &Engine,
+    handle: &StatementHandle,
+    statement: &Statement,
+) -> Result<Option<Note>> {
+    let Statement::Pipe(PipeStatement::Create(create)) = statement.without_or_alter() else {
+        return Ok(None);
+    };
+    let is_or_alter = matches!(statement, Statement::CreateOrAlter { is_dry_run: false, .. });
+    if !(is_or_alter || create.mode == CreateMode::OrReplace) || engine.replica.level()? < RELOAD_LEVEL {
+        return Ok(None);
+    }
+    let pipes = visible_pipes(engine, handle).await?;
+    let Some(pipe) = pipes.iter().find(|pipe| pipe.name == create.name) else { return Ok(None) };
+    let new = bind_new_pipe(engine, handle, create).await?;
+    let has_same_files = pipe.scope.ledger == new.scope.ledger && share_files(&pipe.scope, &new.scope);
+    if !has_same_files || new.is_external {
+        return Ok(None);
+    }
+    // A definition that is no longer valid differs from the new one.
+    let reads_the_same = bind_pipe(engine, pipe).await.is_ok_and(|old| old.digest == new.digest);
+    if reads_the_same
+        || SourceLedger::open(&*engine.replica.local(), &new.table, &new.source)?.verdicts.is_empty()
+    {
+        return Ok(None);
+    }
+    let text = format!(
+        "files that are already loaded keep the rows of the earlier definition; ALTER PIPE {} RELOAD replaces them",
+        quote::identifier(&pipe.name)
+    );
+    Ok(Some(Note::new(Code::EARLIER_DEFINITION, text)))
+}
+
+/// Warns about the pipes and tasks that a change of columns stops or shifts. Must be called before the statement runs.
+///
+/// # Errors
+/// The table is strict, and values would go into another column than before.
+pub(crate) async fn check_column_edit(
+    engine: &Engine,
+    handle: &StatementHandle,
+    statement: &Statement,
+) -> Result<Vec<Note>> {
+    let mut notes = Vec::new();
+    let Some((name, edit)) = ColumnEdit::of_statement(statement) else { return Ok(notes) };
+    // The statement itself reports what is wrong with its table.
+    let Ok(Some(table)) = engine.table_to_alter(handle, name, true).await else { return Ok(notes) };
+    let seen = engine.access.seen(&handle.who).await?;
+    let copies = stored_copies(&*seen, &table, &full_name(handle, name))?;
+    if copies.is_empty() {
+        return Ok(notes);
+    }
+    let metadata = engine.tables.metadata_of(&table).await?;
+    let fields = metadata.current_schema().as_struct().fields();
+    let old_columns: Vec<String> = fields.iter().map(|field| field.name.clone()).collect();
+    let new_columns = edit.apply(&old_columns);
+    if new_columns == old_columns {
+        return Ok(notes);
+    }
+    let is_strict = is_strict(&table.options);
+    let may_shift = new_columns.len() != old_columns.len();
+    for stored in copies {
+        notes.extend(stored.failure_note(&edit, old_columns.len()));
+        if !may_shift || stored.copy.columns.is_some() {
+            continue;
+        }
+        // Without its stage or format, it loads nothing.
+        let Ok(format) = format_of_copy(&engine.replica, &table, &stored.copy) else { continue };
+        let positions = Positions::of_copy(&stored.copy, &format, is_strict);
+        match positions.find_shift(&metadata, &new_columns, stored.defined_on_ms) {
+            Some(shift) if is_strict => return Err(stored.shift_error(&shift, &table)),
+            Some(shift) => notes.push(stored.shift_note(&shift)),
+            None => {}
+        }
+    }
+    Ok(notes)
 }
 
 async fn bind_new_pipe(engine: &Engine, handle: &StatementHandle, create: &CreatePipe) -> Result<BoundPipe> {
@@ -87,7 +171,7 @@ async fn of_new_column(
         .filter(|column| !column.name.eq_ignore_ascii_case(new_column))
         .map(|column| quote::identifier(&column.name))
         .collect();
-    pipes.retain(|pipe| expressions_without_column_list(pipe) == Some(old_columns.len()));
+    pipes.retain(|pipe| expressions_of_pipe(pipe) == Some(old_columns.len()));
     let note = |pipe: Pipe| {
         format!(
             "pipe '{}' will stall, because its SELECT has no expression for the new column; add one with CREATE OR \
@@ -100,15 +184,11 @@ async fn of_new_column(
     Ok(pipes.into_iter().map(note).collect())
 }
 
-/// The number of expressions in a pipe's SELECT, if they must fill all columns of the table.
-fn expressions_without_column_list(pipe: &Pipe) -> Option<usize> {
+fn expressions_of_pipe(pipe: &Pipe) -> Option<usize> {
     let Ok(Statement::CopyIntoTable(copy)) = stevedore_parser::parse(&pipe.definition.statement) else {
         return None;
     };
-    match &copy.source {
-        CopySource::Transform(transform) if copy.columns.is_none() => transform.expression_count(),
-        _ => None,
-    }
+    expressions_without_column_list(&copy)
 }
 
 async fn of_new_pipe(engine: &Engine, handle: &StatementHandle, create: &CreatePipe) -> Result<Vec<String>> {

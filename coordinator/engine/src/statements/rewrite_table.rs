@@ -44,7 +44,7 @@ impl Engine {
         result_of(rows)
     }
 
-    async fn run_rewrite(
+    pub(super) async fn run_rewrite(
         &self,
         handle: &StatementHandle,
         table: &ObjectRef,

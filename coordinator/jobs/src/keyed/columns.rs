@@ -11,6 +11,9 @@ use stevedore_tables::context::Context;
 use stevedore_tables::external::ExternalTable;
 use stevedore_types::{Error, Result};
 
+use super::conversion;
+use super::field_ids::with_current_ids;
+
 pub(super) struct FollowColumns<'a> {
     pub(super) context: &'a Context,
     pub(super) keyed: &'a KeyedTable,
@@ -23,6 +26,7 @@ impl FollowColumns<'_> {
         if let Some(external) = external {
             self.alter(external).await?;
         } else {
+            conversion::follow(context, self.keyed, self.changes).await?;
             let record = keyed::record(&*context.replica.local(), table)?;
             let finished = CommitRunner::new(context, Locking::AfterConflict).run(&mut self).await?;
             finished.or_conflict(&record.name).map(drop)?;
@@ -44,8 +48,8 @@ impl FollowColumns<'_> {
     /// A rebuild that the change needs is recorded first, so that no crash can skip it.
     async fn prepare(&self, committer: &Committer, base: &TableMetadata) -> Result<Option<PendingCommit>> {
         let (KeyedTable { table, definition, .. }, replica) = (self.keyed, &self.context.replica);
-        let identifiers = if definition.with_ties { &[][..] } else { &definition.key };
-        let Some(following) = Following::of(self.changes, base, identifiers)? else { return Ok(None) };
+        let definition = with_current_ids(definition, self.changes);
+        let Some(following) = Following::of(self.changes, base, &definition)? else { return Ok(None) };
         // A refresh that has lost its lock must not take back the columns of a later one.
         let current = keyed::record(&*replica.read().await?, definition.change_table)?;
         if current.schema_id != self.changes.current_schema_id() {

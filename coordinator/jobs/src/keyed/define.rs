@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_iceberg::converted_fields::current_id;
 use stevedore_parser::ast::{CreateKeyed, CreateTable, KeyedOption, duration_text};
 use stevedore_parser::quote::identifier;
 use stevedore_state::catalog::Table;
@@ -11,11 +12,13 @@ use stevedore_state::view::ReadView;
 use stevedore_tables::committer::seals::Seals;
 use stevedore_tables::committer::{NewTable, constraints};
 use stevedore_tables::context::Context;
+use stevedore_types::ids::TableId;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result, quote};
 
+use super::field_ids::with_known_ids;
 use super::guards::check_columns;
 use crate::constraints::{RunOnWorker, compile_request};
 
@@ -28,7 +31,8 @@ pub async fn bind(
     worker: &dyn RunOnWorker,
 ) -> Result<(KeyedDefinition, CreateTable)> {
     check_change_table(&*context.replica.local(), changes)?;
-    let schema = constraints::effective_schema(&*context.committer.load(&changes.metadata_location).await?)?;
+    let metadata = context.committer.load(&changes.metadata_location).await?;
+    let schema = constraints::effective_schema(&metadata)?;
     let condition = |check: &Check| {
         let fields = field_ids(&schema, "DELETE WHEN", check.columns.iter().map(|column| &column.name))?;
         Ok::<_, Error>(DeleteWhen {
@@ -38,13 +42,15 @@ pub async fn bind(
         })
     };
     let partitions = create.table.partition_by.iter().map(|field| &field.column);
+    let mut layout = field_ids(&schema, "PARTITION BY", partitions)?;
+    layout.extend(field_ids(&schema, "CLUSTER BY", &create.table.cluster_key()?)?);
     let definition = KeyedDefinition {
         change_table: changes.id,
         key: field_ids(&schema, "ON", &create.key)?,
         sequence: field_ids(&schema, "SEQUENCE BY", &create.sequence)?,
         delete_when: create.delete_when.as_ref().map(condition).transpose()?,
         with_ties: create.with_ties,
-        partition: field_ids(&schema, "PARTITION BY", partitions)?,
+        partition: layout,
         settings,
     };
     if let Some((name, _)) =
@@ -53,6 +59,7 @@ pub async fn bind(
         return Err(Error::invalid(format!("column '{name}' is in both ON and SEQUENCE BY")).about(name));
     }
     check_columns(&definition, &schema)?;
+    let definition = with_known_ids(&*context.replica.local(), &definition, &metadata)?;
     Seals::load(&context.committer, changes).await?.check_definition(&definition)?;
     let columns: Vec<_> =
         schema.columns.into_iter().map(|column| Column { id: 0, default: None, ..column }).collect();
@@ -121,24 +128,26 @@ pub fn with_options(
     Ok(options)
 }
 
-/// What SHOW CREATE TABLE has in place of the columns.
+/// What SHOW CREATE TABLE has in place of the columns. FROM CHANGES names `followed`.
 pub async fn clauses(
     context: &Context,
     KeyedTable { definition, options, .. }: &KeyedTable,
+    followed: TableId,
 ) -> Result<String> {
     let changes = keyed::record(&*context.replica.local(), definition.change_table)?;
     let metadata = context.committer.head(&changes.metadata_location).await?;
     let list = |clause: &str, ids: &[i32]| {
         let name = |id: &i32| {
+            let id = current_id(&metadata, *id);
             let mut schemas = std::iter::once(metadata.current_schema()).chain(metadata.schemas_iter());
-            identifier(schemas.find_map(|schema| schema.name_by_field_id(*id)).unwrap_or("?"))
+            identifier(schemas.find_map(|schema| schema.name_by_field_id(id)).unwrap_or("?"))
         };
         (!ids.is_empty())
             .then(|| format!("{clause} ({})", ids.iter().map(name).collect::<Vec<_>>().join(", ")))
     };
     let KeyedOptions { max_delay_ms, change_retention_ms, error_integration, warehouse } = options;
     let clauses = [
-        Some(format!("FROM CHANGES {}", keyed::sql_name(&*context.replica.local(), changes.id)?)),
+        Some(format!("FROM CHANGES {}", keyed::sql_name(&*context.replica.local(), followed)?)),
         list("ON", &definition.key),
         list("SEQUENCE BY", &definition.sequence),
         definition.with_ties.then(|| "WITH TIES".to_owned()),

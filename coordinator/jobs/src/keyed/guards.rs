@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use iceberg::spec::TableMetadata;
+use stevedore_iceberg::converted_fields::current_id;
 use stevedore_state::accounts::{Grantee, Identity, Object, Requester, Rights};
 use stevedore_state::keyed::{self, KeyedDefinition, KeyedOptions};
 use stevedore_state::view::ReadView;
@@ -15,6 +16,10 @@ use stevedore_types::schema::evolution::extends_to;
 use stevedore_types::schema::{CHANGE_COLUMNS, Column, SOURCE_COLUMNS, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result, quote};
+
+use super::field_ids::with_current_ids;
+
+const REDEFINE_HINT: &str = "system.keyed_tables lists the keyed table; first define it without the column, with CREATE OR REPLACE TABLE";
 
 fn by_id(schema: &TableSchema, id: i32) -> Option<&Column> {
     schema.columns.iter().find(|column| column.id == id)
@@ -49,22 +54,24 @@ fn check_comparable(role: &str, Column { name, ty, nullable, .. }: &Column) -> R
     }
     if *nullable {
         return Err(Error::invalid(format!("the {role} column '{name}' must be NOT NULL")).about(name).hint(
-            format!("declare it NOT NULL in the change table, or run ALTER TABLE … ADD CHECK ({} IS NOT NULL) on that table", quote::identifier(name)),
+            format!("declare it NOT NULL in the change table, or run ALTER TABLE … MODIFY COLUMN {} NOT NULL on that table", quote::identifier(name)),
         ));
     }
     Ok(())
 }
 
 fn in_use(column: &str) -> Error {
-    Error::invalid(format!("a keyed table's definition uses column '{column}', so it can only be widened"))
-        .about(column)
-        .hint("system.keyed_tables lists the keyed table; drop it first")
+    Error::invalid(format!(
+        "a keyed table's definition uses column '{column}', so it cannot be dropped or renamed"
+    ))
+    .about(column)
+    .hint(REDEFINE_HINT)
 }
 
 fn made_nullable(column: &str) -> Error {
     Error::invalid(format!("column '{column}' is a key or sequence of a keyed table, so it must be NOT NULL"))
         .about(column)
-        .hint("system.keyed_tables lists the keyed table; drop it first")
+        .hint(REDEFINE_HINT)
 }
 
 /// The keyed table would need a new field, which readers would see as NULL until a rebuild has filled it.
@@ -73,22 +80,37 @@ fn not_widened(column: &str) -> Error {
         "a keyed table follows column '{column}', so its type can only be widened in place"
     ))
     .about(column)
-    .hint("system.keyed_tables lists the keyed table; drop it, change the column, and create it again")
+    .hint("change the type with Stevedore's ALTER TABLE … MODIFY COLUMN")
 }
 
-fn check_new_version(
+/// The condition could select other rows, or become invalid.
+fn tested_by_condition(column: &str) -> Error {
+    Error::invalid(format!(
+        "a keyed table's DELETE WHEN uses column '{column}', so its type can only be widened in place"
+    ))
+    .about(column)
+    .hint(REDEFINE_HINT)
+}
+
+pub(super) fn check_new_version(
     view: &dyn ReadView,
     table: TableId,
-    old: &TableMetadata,
-    new: &TableMetadata,
+    old_version: &TableMetadata,
+    new_version: &TableMetadata,
 ) -> Result<()> {
-    let (old, new) = (effective_schema(old)?, effective_schema(new)?);
+    let old = effective_schema(old_version)?;
+    let new = effective_schema(new_version)?;
+    let followers = keyed::keyed_tables_of(view, table)?;
+    let definitions = followers.iter().map(|keyed| with_current_ids(&keyed.definition, old_version));
     // A keyed table that is broken already must not block its change table.
-    let definitions = keyed::keyed_tables_of(view, table)?.into_iter().map(|keyed| keyed.definition);
     for definition in definitions.filter(|definition| check_columns(definition, &old).is_ok()) {
         for column in &old.columns {
-            let changed = by_id(&new, column.id);
-            if changed.is_some_and(|changed| !extends_to(&column.ty, &changed.ty)) {
+            let changed = by_id(&new, current_id(new_version, column.id));
+            let is_converted = changed.is_some_and(|changed| changed.id != column.id);
+            if is_converted && definition.delete_when.iter().any(|when| when.fields.contains(&column.id)) {
+                return Err(tested_by_condition(&column.name));
+            }
+            if !is_converted && changed.is_some_and(|changed| !extends_to(&column.ty, &changed.ty)) {
                 return Err(not_widened(&column.name));
             }
             if changed.is_none_or(|changed| changed.name != column.name)
@@ -102,7 +124,7 @@ fn check_new_version(
                 return Err(made_nullable(&column.name));
             }
         }
-        check_columns(&definition, &new)?;
+        check_columns(&with_current_ids(&definition, new_version), &new)?;
     }
     Ok(())
 }
@@ -118,13 +140,6 @@ pub fn check_alter(
         return Ok(());
     }
     check_new_version(view, table, base, &change.apply(base, None)?.metadata)
-}
-
-/// Checks a MODIFY COLUMN that rewrites these columns of any table.
-pub fn check_conversion(view: &dyn ReadView, table: TableId, columns: &[Column]) -> Result<()> {
-    keyed::check_writable(view, table)?;
-    let is_change_table = !keyed::keyed_tables_of(view, table)?.is_empty();
-    columns.first().filter(|_| is_change_table).map_or(Ok(()), |column| Err(not_widened(&column.name)))
 }
 
 /// Checks another engine's commit to any table. Tags, statistics, properties and snapshot expiry are always allowed.

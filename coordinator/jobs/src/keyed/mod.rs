@@ -3,14 +3,21 @@
 //! Nothing here is needed for exactly-once results, which the state enforces with the stream offset. Whatever prevents a refresh
 //! is recorded in the table's status, and the leader tries again.
 
+mod build;
+mod catch_up;
 mod columns;
+mod conversion;
 pub mod define;
 mod detach;
 pub mod driver;
 mod external;
+mod field_ids;
 pub mod guards;
 mod refresher;
 pub mod retention;
+pub mod type_change;
 
+pub use build::BuildRequest;
+pub use catch_up::{refresh_or_fail, refresh_pending};
 pub use detach::prepare_detach;
 pub use refresher::{refresh, verify};

@@ -20,6 +20,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::columns::FollowColumns;
 use super::external;
+use super::field_ids::with_current_ids;
 use super::guards::{check_columns, check_owner};
 use crate::refresh::{self, Differences, KeyRules};
 
@@ -109,7 +110,7 @@ async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> R
     let asked_by =
         check_owner(replica.local(), keyed.owner(&*replica.local())?, before.changes.id, &keyed.options)?;
     let changes = context.committer.load(&before.changes.metadata_location).await?;
-    check_columns(&keyed.definition, &effective_schema(&changes)?)?;
+    check_columns(&with_current_ids(&keyed.definition, &changes), &effective_schema(&changes)?)?;
     Seals::of(&changes)?.check_definition(&keyed.definition)?;
     FollowColumns { context, keyed, changes: &changes }.run(before.external.as_ref()).await?;
 

@@ -102,6 +102,10 @@ impl Pruner {
 
     async fn step(&mut self) -> Result<()> {
         let Context { replica, committer, .. } = &self.context;
+        // A seal could rule out the definition of a table that is being built.
+        if !keyed::builds_of(&*replica.local(), self.table)?.is_empty() {
+            return Ok(());
+        }
         // `system.keyed_tables` reports the error.
         let Ok(Some(policy)) = Policy::of(&replica.local(), self.table) else { return Ok(()) };
         let version = (keyed::record(&*replica.local(), self.table)?.metadata_location, policy.retention_ms);

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use arrow::array::RecordBatch;
 use arrow::util::display::array_value_to_string;
 use stevedore_cluster::replica::Replica;
+use stevedore_iceberg::converted_fields::current_id;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job};
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::ledger::LoadId;
@@ -64,7 +65,10 @@ pub(crate) async fn unrelated_versions(
     let mut columns = TableSchema::from_metadata(sampler.metadata)?.columns;
     columns.retain(has_literals);
     match followers.iter().find(|keyed| !keyed.definition.with_ties) {
-        Some(keyed) => columns.retain(|column| keyed.definition.key.contains(&column.id)),
+        Some(keyed) => {
+            let key = &keyed.definition.key;
+            columns.retain(|column| key.iter().any(|id| current_id(sampler.metadata, *id) == column.id));
+        }
         None if followers.is_empty() && (rules.is_strict() || can_stop) => columns.retain(may_be_key),
         None => columns.clear(),
     }

@@ -1,9 +1,11 @@
-//! Relates the loads in a table's ledger to the table's rows, for REVERT, VERIFY and ON_CHANGE = REPLACE.
+//! Relates the loads in a table's ledger to the table's rows, for REVERT, VERIFY, RELOAD and ON_CHANGE = REPLACE.
 //!
 //! Finds loads in the ledger, and asks a worker how many rows each has. Changes nothing: the scheduler does that.
 
 pub mod addresses;
 pub(crate) mod corrections;
+pub mod inventory;
+pub mod reload;
 pub mod removal_plan;
 pub(crate) mod rollbacks;
 pub mod row_counts;

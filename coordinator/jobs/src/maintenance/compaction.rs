@@ -3,6 +3,8 @@
 //! A query opens every file of a table, so many small files cost more than their size suggests. The files of a partition are
 //! grouped from the smallest up, and never with a file that is far larger than they are. A row is therefore rewritten only a
 //! few times, however many commits there are. A file of any size can be rewritten to apply its delete files.
+//!
+//! Every compaction writes the current partitioning and sort order. Only OPTIMIZE TABLE rewrites files for that reason alone.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,6 +15,7 @@ use stevedore_iceberg::position_deletes::ROWS_PER_DELETE;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, Job, JobKind, JobSpec};
+use stevedore_state::redefine::LAYOUT_LEVEL;
 use stevedore_tables::committer::{LiveFile, check_rewritable, options};
 use stevedore_tables::context::Context;
 use stevedore_tables::locks;
@@ -98,20 +101,36 @@ fn all_bundles(files: Vec<LiveFile>, target: u64, mode: CompactionMode) -> Vec<B
     let mut bundles = Vec::new();
     for mut files in partitions.into_values() {
         files.sort_by(|a, b| (a.bytes, &a.location).cmp(&(b.bytes, &b.location)));
-        let mut bundle = Bundle::default();
-        for file in files {
-            let stays_apart = mode == CompactionMode::Auto && bundle.is_far_smaller_than(&file);
-            bundle.is_full =
-                !stays_apart && (bundle.files.len() >= MAX_FILES || bundle.bytes + file.bytes > target);
-            if stays_apart || bundle.is_full {
-                bundles.push(std::mem::take(&mut bundle));
-            }
-            bundle.bytes += file.bytes;
-            bundle.files.push(file);
-        }
-        bundles.push(bundle);
+        bundles.extend(pack(files, target, mode));
     }
+    bundles
+}
+
+/// Splits files into bundles, and keeps their order.
+fn pack(files: Vec<LiveFile>, target: u64, mode: CompactionMode) -> Vec<Bundle> {
+    let mut bundles = Vec::new();
+    let mut bundle = Bundle::default();
+    for file in files {
+        let stays_apart = mode == CompactionMode::Auto && bundle.is_far_smaller_than(&file);
+        bundle.is_full =
+            !stays_apart && (bundle.files.len() >= MAX_FILES || bundle.bytes + file.bytes > target);
+        if stays_apart || bundle.is_full {
+            bundles.push(std::mem::take(&mut bundle));
+        }
+        bundle.bytes += file.bytes;
+        bundle.files.push(file);
+    }
+    bundles.push(bundle);
     bundles.retain(|bundle| !bundle.files.is_empty());
+    bundles
+}
+
+/// Files with another partition spec than `spec_id` are split again anyway, so their bundles span partitions. They stay in the
+/// order of the manifests, where neighbours tend to have rows of the same new partitions.
+fn rewrite_bundles(files: Vec<LiveFile>, spec_id: i32, target: u64) -> Vec<Bundle> {
+    let (staying, moving): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.partition.0 == spec_id);
+    let mut bundles = pack(moving, target, CompactionMode::Full);
+    bundles.extend(all_bundles(staying, target, CompactionMode::Full));
     bundles
 }
 
@@ -142,22 +161,50 @@ impl Candidates {
         self.files.len() as u64
     }
 
+    /// Removes the files that `rewrite` replaces.
+    #[doc(hidden)]
+    pub fn exclude(&mut self, rewrite: &Rewrite) {
+        self.files.retain(|file| !rewrite.bytes_by_location.contains_key(&file.location));
+    }
+
     /// Plans as much of the work as one job can do.
     pub fn compaction(&self, mode: CompactionMode) -> Compaction {
         Compaction { bundles: bundles(self.files.clone(), self.target, mode) }
     }
 }
 
-/// The compaction of all files that a table had at one time.
+/// The compaction of files that a table had at one time. It ends even if others keep adding files.
 #[doc(hidden)]
 pub struct Rewrite {
     bytes_by_location: HashMap<String, u64>,
 }
 
 impl Rewrite {
+    /// Plans one job for the files from before a load promoted a type. `None` if there are none.
+    async fn step_after_promotion(context: &Context, table: &Table) -> Result<Option<Compaction>> {
+        let metadata = context.committer.load(&table.metadata_location).await?;
+        let bytes_by_location = context.committer.files_before_promotion(&metadata).await?;
+        if bytes_by_location.is_empty() {
+            return Ok(None);
+        }
+        Self { bytes_by_location }.next_step(context, table).await
+    }
+
     pub async fn of(context: &Context, table: &Table) -> Result<Self> {
-        let files = Self::live_files(context, table).await?;
-        Ok(Self { bytes_by_location: files.into_iter().map(|file| (file.location, file.bytes)).collect() })
+        Ok(Self::from_files(Self::live_files(context, table).await?))
+    }
+
+    /// Only the files that have an earlier partitioning, or are not sorted by the cluster key.
+    pub async fn of_misplaced(context: &Context, table: &Table) -> Result<Self> {
+        let metadata = context.committer.load(&table.metadata_location).await?;
+        if context.replica.level()? < LAYOUT_LEVEL || check_rewritable(&metadata).is_err() {
+            return Ok(Self::from_files(Vec::new()));
+        }
+        Ok(Self::from_files(context.committer.misplaced_files(&metadata).await?))
+    }
+
+    fn from_files(files: Vec<LiveFile>) -> Self {
+        Self { bytes_by_location: files.into_iter().map(|file| (file.location, file.bytes)).collect() }
     }
 
     /// The number and total size of the files.
@@ -170,7 +217,7 @@ impl Rewrite {
         let mut files = Self::live_files(context, table).await?;
         files.retain(|file| self.bytes_by_location.contains_key(&file.location));
         let target = options::target_file_bytes(&table.options, &context.scheduling);
-        let bundles = all_bundles(files, target, CompactionMode::Full).into_iter().take(MAX_SLICES);
+        let bundles = rewrite_bundles(files, table.spec_id, target).into_iter().take(MAX_SLICES);
         let bundles: Vec<_> = bundles.map(|bundle| bundle.files).collect();
         Ok((!bundles.is_empty()).then_some(Compaction { bundles }))
     }
@@ -248,6 +295,9 @@ pub(super) async fn in_background(
         return Ok(Outcome::GaveWay);
     }
     let mut compaction = Candidates::of(context, &table).await?.compaction(CompactionMode::Auto);
+    let after_promotion = Rewrite::step_after_promotion(context, &table).await?;
+    let is_required = after_promotion.is_some();
+    compaction = after_promotion.unwrap_or(compaction);
     if gave_way {
         compaction.shorten();
     }
@@ -262,7 +312,7 @@ pub(super) async fn in_background(
     let job = context.replica.wait_for_job(job).await?;
     Ok(match &job.error {
         Some(error) if error.kind() == ErrorKind::Conflict => Outcome::GaveWay,
-        None if compaction.has_paid(&job) => Outcome::Done,
+        None if is_required || compaction.has_paid(&job) => Outcome::Done,
         _ => Outcome::Failed,
     })
 }
@@ -385,6 +435,17 @@ mod tests {
         assert_eq!(thrifty.iter().map(Vec::len).collect::<Vec<_>>(), [MIN_SMALL_FILES * 2, 6, 6]);
         let thorough = bundles(all, 64 << 20, CompactionMode::Full);
         assert_eq!(thorough.iter().map(Vec::len).collect::<Vec<_>>(), [MIN_SMALL_FILES * 2, 6, 6, 4]);
+    }
+
+    #[test]
+    fn a_rewrite_bundles_the_partitions_of_an_earlier_spec_together() {
+        let bundled = |spec_id| {
+            let all = [files(1, [40]), files(2, [30]), files(3, [50])].concat();
+            let bundles = rewrite_bundles(all, spec_id, 100).into_iter().map(|bundle| bundle.files);
+            sizes(&bundles.collect::<Vec<_>>())
+        };
+        assert_eq!(bundled(0).len(), 3);
+        assert_eq!(bundled(1), [vec![40, 30], vec![50]]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use iceberg::spec::TableMetadataRef;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::catalog::external::table_directory;
 use stevedore_state::catalog::{self, Table};
-use stevedore_state::keyed::keyed_tables_of;
+use stevedore_state::keyed::{builds_of, keyed_tables_of};
 use stevedore_state::view::ReadView;
 use stevedore_state::{jobs, streams, transactions};
 use stevedore_tables::catalog::{Effects, TableChanges};
@@ -70,7 +70,11 @@ fn oldest_base_ms(view: &dyn ReadView, table: &Table, now_ms: i64) -> Result<i64
 /// The offsets of a table's streams.
 fn offsets(view: &dyn ReadView, table: &Table) -> Result<Vec<Option<i64>>> {
     let named = streams::streams_on(view, table.id)?.into_iter().map(|(_, stream)| Ok(stream.offset));
-    named.chain(keyed_tables_of(view, table.id)?.iter().map(|keyed| keyed.offset(view))).collect()
+    let of_builds = builds_of(view, table.id)?.into_iter().map(|build| Ok(build.offset));
+    named
+        .chain(of_builds)
+        .chain(keyed_tables_of(view, table.id)?.iter().map(|keyed| keyed.offset(view)))
+        .collect()
 }
 
 /// The snapshots of a table that are past retention.

@@ -22,7 +22,9 @@ use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::propagate_panic;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::event::Event;
-use stevedore_tables::committer::{Moment, Totals, UnusedJournal, check_rewritable, options, sweep};
+use stevedore_tables::committer::{
+    Moment, Totals, UnusedJournal, check_rewritable, options, promoted_after, sweep,
+};
 use stevedore_tables::context::Context;
 use stevedore_tables::staging::Staging;
 use stevedore_types::Result;
@@ -102,6 +104,8 @@ struct Seen {
     files: u64,
     delete_files: u64,
     position_deletes: u64,
+    /// The promotion of a type whose older files were rewritten, or are being rewritten.
+    promotion: Option<i64>,
     compacted_ms: i64,
     /// The running compaction, and the table's totals when it started.
     compaction: Option<(AbortOnDropHandle<Outcome>, Totals)>,
@@ -282,6 +286,7 @@ impl TableMaintenance {
             let settled = if outcome == Outcome::NothingToDo { found } else { Totals::default() };
             (seen.files, seen.delete_files) = (settled.data_files, settled.delete_files);
             seen.position_deletes = settled.position_deletes;
+            seen.promotion = seen.promotion.filter(|_| outcome == Outcome::NothingToDo);
         }
         let context = self.context.clone();
         let metadata = context.committer.load(&table.metadata_location).await?;
@@ -291,7 +296,9 @@ impl TableMaintenance {
         let totals = context.committer.totals(&metadata).await?;
         seen.files = seen.files.min(totals.data_files);
         let more = totals.data_files - seen.files;
+        let promotion = promoted_after(&metadata);
         if more < compaction::MIN_SMALL_FILES as u64
+            && promotion == seen.promotion
             && (totals.delete_files, totals.position_deletes) == (seen.delete_files, seen.position_deletes)
         {
             return Ok(false);
@@ -302,6 +309,7 @@ impl TableMaintenance {
             return Ok(true);
         }
         seen.compacted_ms = now_ms;
+        seen.promotion = promotion;
         let (id, name, gave_way) = (table.id, format!("{database}.{}", table.name), seen.gave_way);
         let compaction = tokio::spawn(async move {
             compaction::in_background(&context, id, &name, gave_way).await.unwrap_or_else(|error| {

@@ -1,4 +1,4 @@
-//! The claiming phase of a job that marks files as loaded without reading them (ALTER PIPE … ADOPT).
+//! The claiming phase of a job that marks files as loaded without reading them (ADOPT, and SWAP WITH).
 //!
 //! The files come from the load history of another table, or from a listing. Loads of the job's own table are not copied but
 //! linked, so that REVERT and VERIFY still find their rows. A new leader repeats the phase from its start.
@@ -46,6 +46,12 @@ pub(crate) async fn run(replica: &Replica, source: &ResolvedSource, job: JobId) 
             }
             false => claims.add_loads(&histories, index).await?,
         }
+        if histories.adoption.pipe.is_none() {
+            let aliases = earlier.history.aliases(&*replica.local())?;
+            if !aliases.is_empty() {
+                change_ledger(replica, job, LedgerChange::LinkStores(aliases)).await?;
+            }
+        }
     }
     if histories.all.is_empty() || histories.all.iter().any(|earlier| earlier.has_moved) {
         claims.add_listed(&histories).await?;
@@ -92,15 +98,19 @@ impl Histories {
     fn open(view: &dyn ReadView, source: &ResolvedSource, job: &Job) -> Result<Option<Self>> {
         let facts = TableLedger::of_job(job).map(|ledger| ledger.facts(view, job.id)).transpose()?;
         let Some(adoption) = facts.and_then(|facts| facts.adoption) else { return Ok(None) };
-        let (folder, mut all) = (source.naming().folder, Vec::new());
+        let (store, folder, prefix) = match adoption.from.first().filter(|_| adoption.pipe.is_none()) {
+            Some(whole) => (whole.store.clone(), String::new(), String::new()),
+            None => (source.identity.clone(), source.naming().folder, source.prefix.clone()),
+        };
+        let mut all = Vec::new();
         for history in &adoption.from {
             let verdicts =
                 history.open(view)?.ok_or_else(|| Error::conflict("the earlier table was truncated"))?;
             let (is_own, has_moved) =
-                (Some(history.table) == job.table, !history.has_location(&source.identity, &folder));
+                (Some(history.table) == job.table, !history.has_location(&store, &folder));
             all.push(Earlier { history: history.clone(), verdicts, is_own, has_moved });
         }
-        Ok(Some(Self { adoption, all, folder, prefix: source.prefix.clone() }))
+        Ok(Some(Self { adoption, all, folder, prefix }))
     }
 
     /// The ledger does not show what a history was before its loads were removed.
@@ -118,6 +128,9 @@ impl Histories {
 
     /// Whether the rows of another table's load count as copied.
     fn is_in_time(&self, path: &str, load: &FileLoad) -> Result<bool> {
+        if self.adoption.through_commit.is_some_and(|last| load.by.commit_number > last) {
+            return Ok(false);
+        }
         let is_in_time = load.by.loaded_on_ms < self.adoption.before_ms;
         if is_in_time || !self.adoption.is_strict {
             return Ok(is_in_time);
@@ -247,7 +260,10 @@ impl Claims<'_> {
             match found {
                 None if histories.all.is_empty() && file.version.last_modified_ms < before_ms => {
                     // A file that the pipe has failed to load stays in its list.
-                    let record = pipes::file(&*self.replica.local(), histories.adoption.pipe, &file.path)?;
+                    let record = match histories.adoption.pipe {
+                        Some(pipe) => pipes::file(&*self.replica.local(), pipe, &file.path)?,
+                        None => None,
+                    };
                     if record.is_none_or(|record| record.attempts == 0) {
                         self.add(file).await?;
                     }

@@ -22,7 +22,7 @@ use stevedore_state::jobs::{self, ClaimRule, Job, JobFile, MAX_SKIPPED_NAMES, Sk
 use stevedore_state::ledger::{
     Comparison, LedgerChange, LoadId, LoadStep, LoadedBy, StoreLedger, TableLedger,
 };
-use stevedore_state::pipes::{BatchFile, batch_files};
+use stevedore_state::pipes::batch_files;
 use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
 use stevedore_storage::{DataFiles, FileTally};
@@ -71,24 +71,27 @@ impl Claimed {
 /// # Errors
 /// Listing errors, which name the location; rejected commands (the job was cancelled in the meantime).
 pub async fn list_and_claim(replica: &Replica, source: &ResolvedSource, job: JobId) -> Result<Claimed> {
-    claim_files(replica, source, job, &LoadRules::default(), None, async { Ok(None) }).await
+    claim_files(replica, source, job, &LoadRules::default(), None, None, async { Ok(None) }).await
 }
 
-/// Like [`list_and_claim`], but skips files in which a load with this fingerprint has rejected every row.
+/// Like [`list_and_claim`], but skips files in which a load with this fingerprint has rejected every row. A reload gives its
+/// files as `selected`, and nothing is listed.
 pub(crate) async fn claim_files(
     replica: &Replica,
     source: &ResolvedSource,
     job: JobId,
     rules: &LoadRules,
+    selected: Option<Vec<FileEntry>>,
     sampler: Option<&RowSampler<'_>>,
     fingerprint: impl Future<Output = Result<Option<String>>>,
 ) -> Result<Claimed> {
     let started = Instant::now();
     ties::check(&*replica.local(), job, rules)?;
-    let mut notes = claim(replica, job, source, rules, fingerprint).await?;
+    let mut notes = claim(replica, job, source, rules, selected, fingerprint).await?;
     notes.extend(name_order::check(replica, job, &source.identity).await?);
     notes.extend(check_contents(replica, job, source, rules, sampler).await?);
-    notes.retain(|note| rules.on_warning.reports(&note.diagnostic.code));
+    // These notes are about files that are new to the table.
+    notes.retain(|note| !rules.is_reload && rules.on_warning.reports(&note.diagnostic.code));
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;
@@ -180,8 +183,8 @@ async fn propose_chunk(replica: &Replica, chunk: Command) -> Result<Vec<ClaimOut
 /// The files that a job tries to claim.
 enum Candidates {
     Listing(Box<DataFiles>),
-    /// A pipe has selected the files and knows their versions.
-    Batch(std::vec::IntoIter<BatchFile>),
+    /// A pipe or a reload has selected the files and knows their versions.
+    Batch(std::vec::IntoIter<FileEntry>),
 }
 
 impl Candidates {
@@ -195,7 +198,9 @@ impl Candidates {
             return Ok(Self::Listing(Box::new(source.files_to_load(options.manifest)?)));
         };
         let view = replica.local();
-        Ok(Self::Batch(blocking(move || batch_files(&*view, pipe, job)).await??.into_iter()))
+        let batch = blocking(move || batch_files(&*view, pipe, job)).await??;
+        let files: Vec<FileEntry> = batch.into_iter().map(|file| file.entry).collect();
+        Ok(Self::Batch(files.into_iter()))
     }
 
     /// Surveys the deliveries of the files. A listing then starts again.
@@ -208,7 +213,7 @@ impl Candidates {
     ) -> Result<Deliveries<'a>> {
         let batch = match self {
             Self::Listing(_) => None,
-            Self::Batch(files) => Some(files.clone().map(|file| file.entry).collect()),
+            Self::Batch(files) => Some(files.clone().collect()),
         };
         let deliveries = Deliveries::survey(replica, table, source, selection, batch).await?;
         if let Self::Listing(files) = self {
@@ -227,7 +232,7 @@ impl Candidates {
     async fn next(&mut self) -> Result<Option<FileEntry>> {
         match self {
             Self::Listing(files) => files.next().await,
-            Self::Batch(files) => Ok(files.next().map(|file| file.entry)),
+            Self::Batch(files) => Ok(files.next()),
         }
     }
 
@@ -349,6 +354,7 @@ async fn claim(
     job: JobId,
     source: &ResolvedSource,
     rules: &LoadRules,
+    selected: Option<Vec<FileEntry>>,
     fingerprint: impl Future<Output = Result<Option<String>>>,
 ) -> Result<Vec<Note>> {
     let (table, rule) = {
@@ -361,7 +367,10 @@ async fn claim(
         (table, ClaimRule { force: spec.force, max_files: spec.max_files })
     };
     let options = jobs::load_options(&*replica.local(), job)?;
-    let mut listing = Candidates::of(replica, job, &options, source).await?;
+    let mut listing = match selected {
+        Some(files) => Candidates::Batch(files.into_iter()),
+        None => Candidates::of(replica, job, &options, source).await?,
+    };
     let (on_warning, mut deliveries) = (&rules.on_warning, None);
     if rules.skips_deliveries {
         deliveries::propose(replica, job, DeliveryStep::Begin).await?;
@@ -406,6 +415,10 @@ async fn claim(
             let Some(taken) = admitted else { continue };
             let mut screened = screening.screen(&file, taken).await.map_err(|error| error.with_file(name))?;
             let skip = screened.skip;
+            if rules.is_reload {
+                // The table has accepted the file before.
+                screened.notes.clear();
+            }
             if let Some(deliveries) = &mut deliveries {
                 deliveries.screened(&file.path, &screened, on_warning);
             }

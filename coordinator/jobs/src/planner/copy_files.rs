@@ -12,6 +12,7 @@ use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::{FileIndex, SliceKey};
 use stevedore_types::{Error, Result};
 
+use super::name_order::OrderNames;
 use super::plan::CopyPlan;
 
 /// The files of a slice of a COPY.
@@ -22,6 +23,7 @@ pub(super) fn copy_source(
     plan: &CopyPlan,
 ) -> Result<v1::CopySource> {
     let source = stores.resolve(view, &plan.source)?;
+    let order_names = OrderNames::of_job(view, key.job)?;
     let mut files = Vec::new();
     let (skips_files, mut listing_notes) = (plan.rules()?.on_warning.skips_files(), HashMap::new());
     for task in jobs::slice_files(view, key)? {
@@ -36,6 +38,7 @@ pub(super) fn copy_source(
             range_end: task.range_end,
             part: task.part,
             parts: task.parts,
+            order_name: order_names.as_ref().map(|names| names.of_path(&file.path)).unwrap_or_default(),
             ..file_task(task.file.0, &file.path, &file.name, &file.version)
         });
     }
@@ -110,5 +113,6 @@ pub(super) fn file_task(index: u32, path: &str, name: &str, version: &FileVersio
         part: 0,
         parts: 1,
         lines_before: 0,
+        order_name: String::new(),
     }
 }

@@ -5,6 +5,8 @@
 
 pub(crate) mod adoption;
 mod content;
+#[doc(hidden)]
+pub mod copied_files;
 pub mod copy;
 mod copy_files;
 pub mod copy_questions;
@@ -20,6 +22,8 @@ mod name_order;
 mod other_routes;
 pub mod plan;
 pub mod planning;
+#[doc(hidden)]
+pub mod query_inputs;
 #[doc(hidden)]
 pub mod readiness;
 pub mod relations;

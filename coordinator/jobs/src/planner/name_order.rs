@@ -1,15 +1,20 @@
-//! Refuses files whose names cannot order them, if a keyed table without SEQUENCE BY follows the table.
+//! Makes the paths of a load comparable with those of earlier loads, for the keyed tables that follow the table.
 //!
-//! Two deliveries with one name would be mixed record by record, and names below different directories are not comparable.
+//! Without SEQUENCE BY, it refuses files whose names cannot order them. Two deliveries with one name would be mixed record by
+//! record, and names below different directories of different stores are not comparable.
 //!
 //! It also warns about names that sort against time within one load, in which a refresh cannot tell new changes from old ones.
 
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_state::jobs::{self, JobFile};
-use stevedore_state::keyed;
-use stevedore_state::ledger::{FileLoad, StoreLedger};
+use stevedore_iceberg::order_name;
+use stevedore_state::Command;
+use stevedore_state::catalog::Table;
+use stevedore_state::jobs::{self, Job, JobFile};
+use stevedore_state::keyed::{self, BaseFolder, KeyedCommand};
+use stevedore_state::ledger::{FileLoad, FileNaming, StoreLedger};
 use stevedore_state::view::ReadView;
+use stevedore_state::worker_level::worker_level;
 use stevedore_tables::file_versions::display_name;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{OnChange, StoreIdentity};
@@ -18,24 +23,137 @@ use stevedore_types::uploaded_file::{local_part_of_upload, split_upload_path};
 use stevedore_types::{Error, Result};
 
 const PAGE: usize = 1_000;
+/// Bounds the search for the folders of earlier loads.
+const MAX_SEARCHED_LOADS: usize = 10_000;
 const REASON: &str = "a keyed table without SEQUENCE BY orders changes by file name";
 
 /// Checks the files that a job has claimed. The error names the file, so a pipe continues with the others.
-pub(super) async fn check(replica: &Replica, job: JobId, store: &StoreIdentity) -> Result<Option<Note>> {
+pub(super) async fn check(replica: &Replica, job: JobId, store: &StoreIdentity) -> Result<Vec<Note>> {
     let view = replica.local();
-    let Some(table) = jobs::job(&*view, job)?.and_then(|job| job.table) else { return Ok(None) };
+    let Some(load) = jobs::job(&*view, job)? else { return Ok(Vec::new()) };
+    let Some(table) = load.table else { return Ok(Vec::new()) };
     let mut by_name = keyed::keyed_tables_of(&*view, table)?;
+    by_name.retain(|keyed| keyed.definition.sequence.is_empty() || !keyed.definition.with_ties);
+    if by_name.is_empty() {
+        return Ok(Vec::new());
+    }
+    let table = keyed::record(&*view, table)?;
+    let mut notes = Vec::from_iter(record_base_folder(replica, &load, &table, store).await?);
     by_name.retain(|keyed| keyed.definition.sequence.is_empty());
     if by_name.is_empty() {
-        return Ok(None);
+        return Ok(notes);
     }
     let (with_ties, store) = (by_name.iter().any(|keyed| keyed.definition.with_ties), store.clone());
-    let ledgers = StoreLedger::all(&*view, &keyed::record(&*view, table)?)?;
-    blocking(move || {
-        EarlierLoads { view: &*view, ledgers, with_ties }.check(job, &store)?;
+    let ledgers = StoreLedger::all(&*view, &table)?;
+    let has_base_folder =
+        keyed::base_folder(&*replica.local(), &load)?.is_some_and(|base| base.folder.is_some());
+    let misleading = blocking(move || {
+        EarlierLoads { view: &*view, ledgers, with_ties, has_base_folder }.check(job, &store)?;
         misleading_name_note(&*view, job)
-    })
-    .await?
+    });
+    notes.extend(misleading.await??);
+    Ok(notes)
+}
+
+/// Records the base folder for the store of a load, unless it has one.
+async fn record_base_folder(
+    replica: &Replica,
+    load: &Job,
+    table: &Table,
+    store: &StoreIdentity,
+) -> Result<Option<Note>> {
+    let view = replica.local();
+    let first = jobs::job_files(&*view, load.id, None, 1)?;
+    let reads_in_place = first.first().is_some_and(|(_, file)| !is_upload(&file.path));
+    if !reads_in_place
+        || worker_level(&*view)? < order_name::LEVEL
+        || keyed::base_folder(&*view, load)?.is_some()
+    {
+        return Ok(None);
+    }
+    let own = jobs::load_options(&*view, load.id)?.naming.folder;
+    let ledger = StoreLedger::open(&*view, table, std::slice::from_ref(store))?;
+    let recorded = keyed::base_folders(&*view, table)?;
+    let folder = blocking(move || choose_base_folder(&*view, &ledger, recorded, own)).await??;
+    let is_mixed = folder.is_none();
+    let base = Box::new(BaseFolder { store: store.clone(), folder });
+    replica.propose(Command::Keyed(KeyedCommand::SetBaseFolder { job: load.id, base })).await?;
+    let text = "earlier files were loaded from several directories, so changes with equal sequences are ordered by file \
+                name without the directory; to order them by path, truncate the change table and load them again";
+    Ok(is_mixed.then(|| Note::new(Code::OUTDATED_CHANGES, text)))
+}
+
+/// The folder of the earlier loads, whose rows have only a name. If they have several, no order name is comparable with all of
+/// those names: a folder's new files could lose to its old ones.
+fn choose_base_folder(
+    view: &dyn ReadView,
+    ledger: &StoreLedger,
+    recorded: Vec<BaseFolder>,
+    own: String,
+) -> Result<Option<String>> {
+    // An alias of the store may have one.
+    for base in recorded {
+        if ledger.covers(view, &base.store)? {
+            return Ok(base.folder);
+        }
+    }
+    let mut earlier = loaded_folders(view, ledger, None, MAX_SEARCHED_LOADS)?;
+    let folder = earlier.first().cloned().unwrap_or(own);
+    let end_of_folder = format!("{folder}{}", char::MAX);
+    earlier.extend(loaded_folders(view, ledger, Some(end_of_folder.as_str()), 1)?);
+    let is_shared = earlier.iter().all(|other| *other == folder);
+    Ok(is_shared.then_some(folder))
+}
+
+/// What the names are relative to for up to `limit` files that were read in place, in the order of their paths.
+fn loaded_folders(
+    view: &dyn ReadView,
+    ledger: &StoreLedger,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    let mut paths = ledger.paths(view, "", after, PAGE)?;
+    while let Some(last) = paths.last().cloned() {
+        for path in paths.iter().filter(|path| !is_upload(path)) {
+            for load in ledger.loads(view, path)?.into_iter().filter(FileLoad::is_live) {
+                if ledger.has_read(view, path, load.by.job)?
+                    && let Some(details) = ledger.table().details(view, load.by.job)?
+                {
+                    found.push(details.naming.folder);
+                }
+                if found.len() >= limit {
+                    return Ok(found);
+                }
+            }
+        }
+        paths = ledger.paths(view, "", Some(last.as_str()), PAGE)?;
+    }
+    Ok(found)
+}
+
+/// The [order names](order_name) of a load's files.
+pub(super) struct OrderNames {
+    base: String,
+    /// Keeps the whole path.
+    naming: FileNaming,
+}
+
+impl OrderNames {
+    /// Returns `None` if they are the files' names.
+    pub(super) fn of_job(view: &dyn ReadView, job: JobId) -> Result<Option<Self>> {
+        let Some(load) = jobs::job(view, job)? else { return Ok(None) };
+        let Some(base) = keyed::base_folder(view, &load)?.and_then(|base| base.folder) else {
+            return Ok(None);
+        };
+        let FileNaming { folder, is_url } = jobs::load_options(view, job)?.naming;
+        let naming = FileNaming { folder: String::new(), is_url };
+        Ok((folder != base).then_some(Self { base, naming }))
+    }
+
+    pub(super) fn of_path(&self, path: &str) -> String {
+        order_name::from_path(&self.base, self.naming.name_of(path))
+    }
 }
 
 /// A file as a keyed table orders it.
@@ -93,6 +211,8 @@ struct EarlierLoads<'a> {
     ledgers: Vec<StoreLedger>,
     /// Even the same content must not be loaded twice.
     with_ties: bool,
+    /// Whether the job's files are compared by path with the others of their store.
+    has_base_folder: bool,
 }
 
 impl EarlierLoads<'_> {
@@ -102,7 +222,7 @@ impl EarlierLoads<'_> {
         let mut page = jobs::job_files(self.view, job, None, PAGE)?;
         // Only the client knows the directory of an upload.
         if let Some((_, file)) = page.first().filter(|(_, file)| !is_upload(&file.path))
-            && !self.allows_folder(&options.naming.folder)?
+            && !self.allows_folder(store, &options.naming.folder)?
         {
             return Err(other_folder(&file.name));
         }
@@ -133,30 +253,16 @@ impl EarlierLoads<'_> {
         Ok(ledger.loads_under(self.view, prefix)?.iter().any(|load| load.is_live() && conflicts(load)))
     }
 
-    fn allows_folder(&self, folder: &str) -> Result<bool> {
-        let mut known = Vec::new();
+    fn allows_folder(&self, store: &StoreIdentity, folder: &str) -> Result<bool> {
+        let mut are_comparable = true;
         for ledger in &self.ledgers {
-            known.extend(self.folder_of(ledger)?);
-        }
-        Ok(known.is_empty() || known.iter().any(|known| known == folder))
-    }
-
-    /// What the names in a store are relative to. One load is enough, since each has passed this check.
-    fn folder_of(&self, ledger: &StoreLedger) -> Result<Option<String>> {
-        let mut paths = ledger.paths(self.view, "", None, PAGE)?;
-        while let Some(last) = paths.last().cloned() {
-            for path in paths.iter().filter(|path| !is_upload(path)) {
-                for load in ledger.loads(self.view, path)?.into_iter().filter(FileLoad::is_live) {
-                    if ledger.has_read(self.view, path, load.by.job)?
-                        && let Some(details) = ledger.table().details(self.view, load.by.job)?
-                    {
-                        return Ok(Some(details.naming.folder));
-                    }
-                }
+            let Some(known) = loaded_folders(self.view, ledger, None, 1)?.pop() else { continue };
+            if known == folder {
+                return Ok(true);
             }
-            paths = ledger.paths(self.view, "", Some(last.as_str()), PAGE)?;
+            are_comparable &= self.has_base_folder && ledger.covers(self.view, store)?;
         }
-        Ok(None)
+        Ok(are_comparable)
     }
 }
 

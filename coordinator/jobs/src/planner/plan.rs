@@ -5,13 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use iceberg::spec::TableMetadata;
 use serde::{Deserialize, Serialize};
+use stevedore_iceberg::converted_fields::{FORMAT_SETTING, LOSSY_SETTING};
 use stevedore_parser::ast::{Deliveries, RevertOptions};
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_state::jobs::{JobSpec, OnError, job_columns};
 use stevedore_state::view::ReadView;
 use stevedore_storage::Store;
-use stevedore_tables::committer::Conversion;
+use stevedore_tables::committer::{Conversion, assign_ids, check_no_branches, converted_columns};
 use stevedore_tables::context::Context;
 pub use stevedore_tables::new_table::NewTablePlan;
 use stevedore_tables::stores::SourcePlan;
@@ -315,7 +317,19 @@ impl ColumnRewritePlan {
     #[doc(hidden)]
     pub fn conversion(&self, schema_id: i32, columns: Vec<Column>) -> Conversion {
         let timezone = self.settings.get("timezone").map_or("UTC", String::as_str).to_owned();
-        Conversion { changes: self.changes.clone(), schema_id, columns, timezone }
+        let text_format = self.settings.get(FORMAT_SETTING).cloned();
+        let lossy_json = self.settings.get(LOSSY_SETTING);
+        let lossy_columns = lossy_json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        Conversion { changes: self.changes.clone(), schema_id, columns, timezone, text_format, lossy_columns }
+    }
+
+    /// Checks the changes before a job is created, and returns the table's metadata with the new columns.
+    #[doc(hidden)]
+    pub fn preview(&self, metadata: &TableMetadata) -> Result<TableMetadata> {
+        check_no_branches(metadata)?;
+        let mut columns = converted_columns(metadata, &self.changes)?;
+        assign_ids(&mut columns, metadata.last_column_id());
+        self.conversion(metadata.current_schema_id(), columns).preview(metadata)
     }
 
     /// The conversion with the field ids that the job has reserved.
@@ -492,10 +506,10 @@ impl JobPlan {
         match self {
             Self::Query(plan) => plan.new_table.as_ref(),
             Self::Ingest(plan) => plan.new_table.as_ref(),
+            Self::Keyed(plan, _) => plan.query.new_table.as_ref(),
             Self::Copy(_)
             | Self::Unload(_)
             | Self::Mutation(_)
-            | Self::Keyed(..)
             | Self::Revert(_)
             | Self::RevertDeliveries(..)
             | Self::ColumnRewrite(_) => None,

@@ -84,6 +84,7 @@ pub async fn relation(view: &dyn ReadView, stores: &Stores, plan: &RelationPlan)
                 from_snapshot: from.unwrap_or(0),
                 to_snapshot: to.unwrap_or(0),
                 append_only: *append_only,
+                order_names: false,
             })
         }
         RelationTarget::Stage { source, format } => {

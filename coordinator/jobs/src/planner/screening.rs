@@ -14,6 +14,7 @@ use stevedore_state::ledger::{
     Comparison, FileLoad, LedgerEntry, LoadId, LoadOutcome, LoadedBy, TableLedger, Unread, Verdict, Verdicts,
     VersionStatus,
 };
+use stevedore_state::pipes;
 use stevedore_state::result::ClaimOutcome;
 use stevedore_storage::{FileTally, Store};
 use stevedore_tables::committer::options::is_strict;
@@ -29,6 +30,7 @@ use stevedore_types::{Error, Result};
 
 use self::tallies::{DELIVERED_AGAIN, FORCED, OF_REPLACED_TABLE, SIGNED_AGAIN, Tallies};
 use super::content;
+use super::copied_files::CopiedFiles;
 use super::earlier_uploads::EarlierUploads;
 use super::plan::CopyPlan;
 use super::readiness::Readiness;
@@ -145,6 +147,7 @@ pub struct Screening<'a> {
     namesakes: Vec<Namesake>,
     /// The ledger of the table that this one has replaced, if it may have a copy of its rows.
     replaced: Option<Verdicts>,
+    copied: CopiedFiles,
     tallies: Tallies,
 }
 
@@ -184,6 +187,10 @@ impl<'a> Screening<'a> {
             (verdicts.ledger().has_rejections(view)?, TableLedger::of(table).has_unread(view)?);
         let replaced =
             if options.pipe.is_none() { SourceLedger::of_replaced_table(view, table, source)? } else { None };
+        let copied = match options.pipe {
+            Some(pipe) if pipes::progress(view, pipe)?.may_reload => CopiedFiles::default(),
+            _ => CopiedFiles::open(view, replica.clock(), table, source, options.on_change)?,
+        };
         drop(state);
         let fingerprint = if has_rejections && !rule.force { fingerprint.await? } else { None };
         Ok(Self {
@@ -200,6 +207,7 @@ impl<'a> Screening<'a> {
             readiness: Readiness::of(source, options, replica.clock(), is_strict(&table.options)),
             namesakes,
             replaced,
+            copied,
             tallies: Tallies::default(),
         })
     }
@@ -258,6 +266,9 @@ impl<'a> Screening<'a> {
             ClaimOutcome::Empty => Some(SkipReason::Empty),
             ClaimOutcome::OverMaxFiles => Some(SkipReason::OverMaxFiles),
         };
+        if skip.is_none() {
+            notes.extend(self.screen_copied(file, &verdict)?);
+        }
         let mut screened = Screened { outcome, skip, earlier_load, status, comparisons, superseded, notes };
         self.tally(&file.path, &mut screened, verdict.current())?;
         Ok(screened)
@@ -416,12 +427,6 @@ impl<'a> Screening<'a> {
         if is_temporary(&file.path) && !self.is_named(&file.path)? {
             notes.push(Note::new(Code::UNFINISHED_FILE, UNFINISHED));
         }
-        if let Some(replaced) = &self.replaced
-            && replaced.of(&*self.replica.local(), &file.path, &file.version)?.status == VersionStatus::Loaded
-        {
-            self.tallies.of_replaced_table.add(&file.path);
-            notes.push(Note::new(Code::POSSIBLE_DUPLICATE, OF_REPLACED_TABLE));
-        }
         for namesake in &mut self.namesakes {
             let theirs = namesake.verdicts.of(&*self.replica.local(), &file.path, &file.version)?;
             if theirs.original_of(&file.version).is_some() {
@@ -433,6 +438,26 @@ impl<'a> Screening<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// The warning for a file that is to be loaded, although a query may have given the table its rows.
+    fn screen_copied(&mut self, file: &FileEntry, verdict: &Verdict) -> Result<Option<Note>> {
+        let state = self.replica.local();
+        if let Some(replaced) = &self.replaced
+            && !self.copied.is_decided(&file.path)
+            && replaced.of(&*state, &file.path, &file.version)?.status == VersionStatus::Loaded
+        {
+            self.tallies.of_replaced_table.add(&file.path);
+            return Ok(Some(Note::new(Code::POSSIBLE_DUPLICATE, OF_REPLACED_TABLE)));
+        }
+        if verdict.entry.loaded_by.is_some() {
+            return Ok(None);
+        }
+        let Some(suspicion) = self.copied.suspect(&*state, file)? else { return Ok(None) };
+        let warning = suspicion.warning();
+        let note = Note::new(Code::COPIED_ROWS, &warning);
+        self.tallies.copied.entry(warning).or_default().add(&file.path);
+        Ok(Some(note))
     }
 
     /// Notes for the user about the files screened so far.

@@ -3,6 +3,7 @@
 use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{StoreLedger, Verdicts, known_stores};
 use stevedore_state::pipes::{first_query, replaced_tables};
+use stevedore_state::rebuilds::origins;
 use stevedore_state::view::ReadView;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
@@ -42,7 +43,7 @@ impl SourceLedger {
         table: &Table,
         source: &ResolvedSource,
     ) -> Result<Option<Verdicts>> {
-        if table.num_rows == 0 || first_query(view, table)?.is_none() {
+        if table.num_rows == 0 || first_query(view, table)?.is_none() || origins(view, table)?.is_decided {
             return Ok(None);
         }
         replaced_tables(view, table)?

@@ -5,10 +5,12 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
+use stevedore_iceberg::row_lineage;
 use stevedore_proto::v1;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{self, JobSpec, RejectsTable};
 use stevedore_state::level::feature_level;
+use stevedore_state::streams::streams_on;
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_level::has_unlisted_columns;
@@ -112,6 +114,13 @@ async fn slice_of_plan(
         }
         JobPlan::Mutation(plan) | JobPlan::Keyed(plan, _) => {
             let mut query = query_source(view, context.stores, &plan.query).await?;
+            // Only streams need the lineage, and a rebuild is faster without it.
+            if let Some(table) = job.table
+                && keyed.as_ref().is_some_and(|work| work.mode() == v1::KeyedMode::Rebuild)
+                && !streams_on(view, table)?.is_empty()
+            {
+                query.settings.insert(row_lineage::KEEP_SETTING.to_owned(), String::new());
+            }
             query.keyed = keyed;
             let part = attempt.slice.slice.0;
             let share = match &plan.insertions {

@@ -30,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::job_change::rejects_tables;
 use super::{external_upkeep, transactions, unload};
+use crate::loads::reload::ReloadPlan;
 use crate::planner::plan::JobPlan;
 use crate::progress::{IN_DOUBT, phase_name};
 
@@ -288,9 +289,18 @@ impl JobCleanup {
             swept => swept?,
         }
         let spec = jobs::job_spec(&*self.context.replica.local(), id)?;
-        if spec.is_none_or(|spec| JobPlan::inline(&spec.plan).is_none()) {
-            let plan = format!("jobs/{id}/plan.json");
-            self.context.stores.warehouse().store().delete(&plan).await?;
+        let inline = spec.and_then(|spec| JobPlan::inline(&spec.plan));
+        let warehouse = self.context.stores.warehouse().store();
+        let may_be_reload = match &inline {
+            Some(JobPlan::Copy(plan)) => plan.rules()?.is_reload,
+            Some(_) => false,
+            None => true,
+        };
+        if may_be_reload {
+            warehouse.delete(&ReloadPlan::path(id)).await?;
+        }
+        if inline.is_none() {
+            warehouse.delete(&format!("jobs/{id}/plan.json")).await?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use stevedore_tables::committer::{
 use stevedore_tables::context::Context;
 use stevedore_tables::loaded_files::loads_of;
 use stevedore_types::ids::{JobId, TableId};
-use stevedore_types::{ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::replaced_rows::{self, ReadSet};
@@ -136,7 +136,13 @@ impl JobChange {
         let layout = (base.current_schema_id(), base.default_partition_spec_id());
         // The loaded and the rewritten files of a COPY share their manifests.
         if job.kind == JobKind::Copy && layout != (self.append.schema_id, self.append.spec_id) {
-            return Err(columns_changed(&written_table(view, table)?.name));
+            let name = written_table(view, table)?.name;
+            if layout.0 != self.append.schema_id {
+                return Err(columns_changed(&name));
+            }
+            let message =
+                format!("the partitioning of table '{name}' changed while the statement was running");
+            return Err(Error::conflict(message).hint("run the statement again"));
         }
         (self.append.schema_id, self.append.spec_id) = layout;
         let mut removed = Vec::new();

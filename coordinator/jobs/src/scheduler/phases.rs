@@ -5,6 +5,7 @@
 use futures::StreamExt;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::blocking;
+use stevedore_cluster::worker_level;
 use stevedore_cluster::workers::WorkerCapacity;
 use stevedore_state::command::{Command, NewSlice};
 use stevedore_state::jobs::{Job, JobKind, JobPhase, PurgeOutcome};
@@ -19,6 +20,7 @@ use super::{
     column_rewrite, columns, deliveries, external_commits, external_rejects, rejected_files, removal,
     table_commits, transaction_commits, unload, unread_files,
 };
+use crate::loads::reload::ReloadPlan;
 use crate::loads::rollbacks;
 use crate::planner::plan::JobPlan;
 use crate::planner::row_sample::RowSampler;
@@ -52,9 +54,22 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 source: &source,
                 metadata,
             });
-            let mut claimed =
-                copy::claim_files(&context.replica, &source, job, &rules, sampler.as_ref(), fingerprint)
-                    .await?;
+            let selected = match rules.is_reload {
+                true => Some(ReloadPlan::load(context, job).await?.into_reloaded_files()),
+                false => None,
+            };
+            // The claim decides whether the files get order names.
+            worker_level::raise(&context.replica, &context.directory).await?;
+            let mut claimed = copy::claim_files(
+                &context.replica,
+                &source,
+                job,
+                &rules,
+                selected,
+                sampler.as_ref(),
+                fingerprint,
+            )
+            .await?;
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
                 columns::reserve(context, job, &source, &plan, evolution).await?;
             }

@@ -26,6 +26,7 @@ use stevedore_types::{Error, Result, quote};
 use super::unread_files::lacks_rows;
 use super::{columns, worker_requests};
 use crate::loads::corrections;
+use crate::loads::reload::ReloadPlan;
 use crate::loads::removal_plan::{RemovalPlan, Targets};
 use crate::loads::selection::Selection;
 use crate::planner::plan::{CopyPlan, JobPlan, RevertPlan};
@@ -87,7 +88,13 @@ pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Res
         Some(revert) => plan.check_revert(&targets, revert.options)?,
         None => plan.check_replace(&targets)?,
     }
-    if let JobPlan::Copy(copy) = &job_plan {
+    if let JobPlan::Copy(copy) = &job_plan
+        && copy.rules()?.is_reload
+    {
+        ReloadPlan::load(context, job.id).await?.check_unchanged(&targets, &plan)?;
+        // Each file is the one that was loaded, not another of its name.
+        plan.notes.retain(|note| note.diagnostic.code != Code::REUSED_NAME);
+    } else if let JobPlan::Copy(copy) = &job_plan {
         let check = || check_corrections(context, job, spec, copy, &targets, &plan, &superseded);
         let Some(notes) = worker_requests::retry(context, job.id, &job.group, check).await? else {
             return Ok(false);
@@ -154,7 +161,7 @@ async fn check_corrections(
     let name = file_of(note);
     let replaced = superseded.iter().find(|file| file.successor == name).map_or(&name, |file| &file.name);
     let remedy = format!(
-        "to replace the rows in any case, first run REVERT FILE {} IN {} FORGET, and in a pipe then ALTER PIPE … RETRY",
+        "to replace the rows in any case, first run REVERT FILE {} IN {} FORGET ON_UPDATED = DELETE, and in a pipe then ALTER PIPE … RETRY",
         quote::literal(display_name(replaced)),
         quote::qualified(spec.table_name.split('.'))
     );

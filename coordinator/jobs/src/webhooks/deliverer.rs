@@ -41,7 +41,7 @@ pub async fn deliver(replica: Replica, stores: Arc<Stores>) {
         busy: HashSet::new(),
         tasks: JoinSet::new(),
     };
-    // `None` stands for all pipes.
+    // `None` means all pipes.
     let mut pipes_to_read: Option<HashSet<PipeId>> = None;
     let mut all_pipes_read_at = timer.now();
     loop {

@@ -4,6 +4,7 @@ use stevedore_pipes::keyed_status::{Health, WITHHELD};
 use stevedore_state::accounts::Object;
 use stevedore_state::alerts::Sender;
 use stevedore_state::keyed::{self, KeyedTable};
+use stevedore_state::{problems, streams};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{ErrorKind, Result};
 
@@ -84,16 +85,19 @@ impl Check<'_> {
     }
 
     fn replaced_change_table(&mut self, keyed: &KeyedTable, target: &Target) -> Result<()> {
-        let created_on_ms = keyed::record(self.view, keyed.table)?.created_on_ms;
-        let Some(successor) = self.successor(keyed.definition.change_table, created_on_ms)? else {
+        let Some(successor) = self.successor(problems::change_table_takeover(self.view, keyed)?)? else {
             return Ok(());
         };
         let table = &successor.target.sql_name;
-        let cause = format!(
+        let mut cause = format!(
             "it follows the table that was {table}, and misses the changes in the one that has this name now: \
              create it again FROM CHANGES {table}"
         );
+        if !streams::streams_on(self.view, keyed.table)?.is_empty() {
+            cause.push_str("; consume its streams first, because that discards their unconsumed changes");
+        }
         let finding = Finding::new(target, TABLE_REPLACED, ProblemKind::Behind, cause)
+            .with_remedy(self.facts.keyed_replacements.get(&keyed.table).cloned())
             .since(successor.since_ms)
             .acknowledgeable(successor.since_ms.unsigned_abs());
         self.report(with_alert(finding, keyed));

@@ -48,6 +48,9 @@ pub(crate) struct Facts {
     pub(crate) backlogs: HashMap<StreamId, StreamBacklog>,
     /// By change table. Lacks those that could not be read in time.
     pub(crate) retention_errors: HashMap<TableId, Option<String>>,
+    /// The statements that make keyed tables follow the tables that have taken the names of their change tables. Lacks those for
+    /// external tables, and those that could not be rendered in time.
+    pub(crate) keyed_replacements: HashMap<TableId, String>,
 }
 
 #[derive(Default)]

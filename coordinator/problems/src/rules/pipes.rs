@@ -72,6 +72,13 @@ impl PipeCheck {
     fn alter(&self, action: &str) -> String {
         format!("ALTER PIPE {} {action}", self.target.sql_name)
     }
+
+    fn choices_for_changed(&self, file: &PipeFile) -> String {
+        let dismiss = self.alter(&format!("DISMISS FILES = ({})", quote::literal(self.name_of(file))));
+        format!(
+            "set ON_CHANGE in the pipe's COPY with CREATE OR ALTER PIPE, or keep the loaded rows with {dismiss}"
+        )
+    }
 }
 
 impl Check<'_> {
@@ -189,9 +196,14 @@ impl Check<'_> {
             } else {
                 format!("{count} files cannot be loaded, such as")
             };
-            let cause = format!("{files} '{}': {}", check.name_of(file), file.reason);
-            // A changed file stays skipped however often it is retried, and only its owner knows which version is right.
-            let remedy = (file.state != FileState::Skipped).then(|| check.alter("RETRY"));
+            let mut cause = format!("{files} '{}': {}", check.name_of(file), file.reason);
+            let is_held = is_held_for_change(file);
+            if is_held {
+                cause = format!("{cause}; {}", check.choices_for_changed(file));
+            }
+            // Retrying does not load a changed file, and only its owner knows which version is right.
+            let can_retry = !is_held && file.state != FileState::Skipped;
+            let remedy = can_retry.then(|| check.alter("RETRY"));
             let finding = check.failure(FILES_FAILED, ProblemKind::FailedFiles, cause);
             let finding = finding.with_remedy(remedy).delayed(Delay::None);
             self.report(Finding { failed_files: count, ..finding });
@@ -272,6 +284,11 @@ impl Check<'_> {
             self.report(finding);
         }
     }
+}
+
+/// Under ON_CHANGE = ERROR, the default of strict tables, a changed file fails without an attempt to load it. No other file does.
+fn is_held_for_change(file: &PipeFile) -> bool {
+    file.state == FileState::Failed && file.attempts == 0
 }
 
 /// Whether a file has waited much longer than the pipe's settings explain. IDLE_ALERT_AFTER states how long its producer may take.

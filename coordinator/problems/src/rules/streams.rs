@@ -7,11 +7,10 @@ use stevedore_jobs::schedule::Ticks;
 use stevedore_scripts::streams::consumed_streams;
 use stevedore_scripts::triggers::has_trigger;
 use stevedore_state::catalog;
-use stevedore_state::problems::{self, Subject};
+use stevedore_state::problems::{self, Subject, Takeover};
 use stevedore_state::streams::{self, Stream};
 use stevedore_state::tasks::Task;
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::ids::TableId;
 use stevedore_types::{Result, quote};
 
 use super::tasks::{self, with_alert};
@@ -23,6 +22,9 @@ use crate::target::Target;
 
 const UNREADABLE: &str = "stream_unreadable";
 const BEHIND: &str = "stream_behind";
+/// For those who paste the remedy without reading the cause.
+const LOSS_COMMENT: &str =
+    "/* skips the lost changes: first bring the tables that the stream feeds up to date */";
 
 /// The tasks that consume each stream, by its database and name.
 type Consumers<'a> = BTreeMap<(String, String), Vec<&'a Task>>;
@@ -93,7 +95,8 @@ impl Check<'_> {
         backlog: &StreamBacklog,
     ) -> Result<Option<Finding>> {
         let name = format!("'{}.{}'", target.database.as_deref().unwrap_or_default(), target.name);
-        if let Some(successor) = self.successor(stream.table, stream.created_on_ms)? {
+        let takeover = problems::takeover(self.view, stream.table, stream.created_on_ms)?;
+        if let Some(successor) = self.successor(takeover)? {
             let table = &successor.target.sql_name;
             let mut cause = format!(
                 "stream {name} follows the table that was {table}, and misses the rows of the one that has this name now"
@@ -101,8 +104,11 @@ impl Check<'_> {
             let remedy = if backlog.oldest_change_ms.is_some() {
                 cause.push_str("; consume its remaining changes before you replace it");
                 None
-            } else {
+            } else if backlog.is_readable {
                 Some(replace_stream(stream, target, &successor))
+            } else {
+                cause.push_str(&describe_loss(&successor));
+                Some(format!("{} {LOSS_COMMENT}", replace_stream(stream, target, &successor)))
             };
             let finding = Finding::new(target, TABLE_REPLACED, ProblemKind::Stream, cause)
                 .with_remedy(remedy)
@@ -118,28 +124,10 @@ impl Check<'_> {
         }))
     }
 
-    /// The table that has the name which `table` lost after `followed_since_ms`, by RENAME or by being dropped.
-    pub(super) fn successor(
-        &self,
-        table: TableId,
-        followed_since_ms: UnixMillis,
-    ) -> Result<Option<Successor>> {
-        let Some(record) = catalog::table_by_id(self.view, table)? else { return Ok(None) };
-        let (database, name, lost_on_ms) =
-            match (problems::former_name(self.view, table)?, record.dropped_on_ms) {
-                (Some(former), _) if former.renamed_on_ms >= followed_since_ms => {
-                    (former.database, former.name, former.renamed_on_ms)
-                }
-                (_, Some(dropped_on_ms)) => (record.database, record.name, dropped_on_ms),
-                _ => return Ok(None),
-            };
-        let Some(database) = self.tables.database(database) else { return Ok(None) };
-        let Some(other) = catalog::table(self.view, database, &name)?.filter(|other| other.id != table)
-        else {
-            return Ok(None);
-        };
-        let since_ms = lost_on_ms.max(other.created_on_ms);
-        Ok(self.tables.target(self.view, other.id)?.map(|target| Successor { target, since_ms }))
+    /// Returns `None` unless the followers of the other table miss anything.
+    pub(super) fn successor(&self, takeover: Option<Takeover>) -> Result<Option<Successor>> {
+        let Some(Takeover { table, since_ms, is_in_use: true }) = takeover else { return Ok(None) };
+        Ok(self.tables.target(self.view, table)?.map(|target| Successor { target, since_ms }))
     }
 
     /// A stream that only clients consume has no settings that could explain its wait, or fail to.
@@ -179,15 +167,30 @@ impl Check<'_> {
     }
 }
 
-/// The new stream starts when its table took the name, so that it has the rows that the old one has missed.
-fn replace_stream(stream: &Stream, target: &Target, successor: &Successor) -> String {
+/// The AT clause for the time when the table took the name.
+fn at_takeover(successor: &Successor) -> String {
     let start = DateTime::from_timestamp_millis(successor.since_ms).unwrap_or_default();
+    format!("AT (TIMESTAMP => '{}')", start.to_rfc3339_opts(SecondsFormat::Millis, true))
+}
+
+/// The new stream starts when its table took the name, so that it has the rows that the old one has missed since.
+fn replace_stream(stream: &Stream, target: &Target, successor: &Successor) -> String {
     format!(
-        "CREATE OR REPLACE STREAM {} ON TABLE {} AT (TIMESTAMP => '{}'){}",
+        "CREATE OR REPLACE STREAM {} ON TABLE {} {}{}",
         target.sql_name,
         successor.target.sql_name,
-        start.to_rfc3339_opts(SecondsFormat::Millis, true),
+        at_takeover(successor),
         if stream.append_only { "" } else { " APPEND_ONLY = FALSE" }
+    )
+}
+
+/// No stream shows the rows that a table was created with. The query returns exactly those that precede the new stream.
+fn describe_loss(successor: &Successor) -> String {
+    format!(
+        "; its unconsumed changes are lost, and a new stream shows neither them nor any rows that the new table started with: \
+         first bring the tables that it feeds up to date with those rows, which are SELECT * FROM {} {}",
+        successor.target.sql_name,
+        at_takeover(successor)
     )
 }
 

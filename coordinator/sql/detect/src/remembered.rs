@@ -10,7 +10,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
 use crate::compare::require_agreement;
-use crate::format::FormatOptions;
+use crate::format::{FormatOptions, join_options};
 use crate::report::FileReport;
 use crate::source::Messages;
 
@@ -33,7 +33,6 @@ const HEADER: &[&str] = &["PARSE_HEADER", "SKIP_HEADER", "HEADER_PREFIX", "HEADE
 /// # Errors
 /// Invalid input if LOAD_FORMAT is not valid, alone or with those options.
 pub fn complete_format(declared: Option<&FileFormat>, load_format: &str) -> Result<FileFormat> {
-    let in_option = |error: Error| error.without_position().context("the table's LOAD_FORMAT");
     let kind = declared.map(|format| format.kind);
     let remembered = FormatOptions::parse(load_format, kind).map_err(in_option)?;
     let stated = FormatOptions::parse(&declared.map(FileFormat::to_string).unwrap_or_default(), kind)?;
@@ -45,6 +44,36 @@ pub fn complete_format(declared: Option<&FileFormat>, load_format: &str) -> Resu
         Statement::CreateFileFormat { format, .. } => Ok(*format),
         _ => Err(Error::internal("a file format was parsed as another statement")),
     }
+}
+
+/// The format in which a type change reads a table's strings. They are no longer in a file, so TYPE is optional.
+///
+/// # Errors
+/// Invalid input if LOAD_FORMAT is not valid.
+#[doc(hidden)]
+pub fn stored_format(load_format: &str) -> Result<FileFormat> {
+    complete_format(None, &stored_options(load_format)?.shown())
+}
+
+/// LOAD_FORMAT with more options. It gains no TYPE, because that would change how a strict table reads files.
+///
+/// # Errors
+/// Invalid input if the result is not valid.
+#[doc(hidden)]
+pub fn extend_load_format(load_format: &str, added: &str) -> Result<String> {
+    let options = stored_options(&join_options(load_format, added))?;
+    options.check()?;
+    let has_type = FormatOptions::parse(load_format, None)?.is_some();
+    Ok(if has_type { options.shown() } else { options.listed().trim().to_owned() })
+}
+
+fn stored_options(load_format: &str) -> Result<FormatOptions> {
+    let options = FormatOptions::parse(load_format, Some(FormatKind::Csv)).map_err(in_option)?;
+    Ok(options.unwrap_or(FormatOptions::of_kind(FormatKind::Csv)))
+}
+
+fn in_option(error: Error) -> Error {
+    error.without_position().context("the table's LOAD_FORMAT")
 }
 
 fn completed(stated: FormatOptions, mut remembered: FormatOptions) -> FormatOptions {

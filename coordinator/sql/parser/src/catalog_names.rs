@@ -148,6 +148,7 @@ impl Resolver<'_> {
             | S::AlterTableConstraints { table, .. }
             | S::AlterTableAddField { table, .. }
             | S::AlterTableAddColumn { table, .. }
+            | S::AlterTableLayout { table, .. }
             | S::AlterTableComment { table, .. }
             | S::AlterTableSetOptions { table, .. }
             | S::DropView { view: table, .. }
@@ -160,6 +161,10 @@ impl Resolver<'_> {
             S::VacuumDropTable { table, database, .. } => {
                 table.iter_mut().for_each(|name| self.object(name));
                 database.iter_mut().for_each(|name| self.database(name));
+            }
+            S::AdoptIntoTable(adoption) => self.object(&mut adoption.table),
+            S::SwapTables { table, other, .. } => {
+                [table, other].into_iter().for_each(|name| self.object(name))
             }
             S::RenameTable { table, to, .. } => [table, to].into_iter().for_each(|name| self.object(name)),
             S::CreateTable(create) => {
@@ -273,6 +278,7 @@ impl Resolver<'_> {
             | S::Pipe(_)
             | S::AdoptFiles(_)
             | S::DismissFiles(_)
+            | S::ReloadFiles(_)
             | S::IntegrationGrant(_)
             | S::CreateNotification { .. }
             | S::AlterNotification { .. }

@@ -143,6 +143,35 @@ pub(crate) fn own(writes: &mut WriteSet<'_>, object: Object) -> Outcome<()> {
     Ok(())
 }
 
+/// Gives each of two objects the owner and the grants of the other.
+pub(crate) fn exchange(writes: &mut WriteSet<'_>, first: &Object, second: &Object) -> Outcome<()> {
+    let mut moves = Vec::new();
+    for (from, to) in [(first, second), (second, first)] {
+        moves.push((to, super::owner(writes.view(), from)?, super::grants(writes.view(), Some(from))?));
+        forget(writes, from)?;
+    }
+    for (object, owner, grants) in moves {
+        if let Some(by) = owner {
+            writes.put(keys::owner(object), &Owned { object: object.clone(), by })?;
+        }
+        for grant in grants {
+            let key = keys::grant(object, &grant.to);
+            writes.put(key, &Grant { object: object.clone(), ..grant })?;
+        }
+    }
+    writes.event(Event::CatalogChanged);
+    Ok(())
+}
+
+/// Grants on `to` what is granted on `from`.
+pub(crate) fn copy_grants(writes: &mut WriteSet<'_>, from: &Object, to: &Object) -> Outcome<()> {
+    for grant in super::grants(writes.view(), Some(from))? {
+        let key = keys::grant(to, &grant.to);
+        writes.put(key, &Grant { object: to.clone(), ..grant })?;
+    }
+    Ok(())
+}
+
 /// Removes the owner and the grants of an object that is identified by its name.
 pub(crate) fn forget(writes: &mut WriteSet<'_>, object: &Object) -> Outcome<()> {
     for grant in super::grants(writes.view(), Some(object))? {

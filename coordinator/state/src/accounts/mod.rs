@@ -25,7 +25,7 @@ use std::fmt;
 pub(crate) use command::run;
 pub use command::{AccountCommand, UserChange};
 pub(crate) use define::{end_all_sessions, put_role};
-pub(crate) use grants::{forget, own};
+pub(crate) use grants::{copy_grants, exchange, forget, own};
 pub use object::{Kind, Object};
 pub use read::*;
 pub use rights::{ActiveRoles, Identity, Principal, Rights};

@@ -14,12 +14,25 @@ use crate::changes::{NewTable, TableChange};
 use crate::event::Event;
 use crate::result::{CommandResult, TableCommitOutcome};
 use crate::view::ReadView;
+use crate::warnings::publish_of_commit;
 use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{catalog, keyed, keys, streams};
 
 /// The property that holds the comment of a database or table.
 pub const COMMENT: &str = "comment";
 const MAX_PROPERTY_BYTES: usize = 16 * 1024;
+/// The feature level of [`ExternalCommand::CommitWithWarnings`].
+#[doc(hidden)]
+pub const WARNINGS_LEVEL: u32 = 4;
+
+/// A warning about what a commit does to one of its tables.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommitWarning {
+    pub table: TableId,
+    pub code: Code,
+    pub message: String,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -48,6 +61,13 @@ pub enum ExternalCommand {
     Purge {
         table: TableId,
     },
+    /// Like [`Self::Commit`]. The warnings are stored only if it commits.
+    #[doc(hidden)]
+    CommitWithWarnings {
+        created: Vec<NewTable>,
+        changed: Vec<TableChange>,
+        warnings: Vec<CommitWarning>,
+    },
 }
 
 impl ExternalCommand {
@@ -56,7 +76,7 @@ impl ExternalCommand {
             Self::CreateDatabase { .. } => "create_database",
             Self::SetDatabaseProperties { .. } => "set_database_properties",
             Self::DropEmptyDatabase { .. } => "drop_database",
-            Self::Commit { .. } => "commit_tables",
+            Self::Commit { .. } | Self::CommitWithWarnings { .. } => "commit_tables",
             Self::Register(_) => "register_table",
             Self::Purge { .. } => "purge_table",
         }
@@ -129,6 +149,15 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &ExternalCommand) -> Outco
             objects::drop_database(writes, name, false)
         }
         ExternalCommand::Commit { created, changed } => commit(writes, created, changed),
+        ExternalCommand::CommitWithWarnings { created, changed, warnings } => {
+            let result = commit(writes, created, changed)?;
+            if result == CommandResult::Done {
+                for CommitWarning { table, code, message } in warnings {
+                    publish_of_commit(writes, *table, code, message)?;
+                }
+            }
+            Ok(result)
+        }
         ExternalCommand::Register(new) => {
             let directory = table_directory(&new.metadata_location);
             for table in tables_at(writes.view(), directory)? {

@@ -18,6 +18,7 @@ use crate::changes::{
     TableCommit, TableContents, WantedColumn,
 };
 use crate::jobs::{FileReport, JobKind, JobSpec, PurgeOutcome, SkipReason, SliceTotals};
+use crate::ledger::LoadStep;
 use crate::members::{Description, MemberCommand};
 use crate::pipes::{DISMISSAL_LEVEL, PipeStep};
 use crate::sealing::{SealingCommand, SecretLocation};
@@ -101,7 +102,13 @@ impl Command {
             Self::PipeStep { step: PipeStep::Dismiss(_) | PipeStep::RetryDismissed(_), .. } => {
                 DISMISSAL_LEVEL
             }
+            Self::LoadStep { job: _, step: LoadStep::CreateAdoption { facts, .. } }
+                if facts.adoption.as_ref().is_some_and(|adoption| adoption.pipe.is_none()) =>
+            {
+                crate::rebuilds::LEVEL
+            }
             Self::LoadStep { job: _, step: _ } | Self::PipeStep { name: _, id: _, step: _ } => NEW_IN_3,
+            Self::Keyed(command) if command.is_new_in_level_4() => crate::keyed::BUILD_LEVEL,
             Self::Keyed(_) | Self::Procedure(_) => NEW_IN_3,
             Self::PlanSlices { job: _, first: _, slices } => highest(slices.iter().map(of_slice)),
             Self::ReserveColumns { job: _, schema_id: _, last_column_id: _, columns } => {
@@ -160,9 +167,14 @@ impl Command {
                     highest(created.iter().map(of_new_table).chain(changed.iter().map(of_table_change)))
                         .max(NEW_IN_2)
                 }
+                ExternalCommand::CommitWithWarnings { created, changed, warnings: _ } => {
+                    highest(created.iter().map(of_new_table).chain(changed.iter().map(of_table_change)))
+                        .max(crate::catalog::external::WARNINGS_LEVEL)
+                }
                 ExternalCommand::Register(table) => of_new_table(table).max(NEW_IN_2),
             },
             Self::Catalog(_) => NEW_IN_2,
+            Self::Redefine(change) if change.sets_keyed_layout() => crate::redefine::LAYOUT_LEVEL,
             Self::Redefine(_) => NEW_IN_3,
             Self::Stream(command) => of_stream_command(command),
             Self::Task(command) => of_task_command(command),
@@ -171,6 +183,7 @@ impl Command {
             | Self::NoteOutsideJob { transaction: _, job: _, truncated: _ } => NEW_IN_3,
             Self::Session(_) => crate::sessions::LEVEL,
             Self::Problem(_) => crate::problems::LEVEL,
+            Self::Rebuild(_) => crate::rebuilds::LEVEL,
             Self::Member(command) => of_member_command(command),
             Self::Account(command) => of_account_command(command),
             Self::Sealing(command) => of_sealing_command(command),

@@ -19,7 +19,7 @@ use crate::keys;
 use crate::ledger::{JobFacts, TableLedger};
 use crate::result::{CommandResult, CommitOutcome, CommitSummary};
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{streams, transactions};
+use crate::{keyed, streams, transactions};
 
 /// Running → Committing. A load that adds columns skips this step, because its slices may have to run again up until the commit.
 pub(crate) fn begin(writes: &mut WriteSet<'_>, id: JobId) -> Outcome<CommandResult> {
@@ -82,6 +82,13 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
         abort(writes, &mut job, error.clone())?;
         return Ok(CommandResult::Commit(CommitOutcome::Aborted(error)));
     }
+    let build = keyed::build_of_job(writes.view(), job.id)?;
+    if let Some(build) = &build
+        && let Some(error) = build.conflict(writes)?
+    {
+        abort(writes, &mut job, error.clone())?;
+        return Ok(CommandResult::Commit(CommitOutcome::Aborted(error)));
+    }
     let streams = match streams::unmoved(writes.view(), &spec.consumes)? {
         Ok(streams) => streams,
         Err(lost) => {
@@ -108,7 +115,10 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
     }
     if let Some(new_table) = &commit.new_table {
         writes.owner = spec.asked_by.as_ref().map(|asked| asked.owner.clone());
-        let (table, created) = tables::create_table(writes, new_table)?;
+        let (table, created) = match &build {
+            Some(build) => build.create_table(writes, job.id, new_table)?,
+            None => tables::create_table(writes, new_table)?,
+        };
         if !created {
             let error = Error::already_exists(format!(
                 "table '{}.{}' was created meanwhile",

@@ -1,13 +1,16 @@
 //! Commands that define keyed tables, and report the refreshes that commit no job.
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::Error;
-use stevedore_types::ids::{StreamId, TableId};
+use stevedore_types::ids::{JobId, StreamId, TableId};
+use stevedore_types::{Error, Result};
 
+use super::base_folder::BaseFolder;
+use super::build::{self, BUILD_LEVEL, KeyedBuild};
 use super::guards::check_idle;
 use super::status::{fail, mark_pending, succeed};
 use super::{
-    KeyedDefinition, KeyedOptions, KeyedTable, full_name, keyed_table, keys, record, retention_conflict,
+    KeyedDefinition, KeyedOptions, KeyedTable, base_folder, full_name, keyed_table, keys, record,
+    retention_conflict,
 };
 use crate::accounts::{self, Object};
 use crate::alerts::{self, Sender};
@@ -15,10 +18,13 @@ use crate::catalog::objects::missing;
 use crate::catalog::{self, tables};
 use crate::changes::NewTable;
 use crate::event::Event;
+use crate::jobs::JobSpec;
+use crate::level::feature_level;
 use crate::result::CommandResult;
 use crate::streams::{self, Stream};
+use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{external_catalogs, jobs, tasks, worker_groups};
+use crate::{external_catalogs, jobs, problems, tasks, worker_groups};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -29,6 +35,18 @@ pub enum KeyedCommand {
         definition: Box<KeyedDefinition>,
         options: KeyedOptions,
         schema_id: i32,
+    },
+    /// Creates the job whose commit creates `table`. Feature level 4.
+    Build {
+        job: JobId,
+        spec: Box<JobSpec>,
+        table: Box<NewTable>,
+        build: Box<KeyedBuild>,
+    },
+    /// For the table and the store of a load. Feature level 4.
+    SetBaseFolder {
+        job: JobId,
+        base: Box<BaseFolder>,
     },
     /// Refused unless the table still has the options `from`.
     SetOptions {
@@ -72,10 +90,14 @@ impl KeyedCommand {
         Self::Failed { table, error: jobs::end::clipped(error.clone()) }
     }
 
+    pub(crate) fn is_new_in_level_4(&self) -> bool {
+        matches!(self, Self::Build { .. } | Self::SetBaseFolder { .. })
+    }
+
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Self::Create { .. } => "create_keyed_table",
-            Self::SetOptions { .. } | Self::Detach { .. } => "alter_keyed_table",
+            Self::Create { .. } | Self::Build { .. } => "create_keyed_table",
+            Self::SetOptions { .. } | Self::SetBaseFolder { .. } | Self::Detach { .. } => "alter_keyed_table",
             Self::Reset { .. } | Self::Followed { .. } | Self::Unchanged { .. } | Self::Failed { .. } => {
                 "refresh_keyed_table"
             }
@@ -83,11 +105,22 @@ impl KeyedCommand {
     }
 }
 
+/// Records the fields of the change table that the table is partitioned or clustered by.
+pub(crate) fn set_layout(writes: &mut WriteSet<'_>, table: TableId, fields: Vec<i32>) -> Outcome<()> {
+    let mut keyed = require(writes, table)?;
+    keyed.definition.partition = fields;
+    put(writes, &keyed)
+}
+
 pub(crate) fn run(writes: &mut WriteSet<'_>, command: &KeyedCommand) -> Outcome<CommandResult> {
     match command {
         KeyedCommand::Create { target, definition, options, schema_id } => {
             return create(writes, target, definition, options, *schema_id);
         }
+        KeyedCommand::Build { job, spec, table, build } => {
+            return build::start(writes, *job, spec, table, build);
+        }
+        KeyedCommand::SetBaseFolder { job, base } => base_folder::set(writes, *job, base)?,
         KeyedCommand::SetOptions { table, from, to } => {
             let keyed = require(writes, *table)?;
             if keyed.options != *from {
@@ -117,17 +150,29 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &KeyedCommand) -> Outcome<
     Ok(CommandResult::Done)
 }
 
-fn require(writes: &WriteSet<'_>, table: TableId) -> Outcome<KeyedTable> {
+pub(super) fn require(writes: &WriteSet<'_>, table: TableId) -> Outcome<KeyedTable> {
     match keyed_table(writes.view(), table)? {
         Some(keyed) if record(writes.view(), table)?.dropped_on_ms.is_none() => Ok(keyed),
         _ => refuse(Error::not_found("the keyed table was dropped or detached")),
     }
 }
 
-fn changed_concurrently(writes: &WriteSet<'_>, table: TableId) -> Outcome<Error> {
+pub(super) fn changed_concurrently(writes: &WriteSet<'_>, table: TableId) -> Outcome<Error> {
     let error =
         Error::conflict(format!("table '{}' has changed concurrently", full_name(writes.view(), table)?));
     Ok(error.hint("run the statement again").retryable(true))
+}
+
+/// Whether a keyed table of `change_table` gets the grants of the table that it replaces. They were given for the same data only
+/// if that table followed the same change table, or the one whose name `change_table` has taken.
+pub fn inherits_grants(view: &dyn ReadView, replaced: TableId, change_table: TableId) -> Result<bool> {
+    if feature_level(view)? < BUILD_LEVEL {
+        return Ok(false);
+    }
+    let Some(predecessor) = keyed_table(view, replaced)? else { return Ok(false) };
+    let takeover = problems::change_table_takeover(view, &predecessor)?;
+    Ok(predecessor.definition.change_table == change_table
+        || takeover.is_some_and(|takeover| takeover.table == change_table))
 }
 
 fn create(
@@ -137,6 +182,10 @@ fn create(
     options: &KeyedOptions,
     schema_id: i32,
 ) -> Outcome<CommandResult> {
+    let replaced = match target {
+        KeyedTarget::New(new) => catalog::table(writes.view(), &new.database, &new.name)?,
+        KeyedTarget::Linked(_) => None,
+    };
     let (table, created) = match target {
         KeyedTarget::New(new) => tables::create_table(writes, new)?,
         KeyedTarget::Linked(table) if external_catalogs::link(writes.view(), *table)?.is_some() => {
@@ -169,6 +218,11 @@ fn create(
     retention_conflict(writes.view(), changes.id)?.map_or(Ok(()), refuse)?;
     put_stream(writes, &keyed, None)?;
     accounts::own(writes, Object::Table(table))?;
+    if let Some(replaced) = replaced
+        && inherits_grants(writes.view(), replaced.id, changes.id)?
+    {
+        accounts::copy_grants(writes, &Object::Table(replaced.id), &Object::Table(table))?;
+    }
     Ok(CommandResult::Table { table, created })
 }
 
@@ -196,7 +250,7 @@ fn put(writes: &mut WriteSet<'_>, keyed: &KeyedTable) -> Outcome<()> {
     Ok(())
 }
 
-fn put_stream(writes: &mut WriteSet<'_>, keyed: &KeyedTable, offset: Option<i64>) -> Outcome<()> {
+pub(super) fn put_stream(writes: &mut WriteSet<'_>, keyed: &KeyedTable, offset: Option<i64>) -> Outcome<()> {
     let table = record(writes.view(), keyed.table)?;
     let stream = Stream {
         id: keyed.stream,

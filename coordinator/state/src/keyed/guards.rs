@@ -27,10 +27,13 @@ fn direct_write(view: &dyn ReadView, table: TableId) -> Result<Option<Error>> {
     Ok(Some(error.hint(format!("change '{changes}' instead"))))
 }
 
-/// Admits only compactions, and one refresh at a time.
+/// Admits only compactions, conversions of columns, and one refresh at a time.
 pub(crate) fn check_job(writes: &mut WriteSet<'_>, job: JobId, spec: &JobSpec) -> Outcome<()> {
     let Some(table) = spec.table.filter(|_| spec.kind != JobKind::Compact) else { return Ok(()) };
     let Some(keyed) = keyed_table(writes.view(), table)? else { return Ok(()) };
+    if spec.kind == JobKind::AlterTable && writes.level()? >= 4 {
+        return check_idle(writes, table);
+    }
     if !keyed.is_refreshed_by(spec) {
         return direct_write(writes.view(), table)?.map_or(Ok(()), refuse);
     }

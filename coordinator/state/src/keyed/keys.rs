@@ -1,6 +1,6 @@
 //! The keys of keyed tables' records.
 
-use stevedore_types::ids::TableId;
+use stevedore_types::ids::{JobId, TableId};
 
 use crate::keys::Key;
 
@@ -10,6 +10,22 @@ pub(super) fn definition(table: TableId) -> Key {
 
 pub(super) fn status(table: TableId) -> Key {
     Key::new(b"Ks").u64(table.0)
+}
+
+pub(super) fn base_folders(change_table: TableId) -> Key {
+    Key::new(b"Kf").u64(change_table.0)
+}
+
+pub(super) fn base_folder(change_table: TableId, store: u32) -> Key {
+    base_folders(change_table).u32(store)
+}
+
+pub(super) fn all_builds() -> Key {
+    Key::new(b"Kb")
+}
+
+pub(super) fn build(job: JobId) -> Key {
+    all_builds().job(job)
 }
 
 /// Keyed tables by their change table.

@@ -4,6 +4,8 @@
 //! A *refresh* is a job that consumes this stream, so one command commits the rows, the offset and the status. No other job may
 //! change the table's rows.
 
+mod base_folder;
+mod build;
 mod command;
 mod guards;
 mod keys;
@@ -17,8 +19,12 @@ use stevedore_types::ids::{StreamId, TableId};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result, quote};
 
-pub use self::command::{KeyedCommand, KeyedTarget};
-pub(crate) use self::command::{remove, restore, run};
+pub(crate) use self::base_folder::restore_base_folder;
+pub use self::base_folder::{BaseFolder, base_folder, base_folders};
+pub(crate) use self::build::build_of_job;
+pub use self::build::{BUILD_LEVEL, KeyedBuild, builds_of};
+pub use self::command::{KeyedCommand, KeyedTarget, inherits_grants};
+pub(crate) use self::command::{remove, restore, run, set_layout};
 pub use self::guards::check_writable;
 pub(crate) use self::guards::{check_drop, check_job};
 pub use self::retention::{Ranking, retention_conflict};
@@ -52,7 +58,7 @@ pub struct KeyedDefinition {
     pub sequence: Vec<i32>,
     pub delete_when: Option<DeleteWhen>,
     pub with_ties: bool,
-    /// The fields that the keyed table is partitioned by.
+    /// The fields that the keyed table is partitioned or clustered by.
     pub partition: Vec<i32>,
     /// The settings of the session that created the table, such as the time zone.
     pub settings: BTreeMap<String, String>,

@@ -28,6 +28,11 @@ impl Ranking {
             delete_when: definition.delete_when.as_ref().map(|condition| condition.sql.clone()),
         }
     }
+
+    /// The ids of the key and sequence columns.
+    pub fn fields(&self) -> impl Iterator<Item = i32> {
+        self.key.iter().chain(&self.sequence).copied()
+    }
 }
 
 /// An error if one keyed table's CHANGE_RETENTION would delete rows that another needs.

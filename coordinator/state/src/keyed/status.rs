@@ -5,7 +5,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{Error, Result};
 
-use super::{KeyedTable, keyed_table, keyed_tables_of, keys, record};
+use super::{KeyedTable, build, keyed_table, keyed_tables_of, keys, record};
 use crate::alerts::{self, Sender};
 use crate::catalog::Table;
 use crate::event::Event;
@@ -138,6 +138,7 @@ pub(crate) fn check_again(writes: &mut WriteSet<'_>, table: TableId) -> Result<(
 
 /// Called when any job commits or fails. The caller of a refresh reports its failure, since it may first try again.
 pub(crate) fn after_job(writes: &mut WriteSet<'_>, job: &Job) -> Result<()> {
+    build::forget(writes, job.id)?;
     let keyed = job.table.map(|table| keyed_table(writes.view(), table)).transpose()?.flatten();
     let Some(keyed) = keyed else { return Ok(()) };
     if status(writes.view(), keyed.table)?.running != Some(job.id) {

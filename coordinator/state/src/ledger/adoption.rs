@@ -11,7 +11,10 @@ use stevedore_types::location::aliases::is_same_bucket;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use super::{Checksums, LoadId, Removal, StoreLedger, TableLedger, Unread, Verdicts};
+use super::{
+    Checksums, LoadId, Removal, StoreLedger, TableLedger, Unread, Verdicts, linked_stores, store_identities,
+    store_number,
+};
 use crate::jobs::create::{put, wrong_phase};
 use crate::jobs::{FileOutcome, FilePart, FileReport, Job, JobPhase, PurgeOutcome, SliceState, lease, plan};
 use crate::pipes::PipeId;
@@ -21,13 +24,18 @@ use crate::{catalog, jobs, keys};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adoption {
-    pub pipe: PipeId,
+    /// `None` for a statement on the table, whose history covers a whole store. Feature level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pipe: Option<PipeId>,
     /// The histories whose loads are adopted, newest first. If there are none, the listed files are.
     pub from: Vec<LoadHistory>,
     /// Only loads, or files, from before this time.
     pub before_ms: UnixMillis,
     /// The user has not chosen that time, so a later load is an error.
     pub is_strict: bool,
+    /// Only loads up to this commit number. Feature level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub through_commit: Option<u64>,
 }
 
 /// What a table has loaded from a directory.
@@ -40,6 +48,33 @@ pub struct LoadHistory {
 }
 
 impl LoadHistory {
+    /// One for each store that a table has loaded from. It includes the store's aliases.
+    pub fn of_whole_stores(view: &dyn ReadView, table: &catalog::Table) -> Result<Vec<Self>> {
+        let mut identities = store_identities(view)?;
+        let mut histories = Vec::new();
+        for number in TableLedger::of(table).store_numbers(view)? {
+            let Some(store) = identities.remove(&number) else { continue };
+            for alias in linked_stores(view, table.id, table.ledger_generation, number)? {
+                identities.remove(&alias);
+            }
+            histories.push(Self {
+                table: table.id,
+                generation: table.ledger_generation,
+                store,
+                folder: String::new(),
+            });
+        }
+        Ok(histories)
+    }
+
+    /// The other names under which the table knows the store.
+    pub fn aliases(&self, view: &dyn ReadView) -> Result<Vec<StoreIdentity>> {
+        let Some(number) = store_number(view, &self.store)? else { return Ok(Vec::new()) };
+        let mut identities = store_identities(view)?;
+        let linked = linked_stores(view, self.table, self.generation, number)?;
+        Ok(linked.iter().filter_map(|alias| identities.remove(alias)).collect())
+    }
+
     /// Returns `None` if TRUNCATE has cleared it.
     pub fn open(&self, view: &dyn ReadView) -> Result<Option<Verdicts>> {
         let table = catalog::table_by_id(view, self.table)?;

@@ -75,7 +75,7 @@ pub(super) fn before_batch(writes: &mut WriteSet<'_>, spec: &JobSpec) -> Result<
     Ok(())
 }
 
-/// Updates the pipes of a table to which a job has committed.
+/// Updates the origins and the pipes of a table to which a job has committed.
 pub(crate) fn after_commit(
     writes: &mut WriteSet<'_>,
     job: &Job,
@@ -83,6 +83,7 @@ pub(crate) fn after_commit(
     ledger: TableLedger,
 ) -> Result<()> {
     let Some(table) = catalog::table_by_id(writes.view(), ledger.table)? else { return Ok(()) };
+    crate::rebuilds::after_commit(writes, &table, job, spec)?;
     let (key, options) =
         (filled_by_pipes(table.id, table.ledger_generation), jobs::load_options(writes.view(), job.id)?);
     let adds_rows = job.rows > 0 && matches!(job.kind, JobKind::Copy | JobKind::Insert | JobKind::Merge);

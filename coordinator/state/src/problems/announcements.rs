@@ -1,7 +1,7 @@
-//! What each webhook is told about a problem: one message when it opens, and one when it is resolved.
+//! The messages that each webhook receives about a problem: one when it opens, and one when it is resolved.
 //!
-//! An announcement is stored before its first message is sent. A webhook that may have heard of a problem therefore always hears
-//! of its end, whichever leader sends it.
+//! An announcement is stored before its first message is sent. A webhook that may have received it therefore always receives
+//! the resolution, whichever leader sends it.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;

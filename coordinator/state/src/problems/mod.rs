@@ -1,7 +1,7 @@
 //! The open problems that the leader has recorded, their announcements, and the acknowledgements of users. Feature level 4.
 //!
 //! Whether a problem exists is never decided here: it follows from the rest of the state, and from the processes that are
-//! running. These records add what must survive a change of leader: since when it has been open, and who has been told.
+//! running. These records add what must survive a change of leader: since when it has been open, and which webhooks have received it.
 
 mod announcements;
 mod command;
@@ -19,8 +19,8 @@ pub use self::announcements::{
 pub(crate) use self::announcements::{forget_delivery_failure, forget_integration};
 pub use self::command::ProblemCommand;
 pub(crate) use self::command::run;
-pub(crate) use self::renames::before_rename;
-pub use self::renames::{FormerName, former_name};
+pub use self::renames::{FormerName, Takeover, change_table_takeover, former_name, takeover};
+pub(crate) use self::renames::{before_rename, before_swap};
 use crate::keys::read_all;
 use crate::pipes::PipeId;
 use crate::view::ReadView;

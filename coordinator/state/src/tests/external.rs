@@ -1,6 +1,8 @@
+use stevedore_types::diagnostic::Code;
+
 use super::*;
 use crate::catalog::Table;
-use crate::catalog::external::ExternalCommand;
+use crate::catalog::external::{CommitWarning, ExternalCommand};
 use crate::catalog::imports::{self, ImportCommand};
 use crate::catalog::vacuum::{self, VacuumCommand};
 use crate::changes::FieldIds;
@@ -36,6 +38,24 @@ fn a_commit_of_several_tables_changes_all_or_none() {
     world.ok(commit(&[], &[a.clone(), b.clone()]));
     let after = ["a", "bb"].map(|name| named(&world, name).unwrap().metadata_location);
     assert_eq!(after, [a.new_location, b.new_location]);
+}
+
+#[test]
+fn the_warnings_of_a_commit_are_stored_once_and_only_if_it_applies() {
+    let mut world = World::new();
+    world.ok(commit(&[table_in("a", "a")], &[]));
+    let table = named(&world, "a").unwrap();
+    let change = table_change(&table, "1", TableChangeKind::Alter { comment: None });
+    let stale = TableChange { expected_location: "older".into(), ..change.clone() };
+    for (change, stored) in [(stale, 0), (change.clone(), 1), (change, 1)] {
+        let warning = CommitWarning { table: table.id, code: Code::LOST_SOURCES, message: "lost".into() };
+        world.run(Command::External(ExternalCommand::CommitWithWarnings {
+            created: Vec::new(),
+            changed: vec![change],
+            warnings: vec![warning],
+        }));
+        assert_eq!(crate::warnings::of_table(&world.state, table.id).unwrap().len(), stored);
+    }
 }
 
 #[test]

@@ -41,6 +41,7 @@ mod ledger_changes;
 mod levels;
 mod maintenance;
 mod members;
+mod overlay;
 mod pipes;
 mod problems;
 mod properties;

@@ -66,6 +66,18 @@ pub(crate) fn publish_of_pipe(
     draft.store(writes, Some(&(pipe.id, pipe.name.clone())))
 }
 
+/// For the commit of another engine, which has no job.
+pub(crate) fn publish_of_commit(
+    writes: &mut WriteSet<'_>,
+    table: TableId,
+    code: &Code,
+    message: &str,
+) -> Result<()> {
+    let mut draft = Draft::new(writes, table);
+    draft.push(Finding::new(code.clone(), None, message), OncePer::Period);
+    draft.store(writes, None)
+}
+
 struct Draft {
     /// Has the fields that all of the warnings share.
     blank: Warning,

@@ -20,7 +20,7 @@ use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, TableId};
 
 pub use self::job::file_error_notes;
-pub(crate) use self::job::{publish_at_end, publish_late, publish_of_pipe};
+pub(crate) use self::job::{publish_at_end, publish_late, publish_of_commit, publish_of_pipe};
 pub use self::pending::{Finding, Findings};
 use self::store::Tally;
 pub(crate) use self::store::trim;
@@ -42,7 +42,7 @@ pub struct Warning {
     pub time_ms: UnixMillis,
     pub table: TableId,
     pub pipe: Option<(PipeId, String)>,
-    /// `None` for what a pipe found outside its batches.
+    /// `None` for what a pipe found outside its batches, and for the commit of another engine.
     pub job: Option<JobId>,
     pub code: Code,
     pub file: Option<String>,

@@ -13,6 +13,7 @@ use iceberg::spec::TableMetadataRef;
 pub(crate) use replicated::ReplicatedCatalog;
 use stevedore_state::accounts::Grantee;
 use stevedore_state::catalog::Table;
+use stevedore_state::catalog::external::CommitWarning;
 use stevedore_state::command::{TableChangeKind, TableCommit};
 use stevedore_state::redefine::TableAttributes;
 use stevedore_state::result::CommitSummary;
@@ -99,9 +100,10 @@ pub enum Effects {
     External { statement: StatementKey, attempt: u32, owner: Option<Grantee>, tables: Vec<ExternalTable> },
 }
 
+#[allow(clippy::large_enum_variant, reason = "a commit has few tables")]
 pub enum ExternalTable {
     Created { database: String, name: String, comment: String },
-    Changed { table: Table, kind: TableChangeKind },
+    Changed { table: Table, kind: TableChangeKind, warning: Option<CommitWarning> },
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -297,12 +297,14 @@ fn unchanged(table: &Table) -> TableCommit {
 
 fn external_command(versions: &[NewVersion<'_>], tables: &[ExternalTable]) -> Command {
     let (mut created, mut changed) = (Vec::new(), Vec::new());
+    let mut warnings = Vec::new();
     for (version, table) in versions.iter().zip(tables) {
         match table {
             ExternalTable::Created { database, name, comment } => {
                 created.push(version.new_table(database, name, comment));
             }
-            ExternalTable::Changed { table, kind } => {
+            ExternalTable::Changed { table, kind, warning } => {
+                warnings.extend(warning.clone());
                 let ids = FieldIds { after: table.last_field_id, last: version.prepared.last_column_id };
                 let new_field_ids =
                     (ids.last > version.changes.base.metadata.last_column_id()).then_some(ids);
@@ -310,7 +312,10 @@ fn external_command(versions: &[NewVersion<'_>], tables: &[ExternalTable]) -> Co
             }
         }
     }
-    Command::External(ExternalCommand::Commit { created, changed })
+    Command::External(match warnings.is_empty() {
+        true => ExternalCommand::Commit { created, changed },
+        false => ExternalCommand::CommitWithWarnings { created, changed, warnings },
+    })
 }
 
 impl NewVersion<'_> {

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use iceberg::TableUpdate;
 use iceberg::spec::{NestedField, NestedFieldRef, PartitionField, Schema, TableMetadata, Transform};
+use stevedore_iceberg::converted_fields::was_nullable_property;
 use stevedore_iceberg::name_mapping::{after_adding, after_rename};
 use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::{
@@ -139,6 +140,7 @@ impl Committer {
             return Err(Error::invalid(format!("column '{name}' is the only column of the table")));
         }
         check_unused(metadata, &field, "it cannot be dropped")?;
+        self.check_no_former_partitions(metadata, &field).await?;
         self.check_no_equality_deletes(metadata, &field).await?;
         let schema = rebuilt(metadata.current_schema(), fields)?;
         let (_, mut removed) = moved_properties(metadata, &field, None);
@@ -198,6 +200,12 @@ impl Committer {
         changes: &[ColumnChange],
         last_reserved_id: i32,
     ) -> Result<PendingCommit> {
+        if adds_not_null(metadata, changes)? {
+            return Err(Error::invalid(
+                "a column cannot be changed to NOT NULL: existing rows may contain NULL",
+            )
+            .hint("run ALTER TABLE … MODIFY COLUMN again, which checks them"));
+        }
         let (schema, properties) = with_changes(metadata, changes, last_reserved_id)?;
         self.change_schema(metadata, schema, properties, &[]).await
     }
@@ -243,7 +251,17 @@ impl Committer {
     }
 }
 
-/// Returns the table's schema after changes that need no rewrite, and the properties to set.
+/// Whether the changes make a column NOT NULL that existing rows may have NULL in.
+pub fn adds_not_null(metadata: &TableMetadata, changes: &[ColumnChange]) -> Result<bool> {
+    let table = TableSchema::from_metadata(metadata)?;
+    let restricts = |change: &ColumnChange| {
+        change.nullable == Some(false) && table.column(&change.name).is_some_and(|column| column.nullable)
+    };
+    Ok(metadata.current_snapshot().is_some() && changes.iter().any(restricts))
+}
+
+/// Returns the table's schema after changes that need no rewrite, and the properties to set. If [`adds_not_null`], the caller
+/// must check the rows.
 pub(super) fn with_changes(
     metadata: &TableMetadata,
     changes: &[ColumnChange],
@@ -266,14 +284,7 @@ pub(super) fn with_changes(
             properties.insert(type_property(column.id), ty.to_string());
         }
         if change.nullable == Some(false) && column.nullable && metadata.current_snapshot().is_some() {
-            return Err(Error::invalid(format!(
-                "column '{}' cannot be changed to NOT NULL: existing rows may contain NULL",
-                column.name
-            ))
-            .hint(format!(
-                "write ADD CHECK ({} IS NOT NULL), which tests them",
-                stevedore_parser::quote::identifier(&column.name)
-            )));
+            properties.insert(was_nullable_property(column.id), true.to_string());
         }
         if change.nullable == Some(true) {
             check_not_identifier(metadata, &field, "it must be NOT NULL")?;

@@ -8,6 +8,7 @@ use iceberg::spec::{ManifestFile, NestedField, Operation, PrimitiveType, Schema,
 use iceberg::{TableRequirement, TableUpdate};
 use stevedore_iceberg::row_lineage::ROW_LINEAGE;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 
 use super::added::AddedFiles;
@@ -257,9 +258,15 @@ fn check_fits(written: &Schema, current: &Schema) -> Result<()> {
                     field.name
                 )));
             }
-            Some(old)
-                if !reads_as(&old.field_type, &field.field_type) || (field.required && !old.required) =>
-            {
+            Some(old) if field.required && !old.required => {
+                return Err(Error::conflict(format!(
+                    "column '{}' was made NOT NULL while the rows were written",
+                    field.name
+                ))
+                .diagnosed(Code::CONSTRAINT_ADDED)
+                .hint("nothing was changed; write the rows again"));
+            }
+            Some(old) if !reads_as(&old.field_type, &field.field_type) => {
                 return Err(Error::conflict(format!(
                     "column '{}' changed from {} to {} while the rows were written",
                     field.name, old.field_type, field.field_type

@@ -35,15 +35,25 @@ pub(super) fn is_partitioned_by(metadata: &TableMetadata, column: &NestedField) 
 
 /// Rejects a column that the partitioning, the sort order or the row key needs. `consequence` ends the message.
 pub(super) fn check_unused(metadata: &TableMetadata, column: &NestedField, consequence: &str) -> Result<()> {
+    check_not_in_layout(metadata, column, consequence)?;
+    check_not_identifier(metadata, column, consequence)
+}
+
+/// Like [`check_unused`], without the row key.
+pub(super) fn check_not_in_layout(
+    metadata: &TableMetadata,
+    column: &NestedField,
+    consequence: &str,
+) -> Result<()> {
     let name = &column.name;
     if is_partitioned_by(metadata, column) {
         return Err(Error::invalid(format!("the table is partitioned by column '{name}', so {consequence}")));
     }
     if metadata.default_sort_order().fields.iter().any(|field| contains(column, field.source_id)) {
         return Err(Error::invalid(format!("the table is sorted by column '{name}', so {consequence}"))
-            .hint("change its sort order in the engine that set it"));
+            .hint("run ALTER TABLE … DROP CLUSTER KEY first"));
     }
-    check_not_identifier(metadata, column, consequence)
+    Ok(())
 }
 
 pub(super) fn check_not_identifier(

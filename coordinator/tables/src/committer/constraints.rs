@@ -42,7 +42,7 @@ pub(super) fn in_force(metadata: &TableMetadata) -> Result<Vec<Check>> {
     Ok(all)
 }
 
-/// The table's columns, where `CHECK (column IS NOT NULL)` counts as NOT NULL. A table with rows can gain only the constraint.
+/// The table's columns, where `CHECK (column IS NOT NULL)` counts as NOT NULL.
 pub fn effective_schema(metadata: &TableMetadata) -> Result<TableSchema> {
     let not_null = |check: &Check| match (&check.text[..], &check.columns[..]) {
         ([Piece::Text(before), Piece::Column(..), Piece::Text(after)], [column]) => {
@@ -191,7 +191,7 @@ impl Committer {
                 };
                 self.plan_edits(base, table, edits, last_reserved_id).await?
             }
-            ConstraintChange::ModifyColumns { changes, aliases } => {
+            ConstraintChange::ModifyColumns { changes, aliases, .. } => {
                 if !super::converted_columns(base, changes)?.is_empty() {
                     return Err(Error::not_supported("ALIASES in a statement that rewrites a column")
                         .hint("change the type in a separate statement"));

@@ -6,8 +6,8 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use iceberg::spec::{MAIN_BRANCH, NestedField, Schema, TableMetadata, TableMetadataRef};
-use stevedore_iceberg::converted_fields::{Predecessor, predecessors};
+use iceberg::spec::{MAIN_BRANCH, NestedField, PrimitiveType, Schema, TableMetadata, TableMetadataRef, Type};
+use stevedore_iceberg::converted_fields::{Predecessor, format_property, lossy_property, predecessors};
 use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, aliases, checks, converts_to, default_property, type_property,
@@ -15,8 +15,9 @@ use stevedore_types::schema::{
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::alter::{rebuilt, with_changes};
-use super::column_uses::{check_unused, with_type};
+use super::alter::with_changes;
+use super::column_uses::{check_not_identifier, check_not_in_layout, with_type};
+use super::follow::is_following;
 use super::pending::{apply_updates, schema_updates};
 use super::refs::refs_of;
 use super::{Append, Committer, PendingCommit, RewrittenRows, check_rewritable};
@@ -39,6 +40,10 @@ pub struct Conversion {
     /// The [`converted_columns`], with their new field ids.
     pub columns: Vec<Column>,
     pub timezone: String,
+    /// The file format in which strings are read, as JSON.
+    pub text_format: Option<String>,
+    /// The columns whose values may change as in CAST.
+    pub lossy_columns: Vec<String>,
 }
 
 impl Conversion {
@@ -82,16 +87,47 @@ impl Conversion {
                 (type_property(column.id), column.ty.to_string()),
                 Predecessor { id: field.id, timezone: &self.timezone }.property(column.id),
             ]);
+            if let Some(format) =
+                self.text_format.as_ref().filter(|_| has_format(metadata, field, &column.ty))
+            {
+                properties.insert(format_property(column.id), format.clone());
+            }
+            if self.lossy_columns.iter().any(|name| name.eq_ignore_ascii_case(&column.name)) {
+                properties.insert(lossy_property(column.id), "true".to_owned());
+            }
             let mut new = with_type(field, &column.ty)?;
             new.id = column.id;
             *field = new.into();
         }
-        let ids = || schema.as_struct().fields().iter().zip(&fields);
-        properties.extend(checks::renumbered(metadata.properties(), |id| {
-            Some(ids().find(|(old, _)| old.id == id)?.1.id)
-        }));
-        Ok((rebuilt(&schema, fields)?, properties))
+        let old_fields = schema.as_struct().fields();
+        let new_ids: HashMap<i32, i32> =
+            old_fields.iter().zip(&fields).map(|(old, new)| (old.id, new.id)).collect();
+        properties.extend(checks::renumbered(metadata.properties(), |id| new_ids.get(&id).copied()));
+        let identifiers = schema.identifier_field_ids().map(|id| new_ids.get(&id).copied().unwrap_or(id));
+        let converted = Schema::builder()
+            .with_schema_id(schema.schema_id())
+            .with_fields(fields)
+            .with_identifier_field_ids(identifiers)
+            .build()
+            .map_err(|e| Error::invalid(format!("the columns do not form a valid table: {}", e.message())))?;
+        Ok((converted, properties))
     }
+
+    /// The table's metadata with the new columns, and with its current files.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn preview(&self, metadata: &TableMetadata) -> Result<TableMetadata> {
+        let (schema, properties) = self.apply(metadata)?;
+        Ok(apply_updates(metadata, None, &schema_updates(schema, properties))?.metadata)
+    }
+}
+
+/// Whether a column has strings that a file format applies to. Those that an earlier conversion wrote are in SQL's notation.
+fn has_format(metadata: &TableMetadata, column: &NestedField, to: &SqlType) -> bool {
+    *column.field_type == Type::Primitive(PrimitiveType::String)
+        && !matches!(to, SqlType::Variant | SqlType::Binary)
+        && predecessors(metadata.properties(), column.id).next().is_none()
 }
 
 /// A rewrite checks the stored strings, but not the default, which every later write would fail on.
@@ -115,7 +151,11 @@ fn check_text_defaults(metadata: &TableMetadata, changes: &[ColumnChange]) -> Re
 /// Rejects a column whose field id the table's definition refers to.
 fn check_unreferenced(metadata: &TableMetadata, column: &NestedField) -> Result<()> {
     let consequence = "its type cannot be changed";
-    check_unused(metadata, column, consequence)?;
+    check_not_in_layout(metadata, column, consequence)?;
+    // The identifiers of a keyed table are its key, which a rebuild makes unique again.
+    if !is_following(metadata) {
+        check_not_identifier(metadata, column, consequence)?;
+    }
     if stored_specs(metadata).iter().flat_map(|spec| spec.fields()).any(|field| field.source_id == column.id)
     {
         return Err(Error::invalid(format!(

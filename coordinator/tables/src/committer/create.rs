@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use iceberg::spec::{TableMetadata, Transform};
 use iceberg::{MetadataLocation, TableCreation, TableUpdate};
-use serde_json::json;
 use stevedore_iceberg::table_updates;
 use stevedore_types::schema::{TableSchema, default_property, type_property};
 use stevedore_types::{Error, Result};
 
+use super::layout::{partition_spec, with_cluster_key};
 use super::pending::build;
 use super::{Committer, failed};
 
@@ -48,7 +48,13 @@ impl Committer {
     /// # Errors
     /// Invalid input if the columns or the partitioning are not valid; storage.
     pub async fn create_table(&self, new: &NewTable) -> Result<Created> {
-        let metadata = new_metadata(new)?;
+        self.create_clustered_table(new, &[]).await
+    }
+
+    /// Like [`Self::create_table`], with the columns of CLUSTER BY.
+    #[doc(hidden)]
+    pub async fn create_clustered_table(&self, new: &NewTable, cluster_key: &[String]) -> Result<Created> {
+        let metadata = with_cluster_key(new_metadata(new)?, cluster_key)?;
         let schema = TableSchema::from_metadata(&metadata)?;
         let location = MetadataLocation::try_new_with_metadata(&metadata)
             .map_err(|e| failed("naming table metadata", e))?;
@@ -77,36 +83,7 @@ pub(super) fn missing_log_properties(metadata: &TableMetadata) -> HashMap<String
 pub(crate) fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
     let invalid = |e: iceberg::Error| Error::invalid(format!("the table cannot be created: {}", e.message()));
     let (schema, _) = new.schema.to_new_iceberg()?;
-    let mut fields = Vec::new();
-    let mut names: Vec<String> = Vec::new();
-    for field in &new.partition_by {
-        let index = new
-            .schema
-            .columns
-            .iter()
-            .position(|c| c.name == field.column)
-            .or_else(|| new.schema.columns.iter().position(|c| c.name.eq_ignore_ascii_case(&field.column)))
-            .ok_or_else(|| {
-                Error::invalid(format!("PARTITION BY column '{}' is not a column of the table", field.column))
-            })?;
-        let column = &new.schema.columns[index];
-        let source = &schema.as_struct().fields()[index];
-        field.transform.result_type(&source.field_type).map_err(|_| {
-            Error::invalid(format!(
-                "a table cannot be partitioned by {} of column '{}' ({})",
-                field.transform, column.name, column.ty
-            ))
-        })?;
-        let mut name = partition_name(&column.name, field.transform);
-        while names.contains(&name)
-            || (field.transform != Transform::Identity && new.schema.column(&name).is_some())
-        {
-            name.push('_');
-        }
-        names.push(name.clone());
-        fields.push(json!({"source-id": source.id, "name": name, "transform": field.transform}));
-    }
-    let spec = serde_json::from_value(json!({"fields": fields})).map_err(|e| invalid(e.into()))?;
+    let spec = partition_spec(&new.schema, &schema, &new.partition_by, &[])?;
     let table =
         TableCreation::builder().name(String::new()).location(new.location.clone()).schema(schema).build();
     // Field ids are reassigned, so the properties that are keyed by field id are set afterwards.
@@ -126,16 +103,4 @@ pub(crate) fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
         }
     }
     Ok(build(&ids, None, &[TableUpdate::SetProperties { updates: properties }]).map_err(invalid)?.metadata)
-}
-
-fn partition_name(column: &str, transform: Transform) -> String {
-    match transform {
-        Transform::Bucket(_) => format!("{column}_bucket"),
-        Transform::Truncate(_) => format!("{column}_trunc"),
-        Transform::Year => format!("{column}_year"),
-        Transform::Month => format!("{column}_month"),
-        Transform::Day => format!("{column}_day"),
-        Transform::Hour => format!("{column}_hour"),
-        _ => column.to_owned(),
-    }
 }

@@ -21,6 +21,7 @@ use super::alter::widening::{check_widening, widened};
 use super::alter::{check_partition_names, rebuilt};
 use super::append::reads_as;
 use super::pending::{PendingCommit, schema_updates};
+use super::promotions;
 
 /// Columns that commit together with rows.
 #[derive(Debug, Clone)]
@@ -221,6 +222,9 @@ impl Evolution {
         let (schema, mut properties) =
             evolved(current.current_schema(), current.properties(), &added, &widenings)?;
         check_ids_are_new(current, &schema)?;
+        for widening in &widenings {
+            properties.extend(promotions::property(current, &widening.old.ty, &widening.ty));
+        }
         let wider = widenings.into_iter().map(|widening| widening.after);
         let fields: Vec<NestedFieldRef> = added.iter().map(reserved_field).chain(wider).collect();
         properties.extend(after_adding(current.properties(), &fields)?);

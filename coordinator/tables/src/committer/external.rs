@@ -21,6 +21,7 @@ use stevedore_types::{Error, Result};
 
 use super::external_files::NewFiles;
 use super::load_record::NewRecord;
+use super::lost_sources::LostSources;
 use super::options::OPTION_PREFIX;
 use super::pending::build;
 use super::refs::refs_of;
@@ -63,6 +64,7 @@ pub struct ExternalPlan {
     pub replaces: bool,
     /// All that the commit needs, given what it does to this version of the table.
     pub privileges: BTreeSet<Privilege>,
+    pub lost_sources: Option<LostSources>,
 }
 
 /// A commit whose updates are valid. Its files are not checked yet.
@@ -400,6 +402,11 @@ impl Committer {
                 .extend(files.check_operation(&metadata, snapshot, commit.parent_of(snapshot, base)).await?);
             updates.extend(files.repair(&metadata, snapshot).await?);
         }
+        let mut lost_sources = None;
+        // A replacement also ends the load history.
+        if privileges.contains(&Privilege::Delete) && !commit.replaces() {
+            lost_sources = new_files().lost_sources(&metadata).await?;
+        }
         let has_new_snapshot = metadata.current_snapshot_id() != base.current_snapshot_id();
         let totals =
             if has_new_snapshot { new_files().reader } else { self.clone() }.totals(&metadata).await?;
@@ -409,6 +416,6 @@ impl Committer {
             pending.written.extend(self.write_record(&record).await?);
             pending.updates.extend(record.updates);
         }
-        Ok(Some(ExternalPlan { pending, metadata, replaces: commit.replaces(), privileges }))
+        Ok(Some(ExternalPlan { pending, metadata, replaces: commit.replaces(), privileges, lost_sources }))
     }
 }

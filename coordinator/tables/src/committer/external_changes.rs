@@ -11,6 +11,7 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
 use super::external_files::NewFiles;
+use super::lost_sources::{LostSources, has_sources};
 use super::same_entries::{describes, is_same_file, is_same_manifest};
 
 #[derive(Default)]
@@ -20,6 +21,9 @@ struct Changes {
     removal: Option<String>,
     /// A file is kept, but described differently, so that readers could skip or misread it.
     alters: bool,
+    /// The number of removed data files that have row sources.
+    removed_with_sources: u64,
+    adds_data_without_sources: bool,
 }
 
 /// The live files of new manifests, by path. The flag is set if the manifest list describes the file correctly.
@@ -44,7 +48,9 @@ impl NewFiles<'_> {
         if matches!(operation, Operation::Overwrite | Operation::Replace) {
             return Ok(None);
         }
-        let Changes { adds_data, removal, alters } = self.changes(metadata, snapshot, parent).await?;
+        let is_append = *operation == Operation::Append;
+        let Changes { adds_data, removal, alters, .. } =
+            self.changes(metadata, snapshot, parent, is_append).await?;
         match removal {
             _ if *operation == Operation::Delete => Ok(adds_data.then_some(Privilege::Insert)),
             None => Ok(alters.then_some(Privilege::Delete)),
@@ -56,11 +62,26 @@ impl NewFiles<'_> {
         }
     }
 
+    /// Compares the current snapshots of both versions, so it also finds a rewrite that was first committed to a branch.
+    pub(super) async fn lost_sources(&self, metadata: &TableMetadata) -> Result<Option<LostSources>> {
+        let (Some(old), Some(new)) = (self.base.current_snapshot(), metadata.current_snapshot()) else {
+            return Ok(None);
+        };
+        // A rollback rewrites nothing.
+        if new.sequence_number() <= old.sequence_number() {
+            return Ok(None);
+        }
+        let changes = self.changes(metadata, new, Some(&**old), false).await?;
+        let lost = LostSources { snapshot_id: new.snapshot_id(), data_files: changes.removed_with_sources };
+        Ok((lost.data_files > 0 && changes.adds_data_without_sources).then_some(lost))
+    }
+
     async fn changes(
         &self,
         metadata: &TableMetadata,
         snapshot: &Snapshot,
         parent: Option<&Snapshot>,
+        stops_at_removal: bool,
     ) -> Result<Changes> {
         let is_committed =
             parent.is_some_and(|parent| self.base.snapshot_by_id(parent.snapshot_id()).is_some());
@@ -88,9 +109,8 @@ impl NewFiles<'_> {
                 listed.entry(file.entry.file_path().to_owned()).or_default().push((file, is_described));
             }
         }
-        let is_append = snapshot.summary().operation == Operation::Append;
         let mut loaded = parent_reader.load_manifests(parent_table, &dropped);
-        while !(is_append && changes.removal.is_some())
+        while !(stops_at_removal && changes.removal.is_some())
             && let Some((list_entry, manifest)) = loaded.try_next().await?
         {
             TableFile::live(list_entry, &manifest)
@@ -136,13 +156,17 @@ impl Changes {
             }
             // Java's appends drop the delete files that are older than all data.
             None if !is_data(old) && old.sequence < oldest_data => {}
-            None => _ = self.removal.get_or_insert_with(|| format!("it lacks its parent's file '{path}'")),
+            None => {
+                self.removed_with_sources += u64::from(is_data(old) && has_sources(old));
+                self.removal.get_or_insert_with(|| format!("it lacks its parent's file '{path}'"));
+            }
         }
     }
 
     fn add(&mut self, file: &TableFile) {
         if is_data(file) {
             self.adds_data = true;
+            self.adds_data_without_sources |= !has_sources(file);
         } else {
             self.removal
                 .get_or_insert_with(|| format!("it adds the delete file '{}'", file.entry.file_path()));

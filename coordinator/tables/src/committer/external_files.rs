@@ -4,7 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
-use iceberg::spec::{DataFile, ManifestFile, ManifestStatus, NestedFieldRef, Snapshot, TableMetadata};
+use iceberg::spec::{
+    DataContentType, DataFile, ManifestFile, ManifestStatus, NestedFieldRef, Snapshot, TableMetadata,
+};
 use stevedore_iceberg::converted_fields::predecessors;
 use stevedore_iceberg::encryption;
 use stevedore_storage::Store;
@@ -47,6 +49,24 @@ fn check_columns(file: &DataFile, converted: &[(&NestedFieldRef, i32)]) -> Resul
     .hint("reload the table, and write the rows again"))
 }
 
+/// An append that began before a column became NOT NULL meets all requirements of its commit.
+fn check_not_null(file: &DataFile, table: &TableMetadata) -> Result<()> {
+    if file.content_type() != DataContentType::Data {
+        return Ok(());
+    }
+    let has_nulls = |id: i32| file.null_value_counts().get(&id).is_some_and(|count| *count > 0);
+    let columns = table.current_schema().as_struct().fields();
+    let Some(column) = columns.iter().find(|column| column.required && has_nulls(column.id)) else {
+        return Ok(());
+    };
+    Err(Error::invalid(format!(
+        "'{}' has NULL in column '{}', which is NOT NULL",
+        file.file_path(),
+        column.name
+    ))
+    .hint("reload the table, and write the rows again"))
+}
+
 pub(super) struct NewFiles<'a> {
     /// Reads the new files.
     pub(super) reader: Committer,
@@ -77,8 +97,10 @@ impl NewFiles<'_> {
                 break;
             };
             manifest.entries().iter().try_for_each(|entry| encryption::check_file(entry.data_file()))?;
-            let mut added = manifest.entries().iter().filter(|entry| entry.status == ManifestStatus::Added);
-            added.try_for_each(|entry| check_columns(entry.data_file(), &converted))?;
+            for entry in manifest.entries().iter().filter(|entry| entry.status == ManifestStatus::Added) {
+                check_columns(entry.data_file(), &converted)?;
+                check_not_null(entry.data_file(), metadata)?;
+            }
             let files =
                 manifest.entries().iter().filter(|entry| entry.is_alive()).map(|entry| entry.file_path());
             let files = files.filter(|file| !is_within(self.warehouse, self.base.location(), file));

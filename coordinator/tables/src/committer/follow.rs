@@ -7,16 +7,20 @@ use std::collections::{BTreeMap, HashMap};
 
 use iceberg::spec::{NestedField, NestedFieldRef, Schema, TableMetadata};
 use serde::{Deserialize, Serialize};
+use stevedore_iceberg::converted_fields::predecessors;
 use stevedore_iceberg::name_mapping::after_adding;
+use stevedore_state::keyed::KeyedDefinition;
 use stevedore_types::schema::evolution::extends_to;
-use stevedore_types::schema::{Column, TableSchema, new_iceberg_field, type_property};
+use stevedore_types::schema::{
+    Column, ColumnChange, TableSchema, converts_to, new_iceberg_field, type_property,
+};
 use stevedore_types::{Error, Result};
 
 use super::alter::check_partition_names;
 use super::alter::widening::{check_widening, widened};
 use super::column_uses::{check_unused, moved_properties};
 use super::constraints::effective_schema;
-use super::{Committer, PendingCommit};
+use super::{Committer, PendingCommit, promotions};
 
 /// Another cluster's catalog accepts this prefix together with a schema.
 const SOURCES: &str = "stevedore.field.sources";
@@ -35,10 +39,27 @@ impl Sources {
         Self { names, last_id: changes.last_column_id() }
     }
 
-    /// Whether rows that were applied under this schema are still right. A dropped field may have decided a tie.
-    fn is_extended_by(&self, new: &Schema) -> bool {
+    /// The schema that a keyed table follows.
+    fn stored(keyed: &TableMetadata) -> Option<Self> {
+        keyed.properties().get(SOURCES).and_then(|json| serde_json::from_str(json).ok())
+    }
+
+    /// The name that a column of the change table has in this schema, even if it was converted since.
+    fn name_of(&self, changes: &TableMetadata, id: i32) -> Option<&String> {
+        let earlier = predecessors(changes.properties(), id).map(|old| old.id);
+        std::iter::once(id).chain(earlier).find_map(|id| self.names.get(&id))
+    }
+
+    /// Whether rows that were applied under this schema are still right. A dropped or converted field may have decided a tie,
+    /// except under WITH TIES.
+    fn is_extended_by(&self, new: &Schema, definition: &KeyedDefinition) -> bool {
+        let ignores_values =
+            definition.with_ties && definition.fields().all(|id| self.names.contains_key(&id));
         let is_kept = |(id, name): (&i32, &String)| {
-            new.as_struct().field_by_id(*id).is_some() || new.name_by_field_id(*id) == Some(name)
+            let is_nested = name.contains('.');
+            new.as_struct().field_by_id(*id).is_some()
+                || new.name_by_field_id(*id) == Some(name)
+                || (ignores_values && !is_nested)
         };
         let was_null = |id: i32| {
             id > self.last_id && new.field_by_id(id).is_some_and(|field| field.initial_default.is_none())
@@ -58,15 +79,35 @@ pub struct Following {
 }
 
 impl Following {
-    /// `identifiers` are field ids of the change table. Returns `None` if there is nothing to change.
-    pub fn of(changes: &TableMetadata, keyed: &TableMetadata, identifiers: &[i32]) -> Result<Option<Self>> {
+    /// The type changes that must rewrite the keyed table first, each with the id of its column in the change table.
+    pub fn conversions(changes: &TableMetadata, keyed: &TableMetadata) -> Result<Vec<(i32, ColumnChange)>> {
+        let sources = Sources::stored(keyed).unwrap_or_else(|| Sources::of(changes));
+        let table = TableSchema::from_metadata(keyed)?;
+        let conversion = |source: Column| {
+            let name = sources.name_of(changes, source.id)?.clone();
+            if !converts_to(&table.column(&name)?.ty, &source.ty) {
+                return None;
+            }
+            let change =
+                ColumnChange { name, ty: Some(source.ty), nullable: None, default: None, comment: None };
+            Some((source.id, change))
+        };
+        Ok(TableSchema::from_metadata(changes)?.columns.into_iter().filter_map(conversion).collect())
+    }
+
+    /// `definition` has the current field ids of the change table. Returns `None` if there is nothing to change.
+    pub fn of(
+        changes: &TableMetadata,
+        keyed: &TableMetadata,
+        definition: &KeyedDefinition,
+    ) -> Result<Option<Self>> {
+        let identifiers = if definition.with_ties { &[][..] } else { &definition.key };
         let new = Sources::of(changes);
-        let old: Option<Sources> =
-            keyed.properties().get(SOURCES).and_then(|json| serde_json::from_str(json).ok());
+        let old = Sources::stored(keyed);
         let mut fields = Fields::of(keyed)?;
         let (mut wanted, mut identifier_ids) = (Vec::new(), Vec::new());
         for column in effective_schema(changes)?.columns {
-            let field = fields.follow(&column, old.as_ref().unwrap_or(&new).names.get(&column.id))?;
+            let field = fields.follow(&column, old.as_ref().unwrap_or(&new).name_of(changes, column.id))?;
             identifier_ids.extend(identifiers.contains(&column.id).then_some(field.id));
             wanted.push(field);
         }
@@ -85,7 +126,7 @@ impl Following {
         set.extend(after_adding(keyed.properties(), &wanted)?);
         remove.retain(|key| !set.contains_key(key));
         let schema = schema_of(wanted, identifier_ids)?;
-        let is_extended = old.is_some_and(|old| old.is_extended_by(changes.current_schema()));
+        let is_extended = old.is_some_and(|old| old.is_extended_by(changes.current_schema(), definition));
         Ok(Some(Self { schema, set, remove, needs_rebuild: fields.has_lost_values || !is_extended }))
     }
 
@@ -152,6 +193,7 @@ impl<'a> Fields<'a> {
         if old.ty != source.ty {
             check_widening(self.keyed, &old, &source.ty)?;
             self.set.insert(type_property(old.id), source.ty.to_string());
+            self.set.extend(promotions::property(self.keyed, &old.ty, &source.ty));
         }
         if old.name != source.name {
             check_partition_names(self.keyed, Some(old.id), &source.name)?;

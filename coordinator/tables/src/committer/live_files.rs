@@ -9,7 +9,10 @@ use stevedore_iceberg::table_file::TableFile;
 use stevedore_types::{Error, Result};
 
 use super::Committer;
+use super::layout::{cluster_key, is_repartitioned};
 use super::manifests::with_content;
+
+type FileFilter = Arc<dyn Fn(&TableFile, &LiveFile) -> bool + Send + Sync>;
 
 /// A data file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +55,34 @@ impl Committer {
         bytes: u64,
         max: usize,
     ) -> Result<Vec<LiveFile>> {
+        let is_candidate: FileFilter =
+            Arc::new(move |_: &TableFile, file: &LiveFile| file.bytes < bytes || file.delete_files > 0);
+        self.files_where(metadata, max, is_candidate).await
+    }
+
+    /// The data files that SET PARTITION BY has left in an earlier partitioning, or that are not sorted by the cluster key.
+    #[doc(hidden)]
+    pub async fn misplaced_files(&self, metadata: &TableMetadataRef) -> Result<Vec<LiveFile>> {
+        let is_clustered = !cluster_key(metadata).is_empty();
+        let moves_files = is_repartitioned(metadata);
+        if !is_clustered && !moves_files {
+            return Ok(Vec::new());
+        }
+        let spec_id = metadata.default_partition_spec_id();
+        let order_id = metadata.default_sort_order_id();
+        let is_misplaced: FileFilter = Arc::new(move |data: &TableFile, _: &LiveFile| {
+            let is_sorted = data.entry.data_file().sort_order_id().map(i64::from) == Some(order_id);
+            (moves_files && data.spec_id != spec_id) || (is_clustered && !is_sorted)
+        });
+        self.files_where(metadata, usize::MAX, is_misplaced).await
+    }
+
+    async fn files_where(
+        &self,
+        metadata: &TableMetadataRef,
+        max: usize,
+        is_wanted: FileFilter,
+    ) -> Result<Vec<LiveFile>> {
         let manifests = self.live_manifests(metadata).await?;
         let deletes = Arc::new(DeleteIndex::new(self.delete_files(metadata, &manifests).await?));
         let mut loaded = self.load_manifests(metadata, with_content(&manifests, ManifestContentType::Data));
@@ -60,11 +91,14 @@ impl Committer {
             && let Some((file, manifest)) = loaded.try_next().await?
         {
             let (file, deletes, metadata) = (file.clone(), deletes.clone(), metadata.clone());
+            let is_wanted = is_wanted.clone();
             // Each data file is compared with each delete file that covers a whole partition.
             let found = tokio::task::spawn_blocking(move || {
-                let files =
-                    TableFile::live(&file, &manifest).map(|data| LiveFile::of(&data, &deletes, &metadata));
-                files.filter(|file| file.bytes < bytes || file.delete_files > 0).collect::<Vec<_>>()
+                let wanted = TableFile::live(&file, &manifest).filter_map(|data| {
+                    let live = LiveFile::of(&data, &deletes, &metadata);
+                    is_wanted(&data, &live).then_some(live)
+                });
+                wanted.collect::<Vec<_>>()
             });
             candidates
                 .extend(found.await.map_err(|e| Error::internal(format!("inspecting data files: {e}")))?);

@@ -33,14 +33,18 @@ mod follow;
 pub mod gc;
 mod history;
 mod inline_record;
+#[doc(hidden)]
+pub mod layout;
 mod live_files;
 pub mod load_record;
+mod lost_sources;
 mod manifests;
 mod merges;
 mod missing_files;
 pub mod options;
 mod overwrite;
 mod pending;
+mod promotions;
 #[doc(hidden)]
 pub mod redefine;
 mod refs;
@@ -59,6 +63,8 @@ mod unused;
 use std::fmt;
 use std::sync::Arc;
 
+#[doc(hidden)]
+pub use alter::adds_not_null;
 pub use alter::check_column_name;
 pub use append::Append;
 #[doc(hidden)]
@@ -99,6 +105,8 @@ pub use load_record::Loads;
 use merges::Merges;
 #[doc(hidden)]
 pub use pending::PendingCommit;
+#[doc(hidden)]
+pub use promotions::{leaves_misread_files, promoted_after};
 #[doc(hidden)]
 pub use refs::tag_if_thinned;
 pub use rewrite::RewrittenRows;
@@ -289,7 +297,8 @@ impl Committer {
     }
 
     /// Applies `pending` to the metadata at `location`, and writes the result as the next metadata file.
-    pub(crate) async fn write_version(&self, location: &str, pending: &PendingCommit) -> Result<Prepared> {
+    #[doc(hidden)]
+    pub async fn write_version(&self, location: &str, pending: &PendingCommit) -> Result<Prepared> {
         let built = pending.apply(&*self.load(location).await?, Some(location))?;
         self.write_next(location, built, pending.totals, pending.written.clone()).await
     }

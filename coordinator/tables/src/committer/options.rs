@@ -49,6 +49,9 @@ pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
 /// Whether loads hold the files that they cannot store faithfully.
 #[doc(hidden)]
 pub const STRICT: &str = "strict";
+/// Whether other engines may rewrite loaded rows, which drops their sources. By default, only strict tables refuse that.
+#[doc(hidden)]
+pub const ALLOW_EXTERNAL_REWRITES: &str = "allow_external_rewrites";
 /// The file format options that `stevedore load` remembers for later loads. A COPY uses them only if the table is strict.
 pub const LOAD_FORMAT: &str = "load_format";
 const MAX_LOAD_FORMAT_BYTES: usize = 4096;
@@ -94,7 +97,7 @@ fn is_mode(name: &str) -> bool {
 #[doc(hidden)]
 pub fn level(name: &str) -> u32 {
     match name {
-        STRICT => stevedore_types::load_rules::STRICT_LEVEL,
+        STRICT | ALLOW_EXTERNAL_REWRITES => stevedore_types::load_rules::STRICT_LEVEL,
         LOAD_FORMAT => 2,
         COMPRESS_METADATA | DEFER_REWRITES => 3,
         _ if is_mode(name) => 3,
@@ -154,6 +157,16 @@ pub fn is_strict(options: &BTreeMap<String, String>) -> bool {
     options.get(STRICT).is_some_and(|value| value == "true")
 }
 
+pub(super) fn allows_external_rewrites(options: &BTreeMap<String, String>) -> bool {
+    options.get(ALLOW_EXTERNAL_REWRITES).map_or(!is_strict(options), |value| value == "true")
+}
+
+/// Whether an option affects only the loading of files, which a keyed table leaves to its change table.
+#[doc(hidden)]
+pub fn is_load_option(name: &str) -> bool {
+    [SCHEMA_EVOLUTION, STRICT, LOAD_FORMAT, RECOMPRESS].contains(&name)
+}
+
 fn number<T: std::str::FromStr>(options: &BTreeMap<String, String>, name: &str) -> Option<T> {
     options.get(name)?.parse().ok()
 }
@@ -180,10 +193,15 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
                     "option {name} is '{value}'; allowed: OPTIMIZED, COMPATIBLE"
                 )));
             }
-            STRICT | SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA | DEFER_REWRITES
-                if value == "true" || value == "false" => {}
-            STRICT | SCHEMA_EVOLUTION | RECOMPRESS | COMPRESS_METADATA | DEFER_REWRITES => {
-                return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false")));
+            STRICT
+            | SCHEMA_EVOLUTION
+            | RECOMPRESS
+            | COMPRESS_METADATA
+            | DEFER_REWRITES
+            | ALLOW_EXTERNAL_REWRITES => {
+                if value != "true" && value != "false" {
+                    return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false")));
+                }
             }
             LOAD_FORMAT if value.len() <= MAX_LOAD_FORMAT_BYTES => {}
             LOAD_FORMAT => {
@@ -203,7 +221,7 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
                 return Err(Error::invalid(format!("unknown table option '{name}'")).hint(format!(
                     "options are {AUTO_OPTIMIZE}, {MAX_SNAPSHOTS}, {RETENTION_HOURS}, {SCHEMA_EVOLUTION}, \
                      {RECOMPRESS}, {SERIALIZATION_POLICY}, {TARGET_FILE_SIZE}, {LOAD_FORMAT}, {COMPRESS_METADATA}, \
-                     {WRITE_MODE}, {DEFER_REWRITES}, {STRICT}"
+                     {WRITE_MODE}, {DEFER_REWRITES}, {STRICT}, {ALLOW_EXTERNAL_REWRITES}"
                 )));
             }
         }

@@ -71,6 +71,11 @@ impl Seals {
         base.properties().contains_key(PROPERTY).then(removal)
     }
 
+    /// The ids of the columns by which the sealed rows were compared.
+    pub fn fields(&self) -> impl Iterator<Item = i32> {
+        self.current.iter().flat_map(|seal| seal.ranking.fields())
+    }
+
     pub fn covers(&self, load: &FileLoad) -> bool {
         load.is_live()
             && self.current.as_ref().is_some_and(|seal| load.by.loaded_on_ms <= seal.through.time_ms)

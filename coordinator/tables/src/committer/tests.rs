@@ -370,6 +370,17 @@ async fn files_are_replaced_by_others_unless_they_changed_since_they_were_read()
     }
     let c = entries.iter().find(|entry| entry.file_path() == at("c")).unwrap();
     assert_eq!((c.sequence_number(), c.snapshot_id()), (Some(1), base));
+    // Only they keep their bounds, which are values of rows.
+    let mut without_bounds = HashSet::new();
+    for manifest in committer.manifests_of(&read, read.current_snapshot().unwrap()).await.unwrap() {
+        let manifest = committer.load_manifest(&read, &manifest).await.unwrap();
+        for entry in manifest.entries() {
+            if entry.data_file.lower_bounds().is_empty() && entry.data_file.upper_bounds().is_empty() {
+                without_bounds.insert(entry.file_path().to_owned());
+            }
+        }
+    }
+    assert_eq!(without_bounds, HashSet::from([at("a"), at("b")]));
 
     // A file that was read, or the base snapshot, no longer exists, so nothing is prepared.
     let late = append(metadata, "job-4", files(&[("b3", 1)]));

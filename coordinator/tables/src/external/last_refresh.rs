@@ -45,7 +45,7 @@ impl Drift {
     }
 }
 
-/// True of a compaction, and of an empty append such as a fence.
+/// True of a compaction, of an empty append such as a fence, and of Spark's DELETE or UPDATE that matches no row.
 fn keeps_rows(summary: &Summary) -> bool {
     let count = |key: &str| summary.additional_properties.get(key);
     match summary.operation {
@@ -54,7 +54,12 @@ fn keeps_rows(summary: &Summary) -> bool {
         Operation::Append => {
             count("total-records").is_some() && count("added-records").is_none_or(|added| added == "0")
         }
-        Operation::Overwrite | Operation::Delete => false,
+        Operation::Overwrite | Operation::Delete => {
+            let is_change =
+                |key: &str| ["added-", "deleted-", "removed-"].iter().any(|prefix| key.starts_with(prefix));
+            count("changed-partition-count").is_some_and(|partitions| partitions == "0")
+                && summary.additional_properties.iter().all(|(key, value)| !is_change(key) || value == "0")
+        }
     }
 }
 
@@ -95,5 +100,22 @@ impl LastRefresh {
             table.current_schema().field_id_by_name(name).is_none_or(|current| current == *id)
         };
         table.schema_by_id(schema).is_some_and(|written| written.field_id_to_name_map().iter().all(is_same))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delete_keeps_the_rows_only_if_its_counts_prove_it() {
+        let keeps = |counts: &[(&str, &str)]| {
+            let counts = counts.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+            keeps_rows(&Summary { operation: Operation::Delete, additional_properties: counts.collect() })
+        };
+        assert!(keeps(&[("changed-partition-count", "0"), ("total-records", "5")]));
+        assert!(!keeps(&[("changed-partition-count", "0"), ("added-position-deletes", "1")]));
+        assert!(!keeps(&[("changed-partition-count", "1")]));
+        assert!(!keeps(&[("total-records", "5")]));
     }
 }

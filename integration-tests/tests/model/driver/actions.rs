@@ -8,7 +8,7 @@ use stevedore_integration_tests::{files, wait};
 use stevedore_types::file_identity::OnChange;
 
 use super::Driver;
-use crate::model::operations::{LOCAL, Op, Opt, Options, Route};
+use crate::model::operations::{Keying, LOCAL, Op, Opt, Options, Route};
 use crate::model::oracle::Intent;
 use crate::model::statements;
 
@@ -37,6 +37,7 @@ impl Driver {
             Op::LoseEvents => self.events.borrow_mut().clear(),
             Op::EnableVersioning => site.store.enable_versioning(),
             Op::AddNoise | Op::SplitFiles | Op::SmallSlices | Op::MergeOnRead | Op::Key(_) => {}
+            Op::NameKeyedTable => self.names_keyed_table.set(true),
             Op::ApplyChanges => {
                 for keying in self.keyed_tables() {
                     self.run_sql(&statements::refresh(keying)).await?;
@@ -46,6 +47,14 @@ impl Driver {
                 for keying in self.keyed_tables() {
                     self.run_sql(&format!("OPTIMIZE TABLE {} ALL", keying.table)).await?;
                 }
+            }
+            Op::ReplaceKeyed => {
+                let keying = &self.keyed_tables()[0];
+                let replacement = Keying { deletes: !keying.deletes, ..keying.clone() };
+                self.run_sql(&statements::replace_keyed_table(&replacement)).await?;
+            }
+            Op::ReplaceKeyedBadly => {
+                self.run_sql(&statements::replace_keyed_table_badly(&self.keyed_tables()[0])).await?;
             }
             Op::Poll => {
                 self.send_events().await;
@@ -81,7 +90,7 @@ impl Driver {
                 self.crash.notify_waiters();
                 site.restore().await.iter().for_each(|warning| self.trace(warning));
             }
-            _ => self.run_sql(&statements::of(intent)).await?,
+            _ => self.run_sql(&statements::of(intent, self.target())).await?,
         }
         Ok(())
     }
@@ -91,6 +100,7 @@ impl Driver {
             self.trace(format_args!("  {sql}"));
             let rows = self.site.try_run(sql).await.map_err(|error| error.to_string())?;
             rows.iter().for_each(|row| self.trace(format_args!("    {row:?}")));
+            self.result.replace(rows);
         }
         Ok(())
     }
@@ -160,7 +170,11 @@ impl Driver {
         } else {
             run(&statements::copy(options)).await
         };
-        run(if loaded.is_ok() { end } else { "ROLLBACK" }).await.unwrap();
+        // The table may have been altered meanwhile, which can fail the commit.
+        if loaded.is_ok() && end == "COMMIT" {
+            return run(end).await;
+        }
+        run("ROLLBACK").await.unwrap();
         loaded
     }
 
@@ -170,7 +184,8 @@ impl Driver {
             Load { sources, table: "t".to_owned(), header: Header::Yes, transaction, ..Load::default() };
         if self.has_noise {
             load.header = Header::Auto;
-            load.format_options = Some("TYPE = NDJSON SKIP_NULL_RECORDS = TRUE".to_owned());
+            let format = "TYPE = NDJSON SKIP_NULL_RECORDS = TRUE MISSING_FIELD_AS = FIELD_DEFAULT";
+            load.format_options = Some(format.to_owned());
         }
         for option in options {
             match option {

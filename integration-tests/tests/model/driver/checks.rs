@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use super::Driver;
-use crate::model::operations::Op;
-use crate::model::oracle::{Check, Setting, check_pipe_problems};
-use crate::model::statements::{MERGE_ON_READ, START_STREAM, read, unique_name, validate_copies};
+use crate::model::operations::{Op, Reloading};
+use crate::model::oracle::{Check, Outcome, Rule, Setting, check_pipe_problems};
+use crate::model::statements::{
+    MERGE_ON_READ, PENDING_CHANGES, START_STREAM, read, unique_name, validate_files,
+};
 
 /// How many listings a pipe gets to load or report a file. States and alerts follow their causes asynchronously.
 pub(super) const MAX_ROUNDS: u32 = 12;
@@ -32,12 +34,13 @@ impl Driver {
         } else {
             self.observe().await?;
         }
-        let verified = self.site.run("VERIFY t FROM @s").await;
+        let verify = format!("VERIFY {} FROM @s", self.target());
+        let verified = self.site.run(&verify).await;
         if self.oracle.borrow().check_verify(&verified).is_err() {
             // The pipe may have loaded a file between the two statements.
             self.wait_for_jobs().await;
             self.observe().await?;
-            let verified = self.site.run("VERIFY t FROM @s").await;
+            let verified = self.site.run(&verify).await;
             self.oracle.borrow().check_verify(&verified)?;
         }
         if self.oracle.borrow().expects_rejects() {
@@ -99,6 +102,28 @@ impl Driver {
         self.oracle.borrow_mut().see_dismissal(&before, &after)
     }
 
+    pub(super) async fn reload(&self, reloading: Reloading) -> Check {
+        let reloadable = self.oracle.borrow().reloadable(reloading);
+        if self.perform(&Op::Reload(reloading)).await? != Some(Outcome::Done) {
+            return Ok(());
+        }
+        self.observe().await?;
+        self.oracle.borrow().check_reload(reloading, &reloadable, &self.result.take())
+    }
+
+    pub(super) async fn reorganize(&self, op: &Op) -> Check {
+        let tokens = self.oracle.borrow().tokens();
+        let before = self.site.run(PENDING_CHANGES).await;
+        self.perform(op).await?;
+        let after = self.site.run(PENDING_CHANGES).await;
+        self.observe().await?;
+        // The pipe may have loaded a file meanwhile.
+        if before != after && self.oracle.borrow().tokens() == tokens {
+            return Rule::WrongStream.broken(format!("{op:?} turned the changes {before:?} into {after:?}"));
+        }
+        Ok(())
+    }
+
     pub(super) async fn start_stream(&self) {
         if self.oracle.borrow_mut().start_stream() {
             for sql in
@@ -121,8 +146,15 @@ impl Driver {
                 .store
                 .put(&format!("{directory}{name}"), delivery.content.bytes(delivery.number, self.has_noise));
         }
-        let errors = self.site.run(&validate_copies(&directory)).await;
+        let errors = self.site.run(&validate_files(&directory)).await;
         self.oracle.borrow().check_copies(&errors)
+    }
+
+    pub(super) async fn check_null_file(&self) -> Check {
+        let directory = format!("lake/{}/", unique_name());
+        self.site.store.put(&format!("{directory}day=1/null.csv"), "id,v,note\n0,first,\n");
+        let errors = self.site.run(&validate_files(&directory)).await;
+        self.oracle.borrow().check_null_file(&errors)
     }
 
     pub(super) async fn trace_state(&self) {

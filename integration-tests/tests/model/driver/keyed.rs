@@ -4,12 +4,53 @@ use std::time::{Duration, Instant};
 
 use super::{Driver, STEP_DEADLINE};
 use crate::model::operations::{Keying, Op};
-use crate::model::oracle::{Check, Rule};
+use crate::model::oracle::{Check, Rule, Setting};
 use crate::model::statements;
 
 impl Driver {
     pub(super) fn keyed_tables(&self) -> &[Keying] {
-        if self.oracle.borrow().is_sealed() { &self.keyings[..1] } else { &self.keyings[..] }
+        let oracle = self.oracle.borrow();
+        let keyings = if oracle.is_keyed_replaced() { &self.replaced_keyings } else { &self.keyings };
+        if oracle.is_sealed() { &keyings[..1] } else { &keyings[..] }
+    }
+
+    /// Reads the first keyed table without a refresh, while or after it is replaced.
+    pub(super) async fn check_old_or_new_keyed(&self) -> Check {
+        let Some(keying) = self.keyings.first() else { return Ok(()) };
+        let rows = self.site.run(&statements::read(&keying.table)).await;
+        self.observe().await?;
+        let oracle = self.oracle.borrow();
+        if oracle.has_unapplied_changes(keying) {
+            return Ok(());
+        }
+        oracle.check_keyed(keying, &rows).or_else(|_| oracle.check_keyed(&self.replaced_keyings[0], &rows))
+    }
+
+    /// After a crash, the first keyed table may have either definition.
+    async fn find_keyed_definition(&self) {
+        let keying = &self.keyings[0];
+        let shown = self.site.run(&format!("SHOW CREATE TABLE {}", keying.table)).await;
+        let deletes = shown[0]["Create Table"].contains("DELETE WHEN");
+        self.oracle.borrow_mut().see_keyed_definition(deletes != keying.deletes);
+    }
+
+    /// A REVERT on a keyed table could be held in its refresh, when the oracle does not know yet that it has committed.
+    fn named_keyed_table(&self) -> Option<&Keying> {
+        let is_named = self.names_keyed_table.get() && self.oracle.borrow().setting() != Setting::Overlap;
+        self.keyed_tables().first().filter(|_| is_named)
+    }
+
+    /// The table that REVERT and VERIFY FROM name.
+    pub(super) fn target(&self) -> &str {
+        self.named_keyed_table().map_or("t", |keying| keying.table.as_str())
+    }
+
+    /// REVERT refreshes the keyed table that it names. A pipe could load the file again at once.
+    pub(super) async fn check_reverted_keyed(&self) -> Check {
+        let has_pipe = self.oracle.borrow().pipe().is_some();
+        let Some(keying) = self.named_keyed_table().filter(|_| !has_pipe) else { return Ok(()) };
+        self.observe().await?;
+        self.compare(keying).await
     }
 
     pub(super) async fn seal(&self) -> Check {
@@ -30,6 +71,9 @@ impl Driver {
 
     /// Checks those that must be current after a step.
     pub(super) async fn check_keyed_tables(&self, op: &Op) -> Check {
+        if self.oracle.borrow().is_keyed_definition_unknown() {
+            self.find_keyed_definition().await;
+        }
         for keying in self.keyed_tables() {
             if op.applies_changes() {
                 // Even after an interrupted refresh, the rows must match the applied offset.
@@ -66,7 +110,10 @@ impl Driver {
     async fn refresh_and_compare(&self, keying: &Keying) -> Check {
         loop {
             self.site.run(&statements::refresh(keying)).await;
-            let Err(violation) = self.compare(keying).await else { return Ok(()) };
+            let Err(violation) = self.compare(keying).await else {
+                self.oracle.borrow_mut().see_refresh(keying);
+                return Ok(());
+            };
             // The pipe may have loaded a file since the table was last seen.
             let before = self.oracle.borrow().tokens();
             self.observe().await?;

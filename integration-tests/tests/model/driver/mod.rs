@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use stevedore_coordinator::config::Scheduling;
 use stevedore_integration_tests::objectstore::{Operation, S3Error};
-use stevedore_integration_tests::site::{STAGE, Site};
+use stevedore_integration_tests::site::{Row, STAGE, Site};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
@@ -36,8 +36,12 @@ struct Driver {
     /// The files whose events have not been sent.
     events: RefCell<Vec<String>>,
     endpoints: RefCell<Vec<String>>,
+    /// The result of the last statement of an operation.
+    result: RefCell<Vec<Row>>,
     crash: Notify,
     keyings: Vec<Keying>,
+    replaced_keyings: Vec<Keying>,
+    names_keyed_table: Cell<bool>,
     merges_on_read: bool,
     has_noise: bool,
     is_verbose: bool,
@@ -71,8 +75,20 @@ pub async fn run(script: &Script, is_verbose: bool) -> Result<(), Failure> {
     let (site, keyings) = (start_site(script).await, script.keyings());
     let [merges_on_read, has_noise] = [Op::MergeOnRead, Op::AddNoise].map(|op| script.0.contains(&op));
     let (endpoints, (oracle, events, crash)) = (RefCell::new(vec![site.s3.endpoint()]), Default::default());
-    let driver =
-        Driver { site, oracle, events, endpoints, crash, keyings, merges_on_read, has_noise, is_verbose };
+    let driver = Driver {
+        site,
+        oracle,
+        events,
+        endpoints,
+        result: RefCell::default(),
+        crash,
+        keyings,
+        replaced_keyings: script.replaced_keyings(),
+        names_keyed_table: Cell::new(false),
+        merges_on_read,
+        has_noise,
+        is_verbose,
+    };
     let steps = script.0.iter().map(|op| driver.step(op).boxed_local());
     for (index, step) in steps.chain([driver.leave_unattended().boxed_local()]).enumerate() {
         let step = AssertUnwindSafe(step).catch_unwind();
@@ -115,16 +131,26 @@ impl Driver {
             Op::Failing(request, refusal, op) => self.with_refusals(*request, *refusal, op).await?,
             Op::Seal => self.seal().await?,
             Op::Dismiss => self.dismiss().await?,
+            Op::Reload(reloading) => self.reload(*reloading).await?,
+            Op::CopyToSpare => {
+                // The oracle must know all rows that are copied.
+                self.settle_and_check().await?;
+                return self.perform(op).await.map(drop);
+            }
             Op::SendCopies => return self.check_copies().await,
+            Op::SendNull => return self.check_null_file().await,
             // Every step ends with that.
             Op::Poll => {}
             _ if op.is_silent() => return self.perform(op).await.map(drop),
+            _ if op.reorganizes() => self.reorganize(op).await?,
             _ => match (op, self.perform(op).await?) {
                 (_, None) => return Ok(()),
                 (Op::Load(route, options), Some(Outcome::Done)) => {
                     self.observe().await?;
                     self.oracle.borrow().check_load(*route, options)?;
                 }
+                (Op::ReplaceKeyed | Op::ReplaceKeyedBadly, _) => self.check_old_or_new_keyed().await?,
+                (Op::Revert(..), Some(Outcome::Done)) => self.check_reverted_keyed().await?,
                 (Op::Consume, _) => self.check_stream().await?,
                 _ => {}
             },
@@ -175,6 +201,9 @@ impl Driver {
             tokio::select! {
                 () = s3.wait_until_held(1) => {}
                 () = has_ended() => {}
+            }
+            if *held == Op::ReplaceKeyed {
+                self.check_old_or_new_keyed().await?;
             }
             for op in others {
                 self.trace(format_args!("{request:?} is held: {}", is_held.get()));

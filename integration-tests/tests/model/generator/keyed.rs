@@ -4,7 +4,8 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::{CHANGE, Draw, Generator, OVERWRITE, REVERT};
+use super::alterations::ALTERATIONS;
+use super::{CHANGE, Draw, Generator, OVERWRITE, REVERT, REWRITE, Round};
 use crate::model::content::Content;
 use crate::model::operations::{Keying, Op, Opt, Request, Route, Script};
 
@@ -16,8 +17,15 @@ const ORDERS_WITH_TIES: &[(&str, &str)] = &[("v", "day"), ("day", "v"), ("", "da
 const OPTIONS: &[&str] =
     &["PARTITION BY (day) DEFER_REWRITES = TRUE", "", "WRITE_MODE = COPY_ON_WRITE", "DEFER_REWRITES = TRUE"];
 
-/// The columns of a change table can be promoted, but not converted.
-const REWRITE: Draw = |g| g.pick(&[Op::Compact, Op::RewriteFiles, Op::NumberColumn]);
+/// The kinds of changes that are not in [`KEYED_ALTERATIONS`].
+const OTHER_KINDS: usize = 7;
+
+const KEYED_ALTERATIONS: &[Round] = &[
+    // Type changes
+    Generator::convert_column,
+    // Replaced keyed tables
+    Generator::replace_keyed,
+];
 
 const OTHERS: &[Draw] = &[
     |g| g.pick(&[Op::RenameAndBack, Op::AddColumn, Op::Truncate]),
@@ -74,7 +82,8 @@ impl Generator {
         }
         ops.extend((0..3).flat_map(|_| self.deliveries(&Op::Poll)));
         ops.extend([load_with(Opt::Replace), Op::ApplyChanges]);
-        let (mut changes, mut refreshes) = ([0, 1, 2, 3, 4, 5, 6], [0, 1, 2, 3, 4, 5, 6]);
+        let mut changes: Vec<usize> = (0..OTHER_KINDS + KEYED_ALTERATIONS.len()).collect();
+        let mut refreshes = changes.clone();
         changes.shuffle(&mut self.random);
         refreshes.shuffle(&mut self.random);
         for (change, refresh) in changes.into_iter().zip(refreshes) {
@@ -87,7 +96,7 @@ impl Generator {
     }
 
     /// Every history has each kind.
-    fn change(&mut self, kind: u32) -> Vec<Op> {
+    fn change(&mut self, kind: usize) -> Vec<Op> {
         match kind {
             0 => vec![Op::Deliver(self.used_name(), Content::Good), load_with(Opt::Replace)],
             // The names and record numbers of the two versions are equal.
@@ -96,14 +105,31 @@ impl Generator {
             }
             // Loads every file a second time.
             1 => vec![Op::ChangeEndpoint { alias: false }, load_with(Opt::Append)],
-            2 => vec![REVERT(self)],
+            2 => vec![Op::NameKeyedTable, REVERT(self)],
             3 => vec![self.writer(), self.statement()],
             4 => self.with_deliveries(load_with(Opt::Replace)),
-            _ => self.round().into_iter().filter(|op| *op != Op::Swap).collect(),
+            5 => self.pick(ALTERATIONS)(self),
+            6 => self.round().into_iter().filter(|op| *op != Op::Swap).collect(),
+            _ => KEYED_ALTERATIONS[kind - OTHER_KINDS](self),
         }
     }
 
-    fn refresh(&mut self, kind: u32) -> Option<Op> {
+    /// Only a column that has values shows whether the keyed tables lose them.
+    fn convert_column(&mut self) -> Vec<Op> {
+        [vec![Op::FillNulls, Op::ApplyChanges], self.disturbed(Op::RewriteColumn)].concat()
+    }
+
+    fn replace_keyed(&mut self) -> Vec<Op> {
+        let replacement = if self.chance(0.5) {
+            let others = self.interruption();
+            vec![Op::During(Request::Write, Op::ReplaceKeyed.into(), others)]
+        } else {
+            self.disturbed(Op::ReplaceKeyed)
+        };
+        [vec![Op::ApplyChanges, Op::ReplaceKeyedBadly], replacement].concat()
+    }
+
+    fn refresh(&mut self, kind: usize) -> Option<Op> {
         let (request, apply) = (self.pick(&[Request::Write, Request::Commit]), Op::ApplyChanges);
         Some(match kind {
             0 => Op::During(request, apply.into(), vec![Op::Restart]),

@@ -1,9 +1,14 @@
 //! Draws a history from a seed. Each history uses only some kinds of operations and files, so that those meet often.
 
+pub mod alterations;
 pub mod keyed;
+mod layout;
+mod nulls;
+mod rebuilds;
+mod reload;
 
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
 use super::content::Content;
@@ -12,6 +17,7 @@ use super::operations::{Adoption, Dml, LOCAL, Op, Opt, Options, Refusal, Request
 const ROUNDS: usize = 10;
 
 type Draw = fn(&mut Generator) -> Op;
+type Round = fn(&mut Generator) -> Vec<Op>;
 
 const CHANGE: Draw =
     |g| Op::Change(g.pick(&[Dml::Delete, Dml::Update, Dml::Merge, Dml::Replace]), g.pick(&[0, 1, 2, 3]));
@@ -80,7 +86,7 @@ pub fn script(seed: u64) -> Script {
         setting
             .into_iter()
             .chain(merges_on_read)
-            .chain(with_redeployment(generator.history()))
+            .chain(with_redeployment(generator.history(seed)))
             .flat_map(|op| generator.with_transactions(op))
             .flat_map(|op| with_dismissal(op, seed))
             .collect(),
@@ -114,7 +120,7 @@ impl Generator {
         choices.choose(&mut self.random).unwrap().clone()
     }
 
-    fn history(&mut self) -> Vec<Op> {
+    fn history(&mut self, seed: u64) -> Vec<Op> {
         let mut ops = vec![Op::EnableVersioning, Op::EnableEvolution];
         ops.retain(|_| self.chance(0.4));
         if self.has_pipe {
@@ -122,8 +128,11 @@ impl Generator {
         }
         let first = self.load();
         ops.extend(self.with_deliveries(first));
-        for _ in 0..ROUNDS {
-            let round = self.round();
+        let mut rounds = self.alterations(seed);
+        rounds.resize(ROUNDS, Self::round);
+        rounds.shuffle(&mut self.random);
+        for draw in rounds {
+            let round = draw(self);
             let remedy = self.remedy(round.last().unwrap());
             ops.extend(round.into_iter().chain(remedy));
         }
@@ -272,12 +281,16 @@ impl Generator {
     }
 
     fn pipe(&mut self) -> Op {
+        Op::CreatePipe(self.pipe_options())
+    }
+
+    fn pipe_options(&mut self) -> Options {
         self.has_pipe = true;
         let mut options = self.options(0.15);
         options.extend(self.chance(0.4).then_some(Opt::Events));
         options.extend(self.chance(0.2).then_some(Opt::SmallBatches));
         options.extend(self.chance(0.2).then_some(Opt::SkipWarned));
-        Op::CreatePipe(options)
+        options
     }
 
     /// `filtered` is the probability of a filter.

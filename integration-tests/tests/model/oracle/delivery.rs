@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::Oracle;
+use super::{Oracle, Setting};
 use crate::model::content::{self, Content};
 use crate::model::operations::{LOCAL, Op, Opt, Options, Route, rescues};
 
@@ -205,7 +205,9 @@ impl Oracle {
             Op::Load(route, options) => Some(Loader { route: Some(*route), options: options.clone() }),
             _ => None,
         });
-        statements.chain(self.running_pipe()).chain(self.step.former_pipes.clone()).collect()
+        // It may have replaced a load that was never seen.
+        let reloader = self.reloader().filter(|_| self.step.setting == Setting::Overlap).cloned();
+        statements.chain(self.running_pipe()).chain(self.step.former_pipes.clone()).chain(reloader).collect()
     }
 
     /// The latest earlier version that the load history may have.

@@ -3,9 +3,10 @@
 use stevedore_integration_tests::site::Row;
 
 use super::delivery::{Delivery, Dismissal, Loader, State};
+use super::reload::reloader_of;
 use super::table::id_of;
 use super::{Check, Intent, Oracle, Outcome, Rule, Setting};
-use crate::model::operations::{Adoption, Dml, Op, Opt, Reversal, Route};
+use crate::model::operations::{Adoption, Dml, Op, Opt, Reloading, Reversal, Route};
 use crate::model::statements;
 
 impl Oracle {
@@ -13,24 +14,39 @@ impl Oracle {
     pub fn begin(&mut self, op: &Op) -> Option<Intent> {
         self.operations += 1;
         let (tokens, job, deliveries) = Default::default();
-        let mut intent =
-            Intent { number: self.operations, op: op.clone(), tokens, job, deliveries, is_done: false };
+        let mut intent = Intent {
+            number: self.operations,
+            op: op.clone(),
+            tokens,
+            job,
+            deliveries,
+            reloader: None,
+            is_done: false,
+        };
         let tokens = |selects: &dyn Fn(&Row) -> bool| {
             self.rows.values().filter(|row| selects(row)).map(|row| row["token"].clone()).collect()
         };
         match op {
-            Op::Poll | Op::DropPipe | Op::Pause | Op::Refresh | Op::Retry | Op::Adopt(_)
+            Op::Poll | Op::DropPipe | Op::Pause | Op::Refresh | Op::Retry | Op::Adopt(_) | Op::Reload(_)
                 if self.pipe().is_none() =>
             {
                 return None;
             }
             Op::Dismiss if self.pipe().is_none() || self.step.setting != Setting::Calm => return None,
+            Op::ReplaceKeyed | Op::ReplaceKeyedBadly if !self.can_replace_keyed() => return None,
             Op::Resume if !self.catalog.is_paused => return None,
             Op::Adopt(Adoption::History | Adoption::Nothing) if !self.is_pipe_stopped => return None,
             Op::Load(Route::Upload, _) if self.deliveries.iter().all(|file| file.version.is_some()) => {
                 return None;
             }
             Op::Change(_, remainder) => intent.tokens = tokens(&|row| id_of(row) % 4 == *remainder),
+            Op::Reload(reloading) if *reloading != Reloading::DryRun => {
+                intent.reloader = self.pipe().map(|pipe| reloader_of(pipe, *reloading));
+            }
+            // An empty copy gets no history.
+            Op::CopyToSpare if self.rows.is_empty() => return None,
+            Op::SwapWith => intent.tokens = self.tokens_after_copy()?,
+            Op::AdoptOnTable(_) if !self.is_just_rebuilt => return None,
             Op::Truncate | Op::Recreate => intent.tokens = tokens(&|_| true),
             Op::Revert(name, reversal) => {
                 if *reversal == Reversal::Job {
@@ -52,6 +68,8 @@ impl Oracle {
         ) {
             self.doubt_dismissals();
         }
+        self.doubt_not_null(op);
+        self.track_rebuilds(op);
         self.step.intents.push(intent.clone());
         Some(intent)
     }
@@ -72,6 +90,11 @@ impl Oracle {
             return Rule::RowsLost
                 .broken(format!("{:?} removed several deliveries, some of them purged", intent.op));
         }
+        self.track_nulls(&intent.op, is_done);
+        if is_done && intent.op == Op::ReplaceKeyedBadly {
+            return Rule::WrongKeyedTable.broken("a build that must fail has succeeded");
+        }
+        self.track_keyed_definition(&intent.op, is_done);
         self.apply(intent, is_done);
         Ok(())
     }
@@ -84,6 +107,11 @@ impl Oracle {
                 let mut files = self.deliveries.iter().filter(|file| file.exists() && loader.lists(file));
                 files.any(|file| file.state != State::Loaded && self.may_fail(&loader, file))
             }
+            Op::SetNotNull { .. } => self.may_have_nulls(),
+            Op::ReplaceKeyedBadly => true,
+            Op::Reload(_) => intent.reloader.as_ref().is_some_and(|reloader| self.may_fail_reload(reloader)),
+            Op::SwapWith => self.may_refuse_swap(),
+            Op::AdoptOnTable(_) => self.may_refuse_adoption(),
             Op::Revert(..) => {
                 let may_be_purged =
                     |number: &usize| self.deliveries[*number].possibly_loaded_with(Opt::Purge);
@@ -123,7 +151,11 @@ impl Oracle {
             Op::Rebuild | Op::Swap => {
                 (self.has_stream, self.evolves, self.has_unknown_sources) = (false, false, true);
                 self.lose_history(|_| true);
+                self.is_just_rebuilt = is_done && self.step.setting == Setting::Calm;
             }
+            Op::CopyToSpare => self.copy_to_spare(),
+            Op::SwapWith => self.swap_with_spare(intent),
+            Op::AdoptOnTable(adoption) => self.adopt_on_table(*adoption),
             Op::Recreate => {
                 (self.has_stream, self.evolves) = (false, false);
                 self.lost_histories += 1;
@@ -198,10 +230,11 @@ impl Oracle {
 
     fn revert(&mut self, intent: &Intent, reversal: Reversal, is_done: bool) {
         let overlaps = self.step.setting == Setting::Overlap;
+        let may_have_other_job = reversal == Reversal::Job && self.reloader().is_some();
         for delivery in self.deliveries.iter_mut().filter(|delivery| intent.reverts(delivery)) {
             let is_seen = delivery.load.as_ref().is_some_and(|load| load.tokens.is_subset(&intent.tokens));
             delivery.state = match delivery.state {
-                State::Loaded if !is_done || !is_seen => State::Undecided,
+                State::Loaded if !is_done || !is_seen || may_have_other_job => State::Undecided,
                 State::Removed if !is_done => State::Undecided,
                 State::Loaded | State::Removed if reversal == Reversal::Forget => State::New,
                 State::Loaded | State::Removed => State::Removed,

@@ -9,7 +9,11 @@ mod directories;
 mod dismissals;
 mod effects;
 mod keyed;
+mod nulls;
 mod problems;
+mod rebuilds;
+mod reload;
+mod replacement;
 mod reports;
 mod table;
 
@@ -19,7 +23,10 @@ use std::fmt;
 use stevedore_integration_tests::site::Row;
 
 use self::delivery::{Delivery, Dismissal, Loader};
+use self::nulls::Nulls;
 pub use self::problems::check_pipe_problems;
+use self::rebuilds::Spare;
+use self::replacement::KeyedHistory;
 use super::operations::{Op, Options, Route};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +35,10 @@ pub enum Rule {
     RowsDoubled,
     RowsNotRemoved,
     WrongValue,
+    /// The source columns of a row have changed, although no query has copied it.
+    WrongSource,
+    /// A NOT NULL column has or takes a NULL, or another column rejects one.
+    WrongNulls,
     /// No running load could have loaded exactly these rows.
     WrongLoad,
     /// SKIP_DELIVERY has loaded only a part of a directory.
@@ -47,6 +58,8 @@ pub enum Rule {
     VerifyPasses,
     VerifyFails,
     WrongRejects,
+    /// RELOAD has left out a file without a cause, or its result is untrue.
+    WrongReload,
     WrongStream,
     WrongKeyedTable,
     UnexpectedError,
@@ -100,6 +113,8 @@ pub struct Intent {
     pub job: Option<String>,
     /// The deliveries that it reverts.
     deliveries: Vec<usize>,
+    /// How it reloads files.
+    reloader: Option<Loader>,
     is_done: bool,
 }
 
@@ -122,6 +137,8 @@ struct Step {
     intents: Vec<Intent>,
     /// Earlier definitions of the pipe, whose last batch may still commit.
     former_pipes: Vec<Loader>,
+    /// The deliveries that a reload has replaced.
+    reloaded: Vec<usize>,
     has_lost_history: bool,
     has_adopted: bool,
 }
@@ -142,8 +159,13 @@ pub struct Oracle {
     /// Rows were copied by a query, so the table may not know their files.
     has_unknown_sources: bool,
     is_sealed: bool,
+    keyed: KeyedHistory,
+    spare: Option<Spare>,
+    has_swapped: bool,
+    is_just_rebuilt: bool,
     has_stream: bool,
     evolves: bool,
+    nulls: Nulls,
     is_pipe_stopped: bool,
 }
 

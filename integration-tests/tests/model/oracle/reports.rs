@@ -80,7 +80,7 @@ impl Oracle {
         (self.lost_histories > 0 || was_cleared) && !self.rows.is_empty() && !self.step.has_adopted
     }
 
-    fn is_intact(&self, file: &Delivery) -> bool {
+    pub(super) fn is_intact(&self, file: &Delivery) -> bool {
         let has_rows = file
             .load
             .as_ref()

@@ -30,6 +30,13 @@ fn updates(intent: &Intent) -> bool {
     matches!(intent.op, Op::Change(Dml::Update, _))
 }
 
+fn copies_rows(intent: &Intent) -> bool {
+    matches!(
+        intent.op,
+        Op::Deduplicate | Op::Change(Dml::Overwrite, _) | Op::Rebuild | Op::Swap | Op::SwapWith
+    )
+}
+
 impl Oracle {
     pub fn see_purges(&mut self, was_deleted: impl Fn(usize) -> bool) {
         for delivery in &mut self.deliveries {
@@ -42,25 +49,34 @@ impl Oracle {
         let mut loads: BTreeMap<(usize, String), Vec<Row>> = BTreeMap::new();
         for row in rows {
             self.check_value(&row, before.get(&row["token"]))?;
-            if !before.contains_key(&row["token"]) {
+            self.check_note(&row, before.get(&row["token"]))?;
+            if let Some(old) = before.get(&row["token"]) {
+                self.check_source(&row, old)?;
+            } else {
                 loads.entry((delivery_of(id_of(&row)), row["job"].clone())).or_default().push(row.clone());
             }
             if let Some(row) = self.rows.insert(row["token"].clone(), row) {
                 return Rule::RowsDoubled.broken(format!("the table has two copies of {row:?}"));
             }
         }
-        let removed: Vec<&Row> =
+        let mut removed: Vec<&Row> =
             before.values().filter(|row| !self.rows.contains_key(&row["token"])).collect();
         if removed.len() == before.len() {
             // A pipe reloads into an empty table without asking.
             let forgotten = self.deliveries.iter_mut().filter(|delivery| delivery.state == State::Forgotten);
             forgotten.for_each(|delivery| delivery.state = State::Undecided);
         }
+        let mut loaded = Vec::new();
         for ((number, _), rows) in &loads {
-            self.see_load(*number, rows)?;
-            self.see_replacement(*number, &removed)?;
+            if self.is_reloaded(*number, &removed) {
+                self.see_reload(*number, rows)?;
+                removed.retain(|row| delivery_of(id_of(row)) != *number);
+            } else {
+                self.see_load(*number, rows, self.loaders())?;
+                self.see_replacement(*number, &removed)?;
+                loaded.push(*number);
+            }
         }
-        let loaded: Vec<usize> = loads.keys().map(|(number, _)| *number).collect();
         self.check_whole_directories(&loaded)?;
         removed.iter().try_for_each(|row| self.check_removal(row, &loaded))?;
         for intent in self.step.intents.extract_if(.., |intent| intent.is_done) {
@@ -91,6 +107,17 @@ impl Oracle {
         if is_right { Ok(()) } else { Rule::WrongValue.broken(format!("{row:?} had the value '{old}'")) }
     }
 
+    fn check_source(&self, row: &Row, before: &Row) -> Check {
+        let is_kept = ["job", "file", "record"].iter().all(|column| row[*column] == before[*column]);
+        // A copy that ends while the table is being read is seen only by the next reading.
+        let may_be_copied = self.step.intents.iter().any(copies_rows)
+            || (self.has_unknown_sources && self.step.setting == Setting::Overlap);
+        if is_kept || (may_be_copied && row["job"] == "NULL") {
+            return Ok(());
+        }
+        Rule::WrongSource.broken(format!("{before:?} has become {row:?}"))
+    }
+
     fn could_load(&self, loader: &Loader, delivery: &Delivery, ids: &[u32]) -> bool {
         let is_change = self.step.setting == Setting::Calm
             && delivery.state == State::New
@@ -105,11 +132,11 @@ impl Oracle {
             && loader.ids(delivery) == ids
     }
 
-    fn see_load(&mut self, number: usize, rows: &[Row]) -> Check {
+    /// One of `loaders` must explain the rows.
+    pub(super) fn see_load(&mut self, number: usize, rows: &[Row], mut loaders: Vec<Loader>) -> Check {
         let delivery = &self.deliveries[number];
         let mut ids: Vec<u32> = rows.iter().map(id_of).collect();
         ids.sort_unstable();
-        let mut loaders = self.loaders();
         loaders.retain(|loader| self.could_load(loader, delivery, &ids));
         let has_extra = rows.iter().all(|row| row.get("extra").is_some_and(|value| value == "e"));
         loaders.retain(|loader| !loader.is_warned_of(delivery, has_extra));

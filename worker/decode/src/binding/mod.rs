@@ -86,7 +86,8 @@ impl Binding {
             return Err(Error::bad_data(format!("column '{name}' needs a value, but {explanation}")));
         }
         let values = if spec.format.kind.is_delimited() { "NULL or FIELD_DEFAULT" } else { "FIELD_DEFAULT" };
-        let mut hint = format!("use MISSING_FIELD_AS = {values} to fill in missing columns");
+        let mut hint =
+            format!("use MISSING_FIELD_AS = {values} in the file format to fill in missing columns");
         if spec.of_table && !self.unread.is_empty() {
             hint = format!(
                 "if it was renamed, add its new name with ALTER TABLE … MODIFY COLUMN … ALIASES ('…'); otherwise {hint}"

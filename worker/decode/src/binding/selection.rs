@@ -1,5 +1,6 @@
 //! What the SELECT of a COPY takes from a file.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use stevedore_types::diagnostic::{Code, Note};
@@ -16,6 +17,8 @@ pub struct Selection {
     pub notes: Vec<Note>,
     /// Whether the statement must be edited before it can load a new column.
     pub has_fixed_columns: bool,
+    /// The decoded columns that go into the table without an expression or a written cast.
+    pub stored_as_decoded: BTreeSet<usize>,
 }
 
 /// A field, or a path within a record.

@@ -19,6 +19,7 @@ use crate::fault::{Fault, RowFault};
 use crate::findings::Finding;
 use crate::parse::lossless::CUT_NANOSECONDS;
 use crate::parse::rounded_floats::{RoundingReport, exceeds_float};
+use crate::parse::rounded_numbers::{exact_scale, exceeds_scale};
 use crate::source_records::attach_columns;
 use crate::spec::DecodedBatch;
 use crate::variant;
@@ -137,7 +138,9 @@ impl ColumnPlan {
         if *ty == SqlType::Float64 && exceeds_double(array) {
             self.spec.report(Finding::RoundedIntegers, &column.name);
         } else if *ty == SqlType::Float32 && exceeds_float(array) {
-            RoundingReport::of_column(&self.spec, &column.name)?.send();
+            RoundingReport::of_column(&self.spec, &column.name)?.send(Finding::RoundedFloats);
+        } else if exact_scale(ty).is_some_and(|scale| exceeds_scale(array, scale)) {
+            RoundingReport::of_exact_column(&self.spec, output)?.send(Finding::RoundedNumbers);
         } else if *ty != SqlType::Date && nanoseconds().is_some() {
             self.spec.report(Finding::CutNanoseconds, &column.name);
         }

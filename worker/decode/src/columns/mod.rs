@@ -335,6 +335,8 @@ impl ValueRules {
         let is_float = spec.columns.get(index).is_some_and(|column| column.ty == Some(SqlType::Float32));
         if is_float && !cast.inferred {
             rules.text.rounding_report = RoundingReport::of_column(spec, &rules.path);
+        } else {
+            rules.text.rounding_report = RoundingReport::of_exact_column(spec, index);
         }
         rules.field_findings = spec.findings.clone().filter(|_| spec.expects_fields_of(&rules.path));
         rules

@@ -245,7 +245,7 @@ mod tests {
     fn cents(text: &str) -> Option<i128> {
         let notation =
             Notation { thousands: Some(','), currency: Currency::new("$").unwrap(), ..Notation::default() };
-        FormattedNumber(DecimalText { precision: 12, scale: 2 }, notation).parse(text.as_bytes()).ok()
+        FormattedNumber(DecimalText::new(12, 2), notation).parse(text.as_bytes()).ok()
     }
 
     #[test]

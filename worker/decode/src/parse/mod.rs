@@ -21,6 +21,7 @@ pub mod number;
 pub mod pattern;
 pub mod postgres_array;
 pub(crate) mod rounded_floats;
+pub(crate) mod rounded_numbers;
 pub(crate) mod short;
 pub(crate) mod values;
 

@@ -423,7 +423,7 @@ mod tests {
                     whole.push(digit);
                 }
                 let text = format!("{}{whole},{:02}", if value < 0 { "-" } else { "" }, value.abs() % 100);
-                let decimal = FormattedNumber(DecimalText { precision: 20, scale: 2 }, german());
+                let decimal = FormattedNumber(DecimalText::new(20, 2), german());
                 prop_assert_eq!(decimal.parse(text.as_bytes()), Ok(i128::from(value)), "{}", text);
             }
 

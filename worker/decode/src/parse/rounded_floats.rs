@@ -8,6 +8,7 @@ use arrow::datatypes::{Float32Type, Float64Type};
 
 use super::Reason;
 use super::lossless::float_is;
+use super::rounded_numbers::exact_scale;
 use super::values::{FloatText, ValueText};
 use crate::Padded;
 use crate::findings::{Finding, Findings};
@@ -45,13 +46,23 @@ impl RoundingReport {
         Some(Self { findings, column: column.to_owned(), is_lossless: spec.cast.lossless })
     }
 
+    /// For the n-th column, if it is an integer or DECIMAL of a table and the user has not written its cast.
+    pub(crate) fn of_exact_column(spec: &DecodeSpec, index: usize) -> Option<Self> {
+        if spec.cast_of(index).lossless || !spec.selection.stored_as_decoded.contains(&index) {
+            return None;
+        }
+        let column = spec.columns.get(index)?;
+        exact_scale(column.ty.as_ref()?)?;
+        Self::of_column(spec, &column.name)
+    }
+
     /// LOSSLESS lets a FLOAT round only fractions.
     fn is_rejected(&self, text: &[u8], value: f32) -> bool {
         self.is_lossless && !float_is(value, text, false)
     }
 
-    pub(crate) fn send(&self) {
-        self.findings.add(Finding::RoundedFloats, &self.column);
+    pub(crate) fn send(&self, finding: Finding) {
+        self.findings.add(finding, &self.column);
     }
 }
 
@@ -78,7 +89,7 @@ impl WatchedFloat {
     fn examine(&self, text: &[u8], value: f32) {
         match &self.report {
             Some(report) if !float_is(value, text, true) && !report.is_rejected(text, value) => {
-                report.send();
+                report.send(Finding::RoundedFloats);
                 self.remaining_samples.set(0);
             }
             _ => self.remaining_samples.update(|samples| samples - 1),

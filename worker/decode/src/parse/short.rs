@@ -149,7 +149,7 @@ mod tests {
             prop_assert!(is_as_parsed(&IntegerText::<UInt64Type>::new(true), field));
             prop_assert!(is_as_parsed(&FloatText::<Float32Type>::new(b"NaN"), field));
             prop_assert!(is_as_parsed(&FloatText::<Float64Type>::new(b"NaN"), field));
-            let decimal = DecimalText { precision: scale + 6, scale };
+            let decimal = DecimalText::new(scale + 6, scale);
             prop_assert!(is_as_parsed(&decimal, field));
             prop_assert!(boolean(field).is_none_or(|value| parse_boolean(field.bytes()) == Ok(value)));
         }

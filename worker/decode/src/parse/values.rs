@@ -27,6 +27,7 @@ use super::lossless::{
 use super::notation::{FormattedDate, FormattedTimestamp, Notation};
 use super::number::{Float, Integer, parse_float, parse_integer};
 use super::rounded_floats::{RoundingReport, WatchedFloat};
+use super::rounded_numbers::RoundingWatch;
 use super::{Reason, short};
 use crate::Padded;
 
@@ -123,9 +124,15 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
             true => checked(FormattedNumber(parser, rules.notation), ty, rules, then),
         }
     }
+    let watch = || RoundingWatch::new(rules.rounding_report.clone());
     macro_rules! integer {
         ($arrow:ty) => {
-            number(IntegerText::<$arrow>::new(rules.truncate), ty, rules, then)
+            number(
+                IntegerText { watch: watch(), ..IntegerText::<$arrow>::new(rules.truncate) },
+                ty,
+                rules,
+                then,
+            )
         };
     }
     let is_iso = rules.notation.date_order == DateOrder::Ymd && !rules.notation.has_patterns();
@@ -146,7 +153,7 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         }
         SqlType::Float64 => number(FloatText::<Float64Type>::new(&rules.nan), ty, rules, then),
         SqlType::Decimal(precision, scale) => {
-            number(DecimalText { precision: *precision, scale: *scale }, ty, rules, then)
+            number(DecimalText { watch: watch(), ..DecimalText::new(*precision, *scale) }, ty, rules, then)
         }
         SqlType::Date if is_iso => checked(DateText, ty, rules, then),
         SqlType::Date => checked(FormattedDate(rules.notation), ty, rules, then),
@@ -163,12 +170,13 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
 /// Parses integers. Fractions are truncated if `truncate` is set, and otherwise rounded.
 pub(crate) struct IntegerText<T> {
     truncate: bool,
+    watch: RoundingWatch,
     ty: PhantomData<fn() -> T>,
 }
 
 impl<T> IntegerText<T> {
     pub(crate) fn new(truncate: bool) -> Self {
-        Self { truncate, ty: PhantomData }
+        Self { truncate, watch: RoundingWatch::default(), ty: PhantomData }
     }
 }
 
@@ -177,7 +185,7 @@ impl<T: ArrowPrimitiveType<Native: Integer>> ValueText for IntegerText<T> {
 
     #[inline(always)]
     fn parse(&self, text: &[u8]) -> Result<T::Native, Reason> {
-        parse_integer(text, self.truncate)
+        parse_integer(text, self.truncate).inspect(|_| self.watch.examine(text, 0))
     }
 
     #[inline(always)]
@@ -239,8 +247,15 @@ impl<T: ArrowPrimitiveType<Native: Float + Into<f64>>> ValueText for FloatText<T
 }
 
 pub(crate) struct DecimalText {
-    pub(crate) precision: u8,
-    pub(crate) scale: u8,
+    precision: u8,
+    scale: u8,
+    watch: RoundingWatch,
+}
+
+impl DecimalText {
+    pub(crate) fn new(precision: u8, scale: u8) -> Self {
+        Self { precision, scale, watch: RoundingWatch::default() }
+    }
 }
 
 impl ValueText for DecimalText {
@@ -248,7 +263,7 @@ impl ValueText for DecimalText {
 
     #[inline(always)]
     fn parse(&self, text: &[u8]) -> Result<i128, Reason> {
-        parse_decimal(text, self.precision, self.scale)
+        parse_decimal(text, self.precision, self.scale).inspect(|_| self.watch.examine(text, self.scale))
     }
 
     #[inline(always)]

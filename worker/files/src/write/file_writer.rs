@@ -187,7 +187,7 @@ impl FileWriter {
         let file_full = open.bytes() + encoded >= context.target_file_bytes;
         let too_much =
             context.encoders.memory().is_exceeded() && encoded >= context.row_group_bytes / MIN_PART;
-        if !file_full && (rows >= context.row_group_rows || encoded >= context.row_group_bytes || too_much) {
+        if !file_full && (context.is_row_group_full(rows, encoded) || too_much) {
             open.end_row_group().await?;
         }
         let group = open
@@ -320,6 +320,7 @@ impl FileWriter {
             nans: &nans,
             sources: sources.as_ref(),
             partition: self.partition,
+            sort_order_id: context.sort_order_id.get().copied(),
         };
         let json = data_file_json(&file, &context.table)?;
         if let Output::Lane(out) = &context.output {

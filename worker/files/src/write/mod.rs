@@ -107,6 +107,10 @@ pub trait BatchSink: Send {
         Err(Error::internal("this sink does not accept position deletes"))
     }
 
+    /// Declares that all rows arrive in the Iceberg sort order with this id. Call it before the first row.
+    #[doc(hidden)]
+    fn declare_sorted(&mut self, _order_id: i32) {}
+
     /// Ends the input and waits until everything is durable.
     ///
     /// # Errors

@@ -112,6 +112,7 @@ pub(super) struct Finished<'a> {
     pub(super) nans: &'a NanCounts,
     pub(super) sources: Option<&'a SegmentMap>,
     pub(super) partition: Struct,
+    pub(super) sort_order_id: Option<i32>,
 }
 
 /// A Parquet column whose metrics mode is not `none`.
@@ -198,6 +199,9 @@ fn data_file(file: &Finished<'_>, table: &TableLayout, leaves: &[MeasuredLeaf]) 
         .split_offsets(Some(
             file.metadata.row_groups().iter().filter_map(|group| group.file_offset()).collect(),
         ));
+    if let Some(order_id) = file.sort_order_id {
+        builder.sort_order_id(order_id);
+    }
     builder.build().map_err(|e| Error::internal(format!("building a data file: {e}")))
 }
 

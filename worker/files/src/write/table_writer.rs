@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
@@ -29,6 +29,10 @@ use super::{BatchSink, EncodedFile, Encoders, FileNames, TableLayout, WrittenFil
 /// Small enough that most of a file is written while the rest is still being encoded.
 const ROW_GROUP_ROWS: usize = 512 << 10;
 const ROW_GROUP_BYTES: usize = 128 << 20;
+/// A filter on the sort key reads one row group of each sorted file, so these are small: at most this many rows, and this
+/// fraction of the target file size.
+const SORTED_ROW_GROUP_ROWS: usize = 64 << 10;
+const SORTED_ROW_GROUPS_PER_FILE: usize = 64;
 const TARGET_FILE_BYTES: usize = 256 << 20;
 /// The size of a chunk in rows and in memory bytes. It is large enough that handing it to the threads is cheap compared with
 /// encoding it.
@@ -98,6 +102,8 @@ pub(super) struct WriteContext {
     pub(super) row_group_bytes: usize,
     /// The number of a file's chunks that are encoded concurrently.
     pub(super) chunks_encoded: usize,
+    /// Set if the rows arrive sorted.
+    pub(super) sort_order_id: OnceLock<i32>,
 }
 
 impl WriteContext {
@@ -128,7 +134,16 @@ impl WriteContext {
             row_group_rows: ROW_GROUP_ROWS,
             row_group_bytes: (ROW_GROUP_BYTES / divided_by).min(target_file_bytes),
             chunks_encoded: if partitions { 1 } else { 2 },
+            sort_order_id: OnceLock::new(),
         }
+    }
+
+    pub(super) fn is_row_group_full(&self, rows: usize, bytes: usize) -> bool {
+        if rows >= self.row_group_rows || bytes >= self.row_group_bytes {
+            return true;
+        }
+        let sorted_bytes = self.target_file_bytes / SORTED_ROW_GROUPS_PER_FILE;
+        self.sort_order_id.get().is_some() && (rows >= SORTED_ROW_GROUP_ROWS || bytes >= sorted_bytes)
     }
 
     pub(super) fn chunk_size(&self, has_many_partitions: bool) -> ChunkSize {
@@ -351,6 +366,10 @@ impl BatchSink for TableWriter {
     async fn write_deletes(&mut self, rows: DeletedRows) -> Result<()> {
         self.delete_files.spawn(delete_file::write(self.context.clone(), self.names.next_name(), rows));
         self.await_delete_files(CONCURRENT_DELETE_FILES - 1).await
+    }
+
+    fn declare_sorted(&mut self, order_id: i32) {
+        self.context.sort_order_id.get_or_init(|| order_id);
     }
 
     async fn finish(&mut self) -> Result<Vec<WrittenFile>> {

@@ -182,7 +182,7 @@ pub(crate) async fn run(
     let operators = vec![FlattenExec::planner(), Arc::new(relational::shared::SharedPlanner)];
     let physical =
         DefaultPhysicalPlanner::with_extension_planners(operators).create_physical_plan(&plan, state).await?;
-    let (physical, rows) = batch_rows::fit(physical, max).await?;
+    let (physical, rows) = batch_rows::fit(physical, max.min(state.config().batch_size())).await?;
     let physical = physical.transform_up(|operator| {
         let makes_batches = operator.children().is_empty() || operator.as_any().is::<FlattenExec>();
         let operator = match makes_batches && max < batch_rows::DEFAULT_ROWS {

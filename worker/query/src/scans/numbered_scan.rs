@@ -249,6 +249,7 @@ impl NumberedTable {
             lineage: lineage.then_some(of_table),
             stored_source,
             footers: reads_footers.then(|| self.table.parquet_files()),
+            uses_order_names: self.table.uses_order_names,
             sources,
             schema: Arc::new(self.schema.project(&wanted)?),
             origins: Arc::clone(&self.origins),
@@ -302,6 +303,7 @@ struct Numbering {
     stored_source: usize,
     /// Set if the segments in the files' footers are needed.
     footers: Option<ParquetFiles>,
+    uses_order_names: bool,
     sources: SourceFilter,
     schema: SchemaRef,
     origins: Arc<Origins>,
@@ -446,7 +448,9 @@ impl Numbering {
         if let Some(files) = self.footers.clone() {
             let segments =
                 read_segments(files, scan.location.clone(), scan.bytes).await.map_err(to_datafusion)?;
-            let sources = sources.insert(FileSources::new(segments, |segment| self.sources.matches(segment)));
+            let sources = sources.insert(FileSources::new(segments, self.uses_order_names, |segment| {
+                self.sources.matches(segment)
+            }));
             if self.sources.selects_segments() && !sources.has_wanted_rows() {
                 return Ok(None);
             }

@@ -82,9 +82,17 @@ pub(super) struct FileSources {
 }
 
 impl FileSources {
-    pub(super) fn new(segments: SegmentMap, is_wanted: impl Fn(&Segment) -> bool) -> Self {
+    pub(super) fn new(
+        segments: SegmentMap,
+        uses_order_names: bool,
+        is_wanted: impl Fn(&Segment) -> bool,
+    ) -> Self {
+        let names: Vec<&str> = segments
+            .with_order_names()
+            .map(|(segment, order_name)| order_name.filter(|_| uses_order_names).unwrap_or(&*segment.name))
+            .collect();
         Self {
-            names: StringArray::from_iter_values(segments.segments().map(|segment| &segment.name)),
+            names: StringArray::from(names),
             jobs: StringArray::from_iter_values(segments.segments().map(|segment| segment.job.to_string())),
             file_indexes: segments.segments().map(|segment| i64::from(segment.file)).collect(),
             wanted: BooleanBuffer::from_iter(segments.segments().map(is_wanted)).into(),

@@ -71,7 +71,11 @@ pub(crate) async fn provider(
             Error::invalid(format!("cannot determine the changes to the table: {unexplained}"))
                 .hint("recreate the stream: CREATE OR REPLACE STREAM …")
         })?;
-    let current = TableScan { metadata_location: location.clone(), ..TableScan::default() };
+    let current = TableScan {
+        metadata_location: location.clone(),
+        order_names: scan.order_names,
+        ..TableScan::default()
+    };
     let table = IcebergTable::open(file_io.clone(), &current, Arc::clone(cache), io.clone()).await?;
     let mut changed = Vec::new();
     for (from, to) in ranges {

@@ -36,6 +36,7 @@ use iceberg::spec::{
 use stevedore_compute::canonical::canonical_array;
 use stevedore_compute::error::{from_datafusion, to_datafusion};
 use stevedore_compute::execution::progress::ScanProgress;
+use stevedore_iceberg::converted_fields::was_nullable;
 use stevedore_iceberg::name_mapping::names_by_id;
 use stevedore_iceberg::position_deletes::DeleteIndex;
 use stevedore_iceberg::table_file::TableFile;
@@ -86,6 +87,8 @@ pub struct IcebergTable {
     cache: Arc<MetadataReader>,
     /// The share of the data files to read, and the number of shares.
     part: Option<(usize, usize)>,
+    /// Whether `source$file` returns the names by which keyed tables order files.
+    pub(super) uses_order_names: bool,
 }
 
 /// The files to read.
@@ -135,7 +138,9 @@ impl IcebergTable {
             .columns
             .iter()
             .zip(&planned)
-            .map(|(column, name)| column.ty.to_field(name, column.nullable))
+            .map(|(column, name)| {
+                column.ty.to_field(name, column.nullable || was_nullable(metadata.properties(), column.id))
+            })
             .collect();
         let schema = Arc::new(Schema::new(fields));
         let reserved = row_lineage::COLUMNS.into_iter().chain([(
@@ -172,6 +177,7 @@ impl IcebergTable {
             type_changes: Arc::new(type_changes),
             cache,
             part: None,
+            uses_order_names: scan.order_names,
         })
     }
 

@@ -3,14 +3,9 @@
 use stevedore_decode::binding::Contract;
 use stevedore_decode::fault::FaultKind;
 use stevedore_types::merged_type::MAX_DIGITS;
-use stevedore_types::schema::widens_to;
 use stevedore_types::sql_type::SqlType;
 
 use super::Ready;
-
-/// A change table refuses a conversion that rewrites it, and a worker does not know whether its target is one.
-const KEYED_TABLE_CAVEAT: &str =
-    " (drop any keyed table of this table first, and create it again afterwards)";
 
 /// Adds the remedy to the first error of a batch, unless a format option resolves it.
 pub(super) fn propose(contract: &Contract, mut event: Ready) -> Ready {
@@ -22,8 +17,7 @@ pub(super) fn propose(contract: &Contract, mut event: Ready) -> Ready {
         && let Some(wider) = error.fault.value.as_deref().and_then(|value| type_for(value, &column.ty))
     {
         let statement = contract.modify_column(&column.name, &wider.to_string());
-        let caveat = if widens_to(&column.ty, &wider) { "" } else { KEYED_TABLE_CAVEAT };
-        error.fault.advise(format!("if the value is right{caveat}, run {statement}"), None);
+        error.fault.advise(format!("if the value is right, run {statement}"), None);
     }
     event
 }

@@ -306,7 +306,10 @@ impl Holder<'_> {
         let Some(registry) = self.writers.target.sources() else { return Ok(()) };
         let (job, records_before) = (attempt_of(self.lane.spec)?.slice.job, self.reports.records_before());
         let mut segments = (self.lane.segments.first_of(portion)..).zip(files);
-        segments.try_for_each(|(number, task)| registry.insert(number, segment_of(job, task, records_before)))
+        segments.try_for_each(|(number, task)| {
+            let order_name = Some(task.order_name.as_str()).filter(|name| !name.is_empty());
+            registry.insert_ordered(number, segment_of(job, task, records_before), order_name)
+        })
     }
 
     /// The offsets of the next portion, whose reader did not count `lines` earlier lines.

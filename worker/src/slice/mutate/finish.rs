@@ -7,14 +7,16 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::Schema;
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::{PartitionField, TableMetadata, Transform};
+use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_files::write::{BatchSink, DeletedRows};
+use stevedore_iceberg::converted_fields::format_property;
 use stevedore_iceberg::position_deletes::ROWS_PER_DELETE;
 use stevedore_proto::v1::{DeleteFiles, QuerySpec, Relation, SliceSpec, TableScan, TableTarget, relation};
 use stevedore_query::scans::numbered_scan::Number;
 use stevedore_query::scans::row_set::RowSet;
 use stevedore_query::scans::source_columns::CONCURRENT_FOOTERS;
 use stevedore_query::scans::table_scan::{DataFileInfo, IcebergTable};
-use stevedore_types::schema::{TableSchema, checks};
+use stevedore_types::schema::{Column, TableSchema, checks};
 use stevedore_types::{Error, Result};
 
 use super::Mutated;
@@ -125,6 +127,25 @@ impl SliceRunner {
         self.compile_checks(checks, table).await
     }
 
+    /// For each column, the format of the strings that ALTER TABLE converts.
+    async fn formats_of_converted(
+        &self,
+        changes: &RowChanges,
+        target: &TableTarget,
+        table: &TableSchema,
+    ) -> Result<Vec<Option<FieldFormat>>> {
+        if changes.purpose != Purpose::ConvertColumns {
+            return Ok(Vec::new());
+        }
+        let old = self.engine.table(&changes.scan).await?.metadata();
+        let format = |column: &Column| {
+            let is_converted = old.current_schema().field_by_id(column.id).is_none();
+            let json = target.properties.get(&format_property(column.id)).filter(|_| is_converted);
+            FieldFormat::stored(json, &column.ty)
+        };
+        table.columns.iter().map(format).collect()
+    }
+
     /// Writes the unchanged rows of the affected files.
     async fn copy_staying(
         &self,
@@ -136,6 +157,7 @@ impl SliceRunner {
     ) -> Result<RowChanges, SliceFailure> {
         let target = spec.target.as_ref().ok_or_else(|| missing("the target table"))?;
         let checks = self.checks_of_converted(&changes, target, table).await?;
+        let formats = self.formats_of_converted(&changes, target, table).await?;
         let files = changes.to_copy();
         if files.is_empty() {
             return Ok(changes);
@@ -156,6 +178,9 @@ impl SliceRunner {
         if changes.purpose == Purpose::Compact {
             let metadata = self.engine.table(&changes.scan).await?.metadata();
             planned = planned.sorted_by(|rows| sort_order::keys(&metadata, rows))?;
+            if let Some(order_id) = sort_order::id(&metadata) {
+                sink.declare_sorted(order_id);
+            }
         }
         // The row numbering columns come last.
         let width = planned.schema().fields().len().saturating_sub(Number::ALL.len());
@@ -168,6 +193,7 @@ impl SliceRunner {
             &Arc::new(Schema::new(kept)),
             "the table",
         )?;
+        let all = all.with_formats(&formats).with_lossy_fields(target);
         let (all, changes, origins) =
             (Arc::new(all.lossless().with_checks(checks)), Arc::new(changes), planned.origins());
         let mut rows = self.engine.execute(planned).await?;

@@ -88,25 +88,36 @@ impl SourceTranslator {
         let mut footers = stream::iter(reads).buffered(CONCURRENT_FOOTERS);
         while let Some((index, segments)) = footers.try_next().await? {
             let new = segments
-                .segments()
-                .filter(|segment| !self.numbers.contains_key(&(segment.job, segment.file)));
+                .with_order_names()
+                .filter(|(segment, _)| !self.numbers.contains_key(&(segment.job, segment.file)));
             let bytes = segments.segments().len() * SEGMENT_BYTES
-                + new.map(|segment| LOADED_FILE_BYTES + segment.name.len()).sum::<usize>();
+                + new
+                    .map(|(segment, order_name)| {
+                        LOADED_FILE_BYTES + segment.name.len() + order_name.map_or(0, str::len)
+                    })
+                    .sum::<usize>();
             self.memory
                 .try_grow(bytes)
                 .map_err(|e| from_datafusion(&e).context("tracking the sources of rows"))?;
-            let numbers = segments.segments().map(|segment| self.number(segment)).collect::<Result<_>>()?;
+            let numbers = segments
+                .with_order_names()
+                .map(|(segment, order_name)| self.number(segment, order_name))
+                .collect::<Result<_>>()?;
             self.translations[index] = Some(Translation { segments: segments.index(), numbers });
         }
         Ok(())
     }
 
-    pub(super) fn number(&mut self, segment: &Segment) -> Result<u32> {
+    pub(super) fn number(&mut self, segment: &Segment, order_name: Option<&str>) -> Result<u32> {
         let next = self.numbers.len() as u32;
         match self.numbers.entry((segment.job, segment.file)) {
             Entry::Occupied(known) => Ok(*known.get()),
             Entry::Vacant(new) => {
-                self.registry.insert(next, Segment { records_before: 0, ..segment.clone() })?;
+                self.registry.insert_ordered(
+                    next,
+                    Segment { records_before: 0, ..segment.clone() },
+                    order_name,
+                )?;
                 Ok(*new.insert(next))
             }
         }

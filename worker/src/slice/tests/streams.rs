@@ -130,6 +130,7 @@ impl Table {
             from_snapshot: from,
             to_snapshot: self.history.metadata.current_snapshot_id().unwrap_or_default(),
             append_only,
+            order_names: false,
         };
         let batches = self.query(sql, relation::Relation::Stream(scan)).await?;
         Ok(text_rows(&batches))

@@ -14,10 +14,11 @@ use stevedore_pipes::bound::{Binder, BoundPipe};
 use stevedore_pipes::settling::Settling;
 use stevedore_pipes::{intake, listing};
 use stevedore_state::accounts::{self, Identity, Object};
-use stevedore_state::catalog::{self, Stage};
+use stevedore_state::catalog::{self, Stage, Table};
 use stevedore_state::jobs::{JobSpec, LoadOptions};
 use stevedore_state::pipes::{self, Pipe, PipeDefinition, Scope, StallCause};
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
 use stevedore_types::storage_type::StorageType;
@@ -25,7 +26,9 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::policy::Policy;
 use crate::core::Engine;
+use crate::formats::declared_format;
 use crate::session::handle::StatementHandle;
 use crate::session::settings::WAREHOUSE;
 
@@ -169,7 +172,7 @@ pub(crate) async fn bind_pipe(engine: &Engine, pipe: &Pipe) -> Result<BoundPipe>
     bind_pipe_copy(engine, &handle, &copy).await
 }
 
-fn owners_handle(replica: &Replica, pipe: &Pipe) -> Result<StatementHandle> {
+pub(super) fn owners_handle(replica: &Replica, pipe: &Pipe) -> Result<StatementHandle> {
     let view = &*replica.local();
     let owner = accounts::owner(view, &Object::Pipe(pipe.id))?;
     // The pipe must not read the user stage (`@~`) of a later user with its creator's name.
@@ -184,8 +187,18 @@ fn stage_of_copy(replica: &Replica, copy: &CopyInto) -> Result<Option<Stage>> {
     catalog::require_stage(&*replica.local(), name).map(Some)
 }
 
+/// The format in which a COPY reads files. Unlike binding, this works while its columns do not fit the table.
+pub(crate) fn format_of_copy(replica: &Replica, table: &Table, copy: &CopyInto) -> Result<FileFormat> {
+    let stage = stage_of_copy(replica, copy)?;
+    let view = &*replica.local();
+    Policy::of_table(view, table)?.format(declared_format(view, copy.file_format.as_ref(), stage.as_ref())?)
+}
+
 /// Parses and authorizes the statement.
-async fn pipe_copy(engine: &Engine, handle: &StatementHandle) -> Result<(Box<CopyInto>, StatementHandle)> {
+pub(super) async fn pipe_copy(
+    engine: &Engine,
+    handle: &StatementHandle,
+) -> Result<(Box<CopyInto>, StatementHandle)> {
     let (Statement::CopyIntoTable(mut copy), handle) = engine.parsed(handle, &mut Entry::default()).await?
     else {
         return Err(Error::invalid("the statement of a pipe must be COPY INTO a table"));

@@ -7,6 +7,7 @@ pub(crate) mod for_pipe;
 mod load_options;
 mod local_files;
 mod policy;
+pub(crate) mod reload;
 mod rescue;
 mod result;
 mod validate;

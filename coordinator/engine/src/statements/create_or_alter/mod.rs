@@ -1,6 +1,7 @@
 //! CREATE OR ALTER and its dry run. [`stevedore_definitions`] decides what changes; this module binds and proposes.
 
 mod objects;
+mod rewrite;
 mod tables;
 
 use futures::FutureExt;
@@ -14,6 +15,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use super::keyed::KeyedStatements;
+use super::keyed_names::pending_changes;
 use crate::access::Needs;
 use crate::columns::statements::CREATE_OR_ALTER;
 use crate::core::Engine;
@@ -68,7 +70,11 @@ impl<'a> CreateOrAlter<'a> {
             Statement::CreateDatabase { name, .. } => self.database(name).boxed(),
             _ => self.object().boxed(),
         };
-        self.result(running.await?)
+        let mut action = running.await?;
+        if action == Action::Unchanged {
+            action = Action::of(pending_changes(self.engine, self.handle, self.create)?);
+        }
+        self.result(action)
     }
 
     /// The result of a statement that has run.

@@ -1,4 +1,4 @@
-//! CREATE OR ALTER TABLE. All changes of a table are one commit, which is planned again if a load comes first.
+//! CREATE OR ALTER TABLE. The changes that rewrite no column are one commit, which is planned again if a load comes first.
 
 use async_trait::async_trait;
 use futures::FutureExt;
@@ -13,29 +13,31 @@ use stevedore_state::accounts::Object;
 use stevedore_state::catalog::Table;
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::keyed::{self, KeyedCommand, KeyedOptions, KeyedTarget};
-use stevedore_state::redefine::TableAttributes;
-use stevedore_tables::committer::{Committer, PendingCommit, constraints};
+use stevedore_state::redefine::{LAYOUT_LEVEL, TableAttributes};
+use stevedore_tables::committer::{Committer, PendingCommit, constraints, layout};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::aliases;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::{Error, Result};
 
+use super::rewrite::without_conversions;
 use super::{Action, CreateOrAlter};
 use crate::access::Needs;
 use crate::external::{ResolvedTable, external_name};
 use crate::names::qualified;
 use crate::statement_results::key_of;
 use crate::statements::constraints::Relay;
-use crate::statements::create_table::definition;
+use crate::statements::create_table::{cluster_key, definition};
 use crate::statements::external_tables::check_definition;
 use crate::statements::keyed::{BoundKeyed, KeyedStatements};
+use crate::statements::layout::external_layout_error;
 
 impl CreateOrAlter<'_> {
     pub(super) async fn table(&self, create: &CreateTable) -> Result<Action> {
         if let Some(table) = self.existing_table().await? {
             let keyed = keyed::keyed_table(&*self.engine.replica.local(), table.id)?;
             check_keyed(&self.target, keyed.as_ref().map(|keyed| &keyed.definition), None)?;
-            return self.alter_table(&table, create, None).boxed().await;
+            return self.alter_table(&table, create, None, None).boxed().await;
         }
         if self.begin(&Action::Create).await? {
             self.engine.create_table(self.handle, create).boxed().await?;
@@ -53,7 +55,10 @@ impl CreateOrAlter<'_> {
             let new = KeyedStatements { engine, handle }.bind(create).boxed().await?;
             check_keyed(&self.target, old.as_ref().map(|old| &old.definition), Some(&*new.definition))?;
             let options = old.map(|old| old.options).zip(Some(new.options));
-            return self.alter_table(&table, &new.table, options).boxed().await;
+            return self
+                .alter_table(&table, &new.table, options, Some(new.definition.partition.clone()))
+                .boxed()
+                .await;
         }
         let statements = KeyedStatements { engine, handle: self.handle };
         if self.begin(&Action::Create).await? {
@@ -88,6 +93,7 @@ impl CreateOrAlter<'_> {
             self.engine.tables.require_external_database(&name.catalog, &name.database).await?;
             return Ok(None);
         }
+        let metadata = layout::with_cluster_key(metadata, &cluster_key(self.engine, create)?)?;
         Ok(Some(NewTable {
             database,
             name,
@@ -104,12 +110,13 @@ impl CreateOrAlter<'_> {
         }))
     }
 
-    /// `keyed` has the current and the declared options of a keyed table.
+    /// `keyed` has the current and the declared options of a keyed table, and `keyed_layout` the fields of its declared layout.
     async fn alter_table(
         &self,
         table: &ResolvedTable,
         create: &CreateTable,
         keyed: Option<(KeyedOptions, KeyedOptions)>,
+        keyed_layout: Option<Vec<i32>>,
     ) -> Result<Action> {
         let (engine, handle, external) = (self.engine, self.handle, table.external.as_ref());
         let (_, options) = definition(create, create.columns.clone())?;
@@ -123,6 +130,14 @@ impl CreateOrAlter<'_> {
         let declared = Declared { target: &self.target, create, options, is_keyed: keyed.is_some() };
         let Difference { edits, mut changes } =
             declared.compare(table, &*engine.tables.metadata_of(table).await?)?;
+        let changes_layout = !declared.layout_change(&*engine.tables.metadata_of(table).await?)?.is_empty();
+        if changes_layout {
+            engine.replica.require_level(LAYOUT_LEVEL, "changing PARTITION BY or CLUSTER BY")?;
+            if external.is_some() {
+                return Err(external_layout_error());
+            }
+        }
+        let keyed_layout = keyed_layout.filter(|_| changes_layout);
         let names: Vec<&str> = edits.added.iter().map(|column| column.name.as_str()).collect();
         engine.check_new_names(handle, table, &names).await?;
         if !edits.checks.is_empty() {
@@ -144,13 +159,19 @@ impl CreateOrAlter<'_> {
         let with_commit = set_options.take_if(|_| external.is_none());
         let keyed = with_commit.map(|command| engine.proposer.on_behalf_of(handle, command)).transpose()?;
 
-        let change = &Redefine { replica: &engine.replica, declared, checks: &edits.checks, keyed };
+        let change =
+            &Redefine { replica: &engine.replica, declared, checks: &edits.checks, keyed, keyed_layout };
         let (context, worker) = (&engine.context(), &Relay(engine, handle));
         let commit = AlterConstraints { context, statement: key_of(handle), table, change, worker };
         let action = Action::of(changes);
+        let has_converted =
+            self.convert_columns(table, create, &edits.modified, &commit, &action).boxed().await?;
         if self.begin(&action).await? {
             engine.expect_workers(warehouse.as_deref()).await?;
-            commit.run(external).boxed().await?;
+            commit.run(external).boxed().await.map_err(|error| match has_converted {
+                true => error.context("the new column types are committed, but the other changes are not"),
+                false => error,
+            })?;
             if let Some(command) = set_options {
                 engine.proposer.propose_once(handle, command).await?;
             }
@@ -167,6 +188,7 @@ struct Redefine<'a> {
     /// The new constraints, against which the rows are checked.
     checks: &'a [Check],
     keyed: Option<Command>,
+    keyed_layout: Option<Vec<i32>>,
 }
 
 #[async_trait]
@@ -192,13 +214,16 @@ impl CheckedChange for Redefine<'_> {
             ));
             return Err(error.retryable(true).hint("run the statement again"));
         }
+        let edits = without_conversions(base, edits)?;
         let pending = committer.plan_edits(base, &table.name, edits, table.last_field_id).await?;
+        let pending = layout::with_layout(pending, base, &self.declared.layout_change(base)?)?;
         check_alter(&*self.replica.local(), table.id, base, &pending)?;
         Ok(Some(pending))
     }
 
     fn attributes(&self, table: &Table) -> Option<Box<TableAttributes>> {
         let (comment, options) = (self.declared.comment().to_owned(), self.declared.options_of(table));
-        Some(Box::new(TableAttributes { comment, options, keyed: self.keyed.clone() }))
+        let keyed_layout = self.keyed_layout.clone();
+        Some(Box::new(TableAttributes { comment, options, keyed: self.keyed.clone(), keyed_layout }))
     }
 }

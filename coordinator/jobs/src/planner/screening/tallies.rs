@@ -1,5 +1,7 @@
 //! The screened files that get a note.
 
+use std::collections::BTreeMap;
+
 use stevedore_state::jobs::LoadOptions;
 use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
@@ -11,7 +13,8 @@ pub(super) const SIGNED_AGAIN: &str =
     "counted as new, although loaded before with another signature or query in the URL";
 pub(super) const FORCED: &str =
     "loaded again because of FORCE, the default of INSERT from files (the earlier rows stay)";
-pub(super) const OF_REPLACED_TABLE: &str = "counted as new, although loaded into the table that this one replaced (if its rows were copied, REVERT JOB removes the duplicates)";
+pub(super) const OF_REPLACED_TABLE: &str = "counted as new, although loaded into the table that this one replaced (if its rows were copied, \
+                                 REVERT JOB removes the duplicates, and ALTER TABLE … ADOPT HISTORY prevents them)";
 pub(super) const DELIVERED_AGAIN: &str = "counted as a new delivery, although PURGE had not deleted the previous one (if it is a correction, \
                                REVERT FILE … OF JOB removes the earlier rows)";
 const UNREAD_PARTS: &str = "skipped, although the earlier load did not read all members or sheets (FORCE = TRUE loads another selection)";
@@ -26,6 +29,8 @@ pub(super) struct Tallies {
     pub(super) empty: FileTally,
     pub(super) emptied: FileTally,
     pub(super) of_replaced_table: FileTally,
+    /// Other files whose rows a query may have copied, by the text of their warning.
+    pub(super) copied: BTreeMap<String, FileTally>,
     pub(super) forced: FileTally,
     pub(super) delivered_again: FileTally,
     pub(super) unread_parts: FileTally,
@@ -65,7 +70,12 @@ impl Tallies {
                 UNREAD_PARTS,
             ),
         ];
+        let copied = self
+            .copied
+            .iter()
+            .map(|(what, files)| (files, Diagnostic::from(Code::COPIED_ROWS), what.as_str()));
         all.into_iter()
+            .chain(copied)
             .filter_map(|(files, diagnostic, what)| files.noted(diagnostic, what, &name_of))
             .collect()
     }

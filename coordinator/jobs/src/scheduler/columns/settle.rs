@@ -7,11 +7,13 @@
 use futures::{StreamExt, stream};
 use iceberg::spec::{Schema, TableMetadata};
 use stevedore_cluster::supervisor::blocking;
+use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, Job, JobColumns, JobKind, JobPhase};
 use stevedore_state::view::ReadView;
-use stevedore_tables::committer::Evolution;
+use stevedore_tables::committer::{Evolution, leaves_misread_files, options};
 use stevedore_tables::context::Context;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::FileIndex;
 use stevedore_types::schema::evolution::extends_to;
 use stevedore_types::schema::{Column, TableSchema};
@@ -136,14 +138,32 @@ impl LoadedFiles {
     async fn report(&self, context: &Context, job: &Job, changes: &Changes) -> Result<()> {
         let metadata = metadata_of(context, job.id).await?;
         let (table, columns) = (TableSchema::from_metadata(&metadata)?, changes.remaining(&metadata)?);
-        let notes = change_notes(&table, &columns, |column, old, path| {
+        let mut notes = change_notes(&table, &columns, |column, old, path| {
             self.columns.as_ref().and_then(|found| found.file_of(column, old, path)).unwrap_or(&self.first)
         });
+        let is_misread = |new: &Column| {
+            table.column(&new.name).is_some_and(|old| leaves_misread_files(&metadata, &old.ty, &new.ty))
+        };
+        if columns.iter().any(is_misread) {
+            notes.extend(rewrite_note(&*context.replica.local(), job)?);
+        }
         if !notes.is_empty() {
             context.replica.propose(Command::add_notes(job.id, notes)).await?;
         }
         Ok(())
     }
+}
+
+/// Asks for the rewrite after a promotion, unless maintenance does it.
+fn rewrite_note(view: &dyn ReadView, job: &Job) -> Result<Option<Note>> {
+    let Some(id) = job.table else { return Ok(None) };
+    let remedy = match catalog::table_by_id(view, id)? {
+        Some(table) if table.is_external() => "rewrite them with another engine",
+        Some(table) if !options::is_automatic(&table.options) => "run OPTIMIZE TABLE … REWRITE",
+        _ => return Ok(None),
+    };
+    let text = format!("Trino fails on filters while data files have the narrower type; {remedy}");
+    Ok(Some(Note::new(Code::SCHEMA_CHANGED, text)))
 }
 
 /// Whether each file of a job has loaded rows, and the name of the first that has.

@@ -9,12 +9,14 @@ mod catalog;
 mod copy;
 mod definition;
 mod keyed;
+mod layout;
 mod location;
 mod mutation;
 mod pipe;
 mod problem;
 mod procedure;
 mod query;
+mod rebuild;
 mod revert;
 mod stage;
 mod stream;
@@ -39,12 +41,15 @@ pub use copy::{
 pub use definition::ObjectKind;
 #[doc(hidden)]
 pub use keyed::{CreateKeyed, KeyedAction, KeyedOption, KeyedStatement};
+#[doc(hidden)]
+pub use layout::LayoutChange;
+pub(crate) use layout::cluster_columns;
 pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
 #[doc(hidden)]
 pub use mutation::Replace;
 pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
 #[doc(hidden)]
-pub use pipe::{AdoptFiles, Adopted, DismissFiles};
+pub use pipe::{AdoptFiles, Adopted, DismissFiles, ReloadFiles};
 pub use pipe::{CreatePipe, PipeFiles, PipeOption, PipeStatement};
 #[doc(hidden)]
 pub use problem::Acknowledge;
@@ -57,6 +62,8 @@ pub use query::{
     AnalyzedQuery, AnalyzedTransform, ColumnRef, FunctionArg, RelationRef, RelationTarget, StageSource,
     StreamOptions, TableFunction, TimeTravel, TransformItem,
 };
+#[doc(hidden)]
+pub use rebuild::{TableAdopted, TableAdoption};
 #[doc(hidden)]
 pub use revert::Deliveries;
 pub use revert::{OnUpdated, Revert, RevertOptions, RevertTarget};
@@ -283,6 +290,12 @@ pub enum Statement {
         field: NewField,
     },
     #[doc(hidden)]
+    AlterTableLayout {
+        table: ObjectRef,
+        if_exists: bool,
+        change: LayoutChange,
+    },
+    #[doc(hidden)]
     AlterTableComment {
         table: ObjectRef,
         if_exists: bool,
@@ -394,7 +407,17 @@ pub enum Statement {
     #[doc(hidden)]
     AdoptFiles(AdoptFiles),
     #[doc(hidden)]
+    AdoptIntoTable(Box<TableAdoption>),
+    #[doc(hidden)]
+    SwapTables {
+        table: ObjectRef,
+        if_exists: bool,
+        other: ObjectRef,
+    },
+    #[doc(hidden)]
     DismissFiles(DismissFiles),
+    #[doc(hidden)]
+    ReloadFiles(ReloadFiles),
     /// Compares the files at a location with the ledger and the rows of a table.
     Verify {
         table: ObjectRef,
@@ -632,7 +655,7 @@ impl Statement {
             Self::DropTable { .. } => "DROP TABLE",
             Self::OptimizeTable { .. } | Self::RewriteTable { .. } => "OPTIMIZE TABLE",
             Self::Revert(_) | Self::RevertDeliveries(..) => "REVERT",
-            Self::AdoptFiles(_) | Self::DismissFiles(_) => "ALTER PIPE",
+            Self::AdoptFiles(_) | Self::DismissFiles(_) | Self::ReloadFiles(_) => "ALTER PIPE",
             Self::Verify { .. } => "VERIFY",
             Self::TruncateTable { .. } => "TRUNCATE TABLE",
             Self::DescTable { .. } => "DESC TABLE",
@@ -643,7 +666,9 @@ impl Statement {
             Self::UndropTable { .. } => "UNDROP TABLE",
             Self::VacuumDropTable { .. } => "VACUUM DROP TABLE",
             Self::RenameTable { .. } => "RENAME TABLE",
+            Self::AdoptIntoTable(_) | Self::SwapTables { .. } => "ALTER TABLE",
             Self::AlterTableDropMissingFiles { .. } => "ALTER TABLE DROP MISSING FILES",
+            Self::AlterTableLayout { change, .. } => change.statement_name(),
             Self::AlterTableComment { .. } => "ALTER TABLE SET COMMENT",
             Self::AlterTableDropColumn { .. } => "ALTER TABLE DROP COLUMN",
             Self::AlterTableRenameColumn { .. } => "ALTER TABLE RENAME COLUMN",

@@ -118,6 +118,15 @@ pub struct DismissFiles {
     pub files: Option<Vec<String>>,
 }
 
+/// ALTER PIPE … RELOAD.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReloadFiles {
+    pub pipe: String,
+    pub if_exists: bool,
+    pub pattern: Option<String>,
+    pub dry_run: bool,
+}
+
 /// ALTER PIPE … ADOPT.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AdoptFiles {

@@ -87,13 +87,26 @@ impl CreateTable {
     }
 }
 
-/// What ALTER TABLE does to the CHECK constraints and aliases, which the released statements cannot express.
+/// What ALTER TABLE does to CHECK constraints, to aliases and with USING, which the released statements cannot express.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConstraintChange {
     Add(Check),
-    AddColumn { column: Column, if_not_exists: bool, checks: Vec<Check>, aliases: Aliases },
-    ModifyColumns { changes: Vec<ColumnChange>, aliases: Aliases },
-    Drop { name: String, if_exists: bool },
+    AddColumn {
+        column: Column,
+        if_not_exists: bool,
+        checks: Vec<Check>,
+        aliases: Aliases,
+    },
+    ModifyColumns {
+        changes: Vec<ColumnChange>,
+        aliases: Aliases,
+        /// The columns with USING, whose values may change as in CAST. A statement has either these or aliases.
+        lossy_columns: Vec<String>,
+    },
+    Drop {
+        name: String,
+        if_exists: bool,
+    },
 }
 
 impl ConstraintChange {

@@ -398,7 +398,8 @@ fn in_pipe(words: &[&str]) -> Option<Expected> {
         ["ALTER", "PIPE", ..] if has("SET") || has("UNSET") => &[PipeOption::NAMES],
         ["ALTER", "PIPE", ..] if has("REFRESH") => &[&["MODIFIED_AFTER", "PREFIX"]],
         ["ALTER", "PIPE", ..] if has("RETRY") || has("DISMISS") => &[&["FILES"]],
-        ["ALTER", "PIPE", ..] => &[&["DISMISS", "REFRESH", "RETRY", "SET", "UNSET"]],
+        ["ALTER", "PIPE", ..] if has("RELOAD") => &[&["DRY RUN", "PATTERN"]],
+        ["ALTER", "PIPE", ..] => &[&["DISMISS", "REFRESH", "RELOAD", "RETRY", "SET", "UNSET"]],
         _ => return None,
     }))
 }

@@ -22,7 +22,9 @@ fn matches_pattern(pattern: &str, tokens: &[Token], error_index: Option<usize>) 
     if !starts_with(without_mode, start.split_whitespace()) {
         return false;
     }
-    let Some((before, after)) = around_error.split_once('^') else { return true };
+    let Some((before, after)) = around_error.split_once('^') else {
+        return (0..tokens.len()).any(|index| starts_with(&tokens[index..], around_error.split_whitespace()));
+    };
     let Some((accepted, refused)) = error_index.and_then(|index| tokens.split_at_checked(index)) else {
         return false;
     };

@@ -16,10 +16,12 @@ mod hints;
 mod insert;
 mod keyed;
 mod kill;
+mod layout;
 mod mutation;
 mod notification;
 mod pipe;
 mod procedure;
+mod rebuild;
 mod replace;
 mod revert;
 pub(crate) mod scripting;
@@ -116,7 +118,7 @@ impl Parser<'_> {
                 self.eat_kw("TABLE");
                 Ok(Statement::TruncateTable { table: self.object_ref("the name of a table")? })
             }
-            "OPTIMIZE" if self.is_kw_at(1, "TABLE") => self.optimize_table(),
+            "OPTIMIZE" => self.optimize_table(),
             "UNDROP" if self.is_kw_at(1, "TABLE") => {
                 self.pos += 2;
                 Ok(Statement::UndropTable { table: self.object_ref("the name of a table")? })

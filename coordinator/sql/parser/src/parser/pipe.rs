@@ -8,7 +8,7 @@ use stevedore_types::{Error, Result};
 
 use crate::ast::{
     AdoptFiles, Adopted, CopyInto, CreatePipe, DismissFiles, GivenName, OnError, PipeFiles, PipeOption,
-    PipeStatement, Statement, duration_text,
+    PipeStatement, ReloadFiles, Statement, duration_text,
 };
 use crate::statement_text::text_of;
 use crate::syntax::Parser;
@@ -101,9 +101,12 @@ impl Parser<'_> {
         if self.eat_kw("ADOPT") {
             return self.adopt(name, if_exists);
         }
+        if self.eat_kw("RELOAD") {
+            return self.reload(name, if_exists);
+        }
         let is_set = self.eat_kw("SET");
         if !is_set && !self.eat_kw("UNSET") {
-            return Err(self.expected("ADOPT, DISMISS, SET, UNSET, REFRESH or RETRY").hint(
+            return Err(self.expected("ADOPT, DISMISS, RELOAD, SET, UNSET, REFRESH or RETRY").hint(
                 "SET PIPE_EXECUTION_PAUSED pauses or resumes a pipe; CREATE OR ALTER PIPE changes its COPY",
             ));
         }
@@ -129,6 +132,17 @@ impl Parser<'_> {
         let has_time = adopted != Adopted::Nothing && self.eat_kw("BEFORE");
         let before = has_time.then(|| self.string("a timestamp in quotes")).transpose()?;
         Ok(Statement::AdoptFiles(AdoptFiles { pipe, if_exists, adopted, before }))
+    }
+
+    /// `[PATTERN = '…'] [DRY RUN]`.
+    fn reload(&mut self, pipe: String, if_exists: bool) -> Result<Statement> {
+        let mut pattern = None;
+        if self.eat_kw("PATTERN") {
+            self.expect_equals()?;
+            pattern = Some(self.pattern()?);
+        }
+        let dry_run = self.eat_kws(&["DRY", "RUN"]);
+        Ok(Statement::ReloadFiles(ReloadFiles { pipe, if_exists, pattern, dry_run }))
     }
 
     /// `[FILES = (…)]`.
@@ -273,7 +287,11 @@ fn refused_option(copy: &CopyInto) -> Option<(&'static str, &'static str)> {
     [
         (copy.files.is_some(), "FILES", "select files with a path or PATTERN"),
         (copy.options.manifest(), "MANIFEST", "run the COPY in a task, or use MARKER_FILE"),
-        (copy.options.force(), "FORCE", "ON_CHANGE loads files again when they change"),
+        (
+            copy.options.force(),
+            "FORCE",
+            "ON_CHANGE loads files again when they change, and ALTER PIPE … RELOAD when the pipe does",
+        ),
         (copy.options.max_files.is_some(), "MAX_FILES", "the pipe's BATCH_SIZE limits each batch"),
         (copy.validation.is_some(), "VALIDATION_MODE", "run the COPY on its own to validate files"),
         (aborts, "ON_ERROR = ABORT", "one bad file would block the others; use SKIP_FILE or CONTINUE"),

@@ -19,7 +19,7 @@ use crate::syntax::{Parser, read_type, type_extent};
 pub(super) const TABLE_OPTIONS: &str = "AUTO_OPTIMIZE, DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP, DATA_RETENTION_PERIOD_IN_HOURS, \
                              ENABLE_SCHEMA_EVOLUTION, RECOMPRESS, STORAGE_SERIALIZATION_POLICY, TARGET_FILE_SIZE, \
                              CHANGE_TRACKING, LOAD_FORMAT, COMPRESS_METADATA, WRITE_MODE, DELETE_MODE, UPDATE_MODE, \
-                             MERGE_MODE, DEFER_REWRITES, STRICT";
+                             MERGE_MODE, DEFER_REWRITES, STRICT, ALLOW_EXTERNAL_REWRITES";
 
 const OTHER_CONSTRAINTS: &str = "constraints other than [CONSTRAINT name] CHECK (…)";
 
@@ -96,10 +96,7 @@ impl<'a> Parser<'a> {
         } else if self.is_kw("CLUSTER") {
             self.pos += 1;
             self.expect_kw("BY")?;
-            if self.is_kw("LINEAR") || self.is_kw("HILBERT") {
-                self.pos += 1;
-            }
-            create.cluster_by = self.expression_texts()?;
+            create.cluster_by = self.cluster_by()?;
         } else if self.is_kw("COMMENT") {
             let token = self.peek();
             self.pos += 1;
@@ -298,7 +295,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn partition_by(&mut self, columns: &[Column]) -> Result<Vec<PartitionField>> {
+    pub(super) fn partition_by(&mut self, columns: &[Column]) -> Result<Vec<PartitionField>> {
         self.expect_sym("(")?;
         let mut fields: Vec<PartitionField> = Vec::new();
         loop {
@@ -365,7 +362,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses `(expr, …)` and returns the text of each expression.
-    fn expression_texts(&mut self) -> Result<Vec<String>> {
+    pub(super) fn expression_texts(&mut self) -> Result<Vec<String>> {
         self.expect_sym("(")?;
         let mut texts = Vec::new();
         loop {
@@ -399,6 +396,7 @@ impl<'a> Parser<'a> {
             | "RECOMPRESS"
             | "COMPRESS_METADATA"
             | "STRICT"
+            | "ALLOW_EXTERNAL_REWRITES"
             | "DEFER_REWRITES" => {
                 let on = value.as_bool(&name).map_err(|e| self.at_token(e, value_token))?;
                 Ok(Some((name.to_ascii_lowercase(), on.to_string())))
@@ -450,6 +448,12 @@ impl<'a> Parser<'a> {
         };
         if let Some(action) = self.keyed_action()? {
             return Ok(super::keyed::statement(table, if_exists, action));
+        }
+        if let Some(statement) = self.alter_layout(&table, if_exists)? {
+            return Ok(statement);
+        }
+        if let Some(statement) = self.swap_or_adopt(&table, if_exists)? {
+            return Ok(statement);
         }
         if let Some(change) = self.drop_constraint()? {
             return constraints(table, change);
@@ -549,17 +553,13 @@ impl<'a> Parser<'a> {
             return Ok(Statement::AlterTableSetOptions { table, if_exists, options });
         }
         for (words, what) in [
-            (&["DROP", "CLUSTER"][..], "DROP CLUSTER KEY"),
-            (&["UNSET"], "UNSET OPTIONS"),
-            (&["CLUSTER", "BY"], "CLUSTER BY"),
-            (&["RECLUSTER"], "RECLUSTER"),
-            (&["SWAP", "WITH"], "SWAP WITH"),
+            (&["UNSET"][..], "UNSET OPTIONS"),
             (&["FLASHBACK"], "FLASHBACK"),
             (&["CONNECTION"], "CONNECTION"),
             (&["REFRESH"], "REFRESH"),
         ] {
             if words.iter().enumerate().all(|(i, word)| self.is_kw_at(i, word)) {
-                if self.rest().len() == words.len() && !matches!(what, "DROP CLUSTER KEY" | "RECLUSTER") {
+                if self.rest().len() == words.len() {
                     self.skip_rest();
                     return Err(self.expected("the rest of ALTER TABLE"));
                 }
@@ -619,7 +619,8 @@ impl<'a> Parser<'a> {
         if aliases.is_empty() {
             return Ok(Statement::AlterTableModifyColumns { table, if_exists, changes });
         }
-        let change = Box::new(ConstraintChange::ModifyColumns { changes, aliases });
+        let change =
+            Box::new(ConstraintChange::ModifyColumns { changes, aliases, lossy_columns: Vec::new() });
         Ok(Statement::AlterTableConstraints { table, if_exists, change })
     }
 
@@ -633,9 +634,10 @@ impl<'a> Parser<'a> {
         Ok(Statement::RenameTable { table, if_exists, to })
     }
 
-    /// `OPTIMIZE TABLE t [COMPACT | PURGE | ALL | REWRITE] [DRY RUN]`.
+    /// `OPTIMIZE [TABLE] t [COMPACT | PURGE | ALL | REWRITE] [DRY RUN]`.
     pub(super) fn optimize_table(&mut self) -> Result<Statement> {
-        self.pos += 2;
+        self.pos += 1;
+        self.eat_kw("TABLE");
         let table = self.object_ref("the name of a table")?;
         if self.eat_kw("REWRITE") {
             return Ok(Statement::RewriteTable { table, dry_run: self.eat_dry_run()? });

@@ -63,7 +63,7 @@ impl Parser<'_> {
             _ => String::new(),
         };
         let not_yet = match word {
-            "VACUUM" | "OPTIMIZE" | "ANALYZE" | "REFRESH" | "REPORT" if more => Some(word.to_owned()),
+            "VACUUM" | "ANALYZE" | "REFRESH" | "REPORT" if more => Some(word.to_owned()),
             "UNDROP" | "RENAME" | "EXCHANGE" | "EXECUTE" | "ATTACH" if more => {
                 let second = second(self);
                 Some(format!("{word} {second}"))

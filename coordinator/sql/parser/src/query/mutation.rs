@@ -6,6 +6,7 @@ use sqlparser::ast::{
     Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, ObjectNamePart, Query, Select, SelectItem,
     SetExpr, TableAlias, TableFactor, Visitor, VisitorMut,
 };
+use stevedore_types::spellings::Kind;
 use stevedore_types::{Error, Result};
 use stevedore_walk::{walk, walk_mut};
 
@@ -252,7 +253,10 @@ fn alias_of(factor: &TableFactor) -> Option<String> {
 
 /// Rejects the clauses that could follow WHERE in a SELECT.
 fn check(query: &Query, statement: &str) -> Result<()> {
-    let refuse = |what: &str| Err(Error::not_supported(format!("{what} in {statement}")));
+    let refuse = |what: &str| {
+        let feature = format!("{what} in {statement}");
+        Err(Kind::Feature.explain(&feature, Error::not_supported(feature.as_str())))
+    };
     let SetExpr::Select(select) = query.body.as_ref() else {
         return refuse("a set operation");
     };

@@ -50,7 +50,10 @@ const IGNORED: &[(&str, &str)] = &[
 /// The error for an option that `statement` lacks. `allowed` is a comma-separated list.
 pub(crate) fn unknown_option(statement: &str, name: &str, allowed: &str) -> Error {
     let hint = match FileFormat::is_option(name) {
-        true => format!("it belongs in FILE_FORMAT = (…); allowed: {allowed}"),
+        true => format!(
+            "it belongs in FILE_FORMAT = (TYPE = …), which replaces a stage's whole format, so repeat its TYPE and \
+             other options (SHOW CREATE STAGE shows them); allowed: {allowed}"
+        ),
         false => option_names::hint(name, &allowed.split(", ").collect::<Vec<_>>(), &[]),
     };
     Kind::OptionName.explain(name, Error::invalid(format!("{statement} has no option {name}")).hint(hint))

@@ -77,6 +77,8 @@ fn errors_point_at_their_cause() {
         ("ALTER PIPE p UNSET ^START_WITH", "cannot be altered"),
         ("ALTER PIPE p REFRESH PREFIX = 'a' ^PREFIX = 'b'", "given twice"),
         ("ALTER PIPE p RETRY FILES = ^('../a')", "not a relative path"),
+        ("ALTER PIPE p RELOAD PATTERN = ^1", "a regular expression"),
+        ("ALTER PIPE p RELOAD ^FILES = ('a')", "FILES"),
         ("ALTER PIPE p DISMISS FILES = ^('../a/')", "not a relative path"),
     ] {
         let error = parse(&marked.replace('^', "")).unwrap_err().to_string();

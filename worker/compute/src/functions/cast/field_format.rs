@@ -5,8 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_types::file_format::{BinaryFormat, FileFormat};
+use stevedore_types::file_format::{BinaryFormat, DecimalSeparator, FileFormat};
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::value_format::ValueFormat;
 
@@ -68,6 +69,19 @@ impl FieldFormat {
     pub fn loaded(format: &FileFormat) -> Option<Self> {
         let load_binary = format.kind.is_text().then_some(format.binary_format);
         Some(Self { load_binary, ..Self::declared(format)? })
+    }
+
+    /// The format of strings that a table has stored from files in this format, given as JSON. Other statements may have
+    /// written some, so SQL's notation is tried second, except for numbers with a decimal comma: if `1.5` is in SQL's notation,
+    /// `1.500` may be too.
+    #[doc(hidden)]
+    pub fn stored(json: Option<&String>, to: &SqlType) -> Result<Option<Self>> {
+        let Some(json) = json else { return Ok(None) };
+        let format: FileFormat = serde_json::from_str(json)
+            .map_err(|e| Error::internal(format!("cannot parse the format of a converted column: {e}")))?;
+        let has_decimal_comma = to.is_numeric() && format.decimal_separator == DecimalSeparator::Comma;
+        let edit = if has_decimal_comma { Edit::Trim } else { Edit::Cut };
+        Ok(Self::declared(&format).map(|format| format.after(edit)))
     }
 
     /// Whether a value of the type can be read differently than in SQL.

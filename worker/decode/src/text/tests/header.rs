@@ -80,7 +80,7 @@ fn a_column_that_the_file_lacks_follows_missing_field_as() {
     assert_eq!(
         failure(&spec, "id,t\n1,x\n"),
         "column 'n' is not in the file, which has: id, t; use MISSING_FIELD_AS = NULL or FIELD_DEFAULT \
-         to fill in missing columns"
+         in the file format to fill in missing columns"
     );
     spec.format.missing_field_as = MissingFieldAs::Null;
     assert_eq!(rows(&spec, "t,id\nx,1\n"), ["1|~|x"]);

@@ -10,6 +10,7 @@ use stevedore_types::Result;
 
 use super::arrivals::OutcomesByFile;
 use super::columns::{integers, number};
+use super::output::OldLineage;
 use super::pass::{Pass, Tombstones};
 use super::ranks::NAME_BYTES;
 use super::warnings::unordered_rows_note;
@@ -93,7 +94,7 @@ impl Keyed<'_> {
             written.add(&winners);
             old.add(&outdated.in_files(is_own));
             updated.add(&replaced.rows.in_files(is_own));
-            rows = self.write(rows, winners, Some(Arc::new(replaced)), &mut output).await?;
+            rows = self.write(rows, winners, OldLineage::Replaced(Arc::new(replaced)), &mut output).await?;
             self.pass_memory.free();
             let outcome_bytes: usize = outcomes.keys().map(|name| NAME_BYTES + name.len()).sum();
             reserve(&self.result_memory, written.bytes() + old.bytes() + updated.bytes() + outcome_bytes)?;

@@ -2,6 +2,8 @@
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::Int64Type;
+use iceberg::spec::TableMetadata;
+use stevedore_iceberg::converted_fields::current_id;
 use stevedore_proto::v1::KeyedWork;
 use stevedore_query::scans::numbered_scan::Number;
 use stevedore_query::scans::positions::Position;
@@ -38,9 +40,10 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    pub(super) fn bind(work: &KeyedWork, changes: &TableSchema) -> Result<Self> {
+    pub(super) fn bind(work: &KeyedWork, metadata: &TableMetadata, changes: &TableSchema) -> Result<Self> {
         let column = |id: &i32| {
-            let column = changes.columns.iter().find(|column| column.id == *id).cloned();
+            let id = current_id(metadata, *id);
+            let column = changes.columns.iter().find(|column| column.id == id).cloned();
             column.ok_or_else(|| {
                 Error::not_found("a key or sequence column of the change table no longer exists")
             })

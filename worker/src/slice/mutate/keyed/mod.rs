@@ -11,6 +11,7 @@ mod bounds;
 mod columns;
 mod encoding;
 mod key_index;
+mod old_rows;
 mod output;
 mod pass;
 mod ranks;
@@ -25,10 +26,12 @@ use std::sync::Arc;
 
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::BoxFuture;
+use stevedore_iceberg::row_lineage;
 use stevedore_proto::v1::{KeyedMode, KeyedWork, QuerySpec};
 use stevedore_types::Result;
 
 use self::columns::Rules;
+use self::output::OldLineage;
 pub(super) use self::output::Output;
 use self::pass::Tombstones;
 use self::scans::{Table, scan_of};
@@ -66,6 +69,10 @@ struct Keyed<'a> {
     result_memory: MemoryReservation,
 }
 
+pub(super) fn keeps_lineage(query: &QuerySpec) -> bool {
+    query.settings.contains_key(row_lineage::KEEP_SETTING)
+}
+
 impl SliceRunner {
     /// Writes the new rows, and adds the old ones to `changes`. Boxed to save compile time.
     pub(super) fn change_by_key<'a>(
@@ -94,11 +101,12 @@ impl<'a> Keyed<'a> {
             Table::open(runner, query, &work.target)
         )?;
         let scan = scan_of(query, &work.target)?;
+        let rules = Rules::bind(work, &changes.table.metadata(), &changes.schema)?;
         Ok(Self {
             runner,
             query,
             work,
-            rules: Arc::new(Rules::bind(work, &changes.schema)?),
+            rules: Arc::new(rules),
             changes,
             target,
             share: Share { part: scan.part, parts: scan.parts.max(1) },
@@ -110,6 +118,9 @@ impl<'a> Keyed<'a> {
     async fn rebuild(&self, mut changes: RowChanges, mut output: Output<'_>) -> Result<RowChanges> {
         changes.done.removed = changes.files.iter().map(|file| file.location.clone()).collect();
         changes.done.deleted = changes.files.iter().map(|file| file.live_rows().unwrap_or(file.rows)).sum();
+        if keeps_lineage(self.query) {
+            return self.rebuild_with_lineage(changes, output).await;
+        }
         let winners = match self.winners_if_ascending().await? {
             Some(winners) => winners,
             None => {
@@ -123,7 +134,7 @@ impl<'a> Keyed<'a> {
         };
         let rows = self.new_rows(changes, output.target, output.table).await?;
         let (rows, winners) = self.copy_whole_groups(rows, winners, &mut output).await?;
-        Ok(self.write(rows, winners, None, &mut output).await?.changes)
+        Ok(self.write(rows, winners, OldLineage::Unused, &mut output).await?.changes)
     }
 
     async fn drop_beaten(&self, mut changes: RowChanges) -> Result<RowChanges> {

@@ -16,6 +16,7 @@ use stevedore_types::schema::TableSchema;
 use super::Keyed;
 use super::apply::Replaced;
 use super::columns::{Rules, number};
+use super::old_rows::OldRows;
 use super::values::Values;
 use crate::slice::mutate::row_changes::RowChanges;
 use crate::slice::mutate::sources::SourceTranslator;
@@ -27,6 +28,15 @@ pub(in crate::slice::mutate) struct Output<'a> {
     pub table: &'a TableSchema,
     pub sink: &'a mut TableWriter,
     pub counters: &'a SliceCounters,
+}
+
+/// The rows of the keyed table whose lineage the winners take.
+#[derive(Clone)]
+pub(super) enum OldLineage {
+    /// The new files have no lineage columns.
+    Unused,
+    Replaced(Arc<Replaced>),
+    Rebuilt(Arc<OldRows>),
 }
 
 /// Converts winners to batches for the sink, and counts them.
@@ -56,13 +66,14 @@ impl NewRows {
         sources_of(&mut self.changes)?.translate(&files, stored, &all)
     }
 
-    fn convert(&mut self, batch: &RecordBatch, replaced: Option<&Replaced>) -> Result<RecordBatch> {
+    fn convert(&mut self, batch: &RecordBatch, old: &OldLineage) -> Result<RecordBatch> {
         let (rows, values, count) = (self.rules.keyed(batch)?, self.values.of(batch)?, batch.num_rows());
         let stored = rows.rest.first().ok_or_else(|| missing("the sources of its rows"))?;
         let sources = self.sources(rows.files, stored)?;
-        let (batch, inserted) = match replaced {
-            Some(replaced) => replaced.with_lineage(&rows.keys, &values, sources)?,
-            None => (self.source_column.append_array(values, sources)?, count),
+        let (batch, inserted) = match old {
+            OldLineage::Replaced(replaced) => replaced.with_lineage(&rows.keys, &values, sources)?,
+            OldLineage::Rebuilt(old) => (old.with_lineage(&rows.keys, &values, sources)?, count),
+            OldLineage::Unused => (self.source_column.append_array(values, sources)?, count),
         };
         self.changes.done.inserted += inserted as u64;
         self.changes.done.updated += (count - inserted) as u64;
@@ -88,12 +99,11 @@ impl Keyed<'_> {
         })
     }
 
-    /// `replaced` is `None` in a rebuild, whose files have no lineage columns.
     pub(super) async fn write(
         &self,
         mut rows: NewRows,
         winners: Positions,
-        replaced: Option<Arc<Replaced>>,
+        old: OldLineage,
         output: &mut Output<'_>,
     ) -> Result<NewRows> {
         rows.read_footers(&winners).await?;
@@ -102,8 +112,8 @@ impl Keyed<'_> {
             .select_keyed([number(Number::StoredSource)].into_iter().chain(rows.values.list.clone()));
         let (mut batches, _) = self.read(&self.changes, list, ScanScope::Rows(winners)).await?;
         while let Some(mut batch) = batches.try_next().await? {
-            let replaced = replaced.clone();
-            (rows, batch) = self.on_cpu(rows, move |rows| rows.convert(&batch, replaced.as_deref())).await?;
+            let old = old.clone();
+            (rows, batch) = self.on_cpu(rows, move |rows| rows.convert(&batch, &old)).await?;
             self.runner.take(batch, output.sink, output.counters).await?;
         }
         Ok(rows)

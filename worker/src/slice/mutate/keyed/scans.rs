@@ -33,7 +33,7 @@ pub(super) fn scan_of<'a>(query: &'a QuerySpec, name: &str) -> Result<&'a TableS
     }
 }
 
-/// A numbered scan of a whole table, so that positions mean the same in all slices.
+/// A numbered scan of a whole table, so that positions mean the same in all slices. Its files have their order names.
 pub(super) struct Table {
     relation: Relation,
     pub(super) schema: TableSchema,
@@ -44,7 +44,8 @@ pub(super) struct Table {
 impl Table {
     pub(super) async fn open(runner: &SliceRunner, query: &QuerySpec, name: &str) -> Result<Self> {
         let scan = scan_of(query, name)?.clone();
-        let scan = TableScan { numbered: true, part: 0, parts: 1, current_columns: true, ..scan };
+        let scan =
+            TableScan { numbered: true, part: 0, parts: 1, current_columns: true, order_names: true, ..scan };
         let table = runner.engine.table(&scan).await?;
         Ok(Self {
             relation: Relation { name: name.to_owned(), relation: Some(relation::Relation::Table(scan)) },
@@ -82,7 +83,11 @@ impl Keyed<'_> {
     }
 
     pub(super) async fn read_stream(&self) -> Result<Batches> {
-        let query = self.select(relation_of(self.query, &self.work.stream)?, self.rules.select_streamed());
+        let mut stream = relation_of(self.query, &self.work.stream)?.clone();
+        if let Some(relation::Relation::Stream(scan)) = &mut stream.relation {
+            scan.order_names = true;
+        }
+        let query = self.select(&stream, self.rules.select_streamed());
         Ok(self.runner.engine.query(&query).await?.boxed())
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::util::display::array_value_to_string;
 use futures::TryStreamExt;
+use stevedore_iceberg::order_name;
 use stevedore_query::scans::positions::{Position, Positions, ScanScope};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
@@ -49,11 +50,11 @@ fn outdated_file_note(file: &str, winner: &Winner) -> Note {
         format_source(&winner.file)
     );
     let diagnostic = Diagnostic::from(Code::OUTDATED_CHANGES);
-    Note::new(if file.is_empty() { diagnostic } else { diagnostic.with_file(file) }, text)
+    Note::new(if file.is_empty() { diagnostic } else { diagnostic.with_file(order_name::format(file)) }, text)
 }
 
 fn format_source(file: &str) -> String {
-    if file.is_empty() { "an INSERT".to_owned() } else { format!("'{file}'") }
+    if file.is_empty() { "an INSERT".to_owned() } else { format!("'{}'", order_name::format(file)) }
 }
 
 impl Keyed<'_> {

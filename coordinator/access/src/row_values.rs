@@ -1,0 +1,73 @@
+//! SUPER shows the work of all users, but not their rows. Statements, errors and notes can quote values, so those of other users
+//! need SELECT on the table, or on the cluster if the table is unknown.
+
+use stevedore_parser::mask_row_values;
+use stevedore_state::accounts::{Grantee, Object, Rights};
+use stevedore_state::external_catalogs::{self, ExternalName};
+use stevedore_state::jobs::{self, Job, JobSpec};
+use stevedore_state::view::ReadView;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, ErrorKind, Result};
+
+/// Replaces an error for a user who may not read its table.
+pub const WITHHELD_ERROR: &str = "withheld: the error may quote a value, and needs SELECT on the table";
+const WITHHELD_NOTES: &str = "withheld: the notes may quote a value, and need SELECT on the table";
+
+/// The object that has a table's grants.
+pub fn table_object(view: &dyn ReadView, id: TableId) -> Result<Object> {
+    let Some(link) = external_catalogs::link(view, id)? else { return Ok(Object::Table(id)) };
+    let ExternalName { catalog, database, table } = &link.name;
+    let catalog = external_catalogs::catalog(view, catalog)?;
+    Ok(catalog.map_or(Object::Table(id), |catalog| catalog.object(Some(database), Some(table))))
+}
+
+fn may_see(rights: &Rights, job: &Job, spec: &JobSpec) -> Result<bool> {
+    if rights.is_unlimited()
+        || rights.is_own_work(spec.asked_by.as_ref().map(|asked| &asked.by), job.created_on_ms)
+    {
+        return Ok(true);
+    }
+    // MONITOR shows the same errors in the pipe's status.
+    if let Some(pipe) = jobs::load_options(&**rights.view(), job.id)?.pipe
+        && rights.may(Privilege::Monitor, &Object::Pipe(pipe))?
+    {
+        return Ok(true);
+    }
+    let table = job.table.map_or(Ok(Object::Everything), |id| table_object(&**rights.view(), id))?;
+    rights.may(Privilege::Select, &table)
+}
+
+/// Returns true if the id is not a job's.
+pub fn may_see_of_job(rights: &Rights, id: JobId) -> Result<bool> {
+    let view = &**rights.view();
+    jobs::job(view, id)?
+        .zip(jobs::job_spec(view, id)?)
+        .map_or(Ok(true), |(job, spec)| may_see(rights, &job, &spec))
+}
+
+/// A job as the user may see it.
+pub fn redacted(rights: &Rights, mut job: Job, mut spec: JobSpec) -> Result<(Job, JobSpec)> {
+    use ErrorKind::{BadData, Internal, InvalidInput, Unsupported};
+    if !may_see(rights, &job, &spec)? {
+        spec.statement = mask_row_values(&spec.statement);
+        job.notes = Vec::from_iter(job.notes.first().map(|_| WITHHELD_NOTES.to_owned()));
+        job.error = job.error.map(|error| match error.kind() {
+            kind @ (BadData | Internal | InvalidInput | Unsupported) => Error::new(kind, WITHHELD_ERROR),
+            _ => error,
+        });
+    }
+    Ok((job, spec))
+}
+
+/// A statement that `by` began at this time, as the user may see it.
+pub fn redacted_statement(
+    rights: &Rights,
+    by: Option<&Grantee>,
+    began_ms: UnixMillis,
+    sql: String,
+) -> Result<String> {
+    let may_see = rights.is_own_work(by, began_ms) || rights.may(Privilege::Select, &Object::Everything)?;
+    Ok(if may_see { sql } else { mask_row_values(&sql) })
+}

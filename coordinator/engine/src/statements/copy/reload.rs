@@ -1,0 +1,226 @@
+//! ALTER PIPE … RELOAD: the pipe's COPY with FORCE and ON_CHANGE = REPLACE, for the files that a [`ReloadPlan`] selects.
+//!
+//! The files are read with the privileges of the pipe's owner. The rows are replaced with those of the user who asks for it.
+
+use stevedore_cluster::supervisor::blocking;
+use stevedore_jobs::loads::reload::{FileResult, ReloadPlan};
+use stevedore_jobs::statement_timeout;
+use stevedore_parser::ast::{CopyInto, CopySource, ReloadFiles};
+use stevedore_state::accounts::Object;
+use stevedore_state::jobs::{JobSpec, LoadOptions};
+use stevedore_state::keyed::keyed_tables_of;
+use stevedore_state::pipes::{self, Pipe};
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::ids::JobId;
+use stevedore_types::load_rules::{LoadRules, RELOAD_LEVEL};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
+
+use super::bind::BoundCopy;
+use super::for_pipe::{owners_handle, pipe_copy};
+use crate::columns::pipes::FILES_RELOADED;
+use crate::core::Engine;
+use crate::execution::Execution;
+use crate::jobs::{recorded_session, recorded_text};
+use crate::query::run_cancellable;
+use crate::results::Value;
+use crate::session::handle::StatementHandle;
+use crate::statements::pipes::find_pipe;
+
+/// Parts of the expressions whose value is the time of the load.
+const LOAD_TIMES: &[&str] = &[
+    "now(",
+    "today(",
+    "yesterday(",
+    "tomorrow(",
+    "curdate(",
+    "current_date",
+    "current_timestamp",
+    "$start_scan_time",
+];
+
+pub(crate) async fn run(
+    engine: &Engine,
+    handle: &StatementHandle,
+    reload: &ReloadFiles,
+) -> Result<Execution> {
+    engine.replica.require_level(RELOAD_LEVEL, "ALTER PIPE … RELOAD")?;
+    if !engine.job_exists(handle).await? {
+        let pipe = find_pipe(&*handle.state(&engine.replica).await?, &reload.pipe, reload.if_exists)?;
+        let Some(pipe) = pipe else { return Ok(result(Vec::new())) };
+        let preparing = Box::pin(prepare(engine, handle, &pipe, reload));
+        let (bound, plan) = run_cancellable(engine, handle, preparing).await?;
+        if reload.dry_run {
+            return Ok(result(plan.into_preview()));
+        }
+        bound.create_job(engine, handle, plan).await?;
+    }
+    let job = engine.job_result(JobId(handle.id)).await?;
+    let affected = job.rows.cast_signed();
+    let plan = ReloadPlan::load(&engine.context(), job.id).await?;
+    let view = engine.replica.local();
+    let files = blocking(move || plan.into_results(&*view, &job)).await??;
+    Ok(result(files).with_affected(affected))
+}
+
+pub(crate) fn result(files: Vec<FileResult>) -> Execution {
+    let row = |file: FileResult| -> Vec<Value> {
+        vec![
+            file.name.into(),
+            file.status.into(),
+            file.rows_before.into(),
+            file.rows_after.into(),
+            file.errors.into(),
+            file.detail.into(),
+        ]
+    };
+    Execution::streamed(FILES_RELOADED, files.into_iter().map(row))
+}
+
+/// Decides which files to reload. Changes nothing.
+async fn prepare(
+    engine: &Engine,
+    handle: &StatementHandle,
+    pipe: &Pipe,
+    reload: &ReloadFiles,
+) -> Result<(BoundReload, ReloadPlan)> {
+    if !reload.dry_run {
+        wait_for_batch(engine, pipe).await?;
+    }
+    let bound = BoundReload::bind(engine, handle, pipe).await?;
+    let plan = bound.survey(engine, reload).await?;
+    Ok((bound, plan))
+}
+
+/// The running batch may have begun with the earlier definition, so its files must be reloaded too.
+async fn wait_for_batch(engine: &Engine, pipe: &Pipe) -> Result<()> {
+    let batch = pipes::progress(&*engine.replica.local(), pipe.id)?.batch;
+    if let Some(job) = batch {
+        engine.replica.wait_for_job(job).await?;
+    }
+    Ok(())
+}
+
+struct BoundReload {
+    /// The handle of the pipe's COPY, with the id of the RELOAD.
+    owner: StatementHandle,
+    copy: BoundCopy,
+    orders_by_file_time: bool,
+}
+
+impl BoundReload {
+    async fn bind(engine: &Engine, handle: &StatementHandle, pipe: &Pipe) -> Result<Self> {
+        let owner = StatementHandle { id: handle.id, ..owners_handle(&engine.replica, pipe)? };
+        let (statement, owner) = pipe_copy(engine, &owner).await?;
+        engine.wait_for_column_rewrite(&owner, &statement.table).await?;
+        let copy = engine.bind_copy_plan(&owner, &statement).await?;
+        if let Some(external) = &copy.table.external {
+            return Err(Error::not_supported(format!("RELOAD for the external table '{}'", external.name)));
+        }
+        check_privileges(engine, handle, &copy).await?;
+        let sequences = sequence_columns(engine, &statement, &copy).await?;
+        sequences.iter().try_for_each(SequenceColumn::check_not_load_time)?;
+        let orders_by_file_time = sequences.iter().any(SequenceColumn::is_file_time);
+        Ok(Self { owner, copy, orders_by_file_time })
+    }
+
+    async fn survey(&self, engine: &Engine, reload: &ReloadFiles) -> Result<ReloadPlan> {
+        let source = engine.stores.resolve(&*engine.replica.local(), &self.copy.plan.source)?;
+        let context = engine.context();
+        let group = self.owner.group()?;
+        let pattern = reload.pattern.as_deref();
+        ReloadPlan::survey(&context, &group, &self.copy.table, &source, pattern, self.orders_by_file_time)
+            .await
+    }
+
+    async fn create_job(self, engine: &Engine, handle: &StatementHandle, plan: ReloadPlan) -> Result<()> {
+        let Self { owner, mut copy, .. } = self;
+        let id = JobId(handle.id);
+        let may_purge = plan.store(&engine.context(), id).await?.may_purge;
+        // A file that fails keeps its rows, so its delivery stays complete.
+        let rules = LoadRules { is_reload: true, skips_deliveries: false, ..copy.plan.rules()? };
+        copy.plan.settings = rules.added_to(std::mem::take(&mut copy.plan.settings));
+        if let Some(timeout) = handle.settings.get(statement_timeout::SETTING) {
+            copy.plan.settings.insert(statement_timeout::SETTING.to_owned(), timeout.clone());
+        }
+        let (spec, options) = engine.copy_job(&owner, copy).await?;
+        let spec = JobSpec {
+            statement: recorded_text(&handle.sql),
+            force: true,
+            purge: spec.purge && may_purge,
+            max_files: None,
+            asked_by: handle.asked_by.clone(),
+            ..spec
+        };
+        let options = LoadOptions {
+            on_change: Some(OnChange::Replace),
+            settle_time_ms: None,
+            marker_file: None,
+            session: Some(recorded_session(handle)),
+            ..options
+        };
+        engine.create_job_with(id, spec, Some(options)).await?;
+        Ok(())
+    }
+}
+
+async fn check_privileges(engine: &Engine, handle: &StatementHandle, copy: &BoundCopy) -> Result<()> {
+    let rights = engine.access.rights(&handle.who).await?;
+    let table = Object::Table(copy.table.id);
+    if rights.may(Privilege::Insert, &table)? && rights.may(Privilege::Delete, &table)? {
+        return Ok(());
+    }
+    let message =
+        format!("{} needs INSERT and DELETE on table '{}' to reload it", rights.shown(), copy.table_name);
+    Err(Error::denied(message).hint("the table's owner or an administrator can grant them"))
+}
+
+/// A column of the table that is in a keyed table's SEQUENCE BY.
+struct SequenceColumn {
+    name: String,
+    /// What the COPY fills it with, in lower case. Empty if the statement and the column state nothing.
+    expression: String,
+}
+
+impl SequenceColumn {
+    /// Refuses to give old changes a new sequence, with which they would win over later ones.
+    fn check_not_load_time(&self) -> Result<()> {
+        if !LOAD_TIMES.iter().any(|part| self.expression.contains(*part)) {
+            return Ok(());
+        }
+        let message = format!(
+            "a reload would change the order of changes: a keyed table has SEQUENCE BY '{}', which is the time of the load",
+            self.name
+        );
+        Err(Error::invalid(message)
+            .hint("select a value of the file for that column, such as metadata$file_last_modified"))
+    }
+
+    fn is_file_time(&self) -> bool {
+        self.expression.contains("$file_last_modified")
+    }
+}
+
+async fn sequence_columns(
+    engine: &Engine,
+    statement: &CopyInto,
+    copy: &BoundCopy,
+) -> Result<Vec<SequenceColumn>> {
+    let followers = keyed_tables_of(&*engine.replica.local(), copy.table.id)?;
+    let schema = engine.tables.schema_of(&copy.table).await?;
+    let written = &copy.plan.field_ids;
+    let mut sequences = Vec::new();
+    for column in &schema.columns {
+        if !followers.iter().any(|keyed| keyed.definition.sequence.contains(&column.id)) {
+            continue;
+        }
+        let item = match (&statement.source, written.iter().position(|id| *id == column.id)) {
+            (CopySource::Transform(transform), Some(position)) => transform.item_for(position, written.len()),
+            _ => None,
+        };
+        let selected = item.filter(|item| !item.is_star()).map(|item| item.sql.as_str());
+        let expression = selected.or(column.default.as_deref()).unwrap_or_default().to_lowercase();
+        sequences.push(SequenceColumn { name: column.name.clone(), expression });
+    }
+    Ok(sequences)
+}

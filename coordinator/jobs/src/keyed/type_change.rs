@@ -1,0 +1,56 @@
+//! What a MODIFY COLUMN that rewrites a table must do for its keyed tables.
+
+use iceberg::spec::TableMetadata;
+use stevedore_state::keyed;
+use stevedore_tables::context::Context;
+use stevedore_types::ids::TableId;
+use stevedore_types::{Error, Result};
+
+use super::conversion;
+use super::guards::check_new_version;
+use super::refresher::refresh;
+
+const LEVEL: u32 = 4;
+const CHANGE: &str = "a type change that rewrites the change table of a keyed table";
+
+/// Checks that the keyed tables of any table can follow it from `base` to `new`.
+pub async fn check_followers(
+    context: &Context,
+    table: TableId,
+    base: &TableMetadata,
+    new: &TableMetadata,
+) -> Result<()> {
+    let followers = keyed::keyed_tables_of(&*context.replica.local(), table)?;
+    if followers.is_empty() {
+        return Ok(());
+    }
+    context.replica.require_level(LEVEL, CHANGE)?;
+    check_new_version(&*context.replica.local(), table, base, new)?;
+    for follower in followers {
+        let record = keyed::record(&*context.replica.local(), follower.table)?;
+        if record.is_external() {
+            return Err(Error::not_supported(format!("{CHANGE} in an external catalog")).hint(
+                "system.keyed_tables lists the keyed table; drop it, change the column, and create it again",
+            ));
+        }
+        let metadata = context.committer.load(&record.metadata_location).await?;
+        conversion::plan(context, record.id, &metadata, new)
+            .map_err(|error| error.context("a keyed table of this table"))?;
+    }
+    Ok(())
+}
+
+/// Applies the pending changes, so that no keyed table has an old value that the new type cannot hold.
+pub async fn refresh_followers(context: &Context, table: TableId) -> Result<()> {
+    let followers = keyed::keyed_tables_of(&*context.replica.local(), table)?;
+    for follower in followers {
+        // The user may not be allowed to see the keyed table, or its error.
+        if refresh(context, follower.table, false).await.is_err() {
+            return Err(Error::conflict(
+                "a keyed table of this table must be current first, but its refresh fails",
+            )
+            .hint("system.keyed_tables shows the error"));
+        }
+    }
+    Ok(())
+}

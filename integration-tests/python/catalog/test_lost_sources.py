@@ -1,0 +1,48 @@
+"""Rewrites by other engines, which drop the sources of rows."""
+
+import pyarrow as pa
+import pytest
+
+from catalog.test_catalog import Rest
+
+
+@pytest.fixture
+def table(server, loads):
+    """Loads two data files, and returns a function that opens their table in PyIceberg."""
+    loads.sql("CREATE TABLE t (id BIGINT) AUTO_OPTIMIZE = FALSE")
+    for name, rows in {"a.csv": "1\n2\n", "b.csv": "3\n"}.items():
+        loads.write({name: rows})
+        loads.copied("TYPE = CSV")
+    return lambda: Rest(server).client().load_table(loads.table)
+
+
+def compact(table):
+    table.overwrite(table.scan().to_arrow())
+
+
+def stored(loads, database):
+    where = f"database = '{database}' AND code = 'lost_sources'"
+    return [message for (message,) in loads.sql(f"SELECT message FROM system.load_warnings WHERE {where}")]
+
+
+def test_a_rewrite_of_loaded_rows_stores_one_warning(loads, database, table):
+    compact(table())
+    [message] = stored(loads, database)
+    assert "replaced 2 data files" in message
+    assert [row for row in loads.sql("SHOW PROBLEMS") if "lost_sources" in row and database in str(row)]
+    compact(table())
+    assert len(stored(loads, database)) == 1
+
+
+def test_a_strict_table_refuses_only_rewrites_until_they_are_allowed(loads, database, table):
+    loads.sql("ALTER TABLE t SET STRICT = TRUE")
+    table().append(pa.table({"id": [4, 5]}))
+    table().delete("id = 3")
+    table().delete("id = 4")
+    for rewrite in (compact, lambda opened: opened.delete("id = 1")):
+        with pytest.raises(Exception, match=r"OPTIMIZE TABLE.*ALLOW_EXTERNAL_REWRITES = TRUE"):
+            rewrite(table())
+    assert loads.rows() == [(1,), (2,), (5,)] and not stored(loads, database)
+    loads.sql("ALTER TABLE t SET ALLOW_EXTERNAL_REWRITES = TRUE")
+    compact(table())
+    assert len(stored(loads, database)) == 1
