@@ -3,6 +3,7 @@
 //! The files are read with the privileges of the pipe's owner. The rows are replaced with those of the user who asks for it.
 
 use stevedore_cluster::supervisor::blocking;
+use stevedore_iceberg::converted_fields::current_id;
 use stevedore_jobs::loads::reload::{FileResult, ReloadPlan};
 use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::{CopyInto, CopySource, ReloadFiles};
@@ -208,10 +209,13 @@ async fn sequence_columns(
 ) -> Result<Vec<SequenceColumn>> {
     let followers = keyed_tables_of(&*engine.replica.local(), copy.table.id)?;
     let schema = engine.tables.schema_of(&copy.table).await?;
+    let metadata = engine.tables.metadata_of(&copy.table).await?;
+    let defined_ids = followers.iter().flat_map(|keyed| &keyed.definition.sequence);
+    let sequence_ids: Vec<i32> = defined_ids.map(|id| current_id(&metadata, *id)).collect();
     let written = &copy.plan.field_ids;
     let mut sequences = Vec::new();
     for column in &schema.columns {
-        if !followers.iter().any(|keyed| keyed.definition.sequence.contains(&column.id)) {
+        if !sequence_ids.contains(&column.id) {
             continue;
         }
         let item = match (&statement.source, written.iter().position(|id| *id == column.id)) {
