@@ -249,3 +249,26 @@ async fn stream_on_the_old_table_is_a_problem_once_the_new_one_is_fed() {
     site.run("INSERT INTO t VALUES (1, 'x')").await;
     assert_eq!(left_behind().await, ["of_old"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copied_file_can_be_reverted_by_its_name_after_a_swap() {
+    let site = copied("").await;
+    site.run(SWAP).await;
+    expect_ids(&site, &[1, 2]).await;
+    site.run("DELETE FROM t WHERE id = 1").await;
+    site.run("REVERT FILE 'a.csv' IN t FORGET ON_UNKNOWN = KEEP").await;
+    expect_ids(&site, &[1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_remedy_for_a_stream_warns_of_files_that_load_again_after_a_swap() {
+    let site = copied("").await;
+    site.run("CREATE STREAM changes ON TABLE t").await;
+    site.run(SWAP).await;
+    expect_ids(&site, &[1, 2]).await;
+    let problem = site.run("SELECT * FROM system.problems WHERE name = 'changes'").await.remove(0);
+    assert_contains(&problem["cause"], "repeats consumed rows");
+    assert_contains(&problem["remedy"], "may repeat consumed rows");
+    site.run(&problem["remedy"]).await;
+    assert_eq!(site.run("SELECT id FROM changes").await[0]["id"], "2");
+}

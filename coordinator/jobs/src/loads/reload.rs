@@ -64,7 +64,7 @@ impl Obstacle {
             Self::Sealed => ("sealed", "CHANGE_RETENTION has sealed its load"),
             Self::UnknownSource => (
                 "unknown_source",
-                "the file was adopted, or its rows were written by an older release, another engine or INSERT OVERWRITE",
+                "the file was adopted by ADOPT or SWAP WITH, or its rows were written by an older release, another engine or INSERT OVERWRITE",
             ),
             Self::RowsDeleted => {
                 ("rows_deleted", "a reload would bring back deleted rows and undo any updates")

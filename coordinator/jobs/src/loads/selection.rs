@@ -269,6 +269,11 @@ impl<'a> Selection<'a> {
 
     /// The name under which a load has read a path. Older releases recorded it only with the job.
     fn name_of(&self, load: &FileLoad, path: &str) -> Result<Option<String>> {
+        // A table that takes over another's history gets only its paths.
+        let adoption = TableLedger::of(self.table).facts(self.view, load.by.job)?.adoption;
+        if adoption.is_some_and(|adoption| adoption.pipe.is_none() && !adoption.from.is_empty()) {
+            return Ok(None);
+        }
         if let Some(file) = jobs::job_file(self.view, load.by.job, load.by.file)? {
             return Ok(Some(file.name));
         }

@@ -7,7 +7,9 @@ use stevedore_jobs::schedule::Ticks;
 use stevedore_scripts::streams::consumed_streams;
 use stevedore_scripts::triggers::has_trigger;
 use stevedore_state::catalog;
+use stevedore_state::keyed;
 use stevedore_state::problems::{self, Subject, Takeover};
+use stevedore_state::rebuilds::origins;
 use stevedore_state::streams::{self, Stream};
 use stevedore_state::tasks::Task;
 use stevedore_types::clock::UnixMillis;
@@ -25,6 +27,9 @@ const BEHIND: &str = "stream_behind";
 /// For those who paste the remedy without reading the cause.
 const LOSS_COMMENT: &str =
     "/* skips the lost changes: first bring the tables that the stream feeds up to date */";
+const REPETITION_COMMENT: &str = "/* may repeat consumed rows: first suspend the stream's consumers, and check its rows before you resume them */";
+const REPETITION: &str = "; a query has filled the new table, so a new stream repeats consumed rows if they were copied or loaded \
+    into it after it took the name, as are the files that arrived between a copy and its swap";
 
 /// The tasks that consume each stream, by its database and name.
 type Consumers<'a> = BTreeMap<(String, String), Vec<&'a Task>>;
@@ -33,6 +38,7 @@ type Consumers<'a> = BTreeMap<(String, String), Vec<&'a Task>>;
 pub(super) struct Successor {
     pub(super) target: Target,
     pub(super) since_ms: UnixMillis,
+    has_copied_rows: bool,
 }
 
 impl Check<'_> {
@@ -104,6 +110,9 @@ impl Check<'_> {
             let remedy = if backlog.oldest_change_ms.is_some() {
                 cause.push_str("; consume its remaining changes before you replace it");
                 None
+            } else if backlog.is_readable && successor.has_copied_rows {
+                cause.push_str(REPETITION);
+                Some(format!("{} {REPETITION_COMMENT}", replace_stream(stream, target, &successor)))
             } else if backlog.is_readable {
                 Some(replace_stream(stream, target, &successor))
             } else {
@@ -127,7 +136,12 @@ impl Check<'_> {
     /// Returns `None` unless the followers of the other table miss anything.
     pub(super) fn successor(&self, takeover: Option<Takeover>) -> Result<Option<Successor>> {
         let Some(Takeover { table, since_ms, is_in_use: true }) = takeover else { return Ok(None) };
-        Ok(self.tables.target(self.view, table)?.map(|target| Successor { target, since_ms }))
+        let has_copied_rows = origins(self.view, &keyed::record(self.view, table)?)?.has_copied_rows;
+        Ok(self.tables.target(self.view, table)?.map(|target| Successor {
+            target,
+            since_ms,
+            has_copied_rows,
+        }))
     }
 
     /// A stream that only clients consume has no settings that could explain its wait, or fail to.
