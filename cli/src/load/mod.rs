@@ -10,11 +10,11 @@
 mod changes;
 mod dry_run;
 pub(crate) mod environment;
-pub(crate) mod hints;
+mod hints;
 mod input;
 mod interrupt;
 mod job;
-pub(crate) mod keyed;
+mod keyed;
 mod keyed_warnings;
 mod links;
 mod loaded_files;
@@ -26,10 +26,9 @@ mod rejects_file;
 mod remote;
 mod report;
 mod scratch;
-pub(crate) mod selection;
+mod selection;
 mod sources;
 mod table_options;
-pub(crate) mod tables;
 mod upload;
 pub(crate) mod watch;
 mod widen;
@@ -43,7 +42,7 @@ use interrupt::Interrupt;
 #[doc(hidden)]
 pub use keyed::KeyOptions;
 use keyed::Keyed;
-pub(crate) use report::{counted, json_fields};
+pub(crate) use report::counted;
 use scratch::Scratch;
 use sha2::{Digest, Sha256};
 pub use stevedore_sql::load::Header;
@@ -279,11 +278,11 @@ fn is_external(table: &str) -> Result<bool> {
     Ok(stevedore_sql::parse_table_name(table)?.database.is_some_and(|name| name.contains('.')))
 }
 
-pub(crate) fn print_note(text: &str) {
+fn print_note(text: &str) {
     print_diagnosed(Diagnostic::default(), text);
 }
 
-pub(crate) fn print_diagnosed(diagnostic: impl Into<Diagnostic>, text: &str) {
+fn print_diagnosed(diagnostic: impl Into<Diagnostic>, text: &str) {
     let note = Note::new(diagnostic, text);
     json_output::warn(&note);
     print_message(&format!("{}: {text}", json_output::label(&note)));

@@ -13,7 +13,6 @@ mod analyze;
 mod checks;
 mod compile;
 mod defaults;
-mod empty_file;
 mod evaluate;
 mod expand;
 mod input;

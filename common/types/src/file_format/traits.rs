@@ -92,8 +92,7 @@ const CSV: FormatTraits = FormatTraits {
         "MEMBER_PATTERN",
         "OUTPUT_HEADER",
         "ESCAPE_FORMULAS",
-        "QUOTE_STYLE",
-        "CHANGE_FORMAT"
+        "QUOTE_STYLE"
     ],
 };
 const TSV: FormatTraits = FormatTraits {
@@ -132,7 +131,6 @@ const NDJSON: FormatTraits = FormatTraits {
         "ERROR_ON_UNKNOWN_FIELD",
         "RECORD_PATH",
         "SKIP_NULL_RECORDS",
-        "CHANGE_FORMAT",
         "ENCODING",
         "ENCODING_ERROR_MODE",
         "MEMBER_PATTERN"
@@ -187,7 +185,7 @@ const PARQUET: FormatTraits = FormatTraits {
     parts: Parts::Indexed,
     is_unloaded: true,
     level: 0,
-    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF", "USE_LOGIC_TYPE", "EPOCH_UNIT", "CHANGE_FORMAT"],
+    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF", "USE_LOGIC_TYPE", "EPOCH_UNIT"],
 };
 const ORC: FormatTraits = FormatTraits {
     extensions: &["orc"],

@@ -20,7 +20,6 @@ use crate::blocks::BlockSplitter;
 use crate::limits::{DecompressLimits, TextLimits};
 use crate::spec::{ColumnSource, OutputColumn};
 
-mod changes;
 mod escapes;
 mod header;
 mod joined;

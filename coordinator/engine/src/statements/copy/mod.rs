@@ -1,7 +1,6 @@
 //! COPY INTO a table.
 
 mod bind;
-mod empty_files;
 mod evolution;
 mod explain;
 pub(crate) mod for_pipe;
