@@ -360,10 +360,8 @@ fn needs_checkpoint(mut command: &Command) -> bool {
     {
         command = inner;
     }
-    if let Command::External(
-        ExternalCommand::Commit { created, changed }
-        | ExternalCommand::CommitWithWarnings { created, changed, .. },
-    ) = command
+    if let Command::External(ExternalCommand::Commit { created, changed })
+    | Command::CommitWithWarnings { created, changed, .. } = command
     {
         return created.len() + changed.len() > 1;
     }

@@ -146,6 +146,9 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::Imports(command) => catalog::imports::run(writes, command),
         Command::Redefine(redefinition) => crate::redefine::run(writes, redefinition),
         Command::View(command) => catalog::views::run(writes, command),
+        Command::CommitWithWarnings { created, changed, warnings } => {
+            catalog::external::commit_with_warnings(writes, created, changed, warnings)
+        }
         Command::External(command) => catalog::external::run(writes, command),
         Command::Catalog(command) => external_catalogs::run(writes, command),
         Command::Stream(command) => streams::command::run(writes, command),

@@ -41,7 +41,7 @@ use stevedore_types::{Error, Result};
 
 use crate::accounts::sponsors::AccessChange;
 use crate::accounts::{AccountCommand, Grantee};
-use crate::catalog::external::ExternalCommand;
+use crate::catalog::external::{CommitWarning, ExternalCommand};
 use crate::catalog::imports::ImportCommand;
 use crate::catalog::vacuum::VacuumCommand;
 use crate::catalog::views::{ViewChange, ViewCommand};
@@ -466,6 +466,13 @@ pub enum Command {
     /// Where the rows of rebuilt tables are from, and swaps.
     #[doc(hidden)]
     Rebuild(RebuildCommand),
+    /// Like [`ExternalCommand::Commit`]. The warnings are stored only if it commits.
+    #[doc(hidden)]
+    CommitWithWarnings {
+        created: Vec<NewTable>,
+        changed: Vec<TableChange>,
+        warnings: Vec<CommitWarning>,
+    },
     /// The coordinators of the cluster.
     Member(MemberCommand),
     /// Users, roles, grants.
@@ -569,6 +576,7 @@ impl Command {
             Self::View(command) => command.change.name(),
             Self::Redefine(_) => "redefine",
             Self::External(command) => command.name(),
+            Self::CommitWithWarnings { .. } => "commit_tables",
             Self::Catalog(command) => command.name(),
             Self::Stream(command) => command.name(),
             Self::Task(command) => command.name(),
@@ -596,10 +604,10 @@ impl Command {
             self,
             Self::CreateDatabase { .. }
                 | Self::CreateTable(_)
+                | Self::CommitWithWarnings { .. }
                 | Self::External(
                     ExternalCommand::CreateDatabase { .. }
                         | ExternalCommand::Commit { .. }
-                        | ExternalCommand::CommitWithWarnings { .. }
                         | ExternalCommand::Register(_)
                 )
                 | Self::CreateConnection { .. }

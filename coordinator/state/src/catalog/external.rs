@@ -21,7 +21,7 @@ use crate::{catalog, keyed, keys, streams};
 /// The property that holds the comment of a database or table.
 pub const COMMENT: &str = "comment";
 const MAX_PROPERTY_BYTES: usize = 16 * 1024;
-/// The feature level of [`ExternalCommand::CommitWithWarnings`].
+/// The feature level of [`crate::command::Command::CommitWithWarnings`].
 #[doc(hidden)]
 pub const WARNINGS_LEVEL: u32 = 4;
 
@@ -61,13 +61,6 @@ pub enum ExternalCommand {
     Purge {
         table: TableId,
     },
-    /// Like [`Self::Commit`]. The warnings are stored only if it commits.
-    #[doc(hidden)]
-    CommitWithWarnings {
-        created: Vec<NewTable>,
-        changed: Vec<TableChange>,
-        warnings: Vec<CommitWarning>,
-    },
 }
 
 impl ExternalCommand {
@@ -76,11 +69,26 @@ impl ExternalCommand {
             Self::CreateDatabase { .. } => "create_database",
             Self::SetDatabaseProperties { .. } => "set_database_properties",
             Self::DropEmptyDatabase { .. } => "drop_database",
-            Self::Commit { .. } | Self::CommitWithWarnings { .. } => "commit_tables",
+            Self::Commit { .. } => "commit_tables",
             Self::Register(_) => "register_table",
             Self::Purge { .. } => "purge_table",
         }
     }
+}
+
+pub(crate) fn commit_with_warnings(
+    writes: &mut WriteSet<'_>,
+    created: &[NewTable],
+    changed: &[TableChange],
+    warnings: &[CommitWarning],
+) -> Outcome<CommandResult> {
+    let result = commit(writes, created, changed)?;
+    if result == CommandResult::Done {
+        for CommitWarning { table, code, message } in warnings {
+            publish_of_commit(writes, *table, code, message)?;
+        }
+    }
+    Ok(result)
 }
 
 /// The properties of a database, including its comment.
@@ -149,15 +157,6 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &ExternalCommand) -> Outco
             objects::drop_database(writes, name, false)
         }
         ExternalCommand::Commit { created, changed } => commit(writes, created, changed),
-        ExternalCommand::CommitWithWarnings { created, changed, warnings } => {
-            let result = commit(writes, created, changed)?;
-            if result == CommandResult::Done {
-                for CommitWarning { table, code, message } in warnings {
-                    publish_of_commit(writes, *table, code, message)?;
-                }
-            }
-            Ok(result)
-        }
         ExternalCommand::Register(new) => {
             let directory = table_directory(&new.metadata_location);
             for table in tables_at(writes.view(), directory)? {

@@ -167,12 +167,12 @@ impl Command {
                     highest(created.iter().map(of_new_table).chain(changed.iter().map(of_table_change)))
                         .max(NEW_IN_2)
                 }
-                ExternalCommand::CommitWithWarnings { created, changed, warnings: _ } => {
-                    highest(created.iter().map(of_new_table).chain(changed.iter().map(of_table_change)))
-                        .max(crate::catalog::external::WARNINGS_LEVEL)
-                }
                 ExternalCommand::Register(table) => of_new_table(table).max(NEW_IN_2),
             },
+            Self::CommitWithWarnings { created, changed, warnings: _ } => {
+                highest(created.iter().map(of_new_table).chain(changed.iter().map(of_table_change)))
+                    .max(crate::catalog::external::WARNINGS_LEVEL)
+            }
             Self::Catalog(_) => NEW_IN_2,
             Self::Redefine(change) if change.sets_keyed_layout() => crate::redefine::LAYOUT_LEVEL,
             Self::Redefine(_) => NEW_IN_3,

@@ -49,11 +49,11 @@ fn the_warnings_of_a_commit_are_stored_once_and_only_if_it_applies() {
     let stale = TableChange { expected_location: "older".into(), ..change.clone() };
     for (change, stored) in [(stale, 0), (change.clone(), 1), (change, 1)] {
         let warning = CommitWarning { table: table.id, code: Code::LOST_SOURCES, message: "lost".into() };
-        world.run(Command::External(ExternalCommand::CommitWithWarnings {
+        world.run(Command::CommitWithWarnings {
             created: Vec::new(),
             changed: vec![change],
             warnings: vec![warning],
-        }));
+        });
         assert_eq!(crate::warnings::of_table(&world.state, table.id).unwrap().len(), stored);
     }
 }

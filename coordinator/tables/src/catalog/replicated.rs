@@ -312,10 +312,10 @@ fn external_command(versions: &[NewVersion<'_>], tables: &[ExternalTable]) -> Co
             }
         }
     }
-    Command::External(match warnings.is_empty() {
-        true => ExternalCommand::Commit { created, changed },
-        false => ExternalCommand::CommitWithWarnings { created, changed, warnings },
-    })
+    match warnings.is_empty() {
+        true => Command::External(ExternalCommand::Commit { created, changed }),
+        false => Command::CommitWithWarnings { created, changed, warnings },
+    }
 }
 
 impl NewVersion<'_> {
