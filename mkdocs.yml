@@ -113,6 +113,7 @@ nav:
           - guide/file-formats.md
           - guide/csv.md
           - guide/json.md
+          - guide/change-files.md
           - guide/xml.md
           - guide/excel.md
           - guide/compression.md
@@ -133,6 +134,7 @@ nav:
           - guide/system-tables.md
       - Clients:
           - guide/cli.md
+          - guide/init.md
           - Python and drivers: guide/clients.md
           - guide/jobs-and-flight-sql.md
           - guide/json-api.md

@@ -17,6 +17,17 @@ pub(crate) fn begin(mut fields: Value) {
     *RESULT.lock() = Some(fields);
 }
 
+/// Runs a part of the command with an object of its own, and returns that object.
+pub(crate) async fn capture<T>(fields: Value, part: impl Future<Output = T>) -> (T, Value) {
+    let outer = RESULT.lock().take();
+    if outer.is_some() {
+        begin(fields);
+    }
+    let output = part.await;
+    let captured = std::mem::replace(&mut *RESULT.lock(), outer);
+    (output, captured.unwrap_or_default())
+}
+
 pub(crate) fn is_enabled() -> bool {
     RESULT.lock().is_some()
 }
@@ -51,10 +62,14 @@ pub(crate) fn label(note: &Note) -> String {
     if is_warning(note) { format!("warning[{}]", note.diagnostic.code.as_str()) } else { "note".to_owned() }
 }
 
-pub fn finish(error: Option<&Error>) {
-    let Some(mut result) = RESULT.lock().take() else { return };
+pub(crate) fn set_outcome(result: &mut Value, error: Option<&Error>) {
     result["ok"] = error.is_none().into();
     result["error"] = error.map(error_object).into();
+}
+
+pub fn finish(error: Option<&Error>) {
+    let Some(mut result) = RESULT.lock().take() else { return };
+    set_outcome(&mut result, error);
     // A closed pipe must not change the exit code.
     let _ = writeln!(std::io::stdout(), "{result}");
 }

@@ -9,6 +9,7 @@ mod compat;
 pub mod config;
 #[doc(hidden)]
 pub mod events;
+mod init;
 pub mod instance;
 #[doc(hidden)]
 pub mod json_output;

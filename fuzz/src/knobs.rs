@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use arbitrary::{Result, Unstructured};
+use stevedore_decode::changes;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
-use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
+use stevedore_types::file_format::{ChangeFormat, FileFormat, FormatKind, OptionValue};
 use stevedore_types::sql_type::SqlType;
 
 /// The names used for columns and fields.
@@ -71,7 +72,8 @@ pub fn format(u: &mut Unstructured<'_>, kind: FormatKind) -> Result<FileFormat> 
     // Use only the options that affect decoding.
     let names = FileFormat::allowed_options(kind).iter();
     let names = names.filter(|name| {
-        !["COMPRESSION", "MEMBER_PATTERN", "OUTPUT_HEADER", "QUOTE_STYLE", "ESCAPE_FORMULAS"].contains(*name)
+        !["COMPRESSION", "MEMBER_PATTERN", "OUTPUT_HEADER", "QUOTE_STYLE", "ESCAPE_FORMULAS", "CHANGE_FORMAT"]
+            .contains(*name)
     });
     let set: u64 = u.arbitrary()?;
     let mut options = vec![("TYPE".to_owned(), OptionValue::Word(kind.as_str().to_owned()))];
@@ -79,6 +81,10 @@ pub fn format(u: &mut Unstructured<'_>, kind: FormatKind) -> Result<FileFormat> 
         if set >> place & 1 == 1 || *name == "FIELD_WIDTHS" {
             options.push(((*name).to_owned(), option(u, name)?));
         }
+    }
+    // Few inputs are change files, so this option takes a whole byte rather than a bit.
+    if let Some(producer) = ChangeFormat::ALL.get(usize::from(set.to_le_bytes()[7]).wrapping_sub(1)) {
+        options.push(("CHANGE_FORMAT".to_owned(), OptionValue::Word(producer.to_string())));
     }
     FileFormat::from_options(&options).map_err(|_| arbitrary::Error::IncorrectFormat)
 }
@@ -142,6 +148,16 @@ pub fn text_spec(u: &mut Unstructured<'_>, format: FileFormat) -> Result<DecodeS
             },
             nullable: flags & 1 == 0,
             has_default: flags & 2 != 0,
+        });
+    }
+    for (name, ty) in changes::FIELDS.into_iter().filter(|_| format.change_format.is_some()) {
+        let source = ColumnSource::Name(name.to_owned());
+        columns.push(OutputColumn {
+            name: name.to_owned(),
+            ty: Some(ty),
+            source,
+            nullable: true,
+            has_default: false,
         });
     }
     let flags: u8 = u.arbitrary()?;

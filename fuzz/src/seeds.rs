@@ -27,6 +27,7 @@ type Done = Result<(), Box<dyn std::error::Error>>;
 pub fn write(folder: &Path) -> Done {
     texts(folder)?;
     documents(folder)?;
+    change_files(folder)?;
     for nested in [false, true] {
         let batch = batch(nested)?;
         for (n, properties) in parquet_properties().into_iter().enumerate() {
@@ -200,6 +201,25 @@ fn documents(folder: &Path) -> Done {
     save(folder, "values", "amounts", b"", amounts)?;
     let arrays = b"%Y%j\n2024366\n[01/May/2024:10:00:01 +0200]\n{{a,\"b c\"},{NULL,1}}\n";
     save(folder, "values", "arrays", b"", arrays)
+}
+
+fn change_files(folder: &Path) -> Done {
+    /// Two sizes take three bytes, and the producer is the last of the eight that select options.
+    const PRODUCER_KNOB: usize = 10;
+    let debezium = r#"{"schema":{"fields":[{"field":"after","fields":[{"field":"a","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"}},{"field":"b","type":"array","items":{"name":"io.debezium.time.MicroTimestamp"}},{"field":"c","name":"io.debezium.data.Json"}]}]},"payload":{"op":"r","after":{"a":"+y4=","b":[-1],"c":"[1]"},"source":{"connector":"postgresql","snapshot":"last","sequence":"[\"4\",\"5\"]","lsn":5}}}
+null
+{"op":"d","before":{"a":"__debezium_unavailable_value"},"source":{"connector":"mysql","file":"b.01","pos":4,"row":0}}
+"#;
+    let dms = "Op,dms_timestamp,a,change_seq\nI,2026-03-02 12:00:00.5,x,\nD,2026-03-02 12:00:01,,7\n";
+    let datastream = r#"{"sort_keys":[5,"B/A0"],"source_metadata":{"is_deleted":false},"payload":{"a":1}}"#;
+    for (target, producer, text) in
+        [("ndjson", 1, debezium), ("json", 1, debezium), ("csv", 2, dms), ("ndjson", 3, datastream)]
+    {
+        let mut chosen = knobs(0);
+        chosen[PRODUCER_KNOB] = producer;
+        save(folder, target, &format!("changes-{producer}"), &chosen, text.as_bytes())?;
+    }
+    Ok(())
 }
 
 fn texts(folder: &Path) -> Done {

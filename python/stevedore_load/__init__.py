@@ -53,6 +53,8 @@ def load(
     files: Sources | Frame,
     into: str,
     *,
+    tables: str | None = None,
+    max_tables: int | None = None,
     format: str | None = None,
     format_options: str | None = None,
     header: bool | None = None,
@@ -84,6 +86,8 @@ def load(
     return _connection().load(
         files,
         into,
+        tables=tables,
+        max_tables=max_tables,
         format=format,
         format_options=format_options,
         header=header,

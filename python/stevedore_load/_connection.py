@@ -103,6 +103,8 @@ class Connection:
         files: Sources | Frame,
         into: str,
         *,
+        tables: str | None = None,
+        max_tables: int | None = None,
         format: str | None = None,
         format_options: str | None = None,
         header: bool | None = None,
@@ -139,6 +141,9 @@ class Connection:
         is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
         rows replace those that were loaded under the name.
 
+        With `tables="{table}.csv"` and `into="shop.{table}"`, a directory loads into several tables, each in its own
+        commit. If some fail, the others still load, and the error has `tables` and `failed_tables`.
+
         With `key` or `with_ties`, `into` is a keyed table, which holds only the latest rows. The files load into its
         change table, and the call waits for the refresh.
 
@@ -153,6 +158,7 @@ class Connection:
         options |= {"--idempotency-key": idempotency_key, "--on-warning": on_warning}
         options |= {"--rescued-data-column": rescued_data_column, "--delete-when": delete_when}
         options |= {"--key": _columns(key), "--sequence-by": _columns(sequence_by)}
+        options |= {"--tables": tables, "--max-tables": None if max_tables is None else str(max_tables)}
         switches = {"--force": force, "--with-ties": with_ties, "--no-create": no_create, "--dry-run": dry_run}
         switches |= {"--allow-unrelated-files": allow_unrelated_files, "--strict": strict, "--evolve": evolve}
         flags = [flag for flag, is_set in switches.items() if is_set]
@@ -164,6 +170,8 @@ class Connection:
             if name is not None:
                 raise ValueError("name is for data frames; files are identified by their paths")
             return self._run_load(options, flags, _paths(files), subprocess.DEVNULL, use_session)
+        if tables is not None:
+            raise ValueError("tables is for directories, not for data frames")
         if format is not None or format_options is not None or header is not None:
             raise ValueError("format, format_options and header are for files, not for data frames")
         if name is None and on_change is not None:
@@ -208,6 +216,8 @@ class Connection:
             error = of_program(result, errors, "load_failed")
             if not result:
                 error.kind = "invalid_input" if process.returncode == USAGE_ERROR else "outcome_unknown"
+            if error.tables:
+                issue_warnings(result, advice)
             raise error
         issue_warnings(result, advice)
         return report_of(result, advice)

@@ -6,6 +6,7 @@ from adbc_driver_manager import AdbcStatusCode
 from adbc_driver_manager import Error as DriverError
 
 from ._events import Event
+from ._report import Loaded, loaded_tables
 
 _DETAILS = ("grpc-status-details-bin", b"grpc-status-details-bin")
 # Servers up to 0.3.0 send no diagnostic.
@@ -34,6 +35,10 @@ class StevedoreError(Exception):
     """The 1-based column in the statement."""
     retryable: bool
     """Whether the same request may succeed later."""
+    tables: dict[str, Loaded]
+    """For a load with `tables`, the results of those that succeeded."""
+    failed_tables: dict[str, "StevedoreError"]
+    """For a load with `tables`, the errors of those that failed."""
 
     def __init__(
         self,
@@ -49,6 +54,8 @@ class StevedoreError(Exception):
         self.line, self.column, self.retryable = line, column, retryable
         self.kind = code
         self.file = self.reason = self.job_id = None
+        self.tables = {}
+        self.failed_tables = {}
         place = f" (line {line}, column {column})" if line and column else ""
         super().__init__(f"{message}{place}; {hint}" if hint else f"{message}{place}")
 
@@ -76,6 +83,12 @@ def of_program(result: Event, printed: str, code: str) -> StevedoreError:
     )
     error.kind, error.reason, error.file = found["kind"], found["code"], found["file"]
     error.job_id = result.get("job_id")
+    error.tables = loaded_tables(result)
+    failed = [table for table in result.get("tables", ()) if not table["ok"]]
+    error.failed_tables = {table["table"]: of_program(table, "", code) for table in failed}
+    # A traceback then shows why a table failed.
+    if failed:
+        error.__cause__ = error.failed_tables[failed[0]["table"]]
     return error
 
 

@@ -47,6 +47,8 @@ class Loaded:
     """`notes`, with their codes and fields."""
     skipped_files: dict[str, int] = field(default_factory=dict, compare=False)
     """Counts by reason, such as `already_loaded`."""
+    tables: dict[str, "Loaded"] = field(default_factory=dict, compare=False, repr=False)
+    """With `tables`, the result for each table. The counts above are their totals."""
 
 
 def report_of(result: Event, advice: list[str]) -> Loaded:
@@ -57,7 +59,12 @@ def report_of(result: Event, advice: list[str]) -> Loaded:
         **{name: result[name] for name in copied},
         notes=tuple(warning.message for warning in warnings),
         warnings=tuple(warnings),
+        tables=loaded_tables(result),
     )
+
+
+def loaded_tables(result: Event) -> dict[str, Loaded]:
+    return {table["table"]: report_of(table, []) for table in result.get("tables", ()) if table["ok"]}
 
 
 def issue_warnings(result: Event, advice: list[str]) -> None:

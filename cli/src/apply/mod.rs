@@ -25,7 +25,7 @@ use stevedore_sql::Statement;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::printable::printable;
 use stevedore_types::{Error, Result};
-pub(crate) use template::{Value, Variables};
+pub(crate) use template::{Value, Variables, WEBHOOK_VARIABLE, escape_placeholders};
 
 use crate::client::Client;
 use crate::json_output;

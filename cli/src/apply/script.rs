@@ -85,8 +85,8 @@ fn located(error: Error, file: &str, first_line: u32) -> Error {
     error.without_position().diagnosed(diagnostic).context(format!("{file}:{line}"))
 }
 
-/// Blocks on file I/O.
-pub(crate) fn read(paths: &[PathBuf], variables: &Variables) -> Result<Vec<Step>> {
+/// Blocks on file I/O. Adds the credentials that the scripts take from the environment to `variables`.
+pub(crate) fn read(paths: &[PathBuf], variables: &mut Variables) -> Result<Vec<Step>> {
     let mut steps = Vec::new();
     for path in paths {
         let (mut files, count) = (Vec::new(), steps.len());
@@ -94,6 +94,7 @@ pub(crate) fn read(paths: &[PathBuf], variables: &Variables) -> Result<Vec<Step>
         for file in files {
             let name = file.display().to_string();
             let text = std::fs::read_to_string(&file).context(|| format!("file '{name}'"))?;
+            variables.import_credentials(&text, &|name| std::env::var(name).ok())?;
             append_steps(&name, &text, variables, &mut steps)?;
         }
         if steps.len() == count {

@@ -8,6 +8,11 @@ use stevedore_sql::script::token_ranges;
 use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, Result};
 
+use crate::load::environment::{ConnectionOption, credential};
+
+/// The environment variable with the URL of an alert.
+pub(crate) const WEBHOOK_VARIABLE: &str = "STEVEDORE_WEBHOOK_URL";
+
 /// Replaces secrets in the text that is checked for leaks.
 pub(super) const SECRET_MARKER: &str = "stevedore_secret_value";
 
@@ -18,7 +23,11 @@ pub(crate) enum Value {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Variables(BTreeMap<String, Value>);
+pub(crate) struct Variables {
+    values: BTreeMap<String, Value>,
+    /// For each variable from the environment, the only option that it may set.
+    options: BTreeMap<String, &'static str>,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Context {
@@ -40,15 +49,65 @@ impl Variables {
                 "a variable's name must be a letter followed by letters, digits and _",
             ));
         }
-        match self.0.insert(name.to_owned(), value) {
+        match self.values.insert(name.to_owned(), value) {
             Some(_) => Err(Error::invalid(format!("variable '{name}' is set twice"))),
             None => Ok(()),
         }
     }
 
+    /// Defines the standard credential variables that `text` uses and no flag sets. A script can read no other part of the
+    /// environment.
+    pub(super) fn import_credentials(
+        &mut self,
+        text: &str,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<()> {
+        for range in placeholders(text) {
+            let Some(name) = variable_name(&text[range]).filter(|name| !self.values.contains_key(*name))
+            else {
+                continue;
+            };
+            let option = if name == WEBHOOK_VARIABLE {
+                let url = environment(name).filter(|url| !url.is_empty());
+                url.map(|value| ConnectionOption { name: "URL", value, is_secret: true, variable: None })
+            } else {
+                credential(name, environment)?
+            };
+            if let Some(ConnectionOption { name: option, value, is_secret, .. }) = option {
+                self.define(
+                    name,
+                    if is_secret { Value::Secret(Secret::new(value)) } else { Value::Plain(value) },
+                )?;
+                self.options.insert(name.to_owned(), option);
+            }
+        }
+        Ok(())
+    }
+
+    /// The user has not passed an imported variable, so a script must not be able to put a store's key into a webhook's URL.
+    fn check_imported(
+        &self,
+        text: &str,
+        placeholder: &Range<usize>,
+        tokens: &[(Range<usize>, Context)],
+    ) -> Result<()> {
+        let placeholder = &text[placeholder.clone()];
+        let Some(option) = variable_name(placeholder).and_then(|name| self.options.get(name)) else {
+            return Ok(());
+        };
+        let expected = format!("{option} = '{placeholder}'");
+        let found: Vec<&str> =
+            tokens[tokens.len().saturating_sub(3)..].iter().map(|(token, _)| &text[token.clone()]).collect();
+        if found.join(" ").eq_ignore_ascii_case(&expected) {
+            return Ok(());
+        }
+        Err(Error::invalid(format!("{placeholder} is read from the environment only in {expected}"))
+            .hint("set it with --var or --secret"))
+    }
+
     pub(super) fn with_marked_secrets(&self) -> Self {
         let mut marked = self.clone();
-        for value in marked.0.values_mut() {
+        for value in marked.values.values_mut() {
             if let Value::Secret(secret) = value {
                 *secret = Secret::new(SECRET_MARKER.to_owned());
             }
@@ -59,7 +118,7 @@ impl Variables {
     /// Masks the secrets in a message.
     pub(super) fn redact(&self, text: &str) -> String {
         let mut forms: Vec<String> = Vec::new();
-        for value in self.0.values() {
+        for value in self.values.values() {
             if let Value::Secret(secret) = value {
                 let secret = secret.expose();
                 forms.extend([secret.clone(), escape(secret), secret.escape_debug().to_string()]);
@@ -80,13 +139,16 @@ impl Variables {
         collect_tokens(&blanked, 0, &mut tokens)?;
         let (mut expanded, mut copied) = (String::new(), 0);
         for range in placeholders {
-            let token = tokens.get(tokens.partition_point(|(token, _)| token.end <= range.start));
-            let context = token
+            let index = tokens.partition_point(|(token, _)| token.end <= range.start);
+            let context = tokens
+                .get(index)
                 .filter(|(token, _)| token.start <= range.start)
                 .map_or(Context::Comment, |token| token.1);
-            let replacement = self
-                .replacement(&text[range.clone()], context)
-                .map_err(|error| error.at(text[..range.start].matches('\n').count() as u32 + 1, 1))?;
+            let locate = |error: Error| error.at(text[..range.start].matches('\n').count() as u32 + 1, 1);
+            if context != Context::Comment {
+                self.check_imported(text, &range, &tokens[..=index]).map_err(locate)?;
+            }
+            let replacement = self.replacement(&text[range.clone()], context).map_err(locate)?;
             expanded.push_str(&text[copied..range.start]);
             expanded.push_str(&replacement);
             copied = range.end;
@@ -103,7 +165,7 @@ impl Variables {
             return Ok(escaped.to_owned());
         }
         let name = &placeholder[2..placeholder.len() - 1];
-        let value = self.0.get(name).ok_or_else(|| {
+        let value = self.values.get(name).ok_or_else(|| {
             Error::invalid(format!("variable '{name}' is not set"))
                 .hint(format!("set it with --var or --secret, or write \\{placeholder} to keep the text"))
         })?;
@@ -130,6 +192,25 @@ impl Variables {
             .hint("put other values in a 'string' or a \"quoted name\"")),
         }
     }
+}
+
+/// `None` for an escaped placeholder.
+fn variable_name(placeholder: &str) -> Option<&str> {
+    placeholder.strip_prefix("${")?.strip_suffix('}')
+}
+
+/// The script that expands to exactly this SQL, which must have no comments.
+pub(crate) fn escape_placeholders(sql: &str) -> Result<String> {
+    let mut script = sql.to_owned();
+    for range in placeholders(sql).into_iter().rev() {
+        let placeholder = &sql[range.clone()];
+        // Strings double their backslashes, so this is in a quoted name.
+        if variable_name(placeholder).is_none() {
+            return Err(Error::not_supported(format!("a name that contains {placeholder} in a script")));
+        }
+        script.insert(range.start, '\\');
+    }
+    Ok(script)
 }
 
 /// `$` is escaped too, because the literal may be inside `$$ … $$`.
@@ -212,6 +293,27 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_environment_supplies_only_credentials_and_only_to_their_options() {
+        let expand = |text: &str| {
+            let mut variables = Variables::default();
+            variables.define("HF_TOKEN", Value::Plain("flag".to_owned()))?;
+            variables.import_credentials(text, &|_| Some("environment".to_owned()))?;
+            variables.expand(text).map(|sql| variables.redact(&sql))
+        };
+        assert_eq!(expand("access_key_id='${AWS_ACCESS_KEY_ID}'").unwrap(), "access_key_id='environment'");
+        assert_eq!(
+            expand("ACCOUNT_KEY = '${AZURE_STORAGE_KEY}'").unwrap(),
+            format!("ACCOUNT_KEY = '{MASK}'")
+        );
+        assert_eq!(expand("TOKEN = '${HF_TOKEN}'").unwrap(), "TOKEN = 'flag'");
+        for text in
+            ["URL = '${HOME}'", "URL = '${AWS_SECRET_ACCESS_KEY}'", "URL = 'a${STEVEDORE_WEBHOOK_URL}'"]
+        {
+            assert!(expand(text).is_err(), "{text}");
+        }
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2000))]
 
@@ -225,6 +327,12 @@ mod tests {
             let body = expand(&format!("AS $${text}$$"), &value).unwrap();
             assert_eq!(body, format!("AS $${sql}$$"));
             assert_eq!(token_ranges(&body).unwrap().len(), 2);
+        }
+
+        #[test]
+        fn an_escaped_literal_expands_to_itself(value in hostile_text()) {
+            let sql = stevedore_sql::quote::literal(&value);
+            assert_eq!(expand(&escape_placeholders(&sql).unwrap(), "a").unwrap(), sql);
         }
 
         #[test]

@@ -37,9 +37,10 @@ pub(super) async fn run(args: ApplyArgs) -> Result<()> {
     if args.json {
         json_output::begin(serde_json::json!({ "dry_run": args.dry_run, "changes": [] }));
     }
-    let variables = args.variables()?;
+    let mut variables = args.variables()?;
+    let steps = apply::read(&args.paths, &mut variables);
     let redacted = |error: Error| apply::redacted(error, &variables);
-    let steps = apply::read(&args.paths, &variables).map_err(redacted)?;
+    let steps = steps.map_err(redacted)?;
     let deploy = async |client: Client| {
         let result = Box::pin(apply::run(&client, &steps, &variables, args.dry_run)).await;
         client.close().await;

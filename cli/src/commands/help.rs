@@ -10,7 +10,7 @@ const TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usag
 
 /// The order of the program's help. Other subcommands follow the last group.
 const COMMAND_GROUPS: &[(&str, &[&str])] = &[
-    ("Commands", &["load", "sql", "quickstart", "apply", "verify", "put", "get"]),
+    ("Commands", &["load", "sql", "quickstart", "init", "apply", "verify", "put", "get"]),
     ("Set up this client", &["login", "logout", "completion"]),
     ("Run a server", &["local", "coordinator", "worker"]),
     ("Operate a cluster", &["status"]),
@@ -36,6 +36,15 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "load exports/ --into orders --dry-run",
             "load @landing/2024/ --into orders --json",
             "load incoming/ --into orders --watch",
+            "load export/ --tables '{table}.csv' --into 'shop.{table}'",
+        ],
+    ),
+    (
+        "init",
+        &[
+            "init s3://acme/export/ --tables '{table}/' --into shop --kind changes --key id",
+            "init s3://acme/prices/ --into shop.prices --kind snapshots --file-order YYYY-MM-DD",
+            "init @landing/events/ --into events --kind append",
         ],
     ),
     ("sql", &["sql", "sql -e 'SHOW TABLES'", "sql -f report.sql --format csv --output report.csv"]),
@@ -99,8 +108,9 @@ const CLIENT_HEADINGS: &[(&str, &[&str])] = &[
 /// These take precedence over [`CLIENT_HEADINGS`].
 const LOAD_HEADINGS: &[(&str, &[&str])] = &[
     ("Files and their format", &["name", "format", "header", "exclude", "connection"]),
+    ("Many tables", &["tables", "max-tables"]),
     ("New tables", &["create", "no-create", "partition-by", "types"]),
-    ("Keyed tables", &["key", "sequence-by", "delete-when", "with-ties"]),
+    ("Keyed tables", &["key", "sequence-by", "delete-when", "with-ties", "file-order", "allow-empty"]),
     ("Bad data", &["on-error", "on-warning", "rejects", "rescued-", "allow-unrelated-"]),
     ("Repeated loads", &["on-change", "force", "idempotency-key"]),
     ("Watching a directory", &["watch", "settle-time", "marker-file"]),
@@ -120,11 +130,11 @@ pub(super) fn arrange(program: Command) -> Command {
     with_examples(program, "").help_template(template).mut_subcommands(|command| {
         let name = command.get_name().to_owned();
         let headings = match name.as_str() {
-            "sql" | "load" | "apply" | "verify" | "put" | "get" => CLIENT_HEADINGS,
+            "sql" | "load" | "init" | "apply" | "verify" | "put" | "get" => CLIENT_HEADINGS,
             "local" | "coordinator" | "worker" | "doctor" => SERVER_HEADINGS,
             _ => &[],
         };
-        let own = if name == "load" { LOAD_HEADINGS } else { &[] };
+        let own = if matches!(name.as_str(), "load" | "init") { LOAD_HEADINGS } else { &[] };
         with_examples(command, &name).mut_args(|arg| under_heading(under_heading(arg, headings), own))
     })
 }

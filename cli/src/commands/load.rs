@@ -1,5 +1,6 @@
 //! `stevedore load`: loads files into a table with one command.
 
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ use stevedore_types::{Error, Result};
 use super::server::ServerArgs;
 use crate::client::Client;
 use crate::json_output;
+use crate::load::tables::pattern::PLACEHOLDER;
+use crate::load::tables::{self, TablesRequest};
 use crate::load::watch::{self, Watch};
 use crate::load::{self, Header, KeyOptions, Load};
 use crate::shell::Options;
@@ -34,6 +37,14 @@ pub(super) struct LoadArgs {
     /// The target table. If it does not exist, it is created with columns inferred from the files.
     #[arg(long, value_name = "TABLE")]
     into: String,
+    /// Load a directory into several tables. The glob shows where the paths have the table's name, as in '{table}.csv' or
+    /// '{table}/'. Use it with --into 'shop.{table}'.
+    #[arg(long, value_name = "GLOB")]
+    #[arg(conflicts_with_all = ["watch", "settle_time", "marker_file", "idempotency_key", "name", "types"])]
+    tables: Option<String>,
+    /// With --tables: accept up to this many tables, even if their names look like dates [default: 100]
+    #[arg(long, value_name = "COUNT", requires = "tables")]
+    max_tables: Option<usize>,
     /// The table's database, if --into omits it.
     #[arg(long, value_name = "DATABASE")]
     database: Option<String>,
@@ -190,12 +201,19 @@ fn marker_name(name: &str) -> std::result::Result<String, &'static str> {
 }
 
 impl LoadArgs {
-    fn watch(&self) -> Option<Watch> {
-        self.watch.then(|| Watch {
-            settle_time: self.settle_time,
-            marker_file: self.marker_file.clone(),
-            outputs: self.server.own_directories().chain(self.rejects.clone()).collect(),
-        })
+    async fn dispatch(&self, client: &Client, load: &Load, out: &mut (dyn Write + Send)) -> Result<()> {
+        let options = Options::default();
+        let outputs = self.server.own_directories().chain(self.rejects.clone()).collect();
+        if let Some(pattern) = self.tables.clone() {
+            let request = TablesRequest { pattern, max_tables: self.max_tables, outputs };
+            tables::run(client, load, &request, &options, out).await
+        } else if self.watch {
+            let watch =
+                Watch { settle_time: self.settle_time, marker_file: self.marker_file.clone(), outputs };
+            watch::run(client, load, watch, &options, out).await
+        } else {
+            load::run(client, load, &options, out).await
+        }
     }
 
     fn load(&self) -> Load {
@@ -242,10 +260,13 @@ impl LoadArgs {
 
 pub(super) async fn run(args: LoadArgs) -> Result<()> {
     if args.json {
-        json_output::begin(json!({
-            "job_id": null, "rows": 0, "files": 0, "rejected_rows": 0, "rejected_files": 0, "replaced_rows": 0,
-            "skipped_files": {}, "file_errors": [], "report": "", "warning_codes": [],
-        }));
+        json_output::begin(load::json_fields());
+    }
+    if args.tables.is_some() {
+        json_output::set("tables", json!([]));
+    } else if args.into.contains(PLACEHOLDER) && !args.into.ends_with('"') {
+        return Err(Error::invalid("{table} in --into needs --tables")
+            .hint("for example: --tables '{table}.csv' or --tables '{table}/'"));
     }
     let load = args.load();
     if load.name.is_some() && load.sources != ["-"] {
@@ -253,19 +274,17 @@ pub(super) async fn run(args: LoadArgs) -> Result<()> {
     }
     // Naming files on the command line allows an embedded instance to read their directories.
     let folders = load::local_folders(&load.sources, &std::env::current_dir()?)?;
-    let (options, out) = (Options::default(), &mut std::io::stdout());
-    let mut run = async |client| match args.watch() {
-        Some(watch) => watch::run(&client, &load, watch, &options, out).await,
-        None if args.json => {
-            let mut report: Vec<u8> = Vec::new();
-            let result = load::run(&client, &load, &options, &mut report).await;
-            json_output::set("report", String::from_utf8_lossy(&report).into_owned());
-            result
+    let run = async |client: Client| {
+        let client = client.inheriting(args.inherited_session.clone());
+        if !args.json {
+            return args.dispatch(&client, &load, &mut std::io::stdout()).await;
         }
-        None => load::run(&client, &load, &options, out).await,
+        let mut report: Vec<u8> = Vec::new();
+        let result = args.dispatch(&client, &load, &mut report).await;
+        json_output::set("report", String::from_utf8_lossy(&report).into_owned());
+        result
     };
-    let run_inheriting = async |client: Client| run(client.inheriting(args.inherited_session.clone())).await;
-    args.server.run(folders, run_inheriting).await
+    args.server.run(folders, run).await
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod coordinator;
 mod doctor;
 mod flag_hints;
 mod help;
+mod init;
 mod issuer;
 mod limits;
 mod load;
@@ -76,6 +77,8 @@ enum Command {
     Sql(sql::SqlArgs),
     /// Load files into a table, creating the table if needed.
     Load(load::LoadArgs),
+    /// Sample files, and write the SQL files that load them continuously.
+    Init(init::InitArgs),
     /// Deploy SQL files that define a pipeline, changing only what differs.
     Apply(apply::ApplyArgs),
     /// Compare a table with the files at a location, and exit with 1 on a discrepancy.
@@ -164,6 +167,7 @@ impl Cli {
             | Command::Logout(_)
             | Command::Sql(_)
             | Command::Load(_)
+            | Command::Init(_)
             | Command::Apply(_)
             | Command::Verify(_)
             | Command::Put(_)
@@ -189,6 +193,7 @@ impl Cli {
                 Command::Logout(args) => login::logout(args).await,
                 Command::Sql(args) => sql::run(args).await,
                 Command::Load(args) => load::run(args).await,
+                Command::Init(args) => init::run(args).await,
                 Command::Apply(args) => apply::run(args).await,
                 Command::Verify(args) => verify::run(args).await,
                 Command::Put(args) => transfer::put(args).await,

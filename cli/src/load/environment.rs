@@ -1,4 +1,4 @@
-//! Reads object store credentials from their standard environment variables and passes them on for one load.
+//! Reads object store credentials from their standard environment variables, for one load or for a script.
 
 use std::fmt::Write as _;
 
@@ -32,81 +32,117 @@ const AZBLOB: Variables = &[
     ("ACCOUNT_KEY", true, &["AZURE_STORAGE_KEY", "AZURE_STORAGE_ACCOUNT_KEY"]),
 ];
 const HUB: Variables = &[("TOKEN", true, &["HF_TOKEN"]), ("ENDPOINT_URL", false, &["HF_ENDPOINT"])];
+/// Its value is the path of the key.
+const GOOGLE_KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
+const GCS: Variables = &[("CREDENTIAL", true, &[GOOGLE_KEY_FILE])];
+
+/// It may contain a secret, so it does not implement `Debug`.
+pub(crate) struct ConnectionOption {
+    pub(crate) name: &'static str,
+    pub(crate) value: String,
+    pub(crate) is_secret: bool,
+    /// Set for a credential, which a script refers to by this environment variable.
+    pub(crate) variable: Option<&'static str>,
+}
+
+impl ConnectionOption {
+    fn plain(name: &'static str, value: &str) -> Self {
+        Self { name, value: value.to_owned(), is_secret: false, variable: None }
+    }
+}
+
+/// The options for the named connection, or else those that the environment has for the URL.
+///
+/// # Errors
+/// Fails if the GOOGLE_APPLICATION_CREDENTIALS file cannot be read.
+pub(crate) fn connection_options(name: Option<&str>, url: &str) -> Result<Vec<ConnectionOption>> {
+    match name {
+        Some(name) => Ok(vec![ConnectionOption::plain("CONNECTION_NAME", name)]),
+        None => options_for_url(url, &|name| std::env::var(name).ok()),
+    }
+}
+
+/// The option that a standard credential variable supplies, if it is set.
+pub(crate) fn credential(
+    variable: &str,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<Option<ConnectionOption>> {
+    let only_this = |name: &str| environment(name).filter(|_| name == variable);
+    let mut options = Vec::new();
+    for variables in [S3, AZBLOB, GCS, HUB] {
+        options.extend(read_options(variables, &only_this)?);
+    }
+    Ok(options.into_iter().find(|option| option.variable.is_some()))
+}
+
+fn read_options(
+    variables: Variables,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<Vec<ConnectionOption>> {
+    let mut options = Vec::new();
+    for &(name, is_secret, candidates) in variables {
+        let mut values = candidates.iter().filter_map(|variable| Some((*variable, environment(variable)?)));
+        let Some((variable, mut value)) = values.find(|(_, value)| !value.is_empty()) else { continue };
+        if variable == GOOGLE_KEY_FILE {
+            let key = std::fs::read(&value).context(|| format!("file '{value}' of {GOOGLE_KEY_FILE}"))?;
+            value = BASE64.encode(key);
+        }
+        // The id of a key changes with the key.
+        let variable = (is_secret || name == "ACCESS_KEY_ID").then_some(variable);
+        options.push(ConnectionOption { name, value, is_secret, variable });
+    }
+    Ok(options)
+}
+
+fn options_for_url(url: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Vec<ConnectionOption>> {
+    // The server reports invalid URLs.
+    let Ok(storage_type) = StorageType::of_uri(url) else { return Ok(Vec::new()) };
+    let variables = match storage_type {
+        StorageType::S3 => S3,
+        StorageType::Azblob => AZBLOB,
+        StorageType::Hf => HUB,
+        StorageType::Gcs => GCS,
+        StorageType::Oss
+        | StorageType::Cos
+        | StorageType::Ipfs
+        | StorageType::Https
+        | StorageType::Http
+        | StorageType::Fs
+        | StorageType::Memory => return Ok(Vec::new()),
+    };
+    let mut options = read_options(variables, environment)?;
+    if let Some(azure) = AzureUri::parse(url)
+        && options.iter().all(|option| option.name != "ACCOUNT_NAME")
+    {
+        options.push(ConnectionOption::plain("ACCOUNT_NAME", azure.account));
+    }
+    // An id without its key, or a key without its id, is part of some other configuration, so it is ignored.
+    let has = |name: &str| options.iter().any(|option| option.name == name);
+    let pairs = [("ACCESS_KEY_ID", "SECRET_ACCESS_KEY"), ("ACCOUNT_NAME", "ACCOUNT_KEY")];
+    for (name, key) in pairs {
+        if has(name) != has(key) {
+            options.retain(|option| ![name, key, "SESSION_TOKEN"].contains(&option.name));
+            break;
+        }
+    }
+    Ok(options)
+}
 
 impl Connection {
     /// The named connection, or else the one that the environment has for the URL.
     pub(crate) fn choose(name: Option<&str>, url: &str) -> Result<Self> {
-        name.map_or_else(|| Self::of_environment(url), |name| Ok(Self::named(name)))
+        Ok(Self::of_options(&connection_options(name, url)?))
     }
 
-    /// A connection that already exists on the server.
-    fn named(name: &str) -> Self {
-        Self { sql: format!(" CONNECTION = (CONNECTION_NAME = {})", literal(name)), secrets: Vec::new() }
-    }
-
-    /// Builds the connection for a URL from this process's environment.
-    ///
-    /// # Errors
-    /// Fails if the GOOGLE_APPLICATION_CREDENTIALS file cannot be read.
-    fn of_environment(url: &str) -> Result<Self> {
-        Self::of_variables(url, &|name| std::env::var(name).ok())
-    }
-
-    fn of_variables(url: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
-        let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
-        // The server reports invalid URLs.
-        let Ok(storage_type) = StorageType::of_uri(url) else { return Ok(Self::default()) };
-        let variables = match storage_type {
-            StorageType::S3 => S3,
-            StorageType::Azblob => AZBLOB,
-            StorageType::Hf => HUB,
-            StorageType::Gcs => {
-                let Some(path) = variable("GOOGLE_APPLICATION_CREDENTIALS") else {
-                    return Ok(Self::default());
-                };
-                let key = std::fs::read(&path)
-                    .context(|| format!("file '{path}' of GOOGLE_APPLICATION_CREDENTIALS"))?;
-                return Ok(Self::of_options(&[("CREDENTIAL", true, BASE64.encode(key))]));
-            }
-            StorageType::Oss
-            | StorageType::Cos
-            | StorageType::Ipfs
-            | StorageType::Https
-            | StorageType::Http
-            | StorageType::Fs
-            | StorageType::Memory => return Ok(Self::default()),
-        };
-        let mut options = Vec::new();
-        for (option, secret, names) in variables {
-            options
-                .extend(names.iter().find_map(|name| variable(name)).map(|value| (*option, *secret, value)));
-        }
-        if let Some(azure) = AzureUri::parse(url)
-            && options.iter().all(|(option, ..)| *option != "ACCOUNT_NAME")
-        {
-            options.push(("ACCOUNT_NAME", false, azure.account.to_owned()));
-        }
-        // An id without its key, or a key without its id, is part of some other configuration, so it is ignored.
-        let has = |name: &str| options.iter().any(|(option, ..)| *option == name);
-        let pairs = [("ACCESS_KEY_ID", "SECRET_ACCESS_KEY"), ("ACCOUNT_NAME", "ACCOUNT_KEY")];
-        for (name, key) in pairs {
-            if has(name) != has(key) {
-                options.retain(|(option, ..)| ![name, key, "SESSION_TOKEN"].contains(option));
-                break;
-            }
-        }
-        Ok(Self::of_options(&options))
-    }
-
-    fn of_options(options: &[(&str, bool, String)]) -> Self {
+    fn of_options(options: &[ConnectionOption]) -> Self {
         let mut sql = String::new();
-        for (option, _, value) in options {
-            let _ = write!(sql, " {option} = {}", literal(value));
+        for option in options {
+            let _ = write!(sql, " {} = {}", option.name, literal(&option.value));
         }
         if !sql.is_empty() {
             sql = format!(" CONNECTION = ({})", sql.trim_start());
         }
-        let secrets = options.iter().filter(|(_, secret, _)| *secret).map(|(.., value)| value.clone());
+        let secrets = options.iter().filter(|option| option.is_secret).map(|option| option.value.clone());
         Self { sql, secrets: secrets.collect() }
     }
 
@@ -133,7 +169,7 @@ mod tests {
         let variable = |name: &str| {
             variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         };
-        Connection::of_variables(url, &variable).unwrap()
+        Connection::of_options(&options_for_url(url, &variable).unwrap())
     }
 
     #[test]

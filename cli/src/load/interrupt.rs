@@ -1,7 +1,8 @@
 //! Ctrl-C during a load: the first requests cancellation, and the second exits.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -11,15 +12,15 @@ use crate::shell::{EXIT_INTERRUPTED, print_message};
 /// Listens for Ctrl-C until it is dropped.
 pub(super) struct Interrupt {
     asked: CancellationToken,
-    /// The load's job, once it has been submitted.
-    job: Arc<OnceLock<String>>,
+    /// The job that was submitted last.
+    job: Arc<Mutex<Option<String>>>,
     _listener: AbortOnDropHandle<()>,
 }
 
 impl Interrupt {
     pub(super) fn listen() -> Self {
         let asked = CancellationToken::new();
-        let job = Arc::new(OnceLock::new());
+        let job = Arc::new(Mutex::new(None));
         let listener = tokio::spawn(listen(asked.clone(), Arc::clone(&job)));
         Self { asked, job, _listener: AbortOnDropHandle::new(listener) }
     }
@@ -50,8 +51,7 @@ impl Interrupt {
 
     /// Records the job to report if a second Ctrl-C exits.
     pub(super) fn begins(&self, job_id: &str) {
-        // If the load is submitted again, the first id is kept.
-        let _ = self.job.set(job_id.to_owned());
+        *self.job.lock() = Some(job_id.to_owned());
     }
 
     /// Completes at the first Ctrl-C.
@@ -60,14 +60,14 @@ impl Interrupt {
     }
 }
 
-async fn listen(asked: CancellationToken, job: Arc<OnceLock<String>>) {
+async fn listen(asked: CancellationToken, job: Arc<Mutex<Option<String>>>) {
     // One subscription serves both signals: a signal that arrives between two subscriptions is lost.
     let Ok(mut interrupts) = signal(SignalKind::interrupt()) else { return };
     interrupts.recv().await;
     asked.cancel();
     print_message("interrupted: cancelling the load; press Ctrl-C again to exit immediately");
     interrupts.recv().await;
-    match job.get() {
+    match job.lock().as_deref() {
         Some(job) => {
             print_message(&format!("exiting: job {job} may still be running; SHOW JOBS shows its outcome"))
         }

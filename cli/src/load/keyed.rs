@@ -29,6 +29,9 @@ const SAMPLED_ROWS: usize = 10_000;
 const UNORDERED_UPLOADS: &str =
     "uploaded changes with equal sequences are ordered by file name without the directory";
 
+/// The field by which CHANGE_FORMAT orders changes.
+const CHANGE_SEQUENCE: &str = "_sequence";
+
 /// The flags that define a keyed table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct KeyOptions {
@@ -39,16 +42,29 @@ pub struct KeyOptions {
 }
 
 impl KeyOptions {
-    fn clauses(&self) -> String {
+    /// The clauses that follow FROM CHANGES. With a key, the files' CHANGE_FORMAT, in upper case, supplies those that the flags
+    /// omit.
+    pub(crate) fn clauses(&self, change_format: Option<&str>) -> String {
+        let change_format = change_format.filter(|_| !self.key.is_empty());
+        // `_resync` is comparable only with `_sequence`.
+        let has_change_sequence = change_format.is_some()
+            && self.sequence_by.iter().all(|name| name.eq_ignore_ascii_case(CHANGE_SEQUENCE));
+        let delete_when = self.delete_when.as_deref().or(change_format.and(Some("_deleted")));
         let list = |word, names: &[String]| {
             let names: Vec<_> = names.iter().map(|name| quote::identifier(name)).collect();
             (!names.is_empty()).then(|| format!("{word} ({})", names.join(", ")))
         };
         let clauses = [
             list("ON", &self.key),
-            list("SEQUENCE BY", &self.sequence_by),
+            match has_change_sequence {
+                true => Some(format!("SEQUENCE BY ({CHANGE_SEQUENCE})")),
+                false => list("SEQUENCE BY", &self.sequence_by),
+            },
             self.with_ties.then(|| "WITH TIES".to_owned()),
-            self.delete_when.as_ref().map(|condition| format!("DELETE WHEN {condition}")),
+            delete_when.map(|condition| format!("DELETE WHEN {condition}")),
+            has_change_sequence.then(|| "RESYNC BY (_resync)".to_owned()),
+            (change_format == Some("DEBEZIUM"))
+                .then(|| "UNCHANGED VALUE '__debezium_unavailable_value'".to_owned()),
         ];
         clauses.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
@@ -271,9 +287,31 @@ impl<'a> Keyed<'a> {
         Ok(rows_of(&batches)?.concat())
     }
 
+    fn change_format(&self) -> Option<String> {
+        change_format_in(self.load.format_options.as_deref()?)
+    }
+
+    fn clauses(&self) -> String {
+        self.flags.clauses(self.change_format().as_deref())
+    }
+
+    /// The table is defined before the stage's format is known. Without the format's clauses, it would keep deleted rows.
+    fn refuse_inherited_change_format(&self, plan: &Plan) -> Result<()> {
+        match change_format_in(&plan.format.in_sql()) {
+            Some(producer) if self.change_format().is_none() && !self.exists.load(Ordering::Relaxed) => {
+                Err(Error::invalid(format!(
+                    "the new keyed table '{}' needs the CHANGE_FORMAT of its files as a flag",
+                    self.load.table
+                ))
+                .hint(format!("add --format-options 'CHANGE_FORMAT = {producer}'")))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn create_statement(&self) -> String {
         let partitioning = self.load.partition_by.as_ref().map(|fields| format!(" PARTITION BY ({fields})"));
-        let clauses = self.flags.clauses() + &partitioning.unwrap_or_default();
+        let clauses = self.clauses() + &partitioning.unwrap_or_default();
         format!("CREATE TABLE {} FROM CHANGES {} {clauses}", self.table, self.changes)
     }
 
@@ -288,8 +326,10 @@ impl<'a> Keyed<'a> {
 
     /// Makes the key and sequence columns of a new change table NOT NULL.
     pub(super) fn require_columns(&self, plan: &mut Plan) -> Result<()> {
+        self.refuse_inherited_change_format(plan)?;
         let Some(columns) = &mut plan.new_columns else { return Ok(()) };
-        let names = || self.flags.key.iter().chain(&self.flags.sequence_by);
+        let change_sequence = self.change_format().map(|_| CHANGE_SEQUENCE.to_owned());
+        let names = || self.flags.key.iter().chain(&self.flags.sequence_by).chain(&change_sequence);
         plan.has_required_columns = names().next().is_some();
         if let Some(name) = names().find(|name| !columns.iter().any(|column| column.has_name(name))) {
             return Err(Error::invalid(format!("the files have no column '{name}'"))
@@ -342,7 +382,7 @@ impl<'a> Keyed<'a> {
 
     fn announce(&self) {
         let (table, changes) = (&self.load.table, &self.changes);
-        print_message(&format!("created table {table} FROM CHANGES {changes} {}", self.flags.clauses()));
+        print_message(&format!("created table {table} FROM CHANGES {changes} {}", self.clauses()));
         if self.is_by_name {
             print_note(
                 "without --sequence-by, the file whose name below the loaded directory sorts last has the latest rows",
@@ -432,6 +472,13 @@ impl<'a> Keyed<'a> {
     }
 }
 
+/// The CHANGE_FORMAT in a list of format options, in upper case.
+fn change_format_in(format_options: &str) -> Option<String> {
+    let options = stevedore_sql::load::options(format_options)?;
+    let (_, value) = options.iter().rfind(|(name, _)| name == "CHANGE_FORMAT")?;
+    Some(value.trim_matches('\'').to_ascii_uppercase()).filter(|value| value != "NONE")
+}
+
 fn is_unnamed(load: &Load) -> bool {
     load.sources == ["-"] && load.name.is_none()
 }
@@ -445,7 +492,7 @@ fn is_upload_from(upload: &str, root: &str) -> bool {
         .any(|first| upload.starts_with(&upload_prefix(&format!("{root}{}", parts[first..].concat()))))
 }
 
-pub(super) async fn show_create(client: &Client, table: &str) -> Result<String> {
+pub(crate) async fn show_create(client: &Client, table: &str) -> Result<String> {
     let batches =
         client.query(&format!("SHOW CREATE TABLE {table}")).await.map_err(Error::without_position)?;
     Ok(rows_of(&batches)?.concat().pop().unwrap_or_default())
@@ -477,5 +524,25 @@ fn short_name(table: &ObjectRef) -> String {
     match table.database.as_deref() {
         None | Some("default") => quote::identifier(&table.name),
         Some(database) => quote::table_name(database, &table.name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_format_supplies_the_clauses_that_the_flags_omit() {
+        let clauses = |flags: &KeyOptions, options| flags.clauses(change_format_in(options).as_deref());
+        let mut flags = KeyOptions { key: vec!["sku".to_owned()], ..KeyOptions::default() };
+        let defaults = "ON (sku) SEQUENCE BY (_sequence) DELETE WHEN _deleted RESYNC BY (_resync)";
+        assert_eq!(clauses(&flags, "TYPE = CSV"), "ON (sku)");
+        assert_eq!(clauses(&flags, "TYPE = CSV CHANGE_FORMAT = DMS"), defaults);
+        assert_eq!(
+            clauses(&flags, "change_format = 'debezium'"),
+            format!("{defaults} UNCHANGED VALUE '__debezium_unavailable_value'")
+        );
+        flags.sequence_by = vec!["lsn".to_owned()];
+        assert_eq!(clauses(&flags, "CHANGE_FORMAT = DMS"), "ON (sku) SEQUENCE BY (lsn) DELETE WHEN _deleted");
     }
 }

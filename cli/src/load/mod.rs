@@ -10,11 +10,11 @@
 mod changes;
 mod dry_run;
 pub(crate) mod environment;
-mod hints;
+pub(crate) mod hints;
 mod input;
 mod interrupt;
 mod job;
-mod keyed;
+pub(crate) mod keyed;
 mod keyed_warnings;
 mod links;
 mod loaded_files;
@@ -26,9 +26,10 @@ mod rejects_file;
 mod remote;
 mod report;
 mod scratch;
-mod selection;
+pub(crate) mod selection;
 mod sources;
 mod table_options;
+pub(crate) mod tables;
 mod upload;
 pub(crate) mod watch;
 mod widen;
@@ -42,7 +43,7 @@ use interrupt::Interrupt;
 #[doc(hidden)]
 pub use keyed::KeyOptions;
 use keyed::Keyed;
-pub(crate) use report::counted;
+pub(crate) use report::{counted, json_fields};
 use scratch::Scratch;
 use sha2::{Digest, Sha256};
 pub use stevedore_sql::load::Header;
@@ -278,11 +279,11 @@ fn is_external(table: &str) -> Result<bool> {
     Ok(stevedore_sql::parse_table_name(table)?.database.is_some_and(|name| name.contains('.')))
 }
 
-fn print_note(text: &str) {
+pub(crate) fn print_note(text: &str) {
     print_diagnosed(Diagnostic::default(), text);
 }
 
-fn print_diagnosed(diagnostic: impl Into<Diagnostic>, text: &str) {
+pub(crate) fn print_diagnosed(diagnostic: impl Into<Diagnostic>, text: &str) {
     let note = Note::new(diagnostic, text);
     json_output::warn(&note);
     print_message(&format!("{}: {text}", json_output::label(&note)));

@@ -8,7 +8,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::hints::with_flags;
 use super::remote::Remote;
 use super::upload::Ready;
-use super::{Load, older_servers, print_diagnosed, print_message, print_note, rows_of};
+use super::{Load, older_servers, print_diagnosed, print_note, rows_of};
 use crate::client::Client;
 
 /// Maximum number of files that are checked against the format.
@@ -50,7 +50,7 @@ pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest) -> Result<
     plan.check_warnings().map(|()| plan)
 }
 
-pub(super) fn print(plan: &Plan, ready: &Ready, is_dry_run: bool) {
+pub(super) fn print_notes(plan: &Plan, ready: &Ready, is_dry_run: bool) {
     for note in &plan.notes {
         let is = |code| !is_dry_run && note.diagnostic.code == code;
         let is_reported_by_job = is(Code::OTHER_SHEETS) && !plan.format.has_option("SHEET");
@@ -62,9 +62,6 @@ pub(super) fn print(plan: &Plan, ready: &Ready, is_dry_run: bool) {
         if !is_reported_by_job {
             print_diagnosed(ready.shown_in(&note.diagnostic), &format!("{text}{reload}"));
         }
-    }
-    if plan.is_detected {
-        print_message(&format!("format: {}", plan.format.shown()));
     }
 }
 

@@ -32,6 +32,16 @@ pub(super) struct Report<'a> {
     /// Whether errors were tolerated (`abort_N`), in which case the rows of the report omit them.
     pub(super) tolerated: bool,
     pub(super) took: Duration,
+    /// Whether to print only the summary line, and the first bad row as a note.
+    pub(super) is_brief: bool,
+}
+
+/// The fields of `--json`, before anything is loaded.
+pub(crate) fn json_fields() -> serde_json::Value {
+    json!({
+        "job_id": null, "rows": 0, "files": 0, "rejected_rows": 0, "rejected_files": 0, "replaced_rows": 0,
+        "skipped_files": {}, "file_errors": [], "report": "", "warning_codes": [],
+    })
 }
 
 /// A writer that discards output once the pipe is closed.
@@ -105,7 +115,17 @@ impl Report<'_> {
                 json!({ "file": file.path, "errors": file.errors_seen, "line": line, "message": file.first_error }),
             );
         }
-        if !files.is_empty() || options.format != Format::Table {
+        if self.is_brief {
+            if let Some(file) = files.iter().find(|file| !file.first_error.is_empty()) {
+                let line = (file.first_error_line > 0).then(|| format!(", line {}", file.first_error_line));
+                print_note(&format!(
+                    "first error: file '{}'{}: {}",
+                    file.path,
+                    line.unwrap_or_default(),
+                    file.first_error
+                ));
+            }
+        } else if !files.is_empty() || options.format != Format::Table {
             let batch = batch_of(&files, self.tolerated)?;
             let (schema, rows) = (batch.schema(), futures::stream::iter([Ok(batch)]).boxed());
             shell::render(&schema, rows, options, out).await?;
@@ -265,7 +285,8 @@ mod tests {
             let job = v1::Job { progress, rows_loaded, skipped, ..Default::default() };
             let shown = |name: &str| name.to_owned();
             let took = Duration::from_millis(12);
-            Report { job: &job, table: "t", known, shown: &shown, tolerated: false, took }.line(known == 0)
+            Report { job: &job, table: "t", known, shown: &shown, tolerated: false, took, is_brief: false }
+                .line(known == 0)
         };
         assert_eq!(line(1, 1, &[], 0), "loaded 1 row from 1 file into t (12 ms)");
         assert_eq!(

@@ -30,10 +30,10 @@ pub(super) async fn has_side_file(client: &Client, files: &Files) -> Result<bool
 
 /// The globs of `--exclude`. Each matches a file's name or the last components of its path.
 #[derive(Debug, Clone)]
-pub(super) struct Exclusions(RegexSet);
+pub(crate) struct Exclusions(RegexSet);
 
 impl Exclusions {
-    pub(super) fn parse(globs: &[String]) -> Result<Self> {
+    pub(crate) fn parse(globs: &[String]) -> Result<Self> {
         let pattern =
             |glob: &String| Ok(format!("(?:^|/)(?:{})$", expression(glob.trim_start_matches("./"))?));
         let patterns = globs.iter().map(pattern).collect::<Result<Vec<_>>>()?;
@@ -42,7 +42,7 @@ impl Exclusions {
             .map_err(|error| Error::invalid(format!("invalid --exclude: {error}")))
     }
 
-    pub(super) fn matches(&self, path: &str) -> bool {
+    pub(crate) fn matches(&self, path: &str) -> bool {
         self.0.is_match(path)
     }
 

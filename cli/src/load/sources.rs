@@ -102,9 +102,9 @@ impl Sources {
 }
 
 impl LocalSources {
-    fn of(sources: Vec<FileSource>, arguments: &[String]) -> Result<Sources> {
+    pub(super) fn of(sources: Vec<FileSource>, arguments: &[String]) -> Result<Sources> {
         if let ([source], [argument]) = (sources.as_slice(), arguments) {
-            let target = target_of(source, argument);
+            let target = target_of(source, Some(argument));
             let file = source.local.as_ref().map(|folder| folder.join(&source.path));
             let is_here = match source.pattern.as_deref() {
                 Some("") => file.is_some_and(|file| file.exists()),
@@ -178,7 +178,7 @@ fn in_stage(argument: &str) -> Result<Sources> {
     }
     let (folder, name, pattern) = split(path)?;
     let source = FileSource { url: String::new(), path: folder + &name, pattern, local: None };
-    Ok(Sources::Stage(stage.to_owned(), target_of(&source, path)))
+    Ok(Sources::Stage(stage.to_owned(), target_of(&source, Some(path))))
 }
 
 /// `stage` is a SQL name.
@@ -216,12 +216,13 @@ fn text_of(path: &Path) -> Result<String> {
     text.ok_or_else(|| Error::invalid(format!("the path '{}' is not valid UTF-8", path.display())))
 }
 
-fn target_of(source: &FileSource, argument: &str) -> StageFiles {
+/// `argument` is the text that `source` was parsed from.
+pub(super) fn target_of(source: &FileSource, argument: Option<&str>) -> StageFiles {
     let (url, path) = (source.url.clone(), source.path.clone());
     match source.pattern.as_deref() {
         Some("") => StageFiles { url, path: String::new(), choice: Choice::Named(vec![path]), spelled: None },
         Some(pattern) => {
-            let spelled = argument.strip_prefix(url.as_str()).map(str::to_owned);
+            let spelled = argument.and_then(|text| text.strip_prefix(url.as_str())).map(str::to_owned);
             StageFiles { url, path, choice: Choice::Pattern(pattern.to_owned()), spelled }
         }
         None => StageFiles { url, path, choice: Choice::All, spelled: None },
@@ -253,7 +254,7 @@ pub(super) fn below_one_folder(paths: &[String]) -> (String, Vec<String>) {
 /// Combines several URLs into one location.
 fn together(sources: &[FileSource], arguments: &[String]) -> Result<StageFiles> {
     if let ([source], [argument]) = (sources, arguments) {
-        return Ok(target_of(source, argument));
+        return Ok(target_of(source, Some(argument)));
     }
     let root = |url: &str| {
         let (scheme, rest) = url.split_once("://").unwrap_or(("", url));

@@ -16,6 +16,7 @@ pub const LEVEL: u32 = 3;
 /// The feature level of strict tables and IMPLICIT_DEFAULTS.
 pub const STRICT_LEVEL: u32 = 4;
 pub const RELOAD_LEVEL: u32 = 4;
+pub const EMPTY_FILE_LEVEL: u32 = 4;
 /// The value of ON_ERROR.
 pub const SKIP_DELIVERY: &str = "skip_delivery";
 
@@ -25,6 +26,9 @@ pub struct LoadRules {
     pub on_warning: OnWarning,
     /// The column that receives the fields that match no other column, as written.
     pub rescued_data_column: Option<String>,
+    /// The column that is TRUE in the one row of a file without records, as written.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub empty_file_column: Option<String>,
     /// Schema evolution also accepts a file that shares no column with the table.
     pub allows_unrelated_files: bool,
     /// ON_ERROR = SKIP_DELIVERY. The plan's error mode is SKIP_FILE.
@@ -47,6 +51,8 @@ impl LoadRules {
     fn level(&self) -> u32 {
         if self.is_reload {
             RELOAD_LEVEL
+        } else if self.empty_file_column.is_some() {
+            EMPTY_FILE_LEVEL
         } else if self.only_declared_defaults || !self.aliases.is_empty() {
             STRICT_LEVEL
         } else {

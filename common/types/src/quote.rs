@@ -9,6 +9,12 @@ pub fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
+/// Quotes `text` as a string literal in the SQL that workers run, which has no backslash escapes.
+#[doc(hidden)]
+pub fn worker_literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
 /// Quotes `text` as an identifier.
 pub fn name(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))

@@ -65,6 +65,7 @@ pub fn require_known_options(replica: &Replica, options: &CopyOptions) -> Result
         ("MARKER_FILE", 2, options.marker_file.is_some()),
         ("REJECTS", 2, options.rejects.is_some() || options.rejects_limit.is_some()),
         ("ON_ERROR = SKIP_DELIVERY", 3, options.skips_deliveries),
+        ("EMPTY_FILE_COLUMN", 4, options.empty_file_column.is_some()),
         ("IMPLICIT_DEFAULTS", 4, options.implicit_defaults.is_some()),
         ("this form of ON_WARNING", 4, options.on_warning.as_ref().is_some_and(|rule| rule.level() == 4)),
     ];

@@ -100,6 +100,7 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
         // Older workers just report no progress.
         tell_progress: _,
         keyed,
+        unchanged_value,
     } = spec;
     let of_check = |check: &CopyCheck| {
         let CopyCheck { copy, target, kind: _, rows: _, max_records_per_file: _, max_records: _ } = check;
@@ -115,7 +116,7 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
             .map(of_relation)
             .chain(check.iter().map(of_check))
             .chain(portion.iter().map(of_portion))
-            .chain(keyed.iter().map(|_| 3))
+            .chain(keyed.iter().map(|_| if unchanged_value.is_empty() { 3 } else { 4 }))
             .chain([scan_optimizations::level(settings.get(scan_optimizations::SETTING))])
             .chain([load_rules::level(settings.get(load_rules::SETTING))])
             .chain([null_order::level(settings.get(null_order::SETTING))]),
@@ -280,6 +281,8 @@ mod tests {
         assert_eq!((warehouse("s3://b/", "sse_kms_key_id"), warehouse("gcs://b/", "endpoint_url")), (2, 2));
         assert_eq!(of_query(&QuerySpec::default()), 0);
         assert_eq!(of_query(&QuerySpec { keyed: Some(Default::default()), ..QuerySpec::default() }), 3);
+        let keyed = QuerySpec { keyed: Some(Default::default()), ..QuerySpec::default() };
+        assert_eq!(of_query(&QuerySpec { unchanged_value: "?".to_owned(), ..keyed }), 4);
         let settings = || [(scan_optimizations::SETTING.to_owned(), "0".to_owned())].into();
         assert_eq!(of_query(&QuerySpec { settings: settings(), ..QuerySpec::default() }), 2);
         assert_eq!(of_slice(&SliceSpec { settings: settings(), ..SliceSpec::default() }), 2);

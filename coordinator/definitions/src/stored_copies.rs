@@ -128,7 +128,13 @@ impl StoredCopy {
     /// Warns if the COPY cannot run after `edit`. The table has `old_width` columns before it.
     pub fn failure_note(&self, edit: &ColumnEdit<'_>, old_width: usize) -> Option<Note> {
         let removed = edit.removed_name()?;
-        let mut named = self.copy.columns.iter().flatten().chain(&self.copy.options.rescued_data_column);
+        let mut named = self
+            .copy
+            .columns
+            .iter()
+            .flatten()
+            .chain(&self.copy.options.rescued_data_column)
+            .chain(&self.copy.options.empty_file_column);
         let fills_all_columns = expressions_without_column_list(&self.copy) == Some(old_width);
         let reason = if named.any(|name| name.eq_ignore_ascii_case(removed)) {
             "its COPY names"
@@ -184,10 +190,13 @@ impl StoredCopy {
     }
 }
 
-/// The number of expressions in the SELECT, if they must fill all columns of the table.
+/// The number of expressions in the SELECT, if they must fill all columns of the table. EMPTY_FILE_COLUMN counts as one.
 pub fn expressions_without_column_list(copy: &CopyInto) -> Option<usize> {
     match &copy.source {
-        CopySource::Transform(transform) if copy.columns.is_none() => transform.expression_count(),
+        CopySource::Transform(transform) if copy.columns.is_none() => {
+            let marks_empty_files = copy.options.rules().empty_file_column.is_some();
+            Some(transform.expression_count()? + usize::from(marks_empty_files))
+        }
         _ => None,
     }
 }

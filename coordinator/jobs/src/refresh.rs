@@ -36,13 +36,19 @@ pub struct KeyRules {
     /// Rendered for workers.
     pub delete_when: Option<String>,
     pub with_ties: bool,
+    pub unchanged_value: Option<String>,
     pub settings: BTreeMap<String, String>,
 }
 
 impl KeyRules {
+    pub(crate) fn delete_also_when(&mut self, condition: &str) {
+        let declared = self.delete_when.as_deref().unwrap_or("FALSE");
+        self.delete_when = Some(format!("({declared}) OR ({condition})"));
+    }
+
     fn plan(&self, mode: KeyedMode) -> KeyedPlan {
-        let Self { keys, sequence, delete_when, with_ties, settings: _ } = self.clone();
-        KeyedPlan { mode, keys, sequence, delete_when, with_ties }
+        let Self { keys, sequence, delete_when, with_ties, unchanged_value, settings: _ } = self.clone();
+        KeyedPlan { mode, keys, sequence, delete_when, with_ties, unchanged_value }
     }
 
     fn job_plan(&self, mode: KeyedMode, query: QueryPlan, target: &TableMetadata, parts: u32) -> JobPlan {
@@ -138,7 +144,7 @@ impl KeyedTable<'_> {
         let (_, target) = self.target_version(context).await?;
         let plan = self.rules.query(vec![(CHANGES, changes), (TARGET, target)]);
         let mut query = query_source(&*context.replica.local(), &context.stores, &plan).await?;
-        query.keyed = Some(self.rules.plan(KeyedMode::Verify).message());
+        self.rules.plan(KeyedMode::Verify).add_to(&mut query);
         let (_, batches) = context.directory.run(&self.group, &query).await?;
         let batches: Vec<RecordBatch> = batches.try_collect().await?;
         batches

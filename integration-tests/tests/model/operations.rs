@@ -177,6 +177,12 @@ pub struct Keying {
     pub with_ties: bool,
     /// A row whose id is a multiple of 3 deletes its key.
     pub deletes: bool,
+    /// RESYNC BY names the first sequence column, so only its greatest value counts.
+    #[serde(default)]
+    pub resyncs: bool,
+    /// The value of `v` that is the UNCHANGED VALUE.
+    #[serde(default)]
+    pub placeholder: Option<String>,
     /// Otherwise changes accumulate until [`Op::ApplyChanges`].
     pub is_automatic: bool,
     pub options: String,

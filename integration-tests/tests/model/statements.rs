@@ -167,12 +167,14 @@ pub fn create_keyed_table(keying: &Keying) -> String {
         _ => format!("{clause} ({})", columns.join(", ")),
     };
     format!(
-        "CREATE TABLE {} FROM CHANGES t {} {} {} {} MAX_DELAY = {} {}",
+        "CREATE TABLE {} FROM CHANGES t {} {} {} {} {} {} MAX_DELAY = {} {}",
         keying.table,
         list("ON", &keying.key),
         list("SEQUENCE BY", &keying.sequence),
         if keying.with_ties { "WITH TIES" } else { "" },
         if keying.deletes { "DELETE WHEN id % 3 = 0" } else { "" },
+        list("RESYNC BY", &keying.sequence[..usize::from(keying.resyncs)]),
+        keying.placeholder.as_ref().map(|text| format!("UNCHANGED VALUE '{text}'")).unwrap_or_default(),
         if keying.is_automatic { "0" } else { "24 HOUR" },
         keying.options,
     )

@@ -13,6 +13,8 @@ pub(crate) mod bits;
 pub mod blocks;
 pub mod cast;
 mod cells;
+#[doc(hidden)]
+pub mod changes;
 pub mod charset;
 pub(crate) mod columnar;
 mod columns;

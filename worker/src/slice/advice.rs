@@ -149,6 +149,10 @@ impl FormatAdvisor {
         if self.format.skip_null_records && !look.format.kind.is_json() {
             return None;
         }
+        // Tombstones may be objects too.
+        if self.format.skip_null_records && self.format.change_format.is_some() {
+            return None;
+        }
         let no_data = |format: &FileFormat| format.skip_header + u64::from(format.parse_header);
         if no_data(&look.format) + look.records as u64 <= no_data(&self.format) {
             return None;

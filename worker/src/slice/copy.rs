@@ -5,6 +5,7 @@
 //! different types. [`whole_files`] takes over if a bad row can cause its whole file to be skipped.
 
 mod aliased_fields;
+mod empty_files;
 mod epoch_sample;
 mod epoch_units;
 mod evolution;
@@ -89,6 +90,7 @@ struct Transforms {
     case_sensitive: bool,
     table: TableSchema,
     field_ids: Vec<i32>,
+    empty_file_column: Option<i32>,
     settings: HashMap<String, String>,
     batch_rows: Option<usize>,
     /// Passed to [`Transform::with_foreign_types`].
@@ -257,7 +259,7 @@ impl Input {
         let evolving = self.transforms.as_ref().map(|transforms| Arc::clone(&transforms.evolving));
         let consumer = evolving.iter().fold(consumer, |options, evolving| evolving.read_options(options));
         let contract = Arc::clone(&self.transform.spec().contract);
-        epoch_units::read(self, files, consumer)
+        empty_files::add_rows(self, epoch_units::read(self, files, consumer))
             .map(move |(index, event)| (index, event.map(|event| wider_type::propose(&contract, event))))
             .map(move |(index, event)| match &evolving {
                 Some(evolving) => (index, event.map(|event| evolving.written(index, event))),
@@ -536,11 +538,14 @@ impl SliceRunner {
         let evolving = Arc::new(Evolving::new(source, target, settings)?);
         let table = &evolving.extended(table);
         let positional = source.transform.is_empty() && format.is_positional();
-        let targets = target_columns(table, &target.field_ids)?;
+        let rules = load_rules::LoadRules::from_settings(settings)?;
+        let empty_file_column = empty_files::column_id(table, &rules)?;
+        let mut targets = target_columns(table, &target.field_ids)?;
+        // Under schema evolution, the slice names no columns.
+        targets.retain(|column| Some(column.id) != empty_file_column);
         let (folders, own_fields) =
             self.folders_of(scan, &store, &format, positional.then_some(targets.as_slice())).await;
         let aliases = aliased_fields::names(&self.engine, &source.transform, &format).await?;
-        let rules = load_rules::LoadRules::from_settings(settings)?;
         let on_warning = rules.on_warning.clone();
         let contract = Contract::new(&target.name, table, &target.properties, &evolving.new_columns, rules);
         let transforms = Transforms {
@@ -557,7 +562,8 @@ impl SliceRunner {
             format,
             case_sensitive: scan.case_sensitive,
             table: table.clone(),
-            field_ids: target.field_ids.clone(),
+            field_ids: targets.iter().map(|column| column.id).collect(),
+            empty_file_column,
             settings: settings.clone(),
             batch_rows,
             foreign_types: foreign_types(&schema_of(target)?)?,

@@ -92,7 +92,8 @@ impl Transform {
         compiled.spec.findings.clone_from(&rules.findings);
         compiled.spec.contract = Arc::clone(contract);
         let selection = Arc::make_mut(&mut compiled.spec.selection);
-        selection.has_fixed_columns |= targets.len() < request.table.columns.len();
+        let empty_file_columns = usize::from(contract.rules.empty_file_column.is_some());
+        selection.has_fixed_columns |= targets.len() + empty_file_columns < request.table.columns.len();
         for source in &compiled.sources {
             if let OutputSource::Expression { direct: Some(column), .. } = source {
                 selection.stored_as_decoded.insert(*column);

@@ -13,6 +13,7 @@ mod analyze;
 mod checks;
 mod compile;
 mod defaults;
+mod empty_file;
 mod evaluate;
 mod expand;
 mod input;

@@ -111,8 +111,8 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Finds the mistakes that would otherwise be reported only when a file arrives.
-fn check_options(load: &Load) -> Result<()> {
+/// Finds the mistakes that would otherwise be reported only when a file arrives, or once for each table.
+pub(super) fn check_options(load: &Load) -> Result<()> {
     load.check()?;
     if let Some(mode) = &load.on_error {
         stevedore_sql::parse(&format!("COPY INTO t FROM @s ON_ERROR = {}", literal(mode)))

@@ -34,6 +34,7 @@ use super::report::{Report, print_all};
 use super::scratch::Scratch;
 use super::selection::has_side_file;
 use super::sources::{LocalSources, Sources};
+use super::tables::empty;
 use super::upload::{Ready, Uploads};
 use super::widen::Widening;
 use super::{
@@ -73,6 +74,8 @@ pub(super) struct Work<'a> {
     has_joined: AtomicBool,
     /// The files of a batch of `--watch`. Only these versions are known to be complete.
     settled: &'a [LocalFile],
+    /// The files of one table of `--tables`. They replace [`Load::sources`], which then serves only for messages.
+    export_sources: Option<&'a Sources>,
     /// The job, once it has committed.
     pub(super) committed: OnceLock<v1::Job>,
 }
@@ -111,12 +114,22 @@ impl<'a> Work<'a> {
             has_seen_side_file: AtomicBool::new(load.transaction.is_some() && load.is_listable()),
             has_joined: AtomicBool::new(false),
             settled: &[],
+            export_sources: None,
             committed: OnceLock::new(),
         }
     }
 
     pub(super) fn feeding(self, keyed: Option<&'a Keyed<'a>>) -> Self {
         Self { keyed, ..self }
+    }
+
+    pub(super) fn for_export(self, sources: &'a Sources) -> Self {
+        Self { export_sources: Some(sources), ..self }
+    }
+
+    /// Whether this is one of many tables, whose details would hide the results.
+    fn is_brief(&self) -> bool {
+        self.export_sources.is_some() && !self.load.dry_run
     }
 
     /// A new load with the same settings, for [`Self::run_batch`].
@@ -165,11 +178,7 @@ impl<'a> Work<'a> {
             print_note(&format!("the idempotency key belongs to job {}, which is not run again", job.job_id));
             return self.finish(&job.job_id, &Ready::default(), out).await.map(drop);
         }
-        let arguments = self.load.sources.clone();
-        let current = std::env::current_dir().context(|| "the current directory".to_owned())?;
-        let sources = blocking(move || Sources::parse(&arguments, &current)).await?;
-        let sources =
-            self.unless_interrupted(manifest::expand(self.client, self.scratch, self.load, sources)).await?;
+        let sources = self.sources().await?;
         if let Some(path) = self.load.rejects.clone() {
             let sources = sources.clone();
             blocking(move || rejects_file::check(&path, &sources)).await?;
@@ -179,6 +188,16 @@ impl<'a> Work<'a> {
             _ => None,
         };
         self.attempts(&sources, input.as_ref(), out).await
+    }
+
+    async fn sources(&self) -> Result<Sources> {
+        if let Some(sources) = self.export_sources {
+            return Ok(sources.clone());
+        }
+        let arguments = self.load.sources.clone();
+        let current = std::env::current_dir().context(|| "the current directory".to_owned())?;
+        let sources = blocking(move || Sources::parse(&arguments, &current)).await?;
+        self.unless_interrupted(manifest::expand(self.client, self.scratch, self.load, sources)).await
     }
 
     async fn attempts(
@@ -295,7 +314,10 @@ impl<'a> Work<'a> {
         if plan.may_have_manifest && self.may_have_side_files(files) && self.finds_side_file(files).await {
             return Err(Error::bad_data("one of the files may be a manifest"));
         }
-        plan::print(&plan, ready, self.load.dry_run);
+        self.print_plan(&plan, ready);
+        if self.export_sources.is_some() && empty::lacks_rows(self.client, files, &plan).await {
+            return Err(empty::no_rows_error(&self.load.display_sources()));
+        }
         let create_table = plan.create_table(Layout::OneLine);
         if self.load.dry_run {
             for sql in create_table.into_iter().chain(self.keyed.and_then(Keyed::pending_statement)) {
@@ -317,11 +339,13 @@ impl<'a> Work<'a> {
                 return Err(self.load.missing_table());
             }
             if self.create_table(&sql).await? {
-                print_message(&format!("created table {} ({})", self.load.table, column_list(&plan)));
+                if !self.is_brief() {
+                    print_message(&format!("created table {} ({})", self.load.table, column_list(&plan)));
+                }
                 self.created.store(true, Ordering::Relaxed);
             } else {
                 plan = self.plan(&LoadRequest { new_table: false, ..request.clone() }).await?;
-                plan::print(&plan, ready, false);
+                self.print_plan(&plan, ready);
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
             print_note(&format!(
@@ -361,6 +385,13 @@ impl<'a> Work<'a> {
                 Err(hint.ok().flatten().into_iter().fold(error, Error::hint))
             }
             (ended, _) => ended,
+        }
+    }
+
+    fn print_plan(&self, plan: &Plan, ready: &Ready) {
+        plan::print_notes(plan, ready, self.load.dry_run);
+        if plan.is_detected && !self.is_brief() {
+            print_message(&format!("format: {}", plan.format.shown()));
         }
     }
 
@@ -576,6 +607,7 @@ impl<'a> Work<'a> {
                 .as_ref()
                 .is_some_and(|mode| mode.to_ascii_lowercase().starts_with("abort_")),
             took: self.started.elapsed(),
+            is_brief: self.is_brief(),
         };
         print_all(out, async |out| report.print(self.client, self.options, out).await).await;
         let mut notes = self.client.job_diagnostics(&job).await.notes;

@@ -121,6 +121,7 @@ impl Code {
     pub const LOST_SOURCES: Self = Self::new("lost_sources");
     pub const CHANGE_TABLE: Self = Self::new("change_table");
     pub const STALE_KEYED_TABLE: Self = Self::new("stale_keyed_table");
+    pub const UNAVAILABLE_VALUE: Self = Self::new("unavailable_value");
     pub const SIMILAR_TABLE: Self = Self::new("similar_table");
 
     // Notes of CREATE OR REPLACE and DROP.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::FileFormat;
+use super::{ChangeFormat, FileFormat};
 
 impl FileFormat {
     /// The value of an option as SHOW FILE FORMATS prints it.
@@ -62,6 +62,7 @@ impl FileFormat {
             "SKIP_REPEATED_HEADERS" => self.skip_repeated_headers.to_string(),
             "SKIP_NULL_RECORDS" => self.skip_null_records.to_string(),
             "ERROR_ON_AMBIGUOUS_NUMBER" => self.error_on_ambiguous_number.to_string(),
+            "CHANGE_FORMAT" => self.change_format.map_or("NONE", ChangeFormat::as_str).to_owned(),
             "FIELD_COUNT" => self.field_count.to_string(),
             "DATE_FORMAT" => quoted_or_auto(&self.date_format),
             "TIMESTAMP_FORMAT" => quoted_or_auto(&self.timestamp_format),

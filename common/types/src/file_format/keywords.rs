@@ -220,6 +220,15 @@ keyword_enums! {
         /// An invalid byte sequence becomes U+FFFD.
         Replace = "REPLACE",
     }
+    /// CHANGE_FORMAT: the producer of change files.
+    #[doc(hidden)]
+    ChangeFormat {
+        Debezium = "DEBEZIUM",
+        /// AWS Database Migration Service.
+        Dms = "DMS",
+        /// Google Datastream.
+        Datastream = "DATASTREAM",
+    }
     /// QUOTE_STYLE (unload only).
     QuoteStyle {
         /// Quote only fields that need it.

@@ -4,6 +4,7 @@
 //! decoders can rely on it. An unknown option or value is an error that names the option and lists the allowed values.
 
 mod cell_range;
+mod changes;
 mod check;
 mod display;
 mod keywords;
@@ -15,6 +16,8 @@ mod traits;
 
 pub use cell_range::CellRange;
 pub use display::quoted;
+#[doc(hidden)]
+pub use keywords::ChangeFormat;
 pub use keywords::{
     BinaryFormat, Compression, DateOrder, DecimalSeparator, EmptyFieldAs, EncodingErrorMode, EpochUnit,
     FormatKind, MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle,
@@ -151,6 +154,10 @@ pub struct FileFormat {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub header_pattern: String,
+    /// CHANGE_FORMAT: the envelope that records are unwrapped from.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub change_format: Option<ChangeFormat>,
     /// The canonical names of the options that were set, in the statement's order. The other options have their defaults.
     pub explicit: Vec<String>,
     /// Notes about options of other systems that the statement set and that have no effect. Not stored.
@@ -224,9 +231,13 @@ impl FileFormat {
             field_count,
             error_on_ambiguous_number,
             header_pattern,
+            change_format,
             explicit: _,
             warnings: _,
         } = self;
+        if change_format.is_some() {
+            return 4;
+        }
         // Older members cannot print an option that they do not know, even at its default.
         let is_named = ["SKIP_NULL_RECORDS", "HEADER_PATTERN", "ERROR_ON_AMBIGUOUS_NUMBER"]
             .iter()
@@ -264,6 +275,7 @@ impl FileFormat {
     /// An option of this format that unloading cannot honor. All of them need at least feature level 2.
     pub fn load_only_option(&self) -> Option<&'static str> {
         let options = [
+            ("CHANGE_FORMAT", self.change_format.is_some()),
             ("MEMBER_PATTERN", !self.member_pattern.is_empty()),
             ("RECORD_PATH", !self.record_path.is_empty()),
             ("ROW_TAG", !self.row_tag.is_empty()),
@@ -373,6 +385,7 @@ impl FileFormat {
             field_count: 0,
             error_on_ambiguous_number: false,
             header_pattern: String::new(),
+            change_format: None,
             explicit: Vec::new(),
             warnings: Vec::new(),
         }

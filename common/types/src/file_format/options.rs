@@ -1,8 +1,9 @@
 //! Builds a format from the options of a statement.
 
 use super::{
-    BinaryFormat, CellRange, Compression, DateOrder, DecimalSeparator, EmptyFieldAs, EncodingErrorMode,
-    EpochUnit, FileFormat, FormatKind, MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle, snowflake,
+    BinaryFormat, CellRange, ChangeFormat, Compression, DateOrder, DecimalSeparator, EmptyFieldAs,
+    EncodingErrorMode, EpochUnit, FileFormat, FormatKind, MissingFieldAs, NullFieldAs, OptionValue,
+    QuoteStyle, snowflake,
 };
 use crate::datetime_pattern::DateTimePattern;
 use crate::error::{Error, Result};
@@ -44,6 +45,7 @@ impl FileFormat {
         }
         let locates_header = !format.header_prefix.is_empty() || !format.header_pattern.is_empty();
         format.parse_header |= locates_header && !format.is_explicit("PARSE_HEADER");
+        format.apply_change_format()?;
         format.check()?;
         Ok(format)
     }
@@ -166,6 +168,9 @@ impl FileFormat {
             "SKIP_REPEATED_HEADERS" => self.skip_repeated_headers = value.as_bool(option)?,
             "SKIP_NULL_RECORDS" => self.skip_null_records = value.as_bool(option)?,
             "ERROR_ON_AMBIGUOUS_NUMBER" => self.error_on_ambiguous_number = value.as_bool(option)?,
+            "CHANGE_FORMAT" => {
+                self.change_format = Some(ChangeFormat::parse(option, value.as_text(option)?)?)
+            }
             "FIELD_COUNT" => self.field_count = field_count(value)?,
             "DATE_FORMAT" => self.date_format = datetime_format(option, value)?,
             "TIMESTAMP_FORMAT" => self.timestamp_format = datetime_format(option, value)?,

@@ -106,6 +106,16 @@ fn null_records_and_field_counts_need_level_3() {
 }
 
 #[test]
+fn change_formats_need_level_4() {
+    for (kind, producer) in [("NDJSON", "debezium"), ("CSV", "DMS"), ("AVRO", "DATASTREAM")] {
+        let format =
+            FileFormat::from_options(&options(&[("TYPE", kind), ("CHANGE_FORMAT", producer)])).unwrap();
+        assert_eq!(format.level(), 4);
+        assert_eq!(format.load_only_option(), Some("CHANGE_FORMAT"));
+    }
+}
+
+#[test]
 fn extensions_stand_for_formats() {
     let cases =
         [("a/b.CSV.gz", Some(FormatKind::Csv)), ("x.y.pq", Some(FormatKind::Parquet)), ("a.csv/b", None)];

@@ -92,7 +92,8 @@ const CSV: FormatTraits = FormatTraits {
         "MEMBER_PATTERN",
         "OUTPUT_HEADER",
         "ESCAPE_FORMULAS",
-        "QUOTE_STYLE"
+        "QUOTE_STYLE",
+        "CHANGE_FORMAT"
     ],
 };
 const TSV: FormatTraits = FormatTraits {
@@ -131,6 +132,7 @@ const NDJSON: FormatTraits = FormatTraits {
         "ERROR_ON_UNKNOWN_FIELD",
         "RECORD_PATH",
         "SKIP_NULL_RECORDS",
+        "CHANGE_FORMAT",
         "ENCODING",
         "ENCODING_ERROR_MODE",
         "MEMBER_PATTERN"
@@ -185,7 +187,7 @@ const PARQUET: FormatTraits = FormatTraits {
     parts: Parts::Indexed,
     is_unloaded: true,
     level: 0,
-    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF", "USE_LOGIC_TYPE", "EPOCH_UNIT"],
+    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF", "USE_LOGIC_TYPE", "EPOCH_UNIT", "CHANGE_FORMAT"],
 };
 const ORC: FormatTraits = FormatTraits {
     extensions: &["orc"],

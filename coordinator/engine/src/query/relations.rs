@@ -182,6 +182,7 @@ impl Engine {
             started_on_ms: 0,
             tell_progress: true,
             keyed: None,
+            unchanged_value: String::new(),
         })
     }
 }

@@ -10,10 +10,12 @@ use stevedore_tables::committer::Following;
 use stevedore_tables::context::Context;
 use stevedore_tables::new_table::NewTablePlan;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::JobId;
 
 use super::field_ids::with_current_ids;
 use super::refresher::rules_of;
+use super::resync::Resync;
 use crate::refresh::build_job;
 
 pub struct BuildRequest {
@@ -32,18 +34,29 @@ impl BuildRequest {
     pub fn start(self, context: &Context) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let mut written = vec![self.table.metadata_location.clone()];
-            let proposal = match self.plan(context, &mut written).await {
+            let job = self.job;
+            let mut notes = Vec::new();
+            let proposal = match self.plan(context, &mut written, &mut notes).await {
                 Ok(command) => context.replica.submit(command).await,
                 Err(error) => Proposal::NotApplied(Err(error)),
             };
             if let Proposal::NotApplied(Err(_)) = proposal {
                 context.committer.discard_files(&written).await;
             }
-            proposal.into_result().map(drop)
+            proposal.into_result()?;
+            if !notes.is_empty() {
+                context.replica.propose(Command::add_notes(job, notes)).await?;
+            }
+            Ok(())
         })
     }
 
-    async fn plan(self, context: &Context, written: &mut Vec<String>) -> Result<Command> {
+    async fn plan(
+        self,
+        context: &Context,
+        written: &mut Vec<String>,
+        notes: &mut Vec<Note>,
+    ) -> Result<Command> {
         let Self { job, table, mut build, statement, asked_by } = self;
         let committer = &context.committer;
         let changes = keyed::record(&*context.replica.local(), build.definition.change_table)?;
@@ -71,7 +84,14 @@ impl BuildRequest {
             if_not_exists: table.if_not_exists,
             or_replace: table.or_replace,
         };
-        let rules = rules_of(&build.definition);
+        let mut rules = rules_of(&build.definition);
+        if let Some(resync) =
+            Resync::open(context, &build.definition, &changes, &build.options.warehouse).await?
+        {
+            let is_void = resync.void_condition(build.offset).await?;
+            rules.delete_also_when(&is_void);
+            notes.extend(resync.late_change_note(&is_void, None).await?);
+        }
         let spec = build_job(context, job, rules, &changes, plan, build.options.warehouse.clone()).await?;
         Ok(Command::Keyed(KeyedCommand::Build {
             job,

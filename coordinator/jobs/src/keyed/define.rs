@@ -30,6 +30,7 @@ pub async fn bind(
     settings: BTreeMap<String, String>,
     worker: &dyn RunOnWorker,
 ) -> Result<(KeyedDefinition, CreateTable)> {
+    check_clauses(context, create)?;
     check_change_table(&*context.replica.local(), changes)?;
     let metadata = context.committer.load(&changes.metadata_location).await?;
     let schema = constraints::effective_schema(&metadata)?;
@@ -50,6 +51,8 @@ pub async fn bind(
         sequence: field_ids(&schema, "SEQUENCE BY", &create.sequence)?,
         delete_when: create.delete_when.as_ref().map(condition).transpose()?,
         with_ties: create.with_ties,
+        resync_by: field_ids(&schema, "RESYNC BY", &create.resync_by)?.pop(),
+        unchanged_value: create.unchanged_value.clone(),
         partition: layout,
         settings,
     };
@@ -67,6 +70,20 @@ pub async fn bind(
         compile(condition, columns.clone(), worker).await?;
     }
     Ok((definition, CreateTable { columns, ..create.table.clone() }))
+}
+
+fn check_clauses(context: &Context, create: &CreateKeyed) -> Result<()> {
+    if create.resync_by.is_some() {
+        context.replica.require_level(4, "RESYNC BY")?;
+    }
+    if create.unchanged_value.is_some() {
+        context.replica.require_level(4, "UNCHANGED VALUE")?;
+        if create.with_ties {
+            return Err(Error::invalid("UNCHANGED VALUE cannot be combined with WITH TIES")
+                .hint("omit one: under WITH TIES, a row has no earlier version"));
+        }
+    }
+    Ok(())
 }
 
 fn check_change_table(view: &dyn ReadView, table: &Table) -> Result<()> {
@@ -152,6 +169,8 @@ pub async fn clauses(
         list("SEQUENCE BY", &definition.sequence),
         definition.with_ties.then(|| "WITH TIES".to_owned()),
         definition.delete_when.as_ref().map(|condition| format!("DELETE WHEN {}", condition.text)),
+        list("RESYNC BY", definition.resync_by.as_slice()),
+        definition.unchanged_value.as_ref().map(|text| format!("UNCHANGED VALUE {}", quote::literal(text))),
         max_delay_ms.map(|ms| format!("MAX_DELAY = {}", duration_text(ms))),
         change_retention_ms.map(|ms| format!("CHANGE_RETENTION = {}", duration_text(ms))),
         error_integration.as_ref().map(|name| format!("ERROR_INTEGRATION = {}", identifier(name))),

@@ -19,6 +19,10 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::refresher::refresh_automatically;
+use super::resync::is_postponed;
+
+const POSTPONEMENT: Duration = Duration::from_secs(3);
 const MIN_RETRY: Duration = Duration::from_secs(1);
 const RETRIES: Backoff = Backoff::new(MIN_RETRY, Duration::from_secs(300));
 
@@ -100,7 +104,11 @@ impl Driver {
             let context = context.clone();
             self.running.insert(table);
             self.tasks.spawn(async move {
-                if let Err(error) = super::refresh(&context, table, false).await {
+                if let Err(error) = refresh_automatically(&context, table).await {
+                    if is_postponed(&error) {
+                        context.replica.timer().sleep(POSTPONEMENT).await;
+                        return table;
+                    }
                     let name = keyed::full_name(&*context.replica.local(), table).unwrap_or_default();
                     tracing::warn!(table = name, %error, "a keyed table was not refreshed");
                     // The failure may not have been recorded.

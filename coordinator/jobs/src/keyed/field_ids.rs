@@ -32,7 +32,14 @@ pub(super) fn with_known_ids(
 fn renumbered(definition: &KeyedDefinition, new_id: impl Fn(i32) -> i32) -> KeyedDefinition {
     let mut new = definition.clone();
     let tested = new.delete_when.iter_mut().flat_map(|condition| &mut condition.fields);
-    for id in new.key.iter_mut().chain(&mut new.sequence).chain(&mut new.partition).chain(tested) {
+    for id in new
+        .key
+        .iter_mut()
+        .chain(&mut new.sequence)
+        .chain(&mut new.partition)
+        .chain(tested)
+        .chain(&mut new.resync_by)
+    {
         *id = new_id(*id);
     }
     new

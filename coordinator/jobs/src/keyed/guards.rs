@@ -10,6 +10,7 @@ use stevedore_state::keyed::{self, KeyedDefinition, KeyedOptions};
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::constraints::effective_schema;
 use stevedore_tables::committer::{ExternalPlan, PendingCommit};
+use stevedore_types::file_format::{ChangeFormat, FileFormat};
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::evolution::extends_to;
@@ -42,7 +43,51 @@ pub(super) fn check_columns(definition: &KeyedDefinition, changes: &TableSchema)
             .filter_map(|id| by_id(changes, *id))
             .try_for_each(|column| check_comparable(role, column))?;
     }
-    Ok(())
+    resync_columns(definition, changes).map(drop)
+}
+
+/// The RESYNC BY column, and the sequence column that it is compared with.
+pub(super) fn resync_columns<'a>(
+    definition: &KeyedDefinition,
+    changes: &'a TableSchema,
+) -> Result<Option<[&'a Column; 2]>> {
+    let Some(resync) = definition.resync_by.and_then(|id| by_id(changes, id)) else { return Ok(None) };
+    let Some(sequence) = definition.sequence.first().and_then(|id| by_id(changes, *id)) else {
+        return Err(
+            Error::invalid("RESYNC BY needs SEQUENCE BY").hint("name the column that orders the changes")
+        );
+    };
+    let is_exact_number = |ty: &SqlType| ty.is_integer() || matches!(ty, SqlType::Decimal(..));
+    let are_comparable = match &sequence.ty {
+        SqlType::String | SqlType::Date | SqlType::Timestamp => resync.ty == sequence.ty,
+        other => is_exact_number(other) && is_exact_number(&resync.ty),
+    };
+    if !are_comparable {
+        let message = format!(
+            "the RESYNC BY column '{}' ({}) cannot be compared with the sequence column '{}' ({})",
+            resync.name, resync.ty, sequence.name, sequence.ty
+        );
+        return Err(Error::invalid(message)
+            .about(&resync.name)
+            .hint("give both the same type: an integer, DECIMAL, VARCHAR, DATE or TIMESTAMP"));
+    }
+    Ok(Some([resync, sequence]))
+}
+
+/// Refuses a load whose placeholders would overwrite the values of a keyed table.
+pub fn check_placeholders(view: &dyn ReadView, table: TableId, format: &FileFormat) -> Result<()> {
+    const PLACEHOLDER: &str = "__debezium_unavailable_value";
+    if format.change_format != Some(ChangeFormat::Debezium) {
+        return Ok(());
+    }
+    let followers = keyed::keyed_tables_of(view, table)?;
+    if followers.iter().all(|keyed| keyed.definition.unchanged_value.as_deref() == Some(PLACEHOLDER)) {
+        return Ok(());
+    }
+    let hint =
+        format!("add UNCHANGED VALUE '{PLACEHOLDER}' to it with CREATE OR REPLACE TABLE … FROM CHANGES");
+    Err(Error::invalid("Debezium's placeholder for unchanged values could overwrite values in a keyed table")
+        .hint(hint))
 }
 
 fn check_comparable(role: &str, Column { name, ty, nullable, .. }: &Column) -> Result<()> {

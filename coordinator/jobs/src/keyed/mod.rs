@@ -14,6 +14,7 @@ mod external;
 mod field_ids;
 pub mod guards;
 mod refresher;
+mod resync;
 pub mod retention;
 pub mod type_change;
 

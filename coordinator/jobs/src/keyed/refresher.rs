@@ -14,6 +14,7 @@ use stevedore_tables::committer::seals::Seals;
 use stevedore_tables::context::Context;
 use stevedore_tables::external::{ExternalTable, LastRefresh};
 use stevedore_tables::locks;
+use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -22,23 +23,46 @@ use super::columns::FollowColumns;
 use super::external;
 use super::field_ids::with_current_ids;
 use super::guards::{check_columns, check_owner};
+use super::resync::{FloorEffect, Resync, UnloadedFiles, is_postponed};
 use crate::refresh::{self, Differences, KeyRules};
 
 /// Of a refresh that loses races, to a compaction for example.
 const MAX_RUNS: u32 = 5;
 
+#[derive(Clone, Copy)]
+struct Request {
+    is_full: bool,
+    is_automatic: bool,
+}
+
 /// Applies all changes that were committed before the call. `is_full` rebuilds the table.
-pub fn refresh(context: &Context, table: TableId, mut is_full: bool) -> BoxFuture<'_, Result<RowCounts>> {
+pub fn refresh(context: &Context, table: TableId, is_full: bool) -> BoxFuture<'_, Result<RowCounts>> {
+    run_with_retries(context, table, Request { is_full, is_automatic: false })
+}
+
+/// Like [`refresh`], but can be [postponed](is_postponed).
+pub(super) fn refresh_automatically(context: &Context, table: TableId) -> BoxFuture<'_, Result<RowCounts>> {
+    run_with_retries(context, table, Request { is_full: false, is_automatic: true })
+}
+
+fn run_with_retries(
+    context: &Context,
+    table: TableId,
+    mut request: Request,
+) -> BoxFuture<'_, Result<RowCounts>> {
     Box::pin(async move {
         let _lock = locks::to_change_rows(context, table).await;
         let is_own = !keyed::record(&*context.replica.local(), table)?.is_external();
         let mut runs = 1;
         let error = loop {
-            match panic_as_error(run(context, table, is_full)).await {
+            match panic_as_error(run(context, table, request)).await {
                 Ok(rows) => return Ok(rows),
+                Err(error) if is_postponed(&error) => return Err(error),
                 Err(error) if error.is_lost_race() && runs < MAX_RUNS => runs += 1,
                 // A rebuild needs neither the table's files nor those that the change table has given up.
-                Err(error) if error.kind() == ErrorKind::NotFound && is_own && !is_full => is_full = true,
+                Err(error) if error.kind() == ErrorKind::NotFound && is_own && !request.is_full => {
+                    request.is_full = true
+                }
                 Err(error) => break error,
             }
         };
@@ -68,11 +92,13 @@ pub fn verify(context: &Context, table: TableId, group: WorkerGroup) -> BoxFutur
             ))
             .hint(format!("ALTER TABLE {} REFRESH", tables.sql_name)));
         }
-        tables.for_planning(group).verify(context, tables.offset).await
+        let rules =
+            rules_at(context, &tables.keyed.definition, &tables.changes, tables.offset, &group).await?;
+        tables.for_planning(rules, group).verify(context, tables.offset).await
     })
 }
 
-async fn run(context: &Context, table: TableId, is_full: bool) -> Result<RowCounts> {
+async fn run(context: &Context, table: TableId, request: Request) -> Result<RowCounts> {
     let replica = &context.replica;
     // Its caller may be gone, and it may lack the latest changes.
     let running = keyed::status(&*replica.read().await?, table)?.running;
@@ -80,7 +106,7 @@ async fn run(context: &Context, table: TableId, is_full: bool) -> Result<RowCoun
         wait(context, job).await?;
     }
     let job = JobId::generate();
-    let Some(spec) = plan(context, table, job, is_full).await? else {
+    let Some((spec, note)) = plan(context, table, job, request).await? else {
         let status = keyed::status(&*replica.local(), table)?;
         if status.pending_since_ms.is_some() || status.failure.is_some() {
             replica.propose(Command::Keyed(KeyedCommand::Unchanged { table })).await?;
@@ -88,6 +114,9 @@ async fn run(context: &Context, table: TableId, is_full: bool) -> Result<RowCoun
         return Ok(RowCounts::default());
     };
     replica.propose(Command::CreateJob { job, spec }).await?;
+    if let Some(note) = note {
+        replica.propose(Command::add_notes(job, vec![note])).await?;
+    }
     let job = wait(context, job).await?;
     if job.phase.is_committed() {
         return Ok(RowCounts::of(&job));
@@ -101,11 +130,16 @@ async fn wait(context: &Context, job: JobId) -> Result<Job> {
 }
 
 /// Returns `None` if there are no rows to apply.
-async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> Result<Option<JobSpec>> {
+async fn plan(
+    context: &Context,
+    table: TableId,
+    job: JobId,
+    request: Request,
+) -> Result<Option<(JobSpec, Option<Note>)>> {
     let replica = &context.replica;
     let before = Tables::load(context, table).await?;
     // Fails before any column is changed.
-    before.needs_rebuild(is_full)?;
+    before.needs_rebuild(request.is_full)?;
     let keyed = &before.keyed;
     let asked_by =
         check_owner(replica.local(), keyed.owner(&*replica.local())?, before.changes.id, &keyed.options)?;
@@ -115,7 +149,7 @@ async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> R
     FollowColumns { context, keyed, changes: &changes }.run(before.external.as_ref()).await?;
 
     let tables = Tables { changes: before.changes, ..Tables::load(context, table).await? };
-    let is_full = tables.needs_rebuild(is_full)?;
+    let is_full = tables.needs_rebuild(request.is_full)?;
     let (stream, from, to) = (keyed.stream, tables.offset, tables.changes.snapshot_id);
     if from.is_some() && from != before.offset {
         return Err(Error::conflict("another refresh has committed").retryable(true));
@@ -124,15 +158,58 @@ async fn plan(context: &Context, table: TableId, job: JobId, is_full: bool) -> R
     if from == to && is_current {
         return Ok(None);
     }
-    let since = from.filter(|_| !is_full).map(|from| (stream, from));
-    let spec = tables.for_planning(keyed.options.warehouse.clone()).refresh_job(context, job, since).await?;
+    let mut since = from.filter(|_| !is_full).map(|from| (stream, from));
+    let group = &keyed.options.warehouse;
+    let mut rules = rules_of(&keyed.definition);
+    let mut note = None;
+    if let Some(resync) = Resync::open(context, &keyed.definition, &tables.changes, group).await? {
+        let is_void = resync.void_condition(to).await?;
+        rules.delete_also_when(&is_void);
+        if let Some((_, applied)) = since.filter(|(_, applied)| changes.snapshot_by_id(*applied).is_some()) {
+            let effect = resync.effect_on(applied, &is_void).await?;
+            if effect == FloorEffect::Voids {
+                before.unloaded_files.check(request.is_automatic, &tables.sql_name)?;
+            }
+            if effect != FloorEffect::Nothing {
+                since = None;
+            }
+        } else {
+            since = None;
+        }
+        note = resync.late_change_note(&is_void, since.map(|(_, applied)| applied)).await?;
+    }
+    let spec = tables.for_planning(rules, group.clone()).refresh_job(context, job, since).await?;
     let statement = format!("ALTER TABLE {} REFRESH{}", tables.sql_name, if is_full { " FULL" } else { "" });
-    Ok(Some(JobSpec { statement, consumes: vec![StreamMove { stream, from, to }], asked_by, ..spec }))
+    Ok(Some((JobSpec { statement, consumes: vec![StreamMove { stream, from, to }], asked_by, ..spec }, note)))
 }
 
+/// The rules for one snapshot of the change table.
+async fn rules_at(
+    context: &Context,
+    definition: &KeyedDefinition,
+    changes: &Table,
+    snapshot: Option<i64>,
+    group: &WorkerGroup,
+) -> Result<KeyRules> {
+    let mut rules = rules_of(definition);
+    if let Some(resync) = Resync::open(context, definition, changes, group).await? {
+        rules.delete_also_when(&resync.void_condition(snapshot).await?);
+    }
+    Ok(rules)
+}
+
+/// Without RESYNC BY.
 pub(super) fn rules_of(definition: &KeyedDefinition) -> KeyRules {
-    let KeyedDefinition { key, sequence, delete_when, with_ties, settings, .. } = definition.clone();
-    KeyRules { keys: key, sequence, delete_when: delete_when.map(|when| when.sql), with_ties, settings }
+    let KeyedDefinition { key, sequence, delete_when, with_ties, unchanged_value, settings, .. } =
+        definition.clone();
+    KeyRules {
+        keys: key,
+        sequence,
+        delete_when: delete_when.map(|when| when.sql),
+        with_ties,
+        unchanged_value,
+        settings,
+    }
 }
 
 /// A keyed table and its change table at one moment.
@@ -142,6 +219,7 @@ struct Tables {
     external: Option<ExternalTable>,
     changes: Table,
     offset: Option<i64>,
+    unloaded_files: UnloadedFiles,
     name: String,
     sql_name: String,
 }
@@ -185,11 +263,20 @@ impl Tables {
             );
             return Err(Error::conflict(format!("the change table of '{name}' was dropped")).hint(hint));
         }
-        Ok(Self { offset: keyed.offset(view)?, keyed, target, external: None, changes, name, sql_name })
+        let unloaded_files = UnloadedFiles::find(view, &keyed, &changes)?;
+        Ok(Self {
+            offset: keyed.offset(view)?,
+            unloaded_files,
+            keyed,
+            target,
+            external: None,
+            changes,
+            name,
+            sql_name,
+        })
     }
 
-    fn for_planning(&self, group: WorkerGroup) -> refresh::KeyedTable<'_> {
-        let rules = rules_of(&self.keyed.definition);
+    fn for_planning(&self, rules: KeyRules, group: WorkerGroup) -> refresh::KeyedTable<'_> {
         refresh::KeyedTable {
             rules,
             changes: &self.changes,

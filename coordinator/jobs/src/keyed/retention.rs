@@ -31,6 +31,7 @@ use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::refresher::rules_of;
+use super::resync::Resync;
 use crate::refresh::drop_beaten_job;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -179,7 +180,12 @@ impl Pruner {
         let seals = Seals::load(&context.committer, &table).await?;
         seals.check_definition(&keyed.definition)?;
         let Some(seal) = seals.current.filter(|seal| !seal.is_pruned) else { return Ok(None) };
-        let sealed = format!("\"__target_updated\" <= {}", seal.through.sequence_number);
+        let mut sealed = format!("\"__target_updated\" <= {}", seal.through.sequence_number);
+        if let Some(resync) =
+            Resync::open(context, &keyed.definition, &table, &keyed.options.warehouse).await?
+        {
+            sealed = resync.without_floor_rows(sealed).await?;
+        }
         let rules = rules_of(&keyed.definition);
         let spec =
             drop_beaten_job(context, job, rules, &table, &name, keyed.options.warehouse, sealed).await?;

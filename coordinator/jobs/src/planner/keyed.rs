@@ -16,6 +16,9 @@ pub struct KeyedPlan {
     pub(crate) sequence: Vec<i32>,
     pub(crate) delete_when: Option<String>,
     pub(crate) with_ties: bool,
+    /// Feature level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unchanged_value: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +31,12 @@ pub enum KeyedMode {
 }
 
 impl KeyedPlan {
-    pub(crate) fn message(&self) -> v1::KeyedWork {
+    pub(crate) fn add_to(&self, query: &mut v1::QuerySpec) {
+        query.keyed = Some(self.message());
+        query.unchanged_value = self.unchanged_value.clone().unwrap_or_default();
+    }
+
+    fn message(&self) -> v1::KeyedWork {
         let (mode, filter) = match &self.mode {
             KeyedMode::Apply => (v1::KeyedMode::Apply, ""),
             KeyedMode::Rebuild => (v1::KeyedMode::Rebuild, ""),

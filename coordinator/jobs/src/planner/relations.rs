@@ -42,6 +42,7 @@ pub(crate) async fn query_source(
         started_on_ms: plan.started_on_ms,
         tell_progress: false,
         keyed: None,
+        unchanged_value: String::new(),
     })
 }
 

@@ -30,6 +30,7 @@ use stevedore_types::{Error, Result, statement_start};
 use super::copy::record_of;
 use super::copy_files::{copy_source, format_json};
 use super::evolution::scope;
+use super::keyed::KeyedMode;
 use super::plan::{ColumnRewritePlan, JobPlan, UnloadPlan};
 use super::relations::query_source;
 use super::removal_slices;
@@ -95,7 +96,7 @@ async fn slice_of_plan(
         return table_slice(view, context, attempt, plan, target, v1::slice_spec::Source::Mutation(source));
     }
     let target = target(view, context, id, job, plan).await?;
-    let keyed = if let JobPlan::Keyed(_, keyed) = plan { Some(keyed.message()) } else { None };
+    let keyed = if let JobPlan::Keyed(_, keyed) = plan { Some(keyed) } else { None };
     let (source, traceparent) = match plan {
         JobPlan::Copy(plan) => {
             let mut copy = copy_source(view, context.stores, attempt.slice, plan)?;
@@ -116,12 +117,14 @@ async fn slice_of_plan(
             let mut query = query_source(view, context.stores, &plan.query).await?;
             // Only streams need the lineage, and a rebuild is faster without it.
             if let Some(table) = job.table
-                && keyed.as_ref().is_some_and(|work| work.mode() == v1::KeyedMode::Rebuild)
+                && keyed.is_some_and(|keyed| keyed.mode == KeyedMode::Rebuild)
                 && !streams_on(view, table)?.is_empty()
             {
                 query.settings.insert(row_lineage::KEEP_SETTING.to_owned(), String::new());
             }
-            query.keyed = keyed;
+            if let Some(keyed) = keyed {
+                keyed.add_to(&mut query);
+            }
             let part = attempt.slice.slice.0;
             let share = match &plan.insertions {
                 Some(insertions) if part >= plan.parts => {

@@ -106,7 +106,7 @@ impl<'a, S: Source> Detector<'a, S> {
     /// # Errors
     /// Invalid options; a file that is not a table, or that differs from the others.
     pub async fn format(&self) -> Result<Detected> {
-        let asked = self.requested_format().await?;
+        let asked = self.requested_format().await?.map(with_implied_header);
         let Examined { mut format, first, checked, header } = self.examine(asked.as_ref()).await?;
         if !format.kind.is_text() {
             let (sample, guesses, notes) = Default::default();
@@ -430,6 +430,10 @@ impl<'a, S: Source> Detector<'a, S> {
         }
         Ok(files)
     }
+}
+
+fn with_implied_header(asked: FormatOptions) -> FormatOptions {
+    if asked.has_option("CHANGE_FORMAT") { asked.or("PARSE_HEADER", "true") } else { asked }
 }
 
 /// Whether the table has two text columns for a log's `[time zone]`.

@@ -91,6 +91,9 @@ impl KeyedCommand {
     }
 
     pub(crate) fn is_new_in_level_4(&self) -> bool {
+        if let Self::Create { definition, .. } = self {
+            return definition.is_new_in_level_4();
+        }
         matches!(self, Self::Build { .. } | Self::SetBaseFolder { .. })
     }
 

@@ -58,6 +58,12 @@ pub struct KeyedDefinition {
     pub sequence: Vec<i32>,
     pub delete_when: Option<DeleteWhen>,
     pub with_ties: bool,
+    /// A change whose first sequence column is below the greatest value of this field counts as a delete. Feature level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resync_by: Option<i32>,
+    /// The placeholder that stands for the value of an earlier change. Feature level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unchanged_value: Option<String>,
     /// The fields that the keyed table is partitioned or clustered by.
     pub partition: Vec<i32>,
     /// The settings of the session that created the table, such as the time zone.
@@ -91,10 +97,20 @@ impl KeyedOptions {
 }
 
 impl KeyedDefinition {
+    fn is_new_in_level_4(&self) -> bool {
+        self.resync_by.is_some() || self.unchanged_value.is_some()
+    }
+
     /// The fields that the change table must keep.
     pub fn fields(&self) -> impl Iterator<Item = i32> {
         let tested = self.delete_when.iter().flat_map(|condition| &condition.fields);
-        self.key.iter().chain(&self.sequence).chain(tested).chain(&self.partition).copied()
+        self.key
+            .iter()
+            .chain(&self.sequence)
+            .chain(tested)
+            .chain(&self.resync_by)
+            .chain(&self.partition)
+            .copied()
     }
 }
 

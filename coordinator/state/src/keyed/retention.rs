@@ -17,6 +17,10 @@ pub struct Ranking {
     with_ties: bool,
     /// Breaks ties between rows whose sources are equal or unknown.
     delete_when: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    resync_by: Option<i32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unchanged_value: Option<String>,
 }
 
 impl Ranking {
@@ -26,12 +30,14 @@ impl Ranking {
             sequence: definition.sequence.clone(),
             with_ties: definition.with_ties,
             delete_when: definition.delete_when.as_ref().map(|condition| condition.sql.clone()),
+            resync_by: definition.resync_by,
+            unchanged_value: definition.unchanged_value.clone(),
         }
     }
 
-    /// The ids of the key and sequence columns.
+    /// The ids of the key, sequence and RESYNC BY columns.
     pub fn fields(&self) -> impl Iterator<Item = i32> {
-        self.key.iter().chain(&self.sequence).copied()
+        self.key.iter().chain(&self.sequence).chain(&self.resync_by).copied()
     }
 }
 
@@ -40,11 +46,16 @@ pub fn retention_conflict(view: &dyn ReadView, change_table: TableId) -> Result<
     let all = keyed_tables_of(view, change_table)?;
     let conflicts = all.iter().any(|keyed| keyed.options.change_retention_ms.is_some())
         && all.windows(2).any(|pair| Ranking::of(&pair[0].definition) != Ranking::of(&pair[1].definition));
+    // Errors are stored, so the text for feature level 3 must not change.
+    let clauses = if all.iter().any(|keyed| keyed.definition.is_new_in_level_4()) {
+        "ON, SEQUENCE BY, WITH TIES, DELETE WHEN, RESYNC BY and UNCHANGED VALUE"
+    } else {
+        "ON, SEQUENCE BY, WITH TIES and DELETE WHEN"
+    };
     Ok(conflicts.then(|| {
-        Error::invalid(
-            "with CHANGE_RETENTION, all keyed tables of a change table need the same ON, SEQUENCE BY, WITH TIES \
-             and DELETE WHEN",
-        )
+        Error::invalid(format!(
+            "with CHANGE_RETENTION, all keyed tables of a change table need the same {clauses}"
+        ))
         .hint("load the files into a second change table, or do not set CHANGE_RETENTION")
     }))
 }

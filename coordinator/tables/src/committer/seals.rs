@@ -88,8 +88,8 @@ impl Seals {
             return Ok(());
         }
         Err(Error::invalid(
-            "the change table may lack rows: CHANGE_RETENTION has sealed it for another ON, SEQUENCE BY, WITH TIES \
-             or DELETE WHEN",
+            "the change table may lack rows: CHANGE_RETENTION has sealed it for another ON, SEQUENCE BY, WITH TIES, \
+             DELETE WHEN, RESYNC BY or UNCHANGED VALUE",
         )
         .hint("load the files into a new change table, or copy the remaining rows into one"))
     }
@@ -146,6 +146,8 @@ mod tests {
             sequence: Vec::new(),
             delete_when: None,
             with_ties: false,
+            resync_by: None,
+            unchanged_value: None,
             partition: Vec::new(),
             settings: [].into(),
         };

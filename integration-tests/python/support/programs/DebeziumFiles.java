@@ -4,11 +4,13 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Properties;
 import java.util.UUID;
 
-/** Runs Debezium's engine, and writes each batch of events as JSON lines. Arguments: a properties file and a directory. */
+/** Runs Debezium's engine, and writes JSON lines to a directory per table. Arguments: a properties file and the root directory. */
 public class DebeziumFiles {
     public static void main(String[] arguments) throws IOException {
         var properties = new Properties();
@@ -20,7 +22,13 @@ public class DebeziumFiles {
                     System.exit(1);
                 })
                 .notifying((events, committer) -> {
-                    write(Path.of(arguments[1]), events.stream().map(event -> String.valueOf(event.value())).toList());
+                    var tables = new HashMap<String, List<String>>();
+                    for (var event : events) {
+                        var topic = event.destination();
+                        var table = topic.substring(topic.lastIndexOf('.') + 1);
+                        tables.computeIfAbsent(table, name -> new ArrayList<>()).add(String.valueOf(event.value()));
+                    }
+                    tables.forEach((table, lines) -> write(Path.of(arguments[1], table), lines));
                     for (var event : events) {
                         committer.markProcessed(event);
                     }
@@ -32,10 +40,8 @@ public class DebeziumFiles {
 
     /** The names are random, so only the events themselves define an order. */
     private static void write(Path directory, List<String> lines) {
-        if (lines.isEmpty()) {
-            return;
-        }
         try {
+            Files.createDirectories(directory);
             Files.move(Files.write(directory.resolve(".batch"), lines), directory.resolve(UUID.randomUUID() + ".json"));
         } catch (IOException error) {
             throw new UncheckedIOException(error);

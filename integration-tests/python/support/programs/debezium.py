@@ -5,7 +5,7 @@ import os
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from stevedore_server import free_port
@@ -37,13 +37,27 @@ def postgres() -> Iterator[int]:
             control("stop", "--mode=immediate")
 
 
+def psql_command(port: int) -> list[str]:
+    return [program("psql"), "-XqAt", "--set=ON_ERROR_STOP=1", f"postgresql://postgres@127.0.0.1:{port}/postgres"]
+
+
 def psql(port: int, script: str) -> str:
-    command = [program("psql"), "-XqAt", "--set=ON_ERROR_STOP=1", f"postgresql://postgres@127.0.0.1:{port}/postgres"]
+    command = psql_command(port)
     return subprocess.run(command, input=script, stdout=subprocess.PIPE, text=True, check=True, timeout=120).stdout
 
 
 @contextlib.contextmanager
-def debezium(port: int, home: Path, output: Path) -> Iterator[subprocess.Popen[bytes]]:
+def open_transaction(port: int, script: str) -> Iterator[Callable[[], object]]:
+    """Runs the script in a transaction, and yields a function that commits it."""
+    with subprocess.Popen(psql_command(port), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as session:
+        assert session.stdin and session.stdout
+        print(f"BEGIN; {script} SELECT 'done';", file=session.stdin, flush=True)
+        assert session.stdout.readline() == "done\n"
+        yield lambda: session.communicate("COMMIT;\n", timeout=120)
+
+
+@contextlib.contextmanager
+def debezium(port: int, home: Path, output: Path, overrides: dict[str, str]) -> Iterator[subprocess.Popen[bytes]]:
     """Runs `DebeziumFiles.java`, and kills it at the end. The next run continues from the offsets in `home`."""
     settings = {
         "name": "files",
@@ -57,8 +71,7 @@ def debezium(port: int, home: Path, output: Path) -> Iterator[subprocess.Popen[b
         "offset.storage.file.filename": home / "offsets",
         "offset.flush.interval.ms": 0,
         "max.batch.size": 100,
-        "converter.schemas.enable": "false",
-        "decimal.handling.mode": "string",
+        **overrides,
     }
     properties = home / "debezium.properties"
     properties.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))

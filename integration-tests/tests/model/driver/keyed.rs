@@ -61,7 +61,7 @@ impl Driver {
             self.site.run(&format!("DROP TABLE {}", other.table)).await;
         }
         self.site.run(&format!("ALTER TABLE {} SET CHANGE_RETENTION = 1 MINUTE", keying.table)).await;
-        let needed = self.oracle.borrow().latest_changes(keying).len();
+        let needed = self.oracle.borrow().retained_changes(keying).len();
         let is_pruned = async || self.site.run("SELECT id FROM t").await.len() <= needed;
         self.site.advance_until("the superseded changes are deleted", is_pruned).await;
         self.site.run(&format!("ALTER TABLE {} UNSET CHANGE_RETENTION", keying.table)).await;

@@ -14,6 +14,9 @@ const ORDERS: &[(&str, &str)] =
     &[("v", "day"), ("day", "v"), ("v day", "id"), ("v", "day id"), ("id", "day")];
 const ORDERS_WITH_TIES: &[(&str, &str)] = &[("v", "day"), ("day", "v"), ("", "day"), ("", "v")];
 
+/// Those in which `v` can have a placeholder.
+const ORDERS_WITHOUT_V: &[(&str, &str)] = &[("day", "id"), ("day", "id"), ("id", "day")];
+
 const OPTIONS: &[&str] =
     &["PARTITION BY (day) DEFER_REWRITES = TRUE", "", "WRITE_MODE = COPY_ON_WRITE", "DEFER_REWRITES = TRUE"];
 
@@ -47,7 +50,15 @@ pub fn script(seed: u64) -> Script {
         names: Vec::new(),
         random,
     };
-    Script(super::with_redeployment(generator.keyed_history()))
+    let mut ops = generator.keyed_history();
+    // A failed file in a pipe would stop the refreshes.
+    let has_pipe = ops.iter().any(|op| matches!(op, Op::CreatePipe(_)));
+    for op in &mut ops {
+        if let Op::Key(keying) = op {
+            keying.resyncs &= !has_pipe;
+        }
+    }
+    Script(super::with_redeployment(ops))
 }
 
 fn load_with(on_change: Opt) -> Op {
@@ -56,7 +67,10 @@ fn load_with(on_change: Opt) -> Op {
 
 impl Generator {
     fn keying(&mut self, table: &str, with_ties: bool) -> Op {
-        let (key, sequence) = self.pick(if with_ties { ORDERS_WITH_TIES } else { ORDERS });
+        let has_placeholder = !with_ties && self.chance(0.4);
+        let orders = if has_placeholder { ORDERS_WITHOUT_V } else { ORDERS };
+        let (key, sequence) = self.pick(if with_ties { ORDERS_WITH_TIES } else { orders });
+        let resyncs = sequence != "id" && self.chance(0.4);
         let [key, sequence] =
             [key, sequence].map(|list| list.split_whitespace().map(str::to_owned).collect());
         Op::Key(Keying {
@@ -65,6 +79,8 @@ impl Generator {
             sequence,
             with_ties,
             deletes: self.chance(if with_ties { 0.3 } else { 0.8 }),
+            resyncs,
+            placeholder: has_placeholder.then(|| self.pick(&["early", "later", "other"]).to_owned()),
             is_automatic: self.chance(0.3),
             options: self.pick(OPTIONS).to_owned(),
         })

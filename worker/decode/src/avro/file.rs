@@ -12,9 +12,11 @@ use stevedore_types::sql_type::{EXTENSION_NAME, SqlType};
 
 use super::blocks::BlockGroup;
 use super::codec::BlockCodec;
+use super::conversion::Conversion;
 use super::header::{AvroHeader, write_long};
-use super::schema::{PlainSchema, UUID_MARK, plain};
+use super::schema::{MAX_RECURSION, PlainSchema, UUID_MARK, plain};
 use crate::cast::{UUID_EXTENSION, WIDE_DECIMAL_SCALE};
+use crate::changes::columnar::flatten_columns;
 use crate::columnar::{ColumnPlan, FileColumn, HeldRows, columns_in_sql, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 
@@ -34,6 +36,7 @@ pub struct AvroFile {
     codec: BlockCodec,
     max_block_bytes: usize,
     largest_fixed: u64,
+    is_recursive: bool,
     /// A generated header that presents the records to the library as an uncompressed file.
     header: Vec<u8>,
     /// The columns for the library to decode, or `None` for all.
@@ -45,8 +48,10 @@ pub struct AvroFile {
 /// # Errors
 /// A column has no SQL type; the error names it. Bad data if the schema is invalid.
 pub fn file_schema(header: &AvroHeader, format: &FileFormat) -> Result<Vec<(String, SqlType, bool)>> {
-    let schema = plain(&header.schema, format.use_logic_type)?;
-    columns_in_sql(&columns(&library_header(&schema), header)?)
+    let schema = plain(&header.schema, format)?;
+    let mut columns = columns(&library_header(&schema), header)?;
+    flatten_columns(&mut columns, format)?;
+    columns_in_sql(&columns)
 }
 
 impl AvroFile {
@@ -56,16 +61,17 @@ impl AvroFile {
     /// The schema is invalid, or a requested column is missing (MISSING_FIELD_AS = ERROR), is ambiguous, has no SQL type, or
     /// cannot be cast to the requested type.
     pub fn open(header: &AvroHeader, spec: &DecodeSpec) -> Result<Self> {
-        let schema = plain(&header.schema, spec.format.use_logic_type)?;
+        let schema = plain(&header.schema, &spec.format)?;
         let own = library_header(&schema);
         let columns = ColumnPlan::new(columns(&own, header)?, spec)?;
-        let all = columns.read.len() == columns.columns.len();
+        let all = columns.has_changes() || columns.read.len() == columns.columns.len();
         let projection = (!all && !columns.read.is_empty()).then(|| columns.read.clone());
         Ok(Self {
             columns,
             codec: header.codec,
             max_block_bytes: spec.max_block_bytes,
             largest_fixed: schema.largest_fixed,
+            is_recursive: schema.is_recursive,
             header: own,
             projection,
         })
@@ -121,6 +127,9 @@ impl AvroFile {
                 data.len()
             )));
         }
+        if data.is_empty() && self.columns.has_changes() {
+            return Err(Error::bad_data(format!("{} is damaged (its events are empty)", blocks(group))));
+        }
         let read = self.columns.read.iter().map(|column| &self.columns.columns[*column]);
         if data.is_empty() {
             // The records contain only NULLs, or no column is needed.
@@ -136,18 +145,30 @@ impl AvroFile {
         }
         let parts = || blocks(group);
         guarded(parts, || {
-            let damaged =
-                |error: &dyn std::fmt::Display| Error::bad_data(format!("{} is damaged: {error}", parts()));
+            let damaged = |error: &dyn std::fmt::Display| {
+                Error::bad_data(match self.is_recursive {
+                    true => format!(
+                        "{} has a recursive record of more than {MAX_RECURSION} levels, or is damaged",
+                        parts()
+                    ),
+                    false => format!("{} is damaged: {error}", parts()),
+                })
+            };
             let mut before = Vec::with_capacity(20);
             // Declare more records than there are. The library never terminates if it has bytes left but no records.
             write_long(i64::MAX, &mut before);
             write_long(data.len() as i64, &mut before);
             let input = self.header.as_slice().chain(&before[..]).chain(&data[..]).chain(&SYNC[..]);
-            let mut reader = reader(input, rows, self.projection.clone())?;
+            // In a column that it skips, the library would not notice a value that is nested too deeply.
+            let projection = self.projection.clone().filter(|_| !self.is_recursive);
+            let mut reader = reader(input, rows, projection)?;
             let batch = reader.next().transpose().map_err(|error| damaged(&error))?;
             let batch = batch.filter(|batch| batch.num_rows() == rows);
             let batch = batch.ok_or_else(|| damaged(&"it has fewer records than it claims"))?;
             match reader.next() {
+                None if self.is_recursive => {
+                    batch.project(&self.columns.read).map_err(|error| damaged(&error))
+                }
                 None => Ok(batch),
                 Some(_) => Err(damaged(&"unexpected bytes after its records")),
             }
@@ -182,13 +203,13 @@ fn reader<R: std::io::BufRead>(input: R, rows: usize, projection: Option<Vec<usi
 fn columns(own: &[u8], header: &AvroHeader) -> Result<Vec<FileColumn>> {
     let schema = guarded(|| "the schema of the Avro file".into(), || Ok(reader(own, 1, None)?.schema()))?;
     let is_hybrid = header.calendars.is_hybrid;
-    let column = |field| FileColumn::settled(with_uuids(field)).with_hybrid(|_| is_hybrid);
+    let column = |field| FileColumn::settled(with_markers(field)).with_hybrid(|_| is_hybrid);
     Ok(schema.fields().iter().map(|field| column(field.as_ref())).collect())
 }
 
-/// Marks UUIDs with their Arrow extension and wide decimals with their scale, at any depth.
-fn with_uuids(field: &Field) -> Field {
-    let walk = |field: &FieldRef| Arc::new(with_uuids(field));
+/// Marks UUIDs with their Arrow extension, wide decimals with their scale and other types with their conversion, at any depth.
+fn with_markers(field: &Field) -> Field {
+    let walk = |field: &FieldRef| Arc::new(with_markers(field));
     let data_type = match field.data_type() {
         DataType::List(item) => DataType::List(walk(item)),
         DataType::Map(entries, sorted) => DataType::Map(walk(entries), *sorted),
@@ -202,9 +223,10 @@ fn with_uuids(field: &Field) -> Field {
     let extension = marked.then(|| (EXTENSION_NAME.to_owned(), UUID_EXTENSION.to_owned()));
     let scale = field.metadata().get_key_value(WIDE_DECIMAL_SCALE);
     let scale = scale.map(|(key, scale)| (key.clone(), scale.clone()));
+    let conversion = Conversion::from_field(field).map(|found| (found.attribute().to_owned(), String::new()));
     // Drop the library's own metadata, which nothing uses.
     Field::new(field.name(), data_type, field.is_nullable())
-        .with_metadata(extension.into_iter().chain(scale).collect())
+        .with_metadata(extension.into_iter().chain(scale).chain(conversion).collect())
 }
 
 /// Yields the batches of a group of blocks, in order. Stops after an error.

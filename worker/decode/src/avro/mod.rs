@@ -16,11 +16,13 @@
 
 mod blocks;
 mod codec;
+mod conversion;
 mod file;
 mod header;
 mod schema;
 
 pub use blocks::{BlockGroup, BlockSplitter};
+pub(crate) use conversion::Conversion;
 pub use file::{AvroFile, GroupDecoder, file_schema};
 pub use header::{AvroHeader, HEADER_BYTES, read_header};
 

@@ -2,13 +2,15 @@
 //!
 //! This avoids input that the library rejects or mishandles: references in projections, invalid logical types, and invalid
 //! UUIDs, which would fail the file instead of the row. It also avoids lists of zero-size items, on which the library would
-//! never terminate.
+//! never terminate. Arrow has no recursive types, so these are inlined to a fixed depth.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value, json};
 use stevedore_types::error::{Error, Result};
+use stevedore_types::file_format::{ChangeFormat, FileFormat};
 
+use super::Conversion;
 use crate::cast::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
 
 /// The attribute that marks a 16-byte fixed type as a UUID.
@@ -16,6 +18,8 @@ pub(super) const UUID_MARK: &str = "stevedore.uuid";
 /// The maximum number of types in a schema after named types are inlined.
 const MAX_TYPES: usize = 20_000;
 const MAX_DEPTH: usize = 100;
+/// The levels of a recursive record. Datastream needs seven for the six dimensions that a PostgreSQL array can have.
+pub(super) const MAX_RECURSION: usize = 8;
 
 /// A simplified schema.
 #[derive(Debug, Clone)]
@@ -23,19 +27,28 @@ pub(super) struct PlainSchema {
     pub(super) json: Value,
     /// The size of the largest fixed type, in bytes.
     pub(super) largest_fixed: u64,
+    pub(super) is_recursive: bool,
 }
 
-/// Simplifies a schema. Drops logical types unless `logical` is set.
+/// Simplifies a schema. Drops logical types unless USE_LOGIC_TYPE is set.
 ///
 /// # Errors
-/// Bad data if it is not a valid record schema. Unsupported for recursive types.
-pub(super) fn plain(schema: &Value, logical: bool) -> Result<PlainSchema> {
-    let mut walk = Walk { logical, named: HashMap::new(), types: 0, largest_fixed: 0 };
+/// Bad data if it is not a valid record schema.
+pub(super) fn plain(schema: &Value, format: &FileFormat) -> Result<PlainSchema> {
+    let mut walk = Walk {
+        logical: format.use_logic_type,
+        is_datastream: format.change_format == Some(ChangeFormat::Datastream),
+        ..Walk::default()
+    };
     let root = walk.visit(schema, "", 0)?;
     if root.json.get("type").and_then(Value::as_str) != Some("record") {
         return Err(Error::bad_data("the values of the Avro file are not records, so they have no columns"));
     }
-    Ok(PlainSchema { json: root.json, largest_fixed: walk.largest_fixed })
+    Ok(PlainSchema {
+        json: root.json,
+        largest_fixed: walk.largest_fixed,
+        is_recursive: !walk.recursive.is_empty(),
+    })
 }
 
 /// A simplified type.
@@ -55,10 +68,17 @@ impl Plain {
 /// A named type and its enclosing namespace.
 type Definition<'a> = (&'a Map<String, Value>, String);
 
+#[derive(Default)]
 struct Walk<'a> {
     logical: bool,
-    /// Definitions by full name. The value is `None` while that definition is being visited.
-    named: HashMap<String, Option<Definition<'a>>>,
+    is_datastream: bool,
+    /// Definitions by full name.
+    named: HashMap<String, Definition<'a>>,
+    /// The full names of the records that are being visited, outermost first.
+    enclosing: Vec<String>,
+    recursive: HashSet<String>,
+    /// Whether the type being visited is a branch of a union, or an item. Only there can a recursion end.
+    is_optional: bool,
     types: usize,
     largest_fixed: u64,
 }
@@ -81,7 +101,7 @@ impl<'a> Walk<'a> {
             Value::String(name) => self.by_name(name, namespace, depth),
             Value::Array(branches) => {
                 let branches =
-                    branches.iter().map(|branch| Ok(self.visit(branch, namespace, depth + 1)?.json));
+                    branches.iter().map(|branch| Ok(self.visit_optional(branch, namespace, depth + 1)?.json));
                 Ok(Plain::of(Value::Array(branches.collect::<Result<_>>()?)))
             }
             Value::Object(object) => match object.get("type") {
@@ -91,6 +111,11 @@ impl<'a> Walk<'a> {
             },
             other => Err(invalid(&format!("expected a type, found {other}"))),
         }
+    }
+
+    fn visit_optional(&mut self, schema: &'a Value, namespace: &str, depth: usize) -> Result<Plain> {
+        self.is_optional = true;
+        self.visit(schema, namespace, depth)
     }
 
     fn by_name(&mut self, name: &str, namespace: &str, depth: usize) -> Result<Plain> {
@@ -103,15 +128,11 @@ impl<'a> Walk<'a> {
         let within = if name.contains('.') { name.to_owned() } else { full_name(name, namespace) };
         let found = self.named.get_key_value(&within).or_else(|| self.named.get_key_value(name));
         match found {
-            Some((key, Some((definition, around)))) => {
+            Some((key, (definition, around))) => {
                 let (key, definition, around) = (key.clone(), *definition, around.clone());
                 let kind = text(definition, "type")?;
                 self.define(&key, kind, definition, &around, depth)
             }
-            Some((_, None)) => Err(Error::not_supported(format!(
-                "recursive Avro records (type '{}')",
-                crate::errors::cut(name)
-            ))),
             None => Err(invalid(&format!("unknown type '{}'", crate::errors::cut(name)))),
         }
     }
@@ -138,7 +159,7 @@ impl<'a> Walk<'a> {
                 let key = if kind == "array" { "items" } else { "values" };
                 let inner =
                     object.get(key).ok_or_else(|| invalid(&format!("a type of kind {kind} has no {key}")))?;
-                let inner = self.visit(inner, namespace, depth + 1)?;
+                let inner = self.visit_optional(inner, namespace, depth + 1)?;
                 if inner.may_be_empty && kind == "array" {
                     return Err(Error::not_supported("Avro arrays of zero-size items"));
                 }
@@ -160,7 +181,7 @@ impl<'a> Walk<'a> {
         namespace: &str,
         depth: usize,
     ) -> Result<Plain> {
-        self.named.insert(key.to_owned(), None);
+        self.named.insert(key.to_owned(), (object, namespace.to_owned()));
         self.types += 1;
         // Each use becomes a separate type.
         let name = format!("t{}", self.types);
@@ -177,23 +198,62 @@ impl<'a> Walk<'a> {
                 self.largest_fixed = self.largest_fixed.max(size);
                 Plain { json: self.fixed(&name, size, object), may_be_empty: size == 0 }
             }
-            _ => {
-                let fields = object.get("fields").and_then(Value::as_array);
-                let fields = fields.ok_or_else(|| invalid("a record has no list of fields"))?;
-                let mut plain = Vec::with_capacity(fields.len());
-                let mut may_be_empty = true;
-                for field in fields {
-                    let field = field.as_object().ok_or_else(|| invalid("a field is not an object"))?;
-                    let ty = field.get("type").ok_or_else(|| invalid("a field has no type"))?;
-                    let ty = self.visit(ty, namespace, depth + 1)?;
-                    may_be_empty &= ty.may_be_empty;
-                    plain.push(json!({ "name": text(field, "name")?, "type": ty.json }));
-                }
-                Plain { json: json!({ "type": "record", "name": name, "fields": plain }), may_be_empty }
-            }
+            _ => self.record(key, &name, object, namespace, depth)?,
         };
-        self.named.insert(key.to_owned(), Some((object, namespace.to_owned())));
         Ok(plain)
+    }
+
+    fn record(
+        &mut self,
+        key: &str,
+        name: &str,
+        object: &'a Map<String, Value>,
+        namespace: &str,
+        depth: usize,
+    ) -> Result<Plain> {
+        let level = self.enclosing.iter().filter(|outer| *outer == key).count();
+        if level >= MAX_RECURSION && self.is_optional {
+            self.recursive.insert(key.to_owned());
+            // No value is valid for an enum without symbols, so a deeper value fails its block.
+            return Ok(Plain::of(json!({ "type": "enum", "name": name, "symbols": [] })));
+        }
+        let fields = object.get("fields").and_then(Value::as_array);
+        let fields = fields.ok_or_else(|| invalid("a record has no list of fields"))?;
+        let has_zone = matches!(key.rsplit('.').next(), Some("timestampTz" | "timeTz"));
+        let mut names = Vec::with_capacity(fields.len());
+        let mut plain = Vec::with_capacity(fields.len());
+        let mut may_be_empty = true;
+        self.enclosing.push(key.to_owned());
+        for field in fields {
+            let field = field.as_object().ok_or_else(|| invalid("a field is not an object"))?;
+            let ty = field.get("type").ok_or_else(|| invalid("a field has no type"))?;
+            self.is_optional = false;
+            let mut ty = self.visit(ty, namespace, depth + 1)?;
+            let field_name = text(field, "name")?;
+            if has_zone && field_name == "offset" && ty.json["logicalType"] == "time-millis" {
+                ty.json[Conversion::ZoneOffset.attribute()] = true.into();
+            }
+            may_be_empty &= ty.may_be_empty;
+            names.push(field_name);
+            plain.push(json!({ "name": field_name, "type": ty.json }));
+        }
+        self.enclosing.pop();
+        let mut json = json!({ "type": "record", "name": name, "fields": plain });
+        if let Some(conversion) = self.conversion(key, &names) {
+            json[conversion.attribute()] = true.into();
+        }
+        Ok(Plain { json, may_be_empty })
+    }
+
+    fn conversion(&self, key: &str, field_names: &[&str]) -> Option<Conversion> {
+        // The two outer records are the event and its payload, whose fields can have any names.
+        if self.is_datastream
+            && self.enclosing.len() >= 2
+            && let Some(conversion) = Conversion::from_datastream_fields(field_names)
+        {
+            return Some(conversion);
+        }
+        self.recursive.contains(key).then_some(Conversion::Recursive)
     }
 
     fn logical_type<'b>(&self, object: &'b Map<String, Value>) -> &'b str {

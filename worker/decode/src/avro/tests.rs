@@ -460,12 +460,39 @@ fn records_without_bytes_are_rows_of_nulls() {
 }
 
 #[test]
+fn recursive_records_are_variants_of_bounded_depth() {
+    let schema = record(json!([{"name": "v", "type": "long"}, {"name": "next", "type": ["null", "x.y.r"]}]));
+    let list = |levels: i64| {
+        let links = (1..=levels).fold(Rec::default(), |links, n| links.long(n).long(i64::from(n < levels)));
+        file(&schema, "null", &[vec![links]])
+    };
+    let next = spec(vec![column("next", None)]);
+    assert_eq!(read(&list(1), &next).0, [["NULL"]]);
+    assert_eq!(read(&list(3), &next).0, [[r#"{"next":{"next":null,"v":3},"v":2}"#]]);
+    let first = spec(vec![column("v", None)]);
+    assert_eq!(read(&list(8), &first).0, [["1"]]);
+    for wanted in [next, first] {
+        let error = decode(&list(9), &wanted).unwrap_err().to_string();
+        assert!(error.contains("a recursive record of more than 8 levels"), "{error}");
+    }
+}
+
+#[test]
+fn the_offset_of_a_datastream_timestamp_can_be_negative() {
+    let offset = json!({"name": "offset", "type": {"type": "int", "logicalType": "time-millis"}});
+    let zoned = json!({"type": "record", "name": "timestampTz", "fields": [offset]});
+    let schema = record(json!([{"name": "t", "type": zoned}]));
+    let records = vec![Rec::default().long(-12_600_000), Rec::default().long(7_200_000)];
+    let (rows, _) = read(&file(&schema, "null", &[records]), &spec(vec![whole_row()]));
+    assert_eq!(rows, [[r#"{"t":{"offset":"-03:30:00"}}"#], [r#"{"t":{"offset":"02:00:00"}}"#]]);
+}
+
+#[test]
 fn schemas_that_cannot_be_read_are_told() {
     let wanted = spec(vec![column("a", None)]);
     let told = |schema: Value| decode(&file(&schema, "null", &[]), &wanted).unwrap_err().to_string();
     assert!(told(json!("string")).contains("are not records"));
-    let list = json!([{"name": "v", "type": "long"}, {"name": "next", "type": ["null", "x.y.r"]}]);
-    assert!(told(record(list)).contains("recursive Avro records (type 'x.y.r')"));
+    assert!(told(record(json!([{"name": "endless", "type": "x.y.r"}]))).contains("this deeply nested"));
     let nulls = record(json!([{"name": "a", "type": {"type": "array", "items": "null"}}]));
     assert!(told(nulls).contains("not supported: Avro arrays of zero-size items"));
     assert!(told(record(json!([{"name": "a", "type": "strin"}]))).contains("unknown type 'strin'"));

@@ -11,6 +11,7 @@ mod paths;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod whole_rows;
 
 use stevedore_types::{Error, Result};
 
@@ -20,6 +21,7 @@ pub(crate) use self::edges::{EDGE_RECORDS, Edges};
 pub(crate) use self::mismatch::Unbound;
 pub(crate) use self::paths::{PathSearch, Sighting, sightings_in_schema};
 pub use self::selection::{Read, Selection, Step};
+pub(crate) use self::whole_rows::report_renamed_column;
 use crate::errors::some_names;
 use crate::names::NameIndex;
 use crate::spec::{ColumnSource, DecodeSpec};

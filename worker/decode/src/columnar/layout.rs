@@ -12,6 +12,7 @@ use arrow::datatypes::{
 use stevedore_types::error::{Error, Result};
 use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION};
 
+use crate::avro::Conversion;
 use crate::spec::CastOptions;
 use crate::variant;
 
@@ -20,6 +21,9 @@ pub(crate) const NANOSECONDS_AS: DataType = DataType::Decimal128(38, 9);
 
 /// Returns the field that [`settle`] produces from a file's field: unions become JSON, at any depth.
 pub(crate) fn normalized_field(field: &Field) -> Field {
+    if let Some(conversion) = Conversion::from_field(field) {
+        return conversion.output_field(field.name());
+    }
     let walk = |field: &FieldRef| Arc::new(normalized_field(field));
     let data_type = match field.data_type() {
         DataType::List(item) => DataType::List(walk(item)),
@@ -40,6 +44,14 @@ pub(crate) fn normalized_field(field: &Field) -> Field {
 /// # Errors
 /// Bad data if a timestamp does not fit in 64-bit microseconds.
 pub(crate) fn settle(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result<ArrayRef> {
+    let array = settle_layout(array, field, options)?;
+    match Conversion::from_field(field) {
+        Some(conversion) => conversion.apply(&array, options),
+        None => Ok(array),
+    }
+}
+
+fn settle_layout(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result<ArrayRef> {
     let broken = |error| Error::internal(format!("column '{}' cannot be rebuilt: {error}", field.name()));
     Ok(match (array.data_type(), field.data_type()) {
         (DataType::Decimal128(..), DataType::Timestamp(TimeUnit::Microsecond, zone)) => {

@@ -22,7 +22,7 @@ pub(crate) use calendar::{Calendars, FIRST_GREGORIAN, change_leaves, gregorian_d
 pub use columns::FileColumn;
 pub(crate) use columns::{columns_in_sql, map_fields};
 pub(crate) use held::HeldRows;
-pub(crate) use layout::{NANOSECONDS_AS, normalized_field};
+pub(crate) use layout::{NANOSECONDS_AS, normalized_field, settle};
 pub(crate) use part_rows::PartRows;
 pub(crate) use plan::{ColumnOrigin, ColumnPlan, Output, is_text, shares_any};
 use stevedore_types::error::{Error, Result};

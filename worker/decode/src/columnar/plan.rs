@@ -12,6 +12,7 @@ use stevedore_types::sql_type::SqlType;
 use super::columns::FileColumn;
 use crate::binding::{Binding, sightings_in_schema};
 use crate::cast;
+use crate::changes::columnar::{ChangeLayout, flatten_columns, omit_unread_resync};
 use crate::errors::cut;
 use crate::findings::Finding;
 use crate::names::{NameIndex, name_unnamed};
@@ -21,10 +22,14 @@ use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT, Omitted
 /// The immutable mapping between a file's columns and the requested ones.
 pub(crate) struct ColumnPlan {
     pub(crate) spec: DecodeSpec,
+    /// With CHANGE_FORMAT, these are the columns of the flat records, and not those that the file stores.
     pub(crate) columns: Vec<FileColumn>,
+    pub(super) changes: Option<ChangeLayout>,
     pub(crate) outputs: Vec<Output>,
     /// The file's columns that are read, in order.
     pub(crate) read: Vec<usize>,
+    /// Which of `columns` a batch has. Differs from `read` only with CHANGE_FORMAT.
+    pub(super) present: Vec<usize>,
     /// The schema of the output batches.
     pub(crate) schema: SchemaRef,
 }
@@ -66,9 +71,14 @@ impl ColumnPlan {
     /// A requested column is missing (MISSING_FIELD_AS = ERROR), is ambiguous, has no SQL type, or cannot be cast to the
     /// requested type.
     pub(crate) fn new(mut columns: Vec<FileColumn>, spec: &DecodeSpec) -> Result<Self> {
+        let stored_columns = columns.len();
+        let changes = flatten_columns(&mut columns, &spec.format)?;
         name_unnamed(columns.iter_mut().map(|column| &mut column.name));
         if let Some(expected) = &spec.expected {
             check_columns(&columns, expected, spec.case_sensitive)?;
+        }
+        if changes.is_some() {
+            omit_unread_resync(&mut columns, spec);
         }
         let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
         let mut binding = Binding::new(&names, &NameIndex::new(names.iter().copied()), spec)?;
@@ -128,13 +138,21 @@ impl ColumnPlan {
                 spec.report_unmatched(names[*index], &omitted);
             }
         }
-        let read = (0..columns.len())
-            .filter(|i| is_read[*i] || spec.keeps_records && columns[*i].natural_type().is_ok())
+        let present: Vec<usize> = (0..columns.len())
+            .filter(|i| {
+                changes.is_some() || is_read[*i] || spec.keeps_records && columns[*i].natural_type().is_ok()
+            })
             .collect();
+        let read = if changes.is_some() { (0..stored_columns).collect() } else { present.clone() };
         let fields: Vec<Field> =
             outputs.iter().map(|output| output.ty.to_field(&output.column.name, true)).collect();
         let schema = Arc::new(Schema::new(fields));
-        Ok(Self { spec: spec.clone(), columns, outputs, read, schema })
+        Ok(Self { spec: spec.clone(), columns, changes, outputs, read, present, schema })
+    }
+
+    /// Whether the records are changes. If so, the file's statistics and encoded columns do not correspond to `columns`.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.changes.is_some()
     }
 }
 

@@ -15,6 +15,7 @@ use super::layout::settle;
 use super::plan::{ColumnOrigin, ColumnPlan, Output, is_text};
 use super::precision::{exceeds_double, rows_with_nanoseconds};
 use crate::cast::{self, CastContext};
+use crate::changes::columnar::FlatBatch;
 use crate::fault::{Fault, RowFault};
 use crate::findings::Finding;
 use crate::parse::lossless::CUT_NANOSECONDS;
@@ -49,6 +50,21 @@ impl ColumnPlan {
     pub(crate) fn decode_rows(
         &self,
         batch: &RecordBatch,
+        row_numbers: Vec<u64>,
+        input_bytes: u64,
+    ) -> Result<DecodedBatch> {
+        let Some(changes) = &self.changes else {
+            return self.convert_rows(batch, Vec::new(), row_numbers, input_bytes);
+        };
+        let FlatBatch { batch, faults } = changes.flatten(batch, &row_numbers)?;
+        self.convert_rows(&batch, faults, row_numbers, input_bytes)
+    }
+
+    /// The faults of `malformed` rows take precedence over those of their values.
+    fn convert_rows(
+        &self,
+        batch: &RecordBatch,
+        malformed: Vec<(usize, Fault)>,
         mut row_numbers: Vec<u64>,
         input_bytes: u64,
     ) -> Result<DecodedBatch> {
@@ -80,6 +96,7 @@ impl ColumnPlan {
         let mut decoded = RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)
             .map_err(|error| Error::internal(format!("columns do not match their schema: {error}")))?;
         let mut errors = Vec::new();
+        rejected.splice(..0, malformed.into_iter().map(|(row, fault)| (row, 0, fault)));
         if !rejected.is_empty() {
             rejected.sort_by_key(|(row, column, _)| (*row, *column));
             rejected.dedup_by_key(|(row, _, _)| *row);
@@ -108,7 +125,7 @@ impl ColumnPlan {
 
     /// Returns the file's columns for source records. A column that cannot be converted is not loaded either, and is omitted.
     fn source_columns(&self, batch: &RecordBatch) -> impl Iterator<Item = (Field, ArrayRef)> {
-        self.read.iter().zip(batch.columns()).filter_map(|(column, array)| {
+        self.present.iter().zip(batch.columns()).filter_map(|(column, array)| {
             let column = &self.columns[*column];
             Some((column.source.clone().with_name(&column.name), self.normalize(array, column).ok()?))
         })
@@ -116,7 +133,7 @@ impl ColumnPlan {
 
     /// Returns a file column's array from a batch, as the library produced it.
     fn raw<'a>(&self, batch: &'a RecordBatch, column: usize) -> Result<&'a ArrayRef> {
-        let position = self.read.binary_search(&column);
+        let position = self.present.binary_search(&column);
         let array = position.ok().and_then(|position| batch.columns().get(position));
         array.ok_or_else(|| Error::internal("a column was not read"))
     }

@@ -15,6 +15,7 @@ use super::dialect::Dialect;
 use super::tokens::{FieldCount, Tokeniser, Tokens};
 use crate::binding::Binding;
 use crate::cells::{Cell, Cells};
+use crate::changes::{self, delimited::ChangeLayout};
 use crate::charset::BOM;
 use crate::errors::some_names;
 use crate::names::NameIndex;
@@ -199,6 +200,7 @@ pub(crate) struct Layout {
     pub(crate) notes: Vec<Note>,
     /// The positions and names of unknown fields that are harmless while they have no value.
     pub(crate) presumed_empty: Vec<(usize, String)>,
+    pub(crate) changes: Option<ChangeLayout>,
 }
 
 impl Layout {
@@ -239,18 +241,29 @@ impl Layout {
             )));
         }
         let unique_names = column_names(&header.fields, header.fields.len(), spec.case_sensitive);
-        let names: Vec<&str> = unique_names.iter().map(String::as_str).collect();
+        let mut names: Vec<&str> = unique_names.iter().map(String::as_str).collect();
+        let mut changes = spec.format.change_format.map(|_| ChangeLayout::new(&header.fields)).transpose()?;
+        let envelope: Vec<usize> = changes.iter().flat_map(ChangeLayout::envelope_positions).collect();
+        if changes.is_some() {
+            names.extend(changes::FIELDS.map(|(name, _)| name));
+        }
         let mut index = NameIndex::new(names.iter().copied());
         for (place, name) in header.fields.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
             index.add_spelling(name, place);
         }
         check_assumed_header(&names, spec)?;
         let mut binding = Binding::new(&names, &index, spec)?;
-        binding.unread.retain(|position| *position < header.named_fields());
+        binding.unread.retain(|position| *position < header.named_fields() && !envelope.contains(position));
         let presumed_empty = take_presumed_empty(&mut binding.unread, header, spec);
+        if let Some(changes) = &changes {
+            binding.unread.extend(changes.unread_fields(&binding.positions));
+        }
         let left_out = left_out(&names, &index, &binding.unread, spec)?;
         let unbound = binding.unbound(&names, spec);
-        let positions = binding.positions;
+        let mut positions = binding.positions;
+        if let Some(changes) = &mut changes {
+            changes.take_columns(&mut positions, spec);
+        }
         let mut expected = None;
         if spec.format.error_on_column_count_mismatch {
             let fields = header.fields.len();
@@ -262,6 +275,8 @@ impl Layout {
             });
         }
         let mut layout = Self::new(positions, expected, left_out);
+        layout.changes = changes;
+        layout.width = envelope.iter().map(|position| position + 1).fold(layout.width, usize::max);
         layout.notes = unbound.notes(spec);
         layout.notes.extend(spec.selection.misplaced_field(&names));
         layout.missing = unbound.columns;
@@ -271,7 +286,7 @@ impl Layout {
         }
         let wants_all = spec.table.is_some()
             || matches!(spec.expected.as_deref(), Some(ExpectedColumns::Shared { all: Some(_), .. }));
-        let fields = header.named_fields().max(layout.width).min(names.len());
+        let fields = header.named_fields().max(layout.width).min(unique_names.len());
         Ok(if wants_all { layout.accounting_for(&unique_names[..fields], spec) } else { layout })
     }
 
@@ -282,6 +297,9 @@ impl Layout {
             self.drops_extra_fields = !spec.rescues;
         }
         self.rescued = spec.rescues.then(|| RescuedFields::new(names, &self.positions, spec));
+        if let (Some(rescued), Some(changes)) = (&mut self.rescued, &self.changes) {
+            changes.envelope_positions().for_each(|position| rescued.exclude(position));
+        }
         self
     }
 

@@ -173,6 +173,14 @@ impl JsonCells<'_> {
         if self.is_null_float(value) {
             return Cell::Null;
         }
+        // Debezium quotes NaN and Infinity.
+        if let [b'"', word @ .., b'"'] = value
+            && self.format.change_format.is_some()
+            && sampled == Sampled::Numbers
+            && is_float_word(word)
+        {
+            return Cell::Text(word);
+        }
         if sampled.holds(value) { Cell::Text(value) } else { Cell::Bad(value, sampled.reason()) }
     }
 

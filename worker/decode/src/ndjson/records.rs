@@ -88,6 +88,15 @@ impl Names {
         &self.names[slot]
     }
 
+    /// The first slot that takes a field of this name.
+    pub(crate) fn slot_of(&self, name: &str) -> Option<usize> {
+        match self.target(name.as_bytes()) {
+            FieldTarget::Unknown => None,
+            FieldTarget::Exact(slot) | FieldTarget::Numbered(slot, _) => Some(slot),
+            FieldTarget::AnyCase(slots) => slots.first().copied(),
+        }
+    }
+
     fn target(&self, name: &[u8]) -> FieldTarget {
         // Requested names that differ only in case each take their exact match.
         if let Some(slot) = self.exact.get(name) {

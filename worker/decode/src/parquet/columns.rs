@@ -15,6 +15,7 @@ use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
 
 use super::writer;
 use crate::cast;
+use crate::changes::columnar::flatten_columns;
 use crate::columnar::{FileColumn, columns_in_sql, guarded, map_fields};
 
 /// Returns the columns of a file with their types and nullability.
@@ -26,7 +27,8 @@ pub fn file_schema(
     format: &FileFormat,
 ) -> Result<Vec<(String, SqlType, bool)>> {
     let (_, columns) = resolve(metadata, format)?;
-    let columns: Vec<FileColumn> = columns.into_iter().map(|(column, _)| column).collect();
+    let mut columns: Vec<FileColumn> = columns.into_iter().map(|(column, _)| column).collect();
+    flatten_columns(&mut columns, format)?;
     columns_in_sql(&columns)
 }
 

@@ -95,6 +95,9 @@ pub(super) struct ReadThrough {
 impl ParquetFile {
     /// Whether it is certain that no row of this file will be rejected, whatever its values.
     pub fn can_filter(&self) -> bool {
+        if self.columns.has_changes() {
+            return false;
+        }
         let zone = Zone::parse(&self.columns.spec.cast.timezone);
         let utc = zone.is_ok_and(|zone| zone == Zone::Utc);
         self.columns.outputs.iter().all(|output| {

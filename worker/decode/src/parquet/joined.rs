@@ -30,6 +30,7 @@ pub fn decode_joined(files: &[Bytes], spec: &DecodeSpec, most_bytes: usize) -> O
     }
     let first = ParquetFile::open(Arc::clone(footers.first()?), spec).ok()?;
     if first.columns.read.is_empty()
+        || first.columns.has_changes()
         || first.has_short_keys()
         || !footers.iter().all(|footer| first.is_read_like(footer))
     {

@@ -40,6 +40,13 @@ impl RescuedFields {
         }
     }
 
+    /// Treats a field as loaded.
+    pub(crate) fn exclude(&mut self, position: usize) {
+        if let Some((_, ty)) = self.fields.get_mut(position) {
+            *ty = Some(SqlType::String);
+        }
+    }
+
     /// Appends the objects of a run of records.
     pub(crate) fn append(
         &self,

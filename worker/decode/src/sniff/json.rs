@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value};
-use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::file_format::{ChangeFormat, FileFormat, FormatKind};
 
 use super::non_tabular::NonTabular;
 use super::{Confidence, Detection, certain, keyed_records, set, wrapper};
@@ -18,6 +19,7 @@ use crate::variant::scan::replace_surrogates;
 const MAX_OBJECTS: usize = 100;
 /// The number of leading non-JSON lines that are searched for the start of JSON.
 const MAX_LINES_BEFORE: usize = 100;
+const NO_SCHEMAS: &str = "the events have no schemas, so dates and timestamps look like integers, and decimals and binary values like strings; declare their types, or set schemas.enable=true on the converter";
 
 /// Detects the format of text that starts with JSON objects.
 pub(super) fn detect(text: &str, asked: Option<&FileFormat>) -> Option<Detection> {
@@ -32,6 +34,13 @@ pub(super) fn detect(text: &str, asked: Option<&FileFormat>) -> Option<Detection
     let asked = asked.map(|asked| FileFormat { kind, ..asked.clone() });
     let mut notes = Vec::new();
     let mut look = certain(kind, asked.as_ref(), reason.to_owned(), 1);
+    if let Some(producer) = look.format.change_format.filter(|_| look.format.record_path.is_empty()) {
+        let keys = keys(text);
+        if producer == ChangeFormat::Debezium && keys.iter().any(|key| key == "op") {
+            notes.push(Note::new(Code::FORMAT_GUESS, NO_SCHEMAS));
+        }
+        return Some(Detection::new(look, notes, keys, None));
+    }
     if !look.format.is_explicit("RECORD_PATH")
         && let Some(wrapper) = wrapper::find(text)
     {

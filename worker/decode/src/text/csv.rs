@@ -10,6 +10,7 @@ use stevedore_types::{Error, Result};
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
 use crate::cells::{Cell, Cells};
+use crate::changes::delimited::ChangeValues;
 use crate::columns::{Builder, Marks};
 use crate::csv::cells::{CsvCells, FieldRules};
 use crate::csv::dialect::Dialect;
@@ -211,6 +212,7 @@ impl BlockDecoder for CsvDecoder {
             format: &self.plan.spec.format,
             fields: layout.expected.map(|expected| expected.fields),
         });
+        let mut change_values = ChangeValues::default();
         loop {
             tokeniser.fill(&mut tokens, rows_at_once.min(batches.remaining_rows()));
             self.report(&mut tokens, bytes, &layout, tokeniser.line());
@@ -248,15 +250,21 @@ impl BlockDecoder for CsvDecoder {
                 false => tokeniser.position(),
             };
             batches.locate((0..tokens.rows()).map(|row| start_of(row)..start_of(row + 1)));
+            let cells = |position, is_string| CsvCells {
+                bytes,
+                tokens: &tokens,
+                dialect: &self.dialect,
+                rules: &self.fields,
+                position,
+                is_string,
+            };
+            if let Some(changes) = &layout.changes {
+                changes.read(&cells(0, true), &mut change_values, &mut batches);
+            }
             batches.append(&tokens.lines, |i, builder, marks: &mut Marks<'_>| {
-                let cells = |position, is_string| CsvCells {
-                    bytes,
-                    tokens: &tokens,
-                    dialect: &self.dialect,
-                    rules: &self.fields,
-                    position,
-                    is_string,
-                };
+                if let Some(field) = layout.changes.as_ref().and_then(|changes| changes.field_of_column(i)) {
+                    return change_values.append(field, builder, marks);
+                }
                 match (layout.positions.get(i), &layout.rescued) {
                     (Some(Some(position)), _) => {
                         let is_string = matches!(marks.column.ty, SqlType::String | SqlType::Binary);

@@ -25,6 +25,7 @@ use stevedore_types::{Error, Result};
 pub use self::input::{EachMemberBlock, MemberBlock, TextInput};
 pub use self::joined::decode_joined;
 use crate::blocks::TextBlock;
+use crate::changes::json::JsonChangeDecoder;
 use crate::csv::header::Header;
 pub use crate::spec::EachBatch;
 use crate::spec::{DecodeSpec, DecodedBatch, Member};
@@ -90,6 +91,9 @@ pub trait BlockDecoder: Send + Sync {
 pub fn text_decoder(spec: Arc<DecodeSpec>) -> Result<Box<dyn BlockDecoder>> {
     Ok(match spec.format.kind {
         FormatKind::Xml => Box::new(XmlDecoder::new(spec)?),
+        kind if kind.is_json() && spec.format.change_format.is_some() => {
+            Box::new(JsonChangeDecoder::new(spec)?)
+        }
         kind if kind.is_text() && spec.raw_records => Box::new(RecordDecoder::new(&spec)),
         kind if kind.is_delimited() => Box::new(CsvDecoder::new(spec)?),
         FormatKind::Ndjson | FormatKind::Json => Box::new(NdjsonDecoder::new(spec)?),

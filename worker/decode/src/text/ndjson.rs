@@ -1,6 +1,7 @@
 //! Decodes blocks of NDJSON and JSON records into batches. A bad field rejects only its row.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use stevedore_types::diagnostic::{Code, Diagnostic};
@@ -9,8 +10,9 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use crate::batches::{BatchAssembler, BatchPlan};
-use crate::binding::{Edges, PathSearch, Unbound};
+use crate::binding::{Edges, PathSearch, Unbound, report_renamed_column};
 use crate::blocks::TextBlock;
+use crate::changes::json::is_delete;
 use crate::columns::Marks;
 use crate::errors::cut;
 use crate::fault::{Fault, FaultKind};
@@ -81,6 +83,17 @@ impl NdjsonDecoder {
 }
 
 impl NdjsonDecoder {
+    /// Where each record of a block is, whether or not it is valid.
+    pub(crate) fn bounds<'a>(&'a self, block: &'a TextBlock) -> impl Iterator<Item = Range<usize>> {
+        Records::new(&self.names, block, &self.plan.spec, &[]).into_bounds()
+    }
+
+    /// The type of the column that takes a field.
+    pub(crate) fn type_of_field(&self, name: &str) -> Option<&SqlType> {
+        let slot = self.names.slot_of(name)?;
+        self.plan.column_type(self.slots.iter().position(|other| *other == Some(slot))?)
+    }
+
     /// Removes the columns that one of the records has from `absent`, and reports the rest if that is news.
     fn report_absent(&self, records: &Records<'_>, absent: &mut Vec<usize>, is_first_run: bool) {
         let Some(findings) = self.plan.spec.findings.as_ref().filter(|_| !absent.is_empty()) else { return };
@@ -207,7 +220,8 @@ impl NdjsonDecoder {
             Sampled::of_type(ty)
         };
         let mut records = Records::new(&self.names, json, spec, &self.required);
-        let mut bounds = Records::new(&self.names, block, spec, &[]).into_bounds();
+        let mut bounds = self.bounds(block);
+        let has_changes = spec.format.change_format.is_some();
         let expects_all =
             matches!(spec.expected.as_deref(), Some(ExpectedColumns::Shared { all: Some(_), .. }));
         records.tell_unknown =
@@ -241,7 +255,13 @@ impl NdjsonDecoder {
             if block.elements.is_none() && is_cut_off(&records, bytes) {
                 spec.report_cut_off();
             }
+            if has_changes {
+                report_renamed_column(&records, bytes, &self.slots, spec);
+            }
             for (row, problem) in records.problems() {
+                if has_changes && matches!(problem, Problem::Missing(_)) && is_delete(&records, *row, bytes) {
+                    continue;
+                }
                 batches.reject(*row, || match problem {
                     Problem::Invalid { column, reason } => {
                         Fault::malformed(format!("invalid JSON at byte {column} of the {unit}: {reason}"))

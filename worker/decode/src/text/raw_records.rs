@@ -186,7 +186,7 @@ impl BlockDecoder for RecordDecoder {
 }
 
 /// Collects records for a batch.
-struct RecordBuffer {
+pub(crate) struct RecordBuffer {
     fields: ListBuilder<StringBuilder>,
     row: u64,
     row_numbers: Vec<u64>,
@@ -196,7 +196,7 @@ struct RecordBuffer {
 }
 
 impl RecordBuffer {
-    fn new(input_bytes: u64) -> Self {
+    pub(crate) fn new(input_bytes: u64) -> Self {
         Self {
             fields: ListBuilder::new(StringBuilder::new()),
             row: 0,
@@ -207,30 +207,30 @@ impl RecordBuffer {
         }
     }
 
-    fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.lines.len() + self.errors.len()
     }
 
-    fn reject(&mut self, line: u64, message: String) {
+    pub(crate) fn reject(&mut self, line: u64, message: String) {
         self.errors.push(RowError { line, row: self.row, message });
         self.row += 1;
     }
 
-    fn begin(&mut self, line: u64) {
+    pub(crate) fn begin(&mut self, line: u64) {
         self.lines.push(line);
         self.row_numbers.push(self.row);
         self.row += 1;
     }
 
-    fn field(&mut self, text: Option<&[u8]>) {
+    pub(crate) fn field(&mut self, text: Option<&[u8]>) {
         self.fields.values().append_option(text.map(String::from_utf8_lossy));
     }
 
-    fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         self.fields.append(true);
     }
 
-    fn finish(&mut self, block_bytes: usize) -> Result<DecodedBatch> {
+    pub(crate) fn finish(&mut self, block_bytes: usize) -> Result<DecodedBatch> {
         if block_bytes > i32::MAX as usize {
             return Err(Error::internal("a block of text is larger than 2 GiB"));
         }

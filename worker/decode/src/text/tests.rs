@@ -20,6 +20,7 @@ use crate::blocks::BlockSplitter;
 use crate::limits::{DecompressLimits, TextLimits};
 use crate::spec::{ColumnSource, OutputColumn};
 
+mod changes;
 mod escapes;
 mod header;
 mod joined;

@@ -8,6 +8,7 @@
 //! Never reads more of a text file than its first records need, and never infers a type that would change a value (`007` is a
 //! string). Errors name the file that cannot be read.
 
+mod changes;
 mod column_type;
 mod columns;
 mod detection;
@@ -285,7 +286,7 @@ async fn header_columns(
     depth: Depth<'_>,
     resources: &WorkerResources,
 ) -> Result<Vec<FileSample>> {
-    let column = |name| FileColumn { name, ty: SqlType::String.into(), nullable: true };
+    let column = |name: String| FileColumn { ty: header_type(&name, format).into(), name, nullable: true };
     let table = depth.table;
     if table.is_none_or(|table| table.is_empty() || table.is_strict) {
         let (names, is_archive) = first_header(task, store, format, case_sensitive, resources).await?;
@@ -308,6 +309,12 @@ async fn header_columns(
         ..sample
     };
     Ok(samples.into_iter().map(as_strings).collect())
+}
+
+/// The type of a CSV or TSV field if its values are not examined.
+#[doc(hidden)]
+pub fn header_type(name: &str, format: &FileFormat) -> SqlType {
+    format.change_format.and_then(|_| stevedore_decode::changes::field_type(name)).unwrap_or(SqlType::String)
 }
 
 /// The column names in the header of a CSV or TSV file; none if the file is empty.
@@ -338,7 +345,11 @@ async fn first_header(
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());
     while let Some(batch) = batches.try_next().await? {
         if let Some(record) = batch.batch.column(0).as_list::<i32>().iter().flatten().next() {
-            let columns = text::columns(&field_strings(record), &[], Matching::ByName { case_sensitive });
+            let header = field_strings(record);
+            let mut columns = text::columns(&header, &[], Matching::ByName { case_sensitive });
+            if format.change_format.is_some() {
+                changes::DeclaredTypes::default().apply(&header, &mut columns)?;
+            }
             let is_archive = sampling::member_of(&batch, format).is_some();
             return Ok((columns.into_iter().map(|column| column.name).collect(), is_archive));
         }

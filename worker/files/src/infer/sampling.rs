@@ -12,6 +12,7 @@ use stevedore_storage::Store;
 use stevedore_types::file_format::{EncodingErrorMode, FileFormat, FormatKind};
 use stevedore_types::{Error, ErrorKind, Result};
 
+use super::changes::DeclaredTypes;
 use super::text::{self, FieldTypes, Matching};
 use super::wider_types::WiderTypes;
 use super::{BATCH_RECORDS, Depth, FileSample, field_strings, json};
@@ -31,6 +32,7 @@ struct Sampler<'a> {
     case_sensitive: bool,
     member: Option<Member>,
     objects: json::Objects,
+    declared: DeclaredTypes,
     names: Vec<String>,
     fields: Vec<FieldTypes>,
     records: usize,
@@ -51,6 +53,7 @@ impl<'a> Sampler<'a> {
             case_sensitive,
             member,
             objects: objects.bounded().with_times(depth.finds_times).with_format(format),
+            declared: DeclaredTypes::default(),
             names: Vec::new(),
             fields: Vec::new(),
             records: 0,
@@ -86,6 +89,9 @@ impl<'a> Sampler<'a> {
                 if let Some(wider) = &mut self.wider {
                     wider.add_record(record, &self.objects);
                 }
+                if let Some(declaration) = texts.iter().flatten().nth(1) {
+                    self.declared.add(declaration, self.wider.as_mut());
+                }
                 if let Err(reason) = self.objects.add(record) {
                     self.unread.get_or_insert(reason);
                 }
@@ -120,10 +126,13 @@ impl<'a> Sampler<'a> {
             true => Matching::ByPosition,
             false => Matching::ByName { case_sensitive: self.case_sensitive },
         };
-        let columns = match self.format.kind.is_json() {
+        let mut columns = match self.format.kind.is_json() {
             true => self.objects.finish()?,
             false => text::columns(&self.names, &self.fields, matching),
         };
+        if self.format.change_format.is_some() {
+            self.declared.apply(&self.names, &mut columns)?;
+        }
         let member = self.member.map(|member| member.label.to_string());
         match self.unread {
             Some(reason) if columns.is_empty() => {

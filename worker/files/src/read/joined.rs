@@ -15,7 +15,7 @@ use stevedore_decode::findings::FileKey;
 use stevedore_decode::parquet;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, JoinedRows};
 use stevedore_decode::text::{self, BlockDecoder, TextInput};
-use stevedore_types::file_format::FormatKind;
+use stevedore_types::file_format::{ChangeFormat, FormatKind};
 
 use super::text::{DECODED_FACTOR, whole_input};
 use super::text_totals::report_skipped_columns;
@@ -71,6 +71,8 @@ pub(super) async fn decode(
     let files: Vec<Bytes> = jobs.iter().map(|job| job.fetched.clone()).collect::<Option<_>>()?;
     let (spec, checksums, stored) = (Arc::clone(&first.spec), first.checksums, files.clone());
     let decode: Box<dyn FnOnce() -> Option<Decoded> + Send> = match spec.format.kind {
+        // `_resync` depends on the name of the file.
+        _ if spec.format.change_format == Some(ChangeFormat::Dms) => return None,
         FormatKind::Parquet => Box::new(move || decode_parquet(&files, &spec, room)),
         FormatKind::Csv | FormatKind::Tsv | FormatKind::FixedWidth | FormatKind::Ndjson => {
             let inputs = jobs

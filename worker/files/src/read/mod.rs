@@ -54,12 +54,13 @@ pub use resources::Reservation;
 use resources::{BatchBudget, BatchPermit, ReadPriority};
 pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
 use shared_names::Shares;
+use stevedore_decode::changes::keep_first_resync;
 use stevedore_decode::findings::FileKey;
 use stevedore_decode::parquet::{ColumnDefaults, EncodedRowGroup, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, ExpectedColumns};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
-use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::file_format::{ChangeFormat, FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 #[doc(hidden)]
@@ -250,7 +251,13 @@ impl FileJob {
         self.send(Item::Batch(batch, Arc::clone(held), waiting)).await
     }
 
-    async fn send(&self, item: Item) -> Result<()> {
+    async fn send(&self, mut item: Item) -> Result<()> {
+        if let Item::Batch(batch, ..) = &mut item
+            && self.spec.format.change_format == Some(ChangeFormat::Dms)
+        {
+            let path = (self.task.range_start == 0).then_some(self.task.path.as_str());
+            keep_first_resync(batch, &self.spec, path)?;
+        }
         self.out.send(item).await.map_err(|_| Error::cancelled("the consumer stopped reading this file"))
     }
 }

@@ -16,7 +16,7 @@ use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_files::infer::json::Objects;
 use stevedore_files::infer::{
     FileDetection, FormatDetection, InferredColumn, ParquetInfo, Sample, columns_in_order, detect_all,
-    first_record_fields, header_names, infer_columns, inspect_parquet, is_utf8_beyond_ascii,
+    first_record_fields, header_names, header_type, infer_columns, inspect_parquet, is_utf8_beyond_ascii,
 };
 use stevedore_files::read::{
     FileEvent, FileRead, ReadOptions, WorkerResources, file_columns, read_file, read_files_for,
@@ -24,7 +24,7 @@ use stevedore_files::read::{
 use stevedore_files::storage_access::storage_spec;
 use stevedore_proto::v1::{FileTask, StageScan};
 use stevedore_storage::{Store, Stores};
-use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::file_format::{ChangeFormat, FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
@@ -61,9 +61,15 @@ impl StageFiles {
         self.stores.get(&storage_spec(access)?)
     }
 
-    /// The merged columns of all files.
-    async fn merged_columns(&self, scan: &StageScan, format: &FileFormat) -> Result<Vec<(String, SqlType)>> {
-        let files: Vec<FileTask> = scan.files.iter().filter(|file| file.size > 0).cloned().collect();
+    /// The merged columns of the first files.
+    async fn merged_columns(
+        &self,
+        scan: &StageScan,
+        format: &FileFormat,
+        max_files: usize,
+    ) -> Result<Vec<(String, SqlType)>> {
+        let files: Vec<FileTask> =
+            scan.files.iter().filter(|file| file.size > 0).take(max_files).cloned().collect();
         let store = self.store(scan)?;
         let columns =
             infer_columns(&files, &store, format, scan.case_sensitive, SAMPLE_FILE, &self.resources).await?;
@@ -182,6 +188,10 @@ impl StageReader for StageFiles {
     async fn infer(&self, scan: &StageScan) -> Result<Vec<(String, SqlType)>> {
         let format = file_format(scan)?;
         match format.kind {
+            // Its events may declare their types.
+            _ if format.change_format == Some(ChangeFormat::Debezium) => {
+                self.merged_columns(scan, &format, SAMPLE_FILES).await
+            }
             FormatKind::Ndjson | FormatKind::Json | FormatKind::Xml => self.infer_json(scan, &format).await,
             FormatKind::Parquet
             | FormatKind::Orc
@@ -189,7 +199,7 @@ impl StageReader for StageFiles {
             | FormatKind::Arrow
             | FormatKind::ArrowStream => {
                 if format.missing_field_as != MissingFieldAs::Error {
-                    return self.merged_columns(scan, &format).await;
+                    return self.merged_columns(scan, &format, usize::MAX).await;
                 }
                 let Some(first) = scan.files.iter().find(|file| file.size > 0) else {
                     return Ok(Vec::new());
@@ -206,7 +216,7 @@ impl StageReader for StageFiles {
             }
             FormatKind::Csv | FormatKind::Tsv | FormatKind::FixedWidth | FormatKind::Xlsx => {
                 let names = self.header_columns(scan, &format).await?;
-                Ok(names.into_iter().map(|name| (name, SqlType::String)).collect())
+                Ok(names.iter().map(|name| (name.clone(), header_type(name, &format))).collect())
             }
         }
     }

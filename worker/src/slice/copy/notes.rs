@@ -27,12 +27,20 @@ impl Input {
 
     /// False for a part, for a file that is not read, and for one that may consist of ignored records.
     fn should_have_records(&self, index: usize) -> bool {
-        let task = &self.files[index];
-        task.size > 0
-            && self.on_warning.reports(&Code::EMPTY_FILE)
-            && task.range_end == 0
+        self.on_warning.reports(&Code::EMPTY_FILE)
             && !self.transform.spec().format.skip_null_records
-            && !self.transform.excludes_path(&self.names[index])
+            && self.is_read_whole(index)
+    }
+
+    fn is_read_whole(&self, index: usize) -> bool {
+        let task = &self.files[index];
+        task.size > 0 && task.range_end == 0 && !self.transform.excludes_path(&self.names[index])
+    }
+
+    /// A file with a warning may only seem to be empty, like an error response in place of an export.
+    pub(super) fn is_read_without_findings(&self, index: usize) -> bool {
+        let found = self.findings_of(index, false);
+        self.is_read_whole(index) && found.notes.is_empty() && !found.has_unread_parts
     }
 
     /// Whether a warning could skip one of several files whose rows are already mixed. For a strict table, the reader itself does not

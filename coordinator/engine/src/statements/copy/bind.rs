@@ -3,6 +3,7 @@
 use futures::{StreamExt, stream};
 use stevedore_bind::legacy;
 use stevedore_cluster::security::audit::Entry;
+use stevedore_jobs::keyed::guards::check_placeholders;
 use stevedore_jobs::planner::evolution::{Inspection, inspect_files};
 use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
 use stevedore_parser::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
@@ -20,6 +21,7 @@ use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
+use super::empty_files::bind_empty_file_column;
 use super::evolution::evolution_plan;
 use super::load_options::manifest_scope;
 use super::policy::Policy;
@@ -99,8 +101,10 @@ impl Engine {
         require_known_options(&self.replica, &options)?;
         source.folder_columns = source.folder_columns.filter(|_| options.hive_partitioning());
         let format = with_name_matching(format, &options)?;
+        check_placeholders(&*view, table.id, &format)?;
         let schema = self.tables.schema_of(&table).await?;
-        let columns = target_columns(&schema, copy.columns.as_deref(), &copy.table)?;
+        let mut columns = target_columns(&schema, copy.columns.as_deref(), &copy.table)?;
+        bind_empty_file_column(&mut columns, &options, &schema)?;
         let transform = match &copy.source {
             CopySource::Location(_) => None,
             CopySource::Transform(transform) => {

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::TryStreamExt;
 use stevedore_cluster::workers::WorkerCapacity;
+use stevedore_jobs::keyed::guards::check_placeholders;
 use stevedore_jobs::planner::copy_questions::CopyQuestion;
 use stevedore_jobs::planner::deliveries::Deliveries;
 use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
@@ -19,7 +20,7 @@ use stevedore_jobs::planner::slices::{PackFile, pack};
 use stevedore_jobs::planner::slots;
 use stevedore_jobs::planner::splitting::{can_split_under, split_rule};
 use stevedore_jobs::planner::spread::{Spread, fitted};
-use stevedore_parser::ast::{ColumnRef, CopyInto, CopySource, TransformItem, duration_text};
+use stevedore_parser::ast::{ColumnRef, CopyInto, CopyOptions, CopySource, TransformItem, duration_text};
 use stevedore_state::jobs::{ClaimRule, LoadOptions, SkipReason};
 use stevedore_state::ledger::VersionStatus;
 use stevedore_state::result::ClaimOutcome;
@@ -33,6 +34,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use super::bind::{BoundCopy, copy_plan};
+use super::empty_files::bind_empty_file_column;
 use super::evolution::evolution_plan;
 use super::load_options::manifest_scope;
 use super::policy::Policy;
@@ -148,7 +150,7 @@ impl Engine {
         let options = policy.options(copy, stage_options, format.as_ref().ok());
         let format =
             report.check("file format", format.and_then(|format| with_name_matching(format, &options)));
-        let columns = schema.as_ref().map(|schema| checked_columns(&mut report, schema, copy));
+        let columns = schema.as_ref().map(|schema| checked_columns(&mut report, schema, copy, &options));
 
         let (database, _) = qualified(handle, &copy.table);
         report.fact("table", None, Some(format!("{database}.{}", copy.table.name)));
@@ -209,6 +211,7 @@ impl Engine {
         let mut plan =
             CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
         report.check("table", self.bind_aliases(&mut plan, &table, schema).await);
+        report.check("table", check_placeholders(&*self.replica.local(), table.id, &plan.format));
         report.check("options", bind_rescued_column(&mut plan, copy, schema));
         report.check("options", self.check_load_options(handle, copy, &table, &options).await);
         let load_options =
@@ -447,8 +450,13 @@ impl Engine {
 }
 
 /// The target columns. Each one that does not exist is reported as a problem.
-fn checked_columns<'a>(report: &mut Report, schema: &'a TableSchema, copy: &CopyInto) -> Vec<&'a Column> {
-    let columns = match &copy.columns {
+fn checked_columns<'a>(
+    report: &mut Report,
+    schema: &'a TableSchema,
+    copy: &CopyInto,
+    options: &CopyOptions,
+) -> Vec<&'a Column> {
+    let mut columns = match &copy.columns {
         None => schema.columns.iter().collect(),
         Some(names) => {
             let mut columns: Vec<&Column> = Vec::new();
@@ -465,6 +473,7 @@ fn checked_columns<'a>(report: &mut Report, schema: &'a TableSchema, copy: &Copy
             columns
         }
     };
+    report.check("options", bind_empty_file_column(&mut columns, options, schema));
     for column in schema.columns.iter().filter(|column| !column.nullable && column.default.is_none()) {
         if !columns.iter().any(|target| target.id == column.id) {
             let error = Error::invalid(format!(

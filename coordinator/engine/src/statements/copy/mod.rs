@@ -1,6 +1,7 @@
 //! COPY INTO a table.
 
 mod bind;
+mod empty_files;
 mod evolution;
 mod explain;
 pub(crate) mod for_pipe;

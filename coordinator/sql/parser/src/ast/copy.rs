@@ -117,6 +117,10 @@ pub struct CopyOptions {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rescued_data_column: Option<String>,
+    /// The column's name as written. Empty means none.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub empty_file_column: Option<String>,
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allow_unrelated_files: Option<bool>,
@@ -158,6 +162,7 @@ impl CopyOptions {
             skips_deliveries,
             on_warning,
             rescued_data_column,
+            empty_file_column,
             allow_unrelated_files,
             implicit_defaults,
             is_of_pipe,
@@ -188,6 +193,7 @@ impl CopyOptions {
                 .as_ref()
                 .or(fallback.rescued_data_column.as_ref())
                 .cloned(),
+            empty_file_column: empty_file_column.as_ref().or(fallback.empty_file_column.as_ref()).cloned(),
             allow_unrelated_files: allow_unrelated_files.or(fallback.allow_unrelated_files),
             implicit_defaults: implicit_defaults.or(fallback.implicit_defaults),
             is_of_pipe: *is_of_pipe,
@@ -211,6 +217,7 @@ impl CopyOptions {
         LoadRules {
             on_warning: self.on_warning.clone().unwrap_or_default(),
             rescued_data_column: self.rescued_data_column.clone().filter(|name| !name.is_empty()),
+            empty_file_column: self.empty_file_column.clone().filter(|name| !name.is_empty()),
             allows_unrelated_files: self.allow_unrelated_files.unwrap_or(false),
             skips_deliveries: self.skips_deliveries,
             only_declared_defaults: self.implicit_defaults == Some(false),
@@ -225,6 +232,7 @@ impl CopyOptions {
         [
             ("ON_WARNING", self.on_warning.as_ref().map(OnWarning::to_string)),
             ("RESCUED_DATA_COLUMN", self.rescued_data_column.as_deref().map(column)),
+            ("EMPTY_FILE_COLUMN", self.empty_file_column.as_deref().map(column)),
             ("ALLOW_UNRELATED_FILES", self.allow_unrelated_files.map(|v| v.to_string())),
             ("IMPLICIT_DEFAULTS", self.implicit_defaults.map(|v| v.to_string())),
         ]

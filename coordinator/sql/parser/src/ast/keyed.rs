@@ -36,6 +36,8 @@ pub struct CreateKeyed {
     pub with_ties: bool,
     /// It has the same restrictions as the condition of a constraint.
     pub delete_when: Option<Check>,
+    pub resync_by: Option<String>,
+    pub unchanged_value: Option<String>,
     pub options: Vec<KeyedOption>,
 }
 

@@ -14,6 +14,7 @@ use crate::syntax::Parser;
 
 /// The condition is stored with each refresh.
 const MAX_CONDITION_BYTES: usize = 8 * 1024;
+const MAX_PLACEHOLDER_BYTES: usize = 256;
 
 pub(super) fn statement(table: ObjectRef, if_exists: bool, action: KeyedAction) -> Statement {
     Statement::Keyed(Box::new(KeyedStatement { table, if_exists, action }))
@@ -25,6 +26,8 @@ impl Parser<'_> {
         let changes = self.object_ref("the name of the change table")?;
         let first = self.peek();
         let (mut key, mut sequence, mut ties, mut delete_when) = (None, None, None, None);
+        let mut resync_by = None;
+        let mut unchanged_value = None;
         let mut options = Vec::new();
         while let token @ Some(_) = self.peek() {
             if self.eat_kw("ON") {
@@ -38,12 +41,20 @@ impl Parser<'_> {
             } else if self.eat_kws(&["DELETE", "WHEN"]) {
                 let condition = self.delete_condition()?;
                 self.once(&mut delete_when, condition, "DELETE WHEN", token)?;
+            } else if self.eat_kws(&["RESYNC", "BY"]) {
+                let Ok([column]) = <[String; 1]>::try_from(self.column_list()?) else {
+                    return Err(self.at_token(Error::invalid("RESYNC BY takes one column"), token));
+                };
+                self.once(&mut resync_by, column, "RESYNC BY", token)?;
+            } else if self.eat_kws(&["UNCHANGED", "VALUE"]) {
+                let placeholder = self.unchanged_value()?;
+                self.once(&mut unchanged_value, placeholder, "UNCHANGED VALUE", token)?;
             } else if self.is_keyed_option_at(0) {
                 self.keyed_option(&mut options, true)?;
             } else if !self.table_clause(&mut table)? {
                 return Err(self.expected(
-                    "ON, SEQUENCE BY, WITH TIES, DELETE WHEN, PARTITION BY, COMMENT, an option (NAME = value) or the \
-                     end of the statement",
+                    "ON, SEQUENCE BY, WITH TIES, DELETE WHEN, RESYNC BY, UNCHANGED VALUE, PARTITION BY, COMMENT, an \
+                     option (NAME = value) or the end of the statement",
                 ));
             }
         }
@@ -53,9 +64,29 @@ impl Parser<'_> {
         }
         let (name, key, sequence) =
             (table.table.clone(), key.unwrap_or_default(), sequence.unwrap_or_default());
-        let create =
-            CreateKeyed { table, changes, key, sequence, with_ties: ties.is_some(), delete_when, options };
+        let create = CreateKeyed {
+            table,
+            changes,
+            key,
+            sequence,
+            with_ties: ties.is_some(),
+            delete_when,
+            resync_by,
+            unchanged_value,
+            options,
+        };
         Ok(statement(name, false, KeyedAction::Create(Box::new(create))))
+    }
+
+    fn unchanged_value(&mut self) -> Result<String> {
+        let token = self.peek();
+        let placeholder = self.string("the placeholder")?;
+        if placeholder.is_empty() || placeholder.len() > MAX_PLACEHOLDER_BYTES {
+            let error =
+                Error::invalid(format!("UNCHANGED VALUE must have 1 to {MAX_PLACEHOLDER_BYTES} bytes"));
+            return Err(self.at_token(error, token));
+        }
+        Ok(placeholder)
     }
 
     fn delete_condition(&mut self) -> Result<Check> {
@@ -91,6 +122,8 @@ impl Parser<'_> {
             ("CLUSTER", "BY"),
             ("WITH", "TIES"),
             ("DELETE", "WHEN"),
+            ("RESYNC", "BY"),
+            ("UNCHANGED", "VALUE"),
         ];
         words.any(|word| self.is_kw(word))
             || pairs.iter().any(|(first, second)| self.is_kw(first) && self.is_kw_at(1, second))

@@ -273,6 +273,7 @@ fn unknown_option(name: &str) -> Error {
         | "REJECTS"
         | "ON_WARNING"
         | "RESCUED_DATA_COLUMN"
+        | "EMPTY_FILE_COLUMN"
         | "ALLOW_UNRELATED_FILES"
         | "PURGE" => Error::invalid(format!("{name} is an option of the COPY, not of the pipe"))
             .hint(format!("write CREATE [OR REPLACE] PIPE … AS COPY INTO … {name} = …")),

@@ -24,7 +24,8 @@ const MAX_SAMPLE_RECORDS: u64 = 10_000_000;
 const COPY_OPTIONS: &str = "FILES, PATTERN, FILE_FORMAT, CONNECTION, VALIDATION_MODE, ON_ERROR, FORCE, PURGE, MAX_FILES, \
                             RETURN_FAILED_ONLY, COLUMN_MATCH_MODE, MATCH_BY_COLUMN_NAME, DISABLE_VARIANT_CHECK, LOSSLESS, \
                             SCHEMA_EVOLUTION, HIVE_PARTITIONING, ON_CHANGE, REJECTS, REJECTS_LIMIT, SETTLE_TIME, MARKER_FILE, \
-                            MANIFEST, ON_WARNING, RESCUED_DATA_COLUMN, ALLOW_UNRELATED_FILES, IMPLICIT_DEFAULTS";
+                            MANIFEST, ON_WARNING, RESCUED_DATA_COLUMN, ALLOW_UNRELATED_FILES, IMPLICIT_DEFAULTS, \
+                            EMPTY_FILE_COLUMN";
 
 /// Options of Databend and Snowflake, and the values with which they describe what always happens here.
 const IMPLIED: &[(&str, &str)] = &[
@@ -100,6 +101,10 @@ impl<'a> Parser<'a> {
             "ON_WARNING" => {
                 let rule = self.on_warning()?;
                 return self.once(&mut options.on_warning, rule, name, token);
+            }
+            "EMPTY_FILE_COLUMN" => {
+                let column = self.name_or_string("the name of a column")?;
+                return self.once(&mut options.empty_file_column, column, name, token);
             }
             "RESCUED_DATA_COLUMN" => {
                 let column = self.name_or_string("the name of a column")?;

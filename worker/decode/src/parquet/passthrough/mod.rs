@@ -314,6 +314,7 @@ impl ParquetFile {
         };
         // Other readers may not have workarounds for these quirks.
         if self.quirks != PageQuirks::default()
+            || self.columns.has_changes()
             || target.columns.len() != target.layout.columns.len()
             || !is_large
         {

@@ -31,12 +31,15 @@ fn listed(columns: &[Column]) -> Vec<String> {
 }
 
 /// The definition of a keyed table, bound to the columns of its change table.
+#[derive(Clone)]
 pub(super) struct Rules {
     pub(super) keys: Vec<Column>,
     pub(super) sequence: Vec<Column>,
     pub(super) with_ties: bool,
     is_delete: String,
     by_field_id: Vec<Column>,
+    /// A condition that outranks the sequence.
+    preference: Option<String>,
 }
 
 impl Rules {
@@ -59,7 +62,19 @@ impl Rules {
                 condition => format!("({condition}) IS TRUE"),
             },
             by_field_id,
+            preference: None,
         })
+    }
+
+    /// The rules by which a change with a placeholder loses to every delete, and to every change without one.
+    pub(super) fn preferring_values(&self, has_placeholder: &str) -> Self {
+        let preference = format!("(({}) OR NOT ({has_placeholder}))", self.is_delete);
+        Self { preference: Some(preference), ..self.clone() }
+    }
+
+    /// The column that ranks are compared by first.
+    pub(super) fn leading_sequence(&self) -> Option<&Column> {
+        self.sequence.first().filter(|_| self.preference.is_none())
     }
 
     /// The position and the key, then `rest`. Read by [`Self::keyed`].
@@ -108,7 +123,7 @@ impl Rules {
             (true, true) => [name, ZERO.to_owned()],
             (true, false) => ["''", ZERO].map(str::to_owned),
         };
-        listed(&self.sequence).into_iter().chain(source)
+        self.preference.clone().into_iter().chain(listed(&self.sequence)).chain(source)
     }
 
     /// The number of columns before [`KeyedRows::rest`].
@@ -132,7 +147,7 @@ impl Rules {
     pub(super) fn ranked<'a>(&self, batch: &'a RecordBatch) -> Result<RankedRows<'a>> {
         let (keyed, lacking) = (self.keyed(batch)?, || missing("the ranks of its rows"));
         let Some((sequence, [names, records, values @ ..])) =
-            keyed.rest.split_at_checked(self.sequence.len().max(1))
+            keyed.rest.split_at_checked(usize::from(self.preference.is_some()) + self.sequence.len().max(1))
         else {
             return Err(lacking());
         };

@@ -14,12 +14,14 @@ mod key_index;
 mod old_rows;
 mod output;
 mod pass;
+mod placeholders;
 mod ranks;
 mod scans;
 mod values;
 mod verify;
 mod warnings;
 mod whole_groups;
+mod winner_rows;
 mod winners;
 
 use std::sync::Arc;
@@ -34,6 +36,7 @@ use self::columns::Rules;
 use self::output::OldLineage;
 pub(super) use self::output::Output;
 use self::pass::Tombstones;
+use self::placeholders::PlaceholderColumn;
 use self::scans::{Table, scan_of};
 use self::warnings::unordered_rows_note;
 use super::row_changes::RowChanges;
@@ -61,8 +64,10 @@ struct Keyed<'a> {
     query: &'a QuerySpec,
     work: &'a KeyedWork,
     rules: Arc<Rules>,
-    changes: Table,
-    target: Table,
+    /// Empty without UNCHANGED VALUE.
+    placeholders: Vec<PlaceholderColumn>,
+    changes: Arc<Table>,
+    target: Arc<Table>,
     share: Share,
     pass_memory: MemoryReservation,
     /// For the positions that outlast a pass.
@@ -106,9 +111,10 @@ impl<'a> Keyed<'a> {
             runner,
             query,
             work,
+            placeholders: PlaceholderColumn::all(&changes.schema, &rules, &query.unchanged_value),
             rules: Arc::new(rules),
-            changes,
-            target,
+            changes: Arc::new(changes),
+            target: Arc::new(target),
             share: Share { part: scan.part, parts: scan.parts.max(1) },
             pass_memory: runner.engine.reservation("keys of changes"),
             result_memory: runner.engine.reservation("positions of winning changes"),
@@ -133,13 +139,16 @@ impl<'a> Keyed<'a> {
             }
         };
         let rows = self.new_rows(changes, output.target, output.table).await?;
-        let (rows, winners) = self.copy_whole_groups(rows, winners, &mut output).await?;
+        let partial = self.partial_changes(winners.clone()).await?;
+        let (rows, mut winners) =
+            self.copy_whole_groups(rows, winners.without(&partial), &mut output).await?;
+        winners.add(&partial);
         Ok(self.write(rows, winners, OldLineage::Unused, &mut output).await?.changes)
     }
 
     async fn drop_beaten(&self, mut changes: RowChanges) -> Result<RowChanges> {
         let own = self.own_rows(Tombstones::Keep).await?;
-        let beaten = own.all.without(&own.winners);
+        let beaten = own.all.without(&own.winners).without(&self.own_donors().await?);
         changes.done.deleted = beaten.count();
         self.remove(changes, &beaten)
     }

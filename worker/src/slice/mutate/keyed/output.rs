@@ -5,11 +5,10 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::Int64Type;
-use futures::TryStreamExt;
 use stevedore_files::write::TableWriter;
 use stevedore_proto::v1::TableTarget;
 use stevedore_query::scans::numbered_scan::Number;
-use stevedore_query::scans::positions::{Positions, ScanScope};
+use stevedore_query::scans::positions::Positions;
 use stevedore_types::Result;
 use stevedore_types::schema::TableSchema;
 
@@ -110,8 +109,9 @@ impl Keyed<'_> {
         let list = self
             .rules
             .select_keyed([number(Number::StoredSource)].into_iter().chain(rows.values.list.clone()));
-        let (mut batches, _) = self.read(&self.changes, list, ScanScope::Rows(winners)).await?;
-        while let Some(mut batch) = batches.try_next().await? {
+        let mut batches = self.read_winners(list, winners).await?;
+        output.counters.scanned.add_notes(batches.notes());
+        while let Some(mut batch) = batches.next_batch(self).await? {
             let old = old.clone();
             (rows, batch) = self.on_cpu(rows, move |rows| rows.convert(&batch, &old)).await?;
             self.runner.take(batch, output.sink, output.counters).await?;

@@ -37,6 +37,8 @@ pub(super) struct Pass {
     /// Among the rows of the stream, inserted or lost. Empty if the keys are not from a stream.
     streamed: BestRanks,
     arrivals: Arrivals,
+    /// By key, whether it is affected although its winner is the same. Empty if none is.
+    reopened: Vec<bool>,
     /// The rows that the keys are from, unless they are from a stream.
     pub(super) own_rows: Positions,
     /// Rows that shared the greatest rank of their key when they were read, and are not settled yet.
@@ -53,7 +55,7 @@ impl Pass {
     pub(super) fn new(rules: Arc<Rules>, tombstones: Tombstones) -> Result<Self> {
         Ok(Self {
             key_bounds: rules.keys.iter().map(Bounds::new).collect::<Result<_>>()?,
-            sequence_bounds: rules.sequence.first().map(Bounds::new).transpose()?,
+            sequence_bounds: rules.leading_sequence().map(Bounds::new).transpose()?,
             rules,
             tombstones,
             keys: KeyIndex::default(),
@@ -61,6 +63,7 @@ impl Pass {
             best: BestRanks::default(),
             streamed: BestRanks::default(),
             arrivals: Arrivals::default(),
+            reopened: Vec::new(),
             own_rows: Positions::default(),
             tied: Positions::default(),
             tie_breakers: Default::default(),
@@ -76,6 +79,7 @@ impl Pass {
             + self.best.bytes()
             + 2 * self.streamed.bytes()
             + self.arrivals.bytes()
+            + self.reopened.len()
             + self.tie_breaker_bytes()
     }
 
@@ -188,7 +192,22 @@ impl Pass {
 
     /// Whether a key's winners may have changed. A change that beats all rows of the stream has won before, too.
     pub(super) fn is_affected(&self, key: usize) -> bool {
-        !self.is_from_stream() || self.best.rank(key).compare(self.streamed.rank(key), &self.names).is_le()
+        !self.is_from_stream()
+            || self.best.rank(key).compare(self.streamed.rank(key), &self.names).is_le()
+            || self.reopened.get(key) == Some(&true)
+    }
+
+    pub(super) fn unaffected_winners(&self) -> Positions {
+        let unaffected = (0..self.keys.len()).filter(|key| !self.is_affected(*key));
+        unaffected.filter_map(|key| self.sole_winner(key)).collect()
+    }
+
+    /// Makes the keys of these winners affected, and those whose winner is unknown until ties are settled.
+    pub(super) fn reopen(&mut self, winners: &Positions) {
+        let keys = self.best.of_keys.iter();
+        self.reopened = keys
+            .map(|best| best.holders == Holders::Several || winners.covers(best.position, best.position))
+            .collect();
     }
 
     /// Adds what has become of the stream's rows. `has_row` says whether the keyed table has a row for an affected key.

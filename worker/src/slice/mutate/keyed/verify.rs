@@ -11,7 +11,7 @@ use arrow::array::{ArrayRef, RecordBatch, UInt64Array};
 use arrow::datatypes::{DataType, Field, Schema};
 use futures::{StreamExt, stream};
 use stevedore_proto::v1::QuerySpec;
-use stevedore_query::scans::positions::{Positions, ScanScope};
+use stevedore_query::scans::positions::Positions;
 use stevedore_types::Result;
 
 use super::Keyed;
@@ -124,15 +124,15 @@ impl Keyed<'_> {
     }
 
     async fn compare(&self, mut comparison: Comparison, winners: &Positions) -> Result<Comparison> {
-        for (side, table, scope) in [
-            (EXPECTED, &self.changes, ScanScope::Rows(winners.clone())),
-            (ACTUAL, &self.target, self.target.files_where(|_, _| true, Vec::new())),
-        ] {
-            let list = self.rules.select_keyed(comparison.values[side].list.clone());
-            let (rows, _) = self.read(table, list, scope).await?;
-            comparison =
-                self.fold(rows, comparison, move |comparison, batch| comparison.add(side, batch)).await?;
+        let list = self.rules.select_keyed(comparison.values[EXPECTED].list.clone());
+        let mut expected = self.read_winners(list, winners.clone()).await?;
+        while let Some(batch) = expected.next_batch(self).await? {
+            (comparison, ()) =
+                self.on_cpu(comparison, move |comparison| comparison.add(EXPECTED, &batch)).await?;
         }
-        Ok(comparison)
+        let list = self.rules.select_keyed(comparison.values[ACTUAL].list.clone());
+        let scope = self.target.files_where(|_, _| true, Vec::new());
+        let (actual, _) = self.read(&self.target, list, scope).await?;
+        self.fold(actual, comparison, |comparison, batch| comparison.add(ACTUAL, batch)).await
     }
 }

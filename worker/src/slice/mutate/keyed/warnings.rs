@@ -1,4 +1,4 @@
-//! The warning `outdated_changes`: new changes lose to earlier ones, or nothing orders them.
+//! The warnings of a refresh: new changes lose to earlier ones, nothing orders them, or a placeholder has no value.
 
 use std::collections::BTreeMap;
 
@@ -31,6 +31,14 @@ pub(super) fn unordered_rows_note() -> Note {
         "inserted changes of one key have no file name to order them, so the greater values win instead of the \
          latest; define the keyed table with SEQUENCE BY",
     )
+}
+
+pub(super) fn unavailable_value_note(column: &str) -> Note {
+    let text = format!(
+        "column '{column}' keeps the placeholder of UNCHANGED VALUE where no earlier change of the key has a value; load the \
+         earlier files, or make the source send those rows in full"
+    );
+    Note::new(Diagnostic::from(Code::UNAVAILABLE_VALUE).with_column(column), text)
 }
 
 fn outdated_file_note(file: &str, winner: &Winner) -> Note {

@@ -74,6 +74,11 @@ impl Keyed<'_> {
         let (pass, rivals) = self.search(pass, changes, scope, |_, _| true).await?;
         let (rivals, _) = self.read(changes, self.rules.select_ranked(), ScanScope::Rows(rivals)).await?;
         let mut pass = self.fold(rivals, pass, Pass::add_rivals).await?;
+        if !self.placeholders.is_empty() {
+            // An outdated change can supply, or take away, the value for a winner's placeholder.
+            let partial = self.partial_changes(pass.unaffected_winners()).await?;
+            pass.reopen(&partial);
+        }
         while let Some(tied) = pass.take_tied() {
             let (tied, _) = self.read(changes, self.rules.select_tied(), ScanScope::Rows(tied)).await?;
             pass = self.fold(tied, pass, move |pass, batch| pass.settle(batch, max_bytes)).await?;

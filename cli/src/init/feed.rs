@@ -1,0 +1,389 @@
+//! Decides the columns, the keyed table and the load rules of one table from its kind, its sample and the user's choices.
+
+use stevedore_sql::load::Column;
+use stevedore_sql::load::plan::Files;
+use stevedore_sql::quote::{self, literal};
+use stevedore_types::{Error, Result};
+
+use super::choices::Decision;
+use super::file_order::{OrderedFiles, Sequence};
+use super::keys::{self, Uniqueness};
+use super::sample::{is_dms_full_load, query};
+use super::source::{MARKER, Source, data_paths};
+use super::{FileOrder, Kind, NewTable};
+use crate::client::Client;
+use crate::load::{KeyOptions, counted};
+
+const DATE_COLUMN: &str = "_file_date";
+const EMPTY_COLUMN: &str = "_empty";
+/// Columns that usually mark deletes, without leading underscores.
+const DELETE_COLUMNS: [&str; 6] = ["op", "operation", "change_type", "deleted", "is_deleted", "deleted_at"];
+
+/// The content of a table's script.
+pub(super) struct Feed {
+    pub(super) files: Files,
+    pub(super) format: String,
+    pub(super) columns: Vec<Column>,
+    /// The names of the columns that are NOT NULL.
+    pub(super) required: Vec<String>,
+    /// The names of the columns that have DEFAULT NULL.
+    pub(super) optional: Vec<String>,
+    /// What follows FROM CHANGES and its table.
+    pub(super) keyed_clauses: String,
+    /// The expression that the pipe selects before the fields.
+    pub(super) computed: Option<String>,
+    pub(super) copy_options: Vec<String>,
+    pub(super) list_seconds: Option<usize>,
+    pub(super) keyed_comments: Vec<String>,
+    pub(super) pipe_comments: Vec<String>,
+    /// What the reviewer should check.
+    pub(super) notes: Vec<String>,
+}
+
+impl Feed {
+    pub(super) fn new(files: Files, format: String, columns: Vec<Column>) -> Self {
+        Self {
+            files,
+            format,
+            columns,
+            required: Vec::new(),
+            optional: Vec::new(),
+            keyed_clauses: String::new(),
+            computed: None,
+            copy_options: Vec::new(),
+            list_seconds: None,
+            keyed_comments: Vec::new(),
+            pipe_comments: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    fn add_rule(&mut self, option: &str, comment: &str) {
+        self.copy_options.push(option.to_owned());
+        self.pipe_comments.push(comment.to_owned());
+    }
+
+    fn add_column(&mut self, name: &str, ty: &str) -> Result<()> {
+        if self.columns.iter().any(|column| column.has_name(name)) {
+            return Err(Error::invalid(format!(
+                "the files have a column '{name}', but the script needs that name"
+            )));
+        }
+        self.columns.push(Column { name: name.to_owned(), ty: ty.to_owned() });
+        Ok(())
+    }
+}
+
+pub(super) async fn design(
+    client: &Client,
+    source: &Source,
+    table: &NewTable<'_>,
+    kind: Kind,
+) -> Result<Decision<Feed>> {
+    let sample = &table.sample;
+    let feed = Feed {
+        optional: sample.optional.clone(),
+        notes: sample.notes.clone(),
+        list_seconds: source.list_seconds(table.files),
+        ..Feed::new(source.pipe_files(table.files), sample.format.shown(), sample.columns.clone())
+    };
+    let mut designer = Designer { client, source, table, paths: data_paths(table.files), feed };
+    let mut proposals = Vec::new();
+    let choices = &table.choices;
+    if kind == Kind::Changes && choices.key.is_empty() {
+        proposals.push(
+            keys::propose(client, sample, &table.files.name, &choices.sequence_by, designer.largest_file())
+                .await?,
+        );
+    }
+    let has_one_name = table.files.selection.rest.as_deref() == Some("");
+    let needs_file_order =
+        kind != Kind::Append && choices.sequence_by.is_empty() && sample.producer.is_none() && !has_one_name;
+    if needs_file_order && choices.file_order.is_none() {
+        proposals.push(FileOrder::propose(&designer.paths, kind)?);
+    }
+    if !proposals.is_empty() {
+        return Ok(Decision::Proposed(proposals));
+    }
+    let order = choices.file_order.as_ref().filter(|_| needs_file_order);
+    let selector = table.files.selection.pattern().unwrap_or_default();
+    let ordered = order.map(|order| order.apply(&designer.paths, &selector, kind)).transpose()?;
+    match kind {
+        Kind::Append => designer.feed.add_rule(
+            "ON_CHANGE = ERROR",
+            "Each file adds its rows once. A copy of another file, or new content under a loaded name, is held.",
+        ),
+        Kind::Changes => designer.follow_changes(ordered.as_ref()).await?,
+        Kind::Snapshots => designer.follow_snapshots(ordered.as_ref()).await?,
+    }
+    designer.wait_for_markers();
+    Ok(Decision::Made(designer.feed))
+}
+
+struct Designer<'a> {
+    client: &'a Client,
+    source: &'a Source,
+    table: &'a NewTable<'a>,
+    /// At least one.
+    paths: Vec<&'a str>,
+    feed: Feed,
+}
+
+impl<'a> Designer<'a> {
+    /// It is the most likely one to be a full load.
+    fn largest_file(&self) -> &'a str {
+        let table = self.table.files;
+        let sizes = table
+            .files
+            .iter()
+            .filter_map(|file| Some((file.size, file.path.strip_prefix(&table.selection.directory)?)));
+        sizes.filter(|(_, path)| self.paths.binary_search(path).is_ok()).max().map_or("", |(_, path)| path)
+    }
+
+    async fn follow_changes(&mut self, ordered: Option<&OrderedFiles<'_>>) -> Result<()> {
+        let NewTable { sample, choices, .. } = self.table;
+        let producer = sample.producer.as_deref();
+        if let Some(producer) = producer
+            && (choices.file_order.is_some()
+                || !choices.sequence_by.is_empty()
+                || choices.delete_when.is_some())
+        {
+            return Err(Error::invalid(format!("changes from {producer} state their own order and deletes"))
+                .hint("omit --sequence-by, --file-order and --delete-when"));
+        }
+        let key = self.resolve_columns("--key", &choices.key)?;
+        let full_load = self.paths.iter().copied().find(|path| is_dms_full_load(path));
+        let (path, uniqueness) = match (producer, full_load) {
+            (Some("DMS"), Some(path)) => (path, Uniqueness::Snapshot),
+            (Some("DMS") | None, _) => (self.largest_file(), Uniqueness::Nowhere),
+            (Some(_), _) => (self.paths.first().copied().unwrap_or_default(), Uniqueness::LogPosition),
+        };
+        self.check_key(&key, &[path], uniqueness).await?;
+        self.feed.required.extend_from_slice(&key);
+        self.feed.keyed_comments.push("The latest change of each key.".to_owned());
+        let sequence_by = self.choose_sequence(ordered)?;
+        if producer.is_some() {
+            self.feed.required.extend(["_sequence", "_deleted"].map(str::to_owned));
+        } else {
+            self.check_deletes().await?;
+        }
+        // Without a resynchronization, the rows of a second full load would lose to older changes.
+        let accepts_reused_names = match (producer, full_load) {
+            (Some("DMS"), Some(path)) => self.has_resync(path).await?,
+            (Some("DMS") | None, _) => false,
+            (Some(_), _) => true,
+        };
+        if accepts_reused_names {
+            self.feed.add_rule("ON_CHANGE = APPEND", "New content under a loaded name adds its changes.");
+        } else {
+            self.feed.add_rule("ON_CHANGE = ERROR", "New content under a loaded name is held.");
+        }
+        self.feed.add_rule(
+            "ON_WARNING = SKIP_FILE EXCEPT (duplicate_content)",
+            "A copy of another file loads, because changes can repeat.",
+        );
+        if producer == Some("DMS") {
+            self.feed.pipe_comments.push(
+                "If a full load has several files, set SETTLE_TIME above the time between two of them."
+                    .to_owned(),
+            );
+        }
+        let options =
+            KeyOptions { key, sequence_by, delete_when: choices.delete_when.clone(), with_ties: false };
+        self.feed.keyed_clauses = options.clauses(producer);
+        Ok(())
+    }
+
+    async fn has_resync(&self, full_load: &str) -> Result<bool> {
+        let sql = format!(
+            "SELECT 1 FROM {} WHERE _resync IS NOT NULL LIMIT 1",
+            self.table.sample.relation(&[full_load])
+        );
+        Ok(!query(self.client, &sql).await?.is_empty())
+    }
+
+    async fn check_deletes(&mut self) -> Result<()> {
+        let columns = &self.table.sample.columns;
+        let Some(condition) = &self.table.choices.delete_when else {
+            let marks_deletes = |column: &&Column| {
+                DELETE_COLUMNS.contains(&column.name.to_lowercase().trim_start_matches('_'))
+            };
+            if let Some(Column { name, .. }) = columns.iter().find(marks_deletes) {
+                self.feed.notes.push(format!(
+                    "no change deletes a row; if '{name}' marks deletes, add DELETE WHEN to the script"
+                ));
+            }
+            return Ok(());
+        };
+        let row: Vec<String> = columns
+            .iter()
+            .map(|column| format!("NULL::{} AS {}", column.ty, quote::name(&column.name)))
+            .collect();
+        let sql = format!("SELECT 1 FROM (SELECT {}) WHERE ({condition})", row.join(", "));
+        query(self.client, &sql).await.map(drop).map_err(|error| error.context("--delete-when"))
+    }
+
+    /// The keyed table has no ON, with which it would keep the keys that a newer snapshot lacks.
+    async fn follow_snapshots(&mut self, ordered: Option<&OrderedFiles<'_>>) -> Result<()> {
+        let NewTable { sample, choices, .. } = self.table;
+        if sample.producer.is_some() {
+            return Err(
+                Error::invalid("files with a CHANGE_FORMAT are not snapshots").hint("use --kind changes")
+            );
+        }
+        self.feed.keyed_comments.push("The rows of the newest snapshot.".to_owned());
+        let sequence_by = self.choose_sequence(ordered)?;
+        if !choices.sequence_by.is_empty() {
+            keys::require_one_sequence(self.client, sample, &sequence_by, self.largest_file()).await?;
+        }
+        if let Some(ordered) = ordered {
+            self.check_parts(ordered)?;
+        }
+        let key = self.resolve_columns("--key", &choices.key)?;
+        if !key.is_empty() {
+            let newest = ordered.and_then(|ordered| ordered.deliveries.last().cloned());
+            let paths = newest.unwrap_or_else(|| vec![self.largest_file()]);
+            self.check_key(&key, &paths, Uniqueness::Snapshot).await?;
+            self.feed.keyed_comments.push(format!(
+                "If a later snapshot repeats a key ({}), all of those rows are kept.",
+                key.join(", ")
+            ));
+        }
+        self.feed.add_rule(
+            "ON_CHANGE = REPLACE",
+            "New content under a loaded name replaces its rows. A copy of an earlier snapshot loads.",
+        );
+        let mut options = KeyOptions { sequence_by, with_ties: true, ..KeyOptions::default() };
+        if choices.allow_empty {
+            self.feed.add_column(EMPTY_COLUMN, "BOOLEAN")?;
+            self.feed.add_rule(
+                &format!("EMPTY_FILE_COLUMN = {EMPTY_COLUMN}"),
+                "A snapshot without rows empties the table.",
+            );
+            options.delete_when = Some(EMPTY_COLUMN.to_owned());
+        } else {
+            self.feed.required.extend(key);
+            self.feed.pipe_comments.push("A file without rows is held.".to_owned());
+        }
+        self.feed.keyed_clauses = options.clauses(None);
+        Ok(())
+    }
+
+    /// Files of one date form one snapshot, which is wrong if the producer delivers twice a day.
+    fn check_parts(&mut self, ordered: &OrderedFiles<'_>) -> Result<()> {
+        let marker_of = |path: &str| self.source.delivery_of(self.table.files, path).map(str::to_owned);
+        let mut pairs = ordered.deliveries.iter().flat_map(|files| files.windows(2));
+        if let Some([first, second]) = pairs.clone().find(|pair| marker_of(pair[0]) != marker_of(pair[1])) {
+            return Err(Error::invalid(format!(
+                "'{first}' and '{second}' have the same date, but not the same {MARKER}"
+            ))
+            .hint("add the time to --file-order, as in YYYY-MM-DD/HH24"));
+        }
+        if let Some([first, second]) = pairs.find(|pair| marker_of(pair[0]).is_none()) {
+            self.feed.notes.push(format!(
+                "'{first}' and '{second}' are parts of one snapshot; without a {MARKER} file, the table is incomplete until all parts have loaded"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the columns of SEQUENCE BY.
+    fn choose_sequence(&mut self, ordered: Option<&OrderedFiles<'_>>) -> Result<Vec<String>> {
+        let columns = match ordered.map(|ordered| &ordered.sequence) {
+            None => {
+                let columns = self.resolve_columns("--sequence-by", &self.table.choices.sequence_by)?;
+                for column in columns.iter().filter_map(|name| self.table.sample.column(name)) {
+                    if column.ty == "VARCHAR" {
+                        self.feed.notes.push(format!(
+                            "the sequence '{}' is VARCHAR, in which 10 sorts before 9",
+                            column.name
+                        ));
+                    }
+                }
+                columns
+            }
+            Some(Sequence::Path) => Vec::new(),
+            Some(Sequence::Partition(name)) => {
+                self.resolve_columns("--sequence-by", std::slice::from_ref(name))?
+            }
+            Some(Sequence::Computed(pattern)) => {
+                self.feed.add_column(DATE_COLUMN, pattern.sql_type())?;
+                // As the first column, it keeps its place in the SELECT when columns are added.
+                self.feed.columns.rotate_right(1);
+                self.feed.computed = Some(pattern.in_sql(self.feed.files.stage_and_prefix().1));
+                vec![DATE_COLUMN.to_owned()]
+            }
+        };
+        if let Some(ordered) = ordered {
+            let basis = if columns.is_empty() { "path" } else { "date" };
+            self.feed
+                .keyed_comments
+                .push(format!("Files are ordered by {basis}. In the sample, {}.", ordered.describe()));
+        }
+        self.feed.required.extend_from_slice(&columns);
+        Ok(columns)
+    }
+
+    /// Returns the names as the files spell them.
+    fn resolve_columns(&self, flag: &str, names: &[String]) -> Result<Vec<String>> {
+        let sample = &self.table.sample;
+        let mut resolved = Vec::new();
+        for name in names {
+            let missing = |problem: &str| {
+                Error::invalid(format!("{problem} '{name}'")).hint(format!(
+                    "add {flag} {}=COLUMNS; the columns are {}",
+                    self.table.files.name,
+                    Column::in_sql(&sample.columns)
+                ))
+            };
+            let column = sample.column(name).ok_or_else(|| missing("the files have no column"))?;
+            if sample.optional.contains(&column.name) {
+                return Err(missing("some files lack the column"));
+            }
+            if !keys::is_comparable(column) {
+                return Err(Error::invalid(format!(
+                    "column '{name}' is {}, which {flag} does not accept",
+                    column.ty
+                ))
+                .hint("give it an exact type with --types"));
+            }
+            if !resolved.contains(&column.name) {
+                resolved.push(column.name.clone());
+            }
+        }
+        Ok(resolved)
+    }
+
+    async fn check_key(&mut self, key: &[String], paths: &[&str], uniqueness: Uniqueness) -> Result<()> {
+        match keys::find_violation(self.client, &self.table.sample, key, paths, uniqueness).await {
+            Ok(None) => {}
+            Ok(Some(violation)) => {
+                return Err(Error::bad_data(violation)
+                    .hint(format!("correct the file, or add --key {}=COLUMNS", self.table.files.name)));
+            }
+            // A query infers types from fewer records than the planner, so it can fail on files that load.
+            Err(error) => {
+                self.feed.notes.push(format!("the key was not checked: {}", error.message_with_context()))
+            }
+        }
+        Ok(())
+    }
+
+    fn wait_for_markers(&mut self) {
+        let mut unmarked = self.paths.clone();
+        unmarked.retain(|path| self.source.delivery_of(self.table.files, path).is_none());
+        if unmarked.len() == self.paths.len() {
+            return;
+        }
+        self.feed.add_rule(
+            &format!("MARKER_FILE = {}", literal(MARKER)),
+            "The files of a directory load together, after its marker is written.",
+        );
+        if let Some(path) = unmarked.first() {
+            self.feed.notes.push(format!(
+                "{} will wait for a {MARKER}, such as '{path}'",
+                counted(unmarked.len() as u64, "file")
+            ));
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Which of a table's files are the newer ones, judged by their paths. Does no I/O.
+//!
+//! Paths are sorted, and relative to the table's directory.
+
+use stevedore_sql::load::plan::{escaped, extension, split_path};
+use stevedore_types::{Error, Result};
+
+use super::Kind;
+use super::choices::{Answer, Proposal};
+use super::file_dates::{DatePattern, DatedPath};
+
+/// The value of `--file-order`.
+#[derive(Debug, Clone)]
+pub(crate) enum FileOrder {
+    Name,
+    Date(DatePattern),
+}
+
+/// How a keyed table follows a [`FileOrder`].
+#[derive(Debug)]
+pub(super) enum Sequence {
+    /// The paths sort by time, and a snapshot is one file.
+    Path,
+    /// The column of `name=date` directories.
+    Partition(String),
+    /// A column that the pipe computes. Its SELECT rules out schema evolution, so this is the last choice.
+    Computed(DatePattern),
+}
+
+#[derive(Debug)]
+pub(super) struct OrderedFiles<'p> {
+    pub(super) sequence: Sequence,
+    /// The files of each date, or each file alone, from the oldest.
+    pub(super) deliveries: Vec<Vec<&'p str>>,
+}
+
+impl FileOrder {
+    pub(crate) fn parse(text: &str) -> std::result::Result<Self, &'static str> {
+        if text == "name" {
+            return Ok(Self::Name);
+        }
+        DatePattern::parse(text)
+            .map(Self::Date)
+            .ok_or("expected 'name', or a date pattern such as YYYY-MM-DD or YYYYMMDD_HH24MISS")
+    }
+
+    pub(super) fn propose(paths: &[&str], kind: Kind) -> Result<Proposal> {
+        let (order, reason) = match DatePattern::detect(paths).as_slice() {
+            [] if kind == Kind::Snapshots => {
+                (Self::Name, "each file may be a whole snapshot, ordered by name")
+            }
+            [] => (Self::Name, "without --sequence-by, the names may order the changes"),
+            [pattern] => (Self::Date(pattern.clone()), "every path has a date, which may order the files"),
+            [first, second, ..] => {
+                return Err(Error::invalid(format!(
+                    "the date in '{}' has several readings",
+                    paths.first().unwrap_or(&"")
+                ))
+                .hint(format!("add --file-order {} or --file-order {}", first.text, second.text)));
+            }
+        };
+        let evidence = format!("{reason} ({})", order.apply(paths, "", kind)?.describe());
+        Ok(Proposal { evidence, answer: Answer::FileOrder(order) })
+    }
+
+    /// Fails if the present files contradict the order. `selector` is the pipe's PATTERN, or empty.
+    pub(super) fn apply<'p>(
+        &self,
+        paths: &[&'p str],
+        selector: &str,
+        kind: Kind,
+    ) -> Result<OrderedFiles<'p>> {
+        let Self::Date(pattern) = self else {
+            check_names(paths, kind)?;
+            return Ok(OrderedFiles {
+                sequence: Sequence::Path,
+                deliveries: paths.iter().map(|path| vec![*path]).collect(),
+            });
+        };
+        let mut dated = Vec::new();
+        for path in paths {
+            dated.push(pattern.split(path).ok_or_else(|| {
+                Error::invalid(format!("'{path}' has no date of the form {}", pattern.text))
+                    .hint("correct --file-order, or select only the dated files")
+            })?);
+        }
+        dated.sort_by_key(|file| file.time);
+        let deliveries = dated.chunk_by(|a, b| a.time == b.time);
+        Ok(OrderedFiles {
+            sequence: choose_sequence(pattern, &dated, selector, kind),
+            deliveries: deliveries.map(|files| files.iter().map(|file| file.path).collect()).collect(),
+        })
+    }
+}
+
+impl OrderedFiles<'_> {
+    pub(super) fn describe(&self) -> String {
+        match self.deliveries.concat().as_slice() {
+            [oldest, .., newest] => format!("'{oldest}' is the oldest, and '{newest}' the newest"),
+            only => format!("the only file is '{}'", only.concat()),
+        }
+    }
+}
+
+fn choose_sequence(pattern: &DatePattern, files: &[DatedPath<'_>], selector: &str, kind: Kind) -> Sequence {
+    let computed = Sequence::Computed(pattern.clone());
+    let Some(first) = files.first().filter(|_| pattern.sorts_as_text()) else { return computed };
+    // A later snapshot can have more files if a number follows the date, or if the pipe takes any name in a dated directory.
+    let is_whole = |file: &DatedPath<'_>| {
+        let stem = file.after.strip_suffix(extension(file.after)).unwrap_or(file.after);
+        let may_have_parts = match file.after.find('/') {
+            Some(slash) => !selector.replace(r"\.", "[.]").ends_with(&escaped(&file.after[slash..])),
+            None => stem.contains(|c: char| c.is_ascii_digit()),
+        };
+        file.after == first.after && !may_have_parts
+    };
+    if let Some(column) = partition_column(first)
+        && !pattern.text.contains('/')
+        && files.iter().all(|file| partition_column(file) == Some(column))
+    {
+        return Sequence::Partition(column.to_owned());
+    }
+    // A subdirectory before the date is likely to get siblings.
+    let sorts_by_time = !first.before.contains('/') && files.iter().all(|file| file.before == first.before);
+    if sorts_by_time && (kind == Kind::Changes || files.iter().all(is_whole)) {
+        Sequence::Path
+    } else {
+        computed
+    }
+}
+
+fn partition_column<'p>(file: &DatedPath<'p>) -> Option<&'p str> {
+    split_path(file.before).1.strip_suffix('=').filter(|_| file.after.starts_with('/'))
+}
+
+fn check_names(paths: &[&str], kind: Kind) -> Result<()> {
+    let patterns = DatePattern::detect(paths);
+    let hint = match patterns.first() {
+        Some(pattern) => format!("state the form of the dates, as in --file-order {}", pattern.text),
+        None => "put a date in the paths, or order the rows by a column with --sequence-by".to_owned(),
+    };
+    if !patterns.is_empty() && !patterns.iter().any(DatePattern::sorts_as_text) {
+        return Err(Error::invalid(
+            "the dates in the names do not begin with the year, so they do not sort by time",
+        )
+        .hint(hint));
+    }
+    if let Some([first, second]) = paths.windows(2).find(|pair| has_longer_number(pair[0], pair[1])) {
+        return Err(Error::invalid(format!(
+            "'{first}' sorts before '{second}', so the names do not sort by time"
+        ))
+        .hint(hint));
+    }
+    let is_part = |path: &&&str| {
+        ["part-", "part_", "data_0."].iter().any(|start| split_path(path).1.starts_with(start))
+    };
+    match paths.iter().find(is_part) {
+        Some(path) if kind == Kind::Snapshots => Err(Error::invalid(format!(
+            "'{path}' seems to be part of a snapshot, but would replace all other files"
+        ))
+        .hint(hint)),
+        _ => Ok(()),
+    }
+}
+
+/// Whether the paths differ only in a number, and the first has more digits.
+fn has_longer_number(first: &str, second: &str) -> bool {
+    let without_digits = |path: &str| path.replace(|c: char| c.is_ascii_digit(), "");
+    let common = first.bytes().zip(second.bytes()).take_while(|(a, b)| a == b).count();
+    let count_digits = |path: &str| path.bytes().skip(common).take_while(u8::is_ascii_digit).count();
+    count_digits(first) > count_digits(second) && without_digits(first) == without_digits(second)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_paths_decide_the_sequence() {
+        use Kind::{Changes, Snapshots};
+        for (order, kind, paths, expected) in [
+            ("YYYY-MM-DD", Snapshots, "a_2026-03-01.csv.bz2 a_2026-03-02.csv.bz2", "Path"),
+            ("YYYY-MM-DD", Snapshots, "2026-03-01/a.csv 2026-03-02/a.csv", "Computed"),
+            ("YYYY-MM-DD", Snapshots, "2026-03-01/fixed.csv", "Path"),
+            ("YYYY-MM-DD", Snapshots, "2026-03-01_1.csv", "Computed"),
+            ("YYYY-MM-DD", Snapshots, "12/2026-12-01.csv", "Computed"),
+            ("YYYY-MM-DD", Snapshots, "2026-03-01/eu.csv 2026-03-01/us.csv", "Computed"),
+            ("YYYY-MM-DD", Snapshots, "2026-03-01/part-0.csv", "Computed"),
+            ("YYYY-MM-DD", Changes, "2026-03-01/part-0.csv", "Path"),
+            ("YYYY-MM-DD", Changes, "eu_2026-03-02.csv us_2026-03-01.csv", "Computed"),
+            ("YYYY-MM-DD", Snapshots, "day=2026-03-01/part-0.csv", "Partition(\"day\")"),
+            ("MM-DD-YYYY", Changes, "03-01-2026.csv", "Computed"),
+            ("YYYYMMDD", Changes, "20260301.csv latest.csv", "'latest.csv' has no date"),
+            ("name", Changes, "e_09.csv e_10.csv", "Path"),
+            ("name", Changes, "e_10.csv e_9.csv", "'e_10.csv' sorts before"),
+            ("name", Changes, "12-30-2025.csv 12-31-2025.csv", "the dates in the names do not"),
+            ("name", Snapshots, "part-0.csv part-1.csv", "'part-0.csv' seems to be part"),
+        ] {
+            let paths: Vec<&str> = paths.split(' ').collect();
+            let found = match FileOrder::parse(order).unwrap().apply(&paths, r"[^/]*/fixed\.csv", kind) {
+                Ok(files) => format!("{:?}", files.sequence),
+                Err(error) => error.message().to_owned(),
+            };
+            assert!(found.starts_with(expected), "{paths:?}: {found}");
+        }
+    }
+
+    #[test]
+    fn only_an_unambiguous_order_is_proposed() {
+        let proposal = FileOrder::propose(&["01-01-2026", "12-31-2025"], Kind::Snapshots).unwrap();
+        assert_eq!(proposal.flag("t"), "--file-order MM-DD-YYYY");
+        assert!(proposal.evidence.contains("'01-01-2026' the newest"), "{proposal:?}");
+        assert!(FileOrder::propose(&["01-02-2026"], Kind::Snapshots).is_err());
+    }
+}

@@ -1,0 +1,319 @@
+//! `stevedore init`: samples files, and writes the scripts with which `stevedore apply` loads them continuously.
+//!
+//! Creates nothing on the server but a temporary stage. Never writes a secret, never changes a script that the user may have
+//! edited, and never chooses a key or an order without confirmation. A table that fails does not stop the others.
+
+mod choices;
+mod feed;
+mod file_dates;
+mod file_order;
+mod keys;
+mod names;
+mod output;
+mod prompt;
+mod render;
+mod sample;
+mod source;
+
+use std::path::PathBuf;
+
+use choices::{Choices, Decision, Proposal};
+pub(crate) use choices::{ColumnsFlag, Kind};
+use feed::Feed;
+pub(crate) use file_order::FileOrder;
+use futures::{StreamExt, stream};
+use names::{Names, Target};
+use output::Output;
+use sample::Sample;
+use source::Source;
+use stevedore_sql::load::Header;
+use stevedore_types::diagnostic::Code;
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use crate::client::Client;
+use crate::load::keyed::show_create;
+use crate::load::tables::export::Export;
+use crate::load::tables::grouping::TableFiles;
+use crate::load::{counted, print_diagnosed, print_note};
+use crate::shell::print_message;
+
+const CONCURRENT_TABLES: usize = 4;
+
+/// The arguments of the command.
+#[derive(Debug, Default)]
+pub(crate) struct Init {
+    pub(crate) source: String,
+    pub(crate) tables: Option<String>,
+    pub(crate) max_tables: Option<usize>,
+    pub(crate) exclude: Vec<String>,
+    pub(crate) connection: Option<String>,
+    pub(crate) into: String,
+    pub(crate) output: PathBuf,
+    pub(crate) kind: Option<Kind>,
+    pub(crate) key: Vec<ColumnsFlag>,
+    pub(crate) sequence_by: Vec<ColumnsFlag>,
+    pub(crate) file_order: Option<FileOrder>,
+    pub(crate) delete_when: Option<String>,
+    pub(crate) allow_empty: bool,
+    pub(crate) format: Option<FormatKind>,
+    pub(crate) format_options: String,
+    pub(crate) header: Header,
+    pub(crate) types: Vec<String>,
+}
+
+pub(crate) async fn run(client: &Client, init: &Init) -> Result<()> {
+    let target = Target::parse(&init.into, init.tables.is_some())?;
+    target.require_catalog(client).await?;
+    let (directory, selection) = source::split_argument(init)?;
+    let export = Export::open(client, &directory, init.connection.as_deref())?;
+    let work = async {
+        let source = Source::list(client, &export, init, &target, selection).await?;
+        let output = Output::new(&init.output, &target);
+        Generator { client, init, export: &export, target: &target, source: &source, output }.run().await
+    };
+    let result = tokio::select! {
+        result = Box::pin(work) => result,
+        _ = tokio::signal::ctrl_c() => Err(Error::cancelled("interrupted")),
+    };
+    export.close().await;
+    result
+}
+
+struct Generator<'a> {
+    client: &'a Client,
+    init: &'a Init,
+    export: &'a Export<'a>,
+    target: &'a Target,
+    source: &'a Source,
+    output: Output,
+}
+
+/// A sampled table that has no script yet.
+struct NewTable<'a> {
+    files: &'a TableFiles,
+    names: Names,
+    sample: Sample,
+    choices: Choices,
+}
+
+/// Numbers of tables.
+#[derive(Default)]
+struct Tally {
+    written: usize,
+    failed: usize,
+}
+
+impl Tally {
+    fn fail(&mut self, table: &TableFiles, error: &Error) {
+        self.failed += 1;
+        print_message(&format!("error: table {}: {error}", table.name));
+    }
+}
+
+impl<'a> Generator<'a> {
+    async fn run(&self) -> Result<()> {
+        let source = self.source;
+        choices::check_table_names(self.init, &source.tables)?;
+        self.check_stage().await?;
+        let mut new = Vec::new();
+        for table in &source.tables {
+            if !self.keeps_script(table)? {
+                new.push(table);
+            }
+        }
+        let mut tally = Tally { written: 0, failed: source.unlisted };
+        if !new.is_empty() {
+            let kind = self.choose_kind(&new).await?;
+            choices::check_flags(self.init, kind)?;
+            let sampled = self.sample_tables(&new, kind, &mut tally).await;
+            self.write_tables(sampled, kind, &mut tally).await?;
+        }
+        let kept = source.tables.len() - new.len();
+        let has_scripts = tally.written + kept > 0;
+        if has_scripts {
+            self.write_shared_scripts()?;
+            self.output.print_summary(tally.written, kept);
+        }
+        if tally.failed > 0 {
+            return Err(Error::invalid(format!("no script for {}", counted(tally.failed as u64, "table")))
+                .hint("fix the errors above and run the command again; it writes only the missing scripts"));
+        }
+        if !has_scripts {
+            return Err(Error::invalid("the files have no rows, so nothing was written"));
+        }
+        Ok(())
+    }
+
+    /// New pipes must not read another location, and the script must not redefine somebody's stage.
+    async fn check_stage(&self) -> Result<()> {
+        let Some(stage) = &self.source.new_stage else { return Ok(()) };
+        let path = self.output.stage_path(&stage.name);
+        match output::read(&path)? {
+            Some(script) if render::mentions_url(&script, &stage.url) => Ok(()),
+            Some(_) => Err(Error::conflict(format!(
+                "'{}' defines a stage for another location than '{}'",
+                path.display(),
+                stage.url
+            ))
+            .hint("create a stage with another name for this location, and give that as the source")),
+            None => match source::stage_url(self.client, &stage.sql_name()).await {
+                Ok(_) => Err(Error::already_exists(format!(
+                    "stage '{}' already exists, but '{}' does not",
+                    stage.name,
+                    path.display()
+                ))
+                .hint("use the --output of the earlier run, or give a stage as the source, as in @name/")),
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                Err(error) => Err(error),
+            },
+        }
+    }
+
+    fn keeps_script(&self, table: &TableFiles) -> Result<bool> {
+        let path = self.output.table_path(&self.target.table(&table.name)?);
+        let Some(script) = output::read(&path)? else { return Ok(false) };
+        let files = self.source.pipe_files(table);
+        if !render::mentions_files(&script, &files) {
+            let text = format!(
+                "'{}' is kept, but was written for other files; check that its pipe loads {}",
+                path.display(),
+                render::describe_files(&files)
+            );
+            print_note(&text);
+        }
+        Ok(true)
+    }
+
+    async fn choose_kind(&self, tables: &[&TableFiles]) -> Result<Kind> {
+        if let Some(kind) = self.init.kind {
+            return Ok(kind);
+        }
+        for table in tables {
+            let files = self.export.files(&table.selection).await?;
+            let producer = sample::find_producer(self.client, &files, table).await;
+            print_message(&prompt::describe_table(table, producer));
+        }
+        prompt::ask_kind().await
+    }
+
+    async fn sample_tables(
+        &self,
+        tables: &[&'a TableFiles],
+        kind: Kind,
+        tally: &mut Tally,
+    ) -> Vec<NewTable<'a>> {
+        let mut results = stream::iter(tables)
+            .map(|table| async move { (table, self.sample_table(table, kind).await) })
+            .buffered(CONCURRENT_TABLES);
+        let mut sampled = Vec::new();
+        while let Some((table, result)) = results.next().await {
+            match result {
+                Ok(Some(table)) => sampled.push(table),
+                Ok(None) => print_diagnosed(
+                    Code::EMPTY_FILE,
+                    &format!(
+                        "table {} is skipped, because files without rows show no types; run the command again when it has rows",
+                        table.name
+                    ),
+                ),
+                Err(error) => tally.fail(table, &error),
+            }
+        }
+        sampled
+    }
+
+    async fn sample_table(&self, table: &'a TableFiles, kind: Kind) -> Result<Option<NewTable<'a>>> {
+        self.source.refuse_excluded_files(table)?;
+        let names = self.target.names(&table.name, kind)?;
+        self.refuse_taken_names(table, &names, kind).await?;
+        let sample = Sample::read(self.client, self.export, self.init, table, kind).await?;
+        let choices = Choices::from_flags(self.init, &table.name);
+        Ok(sample.map(|sample| NewTable { files: table, names, sample, choices }))
+    }
+
+    /// An inferred definition would remove an existing table's constraints, and a pipe could load its rows again.
+    async fn refuse_taken_names(&self, table: &TableFiles, names: &Names, kind: Kind) -> Result<()> {
+        self.target.refuse_collision(&table.name, kind, &self.source.tables, &self.output)?;
+        for name in names.change_table.iter().chain([&names.table]) {
+            match show_create(self.client, name).await {
+                Ok(_) => {
+                    return Err(Error::already_exists(format!("{name} already exists, and init defines only new tables"))
+                        .hint("choose another --into, skip its files with --exclude, or write its script from SHOW CREATE TABLE"));
+                }
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats for the tables whose proposals the user accepts.
+    async fn write_tables(&self, mut tables: Vec<NewTable<'a>>, kind: Kind, tally: &mut Tally) -> Result<()> {
+        while !tables.is_empty() {
+            let design = |table: NewTable<'a>| async move {
+                let decision = feed::design(self.client, self.source, &table, kind).await;
+                (table, decision)
+            };
+            let designed: Vec<_> =
+                stream::iter(tables).map(design).buffered(CONCURRENT_TABLES).collect().await;
+            let mut undecided = Vec::new();
+            for (table, decision) in designed {
+                match decision {
+                    Ok(Decision::Made(feed)) => match self.write_table(&table, &feed) {
+                        Ok(()) => tally.written += 1,
+                        Err(error) => tally.fail(table.files, &error),
+                    },
+                    Ok(Decision::Proposed(proposals)) => undecided.push((table, proposals)),
+                    Err(error) => tally.fail(table.files, &error),
+                }
+            }
+            tables = confirm(undecided, tally).await?;
+        }
+        Ok(())
+    }
+
+    fn write_table(&self, table: &NewTable<'_>, feed: &Feed) -> Result<()> {
+        let script = render::table(&table.names, feed)?;
+        output::create(&self.output.table_path(&self.target.table(&table.files.name)?), &script)?;
+        for note in &feed.notes {
+            print_note(&format!("table {}: {note}", table.files.name));
+        }
+        Ok(())
+    }
+
+    fn write_shared_scripts(&self) -> Result<()> {
+        output::create(&self.output.database_path(), &render::database(self.target)?)?;
+        if let Some(stage) = &self.source.new_stage {
+            output::create(&self.output.stage_path(&stage.name), &render::stage(stage)?)?;
+            if stage.connection.iter().any(|option| option.name == "SESSION_TOKEN") {
+                print_note(
+                    "the credentials in the environment are temporary, and the pipes stall when they expire; use --connection with lasting ones",
+                );
+            }
+        }
+        self.output.write_alert(self.target)
+    }
+}
+
+/// Returns the tables whose proposals the user has accepted, and reports the others.
+async fn confirm<'a>(
+    undecided: Vec<(NewTable<'a>, Vec<Proposal>)>,
+    tally: &mut Tally,
+) -> Result<Vec<NewTable<'a>>> {
+    let mut accepted = Vec::new();
+    let mut confirmation = prompt::Confirmation::default();
+    for (mut table, proposals) in undecided {
+        let name = &table.files.name;
+        let evidence =
+            proposals.iter().map(|proposal| proposal.evidence.as_str()).collect::<Vec<_>>().join("; ");
+        let flags = proposals.iter().map(|proposal| proposal.flag(name)).collect::<Vec<_>>().join(" ");
+        if confirmation.ask(&format!("{name}: {evidence}\nUse {flags}?")).await? {
+            proposals.into_iter().for_each(|proposal| table.choices.accept(proposal));
+            accepted.push(table);
+        } else {
+            tally.fail(table.files, &Error::invalid(evidence).hint(format!("if that is right, add {flags}")));
+        }
+    }
+    Ok(accepted)
+}

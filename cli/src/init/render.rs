@@ -1,0 +1,243 @@
+//! The text of the scripts. A name or path from the files never ends a string or a comment, and never becomes a variable.
+
+use stevedore_sql::load::plan::{Choice, Files};
+use stevedore_sql::{Statement, parse};
+use stevedore_types::Result;
+use stevedore_types::printable::printable;
+use stevedore_types::quote::{self, identifier, is_plain, literal};
+
+use super::feed::Feed;
+use super::names::{Names, Target};
+use super::source::NewStage;
+use crate::apply::{WEBHOOK_VARIABLE, escape_placeholders};
+
+/// Spark with Iceberg before 1.10 cannot read the default encodings.
+const EXTERNAL_ENCODING: &str = "STORAGE_SERIALIZATION_POLICY = COMPATIBLE";
+/// Stevedore does not compact external tables, so they get fewer commits.
+const EXTERNAL_DELAY: &str = "MAX_DELAY = 1 MINUTE";
+
+fn comment(text: &str) -> String {
+    format!("-- {}\n", printable(text, &[]))
+}
+
+fn statement(comments: &[String], sql: &str) -> Result<String> {
+    let comments: String = comments.iter().map(|text| comment(text)).collect();
+    Ok(format!("\n{comments}{};\n", escape_placeholders(sql)?))
+}
+
+pub(super) fn database(target: &Target) -> Result<String> {
+    escape_placeholders(&format!("CREATE DATABASE IF NOT EXISTS {};\n", target.database_in_sql()))
+}
+
+pub(super) fn alert(target: &Target) -> Result<String> {
+    Ok(comment("Reports held files, stalled pipes and schema changes. The template is for Slack.")
+        + &alert_statement(target)?)
+}
+
+pub(super) fn inactive_alert(target: &Target) -> Result<String> {
+    let advice =
+        format!("To be alerted, set {WEBHOOK_VARIABLE}, and uncomment this or run stevedore init again.");
+    Ok([advice.as_str(), ""]
+        .into_iter()
+        .chain(alert_statement(target)?.lines())
+        .map(|line| if line.is_empty() { "\n".to_owned() } else { comment(line) })
+        .collect())
+}
+
+fn alert_statement(target: &Target) -> Result<String> {
+    // The change tables of an external database, and so their pipes, belong to another one.
+    let scope = match target.catalog() {
+        Some(_) => "CLUSTER".to_owned(),
+        None => escape_placeholders(&format!("DATABASE {}", target.database_in_sql()))?,
+    };
+    let name = identifier(&format!("{}_alert", target.prefix()));
+    Ok(format!(
+        r#"CREATE OR ALTER NOTIFICATION INTEGRATION {name} TYPE = WEBHOOK ENABLED = TRUE
+    WEBHOOK = (URL = '${{{WEBHOOK_VARIABLE}}}') WATCH = {scope}
+    WEBHOOK_BODY_TEMPLATE = '{{"text": "STEVEDORE_WEBHOOK_MESSAGE"}}';
+"#
+    ))
+}
+
+pub(super) fn stage(stage: &NewStage) -> Result<String> {
+    let mut script = source_comment(&stage.url);
+    if stage.connection.iter().any(|option| option.variable.is_some()) {
+        script += &comment(
+            "stevedore apply reads the variables from its environment, unless --var or --secret sets them.",
+        );
+    }
+    script += &escape_placeholders(&format!(
+        "CREATE OR ALTER STAGE {} URL = {}",
+        stage.sql_name(),
+        literal(&stage.url)
+    ))?;
+    if !stage.connection.is_empty() {
+        script += " CONNECTION = (\n";
+        for option in &stage.connection {
+            let value = match option.variable {
+                Some(variable) => format!("'${{{variable}}}'"),
+                None => escape_placeholders(&literal(&option.value))?,
+            };
+            script += &format!("    {} = {value}\n", option.name);
+        }
+        script += ")";
+    }
+    Ok(script + ";\n")
+}
+
+/// The first line of a script. It still identifies the files after the user has put variables into the statements.
+fn source_comment(source: &str) -> String {
+    comment(&format!("Source: {source}"))
+}
+
+fn has_source_comment(script: &str, source: &str) -> bool {
+    let expected = source_comment(source);
+    script.lines().any(|line| line.trim_end() == expected.trim_end())
+}
+
+pub(super) fn mentions_url(script: &str, url: &str) -> bool {
+    has_source_comment(script, url) || script.contains(&literal(url))
+}
+
+pub(super) fn mentions_files(script: &str, files: &Files) -> bool {
+    let has_clauses = script.contains(&literal(&files.location))
+        && pattern_clause(files).is_none_or(|clause| script.contains(&clause));
+    has_clauses || has_source_comment(script, &describe_files(files))
+}
+
+pub(super) fn describe_files(files: &Files) -> String {
+    match &files.choice {
+        Choice::Pattern(pattern) => format!("{}{pattern}", files.location),
+        _ => files.location.clone(),
+    }
+}
+
+fn pattern_clause(files: &Files) -> Option<String> {
+    let Choice::Pattern(pattern) = &files.choice else { return None };
+    Some(format!("PATTERN = {}", literal(pattern)))
+}
+
+pub(super) fn table(names: &Names, feed: &Feed) -> Result<String> {
+    let mut script = source_comment(&describe_files(&feed.files));
+    script.extend(feed.notes.iter().map(|note| comment(&format!("Check: {note}"))));
+    script += &loaded_table(names, feed)?;
+    if let Some(change_table) = &names.change_table {
+        let mut sql = format!(
+            "CREATE OR ALTER TABLE {} FROM CHANGES {change_table}\n    {}",
+            names.table, feed.keyed_clauses
+        );
+        if names.is_external {
+            sql += &format!("\n    {EXTERNAL_DELAY} {EXTERNAL_ENCODING}");
+        }
+        script += &statement(&feed.keyed_comments, &sql)?;
+    }
+    Ok(script + &pipe(names, feed)?)
+}
+
+fn loaded_table(names: &Names, feed: &Feed) -> Result<String> {
+    let mut columns = Vec::new();
+    for column in &feed.columns {
+        let mut line = format!("    {} {}", column_name(&column.name), column.ty);
+        if feed.required.contains(&column.name) {
+            line += " NOT NULL";
+        } else if feed.optional.contains(&column.name) {
+            line += " DEFAULT NULL";
+        }
+        columns.push(line);
+    }
+    let mut comments = Vec::new();
+    let mut options = vec!["STRICT = TRUE"];
+    if feed.computed.is_some() {
+        comments.push(
+            "A file with a new field is held until you add its column at the end, with DEFAULT NULL."
+                .to_owned(),
+        );
+    } else {
+        options.push("ENABLE_SCHEMA_EVOLUTION = TRUE");
+    }
+    if names.is_external && names.change_table.is_none() {
+        options.push(EXTERNAL_ENCODING);
+    }
+    let table = names.change_table.as_ref().unwrap_or(&names.table);
+    statement(
+        &comments,
+        &format!("CREATE OR ALTER TABLE {table} (\n{}\n) {}", columns.join(",\n"), options.join(" ")),
+    )
+}
+
+/// Most keywords, such as `id` and `name`, need no quotes in a column definition.
+fn column_name(name: &str) -> String {
+    let is_accepted = || matches!(parse(&format!("CREATE TABLE t ({name} DECIMAL(9, 2))")), Ok(Statement::CreateTable(create)) if create.columns.len() == 1);
+    if is_plain(name) && is_accepted() { name.to_owned() } else { quote::name(name) }
+}
+
+fn pipe(names: &Names, feed: &Feed) -> Result<String> {
+    let mut options = vec!["AUTO_INGEST = TRUE".to_owned()];
+    if let Some(seconds) = feed.list_seconds {
+        options.push(format!("LIST_INTERVAL = {seconds} SECOND"));
+    }
+    if names.is_external && names.change_table.is_none() {
+        options.push(EXTERNAL_DELAY.to_owned());
+    }
+    let mut source = literal(&feed.files.location);
+    if let Some(expression) = &feed.computed {
+        source = format!("(\n    SELECT {expression}, *\n    FROM {source}\n)");
+    }
+    let table = names.change_table.as_ref().unwrap_or(&names.table);
+    let mut lines = vec![format!("COPY INTO {table} FROM {source}")];
+    lines.extend(pattern_clause(&feed.files));
+    lines.push(format!("FILE_FORMAT = ({})", feed.format));
+    lines.push(feed.copy_options.join(" "));
+    let sql =
+        format!("CREATE OR ALTER PIPE {} {} AS\n{}", names.pipe, options.join(" "), lines.join("\n    "));
+    statement(&feed.pipe_comments, &sql)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use stevedore_sql::load::Column;
+
+    use super::*;
+    use crate::apply::{Variables, read};
+    use crate::init::Kind;
+
+    fn render(into: &str, kind: Kind, text: &str) -> String {
+        let files = Files { location: format!("@s/{text}/"), choice: Choice::All };
+        let columns = vec![Column { name: text.to_owned(), ty: "INT".to_owned() }];
+        let feed = Feed {
+            keyed_clauses: "WITH TIES".to_owned(),
+            notes: vec![text.to_owned()],
+            ..Feed::new(files, "TYPE = CSV".to_owned(), columns)
+        };
+        let script = table(&Target::parse(into, true).unwrap().names("t", kind).unwrap(), &feed).unwrap();
+        assert!(mentions_files(&script, &feed.files));
+        script
+    }
+
+    #[test]
+    fn names_add_no_statement_and_no_variable() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for text in ["check", "primary", "a'; b", "a\"; b", "a\nUSE b;", "${a}", "$${a}", "/* a", "a\\"] {
+            std::fs::write(&file, render("shop", Kind::Snapshots, text)).unwrap();
+            let steps = read(&[file.path().to_owned()], &mut Variables::default());
+            assert_eq!(steps.map(|steps| steps.len()).map_err(|error| error.to_string()), Ok(3), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_an_external_table_gets_the_compatible_encodings() {
+        for (into, kind, expected) in [
+            ("lake.shop", Kind::Append, Some(0)),
+            ("lake.shop", Kind::Snapshots, Some(1)),
+            ("shop", Kind::Snapshots, None),
+        ] {
+            let script = render(into, kind, "id");
+            assert_eq!(
+                script.split(';').position(|sql| sql.contains(EXTERNAL_ENCODING)),
+                expected,
+                "{script}"
+            );
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! The location of the files: its tables, its markers, and the stage through which the pipes read it.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use stevedore_sql::load::plan::{Choice, Files, split_path};
+use stevedore_types::diagnostic::Code;
+use stevedore_types::file_selector::StagePattern;
+use stevedore_types::location::{is_hidden, is_temporary};
+use stevedore_types::quote::identifier;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use super::Init;
+use super::names::Target;
+use crate::client::{Client, single_value};
+use crate::load::environment::{ConnectionOption, connection_options};
+use crate::load::print_diagnosed;
+use crate::load::selection::Exclusions;
+use crate::load::tables::export::{Export, ExportRoot};
+use crate::load::tables::grouping::{Grouping, ListedFile, TableFiles, normalize_name};
+use crate::load::tables::pattern::{Selection, TablePattern};
+use crate::shell::print_message;
+use crate::source::{GLOB, absolute, format_of, split};
+
+pub(super) const MARKER: &str = "_SUCCESS";
+/// The number of files that an object store lists in one request.
+const FILES_PER_REQUEST: usize = 1_000;
+/// A pipe's shortest default pause between listings.
+const DEFAULT_LIST_SECONDS: usize = 2;
+
+pub(super) struct NewStage {
+    pub(super) name: String,
+    pub(super) url: String,
+    pub(super) connection: Vec<ConnectionOption>,
+}
+
+impl NewStage {
+    pub(super) fn sql_name(&self) -> String {
+        identifier(&self.name)
+    }
+}
+
+pub(super) struct Source {
+    pub(super) tables: Vec<TableFiles>,
+    /// `None` if the source is a stage.
+    pub(super) new_stage: Option<NewStage>,
+    /// The number of local paths that could not be listed, each of which may be a table.
+    pub(super) unlisted: usize,
+    /// `@stage/directory/`
+    location: String,
+    is_local: bool,
+    /// Sorted by path.
+    all_files: Vec<ListedFile>,
+    excluded: Vec<ListedFile>,
+    marked_directories: HashSet<String>,
+}
+
+/// Splits the source into a directory and the files in it. A single table can also be a file or a glob.
+pub(super) fn split_argument(init: &Init) -> Result<(String, Selection)> {
+    let text = init.source.as_str();
+    let path = Path::new(text);
+    let names_files = path.is_file() || text.contains(GLOB) || format_of(text).is_some();
+    if init.tables.is_some() || path.is_dir() || !names_files {
+        return Ok((text.to_owned(), Selection::default()));
+    }
+    let (directory, prefix, rest) = if path.is_file() {
+        let (directory, name) = split_path(text);
+        (directory.to_owned(), name.to_owned(), Some(String::new()))
+    } else {
+        split(text)?
+    };
+    let rest = rest.map(|rest| if text.ends_with('/') { rest + ".*" } else { rest });
+    let directory = if directory.is_empty() { ".".to_owned() } else { directory };
+    Ok((directory, Selection { directory: String::new(), prefix, rest }))
+}
+
+/// `stage` is a SQL name.
+pub(super) async fn stage_url(client: &Client, stage: &str) -> Result<String> {
+    let rows = client.query(&format!("DESC STAGE {stage}")).await.map_err(Error::without_position)?;
+    single_value(&rows, "url")
+}
+
+impl Source {
+    pub(super) async fn list(
+        client: &Client,
+        export: &Export<'_>,
+        init: &Init,
+        target: &Target,
+        selection: Selection,
+    ) -> Result<Self> {
+        let pattern = init.tables.as_deref().map(TablePattern::parse).transpose()?;
+        let (location, url, new_stage) = match &export.root {
+            ExportRoot::Stage { name, directory } => {
+                (format!("@{name}/{directory}"), stage_url(client, name).await?, None)
+            }
+            ExportRoot::Url(url) => {
+                let last_directory = split_path(url.trim_end_matches('/')).1;
+                let stage = NewStage {
+                    name: format!("{}_{}", target.prefix(), normalize_name(last_directory)),
+                    url: url.clone(),
+                    connection: connection_options(init.connection.as_deref(), url)?,
+                };
+                (format!("@{}/", stage.sql_name()), url.clone(), Some(stage))
+            }
+        };
+        let is_local = url.starts_with("fs://");
+        if new_stage.is_some() && selection.rest.is_none() {
+            refuse_output_in_source(&init.output, &url)?;
+        }
+        export.files(&selection).await.map_err(|error| match error.kind() {
+            ErrorKind::PermissionDenied if is_local => {
+                error.context("a pipe needs a directory that the server can read")
+            }
+            _ => error,
+        })?;
+
+        let exclusions = Exclusions::parse(&init.exclude)?;
+        let mut listing = export.list(&[]).await?;
+        let excluded = listing.files.extract_if(.., |file| exclusions.matches(&file.path)).collect();
+        for error in &listing.errors {
+            print_message(&format!("error: {error}"));
+        }
+        let tables = match &pattern {
+            Some(pattern) => {
+                let grouping = Grouping::new(pattern, &listing.files, init.max_tables)?;
+                for note in grouping.notes {
+                    print_diagnosed(note.diagnostic, &note.text);
+                }
+                grouping.tables
+            }
+            None => vec![single_table(init, target, selection, &listing.files)?],
+        };
+        let markers =
+            listing.files.iter().map(|file| split_path(&file.path)).filter(|(_, name)| *name == MARKER);
+        Ok(Self {
+            marked_directories: markers.map(|(directory, _)| directory.to_owned()).collect(),
+            unlisted: listing.errors.len(),
+            all_files: listing.files,
+            tables,
+            new_stage,
+            location,
+            is_local,
+            excluded,
+        })
+    }
+
+    /// The present and future files of a table.
+    pub(super) fn pipe_files(&self, table: &TableFiles) -> Files {
+        Files {
+            location: format!("{}{}", self.location, table.selection.directory),
+            choice: table.selection.pattern().map_or(Choice::All, Choice::Pattern),
+        }
+    }
+
+    pub(super) fn refuse_excluded_files(&self, table: &TableFiles) -> Result<()> {
+        match select(&table.selection, &self.excluded)?.first() {
+            Some(file) => Err(Error::invalid(format!(
+                "its pipe would load '{}', because --exclude can skip only whole tables",
+                file.path
+            ))
+            .hint("select the data files instead, as in --tables '{table}/*.csv'")),
+            None => Ok(()),
+        }
+    }
+
+    /// The directory whose marker releases a file of the table. Both paths are relative to the table's directory.
+    pub(super) fn delivery_of<'p>(&self, table: &TableFiles, path: &'p str) -> Option<&'p str> {
+        let ends = [0].into_iter().chain(path.match_indices('/').map(|(slash, _)| slash + 1));
+        let is_marked = |directory: &&str| {
+            self.marked_directories.contains(&format!("{}{directory}", table.selection.directory))
+        };
+        ends.map(|end| &path[..end]).find(is_marked)
+    }
+
+    /// `None` keeps the default.
+    pub(super) fn list_seconds(&self, table: &TableFiles) -> Option<usize> {
+        let listed = self.all_files.iter().filter(|file| file.path.starts_with(&table.selection.directory));
+        list_seconds(self.tables.len(), listed.count()).filter(|_| !self.is_local)
+    }
+}
+
+/// Object stores charge for listings. With this pause, all pipes together send about one request a second.
+fn list_seconds(pipes: usize, listed_files: usize) -> Option<usize> {
+    (pipes > DEFAULT_LIST_SECONDS).then(|| pipes * listed_files.div_ceil(FILES_PER_REQUEST).max(1))
+}
+
+/// The files that a pipe would read now, relative to the table's directory.
+pub(super) fn data_paths(table: &TableFiles) -> Vec<&str> {
+    let files = table.files.iter().filter(|file| file.size > 0 && !is_temporary(&file.path));
+    files.filter_map(|file| file.path.strip_prefix(&table.selection.directory)).collect()
+}
+
+fn select(selection: &Selection, files: &[ListedFile]) -> Result<Vec<ListedFile>> {
+    let pattern = selection.pattern().as_deref().map(StagePattern::new).transpose()?;
+    let matches =
+        |path: &str| !is_hidden("", path) && pattern.as_ref().is_none_or(|pattern| pattern.matches(path));
+    Ok(files
+        .iter()
+        .filter(|file| file.path.strip_prefix(&selection.directory).is_some_and(matches))
+        .cloned()
+        .collect())
+}
+
+fn single_table(
+    init: &Init,
+    target: &Target,
+    selection: Selection,
+    files: &[ListedFile],
+) -> Result<TableFiles> {
+    let files = select(&selection, files)?;
+    if files.is_empty() {
+        return Err(Error::not_found(format!("no file found at '{}'", init.source))
+            .diagnosed(Code::NO_MATCHING_FILE)
+            .hint("at least one file is needed to infer the columns"));
+    }
+    Ok(TableFiles { name: normalize_name(&target.table("")?), name_in_path: String::new(), selection, files })
+}
+
+fn refuse_output_in_source(output: &Path, url: &str) -> Result<()> {
+    let path = absolute(&output.to_string_lossy(), &std::env::current_dir()?)?;
+    if format!("fs://{path}/").starts_with(url) {
+        return Err(Error::invalid(format!(
+            "'{}' is inside the source, where scripts would be taken for data",
+            output.display()
+        ))
+        .hint("choose another directory with --output"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_pause_between_listings_grows_with_pipes_and_files() {
+        assert_eq!(list_seconds(1, 50_000), None);
+        assert_eq!(list_seconds(40, 3), Some(40));
+        assert_eq!(list_seconds(200, 2_500), Some(600));
+    }
+
+    #[test]
+    fn a_single_table_is_a_directory_a_file_or_a_glob() {
+        for (source, directory, pattern) in [
+            ("s3://b/orders", "s3://b/orders", None),
+            ("s3://b/in/orders.csv", "s3://b/in/", Some("orders[.]csv")),
+            ("@s/in/o_*", "@s/in/", Some("o_[^/]*")),
+            ("@s/*/orders/", "@s/", Some("[^/]*/orders/.*")),
+        ] {
+            let found = split_argument(&Init { source: source.to_owned(), ..Init::default() }).unwrap();
+            assert_eq!((found.0.as_str(), found.1.pattern().as_deref()), (directory, pattern));
+        }
+    }
+}

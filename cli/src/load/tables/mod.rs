@@ -1,0 +1,229 @@
+//! `stevedore load --tables`: loads a directory into several tables.
+//!
+//! One listing is grouped into tables before anything changes. Each table is then an ordinary load with its own format
+//! detection and commit. A table that fails does not stop the others, but fails the command.
+
+pub(crate) mod empty;
+pub(crate) mod export;
+pub(crate) mod grouping;
+pub(crate) mod pattern;
+mod summary;
+pub(crate) mod target;
+
+use std::collections::HashMap;
+use std::io::Write;
+use std::path::PathBuf;
+
+use export::{Export, ExportListing, with_trailing_slash};
+use grouping::{Grouping, TableFiles};
+use pattern::TablePattern;
+use stevedore_sql::{parse_table_name, quote};
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::{Error, ErrorKind, Result};
+use summary::Summary;
+use target::{fill_template, template_database};
+
+use super::changes::ChangeRule;
+use super::interrupt::Interrupt;
+use super::keyed::show_create;
+use super::scratch::Scratch;
+use super::upload::Uploads;
+use super::work::Work;
+use super::{Load, job, json_fields, print_diagnosed, resolve_target, table_name, watch};
+use crate::client::Client;
+use crate::json_output;
+use crate::shell::{Options, print_message};
+
+#[derive(Debug, Clone)]
+pub(crate) struct TablesRequest {
+    pub(crate) pattern: String,
+    pub(crate) max_tables: Option<usize>,
+    /// Files and directories that the command writes, and must not take for tables.
+    pub(crate) outputs: Vec<PathBuf>,
+}
+
+/// Prints a line for each table to `out`. Progress and notes go to standard error.
+pub(crate) async fn run(
+    client: &Client,
+    load: &Load,
+    request: &TablesRequest,
+    options: &Options,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
+    watch::check_options(load)?;
+    let [directory] = load.sources.as_slice() else {
+        return Err(Error::invalid("--tables needs exactly one directory, URL or stage")
+            .hint("for example: export/ --tables '{table}.csv'"));
+    };
+    if load.transaction.is_some() {
+        return Err(Error::not_supported("--tables in a transaction, because each table commits separately")
+            .hint("COMMIT first, or load the tables one by one"));
+    }
+    let database = template_database(&load.table, load.database.as_deref())?;
+    let mut loader = Loader {
+        client,
+        load,
+        options,
+        pattern: TablePattern::parse(&request.pattern)?,
+        export: Export::open(client, directory, load.connection.as_deref())?,
+        interrupt: Interrupt::listen(),
+        receivers: HashMap::new(),
+    };
+    let listing = loader.list(&request.outputs).await?;
+    for error in &listing.errors {
+        print_diagnosed(Code::SKIPPED_FILE, &error.to_string());
+    }
+    let grouping = Grouping::new(&loader.pattern, &listing.files, request.max_tables)?;
+    if load.key.is_some() {
+        grouping.refuse_change_table_names()?;
+    }
+    loader.report_notes(&grouping.notes)?;
+    if let Some(database) = database {
+        loader.ensure_database(&database, out).await?;
+    }
+    loader.load_tables(&grouping.tables, out).await?;
+    match listing.errors.into_iter().next() {
+        Some(error) => Err(error.context("tables may be missing")),
+        None => Ok(()),
+    }
+}
+
+struct Loader<'a> {
+    client: &'a Client,
+    /// The options that all tables share.
+    load: &'a Load,
+    options: &'a Options,
+    pattern: TablePattern,
+    export: Export<'a>,
+    interrupt: Interrupt,
+    /// The files that each table has received, by database and table. A keyed table passes its files to another table.
+    receivers: HashMap<(String, String), String>,
+}
+
+impl Loader<'_> {
+    async fn list(&self, outputs: &[PathBuf]) -> Result<ExportListing> {
+        let listing = tokio::select! {
+            listing = self.export.list(&self.load.exclude) => listing,
+            () = self.interrupt.asked() => Err(Error::cancelled("interrupted; nothing was loaded")),
+        };
+        self.export.close().await;
+        let mut listing = listing?;
+        if let Some(root) = self.export.local_directory() {
+            let root = root.canonicalize()?;
+            let outputs = outputs.iter().filter_map(|output| output.canonicalize().ok());
+            for output in outputs.filter(|output| !root.starts_with(output)) {
+                listing.files.retain(|file| !root.join(&file.path).starts_with(&output));
+            }
+        }
+        Ok(listing)
+    }
+
+    /// Fails instead if `--on-warning` aborts at one of them.
+    fn report_notes(&self, notes: &[Note]) -> Result<()> {
+        if let Some(on_warning) = &self.load.on_warning {
+            on_warning.check(notes)?;
+        }
+        for note in notes {
+            print_diagnosed(note.diagnostic.clone(), &note.text);
+        }
+        Ok(())
+    }
+
+    async fn ensure_database(&self, database: &str, out: &mut (dyn Write + Send)) -> Result<()> {
+        // CREATE DATABASE needs a privilege, so it runs only if the database is missing.
+        let missing = match show_create(self.client, &quote::table_name(database, "t")).await {
+            Err(error) if error.has_code(&Code::MISSING_DATABASE) => error,
+            _ => return Ok(()),
+        };
+        if !self.load.create {
+            return Err(missing);
+        }
+        let sql = format!(
+            "CREATE DATABASE IF NOT EXISTS {}",
+            stevedore_types::quote::qualified(database.splitn(2, '.'))
+        );
+        if self.load.dry_run {
+            writeln!(out, "{sql};")?;
+        } else {
+            self.client.query(&sql).await.map_err(Error::without_position)?;
+            print_message(&format!("created database {database}"));
+        }
+        Ok(())
+    }
+
+    async fn load_tables(&mut self, tables: &[TableFiles], out: &mut (dyn Write + Send)) -> Result<()> {
+        let mut summary = Summary::default();
+        let mut is_server_lost = false;
+        for (index, table) in tables.iter().enumerate() {
+            let directory = with_trailing_slash(&self.load.display_sources());
+            let load = Load {
+                sources: vec![directory + &self.pattern.display_with(&table.name_in_path)],
+                table: fill_template(&self.load.table, &table.name),
+                ..self.load.clone()
+            };
+            let attempt = async {
+                if self.interrupt.is_asked() {
+                    return Err(Error::cancelled("not started, because the command was interrupted"));
+                }
+                if is_server_lost {
+                    return Err(Error::unavailable("not started, because the server is unreachable"));
+                }
+                print_message(&format!("[{}/{}] {}", index + 1, tables.len(), load.table));
+                match self.load_table(&load, table).await {
+                    Err(error) if empty::is_no_rows_error(&error) && !load.strict => {
+                        self.report_notes(&[Note::new(Code::EMPTY_FILE, error.to_string())])?;
+                        Ok(format!("skipped {}: its files have no rows", load.table))
+                    }
+                    Err(error) if job::is_lost(&error) && !self.interrupt.is_asked() => {
+                        is_server_lost = self.client.query("SELECT 1").await.is_err();
+                        Err(error)
+                    }
+                    result => result,
+                }
+            };
+            let (result, fields) = json_output::capture(json_fields(), Box::pin(attempt)).await;
+            summary.add(&load.table, result, fields, out);
+        }
+        summary.into_result(self.load.force)
+    }
+
+    /// Returns the report, which is one line unless this is a dry run.
+    async fn load_table(&mut self, load: &Load, files: &TableFiles) -> Result<String> {
+        let client = self.client;
+        let shown = load.display_sources();
+        let (load, keyed) = &resolve_target(client, load, false).await?;
+        let table = table_name(&load.table, load.database.as_deref())?;
+        self.claim_receiver(&table, &shown)?;
+        if load.create
+            && files.files.iter().all(|file| file.size == 0)
+            && show_create(client, &table).await.is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        {
+            return Err(empty::no_rows_error(&shown));
+        }
+        let sources = self.export.sources(&files.selection, &shown).await?;
+        let scratch = Scratch::new(client);
+        let uploads = Uploads::new(client, ChangeRule::of(load));
+        let work = Work::new(client, load, &table, self.options, &scratch, &uploads, &self.interrupt)
+            .feeding(keyed.as_ref())
+            .for_export(&sources);
+        let mut report: Vec<u8> = Vec::new();
+        let result = work.run(&mut report).await;
+        work.clean_up().await;
+        result?;
+        let report = String::from_utf8_lossy(&report);
+        let lines: Vec<&str> = report.lines().collect();
+        Ok(if load.dry_run { format!("-- {}\n{report}", load.table) } else { lines.join("; ") })
+    }
+
+    fn claim_receiver(&mut self, table: &str, shown: &str) -> Result<()> {
+        let parsed = parse_table_name(table)?;
+        let key = (parsed.database.unwrap_or_else(|| "default".to_owned()), parsed.name);
+        match self.receivers.insert(key, shown.to_owned()) {
+            Some(earlier) => Err(Error::invalid(format!(
+                "'{earlier}' and '{shown}' would both load into the change table {table}"
+            ))
+            .hint("rename one of them, or skip it with --exclude")),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! RESYNC BY: finds the *floor* of a change table, below which every change counts as a delete.
+//!
+//! The floor depends only on the rows of a snapshot. Workers get it as part of DELETE WHEN. The state of pipes decides only when
+//! a snapshot is applied, never what it yields.
+
+use arrow::array::{Array, RecordBatch};
+use arrow::util::display::array_value_to_string;
+use futures::TryStreamExt;
+use stevedore_proto::v1;
+use stevedore_state::catalog::Table;
+use stevedore_state::keyed::{self, KeyedDefinition, KeyedTable};
+use stevedore_state::pipes::{self, FileState};
+use stevedore_state::view::ReadView;
+use stevedore_tables::context::Context;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result, quote};
+
+use super::field_ids::with_current_ids;
+use super::guards::resync_columns;
+use crate::planner::keyed::CHANGES;
+use crate::planner::plan::{RelationPlan, RelationTarget};
+use crate::planner::relations::relation;
+
+/// Files that arrive later than this after a refresh was due do not delay it, because a busy pipe always has some.
+const ARRIVAL_WINDOW_MS: i64 = 3_600_000;
+const NOTHING_IS_VOID: &str = "FALSE";
+const SOURCE_FILE: &str = "\"source$file\"";
+const SOURCE_ROW: &str = "\"source$row\"";
+
+/// The queries on one version of a change table. `None` is the snapshot of an empty table.
+pub(super) struct Resync<'a> {
+    context: &'a Context,
+    changes: &'a Table,
+    group: &'a WorkerGroup,
+    column: Column,
+    sequence: Column,
+}
+
+/// What a new floor does to the changes that a keyed table has applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FloorEffect {
+    Nothing,
+    Voids,
+    Revives,
+}
+
+fn quoted_name(column: &Column) -> String {
+    quote::name(&column.name.to_lowercase())
+}
+
+impl<'a> Resync<'a> {
+    /// Returns `None` without RESYNC BY.
+    pub(super) async fn open(
+        context: &'a Context,
+        definition: &KeyedDefinition,
+        changes: &'a Table,
+        group: &'a WorkerGroup,
+    ) -> Result<Option<Self>> {
+        if definition.resync_by.is_none() {
+            return Ok(None);
+        }
+        let metadata = context.committer.load(&changes.metadata_location).await?;
+        let schema = TableSchema::from_metadata(&metadata)?;
+        let columns = resync_columns(&with_current_ids(definition, &metadata), &schema)?;
+        Ok(columns.map(|[column, sequence]| Self {
+            context,
+            changes,
+            group,
+            column: column.clone(),
+            sequence: sequence.clone(),
+        }))
+    }
+
+    /// The condition for the changes below the floor of a snapshot.
+    pub(super) async fn void_condition(&self, snapshot: Option<i64>) -> Result<String> {
+        Ok(match self.floor(snapshot, None).await? {
+            Some(floor) => format!("{} < {floor}", quoted_name(&self.sequence)),
+            None => NOTHING_IS_VOID.to_owned(),
+        })
+    }
+
+    /// `is_void` is the [condition](Self::void_condition) of a later snapshot.
+    pub(super) async fn effect_on(&self, applied: i64, is_void: &str) -> Result<FloorEffect> {
+        let was_void = self.void_condition(Some(applied)).await?;
+        if was_void == is_void {
+            return Ok(FloorEffect::Nothing);
+        }
+        let sql =
+            format!("SELECT {is_void} AS is_void FROM {CHANGES} WHERE ({is_void}) <> ({was_void}) LIMIT 1");
+        Ok(match self.query_row(sql, applied, false).await?.pop().as_deref() {
+            None => FloorEffect::Nothing,
+            Some("true") => FloorEffect::Voids,
+            Some(_) => FloorEffect::Revives,
+        })
+    }
+
+    /// A warning if void changes follow the floor's row in the files, and `applied` lacks some of them. The full load may not
+    /// contain them, as with a transaction that was open when it began.
+    pub(super) async fn late_change_note(&self, is_void: &str, applied: Option<i64>) -> Result<Option<Note>> {
+        let Some(snapshot) = self.changes.snapshot_id.filter(|_| is_void != NOTHING_IS_VOID) else {
+            return Ok(None);
+        };
+        let column = quoted_name(&self.column);
+        let sql = format!(
+            "SELECT {SOURCE_FILE}, {SOURCE_ROW} FROM {CHANGES} WHERE {column} IS NOT NULL ORDER BY {column} DESC, 1, 2 LIMIT 1"
+        );
+        let floor_row = self.query_row(sql, snapshot, false).await?;
+        let [file, row] = floor_row.as_slice() else { return Ok(None) };
+        let name = quote::worker_literal(file);
+        // If an earlier full load follows too, names are reused or do not sort by time.
+        let sql = format!(
+            "SELECT count(*), min({SOURCE_FILE}) FROM {CHANGES} WHERE {is_void} \
+             AND ({SOURCE_FILE} > {name} OR ({SOURCE_FILE} = {name} AND {SOURCE_ROW} >= {row})) HAVING count({column}) = 0"
+        );
+        let late = self.query_row(sql.clone(), snapshot, false).await?;
+        let [count, first_file] = late.as_slice() else { return Ok(None) };
+        if let Some(applied) = applied
+            && self.query_row(sql, applied, false).await? == late
+        {
+            return Ok(None);
+        }
+        let text = format!(
+            "changes that follow the full load in '{file}' have a lower sequence and are ignored ({count}, the first in \
+             '{first_file}'); if their transaction was open when it began, run another full load (Debezium: a blocking snapshot)"
+        );
+        Ok(Some(Note::new(Code::OUTDATED_CHANGES, text)))
+    }
+
+    /// Excludes from the `sealed` rows those that set their floor, which applies again if later loads are reverted.
+    pub(super) async fn without_floor_rows(&self, sealed: String) -> Result<String> {
+        let floor = self.floor(self.changes.snapshot_id, Some(&sealed)).await?;
+        Ok(match floor {
+            Some(floor) => format!("{sealed} AND (({} = {floor}) IS NOT TRUE)", quoted_name(&self.column)),
+            None => sealed,
+        })
+    }
+
+    /// As an expression. `filter` is a condition on a numbered scan.
+    async fn floor(&self, snapshot: Option<i64>, filter: Option<&str>) -> Result<Option<String>> {
+        let Some(snapshot) = snapshot else { return Ok(None) };
+        let column = quoted_name(&self.column);
+        let condition = filter.unwrap_or("TRUE");
+        // IS NOT NULL lets statistics exclude most data files.
+        let sql = format!("SELECT max({column}) FROM {CHANGES} WHERE {column} IS NOT NULL AND {condition}");
+        let floor = self.query_row(sql, snapshot, filter.is_some()).await?.pop();
+        Ok(floor.map(|text| format!("__cast({}, '{}')", quote::worker_literal(&text), self.column.ty)))
+    }
+
+    /// The values other than NULL of a query that has at most one row.
+    async fn query_row(&self, sql: String, snapshot: i64, is_numbered: bool) -> Result<Vec<String>> {
+        let target = RelationTarget::Table {
+            table: self.changes.id,
+            metadata_location: self.changes.metadata_location.clone(),
+            empty: false,
+            snapshot_id: Some(snapshot),
+        };
+        let plan = RelationPlan { name: CHANGES.to_owned(), target };
+        let mut table = relation(&*self.context.replica.local(), &self.context.stores, &plan).await?;
+        if let Some(v1::relation::Relation::Table(scan)) = &mut table.relation {
+            scan.current_columns = true;
+            scan.numbered = is_numbered;
+        }
+        let query = v1::QuerySpec { sql, relations: vec![table], ..v1::QuerySpec::default() };
+        let (_, batches) = self.context.directory.run(self.group, &query).await?;
+        let batches: Vec<RecordBatch> = batches.try_collect().await?;
+        let columns = batches.iter().flat_map(RecordBatch::columns);
+        let values = columns.filter(|values| !values.is_empty() && values.is_valid(0));
+        values.map(|values| Ok(array_value_to_string(values, 0)?)).collect()
+    }
+}
+
+/// Files that the pipes of a change table know and have not loaded. They may be part of a full load.
+#[derive(Clone, Copy)]
+pub(super) enum UnloadedFiles {
+    None,
+    Queued,
+    Failed,
+}
+
+impl UnloadedFiles {
+    /// `changes` must be from the same view, or its snapshot could lack a file that has left the queue.
+    pub(super) fn find(view: &dyn ReadView, keyed: &KeyedTable, changes: &Table) -> Result<Self> {
+        let mut found = Self::None;
+        if keyed.definition.resync_by.is_none() {
+            return Ok(found);
+        }
+        let pending_since_ms = keyed::status(view, keyed.table)?.pending_since_ms.unwrap_or(UnixMillis::MAX);
+        let due_ms = pending_since_ms.saturating_add_unsigned(keyed.options.max_delay_ms());
+        let last_arrival_ms = due_ms.saturating_add(ARRIVAL_WINDOW_MS);
+        for pipe in pipes::pipes(view)?.iter().filter(|pipe| pipe.scope.ledger.0 == changes.uuid) {
+            let progress = pipes::progress(view, pipe.id)?;
+            if FileState::ALL.into_iter().any(|state| state.is_final() && progress.count(state) > 0) {
+                return Ok(Self::Failed);
+            }
+            if pipes::oldest_wait(view, pipe.id)?.is_some_and(|file| file.received_on_ms <= last_arrival_ms) {
+                found = Self::Queued;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether a refresh may remove the rows that a full load lacks. Only an automatic one waits for queued files.
+    pub(super) fn check(self, is_automatic: bool, sql_name: &str) -> Result<()> {
+        match self {
+            Self::Failed => {
+                let message = "a new full load may be incomplete: a pipe of the change table has failed or skipped files";
+                let hint = format!(
+                    "fix or dismiss the files in system.pipe_files, or accept the load with ALTER TABLE {sql_name} REFRESH FULL"
+                );
+                Err(Error::invalid(message).hint(hint))
+            }
+            Self::Queued if is_automatic => {
+                Err(Error::cancelled("a new full load is still being loaded")
+                    .diagnosed(Code::STALE_KEYED_TABLE))
+            }
+            Self::Queued | Self::None => Ok(()),
+        }
+    }
+}
+
+/// Whether a refresh only has to wait for queued files, which is not a failure.
+pub(super) fn is_postponed(error: &Error) -> bool {
+    error.has_code(&Code::STALE_KEYED_TABLE)
+}

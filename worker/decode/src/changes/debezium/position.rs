@@ -1,0 +1,125 @@
+//! Derives `_sequence` from the log position in an event's `source`. Tables store these strings, so their form must never change.
+
+use std::fmt::Write as _;
+
+use super::{Operation, find_members};
+use crate::errors::cut;
+use crate::variant::scan::content_of;
+
+/// Writes the sequence into an empty buffer. For the last row of a table's snapshot, returns the length of the snapshot's position.
+pub(super) fn write_sequence(
+    source: &str,
+    operation: Operation,
+    out: &mut String,
+) -> Result<Option<usize>, String> {
+    let [connector, snapshot, sequence, lsn, file, pos, row] =
+        find_members(source, ["connector", "snapshot", "sequence", "lsn", "file", "pos", "row"]);
+    let detail = match content_of(connector) {
+        Some("postgresql") => write_postgres_position(sequence, lsn, out)
+            .ok_or("the event cannot be ordered, because 'source.lsn' is missing or invalid")?,
+        Some("mysql" | "mariadb") => write_binlog_position(file, pos, row, out).ok_or(
+            "the event cannot be ordered, because 'source.file', 'pos' or 'row' is missing or invalid; if it is from an incremental snapshot, take a blocking one",
+        )?,
+        Some(other) => {
+            return Err(format!(
+                "CHANGE_FORMAT = DEBEZIUM does not support the connector '{}'; supported: postgresql, mysql, mariadb",
+                cut(other)
+            ));
+        }
+        None => return Err("the event cannot be ordered, because it has no 'source.connector'".to_owned()),
+    };
+    let position_length = out.len();
+    // A snapshot does not contain the change at its own position.
+    let is_snapshot = operation == Operation::Read;
+    let _ = write!(out, "-{:016X}-{}", if is_snapshot { 0 } else { detail }, operation as u8);
+    let is_last = matches!(content_of(snapshot), Some("last" | "last_in_data_collection"));
+    Ok((is_snapshot && is_last).then_some(position_length))
+}
+
+/// Returns the LSN of the change. `sequence` is a string with the LSNs of the previous commit and of the change.
+///
+/// A transaction that is open during a snapshot has lower LSNs than the snapshot, which lacks its changes. The previous commit
+/// moves it past the snapshot. Row locks keep the changes of one key in order under either number.
+fn write_postgres_position(sequence: &str, lsn: &str, out: &mut String) -> Option<u64> {
+    let mut numbers =
+        sequence.split(',').map(|part| part.trim_matches(['"', '\\', '[', ']', ' ']).parse::<u64>().ok());
+    let previous_commit = numbers.next().flatten().unwrap_or_default();
+    // An incremental snapshot has no `lsn`.
+    let lsn: u64 = if lsn.is_empty() { numbers.next()?? } else { lsn.parse().ok()? };
+    write!(out, "{:016X}", previous_commit.max(lsn)).ok()?;
+    Some(lsn)
+}
+
+/// Returns the number of the row within its binlog event.
+fn write_binlog_position(file: &str, pos: &str, row: &str, out: &mut String) -> Option<u64> {
+    let file_number: u32 = content_of(file)?.rsplit_once('.')?.1.parse().ok()?;
+    let offset: u64 = pos.parse().ok()?;
+    write!(out, "{file_number:08X}{offset:016X}").ok()?;
+    row.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::Operation::{Create, Delete, Read, Update};
+    use super::*;
+
+    fn sequence(source: &str, operation: Operation) -> String {
+        let mut out = String::new();
+        write_sequence(source, operation, &mut out).unwrap();
+        out
+    }
+
+    #[test]
+    fn postgres_events_sort_in_the_order_in_which_they_apply() {
+        let events = [
+            (r#"[null,\"9\"]"#, "9", Update),
+            (r#"[\"10\",\"100\"]"#, "100", Read),
+            // This transaction was open during the snapshot.
+            (r#"[\"100\",\"50\"]"#, "50", Update),
+            (r#"[\"100\",\"60\"]"#, "60", Delete),
+            (r#"[\"100\",\"60\"]"#, "60", Create),
+            (r#"[\"200\",\"256\"]"#, "null", Read),
+            (r#"[\"256\",\"256\"]"#, "256", Delete),
+        ];
+        let sequences = events.map(|(pair, lsn, operation)| {
+            sequence(&format!(r#"{{"connector":"postgresql","sequence":"{pair}","lsn":{lsn}}}"#), operation)
+        });
+        assert!(sequences.is_sorted_by(|earlier, later| earlier < later), "{sequences:?}");
+        assert_eq!(sequences[2], "0000000000000064-0000000000000032-3");
+    }
+
+    #[test]
+    fn binlog_positions_sort_as_numbers() {
+        let events = [
+            (999_999, 9, 0, Read),
+            (999_999, 9, 0, Delete),
+            (999_999, 9, 9, Update),
+            (999_999, 9, 16, Delete),
+            (999_999, 16, 0, Create),
+            (1_000_000, 4, 0, Read),
+        ];
+        let sequences = events.map(|(file, pos, row, operation)| {
+            sequence(
+                &format!(r#"{{"connector":"mysql","file":"db.bin.{file}","pos":{pos},"row":{row}}}"#),
+                operation,
+            )
+        });
+        assert!(sequences.is_sorted_by(|earlier, later| earlier < later), "{sequences:?}");
+        assert_eq!(sequences[3], "000F423F0000000000000009-0000000000000010-1");
+    }
+
+    #[test]
+    fn only_the_end_of_a_full_snapshot_resynchronizes() {
+        for (marker, expected) in [
+            ("first", None),
+            ("true", None),
+            ("incremental", None),
+            ("last", Some(16)),
+            ("last_in_data_collection", Some(16)),
+        ] {
+            let source = format!(r#"{{"connector":"postgresql","lsn":5,"snapshot":"{marker}"}}"#);
+            assert_eq!(write_sequence(&source, Read, &mut String::new()), Ok(expected), "{marker}");
+        }
+    }
+}
