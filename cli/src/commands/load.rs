@@ -264,9 +264,8 @@ pub(super) async fn run(args: LoadArgs) -> Result<()> {
     }
     if args.tables.is_some() {
         json_output::set("tables", json!([]));
-    } else if args.into.contains(PLACEHOLDER) && !args.into.ends_with('"') {
-        return Err(Error::invalid("{table} in --into needs --tables")
-            .hint("for example: --tables '{table}.csv' or --tables '{table}/'"));
+    } else if args.into.contains(PLACEHOLDER) {
+        eprintln!("note: without --tables, {PLACEHOLDER} in --into is part of the name of one table");
     }
     let load = args.load();
     if load.name.is_some() && load.sources != ["-"] {

@@ -359,11 +359,11 @@ pub fn skipped_chunks(job: JobId) -> Key {
 pub fn skipped_chunk(job: JobId, chunk: u32) -> Key {
     skipped_chunks(job).u32(chunk)
 }
-/// The columns that a load adds.
 /// The diagnostic of the note with this text.
 pub fn job_note(job: JobId, text: &str) -> Key {
     job_details(job).u8(b'N').text(text)
 }
+/// The columns that a load adds.
 pub fn job_columns(job: JobId) -> Key {
     job_details(job).u8(b'c')
 }

@@ -169,7 +169,7 @@ def test_ctrl_c_starts_no_further_table(export: Export, loads: Loads, tmp_path: 
 def test_a_load_of_unrelated_files_names_the_flag(loads: Loads) -> None:
     loads.write({"a.csv": ONE, "b.csv": "x,y\n1,2\n"})
     assert "with --tables" in loads.refused()
-    assert "needs --tables" in loads.server.load(loads.folder, "--into", "{table}").stderr
+    assert "without --tables" in loads.server.load(loads.folder, "--into", "{table}").stderr
 
 
 def test_python_has_the_result_of_each_table(module: ModuleType, loads: Loads, database: str) -> None:  # noqa: F811
