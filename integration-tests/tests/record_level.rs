@@ -200,6 +200,13 @@ COPY INTO reloaded FROM @raw/numbered/
 CREATE PIPE reloading AS COPY INTO reloaded FROM (SELECT $1, $2, upper($3) FROM @raw/numbered/)
 ALTER PIPE reloading RELOAD
 DROP PIPE reloading
+CREATE FILE FORMAT events TYPE = NDJSON CHANGE_FORMAT = DEBEZIUM
+CREATE TABLE replica_changes (id BIGINT NOT NULL, text VARCHAR, lsn INT NOT NULL, full_load INT)
+CREATE TABLE replica FROM CHANGES replica_changes ON (id) SEQUENCE BY (lsn) RESYNC BY (full_load) UNCHANGED VALUE 'same'
+INSERT INTO replica_changes VALUES (1, 'a', 1, NULL), (2, 'b', 2, 2), (2, 'same', 3, NULL)
+ALTER TABLE replica REFRESH
+CREATE TABLE snapshots (id INT, is_empty BOOLEAN) STRICT = TRUE
+COPY INTO snapshots FROM @raw/header/ EMPTY_FILE_COLUMN = is_empty
 ";
 
 /// Statements as in [`WORKLOAD`]. `until` waits for a row of `system.pipes` that satisfies a condition.
@@ -278,6 +285,7 @@ fn write_files(folder: &Path) {
     files::write(&folder.join("delivered/2.csv"), "-2,1,a\n");
     files::write(&folder.join("delivered/_SUCCESS"), "");
     files::write(&folder.join("empty/1.csv"), "");
+    files::write(&folder.join("header/1.csv"), "id\n");
     files::write(&folder.join("nd/1.ndjson"), "{\"id\": 1, \"name\": \"a\"}\n{\"id\": 2, \"size\": 1.5}\n");
 }
 
