@@ -134,7 +134,9 @@ nav:
           - guide/system-tables.md
       - Clients:
           - guide/cli.md
+          - guide/load.md
           - guide/init.md
+          - guide/apply.md
           - Python and drivers: guide/clients.md
           - guide/jobs-and-flight-sql.md
           - guide/json-api.md
