@@ -64,6 +64,7 @@ nav:
           - how-to/backfill.md
           - how-to/reload.md
           - how-to/repartition.md
+          - guide/rebuilt-tables.md
           - how-to/erase-a-person.md
       - Correct data:
           - how-to/find-bad-rows.md
@@ -94,6 +95,7 @@ nav:
       - guide/deliveries.md
       - guide/warnings.md
       - guide/transactions.md
+      - guide/parallelism.md
       - guide/iceberg-catalog.md
       - glossary.md
   - Reference:
@@ -102,6 +104,7 @@ nav:
           - guide/connections.md
           - guide/stages.md
           - guide/copy-into.md
+          - guide/schema-evolution.md
           - guide/corrections.md
           - guide/pipes.md
           - guide/event-sources.md
