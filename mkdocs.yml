@@ -123,6 +123,8 @@ nav:
           - guide/value-formats.md
       - SQL:
           - guide/tables.md
+          - guide/dml.md
+          - guide/maintenance.md
           - guide/keyed-tables.md
           - guide/data-types.md
           - guide/queries-and-preview.md
