@@ -128,6 +128,7 @@ nav:
           - guide/keyed-tables.md
           - guide/data-types.md
           - guide/queries-and-preview.md
+          - guide/query-files.md
           - guide/functions.md
           - guide/views.md
           - guide/definitions.md
