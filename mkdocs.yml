@@ -42,8 +42,8 @@ nav:
       - README.md
       - Overview: about.md
       - install.md
-      - quickstart.md
-      - how-to/production-feed.md
+      - first-feed.md
+      - SQL quickstart: quickstart.md
       - guide/console.md
       - how-to/when-to-use.md
       - zh/quickstart.md
@@ -54,6 +54,7 @@ nav:
           - Exports and logs: how-to/load-by-producer.md
           - Into a managed catalog: how-to/connect-to-a-catalog.md
       - Run a feed:
+          - how-to/production-feed.md
           - how-to/continuous-loads.md
           - how-to/scheduled-loads.md
           - Upserts and change files: how-to/upsert.md
@@ -91,6 +92,7 @@ nav:
       - concepts.md
       - guide/load-history.md
       - guide/strict-tables.md
+      - guide/without-strict.md
       - guide/contracts.md
       - guide/deliveries.md
       - guide/warnings.md

@@ -24,7 +24,9 @@ from test_docs import DOCS, edits, run_page, statements
 
 HOW_TO = DOCS / "how-to"
 ORDERS = guide_files.orders(1, 10).encode()
-CREATE_ORDERS = "CREATE TABLE orders (id BIGINT, customer VARCHAR, amount DECIMAL(10, 2), placed_at TIMESTAMP)"
+CREATE_ORDERS = (
+    "CREATE TABLE orders (id BIGINT, customer VARCHAR, amount DECIMAL(10, 2), placed_at TIMESTAMP) STRICT = TRUE"
+)
 TIMEOUT_SECONDS = 120
 
 azurite = test_azblob.store
