@@ -85,6 +85,7 @@ nav:
           - ClickHouse: how-to/catalog-clickhouse.md
           - how-to/read-from-other-engines.md
       - Migrate:
+          - From Snowpipe: how-to/from-snowpipe.md
           - Porting SQL: guide/porting.md
           - Snowflake's load options: guide/snowflake-options.md
           - From Databend: guide/from-databend.md
