@@ -105,6 +105,7 @@ nav:
       - guide/README.md
       - Loading:
           - guide/connections.md
+          - guide/sftp.md
           - guide/stages.md
           - guide/copy-into.md
           - guide/schema-evolution.md

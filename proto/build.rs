@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use prost::Message;
 
 const FILES: [&str; 8] = ["common", "job", "worker", "lane", "raft", "admin", "stage", "ledger"];
+/// Not part of the public API, and so not offered by reflection.
+const INTERNAL_FILE: &str = "stevedore/internal/connection_lease.proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
     let paths: Vec<String> = FILES.iter().map(|name| format!("stevedore/v1/{name}.proto")).collect();
@@ -23,5 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .message_attribute(".stevedore.v1.FileReport", "#[derive(Eq, Hash)]")
         .message_attribute(".stevedore.v1.SliceFailed", "#[derive(Eq, Hash)]")
         .compile_fds(descriptors)?;
+    println!("cargo:rerun-if-changed={INTERNAL_FILE}");
+    tonic_prost_build::configure().compile_fds(protox::compile([INTERNAL_FILE], ["."])?)?;
     Ok(())
 }

@@ -11,6 +11,7 @@
 mod compat;
 pub mod jobs;
 pub mod node;
+mod process_clock;
 
 pub use config::CoordinatorConfig;
 pub use node::Coordinator;

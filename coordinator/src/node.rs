@@ -26,6 +26,7 @@ use stevedore_api::web::Backend;
 use stevedore_api::worker_service::WorkerSessions;
 use stevedore_api::{databend, iceberg, scaling};
 use stevedore_cluster::config::{CoordinatorConfig, Stopping};
+use stevedore_cluster::connection_leases::ConnectionLeases;
 use stevedore_cluster::members::bootstrap::{Placement, find_placement};
 use stevedore_cluster::members::cluster_marker::ClusterMarker;
 use stevedore_cluster::node_stats::NodeStats;
@@ -48,6 +49,7 @@ use stevedore_jobs::scheduler::job_driver::Driver;
 use stevedore_jobs::scheduler::outages;
 use stevedore_jobs::scheduler::outages::Outages;
 use stevedore_proto::MAX_MESSAGE_BYTES;
+use stevedore_proto::internal::connection_lease_service_server::ConnectionLeaseServiceServer;
 use stevedore_proto::v1::admin_service_server::AdminServiceServer;
 use stevedore_proto::v1::diagnostic_service_server::DiagnosticServiceServer;
 use stevedore_proto::v1::job_service_server::JobServiceServer;
@@ -69,7 +71,7 @@ use stevedore_tables::committer::Committer;
 use stevedore_tables::context::Context;
 use stevedore_tables::stores;
 use stevedore_tables::stores::Stores;
-use stevedore_types::clock::{Clock, SystemClock};
+use stevedore_types::clock::Clock;
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::net::TcpListener;
@@ -79,6 +81,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 
 use crate::jobs::cron::task_driver::CronDriver;
+use crate::process_clock::process_clock;
 
 /// How long shutdown waits for another node to take over leadership.
 const HANDOVER: Duration = Duration::from_secs(10);
@@ -108,6 +111,9 @@ pub struct StartOptions {
     /// Limits [`CoordinatorConfig::takes_over_warehouse`] to warehouses without tables and backups.
     #[doc(hidden)]
     pub protects_used_warehouse: bool,
+    /// The memory for parsed table metadata and manifests (128 MiB).
+    #[doc(hidden)]
+    pub metadata_cache_bytes: Option<u64>,
 }
 
 /// A running coordinator.
@@ -163,7 +169,7 @@ impl Coordinator {
         metrics: Metrics,
         asked: CancellationToken,
     ) -> BoxFuture<'static, Result<Self>> {
-        Self::start_with_clock(config, options, Arc::new(SystemClock), metrics, asked)
+        Self::start_with_clock(config, options, process_clock(), metrics, asked)
     }
 
     /// [`Coordinator::start_with_options`] with a clock that a test controls.
@@ -240,7 +246,12 @@ impl Coordinator {
             is_known_key = sealing::agrees(&peers, &keys).await?;
         }
         sealing::take_over(&replica, &keys)?;
-        let committer = Committer::for_cluster(stores.warehouse().store(), replica.clone());
+        let leases = Arc::new(ConnectionLeases::new(replica.clone()));
+        stores.set_lease_arbiter(leases.clone());
+        let mut committer = Committer::for_cluster(stores.warehouse().store(), replica.clone());
+        if let Some(bytes) = options.metadata_cache_bytes {
+            committer.set_cache_bytes(bytes);
+        }
 
         let config = Arc::new(config);
         let workers = Arc::new(Workers::default());
@@ -400,6 +411,12 @@ impl Coordinator {
                 .max_encoding_message_size(MAX_MESSAGE_BYTES)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES),
                 only(tls::Role::Worker, cluster_tls).with_token(options.cluster_token.clone()),
+            ))
+            .add_service(InterceptedService::new(
+                ConnectionLeaseServiceServer::from_arc(leases),
+                only(tls::Role::Worker, cluster_tls)
+                    .or_coordinators()
+                    .with_token(options.cluster_token.clone()),
             ))
             .serve_with_incoming_shutdown(
                 Incoming::new(cluster_listener, secured.as_ref())?,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::DefaultBodyLimit;
 use axum::http::{HeaderMap, Method, Uri};
 use axum::response::Response;
@@ -29,6 +29,9 @@ struct State {
     versions: Vec<Object>,
     current: BTreeMap<String, usize>,
     is_versioned: bool,
+    /// The bytes of GET responses and of PUT requests, by key.
+    bytes_read: HashMap<String, u64>,
+    bytes_written: HashMap<String, u64>,
 }
 
 struct Object {
@@ -57,6 +60,15 @@ impl MemoryStore {
         self.0.lock().unwrap().versions[version].is_deleted_by_request
     }
 
+    /// The bytes that requests have read from the objects whose keys contain `part`.
+    pub fn bytes_read(&self, part: &str) -> u64 {
+        sum_matching(&self.0.lock().unwrap().bytes_read, part)
+    }
+
+    pub fn bytes_written(&self, part: &str) -> u64 {
+        sum_matching(&self.0.lock().unwrap().bytes_written, part)
+    }
+
     /// From now on, GET and HEAD return version ids. As in S3, listings do not.
     pub fn enable_versioning(&self) {
         self.0.lock().unwrap().is_versioned = true;
@@ -73,6 +85,10 @@ impl MemoryStore {
         };
         Router::new().fallback(respond).layer(DefaultBodyLimit::disable())
     }
+}
+
+fn sum_matching(bytes_by_key: &HashMap<String, u64>, part: &str) -> u64 {
+    bytes_by_key.iter().filter(|(key, _)| key.contains(part)).map(|(_, bytes)| bytes).sum()
 }
 
 fn decode(text: &str) -> String {
@@ -115,9 +131,15 @@ impl State {
             return Err(CHANGED);
         }
         match method {
-            Method::GET | Method::HEAD => Ok(self.read(version.ok_or(S3Error::MISSING)?, header("range"))),
+            Method::GET => {
+                let response = self.read(version.ok_or(S3Error::MISSING)?, header("range"));
+                *self.bytes_read.entry(key).or_default() += response.body().size_hint().lower();
+                Ok(response)
+            }
+            Method::HEAD => Ok(self.read(version.ok_or(S3Error::MISSING)?, header("range"))),
             Method::PUT if current.is_some() && header("if-none-match") == Some("*") => Err(CHANGED),
             Method::PUT if header("x-amz-copy-source").is_none() => {
+                *self.bytes_written.entry(key.clone()).or_default() += body.len() as u64;
                 let version = self.put(&key, body);
                 Ok(Response::builder()
                     .header("etag", &self.versions[version].etag)

@@ -77,6 +77,14 @@ struct Gate {
     refusals: Vec<RejectedRequests>,
     /// Requests that were rejected.
     refused: usize,
+    counters: Vec<Counter>,
+}
+
+#[derive(Debug)]
+struct Counter {
+    operation: Operation,
+    part: String,
+    requests: usize,
 }
 
 /// An S3 error response.
@@ -122,6 +130,12 @@ struct RejectedRequests {
 }
 
 impl Gate {
+    fn count(&mut self, operation: Operation, target: &str) {
+        for counter in &mut self.counters {
+            counter.requests += usize::from(counter.operation == operation && target.contains(&counter.part));
+        }
+    }
+
     fn refuse(&mut self, operation: Operation, target: &str) -> Option<S3Error> {
         let meant = |refusing: &&mut RejectedRequests| {
             refusing.operation == operation && refusing.times > 0 && target.contains(&refusing.part)
@@ -269,7 +283,10 @@ impl S3Server {
                 let Some(operation) = Operation::of(&request) else { return next.run(request).await };
                 let target = request.uri().to_string();
                 let mut refusal = None;
-                gate.send_modify(|gate| refusal = gate.refuse(operation, &target));
+                gate.send_modify(|gate| {
+                    gate.count(operation, &target);
+                    refusal = gate.refuse(operation, &target);
+                });
                 if let Some(refusal) = refusal {
                     return refusal.into_s3_response();
                 }
@@ -318,6 +335,16 @@ impl S3Server {
         let held = changes.wait_for(|gate| gate.held >= requests);
         let held = tokio::time::timeout(Duration::from_secs(60), held).await;
         held.expect("requests come to the gate").unwrap();
+    }
+
+    /// Starts counting the requests of a kind whose target contains `part`. The result returns their number.
+    pub fn count(&self, operation: Operation, part: &str) -> impl Fn() -> usize {
+        let mut index = 0;
+        self.gate.send_modify(|gate| {
+            index = gate.counters.len();
+            gate.counters.push(Counter { operation, part: part.to_owned(), requests: 0 });
+        });
+        move || self.gate.borrow().counters[index].requests
     }
 
     /// Releases all held requests.

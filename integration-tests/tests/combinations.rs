@@ -7,6 +7,7 @@ mod column_changes;
 mod constraints;
 mod corrections;
 mod dismissal;
+mod idle;
 mod keyed;
 mod layout;
 mod overwrites;

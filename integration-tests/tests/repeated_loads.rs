@@ -205,6 +205,17 @@ async fn where_and_limit_apply_before_the_size_limit_of_the_history() {
         ("SELECT status FROM copy_history('t') LIMIT 1", "empty"),
         ("SELECT status FROM copy_history('t') WHERE rows_loaded = 0 LIMIT 1", "empty"),
         ("SELECT status FROM system.load_history ORDER BY loaded_on LIMIT 1", "partially_loaded"),
+        ("SELECT max(loaded_on) > min(loaded_on) FROM copy_history('t')", "true"),
+        ("SELECT table_name, max(errors_seen) FROM system.load_history GROUP BY 1", "t | 1"),
+        (
+            "SELECT h.file_name FROM system.tables t LEFT JOIN system.load_history h ON h.table_name = t.name
+             WHERE h.errors_seen > 0",
+            "first/partial.csv",
+        ),
+        (
+            "SELECT count(*) FROM copy_history('t') a, copy_history('t') b WHERE a.errors_seen > 0 AND b.file_name LIKE '%7'",
+            "2800",
+        ),
     ] {
         assert_eq!(rows(&client, sql).await, [expected], "{sql}");
     }

@@ -12,6 +12,13 @@ pub mod v1 {
     pub use crate::compat::CommandEnvelope;
 }
 
+/// Package `stevedore.internal`, which only the processes of a cluster use.
+#[doc(hidden)]
+#[allow(missing_docs, clippy::all, clippy::unwrap_used, clippy::expect_used)]
+pub mod internal {
+    tonic::include_proto!("stevedore.internal");
+}
+
 /// The encoded descriptor set, for gRPC reflection.
 pub const DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/stevedore.bin"));
 

@@ -5,6 +5,7 @@
 //! the replicated state has accepted it. Memory use is bounded by the configuration. This crate knows nothing of the catalog.
 
 mod compat;
+mod connection_leases;
 pub mod flight;
 pub mod flight_token;
 pub mod inbox;

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::interceptor::InterceptedService;
 
+use crate::connection_leases::RemoteArbiter;
 use crate::flight::WorkerFlight;
 use crate::flight_token::FlightToken;
 use crate::session::{SessionConfig, run_session};
@@ -194,6 +195,8 @@ impl Worker {
     }
 
     async fn served(self, shutdown: CancellationToken) -> Result<()> {
+        let arbiter = RemoteArbiter::new(self.session.coordinators.clone(), self.session.dialer.clone());
+        self.runner.stores.set_lease_arbiter(Arc::new(arbiter));
         // Keep the Flight service up during the grace period: finishing slices receive rows through it, and queries continue.
         let closing = CancellationToken::new();
         let grace = self.session.stop_grace;

@@ -24,7 +24,7 @@ use serde_json::json;
 use stevedore_sql::Statement;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::printable::printable;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 pub(crate) use template::{Value, Variables, WEBHOOK_VARIABLE, escape_placeholders};
 
 use crate::client::Client;
@@ -125,7 +125,15 @@ async fn execute(client: &Client, changes: &mut [Change<'_>], variables: &Variab
     let mut altered = Vec::new();
     for change in changes {
         let step = change.step;
-        execute_step(client, change, variables).await.map_err(|error| step.locate(error))?;
+        // The server requires the privilege to create an object even if IF NOT EXISTS finds it.
+        let is_satisfied = change.action == Action::Unchanged
+            && matches!(step.effect, Effect::Define { may_alter: false, .. });
+        match execute_step(client, change, variables).await {
+            Err(error) if is_satisfied && error.kind() == ErrorKind::PermissionDenied => {
+                change.is_applied = true
+            }
+            result => result.map_err(|error| step.locate(error))?,
+        }
         let Effect::Define { object, .. } = &step.effect else { continue };
         // A keyed table gets new columns only with its next refresh, and later steps may use them.
         let is_stale = matches!(step.statement, Statement::Keyed(_))

@@ -38,7 +38,7 @@ pub(super) struct LoadArgs {
     #[arg(long, value_name = "TABLE")]
     into: String,
     /// Load a directory into several tables. The glob shows where the paths have the table's name, as in '{table}.csv' or
-    /// '{table}/'. Use it with --into 'shop.{table}'.
+    /// '{table}/'. --into is then a database, or a name such as 'shop.raw_{table}'.
     #[arg(long, value_name = "GLOB")]
     #[arg(conflicts_with_all = ["watch", "settle_time", "marker_file", "idempotency_key", "name", "types"])]
     tables: Option<String>,

@@ -68,6 +68,7 @@ impl Choices {
         match proposal.answer {
             Answer::Key(columns) => self.key = columns,
             Answer::FileOrder(order) => self.file_order = Some(order),
+            Answer::DeleteWhen(condition) => self.delete_when = Some(condition),
         }
     }
 }
@@ -87,6 +88,7 @@ pub(super) struct Proposal {
 pub(super) enum Answer {
     Key(Vec<String>),
     FileOrder(FileOrder),
+    DeleteWhen(String),
 }
 
 impl Proposal {
@@ -96,6 +98,7 @@ impl Proposal {
             Answer::Key(columns) => {
                 format!("--key {}", shell_word(&format!("{table}={}", columns.join(","))))
             }
+            Answer::DeleteWhen(condition) => format!("--delete-when {}", shell_word(condition)),
             Answer::FileOrder(FileOrder::Name) => "--file-order name".to_owned(),
             Answer::FileOrder(FileOrder::Date(pattern)) => {
                 format!("--file-order {}", shell_word(&pattern.text))

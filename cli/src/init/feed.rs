@@ -6,18 +6,16 @@ use stevedore_sql::quote::{self, literal};
 use stevedore_types::{Error, Result};
 
 use super::choices::Decision;
-use super::file_order::{OrderedFiles, Sequence};
+use super::file_order::{OrderedFiles, Sequence, idle_hours};
 use super::keys::{self, Uniqueness};
 use super::sample::{is_dms_full_load, query};
 use super::source::{MARKER, Source, data_paths};
-use super::{FileOrder, Kind, NewTable};
+use super::{FileOrder, Kind, NewTable, deletes};
 use crate::client::Client;
 use crate::load::{KeyOptions, counted};
 
 const DATE_COLUMN: &str = "_file_date";
-const EMPTY_COLUMN: &str = "_empty";
-/// Columns that usually mark deletes, without leading underscores.
-const DELETE_COLUMNS: [&str; 6] = ["op", "operation", "change_type", "deleted", "is_deleted", "deleted_at"];
+pub(super) const EMPTY_COLUMN: &str = "_empty";
 
 /// The content of a table's script.
 pub(super) struct Feed {
@@ -34,6 +32,9 @@ pub(super) struct Feed {
     pub(super) computed: Option<String>,
     pub(super) copy_options: Vec<String>,
     pub(super) list_seconds: Option<usize>,
+    pub(super) idle_hours: Option<u64>,
+    /// The key that a task checks for duplicates. Empty if there is no such task.
+    pub(super) checked_key: Vec<String>,
     pub(super) keyed_comments: Vec<String>,
     pub(super) pipe_comments: Vec<String>,
     /// What the reviewer should check.
@@ -52,6 +53,8 @@ impl Feed {
             computed: None,
             copy_options: Vec::new(),
             list_seconds: None,
+            idle_hours: None,
+            checked_key: Vec::new(),
             keyed_comments: Vec::new(),
             pipe_comments: Vec::new(),
             notes: Vec::new(),
@@ -102,12 +105,14 @@ pub(super) async fn design(
     if needs_file_order && choices.file_order.is_none() {
         proposals.push(FileOrder::propose(&designer.paths, kind)?);
     }
+    if kind == Kind::Changes && sample.producer.is_none() && choices.delete_when.is_none() {
+        proposals.extend(deletes::propose(&sample.columns));
+    }
     if !proposals.is_empty() {
         return Ok(Decision::Proposed(proposals));
     }
     let order = choices.file_order.as_ref().filter(|_| needs_file_order);
-    let selector = table.files.selection.pattern().unwrap_or_default();
-    let ordered = order.map(|order| order.apply(&designer.paths, &selector, kind)).transpose()?;
+    let ordered = order.map(|order| order.apply(&designer.paths, kind)).transpose()?;
     match kind {
         Kind::Append => designer.feed.add_rule(
             "ON_CHANGE = ERROR",
@@ -117,6 +122,7 @@ pub(super) async fn design(
         Kind::Snapshots => designer.follow_snapshots(ordered.as_ref()).await?,
     }
     designer.wait_for_markers();
+    designer.alert_when_idle();
     Ok(Decision::Made(designer.feed))
 }
 
@@ -188,8 +194,9 @@ impl<'a> Designer<'a> {
                     .to_owned(),
             );
         }
-        let options =
-            KeyOptions { key, sequence_by, delete_when: choices.delete_when.clone(), with_ties: false };
+        let delete_when =
+            choices.delete_when.clone().filter(|condition| !condition.eq_ignore_ascii_case("false"));
+        let options = KeyOptions { key, sequence_by, delete_when, with_ties: false };
         self.feed.keyed_clauses = options.clauses(producer);
         Ok(())
     }
@@ -205,10 +212,7 @@ impl<'a> Designer<'a> {
     async fn check_deletes(&mut self) -> Result<()> {
         let columns = &self.table.sample.columns;
         let Some(condition) = &self.table.choices.delete_when else {
-            let marks_deletes = |column: &&Column| {
-                DELETE_COLUMNS.contains(&column.name.to_lowercase().trim_start_matches('_'))
-            };
-            if let Some(Column { name, .. }) = columns.iter().find(marks_deletes) {
+            if let Some(Column { name, .. }) = deletes::possible_marker(columns) {
                 self.feed.notes.push(format!(
                     "no change deletes a row; if '{name}' marks deletes, add DELETE WHEN to the script"
                 ));
@@ -244,10 +248,7 @@ impl<'a> Designer<'a> {
             let newest = ordered.and_then(|ordered| ordered.deliveries.last().cloned());
             let paths = newest.unwrap_or_else(|| vec![self.largest_file()]);
             self.check_key(&key, &paths, Uniqueness::Snapshot).await?;
-            self.feed.keyed_comments.push(format!(
-                "If a later snapshot repeats a key ({}), all of those rows are kept.",
-                key.join(", ")
-            ));
+            self.feed.checked_key.clone_from(&key);
         }
         self.feed.add_rule(
             "ON_CHANGE = REPLACE",
@@ -367,6 +368,21 @@ impl<'a> Designer<'a> {
             }
         }
         Ok(())
+    }
+
+    /// A pipe ignores the files that it does not select, so only their absence shows that the names have changed.
+    fn alert_when_idle(&mut self) {
+        // A replicated table gets files only when it changes.
+        if self.table.sample.producer.is_none() {
+            self.feed.idle_hours = idle_hours(self.table.choices.file_order.as_ref(), &self.paths);
+        }
+        let comment = match self.feed.idle_hours {
+            Some(_) => "IDLE_ALERT_AFTER is estimated from the dates in the paths.",
+            None => {
+                "To be alerted if files stop arriving or get other names, add IDLE_ALERT_AFTER = 26 HOUR before AS."
+            }
+        };
+        self.feed.pipe_comments.push(comment.to_owned());
     }
 
     fn wait_for_markers(&mut self) {

@@ -2,12 +2,16 @@
 //!
 //! Paths are sorted, and relative to the table's directory.
 
-use stevedore_sql::load::plan::{escaped, extension, split_path};
+use stevedore_sql::load::plan::split_path;
 use stevedore_types::{Error, Result};
 
 use super::Kind;
 use super::choices::{Answer, Proposal};
 use super::file_dates::{DatePattern, DatedPath};
+
+/// Of daily deliveries, enough to include a weekend.
+const RECENT_GAPS: usize = 30;
+const MAX_IDLE_HOURS: u64 = 366 * 24;
 
 /// The value of `--file-order`.
 #[derive(Debug, Clone)]
@@ -19,7 +23,7 @@ pub(crate) enum FileOrder {
 /// How a keyed table follows a [`FileOrder`].
 #[derive(Debug)]
 pub(super) enum Sequence {
-    /// The paths sort by time, and a snapshot is one file.
+    /// A snapshot is one file. Never stands in for a date: a later file may share its date, or have none.
     Path,
     /// The column of `name=date` directories.
     Partition(String),
@@ -59,17 +63,12 @@ impl FileOrder {
                 .hint(format!("add --file-order {} or --file-order {}", first.text, second.text)));
             }
         };
-        let evidence = format!("{reason} ({})", order.apply(paths, "", kind)?.describe());
+        let evidence = format!("{reason} ({})", order.apply(paths, kind)?.describe());
         Ok(Proposal { evidence, answer: Answer::FileOrder(order) })
     }
 
-    /// Fails if the present files contradict the order. `selector` is the pipe's PATTERN, or empty.
-    pub(super) fn apply<'p>(
-        &self,
-        paths: &[&'p str],
-        selector: &str,
-        kind: Kind,
-    ) -> Result<OrderedFiles<'p>> {
+    /// Fails if the present files contradict the order.
+    pub(super) fn apply<'p>(&self, paths: &[&'p str], kind: Kind) -> Result<OrderedFiles<'p>> {
         let Self::Date(pattern) = self else {
             check_names(paths, kind)?;
             return Ok(OrderedFiles {
@@ -87,7 +86,7 @@ impl FileOrder {
         dated.sort_by_key(|file| file.time);
         let deliveries = dated.chunk_by(|a, b| a.time == b.time);
         Ok(OrderedFiles {
-            sequence: choose_sequence(pattern, &dated, selector, kind),
+            sequence: choose_sequence(pattern, &dated),
             deliveries: deliveries.map(|files| files.iter().map(|file| file.path).collect()).collect(),
         })
     }
@@ -102,31 +101,32 @@ impl OrderedFiles<'_> {
     }
 }
 
-fn choose_sequence(pattern: &DatePattern, files: &[DatedPath<'_>], selector: &str, kind: Kind) -> Sequence {
-    let computed = Sequence::Computed(pattern.clone());
-    let Some(first) = files.first().filter(|_| pattern.sorts_as_text()) else { return computed };
-    // A later snapshot can have more files if a number follows the date, or if the pipe takes any name in a dated directory.
-    let is_whole = |file: &DatedPath<'_>| {
-        let stem = file.after.strip_suffix(extension(file.after)).unwrap_or(file.after);
-        let may_have_parts = match file.after.find('/') {
-            Some(slash) => !selector.replace(r"\.", "[.]").ends_with(&escaped(&file.after[slash..])),
-            None => stem.contains(|c: char| c.is_ascii_digit()),
-        };
-        file.after == first.after && !may_have_parts
-    };
-    if let Some(column) = partition_column(first)
-        && !pattern.text.contains('/')
+fn choose_sequence(pattern: &DatePattern, files: &[DatedPath<'_>]) -> Sequence {
+    // Other forms can make the column VARCHAR, in which `day=latest` would beat every date.
+    if matches!(pattern.text.as_str(), "YYYY-MM-DD" | "YYYYMMDD")
+        && let Some(column) = files.first().and_then(partition_column)
         && files.iter().all(|file| partition_column(file) == Some(column))
     {
         return Sequence::Partition(column.to_owned());
     }
-    // A subdirectory before the date is likely to get siblings.
-    let sorts_by_time = !first.before.contains('/') && files.iter().all(|file| file.before == first.before);
-    if sorts_by_time && (kind == Kind::Changes || files.iter().all(is_whole)) {
-        Sequence::Path
-    } else {
-        computed
-    }
+    Sequence::Computed(pattern.clone())
+}
+
+/// The hours after which a file is overdue: 1.5 times the longest recent gap between the dates in the paths.
+pub(super) fn idle_hours(order: Option<&FileOrder>, paths: &[&str]) -> Option<u64> {
+    let pattern = match order {
+        Some(FileOrder::Date(pattern)) => pattern.clone(),
+        _ => match DatePattern::detect(paths).as_slice() {
+            [only] => only.clone(),
+            _ => return None,
+        },
+    };
+    let mut times: Vec<_> = paths.iter().filter_map(|path| Some(pattern.split(path)?.time)).collect();
+    times.sort_unstable();
+    times.dedup();
+    let longest = times.windows(2).rev().take(RECENT_GAPS).map(|pair| pair[1] - pair[0]).max()?;
+    let seconds = longest.num_seconds().unsigned_abs() * 3 / 2;
+    Some(seconds.div_ceil(3_600).min(MAX_IDLE_HOURS))
 }
 
 fn partition_column<'p>(file: &DatedPath<'p>) -> Option<&'p str> {
@@ -180,15 +180,9 @@ mod tests {
     fn the_paths_decide_the_sequence() {
         use Kind::{Changes, Snapshots};
         for (order, kind, paths, expected) in [
-            ("YYYY-MM-DD", Snapshots, "a_2026-03-01.csv.bz2 a_2026-03-02.csv.bz2", "Path"),
-            ("YYYY-MM-DD", Snapshots, "2026-03-01/a.csv 2026-03-02/a.csv", "Computed"),
-            ("YYYY-MM-DD", Snapshots, "2026-03-01/fixed.csv", "Path"),
-            ("YYYY-MM-DD", Snapshots, "2026-03-01_1.csv", "Computed"),
-            ("YYYY-MM-DD", Snapshots, "12/2026-12-01.csv", "Computed"),
-            ("YYYY-MM-DD", Snapshots, "2026-03-01/eu.csv 2026-03-01/us.csv", "Computed"),
-            ("YYYY-MM-DD", Snapshots, "2026-03-01/part-0.csv", "Computed"),
-            ("YYYY-MM-DD", Changes, "2026-03-01/part-0.csv", "Path"),
-            ("YYYY-MM-DD", Changes, "eu_2026-03-02.csv us_2026-03-01.csv", "Computed"),
+            ("YYYY-MM-DD", Snapshots, "a_2026-03-01.csv a_2026-03-02.csv", "Computed"),
+            ("YYYY-MM-DD", Changes, "2026-03-01/part-0.csv", "Computed"),
+            ("YYYY-MM", Snapshots, "month=2026-03/a.csv", "Computed"),
             ("YYYY-MM-DD", Snapshots, "day=2026-03-01/part-0.csv", "Partition(\"day\")"),
             ("MM-DD-YYYY", Changes, "03-01-2026.csv", "Computed"),
             ("YYYYMMDD", Changes, "20260301.csv latest.csv", "'latest.csv' has no date"),
@@ -198,11 +192,25 @@ mod tests {
             ("name", Snapshots, "part-0.csv part-1.csv", "'part-0.csv' seems to be part"),
         ] {
             let paths: Vec<&str> = paths.split(' ').collect();
-            let found = match FileOrder::parse(order).unwrap().apply(&paths, r"[^/]*/fixed\.csv", kind) {
+            let found = match FileOrder::parse(order).unwrap().apply(&paths, kind) {
                 Ok(files) => format!("{:?}", files.sequence),
                 Err(error) => error.message().to_owned(),
             };
             assert!(found.starts_with(expected), "{paths:?}: {found}");
+        }
+    }
+
+    #[test]
+    fn the_longest_gap_between_dates_decides_when_a_file_is_overdue() {
+        for (paths, expected) in [
+            ("2026-03-01/a 2026-03-01/b 2026-03-02/a", Some(36)),
+            ("2026-03-05 2026-03-06 2026-03-09", Some(108)),
+            ("20260301_061500 20260301_061600", Some(1)),
+            ("2026-03-01/a 2026-03-01/b", None),
+            ("01-02-2026 01-03-2026", None),
+            ("a b", None),
+        ] {
+            assert_eq!(idle_hours(None, &paths.split(' ').collect::<Vec<_>>()), expected, "{paths}");
         }
     }
 

@@ -4,6 +4,7 @@
 //! edited, and never chooses a key or an order without confirmation. A table that fails does not stop the others.
 
 mod choices;
+mod deletes;
 mod feed;
 mod file_dates;
 mod file_order;
@@ -19,7 +20,7 @@ use std::path::PathBuf;
 
 use choices::{Choices, Decision, Proposal};
 pub(crate) use choices::{ColumnsFlag, Kind};
-use feed::Feed;
+use feed::{EMPTY_COLUMN, Feed};
 pub(crate) use file_order::FileOrder;
 use futures::{StreamExt, stream};
 use names::{Names, Target};
@@ -101,6 +102,8 @@ struct NewTable<'a> {
 #[derive(Default)]
 struct Tally {
     written: usize,
+    /// Of the written ones.
+    without_idle_alert: usize,
     failed: usize,
 }
 
@@ -117,19 +120,28 @@ impl<'a> Generator<'a> {
         choices::check_table_names(self.init, &source.tables)?;
         self.check_stage().await?;
         let mut new = Vec::new();
+        let mut kept_scripts = Vec::new();
         for table in &source.tables {
-            if !self.keeps_script(table)? {
-                new.push(table);
+            match self.kept_script(table)? {
+                Some(script) => kept_scripts.push((table.name.as_str(), script)),
+                None => new.push(table),
             }
         }
-        let mut tally = Tally { written: 0, failed: source.unlisted };
+        let mut tally = Tally { failed: source.unlisted, ..Tally::default() };
         if !new.is_empty() {
             let kind = self.choose_kind(&new).await?;
             choices::check_flags(self.init, kind)?;
             let sampled = self.sample_tables(&new, kind, &mut tally).await;
             self.write_tables(sampled, kind, &mut tally).await?;
         }
-        let kept = source.tables.len() - new.len();
+        if tally.without_idle_alert > 0 {
+            print_note(&format!(
+                "the paths of {} show no schedule; unless you add IDLE_ALERT_AFTER to a pipe, nothing reports that its files have stopped or have other names",
+                counted(tally.without_idle_alert as u64, "table")
+            ));
+        }
+        self.report_unapplied_flags(&kept_scripts);
+        let kept = kept_scripts.len();
         let has_scripts = tally.written + kept > 0;
         if has_scripts {
             self.write_shared_scripts()?;
@@ -170,9 +182,9 @@ impl<'a> Generator<'a> {
         }
     }
 
-    fn keeps_script(&self, table: &TableFiles) -> Result<bool> {
+    fn kept_script(&self, table: &TableFiles) -> Result<Option<String>> {
         let path = self.output.table_path(&self.target.table(&table.name)?);
-        let Some(script) = output::read(&path)? else { return Ok(false) };
+        let Some(script) = output::read(&path)? else { return Ok(None) };
         let files = self.source.pipe_files(table);
         if !render::mentions_files(&script, &files) {
             let text = format!(
@@ -182,7 +194,45 @@ impl<'a> Generator<'a> {
             );
             print_note(&text);
         }
-        Ok(true)
+        Ok(Some(script))
+    }
+
+    /// `kept_scripts` has the name and the script of each table.
+    fn report_unapplied_flags(&self, kept_scripts: &[(&str, String)]) {
+        let report = |flag: &str, clause: &str, edits: &str| {
+            let lacks_clause = |script: &str| {
+                !script.lines().any(|line| !line.starts_with("--") && line.to_uppercase().contains(clause))
+            };
+            let tables: Vec<&str> = kept_scripts
+                .iter()
+                .filter(|(_, script)| lacks_clause(script))
+                .map(|(name, _)| *name)
+                .collect();
+            if !tables.is_empty() {
+                print_note(&format!(
+                    "{flag} does not change the existing scripts of: {}. If a script was never applied, delete it and run this command again. \
+                     Otherwise, {edits}. Then pause the pipe, drop the keyed table and its streams, \
+                     run stevedore apply to rebuild them from the loaded rows, and resume the pipe",
+                    tables.join(", ")
+                ));
+            }
+        };
+        if self.init.allow_empty {
+            let edits = format!(
+                "add the last column '{EMPTY_COLUMN} BOOLEAN', remove NOT NULL from the key, \
+                 add 'DELETE WHEN {EMPTY_COLUMN}' after WITH TIES, and add 'EMPTY_FILE_COLUMN = {EMPTY_COLUMN}' to the COPY"
+            );
+            report("--allow-empty", "EMPTY_FILE_COLUMN", &edits);
+        }
+        if let Some(condition) = &self.init.delete_when
+            && !condition.eq_ignore_ascii_case("false")
+        {
+            report(
+                "--delete-when",
+                "DELETE WHEN",
+                &format!("add DELETE WHEN {condition} to its keyed table"),
+            );
+        }
     }
 
     async fn choose_kind(&self, tables: &[&TableFiles]) -> Result<Kind> {
@@ -261,7 +311,10 @@ impl<'a> Generator<'a> {
             for (table, decision) in designed {
                 match decision {
                     Ok(Decision::Made(feed)) => match self.write_table(&table, &feed) {
-                        Ok(()) => tally.written += 1,
+                        Ok(()) => {
+                            tally.written += 1;
+                            tally.without_idle_alert += usize::from(feed.idle_hours.is_none());
+                        }
                         Err(error) => tally.fail(table.files, &error),
                     },
                     Ok(Decision::Proposed(proposals)) => undecided.push((table, proposals)),

@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::load::table_name;
 use crate::load::tables::grouping::{TableFiles, normalize_name};
 use crate::load::tables::pattern::PLACEHOLDER;
-use crate::load::tables::target::{fill_template, template_database};
+use crate::load::tables::target::{fill_template, table_template, template_database};
 
 /// Leaves room for a suffix within the 255 bytes of an object's or a file's name.
 const MAX_NAME_BYTES: usize = 240;
@@ -29,16 +29,18 @@ pub(super) struct Names {
     /// Set if `table` is a keyed table.
     pub(super) change_table: Option<String>,
     pub(super) pipe: String,
+    pub(super) check_task: String,
+    /// Triggers `check_task`.
+    pub(super) check_stream: String,
     pub(super) is_external: bool,
 }
 
 impl Target {
     pub(super) fn parse(into: &str, has_many_tables: bool) -> Result<Self> {
-        let template = match (has_many_tables, into.contains(PLACEHOLDER)) {
-            (true, false) => format!("{into}.{PLACEHOLDER}"),
-            (false, true) => return Err(Error::invalid("{table} in --into needs --tables")),
-            _ => into.to_owned(),
-        };
+        if !has_many_tables && into.contains(PLACEHOLDER) {
+            return Err(Error::invalid("{table} in --into needs --tables"));
+        }
+        let template = if has_many_tables { table_template(into) } else { into.to_owned() };
         let database = if has_many_tables {
             template_database(&template, None)?
         } else {
@@ -94,7 +96,14 @@ impl Target {
             true => qualified(["default", &format!("{global}{suffix}")]),
             false => in_database(&format!("{table}{suffix}")),
         });
-        Ok(Names { table: in_database(&table), change_table, pipe: identifier(&global), is_external })
+        Ok(Names {
+            table: in_database(&table),
+            change_table,
+            pipe: identifier(&global),
+            check_task: identifier(&format!("{global}_key_check")),
+            check_stream: in_database(&format!("{table}_unchecked")),
+            is_external,
+        })
     }
 
     /// Refuses `orders` if its change table has the name of another table, and that table if `orders` has a script.

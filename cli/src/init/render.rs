@@ -131,7 +131,54 @@ pub(super) fn table(names: &Names, feed: &Feed) -> Result<String> {
         }
         script += &statement(&feed.keyed_comments, &sql)?;
     }
+    if !feed.checked_key.is_empty() {
+        script += &key_check(names, &feed.checked_key)?;
+    }
     Ok(script + &pipe(names, feed)?)
+}
+
+/// A task that fails, and so appears among the problems, for as long as the table has a duplicate key.
+fn key_check(names: &Names, key: &[String]) -> Result<String> {
+    let Names { table, check_task: task, check_stream: stream, .. } = names;
+    let columns: Vec<String> = key.iter().map(|name| quote::name(name)).collect();
+    let values: Vec<String> = columns.iter().map(|name| format!("{name}::VARCHAR")).collect();
+    let values = values.join(", ");
+    let columns = columns.join(", ");
+    let problem = literal(&format!("the key ({}) of {table} is not unique: (", key.join(", ")));
+    // An external table has no source columns, streams or transactions.
+    let files = match names.is_external {
+        true => "'the newest snapshot'",
+        false => "concat_ws(' and ', min(source$file), nullif(max(source$file), min(source$file)))",
+    };
+    let check = format!(
+        "    FOR duplicate IN
+        SELECT concat_ws(', ', {values}) AS key_value,
+            {files} AS found_in
+        FROM {table} GROUP BY {columns} HAVING count(*) > 1 LIMIT 1
+    DO
+        THROW {problem} || duplicate.key_value || ') repeats in '
+            || duplicate.found_in || '; correct the file, or remove its rows with REVERT FILE';
+    END FOR;"
+    );
+    let definition = if names.is_external {
+        format!("CREATE OR ALTER TASK {task} SCHEDULE = 1 HOUR AS BEGIN\n{check}\nEND")
+    } else {
+        format!(
+            "CREATE OR ALTER STREAM {stream} ON TABLE {table} APPEND_ONLY = FALSE;
+CREATE OR ALTER TASK {task} WHEN stream_status({}) AS BEGIN
+    BEGIN TRANSACTION;
+    CONSUME STREAM {stream};
+{check}
+    COMMIT;
+END",
+            literal(stream)
+        )
+    };
+    statement(
+        &["If a snapshot repeats a key, all of its rows are kept, and this task reports a problem."
+            .to_owned()],
+        &format!("{definition};\nALTER TASK {task} RESUME"),
+    )
 }
 
 fn loaded_table(names: &Names, feed: &Feed) -> Result<String> {
@@ -176,6 +223,9 @@ fn pipe(names: &Names, feed: &Feed) -> Result<String> {
     if let Some(seconds) = feed.list_seconds {
         options.push(format!("LIST_INTERVAL = {seconds} SECOND"));
     }
+    if let Some(hours) = feed.idle_hours {
+        options.push(format!("IDLE_ALERT_AFTER = {hours} HOUR"));
+    }
     if names.is_external && names.change_table.is_none() {
         options.push(EXTERNAL_DELAY.to_owned());
     }
@@ -208,6 +258,7 @@ mod tests {
         let feed = Feed {
             keyed_clauses: "WITH TIES".to_owned(),
             notes: vec![text.to_owned()],
+            checked_key: vec![text.to_owned()],
             ..Feed::new(files, "TYPE = CSV".to_owned(), columns)
         };
         let script = table(&Target::parse(into, true).unwrap().names("t", kind).unwrap(), &feed).unwrap();
@@ -221,7 +272,7 @@ mod tests {
         for text in ["check", "primary", "a'; b", "a\"; b", "a\nUSE b;", "${a}", "$${a}", "/* a", "a\\"] {
             std::fs::write(&file, render("shop", Kind::Snapshots, text)).unwrap();
             let steps = read(&[file.path().to_owned()], &mut Variables::default());
-            assert_eq!(steps.map(|steps| steps.len()).map_err(|error| error.to_string()), Ok(3), "{text}");
+            assert_eq!(steps.map(|steps| steps.len()).map_err(|error| error.to_string()), Ok(6), "{text}");
         }
     }
 

@@ -2,10 +2,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use stevedore_sql::load::plan::{Files, LoadRequest, MAX_FILES, split_path};
+use stevedore_sql::load::plan::{Files, LoadRequest, MAX_FILES, recognize_envelope, split_path};
 use stevedore_sql::load::{Column, FormatOptions, join_options};
 use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::{Error, Result};
 
 use super::source::data_paths;
@@ -181,20 +182,8 @@ pub(super) async fn find_producer(
 }
 
 fn recognize_producer(fields: &[String], paths: &[&str]) -> Option<&'static str> {
-    let has =
-        |names: &[&str]| names.iter().all(|name| fields.iter().any(|field| field.eq_ignore_ascii_case(name)));
-    if has(&["source_metadata", "payload"]) {
-        Some("DATASTREAM")
-    } else if has(&["op", "source", "after"]) || has(&["schema", "payload"]) {
-        Some("DEBEZIUM")
-    } else if has(&["dms_timestamp"])
-        || has(&["op", "change_seq"])
-        || paths.iter().copied().any(is_dms_full_load)
-    {
-        Some("DMS")
-    } else {
-        None
-    }
+    let has_full_load = paths.iter().copied().any(is_dms_full_load);
+    recognize_envelope(fields).or(has_full_load.then_some(ChangeFormat::Dms)).map(ChangeFormat::as_str)
 }
 
 /// Whether this is the first file of a full load.

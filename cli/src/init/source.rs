@@ -48,7 +48,7 @@ pub(super) struct Source {
     pub(super) unlisted: usize,
     /// `@stage/directory/`
     location: String,
-    is_local: bool,
+    is_object_store: bool,
     /// Sorted by path.
     all_files: Vec<ListedFile>,
     excluded: Vec<ListedFile>,
@@ -139,7 +139,7 @@ impl Source {
             tables,
             new_stage,
             location,
-            is_local,
+            is_object_store: !is_local && !url.starts_with("sftp://"),
             excluded,
         })
     }
@@ -175,7 +175,7 @@ impl Source {
     /// `None` keeps the default.
     pub(super) fn list_seconds(&self, table: &TableFiles) -> Option<usize> {
         let listed = self.all_files.iter().filter(|file| file.path.starts_with(&table.selection.directory));
-        list_seconds(self.tables.len(), listed.count()).filter(|_| !self.is_local)
+        list_seconds(self.tables.len(), listed.count()).filter(|_| self.is_object_store)
     }
 }
 

@@ -35,6 +35,15 @@ const HUB: Variables = &[("TOKEN", true, &["HF_TOKEN"]), ("ENDPOINT_URL", false,
 /// Its value is the path of the key.
 const GOOGLE_KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 const GCS: Variables = &[("CREDENTIAL", true, &[GOOGLE_KEY_FILE])];
+/// Its value is the path of the key.
+const SFTP_KEY_FILE: &str = "SFTP_PRIVATE_KEY_FILE";
+const SFTP: Variables = &[
+    ("USER", false, &["SFTP_USER"]),
+    ("PASSWORD", true, &["SFTP_PASSWORD"]),
+    ("PRIVATE_KEY", true, &[SFTP_KEY_FILE]),
+    ("PASSPHRASE", true, &["SFTP_PASSPHRASE"]),
+    ("HOST_KEY", false, &["SFTP_HOST_KEY"]),
+];
 
 /// It may contain a secret, so it does not implement `Debug`.
 pub(crate) struct ConnectionOption {
@@ -54,7 +63,7 @@ impl ConnectionOption {
 /// The options for the named connection, or else those that the environment has for the URL.
 ///
 /// # Errors
-/// Fails if the GOOGLE_APPLICATION_CREDENTIALS file cannot be read.
+/// Fails if a key file cannot be read.
 pub(crate) fn connection_options(name: Option<&str>, url: &str) -> Result<Vec<ConnectionOption>> {
     match name {
         Some(name) => Ok(vec![ConnectionOption::plain("CONNECTION_NAME", name)]),
@@ -69,7 +78,7 @@ pub(crate) fn credential(
 ) -> Result<Option<ConnectionOption>> {
     let only_this = |name: &str| environment(name).filter(|_| name == variable);
     let mut options = Vec::new();
-    for variables in [S3, AZBLOB, GCS, HUB] {
+    for variables in [S3, AZBLOB, GCS, HUB, SFTP] {
         options.extend(read_options(variables, &only_this)?);
     }
     Ok(options.into_iter().find(|option| option.variable.is_some()))
@@ -86,6 +95,9 @@ fn read_options(
         if variable == GOOGLE_KEY_FILE {
             let key = std::fs::read(&value).context(|| format!("file '{value}' of {GOOGLE_KEY_FILE}"))?;
             value = BASE64.encode(key);
+        } else if variable == SFTP_KEY_FILE {
+            value =
+                std::fs::read_to_string(&value).context(|| format!("file '{value}' of {SFTP_KEY_FILE}"))?;
         }
         // The id of a key changes with the key.
         let variable = (is_secret || name == "ACCESS_KEY_ID").then_some(variable);
@@ -102,15 +114,20 @@ fn options_for_url(url: &str, environment: &dyn Fn(&str) -> Option<String>) -> R
         StorageType::Azblob => AZBLOB,
         StorageType::Hf => HUB,
         StorageType::Gcs => GCS,
+        StorageType::SFTP => SFTP,
         StorageType::Oss
         | StorageType::Cos
         | StorageType::Ipfs
         | StorageType::Https
         | StorageType::Http
-        | StorageType::Fs
-        | StorageType::Memory => return Ok(Vec::new()),
+        | StorageType::Fs => return Ok(Vec::new()),
     };
     let mut options = read_options(variables, environment)?;
+    if storage_type == StorageType::SFTP && options.is_empty() {
+        return Err(Error::invalid("an SFTP URL needs credentials").hint(format!(
+            "use --connection, or set SFTP_USER, SFTP_HOST_KEY, and {SFTP_KEY_FILE} or SFTP_PASSWORD"
+        )));
+    }
     if let Some(azure) = AzureUri::parse(url)
         && options.iter().all(|option| option.name != "ACCOUNT_NAME")
     {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use indicatif::HumanCount;
 use stevedore_sql::ast::{CreateKeyed, KeyedAction, ObjectRef};
-use stevedore_sql::load::plan::Plan;
+use stevedore_sql::load::plan::{Plan, stored_envelope};
 use stevedore_sql::{Statement, quote};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::diagnostic::warnings::WarningAction;
@@ -332,8 +332,12 @@ impl<'a> Keyed<'a> {
         let names = || self.flags.key.iter().chain(&self.flags.sequence_by).chain(&change_sequence);
         plan.has_required_columns = names().next().is_some();
         if let Some(name) = names().find(|name| !columns.iter().any(|column| column.has_name(name))) {
-            return Err(Error::invalid(format!("the files have no column '{name}'"))
-                .hint(format!("their columns are {}", Column::in_sql(columns))));
+            let mut hint = format!("their columns are {}", Column::in_sql(columns));
+            if let Some(producer) = stored_envelope(columns) {
+                hint +=
+                    &format!("; if they are change files, add --format-options 'CHANGE_FORMAT = {producer}'");
+            }
+            return Err(Error::invalid(format!("the files have no column '{name}'")).hint(hint));
         }
         for column in columns.iter_mut().filter(|column| names().any(|name| column.has_name(name))) {
             if matches!(column.ty.as_str(), "FLOAT" | "DOUBLE") {
@@ -409,7 +413,7 @@ impl<'a> Keyed<'a> {
 
     /// Takes the code of a note that the load has printed.
     pub(super) fn after_note(&self, code: &Code) {
-        if *code == Code::CHANGED_FILE || *code == Code::OUTDATED_CHANGES {
+        if [Code::CHANGED_FILE, Code::OUTDATED_CHANGES, Code::STALE_KEYED_TABLE].contains(code) {
             self.may_be_stale.store(true, Ordering::Relaxed);
         }
         if *code == Code::CHANGED_FILE {

@@ -27,6 +27,8 @@ const PAGES: &[(&str, &str)] = pages![
     "guide/stages",
     "guide/streams",
     "guide/tables",
+    "guide/dml",
+    "guide/maintenance",
     "guide/tasks",
     "guide/procedures",
     "guide/transactions",

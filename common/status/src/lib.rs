@@ -5,6 +5,8 @@
 //! [`dial()`]), and the display of a statement's [`progress`].
 
 mod compat;
+#[doc(hidden)]
+pub mod connection_lease;
 mod dial;
 mod file_note;
 pub mod port;

@@ -128,7 +128,11 @@ impl Interceptor for TlsInterceptor {
 
 /// Returns an interceptor for one service of the cluster port that admits only processes with this role.
 pub fn only(role: Role, tls: Option<&ClusterTls>) -> Only {
-    Only { membership: tls.map(|tls| (tls.cluster().to_owned(), role)), token: None }
+    Only {
+        membership: tls.map(|tls| (tls.cluster().to_owned(), role)),
+        token: None,
+        admits_coordinators: false,
+    }
 }
 
 /// Admits only processes with a given role.
@@ -136,9 +140,17 @@ pub fn only(role: Role, tls: Option<&ClusterTls>) -> Only {
 pub struct Only {
     membership: Option<(String, Role)>,
     token: Option<Secret<String>>,
+    admits_coordinators: bool,
 }
 
 impl Only {
+    /// Also admits the cluster's coordinators.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn or_coordinators(self) -> Self {
+        Self { admits_coordinators: true, ..self }
+    }
+
     /// Also requires calls to present this token, if there is one.
     #[must_use]
     pub fn with_token(self, token: Option<Secret<String>>) -> Self {
@@ -155,14 +167,16 @@ impl Interceptor for Only {
             ));
         }
         let Some(membership) = &self.membership else { return Ok(request) };
+        let (cluster, role) = membership;
+        let is_admitted = |caller: &CallerInfo| {
+            caller.memberships.contains(membership)
+                || (self.admits_coordinators
+                    && caller.memberships.contains(&(cluster.clone(), Role::Coordinator)))
+        };
         match request.extensions().get::<CallerInfo>() {
-            Some(caller) if caller.is_secured && !caller.memberships.contains(membership) => {
-                let (cluster, role) = membership;
-                Err(status_of(Error::denied(format!(
-                    "this service requires a certificate for {}",
-                    role.uri(cluster)
-                ))))
-            }
+            Some(caller) if caller.is_secured && !is_admitted(caller) => Err(status_of(Error::denied(
+                format!("this service requires a certificate for {}", role.uri(cluster)),
+            ))),
             // A plaintext call has already passed the port's `TlsInterceptor`.
             _ => Ok(request),
         }

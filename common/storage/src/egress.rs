@@ -161,13 +161,31 @@ impl EgressPolicy {
     }
 
     async fn check_destination(self, host: &str, port: Option<u16>) -> Result<()> {
+        self.check_endpoint(host, port)?;
+        network::check_target(self, host).await
+    }
+
+    /// The addresses of a host that the policy allows, for a connection without HTTP and without a proxy.
+    pub(crate) async fn resolve_allowed(self, host: &str, port: u16) -> Result<Vec<SocketAddr>> {
+        self.check_endpoint(host, Some(port))?;
+        let found =
+            resolve(host.trim_matches(['[', ']'])).await.map_err(|e| Error::storage(e).retryable(true))?;
+        let allowed = found.iter().map(SocketAddr::ip).filter(|ip| self.permits_host(host, *ip));
+        let allowed: Vec<_> = allowed.map(|ip| SocketAddr::new(ip, port)).collect();
+        if allowed.is_empty() {
+            return Err(EgressRefused { host: host.to_owned() }.into());
+        }
+        Ok(allowed)
+    }
+
+    fn check_endpoint(self, host: &str, port: Option<u16>) -> Result<()> {
         self.check_host(host)?;
         let endpoints = network::private_endpoints().filter(|_| !self.allow_private_network);
         if endpoints.is_some_and(|endpoints| endpoints.exclude_port(host, port)) {
             let host = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
             return Err(EgressRefused { host }.into());
         }
-        network::check_target(self, host).await
+        Ok(())
     }
 
     /// Builds a client that enforces the policy and does not follow redirects. The caller must pass the host of each request

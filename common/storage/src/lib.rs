@@ -28,7 +28,9 @@ pub mod queue;
 mod retry;
 #[doc(hidden)]
 pub mod service;
+mod sftp;
 mod source_reads;
+mod store_cache;
 #[doc(hidden)]
 pub mod table_scope;
 mod table_uri;
@@ -37,10 +39,10 @@ mod tests;
 mod warehouse;
 mod web;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use backend::Presigned;
@@ -76,6 +78,9 @@ use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 pub use pinned::{PinnedFile, ReadAhead};
 pub use retry::parse_retry_after;
+#[doc(hidden)]
+pub use sftp::LeaseArbiter;
+use sftp::SftpBackend;
 use sha2::{Digest, Sha256};
 use stevedore_types::connection_options::{self, USE_MACHINE_IDENTITY};
 use stevedore_types::error::{Error, Result};
@@ -83,6 +88,7 @@ use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::location::{Location, check_store_path};
 use stevedore_types::secret::Secret;
 use stevedore_types::storage_type::StorageType;
+pub use store_cache::Stores;
 use table_scope::{Access, TableScope};
 #[doc(hidden)]
 pub use table_uri::canonical as canonical_uri;
@@ -268,35 +274,6 @@ fn small_file_concurrency(storage: StorageType) -> usize {
     if matches!(storage, S3 | Azblob | Gcs | Oss | Cos) { 256 } else { 96 }
 }
 
-/// A cache of stores, so that the slices of a job share connections. Each cache belongs to one runtime.
-#[derive(Debug, Default)]
-pub struct Stores(Mutex<HashMap<[u8; 32], Store>>);
-
-impl Stores {
-    const LIMIT: usize = 256;
-
-    /// Returns the store for a spec, building it on first use.
-    ///
-    /// # Errors
-    /// Same as [`Store::build`].
-    pub fn get(&self, spec: &StorageSpec) -> Result<Store> {
-        if let Some((spec, scope)) = spec.split_scope()? {
-            return Ok(self.get(&spec)?.confined(scope));
-        }
-        let key = spec.digest();
-        let mut stores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(store) = stores.get(&key) {
-            return Ok(store.clone());
-        }
-        let store = Store::build(spec)?;
-        if stores.len() >= Self::LIMIT {
-            stores.clear();
-        }
-        stores.insert(key, store.clone());
-        Ok(store)
-    }
-}
-
 /// A store at a root. Paths are relative to the root and use `/`.
 #[derive(Clone)]
 pub struct Store {
@@ -321,8 +298,12 @@ impl Store {
     /// # Errors
     /// Invalid parameters; a location that the policy blocks; an unsupported feature.
     pub fn build(spec: &StorageSpec) -> Result<Self> {
+        Self::build_with(spec, None)
+    }
+
+    fn build_with(spec: &StorageSpec, arbiter: Option<&Arc<dyn LeaseArbiter>>) -> Result<Self> {
         if let Some((spec, scope)) = spec.split_scope()? {
-            return Ok(Self::build(&spec)?.confined(scope));
+            return Ok(Self::build_with(&spec, arbiter)?.confined(scope));
         }
         if !spec.root.is_folder() {
             return Err(Error::invalid(format!("the root '{}' of a store must be a directory", spec.root)));
@@ -342,6 +323,7 @@ impl Store {
             StorageType::Http | StorageType::Https => {
                 Arc::new(HttpBackend::new(&spec.root, spec.secrets.clone(), spec.policy.egress())?)
             }
+            StorageType::SFTP if spec.root.is_sftp() => Arc::new(SftpBackend::new(spec, arbiter)?),
             StorageType::Memory => return Err(Error::not_supported("in-memory stores outside of tests")),
         };
         Ok(Self::new(backend, spec))

@@ -34,9 +34,9 @@ impl Store {
     #[doc(hidden)]
     pub fn for_load(&self, skippable: Option<Vec<(String, FileVersion)>>) -> Self {
         let full = |(path, version): (String, _)| Some((self.full_path(&path).ok()?, version));
-        // Gateways and hubs can be slow to begin every response.
-        let may_be_slow =
-            matches!(self.root.storage_type(), StorageType::Fs | StorageType::Ipfs | StorageType::Hf);
+        // Gateways and hubs can be slow to begin every response, and an SFTP read may wait for a connection.
+        let may_be_slow = self.root.is_sftp()
+            || matches!(self.root.storage_type(), StorageType::Fs | StorageType::Ipfs | StorageType::Hf);
         let watchdog = skippable.filter(|_| !may_be_slow).map(|files| {
             Arc::new(Watchdog {
                 prober: Prober { backend: Arc::clone(&self.backend), given_up: watch::Sender::default() },

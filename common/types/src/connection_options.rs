@@ -5,7 +5,7 @@
 use base64::Engine as _;
 
 use crate::storage_type::StorageType;
-use crate::{Error, Result};
+use crate::{Error, Result, sftp};
 
 pub const USE_MACHINE_IDENTITY: &str = "use_machine_identity";
 
@@ -28,7 +28,13 @@ pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The feature level that a member needs to understand an option.
 pub fn level(option: &str) -> u32 {
-    if NEW_IN_2.contains(&option) { 2 } else { 0 }
+    if sftp::OPTIONS.contains(&option) {
+        sftp::LEVEL
+    } else if NEW_IN_2.contains(&option) {
+        2
+    } else {
+        0
+    }
 }
 
 /// The secrets that authenticate a connection of this type. They are mutually exclusive.

@@ -9,6 +9,8 @@ pub mod case_variants;
 pub mod checksum;
 pub mod clock;
 mod compat;
+#[doc(hidden)]
+pub mod connection_lease;
 pub mod connection_options;
 pub mod datetime_pattern;
 #[doc(hidden)]
@@ -42,6 +44,8 @@ pub mod scan_optimizations;
 pub mod schema;
 pub mod sealed_file;
 pub mod secret;
+#[doc(hidden)]
+pub mod sftp;
 #[doc(hidden)]
 pub mod spellings;
 pub mod splitting;

@@ -29,6 +29,7 @@ use url::{Host, Url};
 use self::azure::AzureUri;
 use crate::error::{Error, Result};
 use crate::file_identity::StoreIdentity;
+use crate::sftp;
 use crate::storage_type::{Authority, StorageType};
 
 /// The longest path accepted, in bytes (S3's limit for a key).
@@ -48,11 +49,12 @@ pub struct Location {
     storage_type: StorageType,
     authority: String,
     path: String,
+    is_sftp: bool,
 }
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}/{}", self.storage_type.as_str(), self.authority, self.path)
+        write!(f, "{}://{}/{}", self.scheme_name(), self.authority, self.path)
     }
 }
 
@@ -69,7 +71,7 @@ impl Location {
             );
         };
         let storage_type = StorageType::of_scheme(scheme)?;
-        let syntax = storage_type.traits().authority;
+        let syntax = storage_type.external_traits().authority;
         let (authority, path) = match syntax {
             Authority::Repository => {
                 let end = rest.match_indices('/').nth(1).map_or(rest.len(), |(at, _)| at);
@@ -129,7 +131,12 @@ impl Location {
             return Err(wrong("a '#' in a file name must be written as %23"));
         }
         check_path(storage_type, path).map_err(|e| wrong(e.message()))?;
-        Ok(Self { storage_type, authority, path: path.to_owned() })
+        Ok(Self {
+            storage_type,
+            authority,
+            path: path.to_owned(),
+            is_sftp: storage_type == StorageType::SFTP,
+        })
     }
 
     /// Parses the location of a warehouse or another root that Stevedore writes to. Accepts the same URIs as
@@ -141,6 +148,10 @@ impl Location {
         let local = text.strip_prefix("file://").unwrap_or(text);
         let mut location =
             if local.starts_with('/') { Self::parse(&format!("fs://{local}"))? } else { Self::parse(text)? };
+        if location.is_sftp {
+            return Err(Error::not_supported("tables on an SFTP server")
+                .hint("use S3, Google Cloud Storage, Azure Storage or a local directory"));
+        }
         let traits = location.storage_type.traits();
         if traits.is_read_only {
             return Err(Error::invalid(format!("'{}' is read-only", sanitized(text)))
@@ -158,7 +169,12 @@ impl Location {
 
     /// The root of an in-memory store.
     pub fn memory() -> Self {
-        Self { storage_type: StorageType::Memory, authority: "test".into(), path: String::new() }
+        Self {
+            storage_type: StorageType::Memory,
+            authority: "test".into(),
+            path: String::new(),
+            is_sftp: false,
+        }
     }
 
     /// This location as it appears in Iceberg metadata, where local files are `file:///…`. Azure URIs also need the account,
@@ -173,6 +189,15 @@ impl Location {
 
     pub fn storage_type(&self) -> StorageType {
         self.storage_type
+    }
+
+    #[doc(hidden)]
+    pub fn is_sftp(&self) -> bool {
+        self.is_sftp
+    }
+
+    fn scheme_name(&self) -> &'static str {
+        if self.is_sftp { sftp::SCHEME } else { self.storage_type.as_str() }
     }
 
     /// The bucket, container, repository, CID or `host[:port]`; empty for `fs`.
@@ -306,6 +331,14 @@ impl Location {
         let value = |key: &str| params.get(key).map(String::as_str).filter(|value| !value.is_empty());
         let endpoint = value("endpoint_url").map(normal_endpoint);
         let (endpoint, container) = match self.storage_type {
+            // Two users of one server can see different files at one path.
+            _ if self.is_sftp => {
+                let declared = value("endpoint_url").and_then(|url| sftp::normalize_endpoint(url).ok());
+                (
+                    declared.unwrap_or_else(|| sftp::endpoint_of(self)),
+                    value("user").unwrap_or_default().to_owned(),
+                )
+            }
             StorageType::S3 | StorageType::Cos => (endpoint.unwrap_or_default(), self.authority.clone()),
             // The internal, public and bucket-specific endpoints all lead to the same buckets.
             StorageType::Oss => {
@@ -334,7 +367,7 @@ impl Location {
             | StorageType::Https
             | StorageType::Memory => (String::new(), self.authority.clone()),
         };
-        StoreIdentity { kind: self.storage_type.as_str().into(), endpoint, container }
+        StoreIdentity { kind: self.scheme_name().into(), endpoint, container }
     }
 }
 
@@ -450,12 +483,18 @@ fn normal_authority(storage_type: StorageType, authority: &str) -> Option<String
     if authority.is_empty() || authority.contains(['@', '\\', '?', '#', ' ']) {
         return None;
     }
-    let url = Url::parse(&format!("{}://{authority}/", storage_type)).ok()?;
+    let url = Url::parse(&format!("{}://{authority}/", storage_type.external_name())).ok()?;
     if !url.username().is_empty() || url.password().is_some() || url.path() != "/" {
         return None;
     }
     match url.host()? {
         Host::Domain("") => None,
+        // The standard normalizes only the hosts and ports of web schemes.
+        host if storage_type == StorageType::SFTP => {
+            let host = Host::parse(&host.to_string()).ok()?;
+            let port = url.port().filter(|port| *port != sftp::DEFAULT_PORT);
+            Some(port.map_or_else(|| host.to_string(), |port| format!("{host}:{port}")))
+        }
         host => Some(match url.port() {
             Some(port) => format!("{host}:{port}"),
             None => host.to_string(),

@@ -33,7 +33,7 @@ pub enum StorageType {
     Http,
     /// The local file system, under the roots that the operator allows.
     Fs,
-    /// In-process memory, for tests. Must remain the last variant.
+    /// In-process memory, for tests. As the type of a URI or a connection, it means SFTP. Must remain the last variant.
     Memory,
 }
 
@@ -254,7 +254,42 @@ const MEMORY: StorageTraits = StorageTraits {
     ..BUCKETS
 };
 
+const SFTP: StorageTraits = StorageTraits {
+    name: crate::sftp::SCHEME,
+    authority: Authority::Host,
+    has_keys: false,
+    keys: &[
+        ENDPOINT,
+        open(&["USER"], KeyValue::Text),
+        secret(&["PASSWORD"]),
+        secret(&["PRIVATE_KEY"]),
+        secret(&["PASSPHRASE"]),
+        open(&["HOST_KEY"], KeyValue::Text),
+        open(&["MAX_CONNECTIONS"], KeyValue::Text),
+        ALIASES,
+    ],
+    required: Some("endpoint_url"),
+    ..BUCKETS
+};
+
 impl StorageType {
+    /// The type of SFTP URIs and connections. Released programs match this enum exhaustively, so SFTP shares the one variant that
+    /// no URI or connection can name. Both have the same rules for paths, and `Location::is_sftp` tells them apart.
+    #[doc(hidden)]
+    pub const SFTP: Self = Self::Memory;
+
+    /// The properties of the type of a URI or a connection.
+    #[doc(hidden)]
+    pub fn external_traits(self) -> &'static StorageTraits {
+        if self == Self::SFTP { &SFTP } else { self.traits() }
+    }
+
+    /// The name of the type of a URI or a connection.
+    #[doc(hidden)]
+    pub fn external_name(self) -> &'static str {
+        self.external_traits().name
+    }
+
     pub fn traits(self) -> &'static StorageTraits {
         match self {
             Self::S3 => &S3,
@@ -281,7 +316,7 @@ impl StorageType {
         self.traits().authority == Authority::Host
     }
 
-    /// The types that STORAGE_TYPE accepts.
+    /// The types that STORAGE_TYPE accepts, other than SFTP.
     pub fn of_connections() -> impl Iterator<Item = Self> {
         ALL.into_iter().filter(|kind| kind.traits().other_types.is_some())
     }
@@ -293,17 +328,17 @@ impl StorageType {
     pub fn parse(text: &str) -> Result<Self> {
         let lower = text.to_ascii_lowercase();
         let is_named = |kind: &Self| {
-            let traits = kind.traits();
+            let traits = kind.external_traits();
             traits.name == lower || traits.other_types.is_some_and(|names| names.contains(&lower.as_str()))
         };
-        Self::of_connections().find(is_named).ok_or_else(|| {
+        Self::of_connections().chain([Self::SFTP]).find(is_named).ok_or_else(|| {
             Error::invalid(format!("option STORAGE_TYPE is '{text}'; allowed: {}", Self::storage_types()))
         })
     }
 
     /// The allowed STORAGE_TYPE values, for messages.
     pub fn storage_types() -> String {
-        Self::of_connections().map(Self::as_str).collect::<Vec<_>>().join(", ")
+        Self::of_connections().chain([Self::SFTP]).map(Self::external_name).collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the type for a URI scheme, ignoring case.
@@ -312,12 +347,11 @@ impl StorageType {
     /// Invalid input; "not supported yet" for known schemes that are not implemented.
     pub fn of_scheme(scheme: &str) -> Result<Self> {
         let lower = scheme.to_ascii_lowercase();
-        let served = || ALL.into_iter().filter(|kind| *kind != Self::Memory);
         let is_named = |kind: &Self| {
-            let traits = kind.traits();
+            let traits = kind.external_traits();
             traits.name == lower || traits.other_schemes.contains(&lower.as_str())
         };
-        match served().find(is_named) {
+        match ALL.into_iter().find(is_named) {
             Some(kind) => Ok(kind),
             None if lower == "file" => {
                 Err(Error::invalid("the scheme 'file' is not allowed for stages and locations")
@@ -327,7 +361,7 @@ impl StorageType {
                 Err(Error::not_supported_yet(format!("locations with the scheme '{lower}'")))
             }
             None => {
-                let known: Vec<&str> = served().map(Self::as_str).collect();
+                let known = ALL.map(Self::external_name);
                 Err(Error::invalid(format!("unknown location scheme '{lower}'"))
                     .hint(format!("supported schemes: {}", known.join(", "))))
             }

@@ -2,8 +2,6 @@
 
 use arrow::array::RecordBatch;
 use futures::StreamExt;
-use stevedore_cluster::replica::Replica;
-use stevedore_parser::ScanFilter;
 use stevedore_types::Result;
 
 use crate::execution::Execution;
@@ -15,20 +13,9 @@ pub const MAX_BYTES: usize = 24 << 20;
 /// The number of rows per batch, and of entries read from the state at a time.
 pub const PAGE: usize = 1_000;
 
-/// A system table that may exceed these limits, and is therefore read in pages.
-pub trait PagedScan: Send {
-    /// The table's name and the advice in the error for a query that needs too many rows.
-    const NAME: &str;
-    const HINT: &str;
-
-    /// Applies as much of a filter as needs no query engine. Call it before the first page.
-    fn restrict(&mut self, filter: &ScanFilter);
-
-    /// Whether the last page has been returned.
-    fn is_done(&self) -> bool;
-
-    /// Returns as many rows as one statement may read.
-    fn next_page(&mut self, replica: &Replica) -> impl Future<Output = Result<RecordBatch>> + Send;
+/// What a row counts towards [`MAX_BYTES`].
+pub fn row_bytes(row: &[Value]) -> usize {
+    row.iter().map(|value| if let Value::Text(text) = value { text.len() } else { 8 }).sum()
 }
 
 /// Collects rows into batches, up to a limit.
@@ -46,10 +33,13 @@ impl RowBuffer {
         Self { columns, batches: Vec::new(), rows: Vec::new(), count: 0, bytes: 0, max_rows }
     }
 
+    pub fn has_room_for(&self, row: &[Value]) -> bool {
+        self.count < self.max_rows && self.bytes + row_bytes(row) <= MAX_BYTES
+    }
+
     /// Returns false if the limit is reached.
     pub fn push(&mut self, row: Vec<Value>) -> Result<bool> {
-        let text = |value: &Value| if let Value::Text(text) = value { text.len() } else { 8 };
-        self.bytes += row.iter().map(text).sum::<usize>();
+        self.bytes += row_bytes(&row);
         if self.count >= self.max_rows || self.bytes > MAX_BYTES {
             return Ok(false);
         }

@@ -5,7 +5,9 @@
 
 #![doc(hidden)]
 
+pub mod background;
 pub mod config;
+pub mod connection_leases;
 pub mod data_folder;
 pub mod leadership;
 pub mod members;
@@ -16,11 +18,13 @@ pub mod null_order;
 pub mod pause_point;
 pub mod peers;
 pub mod proposal;
+mod read_set;
 pub mod replica;
 pub mod security;
 pub mod state_machine;
 pub mod supervisor;
 pub mod warehouse_health;
+pub mod watched;
 pub mod worker_directory;
 pub mod worker_level;
 pub mod workers;

@@ -33,6 +33,7 @@ use uuid::Uuid;
 
 use crate::peers::Peers;
 use crate::proposal::{Proposal, TypedResult, unexpected};
+use crate::read_set::{ReadSet, ReadSets, Written, with_tracking};
 
 /// How long a proposal is retried.
 const PROPOSAL_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,6 +58,7 @@ struct Inner {
     sequence: AtomicU64,
     timer: Timer,
     events: broadcast::Sender<Event>,
+    read_sets: Arc<ReadSets>,
     /// The feature level when it was last read from the state. It never decreases.
     level: AtomicU32,
     checkpoint_requests: OnceLock<mpsc::UnboundedSender<oneshot::Sender<()>>>,
@@ -73,6 +75,7 @@ impl Replica {
             sequence: AtomicU64::new(1),
             timer: Timer::new(clock),
             events,
+            read_sets: Arc::default(),
             level: AtomicU32::new(0),
             checkpoint_requests: OnceLock::new(),
         };
@@ -84,14 +87,25 @@ impl Replica {
     fn forward_events(&self) {
         let mut applied = self.inner.handle.events();
         let events = self.inner.events.clone();
+        let read_sets = self.inner.read_sets.clone();
+        let replica = Arc::downgrade(&self.inner);
         tokio::spawn(async move {
             while let Some(event) = applied.next().await {
-                // `ReadStateAgain` is not relayed, because listeners also poll the state.
-                if let RaftEvent::Applied { event, .. } = event
-                    && let Ok(event) = serde_json::from_slice::<Event>(&event)
-                {
-                    // It is fine if there is no listener: the state is the source of truth.
-                    let _ = events.send(event);
+                match event {
+                    RaftEvent::Applied { index, event } => {
+                        if let Some(written) = Written::from_event(&event) {
+                            read_sets.note_writes(index, written);
+                        } else if let Ok(event) = serde_json::from_slice::<Event>(&event) {
+                            // It is fine if there is no listener: the state is the source of truth.
+                            let _ = events.send(event);
+                        }
+                    }
+                    // Not relayed as an event, because those listeners also poll the state.
+                    RaftEvent::ReadStateAgain => {
+                        if let Some(replica) = replica.upgrade() {
+                            read_sets.note_gap(replica.handle.state_view().applied());
+                        }
+                    }
                 }
             }
         });
@@ -250,12 +264,20 @@ impl Replica {
     /// Unavailable if no leader responds in time.
     pub async fn read(&self) -> Result<Arc<dyn ReadView>> {
         self.inner.handle.read_index().await?;
-        Ok(self.inner.handle.view())
+        Ok(self.local())
     }
 
     /// The state as applied on this node, which may be stale.
     pub fn local(&self) -> Arc<dyn ReadView> {
-        self.inner.handle.view()
+        let view = self.inner.handle.state_view();
+        let log_index = view.applied();
+        with_tracking(view, log_index)
+    }
+
+    /// Runs `work`, and records what is read from the views that it opens. Tasks that it spawns are not tracked.
+    #[doc(hidden)]
+    pub async fn track<T>(&self, work: impl Future<Output = T>) -> (T, ReadSet) {
+        self.inner.read_sets.track(work).await
     }
 
     /// Subscribes to future events. A lagging receiver must read the state.

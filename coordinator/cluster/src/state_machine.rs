@@ -7,6 +7,8 @@ use stevedore_state::level::require_known_level;
 use stevedore_state::view::ReadView;
 use stevedore_types::{Error, Result};
 
+use crate::read_set::Written;
+
 /// Applies commands to the replicated state.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CommandMachine;
@@ -27,6 +29,7 @@ impl StateMachine for CommandMachine {
                     .map(Bytes::from)
                     .map_err(|e| Error::internal(format!("an event cannot be encoded: {e}")))
             })
+            .chain([Ok(Written::encode_event(&applied.batch))])
             .collect::<Result<_>>()?;
         Ok(Applied { batch: applied.batch, result: applied.result.encode()?.into(), events })
     }

@@ -15,6 +15,7 @@ use stevedore_coordinator::engine::{
     Engine, Execution, NO_SESSION, PlanningServer, StatementHandle, SubmittedJob,
 };
 use stevedore_coordinator::security::sign_in::{Caller, SessionToken};
+use stevedore_sql::ColumnValues;
 use stevedore_state::accounts::Identity;
 use stevedore_types::{Error, Result};
 
@@ -125,6 +126,20 @@ impl User {
     /// The rows of a table of `system`.
     pub(crate) async fn system_table<T: DeserializeOwned>(&self, name: &str) -> Result<Vec<T>> {
         records(&self.monitor().system_table(&self.who(), name).await?)
+    }
+
+    /// One object's row in a table of `system`. Other objects are not read.
+    pub(crate) async fn system_row<T: DeserializeOwned>(
+        &self,
+        table: &str,
+        database: Option<&str>,
+        name: &str,
+    ) -> Result<Option<T>> {
+        let mut wanted = ColumnValues::one_of("name", [name.to_owned()]);
+        if let Some(database) = database {
+            wanted = wanted.and(ColumnValues::one_of("database", [database.to_owned()]));
+        }
+        Ok(records(&self.monitor().system_rows(&self.who(), table, &wanted).await?)?.pop())
     }
 
     /// Starts a job without waiting for it, under the request's idempotency key if it has one.

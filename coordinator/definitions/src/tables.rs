@@ -165,7 +165,13 @@ impl Declared<'_> {
         if old.ty != new.ty && !has_evolved {
             let from_to = format!("column '{}' from {} to {}", old.name, old.ty, new.ty);
             if !extends_to(&old.ty, &new.ty) && !converts_to(&old.ty, &new.ty) {
-                return Err(self.needs_rebuild(&format!("changing {from_to} could lose values")));
+                let refusal = self.needs_rebuild(&format!("changing {from_to} could lose values"));
+                let hint = format!(
+                    "to keep the table as it is, write {name} {} in the statement; the change needs a rebuild: {}",
+                    old.ty,
+                    refusal.hint_text().unwrap_or_default()
+                );
+                return Err(refusal.hint(hint));
             }
             parts.push(new.ty.to_string());
             change.ty = Some(new.ty.clone());

@@ -92,6 +92,7 @@ impl Engine {
             replica: replica.clone(),
             committer: committer.clone(),
             workers: workers.clone(),
+            stream_summaries: Default::default(),
         });
         let listings = Arc::new(Listings {
             progress: progress.clone(),

@@ -3,52 +3,73 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use stevedore_cluster::background::untracked;
 use stevedore_cluster::replica::Replica;
 use stevedore_state::pipes::{self, Listing, Origin, Pipe, PipeChange, Progress};
-use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Result, sftp};
 
 use crate::baseline::{self, ExistingFiles};
-use crate::bound::{Binder, BoundPipe};
+use crate::binding::Binding;
+use crate::bound::BoundPipe;
 use crate::listing::{FileSearch, Listed};
 use crate::transitions::clipped;
 
 const MIN_POLL_INTERVAL_MS: u64 = 2_000;
+/// Each listing signs in, and servers block clients that do so too often.
+const SFTP_INTERVAL_MS: u64 = 60_000;
 const SWEEP_INTERVAL_MS: u64 = 3_600_000;
 /// The events of files this recent may still arrive, so the files are left to the next listing.
 const EVENT_GRACE_MS: u64 = 60_000;
 const RETRY_INTERVAL_MS: u64 = 10_000;
 /// The pause between listings is at least this multiple of their duration.
 const IDLE_FACTOR: u64 = 20;
+/// A quiet pipe waits this fraction of the time since its last file, within the two limits below.
+const QUIET_DIVISOR: u64 = 15;
+const MAX_SLOWDOWN: u64 = 20;
+const MAX_QUIET_INTERVAL_MS: u64 = 300_000;
 /// A listing that changes nothing is only recorded after this time.
 const RECORD_INTERVAL_MS: i64 = 60_000;
+/// The same for a pipe without LIST_INTERVAL that has been quiet for this long.
+const QUIET_RECORD_INTERVAL_MS: i64 = 300_000;
 
-/// The time from the end of a listing to the start of the next.
-pub fn listing_interval_ms(pipe: &Pipe, last: &Listing) -> u64 {
+/// The longest time from the end of a listing to the start of the next, however quiet the pipe is.
+pub fn max_listing_interval_ms(pipe: &Pipe, last: &Listing) -> u64 {
+    listing_interval_ms(pipe, last, u64::MAX)
+}
+
+/// `quiet_ms` is the time without a new file before the end of the last listing.
+fn listing_interval_ms(pipe: &Pipe, last: &Listing, quiet_ms: u64) -> u64 {
     let definition = &pipe.definition;
+    let of_store =
+        if pipe.scope.store.kind == sftp::SCHEME { SFTP_INTERVAL_MS } else { MIN_POLL_INTERVAL_MS };
     if last.error.is_some() {
-        return definition.list_interval_ms.unwrap_or(u64::MAX).min(RETRY_INTERVAL_MS).max(last.duration_ms);
+        let retry_ms = RETRY_INTERVAL_MS.max(of_store);
+        return definition.list_interval_ms.unwrap_or(u64::MAX).min(retry_ms).max(last.duration_ms);
     }
-    let shortest = if definition.integration.is_some() { SWEEP_INTERVAL_MS } else { MIN_POLL_INTERVAL_MS };
+    let shortest = if definition.integration.is_some() { SWEEP_INTERVAL_MS } else { of_store };
     // Object stores charge for each request, which returns 1,000 files. This averages one request a second.
     let by_requests = if pipe.scope.store.kind == StorageType::Fs.as_str() { 0 } else { last.files };
-    definition
-        .list_interval_ms
-        .unwrap_or(shortest.max(by_requests).max(last.duration_ms.saturating_mul(IDLE_FACTOR)))
+    let busy_ms = shortest.max(by_requests).max(last.duration_ms.saturating_mul(IDLE_FACTOR));
+    let slowed_ms =
+        (quiet_ms / QUIET_DIVISOR).min(busy_ms.saturating_mul(MAX_SLOWDOWN)).min(MAX_QUIET_INTERVAL_MS);
+    definition.list_interval_ms.unwrap_or(busy_ms.max(slowed_ms))
 }
 
 pub(crate) struct Lister {
     replica: Replica,
-    binder: Arc<dyn Binder>,
+    binding: Arc<Binding>,
     pipe: Pipe,
     /// May be newer than the recorded one.
     last: Option<Listing>,
+    /// Listings of a local directory cost no requests, so they stay frequent. Assumed until the first listing.
+    is_local: bool,
 }
 
 impl Lister {
-    pub(crate) fn new(replica: Replica, binder: Arc<dyn Binder>, pipe: Pipe) -> Self {
-        Self { replica, binder, pipe, last: None }
+    pub(crate) fn new(replica: Replica, binding: Arc<Binding>, pipe: Pipe) -> Self {
+        Self { replica, binding, pipe, last: None, is_local: true }
     }
 
     /// Lists the files if that is due. Returns when to call it again.
@@ -59,19 +80,22 @@ impl Lister {
         let served = last.map_or(0, |last| last.request);
         let is_requested = served != progress.listing_requests;
         if let Some(last) = last.filter(|last| !is_requested || last.error.is_some()) {
-            let due_ms = last.ended_on_ms.saturating_add_unsigned(listing_interval_ms(&self.pipe, last));
+            let quiet_ms = if self.is_local { 0 } else { last.ended_on_ms - progress.idle_since(&self.pipe) };
+            let interval_ms = listing_interval_ms(&self.pipe, last, quiet_ms.max(0).unsigned_abs());
+            let due_ms = last.ended_on_ms.saturating_add_unsigned(interval_ms);
             if due_ms > replica.now_ms() {
                 return Ok(due_ms);
             }
         }
         // The loader reports a statement that cannot be bound, and records a new scope.
-        let bound = self.binder.bind(&self.pipe).await.ok();
+        let bound = self.binding.current(&self.pipe).await.bound.ok();
         let Some(bound) = bound.filter(|bound| bound.scope == self.pipe.scope) else {
             return Ok(replica.now_ms().saturating_add_unsigned(RETRY_INTERVAL_MS));
         };
+        self.is_local = bound.source.store.root().storage_type() == StorageType::Fs;
 
         let started = Instant::now();
-        let (listed, error) = match self.list(bound, &progress, is_requested).await {
+        let (listed, error) = match untracked(self.list(bound, &progress, is_requested)).await {
             Ok(listed) => (listed, None),
             Err(error) => (Listed::default(), Some(clipped(error))),
         };
@@ -82,9 +106,12 @@ impl Lister {
             files: listed.files,
             error,
         };
+        let is_quiet = self.pipe.definition.list_interval_ms.is_none()
+            && listing.ended_on_ms - progress.idle_since(&self.pipe) > QUIET_RECORD_INTERVAL_MS;
+        let record_interval_ms = if is_quiet { QUIET_RECORD_INTERVAL_MS } else { RECORD_INTERVAL_MS };
         let is_routine = |recorded: &Listing| {
             (recorded.request, recorded.error.is_some()) == (listing.request, listing.error.is_some())
-                && listing.ended_on_ms - recorded.ended_on_ms < RECORD_INTERVAL_MS
+                && listing.ended_on_ms - recorded.ended_on_ms < record_interval_ms
         };
         if listed.queued > 0 || !progress.listing.as_ref().is_some_and(is_routine) {
             replica.propose(self.pipe.change(PipeChange::RecordListing(listing.clone()))).await?;
@@ -122,6 +149,10 @@ mod tests {
     use super::*;
 
     fn interval(definition: &PipeDefinition, files: u64, duration_ms: u64) -> u64 {
+        quiet_interval(definition, files, duration_ms, 0)
+    }
+
+    fn quiet_interval(definition: &PipeDefinition, files: u64, duration_ms: u64, quiet_ms: u64) -> u64 {
         let (name, user, folder, prefix) = Default::default();
         let scope = Scope {
             ledger: Default::default(),
@@ -140,7 +171,31 @@ mod tests {
             version: 1,
             created_on_ms: 0,
         };
-        listing_interval_ms(&pipe, &Listing { request: 1, ended_on_ms: 0, duration_ms, files, error: None })
+        listing_interval_ms(
+            &pipe,
+            &Listing { request: 1, ended_on_ms: 0, duration_ms, files, error: None },
+            quiet_ms,
+        )
+    }
+
+    #[test]
+    fn a_quiet_pipe_lists_up_to_twenty_times_less_often_unless_the_interval_is_set() {
+        for (list_interval_ms, files, quiet_seconds, expected_seconds) in [
+            (None, 10, 30, 2),
+            (None, 10, 60, 4),
+            (None, 10, 600, 40),
+            (None, 10, 86_400, 40),
+            (None, 10_000, 86_400, 200),
+            (None, 100_000, 86_400, 300),
+            (None, 1_000_000, 86_400, 1_000),
+            (Some(1_000), 10, 86_400, 1),
+        ] {
+            let definition = PipeDefinition { list_interval_ms, ..PipeDefinition::default() };
+            assert_eq!(
+                quiet_interval(&definition, files, 5, quiet_seconds * 1_000),
+                expected_seconds * 1_000
+            );
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod reloading;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stevedore_cluster::background::NEVER;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
@@ -25,6 +26,7 @@ use self::aborting::Abort;
 use crate::baseline::ExistingFiles;
 use crate::batch_result::BatchResult;
 use crate::batching::Batching;
+use crate::binding::{Binding, Outcome};
 use crate::bound::{Binder, BoundPipe};
 use crate::deliveries::Deliveries;
 use crate::inspection::Inspection;
@@ -34,10 +36,8 @@ use crate::table_directories::TableDirectories;
 use crate::transitions::clipped;
 use crate::warnings::{show_in_status, warn};
 
-/// How often the statement of an idle pipe is bound, to notice a dropped table or a changed stage. For an external table,
-/// that is a request to its catalog.
+/// The minimum time between two checks of a pipe that has no batch to load. Other writers may change its table far more often.
 const CHECK_INTERVAL_MS: i64 = 3_000;
-const EXTERNAL_CHECK_INTERVAL_MS: i64 = 60_000;
 /// The pause before a stalled pipe tries again.
 const STALL_PAUSE: Duration = Duration::from_secs(2);
 /// A pipe that has stopped before a reload asks the store about its files again after this time.
@@ -46,6 +46,7 @@ const STOPPED_INSPECTION_MS: i64 = 600_000;
 pub(crate) struct Loader {
     scheduler: Arc<Scheduler>,
     binder: Arc<dyn Binder>,
+    binding: Arc<Binding>,
     replica: Replica,
     pipe: Pipe,
     existing: Option<ExistingFiles>,
@@ -80,6 +81,7 @@ impl Loader {
     pub(crate) fn new(
         replica: Replica,
         binder: Arc<dyn Binder>,
+        binding: Arc<Binding>,
         scheduler: Arc<Scheduler>,
         pipe: Pipe,
     ) -> Self {
@@ -88,6 +90,7 @@ impl Loader {
         let batching = Batching::of(&pipe);
         Self {
             binder,
+            binding,
             replica,
             pipe,
             existing: None,
@@ -104,7 +107,7 @@ impl Loader {
         }
     }
 
-    /// Does what is due. Returns when to call it again, unless the pipe changes first.
+    /// Does what is due. Returns when to call it again, unless something that it has read changes first.
     pub(crate) async fn step(&mut self) -> Result<UnixMillis> {
         let progress = pipes::progress(&*self.replica.local(), self.pipe.id)?;
         if let Some(job) = progress.batch {
@@ -121,12 +124,18 @@ impl Loader {
             && self.stopped_by.is_none()
             && self.abort.is_none();
         let next = self.batching.next(&*self.replica.local(), &progress)?.filter(|_| may_load);
-        let (now_ms, next_ms) =
-            (self.replica.now_ms(), next.map_or(UnixMillis::MAX, |(at_ms, _)| at_ms).min(self.next_check_ms));
+        let now_ms = self.replica.now_ms();
+        let batch_ms = next.map_or(NEVER, |(at_ms, _)| at_ms);
+        let next_ms = batch_ms.min(self.next_check_ms);
         if next_ms > now_ms {
             return Ok(next_ms);
         }
-        let bound = match self.binder.bind(&self.pipe).await {
+        let due = next.filter(|(at_ms, _)| *at_ms <= now_ms);
+        let Outcome { bound, expires_on_ms } = match due {
+            Some(_) => self.binding.renewed(&self.pipe).await,
+            None => self.binding.current(&self.pipe).await,
+        };
+        let bound = match bound {
             Ok(bound) => bound,
             Err(error) => {
                 self.next_check_ms = 0;
@@ -138,7 +147,7 @@ impl Loader {
                     error
                 };
                 self.stall(cause, &error).await?;
-                return Ok(0);
+                return Ok(expires_on_ms);
             }
         };
         if bound.scope != self.pipe.scope {
@@ -148,8 +157,7 @@ impl Loader {
             self.propose(PipeChange::SetScope { version: self.pipe.version, scope: bound.scope }).await?;
             return std::future::pending().await;
         }
-        self.next_check_ms =
-            now_ms + if bound.is_external { EXTERNAL_CHECK_INTERVAL_MS } else { CHECK_INTERVAL_MS };
+        self.next_check_ms = now_ms + CHECK_INTERVAL_MS;
         if bound.strict_digest != self.strict_digest {
             intake::retry(&self.replica, &self.pipe, None).await?;
             self.strict_digest = bound.strict_digest;
@@ -167,7 +175,6 @@ impl Loader {
             self.abort = self.would_abort_again(&bound, &abort).await?.then_some(abort);
             return Ok(0);
         }
-        let due = next.filter(|(at_ms, _)| *at_ms <= now_ms);
         let has_work = progress.backlog() + progress.count(FileState::Retrying) > 0
             || (progress.would_reload && due.is_some());
         if progress.stall.as_ref().is_some_and(|stall| stall.cause != StallCause::Execution || !has_work) {
@@ -182,7 +189,7 @@ impl Loader {
                 result => result?,
             }
         }
-        Ok(0)
+        Ok(batch_ms.min(expires_on_ms))
     }
 
     async fn load_due_files(&mut self, bound: BoundPipe, state: FileState, now_ms: UnixMillis) -> Result<()> {

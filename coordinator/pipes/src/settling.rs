@@ -1,12 +1,15 @@
 //! How long a file must stay unchanged before a pipe takes it to be complete.
 
 use stevedore_state::pipes::{FileState, Origin, PipeFile, Scope};
+use stevedore_types::sftp;
 use stevedore_types::storage_type::StorageType;
 
 /// A local file is visible while it is being written.
 const LOCAL_MS: u64 = 5_000;
 /// So is each flush of a file in Azure Data Lake Storage.
 const AZURE_MS: u64 = 10_000;
+/// An upload to an SFTP server is visible too, and can pause for longer.
+const SFTP_MS: u64 = 60_000;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Settling {
@@ -22,6 +25,7 @@ impl Settling {
         let (listed_ms, announced_ms) = match settle_time_ms {
             Some(ms) => (ms, ms),
             None if scope.store.kind == StorageType::Fs.as_str() => (LOCAL_MS, LOCAL_MS),
+            None if scope.store.kind == sftp::SCHEME => (SFTP_MS, SFTP_MS),
             None if is_azure && scope.marker_file.is_none() => (AZURE_MS, 0),
             None => (0, 0),
         };

@@ -7,6 +7,7 @@ use stevedore_state::pipes::{FileState, FileUpdate, Origin, PipeFile};
 use stevedore_types::Error;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::{DAY_MS, UnixMillis};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::{FileVersion, OnChange};
 
 use crate::ledger_status::LedgerStatus;
@@ -153,7 +154,9 @@ impl Transition {
         }
         let backoff_ms = RETRY_BACKOFF.exponential(self.file.attempts).as_millis() as i64;
         self.file.attempts = self.file.attempts.saturating_add(1);
-        if self.file.attempts >= MAX_ATTEMPTS && !error.is_transient() {
+        // A rejected password or a changed host key is not the file's fault.
+        let may_pass = error.is_transient() || error.has_code(&Code::STORE_UNAVAILABLE);
+        if self.file.attempts >= MAX_ATTEMPTS && !may_pass {
             return self.give_up(FileState::Failed, &error.to_string());
         }
         self.put(FileState::Retrying, self.now_ms + backoff_ms, &error.to_string())

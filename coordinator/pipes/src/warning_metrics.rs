@@ -1,15 +1,14 @@
 //! Counts the stored warnings of all loads. The labels are only pipes and codes, so files and tables add no series.
 
-use std::time::Duration;
-
+use stevedore_cluster::background::{NEVER, Pacer};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::alerts::Kind;
 use stevedore_state::warnings::{self, Warning};
 use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
 
 use crate::labels;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PAGE: usize = 500;
 
 const REJECTED_ROWS: &str = "stevedore_rejected_rows_total";
@@ -18,30 +17,25 @@ const SCHEMA_CHANGES: &str = "stevedore_schema_changes_total";
 const WARNINGS: &str = "stevedore_load_warnings_total";
 
 /// Runs on the leader until the future is dropped. Earlier leaders have counted the warnings that exist when it starts.
-pub(crate) async fn run(replica: Replica) {
+pub(crate) async fn run(replica: &Replica) {
     for name in [REJECTED_ROWS, SKIPPED_FILES, SCHEMA_CHANGES, WARNINGS] {
         metrics::counter!(name).increment(0);
     }
+    let mut counted = None;
+    let mut pacer = Pacer::new(replica, "counting the warnings of loads");
     loop {
-        if let Err(error) = follow(&replica).await {
-            tracing::error!(%error, "could not read the warnings of loads");
-        }
-        replica.timer().sleep(POLL_INTERVAL).await;
+        pacer.run(async { count_page(replica, &mut counted) }).await;
     }
 }
 
-async fn follow(replica: &Replica) -> Result<()> {
-    let mut counted = warnings::last_number(&*replica.local())?;
-    loop {
-        let page = warnings::after(&*replica.local(), counted, PAGE)?;
-        page.iter().for_each(count);
-        counted = page.last().map_or(counted, |last| last.number);
-        if page.len() == PAGE {
-            tokio::task::yield_now().await;
-        } else {
-            replica.timer().sleep(POLL_INTERVAL).await;
-        }
-    }
+/// `counted` is the number of the last warning that was counted.
+fn count_page(replica: &Replica, counted: &mut Option<u64>) -> Result<UnixMillis> {
+    let view = &*replica.local();
+    let counted = counted.get_or_insert(warnings::last_number(view)?);
+    let page = warnings::after(view, *counted, PAGE)?;
+    page.iter().for_each(count);
+    *counted = page.last().map_or(*counted, |last| last.number);
+    Ok(if page.len() == PAGE { 0 } else { NEVER })
 }
 
 fn count(warning: &Warning) {

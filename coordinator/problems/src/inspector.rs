@@ -22,7 +22,7 @@ pub struct StreamBacklog {
 
 #[async_trait]
 pub trait Inspector: Send + Sync {
-    /// Reads the metadata of the stream's table.
+    /// Is ready at once, unless the stream or its table has changed since the last call and the stream is behind.
     async fn stream_backlog(&self, view: &dyn ReadView, stream: Stream) -> Result<StreamBacklog>;
 
     /// The CREATE OR REPLACE that keeps the definition of a keyed table, but makes it follow `changes`.

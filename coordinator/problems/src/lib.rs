@@ -12,14 +12,15 @@ mod list;
 mod problem;
 mod recipients;
 mod rules;
+mod scope;
 mod survey;
 mod target;
 mod tracker;
 mod watcher;
 
 pub use self::inspector::{Inspector, StreamBacklog};
-pub use self::list::ProblemObject;
 pub use self::problem::{DEFAULT_WARNING_HOURS, ObjectType, Problem, ProblemFilter, ProblemKind, Severity};
 pub use self::rules::processes::process_problems;
+pub use self::scope::ProblemObject;
 pub use self::survey::Surveyor;
 pub use self::watcher::watch;

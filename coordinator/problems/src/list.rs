@@ -12,14 +12,8 @@ use stevedore_types::{Error, Result};
 
 use crate::finding::Finding;
 use crate::problem::{DEFAULT_WARNING_HOURS, ObjectType, Problem, ProblemFilter, ProblemKind};
+use crate::scope::ProblemObject;
 use crate::survey::{Coverage, Survey, Surveyor};
-
-/// An object as a statement names it.
-pub struct ProblemObject {
-    pub object_type: ObjectType,
-    pub database: Option<String>,
-    pub name: String,
-}
 
 impl ProblemObject {
     fn has(&self, finding: &Finding) -> bool {
@@ -45,6 +39,15 @@ impl Surveyor {
             };
             let survey = self.survey(rights.view().clone(), coverage).await?;
             blocking(move || visible_problems(survey, &rights, all_objects)).await?
+        })
+    }
+
+    /// A part of the list that has all problems of one pipe, task, stream or table, and of the keyed tables that follow it.
+    pub fn list_around(&self, rights: Rights, object: ProblemObject) -> BoxFuture<'_, Result<Vec<Problem>>> {
+        Box::pin(async move {
+            let coverage = Coverage { warning_hours: DEFAULT_WARNING_HOURS, has_coordinators: false };
+            let survey = self.survey_around(rights.view().clone(), coverage, Some(object)).await?;
+            blocking(move || visible_problems(survey, &rights, true)).await?
         })
     }
 

@@ -6,15 +6,16 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use stevedore_cluster::members::coordinator_statuses;
 use stevedore_cluster::node_stats::NodeStats;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_pipes::keyed_status::retention;
+use stevedore_jobs::keyed::retention::Policy;
 use stevedore_state::problems::{self, Acknowledgement, ProblemKey, Subject};
-use stevedore_state::streams::{self, Stream};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, keyed, warnings};
+use stevedore_tables::committer::seals::Seals;
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
@@ -25,11 +26,10 @@ use tokio::time::timeout;
 use crate::finding::{Finding, HOUR_MS};
 use crate::inspector::{Inspector, StreamBacklog};
 use crate::rules::{self, Facts, Findings};
+use crate::scope::{ProblemObject, Scope};
 
 const WORKERS_TIMEOUT: Duration = Duration::from_millis(500);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
-/// Whether a stream is about to expire also depends on the time.
-const BACKLOG_LIFETIME_MS: i64 = 600_000;
 
 /// What a survey covers.
 #[derive(Clone, Copy)]
@@ -49,28 +49,44 @@ pub(crate) struct Survey {
     pub(crate) cost: Duration,
 }
 
-/// A backlog is valid while its stream and table are unchanged.
-#[derive(Clone)]
-struct KnownBacklog {
-    offset: Option<i64>,
-    metadata_location: String,
-    read_on_ms: UnixMillis,
-    backlog: StreamBacklog,
-}
-
 pub struct Surveyor {
     pub(crate) context: Context,
     pub(crate) inspector: Arc<dyn Inspector>,
     node_stats: NodeStats,
-    backlogs: Mutex<HashMap<StreamId, KnownBacklog>>,
+    /// By change table: a metadata location, and the error of CHANGE_RETENTION that is recorded there.
+    seal_errors: Mutex<HashMap<TableId, (String, Option<String>)>>,
 }
 
 impl Surveyor {
     pub fn new(context: Context, node_stats: NodeStats, inspector: Arc<dyn Inspector>) -> Self {
-        Self { context, inspector, node_stats, backlogs: Mutex::default() }
+        Self { context, inspector, node_stats, seal_errors: Mutex::default() }
     }
 
     pub(crate) async fn survey(&self, view: Arc<dyn ReadView>, coverage: Coverage) -> Result<Survey> {
+        self.survey_around(view, coverage, None).await
+    }
+
+    /// With an object, the findings about others are incomplete.
+    pub(crate) async fn survey_around(
+        &self,
+        view: Arc<dyn ReadView>,
+        coverage: Coverage,
+        object: Option<ProblemObject>,
+    ) -> Result<Survey> {
+        let is_whole = object.is_none();
+        let state = view.clone();
+        let read_scope = move || {
+            let started = Instant::now();
+            let scope =
+                object.map_or_else(|| Scope::whole(&*state), |object| Scope::around(&*state, &object));
+            scope.map(|scope| (scope, started.elapsed()))
+        };
+        let (scope, scope_cost) = blocking(read_scope).await??;
+        if is_whole {
+            let in_use: BTreeSet<TableId> =
+                scope.keyed_tables.iter().map(|keyed| keyed.definition.change_table).collect();
+            self.seal_errors.lock().retain(|table, _| in_use.contains(table));
+        }
         let replica = &self.context.replica;
         let now_ms = replica.now_ms();
         let coordinators = async {
@@ -82,9 +98,9 @@ impl Surveyor {
         let (coordinators, workers, backlogs, retention_errors, keyed_replacements) = tokio::join!(
             coordinators,
             timeout(WORKERS_TIMEOUT, self.context.directory.listed()),
-            self.stream_backlogs(&*view, now_ms),
-            self.retention_errors(&view),
-            self.keyed_replacements(&*view),
+            self.stream_backlogs(&*view, &scope, now_ms),
+            self.retention_errors(&view, &scope),
+            self.keyed_replacements(&*view, &scope),
         );
         let hours = i64::from(coverage.warning_hours);
         let facts = Facts {
@@ -93,75 +109,65 @@ impl Surveyor {
             coordinators,
             workers: workers.ok().and_then(Result::ok),
             autoscaled: self.node_stats.queries.autoscaled(),
-            backlogs: backlogs?,
+            backlogs,
             retention_errors: retention_errors?,
             keyed_replacements: keyed_replacements?,
             view,
+            scope,
         };
         blocking(move || {
             let started = Instant::now();
             let mut findings = rules::apply(&facts)?;
             let unused_acknowledgements = remove_acknowledged(&*facts.view, &mut findings)?;
-            Ok(Survey { now_ms, findings, unused_acknowledgements, cost: started.elapsed() })
+            Ok(Survey { now_ms, findings, unused_acknowledgements, cost: scope_cost + started.elapsed() })
         })
         .await?
     }
 
-    /// Reads metadata only for the streams that are behind their table, and have not been read since either changed.
     async fn stream_backlogs(
         &self,
         view: &dyn ReadView,
+        scope: &Scope,
         now_ms: UnixMillis,
-    ) -> Result<HashMap<StreamId, StreamBacklog>> {
-        let earlier = self.backlogs.lock().clone();
-        let mut known = HashMap::new();
+    ) -> HashMap<StreamId, StreamBacklog> {
+        let mut backlogs = HashMap::new();
         let mut is_responding = true;
-        let mut streams = all_streams(view)?;
+        let mut streams = scope.streams.clone();
         // Each survey starts elsewhere, so that one slow table does not keep the others from being read.
         let first =
             usize::try_from(now_ms).unwrap_or_default().checked_rem(streams.len()).unwrap_or_default();
         streams.rotate_left(first);
-        for stream in streams {
-            let table =
-                catalog::table_by_id(view, stream.table)?.filter(|table| table.dropped_on_ms.is_none());
-            let is_consumed = table.as_ref().is_some_and(|table| table.snapshot_id == stream.offset);
-            let metadata_location = table.map(|table| table.metadata_location).unwrap_or_default();
-            let (id, offset) = (stream.id, stream.offset);
-            let is_valid = |earlier: &&KnownBacklog| {
-                earlier.offset == offset
-                    && earlier.metadata_location == metadata_location
-                    && now_ms - earlier.read_on_ms < BACKLOG_LIFETIME_MS
-            };
-            if let Some(valid) = earlier.get(&id).filter(is_valid) {
-                known.insert(id, valid.clone());
-                continue;
+        for (_, stream) in streams {
+            let id = stream.id;
+            let read = self.inspector.stream_backlog(view, stream);
+            let result =
+                if is_responding { timeout(METADATA_TIMEOUT, read).await.ok() } else { read.now_or_never() };
+            is_responding &= result.is_some();
+            if let Some(Ok(backlog)) = result {
+                backlogs.insert(id, backlog);
             }
-            let backlog = if is_consumed {
-                StreamBacklog { is_readable: true, ..StreamBacklog::default() }
-            } else if is_responding {
-                let read = timeout(METADATA_TIMEOUT, self.inspector.stream_backlog(view, stream)).await;
-                is_responding = read.is_ok();
-                let Ok(Ok(backlog)) = read else { continue };
-                backlog
-            } else {
-                continue;
-            };
-            known.insert(id, KnownBacklog { offset, metadata_location, read_on_ms: now_ms, backlog });
         }
-        let backlogs = known.iter().map(|(id, known)| (*id, known.backlog.clone())).collect();
-        *self.backlogs.lock() = known;
-        Ok(backlogs)
+        backlogs
     }
 
-    async fn retention_errors(&self, view: &Arc<dyn ReadView>) -> Result<HashMap<TableId, Option<String>>> {
-        let mut with_retention = keyed::keyed_tables(&**view)?;
-        with_retention.retain(|keyed| keyed.options.change_retention_ms.is_some());
-        let tables: BTreeSet<TableId> =
-            with_retention.iter().map(|keyed| keyed.definition.change_table).collect();
+    async fn retention_errors(
+        &self,
+        view: &Arc<dyn ReadView>,
+        scope: &Scope,
+    ) -> Result<HashMap<TableId, Option<String>>> {
+        let tables: BTreeSet<TableId> = scope
+            .keyed_tables
+            .iter()
+            .filter(|keyed| keyed.options.change_retention_ms.is_some())
+            .map(|keyed| keyed.definition.change_table)
+            .collect();
         let mut errors = HashMap::new();
         let read_all = async {
             for table in tables {
-                let (_, error) = retention(&self.context, view, &keyed::record(&**view, table)?).await;
+                let error = match Policy::of(view, table) {
+                    Ok(_) => self.seal_error(keyed::record(&**view, table)?).await,
+                    Err(error) => Some(error.to_string()),
+                };
                 errors.insert(table, error);
             }
             Ok::<(), stevedore_types::Error>(())
@@ -170,15 +176,33 @@ impl Surveyor {
         Ok(errors)
     }
 
-    async fn keyed_replacements(&self, view: &dyn ReadView) -> Result<HashMap<TableId, String>> {
+    /// Reads each version of the metadata once.
+    async fn seal_error(&self, changes: catalog::Table) -> Option<String> {
+        let known = self.seal_errors.lock().get(&changes.id).cloned();
+        if let Some((_, error)) = known.filter(|(location, _)| *location == changes.metadata_location) {
+            return error;
+        }
+        let error = match Seals::load(&self.context.committer, &changes).await {
+            Ok(seals) => seals.error,
+            Err(error) => return Some(error.to_string()),
+        };
+        self.seal_errors.lock().insert(changes.id, (changes.metadata_location, error.clone()));
+        error
+    }
+
+    async fn keyed_replacements(
+        &self,
+        view: &dyn ReadView,
+        scope: &Scope,
+    ) -> Result<HashMap<TableId, String>> {
         let mut statements = HashMap::new();
-        for keyed in keyed::keyed_tables(view)? {
-            let takeover = problems::change_table_takeover(view, &keyed)?;
+        for keyed in &scope.keyed_tables {
+            let takeover = problems::change_table_takeover(view, keyed)?;
             let Some(takeover) = takeover.filter(|takeover| takeover.is_in_use) else { continue };
             if keyed::record(view, keyed.table)?.is_external() {
                 continue;
             }
-            let rendered = self.inspector.keyed_replacement(&self.context, &keyed, takeover.table);
+            let rendered = self.inspector.keyed_replacement(&self.context, keyed, takeover.table);
             let Ok(rendered) = timeout(METADATA_TIMEOUT, rendered).await else { break };
             if let Ok(statement) = rendered {
                 statements.insert(keyed.table, statement);
@@ -186,14 +210,6 @@ impl Surveyor {
         }
         Ok(statements)
     }
-}
-
-fn all_streams(view: &dyn ReadView) -> Result<Vec<Stream>> {
-    let mut all = Vec::new();
-    for database in catalog::databases(view)? {
-        all.extend(streams::streams_of(view, database.id)?);
-    }
-    Ok(all)
 }
 
 /// Returns the acknowledgements that hide nothing any more.

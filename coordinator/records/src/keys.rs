@@ -99,6 +99,10 @@ pub fn worker_level() -> Key {
     Key::new(b"Mv")
 }
 
+pub fn rejected_passwords() -> Key {
+    Key::new(b"Mp")
+}
+
 /// The sealing keys in use.
 pub fn sealing_keys() -> Key {
     Key::new(b"Ms")

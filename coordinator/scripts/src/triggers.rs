@@ -1,9 +1,12 @@
 //! What starts a task, and why a started task does not run.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use stevedore_parser::quote::identifier;
 use stevedore_state::tasks::{Task, TaskDefinition};
+use stevedore_state::view::ReadView;
+use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
 pub const ONLY_ON_REQUEST: &str =
@@ -43,6 +46,20 @@ pub fn armed_for(task: &Task, new: &TaskDefinition, now_ms: UnixMillis) -> Task 
         task.next_tick_ms = Some(now_ms);
     }
     task
+}
+
+/// The tasks with these names and all that run before them, sorted by name. [`why_blocked`] needs no others.
+pub fn with_predecessors(view: &dyn ReadView, mut names: Vec<String>) -> Result<Vec<Task>> {
+    let mut found = BTreeMap::new();
+    while let Some(name) = names.pop() {
+        if !found.contains_key(&name)
+            && let Some(task) = stevedore_state::tasks::task(view, &name)?
+        {
+            names.extend(task.definition.after.iter().cloned());
+            found.insert(name, task);
+        }
+    }
+    Ok(found.into_values().collect())
 }
 
 fn find_task<'a>(all: &'a [Task], name: &str) -> Option<&'a Task> {

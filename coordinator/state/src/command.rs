@@ -505,6 +505,11 @@ pub enum Command {
     RaiseWorkerLevel {
         level: u32,
     },
+    /// Records that an SFTP server has rejected the password with this id.
+    #[doc(hidden)]
+    RecordRejectedPassword {
+        id: String,
+    },
     /// Records that this group has a live worker.
     NoteWorkerGroup {
         group: WorkerGroup,
@@ -524,6 +529,7 @@ impl Command {
             Self::Noop => "noop",
             Self::Bootstrap { .. } => "bootstrap",
             Self::RaiseLevel { .. } => "raise_level",
+            Self::RecordRejectedPassword { .. } => "record_rejected_password",
             Self::RaiseWorkerLevel { .. } => "raise_worker_level",
             Self::CreateDatabase { .. } => "create_database",
             Self::DropDatabase { .. } => "drop_database",

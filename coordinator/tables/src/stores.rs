@@ -23,7 +23,8 @@ use stevedore_state::sealing::{connection_owner, stage_owner};
 use stevedore_state::view::ReadView;
 use stevedore_storage::egress::EgressPolicy;
 use stevedore_storage::{
-    DataFiles, ListOptions, StagePattern, StoragePolicy, StorageSpec, Store, Stores as StoreCache, Warehouse,
+    DataFiles, LeaseArbiter, ListOptions, StagePattern, StoragePolicy, StorageSpec, Store,
+    Stores as StoreCache, Warehouse,
 };
 use stevedore_types::feature_level::first_version;
 use stevedore_types::file_identity::{FileEntry, StoreIdentity};
@@ -33,10 +34,13 @@ use stevedore_types::location::signatures::Signatures;
 use stevedore_types::location::{Location, internal_identity, signatures};
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::secret::{Sealed, Secret};
-use stevedore_types::{Error, Result, connection_options};
+use stevedore_types::{Error, Result, connection_options, sftp};
 
 use crate::rest_client::RestClients;
 use stevedore_types::location::azure::{self, AzureUri};
+
+/// The owner of the secrets that a statement has beside a URI.
+const STATEMENT_OWNER: &str = "statement";
 
 /// Where files are and how to reach them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -249,6 +253,8 @@ impl ResolvedSource {
             "; its directory does not exist"
         } else if self.pattern.is_some() {
             "; PATTERN is a regular expression that must match all of the path after the location"
+        } else if self.base.is_sftp() {
+            "; an SFTP path starts at the server's root, not at the user's home directory"
         } else if self.prefix.starts_with(&format!("{}/", self.identity.container)) {
             "; the path repeats the name of the bucket"
         } else {
@@ -321,6 +327,12 @@ impl Stores {
             cache: StoreCache::default(),
             catalogs: RestClients::default(),
         })
+    }
+
+    /// Enables SFTP stores.
+    #[doc(hidden)]
+    pub fn set_lease_arbiter(&self, arbiter: Arc<dyn LeaseArbiter>) {
+        self.cache.set_lease_arbiter(arbiter);
     }
 
     pub fn warehouse(&self) -> &Warehouse {
@@ -404,10 +416,11 @@ impl Stores {
         storage_type: StorageType,
     ) -> Result<catalog::Connection> {
         let connection = catalog::require_connection(view, name)?;
-        if connection.storage_type != storage_type.as_str() {
+        if connection.storage_type != storage_type.external_name() {
             return Err(Error::invalid(format!(
-                "connection '{name}' is of type {}, the URL needs {storage_type}",
-                connection.storage_type
+                "connection '{name}' is of type {}, the URL needs {}",
+                connection.storage_type,
+                storage_type.external_name()
             )));
         }
         Ok(connection)
@@ -466,7 +479,7 @@ impl Stores {
             }
             None => {}
         }
-        let owner = "statement".to_owned();
+        let owner = STATEMENT_OWNER.to_owned();
         Ok(LocationPlan::Inline { url, params, secrets: self.seal_all(&owner, &secrets)?, owner })
     }
 
@@ -494,7 +507,7 @@ impl Stores {
     /// # Errors
     /// Not found if the connection was dropped; denied by the policy; invalid paths.
     pub fn resolve(&self, view: &dyn ReadView, plan: &SourcePlan) -> Result<ResolvedSource> {
-        let (url, mut params, mut secrets) = match &plan.place {
+        let (url, mut params, owner, sealed) = match &plan.place {
             LocationPlan::Internal(stage) => return self.resolve_internal(stage, plan),
             LocationPlan::User(user) => return self.resolve_internal(user_folder(user, None), plan),
             LocationPlan::LaterUser { user, stage } => {
@@ -502,13 +515,13 @@ impl Stores {
             }
             LocationPlan::Connection { url, connection } => {
                 let connection = self.require_connection(view, connection, StorageType::of_uri(url)?)?;
-                let secrets = self.open_all(&connection_owner(&connection.name), &connection.secrets)?;
-                (url, connection.params, secrets)
+                (url, connection.params, connection_owner(&connection.name), connection.secrets)
             }
             LocationPlan::Inline { url, owner, params, secrets } => {
-                (url, params.clone(), self.open_all(owner, secrets)?)
+                (url, params.clone(), owner.clone(), secrets.clone())
             }
         };
+        let mut secrets = self.open_all(&owner, &sealed)?;
         // A stage that an earlier version created has its signature in its URL.
         let (url, signatures) = extract_signatures(view, url)?;
         secrets.extend(signatures);
@@ -519,6 +532,17 @@ impl Stores {
         }
         let full = if plan.path.is_empty() { base.clone() } else { base.join(&plan.path)? };
         let identity = base.identity(&params);
+        if let Some((password, sealed)) = secrets.get("password").zip(sealed.get("password")) {
+            // A stored password gets a new nonce whenever it is set. That of a statement would get one in every run of a task.
+            let id = match owner.as_str() {
+                STATEMENT_OWNER => {
+                    let purpose = format!("password id|{identity}|{}", password.expose());
+                    self.sealing.sealing().derive(&purpose).expose().clone()
+                }
+                _ => sealed.nonce().to_owned(),
+            };
+            params.insert(sftp::PASSWORD_ID.to_owned(), id);
+        }
         let declared = params.remove(ENDPOINT_ALIASES).unwrap_or_default();
         let alias = |endpoint: &str| {
             let mut params = params.clone();

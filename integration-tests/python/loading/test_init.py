@@ -100,8 +100,10 @@ def test_keys_and_orders_are_proposed_and_never_assumed(project: Project) -> Non
     project.expect("SELECT id, age FROM shop.users", (1, 30))
     project.expect("SELECT count(*) FROM shop.items", (3,))
 
-    project.write({"users/2026-02-28.csv": "op,id,age\nI,1,29\n", "users/2026-03-03.csv": "op,id,age,zip\nI,3,50,9\n"})
-    project.expect("SELECT * EXCLUDE (op) FROM shop.users", (1, 30, None), (3, 50, 9))
+    project.write({"users/2026-02-28.csv": "op,id,age\nI,1,29\n", "users/2026-03-03.csv": "op,id,age\nI,3,50\n"})
+    project.write({"users/latest.csv": "op,id,age\nI,1,28\n"})
+    project.expect_held("users/latest.csv")
+    project.expect("SELECT id, age FROM shop.users", (1, 30), (3, 50))
     assert UNCHANGED in project.apply()
 
 
@@ -173,6 +175,68 @@ def test_only_an_allowed_empty_snapshot_empties_the_table(project: Project) -> N
     project.expect("SELECT id FROM shop.emptied")
     project.expect_held("held/01-01-2026.csv")
     project.expect("SELECT id FROM shop.held", (1,))
+
+    assert "use EMPTY_FILE_COLUMN" in str(project.sql("SELECT reason FROM system.pipe_files"))
+    advice = project.init(*flags, "--allow-empty")
+    assert "does not change the existing scripts of: held." in advice
+    column, clause, option = re.findall(r"'([\w =]*_empty[\w ]*)'", advice)
+    script = project.scripts()["held"]
+    text = script.read_text().replace(") STRICT", f", {column}) STRICT").replace("BIGINT NOT NULL", "BIGINT")
+    script.write_text(text.replace("WITH TIES", f"WITH TIES {clause}").replace("ON_CHANGE", f"{option} ON_CHANGE"))
+    project.sql("ALTER PIPE shop_held SET PIPE_EXECUTION_PAUSED = TRUE")
+    project.sql("DROP TABLE shop.held")
+    project.sql("DROP STREAM shop.held_unchecked")
+    project.apply()
+    project.sql("ALTER PIPE shop_held SET PIPE_EXECUTION_PAUSED = FALSE")
+    project.expect("SELECT id FROM shop.held")
+
+
+def test_a_date_order_joins_later_parts_and_holds_files_without_a_date(project: Project) -> None:
+    project.write({"t_20260301.csv": "id\n1\n", "t_20260302.csv": "id\n2\n", "j_20260301.json": '{"id": 1, "n": 2}'})
+    output = project.init("--kind", "snapshots", "--file-order", "YYYYMMDD", tables="{table}_20*")
+    assert "the paths of 1 table show no schedule" in output
+    assert "IDLE_ALERT_AFTER = 36 HOUR AS" in project.scripts()["t"].read_text()
+    project.write({"t_20260303.csv": "id\n3\n", "t_20260303_2.csv": "id\n4\n", "t_20_old.csv": "id\n9\n"})
+    project.write({"j_20260302.json": '{"id": 2}'})
+    project.apply()
+    project.expect_held("t_20_old.csv")
+    project.expect("SELECT id FROM shop.t", (3,), (4,))
+    project.expect("SELECT id, n FROM shop.j", (2, None))
+
+
+def test_a_key_that_repeats_in_a_later_snapshot_is_a_problem(project: Project) -> None:
+    project.write({"order/2026-03-01/a.csv": "id,line\n1,2\n"})
+    project.init("--kind", "snapshots", "--key", "id,line", "--file-order", "YYYY-MM-DD")
+    assert "warning" not in project.apply()
+    project.expect("SELECT DISTINCT state FROM system.task_history WHERE state = 'SUCCEEDED'", ("SUCCEEDED",))
+    project.write({"order/2026-03-01/b.csv": "id,line\n1,2\n"})
+    project.expect("SELECT name FROM system.problems", ("shop_order_key_check",))
+    [(cause, remedy)] = project.sql("SELECT cause, remedy FROM system.problems")
+    assert "not unique: (1, 2) repeats in order/2026-03-01/a.csv and order/2026-03-01/b.csv" in cause
+    project.sql("""REVERT FILE 'order/2026-03-01/b.csv' IN shop."order" """)
+    project.sql(remedy)
+    project.expect("SELECT name FROM system.problems")
+    project.expect('SELECT id FROM shop."order"', (1,))
+
+
+def test_a_column_that_marks_deletes_is_proposed(project: Project) -> None:
+    markers = {
+        "fivetran": ("_fivetran_deleted", False, True),
+        "airbyte": ("_ab_cdc_deleted_at", None, "2026-03-01T00:00:00Z"),
+        "flattened": ("__deleted", "false", "true"),
+        "numbered": ("is_deleted", 0, 1),
+        "declined": ("is_deleted", False, True),
+    }
+    for table, (column, live, deleted) in markers.items():
+        project.write({f"{table}/1.json": json.dumps([{"id": id, "v": 1, column: live} for id in (1, 2)])})
+        command = f"init export/{table} --into {table} --kind changes --key id --sequence-by v".split()
+        proposed = proposed_flags(project.stevedore(*command, status=1))
+        project.stevedore(*command, *(["--delete-when", "false"] if table == "declined" else proposed))
+        project.write({f"{table}/2.json": json.dumps([{"id": 2, "v": 2, column: deleted}])})
+    assert "does not change the existing scripts of: declined" in project.stevedore(*command, *proposed)
+    project.apply()
+    for table in markers:
+        project.expect(f"SELECT id, v FROM {table}", (1, 1), *([(2, 2)] if table == "declined" else []))
 
 
 def test_choices_that_the_files_contradict_are_refused(project: Project) -> None:
@@ -277,14 +341,16 @@ def test_external_tables_get_encodings_that_older_spark_reads(project: Project) 
     project.write({"append.csv": rows, "snapshots.csv": rows})
     with JavaCatalog(project.directory / "warehouse") as catalog:
         project.sql(f"CREATE CATALOG lake TYPE = ICEBERG CONNECTION = (ADDRESS = '{catalog.url}')")
-        for kind in ("append", "snapshots"):
-            project.stevedore("init", f"export/{kind}.csv", "--into", f"lake.shop.{kind}", "--kind", kind)
+        for kind, key in {"append": [], "snapshots": ["--key", "id"]}.items():
+            project.stevedore("init", f"export/{kind}.csv", "--into", f"lake.shop.{kind}", "--kind", kind, *key)
         project.apply()
         assert UNCHANGED in project.apply()
         project.sql("ALTER PIPE lake_shop_append SET MAX_DELAY = 1 SECOND")
         project.sql("ALTER TABLE lake.shop.snapshots SET MAX_DELAY = 1 SECOND")
         for table in ("append", "snapshots"):
             project.expect(f"SELECT count(*) FROM lake.shop.{table}", (5_000,))
+        project.sql("EXECUTE TASK lake_shop_snapshots_key_check")
+        project.expect("SELECT state FROM system.task_history", ("SUCCEEDED",))
     files = list(project.directory.glob("warehouse/**/*.parquet"))
     assert len(files) >= 2
     assert all("DELTA_BINARY_PACKED" not in pq.read_metadata(file).row_group(0).column(0).encodings for file in files)

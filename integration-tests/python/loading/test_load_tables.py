@@ -198,8 +198,16 @@ def test_change_files_need_only_a_key(export: Export, loads: Loads) -> None:
         return json.dumps({**images, "source": source, "op": op}) + "\n"
 
     loads.write({"a/1.ndjson": event("u", 10, 1, "new") + event("c", 9, 1, "old") + event("c", 11, 2, "gone")})
+    assert "CHANGE_FORMAT = DEBEZIUM" in export.load("{table}/", "--key", "id").stdout
     flags = ["--key", "id", "--format-options", "CHANGE_FORMAT = DEBEZIUM"]
     export.loaded("{table}/", *flags)
     loads.write({"a/2.ndjson": event("d", 12, 2, "gone") + event("u", 13, 1, "__debezium_unavailable_value")})
-    export.loaded("{table}/", *flags)
+    export.loaded("{table}/")
     assert loads.sql("SELECT id, v FROM a") == [(1, "new")]
+
+
+def test_into_may_name_only_the_database(export: Export, loads: Loads) -> None:
+    loads.write({"a.csv": ONE, "b.csv": TWO})
+    result = loads.server.load(export.argument, "--tables", "{table}.csv", "--into", export.database)
+    assert result.returncode == 0, result.stderr
+    assert export.ids() == {"a": [1], "b": [2]}

@@ -6,12 +6,13 @@ import random
 import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor, wait
+from pathlib import Path
 
 import pytest
 
 from loading import test_how_to
 from loading.test_how_to import count, example, s3_client, shell, wait_until
-from stevedore_server import binary, run
+from stevedore_server import Server, binary, run
 from support.mocks.cloud_mocks import serving
 from support.mocks.webhook import Webhook
 from test_docs import DOCS
@@ -327,3 +328,22 @@ def test_random_values_arrive_unchanged(apply, connection):
     view = "CREATE OR ALTER VIEW echoed AS SELECT " + ", ".join(f"'${{{name}}}' AS {name}" for name in values)
     assert actions(apply([view], *(f"--var={name}={value}" for name, value in values.items()))) == ["create"]
     assert run(connection, "SELECT * FROM echoed") == [values]
+
+
+def test_an_existing_database_needs_no_privilege_to_create_it(tmp_path: Path) -> None:
+    password = "a long password"
+
+    def apply_as(user: str, *statements: str) -> subprocess.CompletedProcess[str]:
+        (tmp_path / "a.sql").write_text(";\n".join(statements))
+        command = [binary(), "apply", str(tmp_path / "a.sql"), "--addr", server.address]
+        environment = {"STEVEDORE_USER": user, "STEVEDORE_PASSWORD": password}
+        return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)
+
+    with Server(tmp_path / "data") as server:
+        create = f"CREATE USER IF NOT EXISTS {{}} IDENTIFIED BY '{password}'"
+        assert server.sql_shell("-e", create.format("ada") + " WITH DEFAULT_ROLE = 'account_admin'").returncode == 0
+        granted = apply_as("ada", *in_database("b", create.format("bob"), "GRANT ALL ON b.* TO bob"))
+        assert granted.returncode == 0, granted.stderr
+        applied = apply_as("bob", *in_database("b", TABLE))
+        assert "applied: 1 created, 0 altered, 0 dropped, 1 unchanged" in applied.stdout, applied.stderr
+        assert "CREATE DATABASE" in apply_as("bob", *in_database("other")).stderr

@@ -161,6 +161,7 @@ def test_a_table_changes_in_one_commit_or_not_at_all(db):
     db.rejects(changed.format(1), "id = 1")
     db.rejects("TABLE t (id INT, w VARCHAR)", "DROP COLUMN v")
     db.rejects("TABLE t (id SMALLINT, v VARCHAR)", "could lose values")
+    db.rejects("TABLE t (id SMALLINT, v VARCHAR)", "to keep the table as it is, write id INT in the statement")
     db.rejects("TABLE t (id INT, n INT, v VARCHAR)", "column 'v' would move")
     db.rejects("TABLE t (id INT, v VARCHAR, n INT NOT NULL)", "existing rows")
     db.rejects("TABLE t (id INT, v VARCHAR) PARTITION BY (day(v))", "cannot be partitioned")

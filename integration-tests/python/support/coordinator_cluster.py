@@ -136,7 +136,9 @@ class Coordinator(Process):
 class Cluster:
     """Runs from entering a `with` block until leaving it. It may access `allow_fs` and loopback addresses."""
 
-    def __init__(self, folder: Path, size: int, allow_fs: Path, config: str = f"lease_ms = {LEASE_MS}\n") -> None:
+    def __init__(
+        self, folder: Path, size: int, allow_fs: Path, config: str = f"lease_ms = {LEASE_MS}\n", warehouse_url: str = ""
+    ) -> None:
         folder.mkdir(exist_ok=True)
         (folder / "coordinator.toml").write_text(config)
         self.warehouse = folder / "warehouse"
@@ -144,7 +146,7 @@ class Cluster:
         urls = [f"http://127.0.0.1:{port}" for port in ports]
         options = [
             f"--config={folder / 'coordinator.toml'}",
-            f"--warehouse={self.warehouse}",
+            f"--warehouse={warehouse_url or self.warehouse}",
             f"--allow-fs={allow_fs}",
             "--allow-private-network",
             *(f"--join={url}" for url in urls),

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 from stevedore_server import Server
+from support.coordinator_cluster import Cluster
 from support.mocks.slow_s3 import BUCKET, Handler, SlowS3, slow_s3
 
 WAREHOUSE = f"s3://{BUCKET}/warehouse"
@@ -55,9 +56,19 @@ class RecordedWarehouse:
         del self.requests[: len(requests)]
         return requests
 
-    def server(self, data_dir: Path, *allow_fs: Path) -> Server:
+    def environment(self) -> dict[str, str]:
         environment = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_REGION": "us-east-1"}
         environment |= dict.fromkeys(["AWS_ENDPOINT_URL", "AWS_EC2_METADATA_SERVICE_ENDPOINT"], self.store.endpoint)
+        return environment
+
+    def cluster(self, folder: Path, size: int, **environment: str) -> Cluster:
+        cluster = Cluster(folder, size, folder, config="", warehouse_url=WAREHOUSE)
+        for process in [*cluster.coordinators, cluster.worker]:
+            process.environment |= self.environment() | environment
+        return cluster
+
+    def server(self, data_dir: Path, *allow_fs: Path) -> Server:
+        environment = self.environment()
         arguments = [f"--warehouse={WAREHOUSE}"]
         return Server(data_dir, allow_fs, allow_private_network=True, arguments=arguments, environment=environment)
 

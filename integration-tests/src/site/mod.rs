@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex};
 use axum::Router;
 use stevedore::client::Client;
 use stevedore_coordinator::config::Scheduling;
+use stevedore_coordinator::node::StartOptions;
 use stevedore_proto::v1;
 use stevedore_server::timer::TestClock;
 use stevedore_types::Result;
@@ -40,6 +41,7 @@ pub struct Site {
     server: Mutex<Option<Server>>,
     data: PathBuf,
     scheduling: Scheduling,
+    options: StartOptions,
     alerts: Arc<Mutex<Vec<String>>>,
     webhook: JoinHandle<()>,
     root: TempDir,
@@ -58,6 +60,10 @@ impl Site {
     }
 
     pub async fn with_scheduling(scheduling: Scheduling) -> Self {
+        Self::with_options(scheduling, StartOptions::default()).await
+    }
+
+    pub async fn with_options(scheduling: Scheduling, options: StartOptions) -> Self {
         stevedore_server::telemetry::install_crypto_provider();
         // Writes to the Raft log are much faster in memory.
         let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
@@ -67,8 +73,18 @@ impl Site {
         let received = alerts.clone();
         let receive = move |body: String| async move { received.lock().unwrap().push(body) };
         let (address, webhook) = listen(Router::new().fallback(receive)).await;
-        let site =
-            Self { s3, store, clock, server: Mutex::default(), data, scheduling, alerts, webhook, root };
+        let site = Self {
+            s3,
+            store,
+            clock,
+            server: Mutex::default(),
+            data,
+            scheduling,
+            options,
+            alerts,
+            webhook,
+            root,
+        };
         site.start_server().await;
         let integration = "CREATE NOTIFICATION INTEGRATION";
         for sql in [
@@ -196,7 +212,14 @@ impl Site {
     }
 
     async fn start_server(&self) {
-        let server = Box::pin(Server::start(&self.data, &self.s3, &self.clock, &self.scheduling)).await;
+        let server = Box::pin(Server::start(
+            &self.data,
+            &self.s3,
+            &self.clock,
+            &self.scheduling,
+            self.options.clone(),
+        ))
+        .await;
         *self.server.lock().unwrap() = Some(server);
     }
 }

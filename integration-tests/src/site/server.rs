@@ -13,6 +13,7 @@ use stevedore::instance::{DEFAULT_MEMORY, no_metrics};
 use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::cluster::restore::{BackupSource, Options, Progress, restore_with};
 use stevedore_coordinator::config::{CoordinatorConfig, Peer, Scheduling};
+use stevedore_coordinator::node::StartOptions;
 use stevedore_server::timer::TestClock;
 use stevedore_types::Result;
 use stevedore_types::ids::NodeId;
@@ -91,8 +92,9 @@ fn config(data: &Path, s3: &S3Server) -> CoordinatorConfig {
     }
 }
 
-async fn launch(config: CoordinatorConfig, clock: TestClock) -> Result<Coordinator> {
-    let (data_dir, (options, shutdown)) = (config.data_dir.join("worker"), Default::default());
+async fn launch(config: CoordinatorConfig, options: StartOptions, clock: TestClock) -> Result<Coordinator> {
+    let data_dir = config.data_dir.join("worker");
+    let shutdown = Default::default();
     let coordinator =
         Coordinator::start_with_clock(config, options, Arc::new(clock), no_metrics(), shutdown).await?;
     coordinator.ready(Duration::from_secs(30)).await?;
@@ -122,6 +124,7 @@ impl Server {
         s3: &S3Server,
         clock: &TestClock,
         scheduling: &Scheduling,
+        options: StartOptions,
     ) -> Self {
         let mut config = config(data, s3);
         config.scheduling.clone_from(scheduling);
@@ -133,7 +136,7 @@ impl Server {
             .unwrap();
         let tasks = runtime.handle().clone();
         let mut threads = Threads { runtime: Some(runtime), stop_raft: None };
-        let coordinator = tasks.spawn(launch(config, clock.clone())).await.unwrap().unwrap();
+        let coordinator = tasks.spawn(launch(config, options, clock.clone())).await.unwrap().unwrap();
         let raft = coordinator.engine.replica().handle().clone();
         threads.stop_raft = Some(async move { raft.shutdown(false).await }.boxed());
         let (url, http_address) =

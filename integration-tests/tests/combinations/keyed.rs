@@ -164,3 +164,50 @@ async fn a_pipe_on_the_parent_continues_the_order_of_a_loaded_directory() {
     site.run("COPY INTO c FROM @s").await;
     assert_eq!(values().await, ["september", "later"]);
 }
+
+/// Creates the keyed table `k` with random keys, in data files of about 200 kB.
+async fn create_with_random_keys(site: &Site, partitions: u32) {
+    site.run("CREATE TABLE c (id VARCHAR NOT NULL, version BIGINT NOT NULL, shop BIGINT)").await;
+    insert_versions(site, partitions, partitions * 3_000, 0).await;
+    site.run(
+        "CREATE TABLE k FROM CHANGES c ON (id) SEQUENCE BY (version) MAX_DELAY = 1 HOUR PARTITION BY (shop)",
+    )
+    .await;
+}
+
+async fn insert_versions(site: &Site, partitions: u32, keys: u32, version: u32) {
+    let key = "md5('a' || number::STRING) || md5('b' || number::STRING) || md5('c' || number::STRING) || md5(number::STRING)";
+    site.run(&format!("INSERT INTO c SELECT {key}, {version}, number % {partitions} FROM numbers({keys})"))
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refresh_rewrites_only_some_of_many_small_partitions() {
+    let site = Site::start().await;
+    create_with_random_keys(&site, 12).await;
+    insert_versions(&site, 12, 12, 1).await;
+    let before = site.store.bytes_written(".parquet");
+    site.run("ALTER TABLE k REFRESH").await;
+    let written = site.store.bytes_written(".parquet") - before;
+    assert!(before > 4_500_000 && written < 1_400_000, "{written} bytes after {before}");
+    let totals = site.run("SELECT count(*) AS keys, sum(version) AS changed FROM k").await;
+    assert_eq!([&totals[0]["keys"], &totals[0]["changed"]], ["36000", "12"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refreshes_read_unchanged_keys_from_the_store_once() {
+    let site = Site::start().await;
+    create_with_random_keys(&site, 3).await;
+    site.run("ALTER TABLE k SET OPTIONS (DEFER_REWRITES = TRUE)").await;
+    let mut reads = Vec::new();
+    for version in [1, 2] {
+        // Both change a key of the first partition, and the second also one of the next.
+        insert_versions(&site, 3, version, version).await;
+        let before = site.store.bytes_read(".parquet");
+        site.run("ALTER TABLE k REFRESH").await;
+        reads.push(site.store.bytes_read(".parquet") - before);
+    }
+    assert!(reads[1] < reads[0] / 10, "{reads:?}");
+    let totals = site.run("SELECT count(*) AS keys, sum(version) AS changed FROM k").await;
+    assert_eq!([&totals[0]["keys"], &totals[0]["changed"]], ["9000", "4"]);
+}

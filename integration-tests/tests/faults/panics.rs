@@ -28,7 +28,15 @@ async fn panic_at(cluster: &mut Cluster, pauses: &TempDir, point: &str, job: Opt
 #[ignore = "slow"]
 async fn a_panic_in_any_loop_of_the_leader_ends_the_process() {
     let (mut cluster, pauses) = start_pausable().await;
-    for point in ["scheduler", "housekeeping", "maintenance", "task-driver", "backups"] {
+    for point in ["scheduler", "housekeeping", "backups"] {
+        panic_at(&mut cluster, &pauses, point, None).await;
+    }
+    // The other loops run only when there is work.
+    let client = cluster.client(0).await;
+    run(&client, "CREATE TABLE t (n INT)").await;
+    run(&client, "CREATE TASK k SCHEDULE = 1 SECOND AS INSERT INTO t VALUES (1)").await;
+    run(&client, "ALTER TASK k RESUME").await;
+    for point in ["maintenance", "task-driver"] {
         panic_at(&mut cluster, &pauses, point, None).await;
     }
 }

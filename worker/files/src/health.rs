@@ -15,6 +15,8 @@ use parking_lot::Mutex;
 use stevedore_server::{container, platform};
 use stevedore_types::{Error, Result};
 
+use crate::range_cache::{CachedRanges, RangeCache};
+
 /// The interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// A disk whose check takes longer is reported as unresponsive.
@@ -44,16 +46,30 @@ pub struct WorkFolder {
     found: Mutex<WorkerHealth>,
     /// Held for the lifetime of the process.
     lock: Mutex<Option<File>>,
+    ranges: RangeCache,
 }
 
 impl WorkFolder {
     /// The directory is not checked yet.
     pub fn new(path: PathBuf) -> Arc<Self> {
-        Arc::new(Self { path, found: Mutex::default(), lock: Mutex::default() })
+        Arc::new(Self {
+            path,
+            found: Mutex::default(),
+            lock: Mutex::default(),
+            ranges: RangeCache::default(),
+        })
     }
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Opens an owner's part of the disk cache, which grows to `max_bytes` or a quarter of the free space. `None` if the last check
+    /// found no usable disk.
+    #[doc(hidden)]
+    pub async fn cached_ranges(&self, owner: &str, max_bytes: u64) -> Option<CachedRanges> {
+        let free_bytes = self.condition().disk_free?;
+        self.ranges.open(&self.path, owner, max_bytes.min(free_bytes / 4)).await
     }
 
     /// Locks the directory for this process, and removes the query spill files left by a killed process.

@@ -8,6 +8,7 @@ mod compat;
 pub mod health;
 pub mod infer;
 pub mod messages;
+pub mod range_cache;
 pub mod read;
 pub mod spare_memory;
 pub mod spool;

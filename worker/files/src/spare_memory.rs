@@ -24,18 +24,37 @@ const LARGE_BLOCK: libc::c_int = 2 << 20;
 /// call, which blocks the page faults of all threads.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const KEPT: libc::c_int = 16 << 20;
+/// Replaces both of these sizes under [`Retention::Minimal`].
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+const MINIMAL: libc::c_int = 512 << 10;
 /// Environment variables with which operators configure the allocator themselves.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const SET_BY: [&str; 2] = ["GLIBC_TUNABLES", "MALLOC_MMAP_THRESHOLD_"];
 
+/// How much freed memory the allocator keeps for reuse.
+#[derive(Debug, Clone, Copy)]
+pub enum Retention {
+    Normal,
+    /// Slower. [`release`] cannot return the top of a thread's heap, so this is the only way to limit many heaps.
+    Minimal,
+}
+
 /// Configures this process's allocator. Call it before starting threads, because their heaps keep their initial padding.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
 pub fn set_up_allocator() {
+    set_retention(Retention::Normal);
+}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+pub fn set_retention(retention: Retention) {
     if SET_BY.iter().any(|variable| std::env::var_os(variable).is_some()) {
         return;
     }
+    let (large_block, kept) = match retention {
+        Retention::Normal => (LARGE_BLOCK, KEPT),
+        Retention::Minimal => (MINIMAL, MINIMAL),
+    };
     for (parameter, bytes) in
-        [(libc::M_MMAP_THRESHOLD, LARGE_BLOCK), (libc::M_TRIM_THRESHOLD, KEPT), (libc::M_TOP_PAD, KEPT)]
+        [(libc::M_MMAP_THRESHOLD, large_block), (libc::M_TRIM_THRESHOLD, kept), (libc::M_TOP_PAD, kept)]
     {
         #[expect(
             unsafe_code,
@@ -51,7 +70,7 @@ pub fn set_up_allocator() {
 
 /// Other allocators need no configuration.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub fn set_up_allocator() {}
+pub fn set_retention(_: Retention) {}
 
 /// Runs until the future is dropped.
 pub async fn give_back(memory: MemoryBudget) -> ! {

@@ -16,6 +16,8 @@ extern crate self as stevedore_query;
 pub mod flatten;
 #[cfg(test)]
 mod function_tests;
+#[cfg(test)]
+mod growth_tests;
 mod parameter_types;
 pub mod planning;
 pub mod scans;

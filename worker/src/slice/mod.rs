@@ -276,15 +276,7 @@ impl SliceRunner {
             SliceCounters::add(&counters.rows, rows);
             SliceCounters::add(&counters.bytes, bytes);
         };
-        let unloading = unload::run(
-            &self.engine,
-            &self.stores,
-            &self.resources,
-            attempt,
-            source,
-            &counters.scanned,
-            progress,
-        );
+        let unloading = unload::run(self, attempt, source, &counters.scanned, progress);
         let unloaded = tokio::select! {
             biased;
             () = cancel.cancelled() => return Err(Error::cancelled("the slice was cancelled").into()),

@@ -16,6 +16,7 @@
 mod finish;
 mod keyed;
 mod row_changes;
+mod small_files;
 mod sources;
 
 use std::sync::Arc;

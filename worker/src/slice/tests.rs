@@ -10,6 +10,7 @@ mod skip_file;
 mod source_queries;
 mod sources;
 mod streams;
+mod unloads;
 mod warnings;
 
 use std::collections::HashMap;

@@ -65,7 +65,10 @@ pub(super) fn abort_for(on_warning: &OnWarning, name: &str, report: &FileReport)
     {
         return None;
     }
-    let error = on_warning.check(&report.warnings.iter().map(note_of).collect::<Vec<_>>()).err()?;
+    let mut notes: Vec<_> = report.warnings.iter().map(note_of).collect();
+    // This one is not a fault of the file, and would still abort the load after its remedy.
+    notes.retain(|note| note.diagnostic.code != Code::STALE_KEYED_TABLE);
+    let error = on_warning.check(&notes).err()?;
     let file = FileReport {
         errors: report.errors + 1,
         first_error: error.message().to_owned(),

@@ -1,61 +1,131 @@
 //! One lane of an unload, which writes batches to files.
+//!
+//! A few partitions have an open file. The rows of the others wait in memory or on disk, and their files are written at the end.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
+use futures::TryStreamExt;
+use stevedore_files::write::{Drained, PartitionBuffer};
 use stevedore_types::Result;
 use tokio::sync::mpsc;
 
 use super::file::OpenFile;
-use super::{UnloadTarget, UnloadedFile, batch_bytes, partition};
+use super::{UnloadTarget, UnloadedFile, batch_bytes};
 
-/// The maximum number of partitions with an open file. The largest file is closed to open another.
+/// The maximum number of partitions with an open file.
 const MAX_OPEN: usize = 16;
+/// The memory that is reserved for an open file: a row group and parts of its upload.
+const OPEN_FILE_BYTES: u64 = 48 << 20;
+
+/// A lane's rows of one batch, by partition path.
+pub(super) type LaneRows = Vec<(String, RecordBatch)>;
+
+struct Lane {
+    target: Arc<UnloadTarget>,
+    number: usize,
+    open: HashMap<String, OpenFile>,
+    /// How many files may be open. Memory is reserved for each increase.
+    max_open: usize,
+    waiting: PartitionBuffer<String>,
+    done: Vec<UnloadedFile>,
+}
 
 /// Runs until its input ends.
 pub(super) async fn run(
     target: Arc<UnloadTarget>,
-    lane: usize,
-    mut batches: mpsc::Receiver<RecordBatch>,
+    number: usize,
+    mut input: mpsc::Receiver<LaneRows>,
 ) -> Result<Vec<UnloadedFile>> {
-    let mut open: HashMap<String, OpenFile> = HashMap::new();
-    let mut done = Vec::new();
-    let mut next = 0u32;
-    while let Some(batch) = batches.recv().await {
-        for (path, rows) in partition::split(&target, &batch)? {
-            for rows in pieces(&target, &rows) {
-                let mut file = match open.remove(&path) {
-                    Some(file) => file,
-                    None => {
-                        if open.len() >= MAX_OPEN
-                            && let Some(largest) = largest(&open)
-                            && let Some(file) = open.remove(&largest)
-                        {
-                            done.push(file.close().await?);
-                        }
-                        next += 1;
-                        let n = next - 1;
-                        OpenFile::create(&target, target.hidden(lane, n), target.name(&path, lane, n)).await?
-                    }
-                };
-                file.write(rows).await?;
-                if !target.single && file.bytes() >= target.max_file_bytes {
-                    done.push(file.close().await?);
-                } else {
-                    open.insert(path.clone(), file);
-                }
+    let mut lane = Lane {
+        waiting: PartitionBuffer::new(target.encoders.clone(), target.spill_folder.clone()),
+        max_open: if target.has_stable_names() { MAX_OPEN } else { 1 },
+        target,
+        number,
+        open: HashMap::new(),
+        done: Vec::new(),
+    };
+    while let Some(partitions) = input.recv().await {
+        for (path, rows) in partitions {
+            if lane.open.contains_key(&path) || (!lane.waiting.has(&path) && lane.try_reserve_file()) {
+                lane.write(&path, &rows).await?;
+            } else if lane.target.has_stable_names() {
+                lane.close_largest_file().await?;
+                lane.write(&path, &rows).await?;
+            } else {
+                lane.waiting.push(path, rows);
             }
         }
+        if !lane.waiting.make_room().await {
+            lane.finish_files().await?;
+        }
     }
-    for file in open.into_values() {
-        done.push(file.close().await?);
-    }
-    Ok(done)
+    lane.finish_files().await?;
+    Ok(lane.done)
 }
 
-fn largest(open: &HashMap<String, OpenFile>) -> Option<String> {
-    open.iter().max_by_key(|(_, file)| file.bytes()).map(|(path, _)| path.clone())
+impl Lane {
+    fn try_reserve_file(&mut self) -> bool {
+        let is_full = self.open.len() == self.max_open;
+        if is_full && self.max_open < MAX_OPEN && self.waiting.try_reserve_file(OPEN_FILE_BYTES) {
+            self.max_open += 1;
+        }
+        self.open.len() < self.max_open
+    }
+
+    async fn close_largest_file(&mut self) -> Result<()> {
+        let largest = self.open.iter().max_by_key(|(_, file)| file.bytes()).map(|(path, _)| path.clone());
+        if let Some(file) = largest.and_then(|path| self.open.remove(&path)) {
+            self.done.push(file.close().await?);
+        }
+        Ok(())
+    }
+
+    async fn create_file(&mut self, path: &str) -> Result<OpenFile> {
+        let number = self.done.len() + self.open.len();
+        let name = self.target.name(path, self.number, number);
+        let hidden = self.target.hidden(self.number, number);
+        OpenFile::create(&self.target, hidden, name).await
+    }
+
+    async fn write(&mut self, path: &str, rows: &RecordBatch) -> Result<()> {
+        for rows in pieces(&self.target, rows) {
+            let mut file = match self.open.remove(path) {
+                Some(file) => file,
+                None => self.create_file(path).await?,
+            };
+            file.write(rows).await?;
+            if !self.target.single && file.bytes() >= self.target.max_file_bytes {
+                self.done.push(file.close().await?);
+            } else {
+                self.open.insert(path.to_owned(), file);
+            }
+        }
+        Ok(())
+    }
+
+    async fn close_open_files(&mut self) -> Result<()> {
+        for file in std::mem::take(&mut self.open).into_values() {
+            self.done.push(file.close().await?);
+        }
+        Ok(())
+    }
+
+    /// Writes all waiting rows, and leaves no file open.
+    async fn finish_files(&mut self) -> Result<()> {
+        self.close_open_files().await?;
+        let mut waiting = self.waiting.drain();
+        while let Some(Drained { partition, batches, is_last }) = waiting.try_next().await? {
+            for rows in batches {
+                self.write(&partition, &rows).await?;
+            }
+            if is_last {
+                self.close_open_files().await?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Splits a batch into pieces of at most about a quarter of a file, so that files do not exceed MAX_FILE_SIZE by much.

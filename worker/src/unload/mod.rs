@@ -2,7 +2,8 @@
 //!
 //! Takes a query, a format and a directory. Produces durable files under hidden names, each with the name that it gets when the
 //! job commits; the files are invisible until then. To use all cores, rows are distributed over as many lanes as the data can
-//! keep busy, and each lane encodes and writes its own files. Memory use is a few batches and open files per lane.
+//! keep busy, and each lane encodes and writes its own files. Each lane holds a few batches and open files. Further
+//! partitions use the memory and the spill space of the table writers.
 //!
 //! Never writes under a user-visible name, and never silently writes a value that would be read back differently. The files of
 //! a failed attempt are removed on a best-effort basis, and the sweep deletes the rest.
@@ -11,7 +12,9 @@ mod file;
 mod lane;
 mod parquet;
 mod partition;
+mod routes;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -23,9 +26,9 @@ use stevedore_compute::functions;
 use stevedore_decode::spec::CastOptions;
 use stevedore_files::read::WorkerResources;
 use stevedore_files::storage_access::storage_spec;
+use stevedore_files::write::Encoders;
 use stevedore_proto::v1::UnloadSource;
-use stevedore_query::QueryEngine;
-use stevedore_storage::{ListOptions, Store, Stores, UNFINISHED};
+use stevedore_storage::{ListOptions, Store, UNFINISHED};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::ids::AttemptKey;
 use stevedore_types::unloaded_file::UnloadedFile;
@@ -33,8 +36,10 @@ use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// Another lane starts for every this many bytes of rows.
-const LANE_BYTES: u64 = 32 << 20;
+use self::lane::LaneRows;
+use self::routes::Routes;
+use crate::slice::SliceRunner;
+
 const MAX_LANES: usize = 8;
 /// The number of batches that may wait for a lane.
 const WAITING_BATCHES: usize = 2;
@@ -65,11 +70,19 @@ struct UnloadTarget {
     /// Lanes are numbered across all slices.
     first_lane: usize,
     resources: WorkerResources,
+    encoders: Encoders,
+    spill_folder: PathBuf,
 }
 
 impl UnloadTarget {
+    /// Whether a later unload may overwrite the files. The same rows must then get the same names, whatever memory is free and
+    /// whichever version runs: lanes take whole batches in turn, may always open the maximum number of files, and never spill.
+    fn has_stable_names(&self) -> bool {
+        self.query_id.is_empty()
+    }
+
     /// The name of the n-th file of a lane.
-    fn name(&self, partition: &str, lane: usize, n: u32) -> String {
+    fn name(&self, partition: &str, lane: usize, n: usize) -> String {
         if !self.raw_name.is_empty() {
             return self.raw_name.clone();
         }
@@ -79,7 +92,7 @@ impl UnloadTarget {
         format!("{folder}data_{id}{lane:04}_{n:08}.{}", extension(&self.format))
     }
 
-    fn hidden(&self, lane: usize, n: u32) -> String {
+    fn hidden(&self, lane: usize, n: usize) -> String {
         format!("{}{lane}-{n}", self.hidden_prefix)
     }
 
@@ -101,14 +114,13 @@ impl UnloadTarget {
 /// # Errors
 /// Query errors, storage errors, or bad data for a value that the format cannot represent.
 pub(crate) async fn run(
-    engine: &QueryEngine,
-    stores: &Stores,
-    resources: &WorkerResources,
+    runner: &SliceRunner,
     attempt: AttemptKey,
     source: &UnloadSource,
     scanned: &Arc<ScanProgress>,
     progress: impl Fn(u64, u64),
 ) -> Result<Unloaded> {
+    let SliceRunner { engine, stores, resources, encoders, folder, .. } = runner;
     let missing = |what: &str| Error::internal(format!("the unload is missing {what}"));
     let query = source.query.as_ref().ok_or_else(|| missing("its query"))?;
     let store = stores.get(&storage_spec(source.storage.as_ref().ok_or_else(|| missing("its store"))?)?)?;
@@ -133,6 +145,8 @@ pub(crate) async fn run(
         raw_name: source.raw_name.clone(),
         first_lane: attempt.slice.slice.0 as usize * MAX_LANES,
         resources: resources.clone(),
+        encoders: encoders.clone(),
+        spill_folder: folder.path().to_owned(),
     });
     let rows = engine.execute(planned).await?;
     let unloaded = distribute_batches(&target, rows, progress).await;
@@ -154,35 +168,61 @@ fn schema_of_files(schema: &Schema, columns: usize, kind: FormatKind) -> SchemaR
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
+struct SplitBatch {
+    rows: u64,
+    bytes: u64,
+    partitions: Vec<(String, RecordBatch)>,
+}
+
+async fn split_batch(target: Arc<UnloadTarget>, batch: Result<RecordBatch>) -> Result<SplitBatch> {
+    let batch = batch?;
+    let rows = batch.num_rows() as u64;
+    let bytes = batch_bytes(&batch);
+    let partitions = if target.partitioned {
+        let cpu = target.resources.cpu.clone();
+        cpu.run_writing(move || partition::split(&target, &batch)).await?
+    } else {
+        partition::split(&target, &batch)?
+    };
+    Ok(SplitBatch { rows, bytes, partitions })
+}
+
 async fn distribute_batches(
     target: &Arc<UnloadTarget>,
-    mut rows: impl futures::Stream<Item = Result<RecordBatch>> + Unpin,
+    rows: impl futures::Stream<Item = Result<RecordBatch>> + Unpin,
     progress: impl Fn(u64, u64),
 ) -> Result<Unloaded> {
     let most = if target.single { 1 } else { target.resources.cpu.threads().clamp(1, MAX_LANES) };
-    let mut lanes: Vec<mpsc::Sender<RecordBatch>> = Vec::new();
-    let mut running: JoinSet<Result<Vec<UnloadedFile>>> = JoinSet::new();
+    let mut lanes = Vec::new();
+    let mut running = JoinSet::new();
+    for number in 0..most {
+        let (sender, receiver) = mpsc::channel(WAITING_BATCHES);
+        running.spawn(lane::run(target.clone(), number, receiver));
+        lanes.push(sender);
+    }
+    let mut routes = Routes::new(most);
     let mut unloaded = Unloaded::default();
-    let mut turn = 0usize;
-    while let Some(batch) = rows.next().await {
-        let batch = batch?;
-        if batch.num_rows() == 0 {
+    let mut batches = rows.map(|batch| split_batch(target.clone(), batch)).buffered(most);
+    'input: while let Some(SplitBatch { rows, bytes, partitions }) = batches.try_next().await? {
+        if rows == 0 {
             continue;
         }
-        let bytes = batch_bytes(&batch);
         unloaded.input_bytes += bytes;
-        progress(batch.num_rows() as u64, bytes);
-        let wanted = unloaded.input_bytes / LANE_BYTES;
-        if lanes.len() < most && lanes.len() as u64 <= wanted {
-            let (sender, receiver) = mpsc::channel(WAITING_BATCHES);
-            running.spawn(lane::run(target.clone(), lanes.len(), receiver));
-            lanes.push(sender);
+        progress(rows, bytes);
+        let mut shares = vec![LaneRows::new(); most];
+        if target.has_stable_names() {
+            shares[routes.assign("", bytes)] = partitions;
+        } else {
+            for (path, batch) in partitions {
+                let lane = routes.assign(&path, bytes * batch.num_rows() as u64 / rows);
+                shares[lane].push((path, batch));
+            }
         }
-        turn = (turn + 1) % lanes.len().max(1);
-        let Some(lane) = lanes.get(turn) else { return Err(Error::internal("an unload has no lane")) };
-        if lane.send(batch).await.is_err() {
-            // The lane has failed, and reports the error itself.
-            break;
+        for (lane, share) in lanes.iter().zip(shares) {
+            if !share.is_empty() && lane.send(share).await.is_err() {
+                // The lane has failed, and reports the error itself.
+                break 'input;
+            }
         }
     }
     drop(lanes);

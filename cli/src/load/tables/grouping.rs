@@ -68,11 +68,15 @@ impl Grouping {
                 None => pattern.selection(name)?,
             };
             if pattern.is_directory() && selection.rest.is_some() {
-                check_directory_member(path)?;
+                refuse_unfinished_file(path)?;
+                refuse_table_directory("", path)?;
             }
             if name.starts_with(['_', '.']) || is_temporary(name) || is_lock_file(path) {
                 skipped.add(path);
             } else if !is_hidden(&format!("{}{}", selection.directory, selection.prefix), path) {
+                if selection.rest.is_some() {
+                    refuse_unfinished_file(path)?;
+                }
                 let table = tables.entry(name).or_insert_with(|| TableFiles {
                     name: normalize_name(name),
                     name_in_path: name.to_owned(),
@@ -139,13 +143,13 @@ pub(crate) fn normalize_name(text: &str) -> String {
     words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_")
 }
 
-/// Refuses what COPY never loads from a directory, but would load through the PATTERN of `*/{table}/`.
-fn check_directory_member(path: &str) -> Result<()> {
+/// COPY skips such a file in a directory, but a PATTERN would load it now, and again under its final name.
+fn refuse_unfinished_file(path: &str) -> Result<()> {
     if FileSelector::new(StorageType::Fs, "", None).exclusion(path) == Some(Exclusion::Temporary) {
         return Err(Error::invalid(format!("'{path}' has the name of an unfinished file"))
-            .hint("wait until it is complete, or select the data files, as in '*/{table}/*.csv'"));
+            .hint("wait until it is complete, or end --tables with the extension of the data files, such as '*.csv'"));
     }
-    refuse_table_directory("", path)
+    Ok(())
 }
 
 /// One such name among ordinary ones is accepted, because databases have tables such as `backup_20260301`.
@@ -280,6 +284,7 @@ mod tests {
             ("{table}/", "2026/a", "for each date"),
             ("{table}/", "region=eu/a region=us/a", "for each date"),
             ("*/{table}/", "x/a/1.csv x/a/2.csv.part", "unfinished"),
+            ("{table}_*", "a_1.csv a_2.csv.filepart", "unfinished"),
             ("{table}.csv", "a/1.csv", "one file is 'a/1.csv'"),
             ("*/{table}/", "x/a/1.parquet x/a/_delta_log/00000000000000000000.json", "Delta"),
         ] {

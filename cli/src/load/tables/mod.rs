@@ -21,7 +21,7 @@ use stevedore_sql::{parse_table_name, quote};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, ErrorKind, Result};
 use summary::Summary;
-use target::{fill_template, template_database};
+use target::{fill_template, table_template, template_database};
 
 use super::changes::ChangeRule;
 use super::interrupt::Interrupt;
@@ -59,6 +59,7 @@ pub(crate) async fn run(
         return Err(Error::not_supported("--tables in a transaction, because each table commits separately")
             .hint("COMMIT first, or load the tables one by one"));
     }
+    let load = &Load { table: table_template(&load.table), ..load.clone() };
     let database = template_database(&load.table, load.database.as_deref())?;
     let mut loader = Loader {
         client,

@@ -1,10 +1,15 @@
-//! The `--into` of a load with `--tables`: a table name that contains `{table}`.
+//! The `--into` of a load with `--tables`: a database, or a table name that contains `{table}`.
 
 use stevedore_sql::{parse_table_name, quote};
 use stevedore_types::{Error, Result};
 
 use super::pattern::PLACEHOLDER;
 use crate::load::table_name;
+
+/// Without `{table}`, `into` names the database.
+pub(crate) fn table_template(into: &str) -> String {
+    if into.contains(PLACEHOLDER) { into.to_owned() } else { format!("{into}.{PLACEHOLDER}") }
+}
 
 /// The `--into` for one table. `name` is normalized, so it has no dots or quotes.
 pub(crate) fn fill_template(into: &str, name: &str) -> String {

@@ -578,8 +578,12 @@ impl<'a> Work<'a> {
         }
         let listed = job.progress.unwrap_or_default().files_total + job.skipped.values().sum::<u64>();
         if listed == 0 {
-            return Err(Error::not_found(format!("no file matches '{}'", self.load.display_sources()))
-                .diagnosed(Code::NO_MATCHING_FILE));
+            let notes = self.client.job_diagnostics(&job).await.notes;
+            let message = match notes.into_iter().find(|note| note.diagnostic.code == Code::NOT_READY) {
+                Some(note) => note.text,
+                None => format!("no file matches '{}'", self.load.display_sources()),
+            };
+            return Err(Error::not_found(message).diagnosed(Code::NO_MATCHING_FILE));
         }
         self.report(&job, ready, out).await;
         Ok(job)

@@ -1,5 +1,7 @@
 //! Tests paged listings of one directory level.
 
+use std::sync::Mutex;
+
 use axum::extract::RawQuery;
 
 use super::*;

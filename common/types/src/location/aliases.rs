@@ -6,6 +6,7 @@
 use url::{Host, Url};
 
 use crate::file_identity::StoreIdentity;
+use crate::sftp;
 
 /// The connection option that lists further endpoints of the same store, separated by commas.
 pub const ENDPOINT_ALIASES: &str = "endpoint_aliases";
@@ -34,6 +35,9 @@ fn service(store: &StoreIdentity) -> String {
         None => return store.endpoint.clone(),
     };
     let host = host.trim_end_matches('.');
+    if store.kind == sftp::SCHEME {
+        return format!("{host}:{}", url.port().unwrap_or(sftp::DEFAULT_PORT));
+    }
     if let Some(provider) = provider_service(&store.kind, host) {
         return provider;
     }
@@ -73,6 +77,10 @@ fn provider_service(kind: &str, host: &str) -> Option<String> {
 /// Whether two stores differ at most in their endpoint, or in the revision of a repository.
 #[doc(hidden)]
 pub fn is_same_bucket(a: &StoreIdentity, b: &StoreIdentity) -> bool {
+    // The container is a user name, which may be an email address.
+    if a.kind == sftp::SCHEME {
+        return a.container == b.container;
+    }
     a.container.split('@').next() == b.container.split('@').next()
 }
 

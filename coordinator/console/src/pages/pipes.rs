@@ -121,7 +121,7 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> Pag
     let (monitor, who, pipe) = (user.monitor(), user.who(), pipes::get(&user, &name).await?);
     let loads = LoadFilter { pipe: Some(name.clone()), limit: Some(20), ..here.parameters()? };
     let loads = monitor.loads(&who, &loads).await;
-    let problems = problems::list(&user).await?;
+    let problems = problems::around(&user, ObjectType::Pipe, None, &name).await?;
     let days = pipe_days::list(&user, &name).await?;
     let file_cards = pipe_files::cards(&user, &name).await?;
     let own_problems = problems::of_object(&problems, ObjectType::Pipe, None, &name);

@@ -64,7 +64,10 @@ fn source_link(stream: &Stream) -> Markup {
 }
 
 pub(super) async fn show(user: User, Path((database, name)): Path<(String, String)>) -> PageResult {
-    let (stream, problems) = tokio::try_join!(streams::get(&user, &database, &name), problems::list(&user))?;
+    let (stream, problems) = tokio::try_join!(
+        streams::get(&user, &database, &name),
+        problems::around(&user, ObjectType::Stream, Some(&database), &name)
+    )?;
     let own_problems = problems::of_object(&problems, ObjectType::Stream, Some(&database), &name);
     let lags = [("Rows behind", count(stream.lag_rows)), ("Snapshots behind", count(stream.lag_snapshots))];
     let facts = html! {

@@ -42,8 +42,11 @@ const TABS: [(&str, &str); 9] = [
 ];
 
 pub(super) async fn show(user: User, here: Url, Path(name): Path<TableName>) -> PageResult {
-    let (details, mut all_keyed, problems) =
-        tokio::try_join!(tables::get(&user, &name), keyed_tables::list(&user), problems::list(&user))?;
+    let (details, mut all_keyed, problems) = tokio::try_join!(
+        tables::get(&user, &name),
+        keyed_tables::around(&user, &name),
+        problems::around(&user, ObjectType::Table, Some(&name.database), &name.table)
+    )?;
     let own_problems = problems::of_object(&problems, ObjectType::Table, Some(&name.database), &name.table);
     let position = all_keyed.iter().position(|keyed| keyed.is_named(&name.database, &name.table));
     let keyed = position.map(|index| all_keyed.remove(index));

@@ -74,7 +74,7 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> Pag
     let task = tasks::get(&user, &name).await?;
     let runs = tasks::runs(&user, &task).await?;
     let jobs = tasks::job_ids(&user, &runs).await?;
-    let problems = problems::list(&user).await?;
+    let problems = problems::around(&user, ObjectType::Task, None, &name).await?;
     let own_problems = problems::of_object(&problems, ObjectType::Task, None, &name);
     let facts = html! {
         dl.facts {

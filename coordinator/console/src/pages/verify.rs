@@ -40,7 +40,7 @@ pub(super) async fn tab(user: &User, name: &TableName) -> Result<Markup> {
 
 /// `None` unless the table is keyed.
 async fn change_table(user: &User, name: &TableName) -> Result<Option<TableName>> {
-    let all = keyed_tables::list(user).await?;
+    let all = keyed_tables::around(user, name).await?;
     let keyed = all.into_iter().find(|keyed| keyed.is_named(&name.database, &name.table));
     Ok(keyed
         .and_then(|keyed| Some(TableName { database: keyed.change_database?, table: keyed.change_table })))

@@ -5,6 +5,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 
+use super::tables::TableName;
+use crate::rows::records;
 use crate::user::User;
 
 #[derive(Debug, Deserialize, Serialize, JsonSchema)]
@@ -48,4 +50,9 @@ impl KeyedTable {
 
 pub(crate) async fn list(user: &User) -> Result<Vec<KeyedTable>> {
     user.system_table("keyed_tables").await
+}
+
+/// A part of the list that has this table, if it is keyed, and those that follow it.
+pub(crate) async fn around(user: &User, name: &TableName) -> Result<Vec<KeyedTable>> {
+    records(&user.monitor().keyed_tables_around(&user.who(), &name.database, &name.table).await?)
 }

@@ -86,7 +86,7 @@ async fn statuses(user: &User) -> Result<BTreeMap<ObjectName, PartStatus>> {
         pipes::list(user),
         tables::list(user),
         keyed_tables::list(user),
-        streams::list(user),
+        streams::lags(user),
         tasks::list(user),
         problems::list(user)
     )?;

@@ -53,7 +53,7 @@ pub(crate) async fn list(user: &User) -> Result<Vec<Pipe>> {
 }
 
 pub(crate) async fn get(user: &User, name: &str) -> Result<Pipe> {
-    list(user).await?.into_iter().find(|pipe| pipe.name == name).ok_or_else(|| not_found("pipe", name))
+    user.system_row("pipes", None, name).await?.ok_or_else(|| not_found("pipe", name))
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]

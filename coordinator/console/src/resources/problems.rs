@@ -12,6 +12,16 @@ pub(crate) async fn list(user: &User) -> Result<Vec<Problem>> {
     user.monitor().problems(&user.who(), &filter).await
 }
 
+/// A part of the list that has all problems of one object, and of the keyed tables that follow it.
+pub(crate) async fn around(
+    user: &User,
+    object_type: ObjectType,
+    database: Option<&str>,
+    name: &str,
+) -> Result<Vec<Problem>> {
+    user.monitor().problems_around(&user.who(), object_type, database, name).await
+}
+
 /// Only tables and streams have a database.
 pub(crate) fn of_object<'a>(
     problems: &'a [Problem],

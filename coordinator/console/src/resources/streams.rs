@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 
 use super::not_found;
+use crate::rows::records;
 use crate::user::User;
 
 #[derive(Debug, Deserialize, Serialize, JsonSchema)]
@@ -37,8 +38,11 @@ pub(crate) async fn list(user: &User) -> Result<Vec<Stream>> {
     user.system_table("streams").await
 }
 
+/// Like [`list`], but assumes that the table of a consumed stream can be read.
+pub(crate) async fn lags(user: &User) -> Result<Vec<Stream>> {
+    records(&[user.monitor().stream_lags(&user.who()).await?])
+}
+
 pub(crate) async fn get(user: &User, database: &str, name: &str) -> Result<Stream> {
-    let found =
-        list(user).await?.into_iter().find(|stream| stream.database == database && stream.name == name);
-    found.ok_or_else(|| not_found("stream", name))
+    user.system_row("streams", Some(database), name).await?.ok_or_else(|| not_found("stream", name))
 }

@@ -104,12 +104,9 @@ pub(crate) async fn list_with_views(user: &User) -> Result<Vec<Table>> {
 pub(crate) async fn view_query(user: &User, name: &TableName) -> Result<Option<String>> {
     #[derive(Deserialize)]
     struct View {
-        database: String,
-        name: String,
         view_query: String,
     }
-    let views: Vec<View> = user.system_table("views").await?;
-    let view = views.into_iter().find(|view| view.database == name.database && view.name == name.table);
+    let view: Option<View> = user.system_row("views", Some(&name.database), &name.table).await?;
     Ok(view.map(|view| view.view_query))
 }
 
@@ -131,11 +128,8 @@ pub(crate) async fn names_in(user: &User, database: &str) -> Result<Vec<String>>
 
 pub(crate) async fn get(user: &User, name: &TableName) -> Result<TableDetails> {
     let columns = user.select(format!("SHOW COLUMNS FROM {}", name.sql())).await?;
-    let summary = list(user)
-        .await?
-        .into_iter()
-        .find(|table| table.database == name.database && table.name == name.table);
-    Ok(TableDetails { summary, columns })
+    let row: Option<Table> = user.system_row("tables", Some(&name.database), &name.table).await?;
+    Ok(TableDetails { summary: row.filter(|table| table.kind != VIEW), columns })
 }
 
 pub(crate) async fn health(user: &User, name: &TableName) -> Result<Health> {

@@ -59,7 +59,13 @@ pub(crate) async fn list(user: &User) -> Result<Vec<Task>> {
 }
 
 pub(crate) async fn get(user: &User, name: &str) -> Result<Task> {
-    list(user).await?.into_iter().find(|task| task.name == name).ok_or_else(|| not_found("task", name))
+    let mut task: Task =
+        user.system_row("tasks", None, name).await?.ok_or_else(|| not_found("task", name))?;
+    task.last_run = runs(user, &task)
+        .await?
+        .into_iter()
+        .find(|run| !matches!(run.state.as_str(), "SCHEDULED" | "EXECUTING"));
+    Ok(task)
 }
 
 pub(crate) async fn runs(user: &User, task: &Task) -> Result<Vec<TaskRun>> {

@@ -13,13 +13,14 @@ use stevedore_state::streams::Stream;
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::Retention;
-use stevedore_tables::committer::options::retention;
 use stevedore_types::ids::TransactionId;
 use stevedore_types::quote::table_name;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
 use super::History;
+
+pub(super) const TABLE_DROPPED: &str = "its table was dropped or replaced";
 
 /// The columns of a stream on a table.
 pub(crate) fn with_change_columns(table: &TableSchema) -> Schema {
@@ -129,36 +130,13 @@ pub(crate) fn unreadable(database: &str, name: &str, why: &str) -> Error {
 /// A stream and its pending changes.
 pub(crate) struct StreamStatus {
     pub(crate) stream: Stream,
-    /// `database.table`; `None` if the table no longer exists.
-    pub(crate) table_on: Option<String>,
     pub(crate) table: Option<Table>,
     pub(crate) metadata: Option<Arc<TableMetadata>>,
     /// The snapshots after its offset, oldest first, or the reason why it cannot be read.
     pub(crate) behind: std::result::Result<Vec<Step>, String>,
-    /// It lags so far that its changes will soon expire.
-    pub(crate) is_nearly_lost: bool,
-}
-
-fn full_name(view: &dyn ReadView, table: &Table) -> Result<Option<String>> {
-    let database = catalog::databases(view)?.into_iter().find(|database| database.id == table.database);
-    Ok(database.map(|database| format!("{}.{}", database.name, table.name)))
 }
 
 impl StreamStatus {
-    fn invalid(stream: Stream, table_on: Option<String>, reason: String) -> Self {
-        Self { stream, table_on, table: None, metadata: None, behind: Err(reason), is_nearly_lost: false }
-    }
-
-    pub(crate) fn of_damaged_table(view: &dyn ReadView, stream: Stream) -> Result<Self> {
-        let table_on =
-            catalog::table_by_id(view, stream.table)?.map(|table| full_name(view, &table)).transpose()?;
-        Ok(Self::invalid(
-            stream,
-            table_on.flatten(),
-            "its table cannot be read; see system.table_health".to_owned(),
-        ))
-    }
-
     pub(crate) fn lag(&self) -> Lag {
         let of = |step| Lag::of(step, self.stream.append_only);
         let lag = self.behind.iter().flatten().map(of).fold(Lag::default(), Lag::plus);
@@ -173,17 +151,6 @@ impl StreamStatus {
         let first = steps.iter().find(|step| Lag::of(step, self.stream.append_only).rows > 0);
         first.or(steps.first()).map(|step| step.snapshot.timestamp_ms())
     }
-
-    pub(crate) fn mode(&self) -> &'static str {
-        if self.stream.append_only { "append_only" } else { "standard" }
-    }
-
-    pub(crate) fn invalid_reason(&self) -> &str {
-        let soon = "it lags so far behind that its changes will soon expire: consume it, or raise \
-             DATA_RETENTION_PERIOD_IN_HOURS and DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP on its table";
-        let readable = if self.is_nearly_lost { soon } else { "" };
-        self.behind.as_ref().err().map_or(readable, String::as_str)
-    }
 }
 
 impl History {
@@ -197,20 +164,21 @@ impl History {
     ) -> Result<StreamStatus> {
         let table = catalog::table_by_id(view, stream.table)?;
         let Some(table) = table.filter(|table| table.dropped_on_ms.is_none()) else {
-            return Ok(StreamStatus::invalid(stream, None, "its table was dropped or replaced".to_owned()));
+            return Ok(StreamStatus {
+                stream,
+                table: None,
+                metadata: None,
+                behind: Err(TABLE_DROPPED.to_owned()),
+            });
         };
         let transaction = transaction.map(|id| transactions::transaction(view, id)).transpose()?.flatten();
         let table = match transaction {
             Some(transaction) => transactions::version_at_begin(view, &transaction, table)?,
             None => table,
         };
-        let table_on = full_name(view, &table)?;
         let metadata = self.committer.load(&table.metadata_location).await?;
         let behind = between(&metadata, stream.offset, table.snapshot_id, stream.append_only);
-        let is_nearly_lost =
-            retention(&table.options).is_nearly_lost(&metadata, self.replica.now_ms(), stream.offset);
-        let (table, metadata) = (Some(table), Some(metadata));
-        Ok(StreamStatus { stream, table_on, table, metadata, behind, is_nearly_lost })
+        Ok(StreamStatus { stream, table: Some(table), metadata: Some(metadata), behind })
     }
 }
 
@@ -221,6 +189,7 @@ mod tests {
 
     use iceberg::spec::{Snapshot, Summary};
     use stevedore_iceberg::ancestry::{Changes, INSERTED_ROWS};
+    use stevedore_tables::committer::options::retention;
 
     use super::*;
 

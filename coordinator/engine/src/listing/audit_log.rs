@@ -3,14 +3,17 @@
 use futures::future::join_all;
 use stevedore_cluster::config::Peer;
 use stevedore_cluster::security::audit::{Newest, Record};
+use stevedore_parser::ColumnValues;
 use stevedore_state::accounts::{self, Grantee, Object, Rights};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{ErrorKind, Result};
 
 use super::Listings;
+use super::scan::{Scan, stream_of};
 use crate::access::row_values::redacted_statement;
 use crate::columns::system::AUDIT_LOG;
 use crate::results::Value;
+use crate::rows::{MAX_BYTES, MAX_ROWS, row_bytes};
 use crate::session::handle::StatementHandle;
 
 /// Marks the row of a coordinator whose records are missing.
@@ -69,12 +72,26 @@ fn without_row_values(rights: &Rights, record: Record) -> Result<Record> {
 }
 
 impl Listings {
-    /// The rows of `system.audit_log`: all for cluster administrators, and their own for other users.
-    pub(super) async fn audit_rows(
+    pub(super) async fn audit_scan<'a>(
         &self,
         handle: &StatementHandle,
         rights: &Rights,
-    ) -> Result<Vec<Vec<Value>>> {
+        wanted: &'a ColumnValues,
+    ) -> Result<Scan<'a>> {
+        let mut rows = self.audit_rows(handle, rights).await?;
+        // Like those that the coordinators have not sent, the records that one statement cannot read remain in the files.
+        let mut bytes = 0;
+        let fits = |row: &&Vec<Value>| {
+            bytes += row_bytes(row);
+            bytes <= MAX_BYTES
+        };
+        let fitting = rows.iter().take(MAX_ROWS).take_while(fits).count();
+        rows.truncate(fitting);
+        Ok(Scan::new("system.audit_log", AUDIT_LOG, wanted, stream_of(rows)))
+    }
+
+    /// The rows of `system.audit_log`: all for cluster administrators, and their own for other users.
+    async fn audit_rows(&self, handle: &StatementHandle, rights: &Rights) -> Result<Vec<Vec<Value>>> {
         let sees_all = rights.may(Privilege::Super, &Object::Everything)?;
         if !sees_all && rights.is_role() {
             return Ok(Vec::new());

@@ -1,6 +1,6 @@
 //! `system.table_health`: the maintenance status of tables.
 
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use iceberg::spec::Operation;
 use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode, Rewrite};
 use stevedore_jobs::maintenance::history;
@@ -10,6 +10,7 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
 use super::Listings;
+use super::scan::RowStream;
 use crate::columns::system::HEALTH;
 use crate::results::Value;
 
@@ -18,16 +19,13 @@ const CONCURRENCY: usize = 8;
 
 impl Listings {
     /// The rows of `system.table_health` for tables, each with its database.
-    pub(crate) async fn health_rows(&self, tables: Vec<(String, Table)>) -> Result<Vec<Vec<Value>>> {
+    pub(crate) async fn health_rows(&self, tables: Vec<(String, Table)>) -> Result<RowStream<'_>> {
         let moment = history::moment(&self.context).await?;
-        futures::stream::iter(tables)
-            .map(|(database, table)| async move {
-                let row = self.read_isolated(|| self.health_row(&database, &table, moment)).await?;
-                Ok(row.unwrap_or_else(|error| damaged_row(&database, &table, &error)))
-            })
-            .buffered(CONCURRENCY)
-            .try_collect()
-            .await
+        let rows = futures::stream::iter(tables).map(move |(database, table)| async move {
+            let row = self.read_isolated(|| self.health_row(&database, &table, moment)).await?;
+            Ok(row.unwrap_or_else(|error| damaged_row(&database, &table, &error)))
+        });
+        Ok(rows.buffered(CONCURRENCY).boxed())
     }
 
     /// The row of one table. Fails if the table is damaged.
@@ -40,7 +38,7 @@ impl Listings {
         let metadata = context.committer.load(&table.metadata_location).await?;
         let totals = context.committer.totals(&metadata).await?;
         let small = Candidates::of(context, table).await?;
-        let due = small.compaction(CompactionMode::Auto);
+        let due = small.backlog(CompactionMode::Auto);
         let (due, with_deletes) = (due.size().0 - due.with_deletes(), due.with_deletes());
         let expired = history::expired(context, table, moment).await?.len();
         let mut reasons = Vec::new();
@@ -64,7 +62,7 @@ impl Listings {
             database.into(),
             table.name.as_str().into(),
             totals.data_files.into(),
-            small.compaction(CompactionMode::Full).size().0.into(),
+            small.backlog(CompactionMode::Full).size().0.into(),
             totals.delete_files.into(),
             totals.bytes.into(),
             (metadata.snapshots().len() as u64).into(),

@@ -1,8 +1,12 @@
 //! `system.jobs` and SHOW JOBS: the live jobs that a user may see, then the newest ended ones.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use stevedore_jobs::progress::{Pace, display_phase, phase_name};
+use stevedore_parser::ColumnValues;
 use stevedore_proto::v1;
 use stevedore_state::accounts::{Requester, Rights};
 use stevedore_state::jobs::{self, Job, JobPhase, JobSpec, SliceState};
@@ -12,6 +16,7 @@ use stevedore_types::{Error, Result};
 
 use super::Listings;
 use super::like::Like;
+use super::scan::{DefaultLimit, RowStream, Scan, stepwise, stream_of};
 use crate::access::row_values::redacted;
 use crate::columns::statements::JOBS;
 use crate::execution::Execution;
@@ -19,8 +24,12 @@ use crate::results::Value;
 use crate::rows::PAGE;
 use crate::session::handle::StatementHandle;
 
-/// The maximum number of ended jobs in `system.jobs`.
-const ENDED_IN_TABLE: usize = 1_000;
+/// Limits the ended jobs in `system.jobs`.
+const ENDED_IN_TABLE: DefaultLimit = DefaultLimit {
+    rows: 1_000,
+    description: "1000 finished jobs",
+    remedy: "select a job by its id, or the files of older loads in system.load_history",
+};
 /// The maximum number of ended jobs in SHOW JOBS.
 const ENDED_IN_SHOW: usize = 100;
 /// How many pages of the cluster's newest jobs are searched for ended jobs.
@@ -60,15 +69,31 @@ pub(crate) fn user_value(asked_by: Option<&Requester>) -> Value {
     asked_by.map(|asked| asked.by.name()).into()
 }
 
+fn with_spec_if_visible(rights: &Rights, job: Job) -> Result<Option<(Job, JobSpec)>> {
+    let Some(spec) = jobs::job_spec(&**rights.view(), job.id)? else { return Ok(None) };
+    if !rights.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms)? {
+        return Ok(None);
+    }
+    redacted(rights, job, spec).map(Some)
+}
+
+/// In the order of [`find_jobs`], however old they are.
+fn jobs_by_id(view: &dyn ReadView, ids: &BTreeSet<String>) -> Result<BoxStream<'static, Result<Job>>> {
+    let mut found = Vec::new();
+    for text in ids {
+        if let Some(id) = text.parse::<JobId>().ok().filter(|id| id.to_string() == *text) {
+            found.extend(jobs::job(view, id)?);
+        }
+    }
+    found.sort_by_key(|job| (job.phase.is_ended(), Reverse(job.number)));
+    Ok(futures::stream::iter(found.into_iter().map(Ok)).boxed())
+}
+
 /// Live jobs, then ended ones, each newest first.
 fn find_jobs(rights: &Rights, like: &Like, max_ended: usize) -> Result<Vec<(Job, JobSpec)>> {
     let view = &**rights.view();
     let wanted = |job: Job| -> Result<Option<(Job, JobSpec)>> {
-        let Some(spec) = jobs::job_spec(view, job.id)? else { return Ok(None) };
-        if !rights.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms)? {
-            return Ok(None);
-        }
-        Ok(Some(redacted(rights, job, spec)?).filter(|(_, spec)| like.matches(&spec.statement)))
+        Ok(with_spec_if_visible(rights, job)?.filter(|(_, spec)| like.matches(&spec.statement)))
     };
     let mut found = Vec::new();
     for id in jobs::live_jobs(view)?.into_iter().rev() {
@@ -163,18 +188,58 @@ impl Listings {
         ListedJob { job, spec, phase, pace, duration_ms, totals }
     }
 
-    pub(crate) async fn system_job_rows(
-        &self,
-        handle: &StatementHandle,
+    pub(super) async fn job_scan<'a>(
+        &'a self,
+        handle: &'a StatementHandle,
         rights: &Rights,
-    ) -> Result<Vec<Vec<Value>>> {
-        let mut listed = self.listed_jobs(rights, &Like::all(), ENDED_IN_TABLE + 1).await?;
-        if listed.iter().filter(|listed| listed.job.phase.is_ended()).count() > ENDED_IN_TABLE {
-            listed.pop();
-            let remedy = "system.load_history has the files of older loads";
-            self.note_partial_history(handle, &format!("{ENDED_IN_TABLE} finished jobs"), remedy);
+        wanted: &'a ColumnValues,
+    ) -> Result<Scan<'a>> {
+        let view = &**rights.view();
+        if let Some(ids) = wanted.get("id") {
+            let rows = self.job_rows(rights.clone(), jobs_by_id(view, ids)?);
+            return Ok(Scan::new("system.jobs", JOBS, wanted, rows));
         }
-        listed.into_iter().map(|job| job_row(&**rights.view(), job)).collect()
+        let live = self.listed_jobs(rights, &Like::all(), 0).await?;
+        let limit = DefaultLimit { rows: ENDED_IN_TABLE.rows + live.len(), ..ENDED_IN_TABLE };
+        let live = live.into_iter().map(|job| job_row(view, job)).collect::<Result<_>>()?;
+        let ended = self.job_rows(rights.clone(), self.ended_jobs(handle, rights.clone()));
+        let mut scan = Scan::new("system.jobs", JOBS, wanted, stream_of(live).chain(ended).boxed());
+        scan.default_limit = Some(limit);
+        Ok(scan)
+    }
+
+    fn ended_jobs<'a>(&'a self, handle: &'a StatementHandle, rights: Rights) -> BoxStream<'a, Result<Job>> {
+        let mut before = None;
+        let mut pages = 0;
+        stepwise(move || {
+            let mut page = jobs::jobs(&**rights.view(), before, PAGE)?;
+            let Some(last) = page.last() else { return Ok(None) };
+            if pages == MAX_PAGES {
+                self.note_partial_history(
+                    handle,
+                    &format!("{} jobs", MAX_PAGES * PAGE),
+                    ENDED_IN_TABLE.remedy,
+                );
+                return Ok(None);
+            }
+            pages += 1;
+            before = Some(last.number);
+            page.retain(|job| job.phase.is_ended());
+            Ok(Some(page))
+        })
+    }
+
+    fn job_rows<'a>(&'a self, rights: Rights, jobs: BoxStream<'a, Result<Job>>) -> RowStream<'a> {
+        let to_row = move |job: Job| {
+            let rights = rights.clone();
+            async move {
+                let Some((job, spec)) = with_spec_if_visible(&rights, job)? else { return Ok(None) };
+                let phase = display_phase(&**rights.view(), &job)?;
+                let listed = self.with_progress(job, spec, phase).await;
+                job_row(&**rights.view(), listed).map(Some)
+            }
+        };
+        jobs.try_filter_map(to_row).boxed()
     }
 
     pub(crate) async fn show_jobs(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {

@@ -2,13 +2,12 @@
 
 use stevedore_parser::ast::duration_text;
 use stevedore_pipes::keyed_status::KeyedReport;
-use stevedore_state::accounts::{Rights, Seen};
+use stevedore_state::accounts::Rights;
 use stevedore_state::keyed;
 use stevedore_types::Result;
 
 use super::Listings;
-use super::external_catalogs::loaded_tables;
-use super::system_tables::all_tables;
+use super::lookup::Lookup;
 use crate::results::Value;
 
 const LEFT_BEHIND: &str = "it misses the changes of the table that has taken the name of its change table; SHOW PROBLEMS has the remedy";
@@ -45,11 +44,15 @@ pub(super) fn keyed_row(report: KeyedReport) -> Vec<Value> {
 }
 
 impl Listings {
-    pub(super) async fn keyed_reports(&self, rights: &Rights) -> Result<Vec<KeyedReport>> {
-        if keyed::keyed_tables(&**rights.view())?.is_empty() {
+    pub(super) async fn keyed_reports(
+        &self,
+        rights: &Rights,
+        lookup: Lookup<'_>,
+    ) -> Result<Vec<KeyedReport>> {
+        if lookup.names.is_none() && keyed::keyed_tables(&**rights.view())?.is_empty() {
             return Ok(Vec::new());
         }
-        let visible = [all_tables(&*Seen::by(rights))?, loaded_tables(rights)?].concat();
+        let visible = lookup.load_targets(rights)?;
         KeyedReport::all(&self.context, rights, visible, self.warehouses_with_workers().await.as_ref()).await
     }
 }

@@ -1,27 +1,25 @@
 //! The load history as rows: `copy_history('t')` and `system.load_history`.
 //!
-//! Reads the state in small steps and returns pages of bounded size, newest job first, so that a long history cannot exhaust a
+//! Reads the state in small steps, newest job first, so that a long history cannot exhaust a
 //! coordinator's memory or occupy one of its threads.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
-use arrow::array::RecordBatch;
-use arrow::compute::concat_batches;
+use futures::StreamExt;
 use stevedore_cluster::replica::Replica;
-use stevedore_parser::ScanFilter;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::Table;
 use stevedore_state::external_catalogs;
 use stevedore_state::jobs::{self, FileStatus, HistoryCursor, HistoryEntry, HistoryFile, SkipReason};
 use stevedore_types::Result;
 use stevedore_types::file_identity::FileVersion;
-use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 
+use super::scan::{Row, RowStream, stepwise};
 use crate::access::row_values::WITHHELD_ERROR;
-use crate::columns::system::{COPY_HISTORY, LOAD_HISTORY};
-use crate::results::{Columns, Value, schema_of};
-use crate::rows::{MAX_ROWS, PAGE, PagedScan, RowBuffer};
+use crate::results::Value;
+use crate::rows::{MAX_ROWS, PAGE};
 
 /// The database of an external table is `catalog.database`.
 pub(crate) fn may_select(rights: &Rights, database: &str, table: &Table) -> Result<bool> {
@@ -129,24 +127,9 @@ fn load_history_row((database, table): &(String, Table), entry: HistoryEntry) ->
     ]
 }
 
-/// A sequential scan of the histories of several tables.
-pub(crate) struct HistoryScan {
-    columns: Columns,
-    row: fn(&(String, Table), HistoryEntry) -> Vec<Value>,
-    /// Tables with their databases. The first is being read.
-    tables: VecDeque<(String, Table)>,
-    /// The tables whose errors are withheld, since they quote values that the user may not SELECT.
-    unreadable: BTreeSet<TableId>,
-    position: Position,
-    /// Rows that may still be returned.
-    remaining: u64,
-}
-
 /// The scan position in one table's history.
 #[derive(Default)]
 struct Position {
-    /// Entries that were read from the state and not returned yet.
-    entries: VecDeque<HistoryEntry>,
     after: Option<HistoryCursor>,
     is_at_end: bool,
     latest_run: Option<JobId>,
@@ -171,84 +154,45 @@ impl Position {
     }
 }
 
-impl HistoryScan {
-    /// `copy_history`: all rows of one table, or the newest `limit`.
-    pub(crate) fn of_table(table: Table, limit: Option<u64>) -> Self {
-        let all = Self::of_tables(vec![(String::new(), table)]);
-        Self { columns: COPY_HISTORY, row: copy_history_row, remaining: limit.unwrap_or(u64::MAX), ..all }
-    }
-
-    /// `system.load_history`.
-    pub(crate) fn of_tables(tables: Vec<(String, Table)>) -> Self {
-        Self {
-            columns: LOAD_HISTORY,
-            row: load_history_row,
-            tables: tables.into(),
-            unreadable: BTreeSet::new(),
-            position: Position::default(),
-            remaining: u64::MAX,
+/// Without `is_readable`, errors are withheld, since they quote values that the user may not SELECT.
+fn history_rows(
+    replica: &Replica,
+    table: (String, Table),
+    is_readable: bool,
+    to_row: fn(&(String, Table), HistoryEntry) -> Row,
+) -> RowStream<'_> {
+    let mut position = Position::default();
+    stepwise(move || {
+        if position.is_at_end {
+            return Ok(None);
         }
-    }
-
-    /// Restricts the scan for a user, who may see more tables than they can read.
-    pub(crate) fn for_user(mut self, rights: &Rights) -> Result<Self> {
-        for (database, table) in &self.tables {
-            if !may_select(rights, database, table)? {
-                self.unreadable.insert(table.id);
-            }
+        let (mut entries, after) = jobs::load_history(&*replica.local(), &table.1, position.after, PAGE)?;
+        position.after = after;
+        position.is_at_end = after.is_none();
+        entries.retain(|entry| !position.is_repetition(entry));
+        if !is_readable {
+            entries.iter_mut().for_each(withhold_error);
         }
-        Ok(self)
-    }
+        Ok(Some(entries.into_iter().map(|entry| to_row(&table, entry)).collect()))
+    })
 }
 
-impl PagedScan for HistoryScan {
-    const NAME: &str = "the load history";
-    const HINT: &str = "add WHERE or LIMIT to the SELECT that reads the history, before any join, or use \
-                        copy_history('table', result_limit => 1000)";
+/// `copy_history`: all rows of one table, or the newest `limit`.
+pub(crate) fn copy_history_rows(replica: &Replica, table: Table, limit: Option<u64>) -> RowStream<'_> {
+    let rows = history_rows(replica, (String::new(), table), true, copy_history_row);
+    rows.take(limit.map_or(usize::MAX, |limit| limit as usize)).boxed()
+}
 
-    fn restrict(&mut self, filter: &ScanFilter) {
-        if let (None, Some(limit)) = (&filter.sql, filter.limit) {
-            self.remaining = self.remaining.min(limit);
-        }
-        let is_column = |name: &str| self.columns.iter().any(|(column, _)| *column == name);
-        for (column, value) in filter.equalities.iter().filter(|(column, _)| is_column(column)) {
-            match column.as_str() {
-                "database" => self.tables.retain(|(database, _)| database == value),
-                "table_name" => self.tables.retain(|(_, table)| table.name == *value),
-                _ => {}
-            }
-        }
+/// `system.load_history`. The user may see more tables than they can read.
+pub(super) fn load_history_rows<'a>(
+    replica: &'a Replica,
+    rights: &Rights,
+    tables: Vec<(String, Table)>,
+) -> Result<RowStream<'a>> {
+    let mut histories = Vec::new();
+    for (database, table) in tables {
+        let is_readable = may_select(rights, &database, &table)?;
+        histories.push(history_rows(replica, (database, table), is_readable, load_history_row));
     }
-
-    fn is_done(&self) -> bool {
-        self.tables.is_empty() || self.remaining == 0
-    }
-
-    async fn next_page(&mut self, replica: &Replica) -> Result<RecordBatch> {
-        let mut rows = RowBuffer::new(self.columns, MAX_ROWS);
-        while let Some(table) = self.tables.front().filter(|_| self.remaining > 0) {
-            let position = &mut self.position;
-            if let Some(entry) = position.entries.front() {
-                if !rows.push((self.row)(table, entry.clone()))? {
-                    break;
-                }
-                position.entries.pop_front();
-                self.remaining -= 1;
-            } else if position.is_at_end {
-                self.tables.pop_front();
-                self.position = Position::default();
-            } else {
-                let (mut entries, after) =
-                    jobs::load_history(&*replica.local(), &table.1, position.after, PAGE)?;
-                entries.retain(|entry| !position.is_repetition(entry));
-                if self.unreadable.contains(&table.1.id) {
-                    entries.iter_mut().for_each(withhold_error);
-                }
-                (position.entries, position.after, position.is_at_end) =
-                    (entries.into(), after, after.is_none());
-                tokio::task::yield_now().await;
-            }
-        }
-        Ok(concat_batches(&schema_of(self.columns), &rows.finish()?)?)
-    }
+    Ok(futures::stream::iter(histories).flatten().boxed())
 }

@@ -27,16 +27,18 @@ pub(crate) mod jobs;
 mod keyed_tables;
 pub(crate) mod like;
 pub(crate) mod load_history;
-pub(crate) mod load_warnings;
+mod load_warnings;
+pub(crate) mod lookup;
 mod members;
 mod objects;
 pub(crate) mod pipe_files;
 mod pipes;
 mod problems;
+pub(crate) mod scan;
 mod show;
 pub(crate) mod snapshots;
 mod streams;
-pub(crate) mod system_tables;
+mod system_tables;
 pub(crate) mod tables;
 pub(crate) mod tasks;
 mod transactions;
@@ -56,9 +58,8 @@ pub(crate) struct Listings {
 
 impl Listings {
     /// Warns that a query got only the `newest` entries of a history, so that an empty result is not taken as proof.
-    fn note_partial_history(&self, handle: &StatementHandle, newest: &str, remedy: &str) {
-        let text =
-            format!("the query read only the newest {newest}, so WHERE cannot find older ones: {remedy}");
+    pub(crate) fn note_partial_history(&self, handle: &StatementHandle, newest: &str, remedy: &str) {
+        let text = format!("the query read only the newest {newest}, so older ones are missing: {remedy}");
         self.context.directory.put_notes(
             handle.id,
             &handle.user,

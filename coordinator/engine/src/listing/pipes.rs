@@ -72,9 +72,7 @@ fn pipe_row(rights: &Rights, pipe: Pipe, status: PipeStatus) -> Result<Vec<Value
 }
 
 impl Listings {
-    pub(super) async fn pipe_rows(&self, rights: &Rights, like: &Like) -> Result<Vec<Vec<Value>>> {
-        let mut pipes = pipes::pipes(&*Seen::by(rights))?;
-        pipes.retain(|pipe| like.matches(&pipe.name));
+    pub(super) async fn pipe_rows(&self, rights: &Rights, pipes: Vec<Pipe>) -> Result<Vec<Vec<Value>>> {
         let workers = self.warehouses_with_workers().await;
         let now_ms = self.context.replica.now_ms();
         let rights = rights.clone();
@@ -93,7 +91,11 @@ impl Listings {
     }
 
     pub(crate) async fn show_pipes(&self, handle: &StatementHandle, like: Option<&str>) -> Result<Execution> {
-        let rows = self.pipe_rows(&self.access.rights(&handle.who).await?, &Like::new(like)?).await?;
+        let rights = self.access.rights(&handle.who).await?;
+        let like = Like::new(like)?;
+        let mut pipes = pipes::pipes(&*Seen::by(&rights))?;
+        pipes.retain(|pipe| like.matches(&pipe.name));
+        let rows = self.pipe_rows(&rights, pipes).await?;
         Ok(Execution::streamed(PIPES, rows.into_iter()))
     }
 

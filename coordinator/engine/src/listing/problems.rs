@@ -21,6 +21,7 @@ use crate::access::{Need, On, needs_of_stored};
 use crate::columns::system::{PROBLEMS, PROBLEMS_ACKNOWLEDGED};
 use crate::execution::Execution;
 use crate::history::History;
+use crate::history::stream_summaries::SummaryDetail;
 use crate::names::{qualified, require_integration};
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
@@ -83,11 +84,11 @@ impl Listings {
 #[async_trait]
 impl Inspector for History {
     async fn stream_backlog(&self, view: &dyn ReadView, stream: Stream) -> Result<StreamBacklog> {
-        let status = self.status_of_stream(view, stream, None).await?;
+        let summary = self.stream_summary(view, &stream, SummaryDetail::LagOnly).await?;
         Ok(StreamBacklog {
-            oldest_change_ms: status.oldest_change_ms(),
-            invalid_reason: Some(status.invalid_reason().to_owned()).filter(|reason| !reason.is_empty()),
-            is_readable: status.behind.is_ok(),
+            oldest_change_ms: summary.oldest_change_ms,
+            invalid_reason: summary.invalid_reason(self.replica.now_ms()).map(str::to_owned),
+            is_readable: summary.error.is_none(),
         })
     }
 

@@ -8,16 +8,31 @@ use stevedore_types::Result;
 
 use super::Listings;
 use super::like::Like;
+use super::lookup::Lookup;
 use crate::columns::statements::SHOW_STREAMS;
 use crate::columns::system::{CATALOG, STATUS};
 use crate::execution::Execution;
-use crate::history::streams::{StreamStatus, unreadable};
+use crate::history::stream_summaries::{StreamSummary, SummaryDetail};
+use crate::history::streams::unreadable;
 use crate::names::{existing_database, require_stream};
 use crate::results::Value;
 use crate::rows::RowBuffer;
 use crate::session::handle::StatementHandle;
 
-impl StreamStatus {
+struct ListedStream {
+    stream: streams::Stream,
+    /// `database.table`; `None` if the table no longer exists.
+    table_on: Option<String>,
+    summary: StreamSummary,
+    /// Empty if the stream can be read.
+    invalid_reason: String,
+}
+
+impl ListedStream {
+    fn mode(&self) -> &'static str {
+        if self.stream.append_only { "append_only" } else { "standard" }
+    }
+
     fn display_row(&self, database: &str) -> Vec<Value> {
         let stream = &self.stream;
         vec![
@@ -29,17 +44,14 @@ impl StreamStatus {
             stream.owner.as_str().into(),
             stream.comment.as_str().into(),
             self.mode().into(),
-            self.invalid_reason().into(),
-            (self.lag().rows > 0).into(),
+            self.invalid_reason.as_str().into(),
+            (self.summary.lag.rows > 0).into(),
         ]
     }
 
     fn system_row(&self, database: &str) -> Vec<Value> {
         let stream = &self.stream;
-        let offset = stream.offset.zip(self.metadata.as_ref());
-        let offset = offset.and_then(|(id, metadata)| metadata.snapshot_by_id(id));
-        let version = offset.and_then(|snapshot| u64::try_from(snapshot.sequence_number()).ok());
-        let lag = self.lag();
+        let lag = self.summary.lag;
         vec![
             CATALOG.into(),
             database.into(),
@@ -51,9 +63,9 @@ impl StreamStatus {
             stream.comment.as_str().into(),
             self.table_on.clone().into(),
             stream.table.0.into(),
-            version.into(),
-            offset.map(|snapshot| snapshot.manifest_list().to_owned()).into(),
-            self.invalid_reason().into(),
+            self.summary.offset_sequence_number.into(),
+            self.summary.offset_manifest_list.clone().into(),
+            self.invalid_reason.as_str().into(),
             (lag.rows > 0).into(),
             stream.owner.as_str().into(),
             lag.snapshots.into(),
@@ -109,9 +121,26 @@ impl Listings {
         Execution::rows(SHOW_STREAMS, &rows)
     }
 
-    async fn listed_status(&self, view: &dyn ReadView, stream: streams::Stream) -> Result<StreamStatus> {
-        let status = self.read_isolated(|| self.history.status_of_stream(view, stream.clone(), None)).await?;
-        status.or_else(|_| StreamStatus::of_damaged_table(view, stream))
+    /// `databases` are those that the user can see.
+    async fn listed_stream(
+        &self,
+        view: &dyn ReadView,
+        databases: &[catalog::Database],
+        stream: streams::Stream,
+        detail: SummaryDetail,
+    ) -> Result<ListedStream> {
+        let summary = self.read_isolated(|| self.history.stream_summary(view, &stream, detail)).await?;
+        let summary = summary.unwrap_or_else(|_| {
+            StreamSummary::unreadable("its table cannot be read; see system.table_health")
+        });
+        let invalid_reason =
+            summary.invalid_reason(self.context.replica.now_ms()).unwrap_or_default().to_owned();
+        let table = catalog::table_by_id(view, stream.table)?.filter(|table| table.dropped_on_ms.is_none());
+        let table_on = table.and_then(|table| {
+            let database = databases.iter().find(|database| database.id == table.database)?;
+            Some(format!("{}.{}", database.name, table.name))
+        });
+        Ok(ListedStream { stream, table_on, summary, invalid_reason })
     }
 
     /// The rows of SHOW STREAMS and DESC STREAM.
@@ -122,22 +151,28 @@ impl Listings {
         matches: impl Fn(&str) -> bool,
     ) -> Result<Vec<Vec<Value>>> {
         let Some(found) = catalog::database(view, database)? else { return Ok(Vec::new()) };
+        let databases = catalog::databases(view)?;
         let mut rows = Vec::new();
         for stream in streams::streams_of(view, found.id)? {
             if matches(&stream.name) {
-                rows.push(self.listed_status(view, stream).await?.display_row(database));
+                let listed = self.listed_stream(view, &databases, stream, SummaryDetail::WithOffset).await?;
+                rows.push(listed.display_row(database));
             }
         }
         Ok(rows)
     }
 
     /// The rows of `system.streams`.
-    pub(crate) async fn stream_rows(&self, view: &dyn ReadView) -> Result<Vec<Vec<Value>>> {
+    pub(crate) async fn stream_rows(
+        &self,
+        view: &dyn ReadView,
+        lookup: Lookup<'_>,
+        detail: SummaryDetail,
+    ) -> Result<Vec<Vec<Value>>> {
+        let databases = catalog::databases(view)?;
         let mut rows = Vec::new();
-        for database in catalog::databases(view)? {
-            for stream in streams::streams_of(view, database.id)? {
-                rows.push(self.listed_status(view, stream).await?.system_row(&database.name));
-            }
+        for (database, stream) in lookup.streams(view)? {
+            rows.push(self.listed_stream(view, &databases, stream, detail).await?.system_row(&database));
         }
         Ok(rows)
     }

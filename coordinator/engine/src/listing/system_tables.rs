@@ -1,18 +1,18 @@
 //! The tables of `system` and `information_schema`: the catalog as rows that any SELECT can read.
 //!
-//! Reads the state, and table metadata if columns are requested. Returns Arrow batches of bounded size, each from a single
-//! applied index. They contain no secrets: whatever SHOW masks is masked here too. The tables are read-only, and never list a
-//! dropped table.
+//! Reads the state, and table metadata if columns are requested. Objects that the query names are looked up, not listed. Rows
+//! contain no secrets: whatever SHOW masks is masked here too. The tables are read-only, and never list a dropped table.
 
-use arrow::array::RecordBatch;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_cluster::members::members;
 use stevedore_cluster::worker_directory::group_of;
+use stevedore_parser::ColumnValues;
 use stevedore_parser::completion::keywords;
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::accounts::{Object, Rights, Seen};
 use stevedore_state::catalog::views::View;
 use stevedore_state::catalog::{self, Table};
+use stevedore_state::pipes;
 use stevedore_state::view::ReadView;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
@@ -21,13 +21,18 @@ use stevedore_types::{Error, Result};
 
 use super::keyed_tables::keyed_row;
 use super::like::Like;
+use super::load_history::load_history_rows;
+use super::load_warnings::warning_rows;
+use super::lookup::{Lookup, by_name};
 use super::members::member_row;
+use super::pipe_files::pipe_file_rows;
+use super::scan::{Row, RowStream, Scan, stream_of};
 use super::tables::VIEW;
-use super::views::{all_views, schema_of_view, view_row};
+use super::views::{schema_of_view, view_row};
 use super::{Listings, objects, tasks, transactions};
 use crate::columns::system::{SCHEMATA, SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES, columns_of};
+use crate::history::stream_summaries::SummaryDetail;
 use crate::results::Value;
-use crate::rows::{MAX_ROWS, RowBuffer};
 use crate::session::handle::StatementHandle;
 
 /// The number of metadata files read concurrently.
@@ -39,16 +44,6 @@ const BASE_TABLE: &str = "BASE TABLE";
 
 /// A table with its database's name.
 type Named = (String, Table);
-
-pub(crate) fn all_tables(view: &dyn ReadView) -> Result<Vec<Named>> {
-    let mut all = Vec::new();
-    for database in catalog::databases(view)? {
-        for table in catalog::tables(view, database.id)? {
-            all.push((database.name.clone(), table));
-        }
-    }
-    Ok(all)
-}
 
 fn kind_of(table: &Table) -> &'static str {
     if table.transient { "TRANSIENT TABLE" } else { "TABLE" }
@@ -96,7 +91,7 @@ fn table_row_of_view(catalog: &str, (database, view): (String, View)) -> Vec<Val
 }
 
 /// The rows of `information_schema.tables`.
-fn information_tables(state: &dyn ReadView, catalog: &str) -> Result<Vec<Vec<Value>>> {
+fn information_tables(state: &dyn ReadView, catalog: &str, lookup: Lookup<'_>) -> Result<Vec<Vec<Value>>> {
     let row = |[database, name, kind, engine]: [&str; 4], facts: [Value; 4]| {
         [catalog, database, name, kind]
             .map(Value::from)
@@ -106,12 +101,12 @@ fn information_tables(state: &dyn ReadView, catalog: &str) -> Result<Vec<Vec<Val
             .collect()
     };
     let mut rows = Vec::new();
-    for (database, table) in all_tables(state)? {
+    for (database, table) in lookup.tables(state)? {
         let facts =
             [table.created_on_ms.into(), table.num_rows.into(), table.data_size.into(), table.comment.into()];
         rows.push(row([&database, &table.name, BASE_TABLE, ENGINE], facts));
     }
-    for (database, view) in all_views(state)? {
+    for (database, view) in lookup.views(state)? {
         let facts = [view.created_on_ms.into(), Value::Null, Value::Null, view.definition.comment.into()];
         rows.push(row([&database, &view.name, VIEW, VIEW], facts));
     }
@@ -147,14 +142,8 @@ fn numbers_of(ty: &SqlType) -> [Value; 4] {
     }
 }
 
-fn information_column(
-    catalog: &str,
-    schema: &str,
-    table: &str,
-    index: usize,
-    column: Column,
-    [precision, radix, scale, second]: [Value; 4],
-) -> Vec<Value> {
+fn information_column(catalog: &str, schema: &str, table: &str, index: usize, column: Column) -> Vec<Value> {
+    let [precision, radix, scale, second] = numbers_of(&column.ty);
     vec![
         catalog.into(),
         schema.into(),
@@ -208,168 +197,142 @@ fn schema_row(catalog: &str, name: &str) -> Vec<Value> {
     row
 }
 
+fn database_row(database: catalog::Database) -> Row {
+    vec![
+        database.name.into(),
+        database.id.0.into(),
+        Value::Int(database.created_on_ms),
+        database.comment.into(),
+    ]
+}
+
+/// The tables that need only the state, as the user sees it.
+fn catalog_rows(
+    view: &dyn ReadView,
+    handle: &StatementHandle,
+    database: &str,
+    name: &str,
+    wanted: &ColumnValues,
+) -> Result<Vec<Row>> {
+    let catalog = handle.facts().catalog;
+    let names = wanted.get("name");
+    let in_system = Lookup::new(wanted, "database", "name");
+    let in_standard = Lookup::new(wanted, "table_schema", "table_name");
+    Ok(match (database, name) {
+        ("system", "transactions") => transactions::transaction_rows(view)?,
+        ("system", "databases") => by_name(view, names, catalog::database, catalog::databases)?
+            .into_iter()
+            .map(database_row)
+            .collect(),
+        ("system", "tables") => {
+            let tables = in_system.tables(view)?.into_iter().map(|table| table_row(catalog, table));
+            let views = in_system.views(view)?.into_iter().map(|found| table_row_of_view(catalog, found));
+            tables.chain(views).collect()
+        }
+        ("system", "views") => {
+            in_system.views(view)?.into_iter().map(|found| view_row(view, found)).collect::<Result<_>>()?
+        }
+        // There are no temporary tables. SQLAlchemy queries this whenever it reflects a database.
+        ("system", "temporary_tables") => Vec::new(),
+        ("system", "connections") => {
+            let connections = by_name(view, names, catalog::connection, catalog::connections)?;
+            connections.iter().map(objects::connection_row).collect()
+        }
+        ("system", "stages") => {
+            let stages = by_name(view, names, catalog::stage, catalog::stages)?;
+            stages.iter().map(|stage| objects::stage_row(view, stage)).collect::<Result<_>>()?
+        }
+        ("system", "file_formats") => {
+            let formats = by_name(view, names, catalog::file_format, catalog::file_formats)?;
+            formats.into_iter().map(objects::file_format_row).collect()
+        }
+        ("system", "settings") => objects::setting_rows(handle).collect(),
+        ("information_schema", "keywords") => keywords().into_iter().map(|word| vec![word.into()]).collect(),
+        ("information_schema", "schemata") => {
+            let databases = by_name(view, wanted.get("schema_name"), catalog::database, catalog::databases)?;
+            let all = databases.iter().map(|database| database.name.as_str()).chain(VIRTUAL_DATABASES);
+            all.map(|name| schema_row(catalog, name)).collect()
+        }
+        ("information_schema", "tables") => information_tables(view, catalog, in_standard)?,
+        ("information_schema", "views") => {
+            let to_row = |(database, found): (String, View)| -> Row {
+                [catalog, &database, &found.name, &found.definition.query, "NONE", "NO"]
+                    .map(Value::from)
+                    .into()
+            };
+            in_standard.views(view)?.into_iter().map(to_row).collect()
+        }
+        _ => return Err(Error::internal(format!("'{database}.{name}' has columns but no row source"))),
+    })
+}
+
 impl Listings {
-    /// The rows of a table of `system` or `information_schema`, unless it is read in pages.
+    /// The rows of a table of `system` or `information_schema` that the user may see, and that have the `wanted` values.
     ///
     /// # Errors
-    /// Not found; resource exhausted, if it has more rows than fit in a result; storage.
-    pub(crate) async fn virtual_rows(
-        &self,
-        handle: &StatementHandle,
+    /// Not found; storage.
+    pub(crate) async fn system_scan<'a>(
+        &'a self,
+        handle: &'a StatementHandle,
         database: &str,
         name: &str,
-    ) -> Result<Vec<RecordBatch>> {
+        wanted: &'a ColumnValues,
+    ) -> Result<Scan<'a>> {
         let columns = columns_of(database, name)?;
         let rights = self.access.rights(&handle.who).await?;
-        // Users see only the objects that are visible to them.
-        let view = &*Seen::by(&rights);
-        let catalog = handle.facts().catalog;
-        let mut rows = RowBuffer::new(columns, MAX_ROWS);
-        let mut push = |row: Vec<Value>| -> Result<()> {
-            if rows.push(row)? {
-                return Ok(());
+        let seen = Seen::by(&rights);
+        let view = &*seen;
+        let replica = &self.context.replica;
+        let names = wanted.get("name");
+        let objects = Lookup::new(wanted, "database", "name");
+        let tables = Lookup::new(wanted, "database", "table_name");
+        let rows: RowStream<'a> = match (database, name) {
+            ("system", "jobs") => return self.job_scan(handle, &rights, wanted).await,
+            ("system", "audit_log") => return self.audit_scan(handle, &rights, wanted).await,
+            ("system", "load_history") => load_history_rows(replica, &rights, tables.load_targets(&rights)?)?,
+            ("system", "load_warnings") => {
+                warning_rows(rights.clone(), Lookup::new(wanted, "database", "table").load_targets(&rights)?)
             }
-            Err(Error::exhausted(format!("'{database}.{name}' has more rows than one statement may read"))
-                .hint("SHOW TABLES and SHOW COLUMNS read one database or table at a time"))
-        };
-        match (database, name) {
-            ("system", "audit_log") => {
-                // The newest records come first; the rest remain in the files.
-                for row in self.audit_rows(handle, &rights).await? {
-                    if !rows.push(row)? {
-                        break;
-                    }
-                }
-            }
-            ("system", "jobs") => {
-                self.system_job_rows(handle, &rights).await?.into_iter().try_for_each(&mut push)?
+            ("system", "pipe_files") => pipe_file_rows(replica, &rights, wanted.get("pipe"))?,
+            ("system", "pipes") => {
+                let found = by_name(view, names, pipes::pipe, pipes::pipes)?;
+                stream_of(self.pipe_rows(&rights, found).await?)
             }
             ("system", "keyed_tables") => {
-                self.keyed_reports(&rights).await?.into_iter().map(keyed_row).try_for_each(&mut push)?;
+                stream_of(self.keyed_reports(&rights, objects).await?.into_iter().map(keyed_row).collect())
             }
-            ("system", "pipes") => {
-                self.pipe_rows(&rights, &Like::all()).await?.into_iter().try_for_each(&mut push)?;
+            ("system", "problems") => stream_of(self.problem_rows(&rights, &Like::all()).await?),
+            ("system", "streams") => {
+                stream_of(self.stream_rows(view, objects, SummaryDetail::WithOffset).await?)
             }
-            ("system", "problems") => {
-                self.problem_rows(&rights, &Like::all()).await?.into_iter().try_for_each(&mut push)?;
-            }
-            ("system", "streams") => self.stream_rows(view).await?.into_iter().try_for_each(&mut push)?,
-            ("system", "task_history") => return tasks::all_runs(view, &self.awaited(view).await?),
-            ("system", "transactions") => {
-                transactions::transaction_rows(view)?.into_iter().try_for_each(&mut push)?;
-            }
-            ("system", "tasks") => {
-                let awaited = self.awaited(view).await?;
-                let all = stevedore_state::tasks::tasks(view)?;
-                for task in &all {
-                    push(tasks::task_row(view, task, &all, &awaited))?;
-                }
-            }
-            ("system", "databases") => {
-                for database in catalog::databases(view)? {
-                    push(vec![
-                        database.name.into(),
-                        database.id.0.into(),
-                        Value::Int(database.created_on_ms),
-                        database.comment.into(),
-                    ])?;
-                }
-            }
-            ("system", "table_health") => {
-                self.health_rows(all_tables(view)?).await?.into_iter().try_for_each(&mut push)?
-            }
-            ("system", "tables") => {
-                for table in all_tables(view)? {
-                    push(table_row(catalog, table))?;
-                }
-                all_views(view)?.into_iter().try_for_each(|found| push(table_row_of_view(catalog, found)))?;
-            }
-            ("system", "views") => {
-                all_views(view)?.into_iter().try_for_each(|found| push(view_row(view, found)?))?
-            }
-            ("system", "functions") => {
-                self.function_rows(handle).await?.into_iter().try_for_each(&mut push)?
-            }
-            // There are no temporary tables. SQLAlchemy queries this whenever it reflects a database.
-            ("system", "temporary_tables") => {}
-            ("information_schema", "keywords") => {
-                keywords().into_iter().try_for_each(|word| push(vec![word.into()]))?
-            }
+            ("system", "task_history") => tasks::run_rows(seen.clone(), names, self.awaited(view).await?),
+            ("system", "tasks") => stream_of(tasks::task_rows(view, names, &self.awaited(view).await?)?),
+            ("system", "table_health") => self.health_rows(tables.tables(view)?).await?,
+            ("system", "functions") => stream_of(self.function_rows(handle).await?),
             ("system", "columns") => {
-                for (database, table, schema) in self.all_schemas(view).await? {
-                    for (index, column) in schema.columns.into_iter().enumerate() {
-                        push(column_row(&database, &table, index, column))?;
-                    }
-                }
-            }
-            ("system", "connections") => {
-                for connection in catalog::connections(view)? {
-                    push(objects::connection_row(&connection))?;
-                }
-            }
-            ("system", "stages") => {
-                for stage in catalog::stages(view)? {
-                    push(objects::stage_row(view, &stage)?)?;
-                }
-            }
-            ("system", "file_formats") => {
-                for format in catalog::file_formats(view)? {
-                    push(objects::file_format_row(format))?;
-                }
-            }
-            ("system", "settings") => {
-                for row in objects::setting_rows(handle) {
-                    push(row)?;
-                }
-            }
-            ("system", "warehouses") => {
-                for (_, row) in self.warehouse_rows(&rights).await? {
-                    push(row)?;
-                }
-            }
-            ("system", "members") => {
-                if rights.may(Privilege::Super, &Object::Everything)? {
-                    for member in members(&self.context.replica).await {
-                        push(member_row(member))?;
-                    }
-                }
-            }
-            ("system", "workers") => {
-                for worker in self.visible_workers(&rights).await? {
-                    push(worker_row(worker))?;
-                }
-            }
-            ("information_schema", "schemata") => {
-                for database in catalog::databases(view)? {
-                    push(schema_row(catalog, &database.name))?;
-                }
-                for database in VIRTUAL_DATABASES {
-                    push(schema_row(catalog, database))?;
-                }
-            }
-            ("information_schema", "tables") => {
-                information_tables(view, catalog)?.into_iter().try_for_each(&mut push)?;
+                let lookup = Lookup { names: tables.names.or(wanted.get("table")), ..tables };
+                self.schema_rows(view, lookup, column_row)?
             }
             ("information_schema", "columns") => {
-                for (database, table, schema) in self.all_schemas(view).await? {
-                    for (index, column) in schema.columns.into_iter().enumerate() {
-                        let numbers = numbers_of(&column.ty);
-                        push(information_column(catalog, &database, &table, index, column, numbers))?;
-                    }
-                }
+                let catalog = handle.facts().catalog;
+                let lookup = Lookup::new(wanted, "table_schema", "table_name");
+                self.schema_rows(view, lookup, move |database, table, index, column| {
+                    information_column(catalog, database, table, index, column)
+                })?
             }
-            ("information_schema", "views") => {
-                for (database, found) in all_views(view)? {
-                    push(
-                        [catalog, &database, &found.name, &found.definition.query, "NONE", "NO"]
-                            .map(Value::from)
-                            .into(),
-                    )?;
-                }
+            ("system", "warehouses") => {
+                stream_of(self.warehouse_rows(&rights).await?.into_iter().map(|(_, row)| row).collect())
             }
-            _ => return Err(Error::internal(format!("'{database}.{name}' has columns but no row source"))),
-        }
-        rows.finish()
+            ("system", "members") if rights.may(Privilege::Super, &Object::Everything)? => {
+                stream_of(members(replica).await.into_iter().map(member_row).collect())
+            }
+            ("system", "members") => stream_of(Vec::new()),
+            ("system", "workers") => {
+                stream_of(self.visible_workers(&rights).await?.into_iter().map(worker_row).collect())
+            }
+            _ => stream_of(catalog_rows(view, handle, database, name, wanted)?),
+        };
+        Ok(Scan::new(&format!("{database}.{name}"), columns, wanted, rows))
     }
 
     /// The workers of the warehouses that a user may see.
@@ -383,20 +346,27 @@ impl Listings {
         Ok(visible)
     }
 
-    /// The columns of all tables and views, each with database and name.
-    async fn all_schemas(&self, view: &dyn ReadView) -> Result<Vec<(String, String, TableSchema)>> {
-        let of_views: Vec<_> = all_views(view)?
+    /// One row for each column of the tables, then of the views. `to_row` also takes the database, the table and the index.
+    fn schema_rows<'a>(
+        &'a self,
+        view: &dyn ReadView,
+        lookup: Lookup<'_>,
+        to_row: impl Fn(&str, &str, usize, Column) -> Row + Send + 'a,
+    ) -> Result<RowStream<'a>> {
+        let of_views = lookup
+            .views(view)?
             .into_iter()
-            .map(|(database, found)| Ok((database, found.name.clone(), schema_of_view(&found))))
-            .collect();
-        futures::stream::iter(all_tables(view)?)
-            .map(|(database, table)| async move {
+            .map(|(database, found)| Ok((database, found.name.clone(), schema_of_view(&found))));
+        let of_tables =
+            futures::stream::iter(lookup.tables(view)?).map(move |(database, table)| async move {
                 let schema = self.listed_schema(&table).await?.unwrap_or(TableSchema { columns: Vec::new() });
                 Ok::<_, Error>((database, table.name, schema))
-            })
-            .buffered(METADATA_READS)
-            .chain(futures::stream::iter(of_views))
-            .try_collect()
-            .await
+            });
+        let schemas = of_tables.buffered(METADATA_READS).chain(futures::stream::iter(of_views));
+        let rows = schemas.map_ok(move |(database, table, schema)| {
+            let columns = schema.columns.into_iter().enumerate();
+            stream_of(columns.map(|(index, column)| to_row(&database, &table, index, column)).collect())
+        });
+        Ok(rows.try_flatten().boxed())
     }
 }

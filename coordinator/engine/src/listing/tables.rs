@@ -19,7 +19,8 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::aliases::{self, Aliases};
 
 use super::Listings;
-use super::views::{all_views, schema_of_view};
+use super::lookup::Lookup;
+use super::views::schema_of_view;
 use crate::columns::system::{SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES};
 use crate::external::ResolvedTable;
 use crate::history::streams::with_change_columns;
@@ -163,7 +164,7 @@ impl Listings {
                 });
             }
         }
-        listings.extend(all_views(&*view)?.into_iter().map(|(database, found)| TableListing {
+        listings.extend(Lookup::default().views(&*view)?.into_iter().map(|(database, found)| TableListing {
             database,
             schema: if with_columns {
                 schema_of_view(&found).to_arrow().as_ref().clone()

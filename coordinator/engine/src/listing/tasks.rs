@@ -1,17 +1,17 @@
 //! Tasks and their runs as rows: `task_history(…)` and `system.task_history`.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
-use arrow::compute::concat_batches;
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeZone};
-use stevedore_cluster::replica::Replica;
+use futures::StreamExt;
 use stevedore_parser::ast::{FunctionArg, GivenName, TableFunction};
-use stevedore_parser::{ScanFilter, mask_signatures};
+use stevedore_parser::{ColumnValues, mask_signatures};
 use stevedore_scripts::streams::stream_problem;
 use stevedore_scripts::task_loads::NotLoaded;
-use stevedore_scripts::triggers::why_idle;
+use stevedore_scripts::triggers::{why_idle, with_predecessors};
 use stevedore_state::tasks::{self, Run, RunState, Task};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
@@ -20,26 +20,31 @@ use stevedore_types::{Error, Result};
 
 use super::Listings;
 use super::like::Like;
+use super::lookup::Names;
+use super::scan::{DefaultLimit, RowStream, Scan, stepwise, stream_of};
 use super::warehouses::Awaited;
 use crate::columns::statements::TASKS;
 use crate::columns::system::TASK_HISTORY;
 use crate::execution::Execution;
-use crate::results::{Value, schema_of};
-use crate::rows::{MAX_ROWS, PagedScan, RowBuffer};
+use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
 /// The row limit of TASK_HISTORY without RESULT_LIMIT.
-const DEFAULT_LIMIT: u64 = 100;
+const DEFAULT_LIMIT: DefaultLimit = DefaultLimit {
+    rows: 100,
+    description: "100 runs",
+    remedy: "query system.task_history, or set RESULT_LIMIT",
+};
 const PAGE: usize = 500;
-/// The maximum number of runs that one statement examines.
-const MAX_EXAMINED: usize = 200_000;
+/// The runs of more tasks than this are found by reading all runs.
+const MAX_MERGED_TASKS: usize = 8;
 
 fn settings_text(settings: &BTreeMap<String, String>) -> String {
     // Serializing a map of strings cannot fail.
     serde_json::to_string(settings).unwrap_or_default()
 }
 
-pub(crate) fn task_row(view: &dyn ReadView, task: &Task, all: &[Task], awaited: &Awaited) -> Vec<Value> {
+fn task_row(view: &dyn ReadView, task: &Task, all: &[Task], awaited: &Awaited) -> Vec<Value> {
     let Task { definition, .. } = task;
     vec![
         task.created_on_ms.into(),
@@ -103,7 +108,7 @@ fn run_row(run: &Run, not_loaded: Option<NotLoaded>, awaited: &Awaited) -> Vec<V
 /// Which runs are requested.
 #[derive(Default)]
 struct HistoryFilter {
-    name: Option<String>,
+    names: Option<BTreeSet<String>>,
     from_ms: Option<UnixMillis>,
     to_ms: Option<UnixMillis>,
     errors: bool,
@@ -113,6 +118,7 @@ struct HistoryFilter {
 impl HistoryFilter {
     fn matches(&self, run: &Run) -> bool {
         run.task != tasks::submissions::NO_TASK
+            && self.names.as_ref().is_none_or(|names| names.contains(&run.name))
             && self.from_ms.is_none_or(|from| run.scheduled_on_ms >= from)
             && self.to_ms.is_none_or(|to| run.scheduled_on_ms <= to)
             && (!self.errors || matches!(run.state, RunState::Failed | RunState::Cancelled))
@@ -120,123 +126,75 @@ impl HistoryFilter {
     }
 }
 
-fn too_long() -> Error {
-    Error::exhausted("the task history has more rows than one statement may read").hint(
-        "read the newest runs of one task: task_history('name', 1000); task_history_days sets how long \
-             runs are kept",
-    )
-}
-
-struct NewestRuns {
-    rows: Vec<RecordBatch>,
-    /// Whether the limit has excluded matching runs.
-    has_more: bool,
-}
-
-/// The newest matching runs, at most `limit`. A result larger than one statement may read is an error, and is never silently
-/// truncated.
-fn history_rows(
-    view: &dyn ReadView,
-    filter: &HistoryFilter,
-    limit: u64,
-    awaited: &Awaited,
-) -> Result<NewestRuns> {
-    let mut rows = RowBuffer::new(TASK_HISTORY, MAX_ROWS);
-    let mut left = limit;
-    let (mut before, mut looked_at) = (None, 0);
-    loop {
-        let page = tasks::task_runs(view, filter.name.as_deref(), before, PAGE)?;
-        let last = page.last().map(|run| run.number);
-        looked_at += page.len();
-        for run in &page {
-            if !filter.matches(run) {
-                continue;
-            }
-            if left == 0 {
-                return Ok(NewestRuns { rows: rows.finish()?, has_more: true });
-            }
-            left -= 1;
-            if !rows.push(run_row(run, NotLoaded::of(view, run)?, awaited))? {
-                return Err(too_long());
-            }
-        }
-        match last {
-            Some(last) if looked_at < MAX_EXAMINED => before = Some(last),
-            Some(_) => return Err(too_long()),
-            None => return Ok(NewestRuns { rows: rows.finish()?, has_more: false }),
-        }
+/// The next runs, newest first. They may include those of other tasks.
+fn runs_before(view: &dyn ReadView, names: Names<'_>, before: Option<TaskRun>) -> Result<Vec<Run>> {
+    let Some(names) = names.filter(|names| names.len() <= MAX_MERGED_TASKS) else {
+        return tasks::task_runs(view, None, before, PAGE);
+    };
+    let mut runs = Vec::new();
+    for name in names {
+        runs.extend(tasks::task_runs(view, Some(name), before, PAGE)?);
     }
+    runs.sort_by_key(|run| Reverse(run.number.0));
+    runs.truncate(PAGE);
+    Ok(runs)
 }
 
-pub(crate) fn all_runs(view: &dyn ReadView, awaited: &Awaited) -> Result<Vec<RecordBatch>> {
-    Ok(history_rows(view, &HistoryFilter::default(), u64::MAX, awaited)?.rows)
+/// The matching runs, newest first.
+fn history_rows(view: Arc<dyn ReadView>, filter: HistoryFilter, awaited: Awaited) -> RowStream<'static> {
+    let state = view.clone();
+    let mut before = None;
+    let runs = stepwise(move || {
+        let mut runs = runs_before(&*state, filter.names.as_ref(), before)?;
+        let Some(last) = runs.last() else { return Ok(None) };
+        before = Some(last.number);
+        runs.retain(|run| filter.matches(run));
+        Ok(Some(runs))
+    });
+    runs.map(move |run| run.and_then(|run| Ok(run_row(&run, NotLoaded::of(&*view, &run)?, &awaited)))).boxed()
 }
 
-/// `system.task_history` in a query, newest first.
-pub(crate) struct RunScan {
+/// `system.task_history`.
+pub(super) fn run_rows(view: Arc<dyn ReadView>, names: Names<'_>, awaited: Awaited) -> RowStream<'static> {
+    history_rows(view, HistoryFilter { names: names.cloned(), ..HistoryFilter::default() }, awaited)
+}
+
+/// `system.tasks`.
+pub(super) fn task_rows(view: &dyn ReadView, names: Names<'_>, awaited: &Awaited) -> Result<Vec<Vec<Value>>> {
+    let graph = match names {
+        Some(names) => with_predecessors(view, names.iter().cloned().collect())?,
+        None => tasks::tasks(view)?,
+    };
+    let wanted = graph.iter().filter(|task| names.is_none_or(|names| names.contains(&task.name)));
+    Ok(wanted.map(|task| task_row(view, task, &graph, awaited)).collect())
+}
+
+/// The newest runs of a task, or without one, the run of each task that ended last.
+pub(crate) async fn newest_runs(
     view: Arc<dyn ReadView>,
+    task: Option<&str>,
     awaited: Awaited,
-    filter: HistoryFilter,
-    /// The last run that was examined.
-    before: Option<TaskRun>,
-    remaining: u64,
-}
-
-impl PagedScan for RunScan {
-    const NAME: &str = "system.task_history";
-    const HINT: &str = "add WHERE or LIMIT to the SELECT that reads the runs, before any join";
-
-    fn restrict(&mut self, filter: &ScanFilter) {
-        self.remaining = filter.limit.filter(|_| filter.sql.is_none()).unwrap_or(u64::MAX);
-        let on_name = filter.equalities.iter().find(|(column, _)| column == "name");
-        self.filter.name = on_name.map(|(_, name)| name.clone());
-    }
-
-    fn is_done(&self) -> bool {
-        self.remaining == 0
-    }
-
-    async fn next_page(&mut self, _: &Replica) -> Result<RecordBatch> {
-        let mut rows = RowBuffer::new(TASK_HISTORY, MAX_ROWS);
-        'page: while !self.is_done() {
-            let runs = tasks::task_runs(&*self.view, self.filter.name.as_deref(), self.before, PAGE)?;
-            if runs.is_empty() {
-                self.remaining = 0;
-            }
-            for run in runs {
-                if self.remaining > 0 && self.filter.matches(&run) {
-                    if !rows.push(run_row(&run, NotLoaded::of(&*self.view, &run)?, &self.awaited))? {
-                        break 'page;
-                    }
-                    self.remaining -= 1;
-                }
-                self.before = Some(run.number);
-            }
-            tokio::task::yield_now().await;
+) -> Result<Vec<RecordBatch>> {
+    let rows = match task {
+        Some(task) => {
+            run_rows(view, Some(&BTreeSet::from([task.to_owned()])), awaited).take(DEFAULT_LIMIT.rows).boxed()
         }
-        Ok(concat_batches(&schema_of(TASK_HISTORY), &rows.finish()?)?)
-    }
+        None => stream_of(last_runs(&*view, &awaited)?),
+    };
+    let any_values = ColumnValues::default();
+    Scan::new("task_history", TASK_HISTORY, &any_values, rows).read_all().await
 }
 
-/// The newest runs of a task.
-pub(crate) fn runs_of(view: &dyn ReadView, task: &str, awaited: &Awaited) -> Result<Vec<RecordBatch>> {
-    let filter = HistoryFilter { name: Some(task.to_owned()), ..HistoryFilter::default() };
-    Ok(history_rows(view, &filter, DEFAULT_LIMIT, awaited)?.rows)
-}
-
-/// The run of each task that ended last.
-pub(crate) fn last_runs(view: &dyn ReadView, awaited: &Awaited) -> Result<Vec<RecordBatch>> {
-    let mut rows = RowBuffer::new(TASK_HISTORY, MAX_ROWS);
+fn last_runs(view: &dyn ReadView, awaited: &Awaited) -> Result<Vec<Vec<Value>>> {
+    let mut rows = Vec::new();
     for task in tasks::tasks(view)? {
         // The newest ones may be scheduled or executing.
         let newest = tasks::task_runs(view, Some(&task.name), None, 4)?;
-        if let Some(run) = newest.iter().find(|run| run.state.is_ended())
-            && !rows.push(run_row(run, NotLoaded::of(view, run)?, awaited))?
-        {
-            return Err(too_long());
+        if let Some(run) = newest.iter().find(|run| run.state.is_ended()) {
+            rows.push(run_row(run, NotLoaded::of(view, run)?, awaited));
         }
     }
-    rows.finish()
+    Ok(rows)
 }
 
 /// Resolves a task name given in a string: by exact match, or else case-insensitively.
@@ -278,23 +236,18 @@ impl Listings {
     pub(crate) async fn desc_task(&self, handle: &StatementHandle, name: &str) -> Result<Execution> {
         let view = self.access.seen(&handle.who).await?;
         let task = tasks::require_task(&*view, name)?;
-        let all = tasks::tasks(&*view)?;
+        let all = with_predecessors(&*view, vec![task.name.clone()])?;
         Execution::rows(TASKS, &[task_row(&*view, &task, &all, &self.awaited(&*view).await?)])
     }
 
-    pub(crate) async fn run_scan(&self, handle: &StatementHandle) -> Result<RunScan> {
-        let view = self.access.seen(&handle.who).await?;
-        let awaited = self.awaited(&*view).await?;
-        Ok(RunScan { view, awaited, filter: HistoryFilter::default(), before: None, remaining: u64::MAX })
-    }
-
     /// The rows of `task_history(…)`.
-    pub(crate) async fn task_history(
+    pub(crate) async fn task_history<'a>(
         &self,
-        view: &dyn ReadView,
         handle: &StatementHandle,
         function: &TableFunction,
-    ) -> Result<Vec<RecordBatch>> {
+        wanted: &'a ColumnValues,
+    ) -> Result<Scan<'a>> {
+        let view = self.access.seen(&handle.who).await?;
         let mut filter = HistoryFilter::default();
         let mut limit = None;
         for (index, (name, value)) in function.arguments.iter().enumerate() {
@@ -304,7 +257,7 @@ impl Listings {
                 _ => "",
             };
             match name {
-                "task_name" => filter.name = Some(name_of(view, text)?),
+                "task_name" => filter.names = Some(BTreeSet::from([name_of(&*view, text)?])),
                 "result_limit" => limit = value.count(),
                 "scheduled_time_range_start" => {
                     filter.from_ms = Some(self.time_of(handle, name, value).await?)
@@ -319,12 +272,15 @@ impl Listings {
                 _ => {}
             }
         }
-        let runs = history_rows(view, &filter, limit.unwrap_or(DEFAULT_LIMIT), &self.awaited(view).await?)?;
-        if runs.has_more && limit.is_none() {
-            let remedy = "query system.task_history, or set RESULT_LIMIT";
-            self.note_partial_history(handle, &format!("{DEFAULT_LIMIT} runs"), remedy);
+        // A stated limit is part of the function's definition, and so applies before WHERE.
+        if limit.is_none() && filter.names.is_none() {
+            filter.names = wanted.get("name").cloned();
         }
-        Ok(runs.rows)
+        let awaited = self.awaited(&*view).await?;
+        let rows = history_rows(view, filter, awaited).take(limit.map_or(usize::MAX, |limit| limit as usize));
+        let mut scan = Scan::new("task_history", TASK_HISTORY, wanted, rows.boxed());
+        scan.default_limit = limit.is_none().then_some(DEFAULT_LIMIT);
+        Ok(scan)
     }
 
     /// Evaluates a timestamp argument: a string, or an expression that a worker evaluates.

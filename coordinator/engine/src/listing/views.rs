@@ -1,30 +1,19 @@
 //! Views as rows.
 
 use stevedore_state::accounts::{self, Object};
-use stevedore_state::catalog;
-use stevedore_state::catalog::views::{self, View, ViewColumn, ViewDefinition};
+use stevedore_state::catalog::views::{View, ViewColumn, ViewDefinition};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
 
 use super::Listings;
 use super::like::Like;
+use super::lookup::Lookup;
 use crate::columns::statements::VIEWS;
 use crate::execution::Execution;
 use crate::names::existing_database;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
-
-/// Each view with its database's name.
-pub(super) fn all_views(state: &dyn ReadView) -> Result<Vec<(String, View)>> {
-    let mut all = Vec::new();
-    for database in catalog::databases(state)? {
-        all.extend(
-            views::of_database(state, database.id)?.into_iter().map(|view| (database.name.clone(), view)),
-        );
-    }
-    Ok(all)
-}
 
 pub(super) fn schema_of_view(view: &View) -> TableSchema {
     let column = |(id, ViewColumn { name, source: _, ty })| Column {
@@ -62,8 +51,10 @@ impl Listings {
         let database = database.unwrap_or(&handle.database);
         existing_database(&*state, database)?;
         let like = Like::new(like)?;
-        let shown =
-            all_views(&*state)?.into_iter().filter(|(of, view)| of == database && like.matches(&view.name));
+        let shown = Lookup::default()
+            .views(&*state)?
+            .into_iter()
+            .filter(|(of, view)| of == database && like.matches(&view.name));
         Execution::rows(VIEWS, &shown.map(|view| view_row(&*state, view)).collect::<Result<Vec<_>>>()?)
     }
 }

@@ -3,15 +3,19 @@
 use arrow::array::RecordBatch;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use stevedore_parser::ColumnValues;
 use stevedore_parser::ast::ObjectRef;
+use stevedore_problems::{ObjectType, ProblemObject};
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::accounts::Identity;
-use stevedore_state::external_catalogs;
+use stevedore_state::{catalog, external_catalogs, keyed};
 use stevedore_types::Result;
 use tokio_util::sync::CancellationToken;
 
 use super::{Monitor, Problem, ProblemFilter};
 use crate::columns::system::columns_of;
+use crate::history::stream_summaries::SummaryDetail;
+use crate::listing::lookup::Lookup;
 use crate::listing::tasks;
 use crate::names::existing_table;
 use crate::results::batch_of;
@@ -25,7 +29,49 @@ pub(super) fn handle_of(who: &Identity) -> StatementHandle {
 impl Monitor {
     /// The rows that a user sees in a table of `system` that describes the catalog.
     pub async fn system_table(&self, who: &Identity, name: &str) -> Result<Vec<RecordBatch>> {
-        self.listings.virtual_rows(&handle_of(who), "system", name).boxed().await
+        self.system_rows(who, name, &ColumnValues::default()).await
+    }
+
+    /// Like [`Self::system_table`], for the rows that have the `wanted` values.
+    #[doc(hidden)]
+    pub fn system_rows<'a>(
+        &'a self,
+        who: &Identity,
+        name: &'a str,
+        wanted: &'a ColumnValues,
+    ) -> BoxFuture<'a, Result<Vec<RecordBatch>>> {
+        let handle = handle_of(who);
+        Box::pin(async move {
+            let scan = self.listings.system_scan(&handle, "system", name, wanted).await?;
+            scan.read_all().await
+        })
+    }
+
+    /// `system.streams`, without reading the tables of consumed streams. Their offsets are NULL.
+    #[doc(hidden)]
+    pub async fn stream_lags(&self, who: &Identity) -> Result<RecordBatch> {
+        let view = self.access.seen(who).await?;
+        let rows =
+            self.listings.stream_rows(&*view, Lookup::default(), SummaryDetail::LagOnly).boxed().await?;
+        batch_of(columns_of("system", "streams")?, &rows)
+    }
+
+    /// A part of `system.keyed_tables` that has this table, if it is keyed, and those that follow it.
+    #[doc(hidden)]
+    pub async fn keyed_tables_around(
+        &self,
+        who: &Identity,
+        database: &str,
+        name: &str,
+    ) -> Result<Vec<RecordBatch>> {
+        let view = self.access.seen(who).await?;
+        let mut names = vec![name.to_owned()];
+        if let Some(table) = catalog::table(&*view, database, name)? {
+            for follower in keyed::keyed_tables_of(&*view, table.id)? {
+                names.push(keyed::record(&*view, follower.table)?.name);
+            }
+        }
+        self.system_rows(who, "keyed_tables", &ColumnValues::one_of("name", names)).await
     }
 
     /// One table's row of `system.table_health`.
@@ -38,12 +84,9 @@ impl Monitor {
 
     /// The newest rows of `task_history`: the runs of a task, or without one, the last ended run of each task.
     pub async fn task_runs(&self, who: &Identity, task: Option<&str>) -> Result<Vec<RecordBatch>> {
-        let view = &*self.access.seen(who).await?;
-        let awaited = self.listings.awaited(view).await?;
-        match task {
-            Some(task) => tasks::runs_of(view, task, &awaited),
-            None => tasks::last_runs(view, &awaited),
-        }
+        let view = self.access.seen(who).await?;
+        let awaited = self.listings.awaited(&*view).await?;
+        tasks::newest_runs(view, task, awaited).boxed().await
     }
 
     /// The external catalogs that a user may see.
@@ -56,6 +99,20 @@ impl Monitor {
     /// What needs attention, the most urgent first.
     pub async fn problems(&self, who: &Identity, filter: &ProblemFilter) -> Result<Vec<Problem>> {
         self.listings.surveyor.list(self.access.rights(who).await?, filter).await
+    }
+
+    /// A part of [`Self::problems`] that has all those of one object, and of the keyed tables that follow it.
+    #[doc(hidden)]
+    pub async fn problems_around(
+        &self,
+        who: &Identity,
+        object_type: ObjectType,
+        database: Option<&str>,
+        name: &str,
+    ) -> Result<Vec<Problem>> {
+        let object =
+            ProblemObject { object_type, database: database.map(str::to_owned), name: name.to_owned() };
+        self.listings.surveyor.list_around(self.access.rights(who).await?, object).await
     }
 
     /// Records and announces problems whenever this coordinator is the leader, until shutdown.

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::Serialize;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_parser::ast::{ObjectRef, Statement};
-use stevedore_scripts::definition::reachable_statements;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::{Identity, Rights, Seen};
 use stevedore_state::catalog::{self, views};
 use stevedore_state::view::ReadView;
@@ -16,7 +15,8 @@ use stevedore_types::privilege::Privilege;
 
 use super::Monitor;
 use super::load_targets::TableNames;
-use crate::access::{Need, On, needs_of_stored, redacted_url};
+use super::parsed_needs::{ParsedNeeds, StoredSql};
+use crate::access::{Need, On, redacted_url};
 
 /// A `location` is a URL that a statement uses without a stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
@@ -51,6 +51,7 @@ pub type Flows = BTreeSet<(ObjectName, ObjectName)>;
 struct FlowReader<'a> {
     rights: &'a Rights,
     seen: &'a dyn ReadView,
+    parsed: &'a ParsedNeeds,
     flows: Flows,
 }
 
@@ -58,12 +59,18 @@ impl FlowReader<'_> {
     fn read(mut self) -> Result<Flows> {
         for pipe in pipes::pipes(self.seen)? {
             let name = ObjectName::new(ObjectKind::Pipe, None, &pipe.name);
-            self.add_statements(&name, &pipe.definition.database, vec![pipe.definition.statement.clone()])?;
+            self.add_statements(
+                &name,
+                &pipe.definition.database,
+                vec![StoredSql::Statement(pipe.definition.statement)],
+            )?;
         }
         for task in tasks::tasks(self.seen)? {
             let (name, definition) = (ObjectName::new(ObjectKind::Task, None, &task.name), &task.definition);
-            let mut statements = reachable_statements(self.seen, &definition.body)?;
-            statements.extend(definition.condition.as_deref().map(stevedore_parser::task::condition_query));
+            let mut statements = vec![StoredSql::Script(definition.body.clone())];
+            if let Some(condition) = &definition.condition {
+                statements.push(StoredSql::Statement(stevedore_parser::task::condition_query(condition)));
+            }
             self.add_statements(&name, &definition.database, statements)?;
             for earlier in &definition.after {
                 if tasks::task(self.seen, earlier)?.is_some() {
@@ -83,7 +90,11 @@ impl FlowReader<'_> {
             }
             for view in views::of_database(self.seen, database.id)? {
                 let name = ObjectName::new(ObjectKind::View, Some(&database.name), &view.name);
-                self.add_statements(&name, &database.name, vec![view.definition.query])?;
+                self.add_statements(
+                    &name,
+                    &database.name,
+                    vec![StoredSql::Statement(view.definition.query)],
+                )?;
             }
         }
         for keyed in keyed::keyed_tables(&**self.rights.view())? {
@@ -93,13 +104,15 @@ impl FlowReader<'_> {
     }
 
     /// The privileges that statements need show what they read and write.
-    fn add_statements(&mut self, owner: &ObjectName, database: &str, statements: Vec<String>) -> Result<()> {
+    fn add_statements(
+        &mut self,
+        owner: &ObjectName,
+        database: &str,
+        statements: Vec<StoredSql>,
+    ) -> Result<()> {
         let (mut read, mut written) = (BTreeSet::new(), BTreeSet::new());
         for sql in statements {
-            let Some((statement, needs)) = needs_of_stored(&**self.rights.view(), database, &sql)? else {
-                continue;
-            };
-            for need in needs.0 {
+            for need in self.parsed.get(self.seen, &**self.rights.view(), database, sql)? {
                 let (privilege, object) = match need {
                     Need::Privilege { privilege, on: On::Relation(name) | On::DatabaseOf(name), .. } => {
                         (privilege, self.relation(database, &name)?)
@@ -115,11 +128,11 @@ impl FlowReader<'_> {
                 };
                 match privilege {
                     Privilege::Select | Privilege::Read => read.extend(object),
-                    Privilege::Insert | Privilege::Update | Privilege::Delete | Privilege::Create => {
-                        written.extend(object)
-                    }
-                    // PURGE and REMOVE also need it, but send no data.
-                    Privilege::Write if is_unload(&statement) => written.extend(object),
+                    Privilege::Insert
+                    | Privilege::Update
+                    | Privilege::Delete
+                    | Privilege::Create
+                    | Privilege::Write => written.extend(object),
                     _ => {}
                 }
             }
@@ -145,20 +158,15 @@ impl FlowReader<'_> {
     }
 }
 
-fn is_unload(statement: &Statement) -> bool {
-    match statement {
-        Statement::WithSettings { statement, .. } => is_unload(statement),
-        statement => matches!(statement, Statement::Unload(_)),
-    }
-}
-
 impl Monitor {
     #[doc(hidden)]
     pub async fn data_flows(&self, who: &Identity) -> Result<Flows> {
         let rights = self.access.rights(who).await?;
+        let parsed = self.parsed_needs.clone();
         blocking(move || {
+            parsed.forget_unused();
             let seen = Seen::by(&rights);
-            FlowReader { rights: &rights, seen: &*seen, flows: Flows::new() }.read()
+            FlowReader { rights: &rights, seen: &*seen, parsed: &parsed, flows: Flows::new() }.read()
         })
         .await?
     }

@@ -92,7 +92,8 @@ impl Monitor {
                 .await?;
             let token = filter.page_token.clone();
             let page = source.store.list_directory(&source.prefix, token, limit).await?;
-            let is_read_only = source.store.root().storage_type().traits().is_read_only;
+            let root = source.store.root();
+            let is_read_only = root.is_sftp() || root.storage_type().traits().is_read_only;
             let writable = !is_read_only && self.may_write_stage(user, who, stage).await?;
             let directories = page.directories.iter().map(|path| source.name_of(path));
             Ok(Directory {

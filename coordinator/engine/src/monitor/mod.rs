@@ -14,6 +14,7 @@ pub mod load_files;
 mod load_targets;
 pub mod loads;
 mod paging;
+mod parsed_needs;
 mod pipe_days;
 pub mod rejects;
 mod retry;
@@ -101,6 +102,7 @@ pub struct Monitor {
     access: Arc<Authorizer>,
     tables: Arc<TableResolver>,
     listings: Arc<Listings>,
+    parsed_needs: parsed_needs::ParsedNeeds,
 }
 
 impl Monitor {
@@ -113,6 +115,7 @@ impl Monitor {
             access: engine.access.clone(),
             tables: engine.tables.clone(),
             listings: engine.listings.clone(),
+            parsed_needs: Default::default(),
         }
     }
 }

@@ -14,9 +14,11 @@ use stevedore_types::{Error, Result};
 use super::load_plan::PlanningServer;
 use super::paged_scan::Reader;
 use super::relations::{choose_folder_columns, ipc_stream, rows_target};
+use crate::columns::system::{COPY_HISTORY, TASK_HISTORY};
 use crate::core::Engine;
 use crate::formats::declared_format;
-use crate::listing::load_history::HistoryScan;
+use crate::listing::load_history::copy_history_rows;
+use crate::listing::scan::Scan;
 use crate::listing::snapshots;
 use crate::names::location_of;
 use crate::session::handle::StatementHandle;
@@ -37,9 +39,9 @@ impl Engine {
             return rows_target(&[PlanningServer::new(self, handle).call(function, reader).await?]);
         }
         if function.name == "task_history" {
-            let seen = self.access.seen(&handle.who).await?;
-            let rows = self.listings.task_history(&*seen, handle, function).await?;
-            return rows_target(&rows);
+            let filter = reader.filter(handle, relation, TASK_HISTORY);
+            let scan = self.listings.task_history(handle, function, &filter.values).await?;
+            return self.plan_scan(handle, &filter, scan).await;
         }
         if function.name == "stream_status" {
             let rows = self.listings.stream_status(view, handle, function).await?;
@@ -53,8 +55,10 @@ impl Engine {
             let name = text("table_name").or_else(first).unwrap_or_default();
             let table =
                 self.tables.resolve_table(view, handle, &stevedore_parser::parse_table_name(&name)?).await?;
-            let scan = HistoryScan::of_table(table.into_record(), count("result_limit"));
-            return self.plan_scan(handle, relation, reader, scan).await;
+            let filter = reader.filter(handle, relation, COPY_HISTORY);
+            let rows = copy_history_rows(&self.replica, table.into_record(), count("result_limit"));
+            let scan = Scan::new("copy_history", COPY_HISTORY, &filter.values, rows);
+            return self.plan_scan(handle, &filter, scan).await;
         }
         if function.name == "system.snapshots" {
             let name = text("table_name").or_else(first).unwrap_or_default();

@@ -12,24 +12,18 @@ use stevedore_parser::ast::{
     AnalyzedQuery, ObjectRef, RelationRef, RelationTarget as SqlTarget, StreamOptions, TimeTravel,
 };
 use stevedore_proto::v1;
-use stevedore_state::accounts::Seen;
 use stevedore_state::catalog::Stage;
 use stevedore_state::view::ReadView;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::stores::SourcePlan;
 use stevedore_types::{Error, Result};
 
-use super::paged_scan::Reader;
+use super::paged_scan::{Reader, no_rows};
 use super::streams::pin_stream;
 use crate::columns::system::{columns_of, is_virtual_database};
 use crate::core::Engine;
 use crate::formats::{copy_options_of, declared_format};
 use crate::history::snapshots::{self, named, pin_of, pinned_metadata};
-use crate::listing::external_catalogs::loaded_tables;
-use crate::listing::load_history::HistoryScan;
-use crate::listing::load_warnings::WarningScan;
-use crate::listing::pipe_files::PipeFileScan;
-use crate::listing::system_tables::all_tables;
 use crate::names::{existing_table, full_name, qualified, require_stream, stream_of_name};
 use crate::session::handle::StatementHandle;
 
@@ -63,24 +57,14 @@ impl Engine {
             let target = match &relation.target {
                 SqlTarget::Table(name) if is_virtual_database(&qualified(handle, name).0) => {
                     let (database, name) = qualified(handle, name);
-                    if database == "system" && name == "load_history" {
-                        let rights = self.access.rights(&handle.who).await?;
-                        let tables = [all_tables(&*Seen::by(&rights))?, loaded_tables(&rights)?].concat();
-                        let scan = HistoryScan::of_tables(tables).for_user(&rights)?;
-                        self.plan_scan(handle, &relation.name, reader, scan).await?
-                    } else if database == "system" && name == "load_warnings" {
-                        let rights = self.access.rights(&handle.who).await?;
-                        let tables = [all_tables(&*Seen::by(&rights))?, loaded_tables(&rights)?].concat();
-                        self.plan_scan(handle, &relation.name, reader, WarningScan::new(rights, tables))
-                            .await?
-                    } else if database == "system" && name == "pipe_files" {
-                        let scan = PipeFileScan::for_user(&self.access.rights(&handle.who).await?)?;
-                        self.plan_scan(handle, &relation.name, reader, scan).await?
-                    } else if database == "system" && name == "task_history" {
-                        let scan = self.listings.run_scan(handle).await?;
-                        self.plan_scan(handle, &relation.name, reader, scan).await?
+                    let columns = columns_of(&database, &name)?;
+                    let filter = reader.filter(handle, &relation.name, columns);
+                    if filter.limit == Some(0) {
+                        no_rows(columns)?
                     } else {
-                        rows_target(&self.listings.virtual_rows(handle, &database, &name).await?)?
+                        let scan =
+                            self.listings.system_scan(handle, &database, &name, &filter.values).await?;
+                        self.plan_scan(handle, &filter, scan).await?
                     }
                 }
                 SqlTarget::Stream { stream, options } => {

@@ -63,7 +63,7 @@ impl Engine {
             if dry_run {
                 let mut candidates = Candidates::of(&context, &current).await?;
                 candidates.exclude(&misplaced);
-                let (files, bytes) = candidates.compaction(CompactionMode::Full).size();
+                let (files, bytes) = candidates.backlog(CompactionMode::Full).size();
                 rows.push(done(COMPACT_ACTION, files, Some(bytes)));
             } else {
                 if files > 0 {

@@ -46,7 +46,7 @@ impl Engine {
             }
             Some(ConnectionRef::Inline(options)) => self.inline_source(stage, options),
             None => Ok(StageSource::Inline {
-                storage_type: StorageType::of_uri(url)?.to_string(),
+                storage_type: StorageType::of_uri(url)?.external_name().to_owned(),
                 params: BTreeMap::new(),
                 secrets: BTreeMap::new(),
             }),
@@ -55,7 +55,7 @@ impl Engine {
 
     fn inline_source(&self, stage: &str, options: &ConnectionOptions) -> Result<StageSource> {
         Ok(StageSource::Inline {
-            storage_type: options.storage_type.to_string(),
+            storage_type: options.storage_type.external_name().to_owned(),
             params: options.params.clone(),
             secrets: self.stores.seal_all(&stage_owner(stage), &options.secrets)?,
         })

@@ -68,6 +68,9 @@ impl Engine {
                 place.spec.root
             )));
         }
+        if place.spec.root.is_sftp() {
+            return Err(Error::not_supported("unloading to an SFTP server"));
+        }
         place.store.check_allowed(&place.prefix)?;
         if unload.use_raw_path {
             place.file().map_err(|e| e.context("USE_RAW_PATH = true"))?;

@@ -27,7 +27,9 @@ use crate::planner::relations::relation;
 /// Files that arrive later than this after a refresh was due do not delay it, because a busy pipe always has some.
 const ARRIVAL_WINDOW_MS: i64 = 3_600_000;
 const NOTHING_IS_VOID: &str = "FALSE";
-const SOURCE_FILE: &str = "\"source$file\"";
+/// Without the hashes in the name of an upload, which would order files at random.
+const SOURCE_FILE: &str =
+    "regexp_replace(\"source$file\", '^stevedore-load/(.*/|)[0-9a-f]{16}[.][0-9a-f]{32}[.]', '$1')";
 const SOURCE_ROW: &str = "\"source$row\"";
 
 /// The queries on one version of a change table. `None` is the snapshot of an empty table.

@@ -3,14 +3,15 @@
 //! Never deletes a row because of a load that can still be removed. A job that begins to remove loads after a seal's commit sees
 //! the seal, and the deletion waits for those that began earlier.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use iceberg::spec::TableMetadata;
+use stevedore_cluster::background::{self, NEVER, Pacer};
 use stevedore_cluster::proposal::JobCreated;
 use stevedore_cluster::supervisor::panic_as_error;
+use stevedore_cluster::watched;
 use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_state::accounts::{Identity, Object, Rights};
 use stevedore_state::catalog::Table;
@@ -28,14 +29,12 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::refresher::rules_of;
 use super::resync::Resync;
 use crate::refresh::drop_beaten_job;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(3_600));
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3_600));
 
 /// The longest CHANGE_RETENTION among the keyed tables of a change table.
 pub struct Policy {
@@ -62,20 +61,9 @@ impl Policy {
 }
 
 /// Runs on the leader until the future is dropped.
-pub(super) async fn run(context: Context) {
-    let mut running = HashMap::new();
-    loop {
-        let all = keyed::keyed_tables(&*context.replica.local()).unwrap_or_default();
-        let mut earlier = std::mem::take(&mut running);
-        for keyed in all.iter().filter(|keyed| keyed.options.change_retention_ms.is_some()) {
-            let table = keyed.definition.change_table;
-            let pruner = || Pruner { context: context.clone(), table, idle: None };
-            let start = || AbortOnDropHandle::new(tokio::spawn(pruner().run()));
-            running.entry(table).or_insert_with(|| earlier.remove(&table).unwrap_or_else(start));
-        }
-        drop(earlier);
-        context.replica.timer().sleep(POLL_INTERVAL).await;
-    }
+pub(super) async fn run(context: &Context) {
+    let prune = |table: TableId| Pruner { context: context.clone(), table, idle: None, failures: 0 }.run();
+    background::for_each(&context.replica, watched::tables(), |table| Some(table.id), prune).await;
 }
 
 /// Applies the retention of one change table.
@@ -84,38 +72,45 @@ struct Pruner {
     table: TableId,
     /// With this metadata location and retention, nothing is due before this time.
     idle: Option<((String, u64), UnixMillis)>,
+    failures: u32,
 }
 
 impl Pruner {
     async fn run(mut self) {
-        let mut failures = 0;
+        let mut pacer = Pacer::new(&self.context.replica, format!("pruning change table {}", self.table));
         loop {
-            match panic_as_error(self.step()).await {
-                Ok(()) => failures = 0,
-                Err(error) => {
-                    failures += 1;
-                    tracing::warn!(table = %self.table, %error, "could not apply CHANGE_RETENTION yet");
-                }
-            }
-            self.context.replica.timer().sleep(BACKOFF.exponential(failures)).await;
+            pacer.run(self.step()).await;
         }
     }
 
-    async fn step(&mut self) -> Result<()> {
+    async fn step(&mut self) -> Result<UnixMillis> {
+        // `system.keyed_tables` reports the error.
+        let Ok(Some(policy)) = Policy::of(&self.context.replica.local(), self.table) else {
+            return Ok(NEVER);
+        };
+        let result = Box::pin(panic_as_error(self.apply(policy))).await;
+        self.failures = if result.is_ok() { 0 } else { self.failures + 1 };
+        let due_ms = result.unwrap_or_else(|error| {
+            tracing::warn!(table = %self.table, %error, "could not apply CHANGE_RETENTION yet");
+            0
+        });
+        self.context.replica.timer().sleep(BACKOFF.exponential(self.failures)).await;
+        Ok(due_ms)
+    }
+
+    /// Returns when more is due.
+    async fn apply(&mut self, policy: Policy) -> Result<UnixMillis> {
         let Context { replica, committer, .. } = &self.context;
         // A seal could rule out the definition of a table that is being built.
         if !keyed::builds_of(&*replica.local(), self.table)?.is_empty() {
-            return Ok(());
+            return Ok(NEVER);
         }
-        // `system.keyed_tables` reports the error.
-        let Ok(Some(policy)) = Policy::of(&replica.local(), self.table) else { return Ok(()) };
         let version = (keyed::record(&*replica.local(), self.table)?.metadata_location, policy.retention_ms);
-        if self
-            .idle
-            .as_ref()
-            .is_some_and(|(known, until_ms)| *known == version && replica.now_ms() < *until_ms)
+        if let Some((known, until_ms)) = &self.idle
+            && *known == version
+            && replica.now_ms() < *until_ms
         {
-            return Ok(());
+            return Ok(*until_ms);
         }
         let metadata = committer.load(&version.0).await?;
         let seals = Seals::of(&metadata)?;
@@ -123,10 +118,12 @@ impl Pruner {
         if next_ms.is_some_and(|due_ms| due_ms <= replica.now_ms()) {
             self.advance().await?;
         } else if seals.current.is_none_or(|seal| seal.is_pruned) {
-            self.idle = Some((version, next_ms.unwrap_or(UnixMillis::MAX)));
-            return Ok(());
+            let until_ms = next_ms.unwrap_or(NEVER);
+            self.idle = Some((version, until_ms));
+            return Ok(until_ms);
         }
-        self.prune().await
+        self.prune().await?;
+        Ok(0)
     }
 
     async fn advance(&self) -> Result<()> {

@@ -9,10 +9,13 @@ use stevedore_state::ledger::{StoreLedger, store_identities};
 use stevedore_state::view::ReadView;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::quote::literal;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, sftp};
 
 /// The URL that a store's paths are relative to.
 pub fn root_url(store: &StoreIdentity) -> String {
+    if store.kind == sftp::SCHEME {
+        return format!("{}/", store.endpoint);
+    }
     // The container of a Hugging Face repository starts with its type.
     format!("{}://{}/", store.kind, store.container.rsplit(' ').next().unwrap_or_default())
 }

@@ -39,6 +39,8 @@ const TINY: u64 = 1 << 20;
 const MAX_FILES: usize = 1_000;
 /// The limit per job.
 const MAX_SLICES: usize = 16;
+/// The limits of a slice with several bundles, within which a worker still writes one file per partition.
+const MAX_SHARED: SliceSize = SliceSize { files: 512, rows: 2 << 20, bytes: 16 << 20 };
 /// The maximum number of files to examine.
 const MAX_EXAMINED: usize = 200_000;
 /// The relation that a job reads.
@@ -53,7 +55,7 @@ pub enum CompactionMode {
     Full,
 }
 
-/// The files that one slice merges.
+/// Files that are merged with each other.
 #[derive(Default)]
 struct Bundle {
     files: Vec<LiveFile>,
@@ -134,12 +136,52 @@ fn rewrite_bundles(files: Vec<LiveFile>, spec_id: i32, target: u64) -> Vec<Bundl
     bundles
 }
 
-/// The files of each slice, ordered by benefit per cost, best first.
+/// The files of each bundle, ordered by benefit per cost, best first.
 fn bundles(files: Vec<LiveFile>, target: u64, mode: CompactionMode) -> Vec<Vec<LiveFile>> {
     let worth_it = all_bundles(files, target, mode).into_iter().filter(|bundle| bundle.should_compact(mode));
     let mut bundles: Vec<_> = worth_it.map(|bundle| (bundle.gain(), bundle.files)).collect();
     bundles.sort_by(|a, b| b.0.total_cmp(&a.0).then_with(|| a.1[0].location.cmp(&b.1[0].location)));
-    bundles.into_iter().take(MAX_SLICES).map(|(_, files)| files).collect()
+    bundles.into_iter().map(|(_, files)| files).collect()
+}
+
+#[derive(Clone, Copy, Default)]
+struct SliceSize {
+    files: usize,
+    rows: u64,
+    bytes: u64,
+}
+
+impl SliceSize {
+    fn with(self, files: &[LiveFile]) -> Self {
+        files.iter().fold(self, |size, file| Self {
+            files: size.files + 1,
+            rows: size.rows.saturating_add(file.rows),
+            bytes: size.bytes.saturating_add(file.bytes),
+        })
+    }
+
+    fn may_be_shared(self, target: u64) -> bool {
+        self.files <= MAX_SHARED.files
+            && self.rows <= MAX_SHARED.rows
+            && self.bytes <= MAX_SHARED.bytes.min(target)
+    }
+}
+
+/// The files of each slice of one job. Small bundles share slices, because every job reads and rewrites the table's manifests.
+fn slices_of_job(bundles: impl IntoIterator<Item = Vec<LiveFile>>, target: u64) -> Vec<Vec<LiveFile>> {
+    let mut slices: Vec<(SliceSize, Vec<LiveFile>)> = Vec::new();
+    for bundle in bundles {
+        if slices.len() < MAX_SLICES {
+            slices.push((SliceSize::default().with(&bundle), bundle));
+            continue;
+        }
+        let with_room = slices.iter_mut().filter(|(size, _)| size.with(&bundle).may_be_shared(target));
+        if let Some((size, files)) = with_room.min_by_key(|(size, _)| size.bytes) {
+            *size = size.with(&bundle);
+            files.extend(bundle);
+        }
+    }
+    slices.into_iter().map(|(_, files)| files).collect()
 }
 
 /// The files of a table that are small or have delete files.
@@ -169,6 +211,12 @@ impl Candidates {
 
     /// Plans as much of the work as one job can do.
     pub fn compaction(&self, mode: CompactionMode) -> Compaction {
+        Compaction { bundles: slices_of_job(self.backlog(mode).bundles, self.target) }
+    }
+
+    /// All of the work, for reports. It may be too much for one job.
+    #[doc(hidden)]
+    pub fn backlog(&self, mode: CompactionMode) -> Compaction {
         Compaction { bundles: bundles(self.files.clone(), self.target, mode) }
     }
 }
@@ -217,8 +265,8 @@ impl Rewrite {
         let mut files = Self::live_files(context, table).await?;
         files.retain(|file| self.bytes_by_location.contains_key(&file.location));
         let target = options::target_file_bytes(&table.options, &context.scheduling);
-        let bundles = rewrite_bundles(files, table.spec_id, target).into_iter().take(MAX_SLICES);
-        let bundles: Vec<_> = bundles.map(|bundle| bundle.files).collect();
+        let bundles = rewrite_bundles(files, table.spec_id, target);
+        let bundles = slices_of_job(bundles.into_iter().map(|bundle| bundle.files), target);
         Ok((!bundles.is_empty()).then_some(Compaction { bundles }))
     }
 
@@ -435,6 +483,19 @@ mod tests {
         assert_eq!(thrifty.iter().map(Vec::len).collect::<Vec<_>>(), [MIN_SMALL_FILES * 2, 6, 6]);
         let thorough = bundles(all, 64 << 20, CompactionMode::Full);
         assert_eq!(thorough.iter().map(Vec::len).collect::<Vec<_>>(), [MIN_SMALL_FILES * 2, 6, 6, 4]);
+    }
+
+    #[test]
+    fn a_job_takes_many_small_partitions_and_the_backlog_counts_all() {
+        for (partitions, bytes, files_of_job) in
+            [(500, 2_000, 1_000), (5_000, 2_000, 8_192), (500, 1 << 20, 256), (500, 50 << 20, 32)]
+        {
+            let all = (0..partitions).flat_map(|partition| files(partition, [bytes; 2]));
+            let candidates = Candidates { files: all.collect(), target: 256 << 20 };
+            let job = candidates.compaction(CompactionMode::Full);
+            assert_eq!((job.bundles.len(), job.size().0), (MAX_SLICES, files_of_job));
+            assert_eq!(candidates.backlog(CompactionMode::Full).size().0, candidates.count());
+        }
     }
 
     #[test]

@@ -2,102 +2,68 @@
 //!
 //! A hint also confirms a commit for a restore, so it is written at once and waits for no other maintenance.
 
-use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use stevedore_cluster::background::{NEVER, Pacer};
 use stevedore_state::catalog;
-use stevedore_state::event::Event;
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TableId;
 use tokio::sync::Semaphore;
-use tokio::sync::broadcast::error::RecvError;
 
 use super::all_tables;
 
 /// Some stores accept only one write per second to an object.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL_MS: i64 = 5_000;
 /// Hints written concurrently.
-const CONCURRENCY: usize = 16;
+pub(super) const CONCURRENCY: usize = 16;
 
 /// Runs until it is dropped.
-pub(super) async fn keep_current(context: &Context) {
-    // At level 0, a coordinator that writes no hints may still become leader.
-    while context.replica.level().unwrap_or_default() == 0 {
-        context.replica.timer().sleep(MIN_INTERVAL / 10).await;
-    }
-    let (mut events, writes) = (context.replica.events(), Semaphore::new(CONCURRENCY));
-    let all = || Vec::from_iter(all_tables(context).unwrap_or_default().iter().map(|table| table.id));
-    let (mut hinted, mut active, mut updates) = (HashMap::new(), HashSet::new(), FuturesUnordered::new());
-    let mut changed = all();
+pub(super) async fn keep_current(context: &Context, writes: &Semaphore, table: TableId) {
+    let mut hinted = None;
+    let mut pacer = Pacer::new(&context.replica, format!("writing the version hint of table {table}"));
     loop {
-        for table in changed.drain(..).filter(|table| active.insert(*table)) {
-            updates.push(catch_up(context, &writes, table, hinted.remove(&table)));
-        }
-        tokio::select! {
-            event = events.recv() => match event {
-                Ok(Event::TableChanged { table }) => changed.push(table),
-                Ok(_) => {}
-                Err(RecvError::Lagged(_)) => changed = all(),
-                Err(RecvError::Closed) => return,
-            },
-            Some((table, location)) = updates.next() => {
-                active.remove(&table);
-                hinted.extend(location.map(|location| (table, location)));
-            }
-        }
+        pacer.run(write_if_outdated(context, writes, table, &mut hinted)).await;
     }
 }
 
-/// Writes a table's hint until it is current. Returns the version that it names, or `None` if the table was dropped.
-async fn catch_up(
+/// `hinted` is the version that this leader has last written.
+async fn write_if_outdated(
     context: &Context,
     writes: &Semaphore,
     table: TableId,
-    mut hinted: Option<String>,
-) -> (TableId, Option<String>) {
+    hinted: &mut Option<String>,
+) -> Result<UnixMillis> {
+    let current = || -> Result<Option<String>> {
+        let table = catalog::table_by_id(&*context.replica.local(), table)?;
+        Ok(table.filter(|table| table.dropped_on_ms.is_none()).map(|table| table.metadata_location))
+    };
+    // At level 0, a coordinator that writes no hints may still become leader.
+    if context.replica.level()? == 0 || current()? == *hinted {
+        return Ok(NEVER);
+    }
     let timer = context.replica.timer();
     if hinted.is_none() {
         // A new table is usually filled at once, and the previous leader may still be writing the hint of an old one.
         timer.sleep(MIN_INTERVAL).await;
     }
-    loop {
-        let permit = writes.acquire().await;
-        let started = timer.now();
-        let pause = match write_if_outdated(context, table, &mut hinted).await {
-            Ok(false) => return (table, hinted),
-            Ok(true) => MIN_INTERVAL.saturating_sub(timer.elapsed(started)),
-            Err(error) => {
-                tracing::debug!(%table, %error, "a version hint was not written yet");
-                RETRY_INTERVAL
-            }
-        };
-        drop(permit);
-        timer.sleep(pause).await;
-    }
-}
-
-async fn write_if_outdated(context: &Context, table: TableId, hinted: &mut Option<String>) -> Result<bool> {
-    let current = || -> Result<Option<String>> {
-        let table = catalog::table_by_id(&*context.replica.local(), table)?;
-        Ok(table
-            .filter(|table| table.dropped_on_ms.is_none() && !table.is_external())
-            .map(|table| table.metadata_location))
-    };
-    if current()? == *hinted {
-        return Ok(false);
-    }
+    let permit = writes.acquire().await;
+    let pause = timer.sleep(MIN_INTERVAL);
     // A leader that was replaced without noticing must not write an old version.
     context.replica.read().await?;
     let location = current()?;
-    if let Some(location) = &location {
-        context.committer.write_hint(location).await?;
+    if let Some(location) = &location
+        && let Err(error) = context.committer.write_hint(location).await
+    {
+        tracing::debug!(%table, %error, "a version hint was not written yet");
+        return Ok(context.replica.now_ms() + RETRY_INTERVAL_MS);
     }
     *hinted = location;
-    Ok(true)
+    drop(permit);
+    pause.await;
+    Ok(NEVER)
 }
 
 /// Writes the version hints that maintenance may not have reached. For a leader that stops without a successor, after its

@@ -97,13 +97,6 @@ pub async fn expired(context: &Context, table: &Table, mut moment: Moment) -> Re
     blocking(move || policy(&retention, &metadata, moment, &offsets)).await
 }
 
-/// Whether a table has more snapshots than it keeps, apart from those that tags and branches retain.
-pub(super) async fn has_excess(context: &Context, table: &Table, now_ms: i64) -> Result<bool> {
-    let metadata = context.committer.load(&table.metadata_location).await?;
-    let retention = options::retention(&table.options);
-    blocking(move || gc::is_enabled(&metadata) && retention.has_excess(&metadata, now_ms)).await
-}
-
 /// Removes snapshots from a table's history. Returns the files that only they used, which are now unreferenced.
 ///
 /// # Errors

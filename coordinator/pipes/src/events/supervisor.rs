@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
+use stevedore_cluster::background::{NEVER, sleep_until_due};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::propagate_panic;
-use stevedore_state::Event;
 use stevedore_state::accounts::sponsors::{self, Access, ReferenceKind};
 use stevedore_state::catalog::{Connection, require_connection};
 use stevedore_state::event_sources::{Channel, QueueKind, event_source};
@@ -16,13 +15,9 @@ use stevedore_storage::queue::Queue;
 use stevedore_tables::stores::Stores;
 use stevedore_types::{Error, Result};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::timeout;
 
 use super::inbox::Inbox;
 use super::receiver::Receiver;
-
-/// The state is read at this interval even if no change is announced.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A receiver is restarted when any of this changes.
 #[derive(Clone, PartialEq, Eq)]
@@ -68,11 +63,12 @@ fn subscriptions(view: &dyn ReadView) -> Result<Vec<Subscription>> {
 
 /// Runs on the leader. Dropping the future stops all receivers.
 pub(crate) async fn receive(replica: Replica, stores: Arc<Stores>) {
-    let (inbox, mut events) = (Inbox::new(replica.clone(), stores.clone()), replica.events());
+    let inbox = Inbox::new(replica.clone(), stores.clone());
     let mut tasks = JoinSet::new();
     let mut running: Vec<(Subscription, AbortHandle)> = Vec::new();
     loop {
-        let mut wanted = subscriptions(&*replica.local()).unwrap_or_else(|error| {
+        let (wanted, reads) = replica.track(async { subscriptions(&*replica.local()) }).await;
+        let mut wanted = wanted.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the event sources");
             running.iter().map(|(known, _)| known.clone()).collect()
         });
@@ -88,8 +84,11 @@ pub(crate) async fn receive(replica: Replica, stores: Arc<Stores>) {
             let open = move || open_queue(&stores, kind, &url, &connection.clone()?);
             running.push((subscription, tasks.spawn(Receiver::new(source, inbox.clone()).run(open))));
         }
-        let changed =
-            async { while events.recv().await.is_ok_and(|event| event != Event::CatalogChanged) {} };
-        let _ = timeout(RECHECK_INTERVAL, changed).await;
+        tokio::select! {
+            () = sleep_until_due(&replica, &reads, NEVER) => {}
+            Some(ended) = tasks.join_next() => {
+                propagate_panic(ended);
+            }
+        }
     }
 }

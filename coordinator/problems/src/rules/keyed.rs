@@ -3,7 +3,7 @@
 use stevedore_pipes::keyed_status::{Health, WITHHELD};
 use stevedore_state::accounts::Object;
 use stevedore_state::alerts::Sender;
-use stevedore_state::keyed::{self, KeyedTable};
+use stevedore_state::keyed::KeyedTable;
 use stevedore_state::{problems, streams};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{ErrorKind, Result};
@@ -25,15 +25,15 @@ fn guarded(finding: Finding, keyed: &KeyedTable) -> Finding {
 
 impl Check<'_> {
     pub(super) fn keyed_tables(&mut self) -> Result<()> {
-        for keyed in keyed::keyed_tables(self.view)? {
+        for keyed in &self.facts.scope.keyed_tables {
             let Some(target) = self.tables.target(self.view, keyed.table)? else { continue };
-            self.refreshes(&keyed, &target)?;
-            self.replaced_change_table(&keyed, &target)?;
+            self.refreshes(keyed, &target)?;
+            self.replaced_change_table(keyed, &target)?;
             match self.facts.retention_errors.get(&keyed.definition.change_table) {
                 Some(Some(error)) => {
                     let cause = format!("CHANGE_RETENTION deletes no rows: {error}");
                     let finding = Finding::new(&target, RETENTION_BLOCKED, ProblemKind::Warning, cause);
-                    self.report(guarded(finding, &keyed).acknowledgeable(0));
+                    self.report(guarded(finding, keyed).acknowledgeable(0));
                 }
                 None if keyed.options.change_retention_ms.is_some() => {
                     self.leave_undecided(&target, &[RETENTION_BLOCKED])

@@ -25,6 +25,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use crate::finding::{Delay, Finding, HOUR_MS};
 use crate::inspector::StreamBacklog;
 use crate::problem::ProblemKind;
+use crate::scope::Scope;
 use crate::target::{TableNames, Target};
 
 /// Work may wait this much longer than the settings of its object explain.
@@ -37,6 +38,7 @@ const TABLE_REPLACED: &str = "table_replaced";
 /// What is known from outside the state.
 pub(crate) struct Facts {
     pub(crate) view: Arc<dyn ReadView>,
+    pub(crate) scope: Scope,
     pub(crate) now_ms: UnixMillis,
     /// `None` leaves out load warnings.
     pub(crate) warnings_since_ms: Option<UnixMillis>,
@@ -71,7 +73,7 @@ struct Check<'a> {
     findings: Findings,
 }
 
-/// Reads all pipes, tasks and recent warnings, so it must not run on an async thread.
+/// May read all pipes, tasks and recent warnings, so it must not run on an async thread.
 pub(crate) fn apply(facts: &Facts) -> Result<Findings> {
     let view = &*facts.view;
     let mut check = Check {
@@ -83,11 +85,15 @@ pub(crate) fn apply(facts: &Facts) -> Result<Findings> {
         starved: BTreeSet::new(),
         findings: Findings::default(),
     };
-    let all_tasks = stevedore_state::tasks::tasks(view)?;
+    // Any task may be the consumer that explains an old backlog.
+    let is_old =
+        |backlog: &StreamBacklog| backlog.oldest_change_ms.is_some_and(|ms| facts.now_ms - ms > SLACK_MS);
+    let lacks_consumers = !facts.scope.is_whole && facts.backlogs.values().any(is_old);
+    let all_tasks = if lacks_consumers { &stevedore_state::tasks::tasks(view)? } else { &facts.scope.tasks };
     // Later rules refer to the problems that earlier ones have found.
     check.pipes()?;
-    check.tasks(&all_tasks)?;
-    check.streams(&all_tasks)?;
+    check.tasks(all_tasks)?;
+    check.streams(all_tasks)?;
     check.keyed_tables()?;
     check.load_warnings()?;
     check.webhooks()?;

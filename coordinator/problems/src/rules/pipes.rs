@@ -1,6 +1,6 @@
 //! The problems of pipes.
 
-use stevedore_pipes::lister::listing_interval_ms;
+use stevedore_pipes::lister::max_listing_interval_ms;
 use stevedore_pipes::pipe_status::{PipeState, WITHHELD, blockers, current_warehouse};
 use stevedore_state::alerts::Sender;
 use stevedore_state::pipes::{
@@ -83,7 +83,7 @@ impl PipeCheck {
 
 impl Check<'_> {
     pub(super) fn pipes(&mut self) -> Result<()> {
-        for pipe in pipes::pipes(self.view)? {
+        for pipe in self.facts.scope.pipes.iter().cloned() {
             let progress = pipes::progress(self.view, pipe.id)?;
             let mut pending = Vec::new();
             for (state, limit) in SAMPLES.into_iter().filter(|(state, _)| progress.count(*state) > 0) {
@@ -257,8 +257,9 @@ impl Check<'_> {
         // A listing waits while the pipe works off its backlog.
         let progress_ms = if check.progress.backlog() > 0 { check.last_load_ms() } else { 0 };
         let since_ms = last.map_or(0, |last| last.ended_on_ms).max(check.pipe.created_on_ms).max(progress_ms);
-        let expected_ms = last
-            .map_or(0, |last| listing_interval_ms(&check.pipe, last).saturating_add(3 * last.duration_ms));
+        let expected_ms = last.map_or(0, |last| {
+            max_listing_interval_ms(&check.pipe, last).saturating_add(3 * last.duration_ms)
+        });
         if since_ms.saturating_add_unsigned(expected_ms).saturating_add(SLACK_MS) < self.now_ms {
             let cause =
                 format!("no listing of its files has ended for {}", format_duration(self.now_ms - since_ms));

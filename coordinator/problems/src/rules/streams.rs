@@ -6,11 +6,10 @@ use chrono::{DateTime, SecondsFormat};
 use stevedore_jobs::schedule::Ticks;
 use stevedore_scripts::streams::consumed_streams;
 use stevedore_scripts::triggers::has_trigger;
-use stevedore_state::catalog;
 use stevedore_state::keyed;
 use stevedore_state::problems::{self, Subject, Takeover};
 use stevedore_state::rebuilds::origins;
-use stevedore_state::streams::{self, Stream};
+use stevedore_state::streams::Stream;
 use stevedore_state::tasks::Task;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Result, quote};
@@ -44,20 +43,18 @@ pub(super) struct Successor {
 impl Check<'_> {
     pub(super) fn streams(&mut self, all_tasks: &[Task]) -> Result<()> {
         let mut suspects = Vec::new();
-        for database in catalog::databases(self.view)? {
-            for stream in streams::streams_of(self.view, database.id)? {
-                let target = Target::from_stream(&database.name, &stream);
-                let Some(backlog) = self.facts.backlogs.get(&stream.id) else {
-                    self.leave_undecided(&target, &[UNREADABLE, BEHIND, TABLE_REPLACED]);
-                    continue;
-                };
-                let broken = self.broken_stream(&stream, &target, backlog)?;
-                let waits_since_ms =
-                    backlog.oldest_change_ms.map(|change_ms| change_ms.max(stream.updated_on_ms));
-                let waits_since_ms = waits_since_ms.filter(|since_ms| self.now_ms - since_ms > SLACK_MS);
-                if broken.is_some() || waits_since_ms.is_some() {
-                    suspects.push((target, broken, waits_since_ms));
-                }
+        for (database, stream) in &self.facts.scope.streams {
+            let target = Target::from_stream(database, stream);
+            let Some(backlog) = self.facts.backlogs.get(&stream.id) else {
+                self.leave_undecided(&target, &[UNREADABLE, BEHIND, TABLE_REPLACED]);
+                continue;
+            };
+            let broken = self.broken_stream(stream, &target, backlog)?;
+            let waits_since_ms =
+                backlog.oldest_change_ms.map(|change_ms| change_ms.max(stream.updated_on_ms));
+            let waits_since_ms = waits_since_ms.filter(|since_ms| self.now_ms - since_ms > SLACK_MS);
+            if broken.is_some() || waits_since_ms.is_some() {
+                suspects.push((target, broken, waits_since_ms));
             }
         }
         if suspects.is_empty() {

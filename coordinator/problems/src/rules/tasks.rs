@@ -31,7 +31,7 @@ fn resume(task: &Target) -> String {
 
 impl Check<'_> {
     pub(super) fn tasks(&mut self, all: &[Task]) -> Result<()> {
-        let has_streams = !self.facts.backlogs.is_empty();
+        let may_have_streams = !self.facts.scope.is_whole || !self.facts.backlogs.is_empty();
         for task in all {
             let target = Target::from_task(task);
             self.failed_run(task, &target)?;
@@ -50,7 +50,7 @@ impl Check<'_> {
                 ));
             }
             // Parsing the body is the largest cost of this rule.
-            if has_streams && let Some(cause) = stream_problem(self.view, task) {
+            if may_have_streams && let Some(cause) = stream_problem(self.view, task) {
                 let finding = Finding::new(&target, STREAM_MISUSED, ProblemKind::Failing, cause);
                 self.report(with_alert(finding.acknowledgeable(0), task));
             }

@@ -29,11 +29,18 @@ fn is_about_unloaded_file(warning: &Warning) -> bool {
 impl Check<'_> {
     pub(super) fn load_warnings(&mut self) -> Result<()> {
         let Some(since_ms) = self.facts.warnings_since_ms else { return Ok(()) };
+        let scope = &self.facts.scope;
+        if !scope.is_whole && scope.warned_tables.is_empty() {
+            return Ok(());
+        }
         let acknowledged: HashMap<ProblemKey, u64> = problems::acknowledgements(self.view)?
             .into_iter()
             .map(|known| (known.key, known.occurrence))
             .collect();
         let is_open = |warning: &Warning| {
+            if !scope.is_whole && !scope.warned_tables.contains(&warning.table) {
+                return Ok(false);
+            }
             let is_acknowledged =
                 acknowledged.get(&key_of(warning)).is_some_and(|last| warning.occurrence() <= *last);
             Ok(warning.code.is_warning() && !is_acknowledged && !self.is_resolved(warning)?)

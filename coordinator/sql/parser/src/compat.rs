@@ -1,5 +1,34 @@
 //! Items of released versions, kept so that programs which name them still compile.
 
+use crate::query::RelationFilter;
+
+/// Which rows of a relation a query can use.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ScanFilter {
+    /// A query that returns those rows of any part of the relation, with all columns; `None`: no row can be ruled out.
+    pub sql: Option<String>,
+    /// The maximum number of rows that the query uses.
+    pub limit: Option<u64>,
+    /// Whether an ORDER BY determines which rows are within the limit; `sql` then applies both. Otherwise any rows will do.
+    pub is_top_k: bool,
+    /// Conditions `column = 'value'` that all rows must meet.
+    pub equalities: Vec<(String, String)>,
+}
+
+impl ScanFilter {
+    /// The filter of a relation in a rendered query. It is empty unless exactly one SELECT reads the relation, without a
+    /// join.
+    pub fn of(sql: &str, relation: &str) -> Self {
+        let filter = RelationFilter::analyze(sql, relation, None, &[]);
+        Self {
+            sql: filter.clauses().map(|clauses| format!("SELECT * FROM \"{relation}\" {clauses}")),
+            limit: filter.limit,
+            is_top_k: filter.ranking.is_some(),
+            equalities: filter.values.into_equalities(),
+        }
+    }
+}
+
 // Paths that moved or were renamed.
 // Each module `in_…` is re-exported by the module that it is named after.
 

@@ -5,23 +5,30 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_types::location::Location;
 use stevedore_types::location::azure::AzureUri;
 use stevedore_types::secret::{MASK, Secret};
 pub use stevedore_types::storage_type::StorageType;
 use stevedore_types::storage_type::{ConnectionKey, KeyValue};
-use stevedore_types::{Error, Result, connection_options};
+use stevedore_types::{Error, Result, connection_options, sftp};
 
 /// Finds an option by any of its names, in upper case. Also returns its canonical name.
 fn key_of(storage_type: StorageType, name: &str) -> Result<(&'static ConnectionKey, String)> {
-    let key = storage_type.traits().keys.iter().find(|key| key.names.contains(&name)).ok_or_else(|| {
-        Error::invalid(format!("connections of type {storage_type} have no option {name}"))
+    let key = storage_type.external_traits().keys.iter().find(|key| key.names.contains(&name)).ok_or_else(
+        || {
+            Error::invalid(format!(
+                "connections of type {} have no option {name}",
+                storage_type.external_name()
+            ))
             .hint(allowed_keys(storage_type))
-    })?;
+        },
+    )?;
     Ok((key, key.names.first().map_or_else(String::new, |name| name.to_ascii_lowercase())))
 }
 
 fn allowed_keys(storage_type: StorageType) -> String {
-    let names: Vec<String> = storage_type.traits().keys.iter().map(|key| key.names.join("|")).collect();
+    let names: Vec<String> =
+        storage_type.external_traits().keys.iter().map(|key| key.names.join("|")).collect();
     if names.is_empty() {
         "this type takes no options".to_owned()
     } else {
@@ -38,7 +45,7 @@ pub fn is_secret_option(name: &str) -> bool {
         || ["SECRET", "PASSWORD", "TOKEN", "CREDENTIAL", "AUTHORIZATION"]
             .iter()
             .any(|part| upper.contains(part))
-        || ["ACCOUNT_KEY", "MASTER_KEY", "SAS_KEY", "PRIVATE_KEY"].contains(&upper.as_str())
+        || ["ACCOUNT_KEY", "MASTER_KEY", "SAS_KEY", "PRIVATE_KEY", "PASSPHRASE"].contains(&upper.as_str())
         || ["S3.ACCESS-KEY-ID", "AWS_ACCESS_KEY_ID"].contains(&upper.as_str())
         || upper.starts_with("HEADER.")
 }
@@ -68,12 +75,16 @@ impl ConnectionOptions {
         Ok(options)
     }
 
-    /// Like [`ConnectionOptions::from_pairs`], for options that are written beside a URL, which may name the account.
+    /// Like [`ConnectionOptions::from_pairs`], for options that are written beside a URL, which may name the account or server.
     #[doc(hidden)]
     pub fn for_url(url: &str, pairs: impl IntoIterator<Item = (String, Secret<String>)>) -> Result<Self> {
         let mut options = Self::of_keys(StorageType::of_uri(url)?, pairs)?;
         if let Some(azure) = AzureUri::parse(url) {
             azure.complete(&mut options.params)?;
+        }
+        if options.storage_type == StorageType::SFTP {
+            let endpoint = sftp::endpoint_of(&Location::parse(url)?);
+            options.params.entry("endpoint_url".to_owned()).or_insert(endpoint);
         }
         options.check()?;
         Ok(options)
@@ -108,8 +119,11 @@ impl ConnectionOptions {
             }
             let text = value.expose();
             if has_user_part(&canonical, text) {
+                let scheme = if storage_type == StorageType::SFTP { sftp::SCHEME } else { "https" };
                 return Err(Error::invalid(format!("option {upper} has a user name or password in its URL"))
-                    .hint("write https://host[:port], and give the credentials in their own options"));
+                    .hint(format!(
+                        "write {scheme}://host[:port], and give the credentials in their own options"
+                    )));
             }
             let text = match key.value {
                 KeyValue::Text => text.clone(),
@@ -132,6 +146,7 @@ impl ConnectionOptions {
                     }
                     lower
                 }
+                KeyValue::HttpUrl if storage_type == StorageType::SFTP => sftp::normalize_endpoint(text)?,
                 KeyValue::HttpUrl => {
                     let lower = text.to_ascii_lowercase();
                     if text.is_empty() || (lower.contains("://") && !lower.starts_with("http")) {
@@ -153,15 +168,18 @@ impl ConnectionOptions {
             true => Ok(()),
             false => Err(Error::invalid(format!(
                 "connections of type {} need option {}",
-                self.storage_type,
+                self.storage_type.external_name(),
                 option.to_uppercase()
             ))),
         };
-        let traits = self.storage_type.traits();
+        let traits = self.storage_type.external_traits();
         if let Some(option) = traits.required {
             needs(option)?;
         }
         connection_options::check(self.storage_type, &|option| self.value(option))?;
+        if self.storage_type == StorageType::SFTP {
+            sftp::check_options(&|option| self.value(option))?;
+        }
         let Some((id, key)) = traits.credentials else { return Ok(()) };
         match (self.params.contains_key(id), self.secrets.contains_key(key)) {
             (true, false) if traits.required != Some(id) => {
@@ -196,8 +214,12 @@ impl ConnectionOptions {
             self.secrets.remove(&option);
         }
         self.params.extend(set.params);
-        let addresses =
-            self.storage_type.traits().keys.iter().filter(|key| matches!(key.value, KeyValue::HttpUrl));
+        let addresses = self
+            .storage_type
+            .external_traits()
+            .keys
+            .iter()
+            .filter(|key| matches!(key.value, KeyValue::HttpUrl));
         let moved = addresses.filter_map(|key| key.names.first()).find(|name| {
             let option = name.to_ascii_lowercase();
             self.params.get(&option).is_some_and(|url| before.get(&option) != Some(url))

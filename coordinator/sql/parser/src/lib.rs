@@ -41,10 +41,12 @@ use std::collections::BTreeSet;
 
 pub use ast::Statement;
 use catalog_names::Resolver;
+pub use compat::ScanFilter;
 #[doc(hidden)]
 pub use mask::mask_row_values;
 pub use mask::{has_secret, mask_for_job, mask_for_record, mask_secrets, mask_signatures};
-pub use query::ScanFilter;
+#[doc(hidden)]
+pub use query::{ColumnValues, RelationFilter};
 use session::Session;
 use stevedore_types::Result;
 use variables::Variables;

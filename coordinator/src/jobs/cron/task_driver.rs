@@ -8,33 +8,32 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
+use stevedore_cluster::background::{self, NEVER, Pacer, sleep_until_due};
 use stevedore_cluster::config::DAY_MS;
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::propagate_panic;
+use stevedore_cluster::watched;
 use stevedore_engine::Engine;
 use stevedore_jobs::schedule::Ticks;
 use stevedore_jobs::webhooks;
 use stevedore_state::command::Command;
-use stevedore_state::event::Event;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, Tick};
-use stevedore_state::view::ReadView;
 use stevedore_tables::stores::Stores;
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::ids::TaskRun;
+use stevedore_types::ids::{TaskId, TaskRun};
 use stevedore_types::{ErrorKind, Result};
-use tokio::sync::broadcast;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::run;
-use super::triggers::Triggers;
+use super::triggers::{Next, Trigger};
 
-/// The state is polled at this interval, regardless of events and schedules.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const TICK_BATCH_SIZE: usize = 32;
+/// After a tick that was not recorded.
+const RETRY_MS: i64 = 500;
+const CONCURRENT_TICKS: usize = 32;
 /// The interval between checks for old runs, and the number of runs that one command deletes.
 const TRIM_EVERY: Duration = Duration::from_secs(30);
 const TRIM_RUNS: u32 = 500;
@@ -44,6 +43,7 @@ pub struct CronDriver {
     engine: Arc<Engine>,
     stores: Arc<Stores>,
     history_days: i64,
+    ticks: Semaphore,
 }
 
 /// The tick that is due for a task, if any. With an interval schedule, a tick waits until the previous run has ended.
@@ -71,7 +71,7 @@ pub(super) fn due_tick(task: &Task, now_ms: UnixMillis, run: Uuid) -> Result<Opt
 impl CronDriver {
     /// Statements run through `engine`. Runs are retained for `history_days`.
     pub fn new(engine: Arc<Engine>, stores: Arc<Stores>, history_days: i64) -> Arc<Self> {
-        Arc::new(Self { engine, stores, history_days })
+        Arc::new(Self { engine, stores, history_days, ticks: Semaphore::new(CONCURRENT_TICKS) })
     }
 
     /// Runs until shutdown, and drives tasks whenever the node is the leader.
@@ -81,105 +81,87 @@ impl CronDriver {
     }
 
     async fn lead(self: Arc<Self>, term: CancellationToken) {
-        let mut events = self.engine.replica().events();
-        let mut runs: JoinSet<TaskRun> = JoinSet::new();
-        let mut driven: HashSet<TaskRun> = HashSet::new();
-        let mut triggers = Triggers::default();
-        let mut notifying = JoinSet::new();
-        notifying.spawn(webhooks::deliver(self.engine.replica().clone(), self.stores.clone()));
-        let timer = self.engine.replica().timer();
-        let mut trimmed = timer.now();
-        loop {
-            let look = async {
-                let wait = match self.run_pass(&mut runs, &mut driven, &mut triggers).await {
-                    Ok(wait) => wait,
-                    Err(error) => {
-                        tracing::error!(%error, "could not check scheduled tasks");
-                        POLL_INTERVAL
-                    }
-                };
-                if timer.elapsed(trimmed) > TRIM_EVERY {
-                    trimmed = timer.now();
-                    if let Err(error) = self.trim().await {
-                        tracing::debug!(%error, "could not delete old runs yet");
-                    }
-                }
-                wait
-            };
-            let wait = tokio::select! {
-                () = term.cancelled() => break,
-                wait = look => wait,
-            };
-            tokio::select! {
-                () = term.cancelled() => break,
-                () = timer.sleep(wait) => {}
-                Some(ended) = runs.join_next() => if let Some(run) = propagate_panic(ended) {
-                    driven.remove(&run);
-                },
-                Some(ended) = notifying.join_next() => {
-                    propagate_panic(ended);
-                }
-                () = next_change(&mut events) => {}
-            }
+        let replica = self.engine.replica();
+        let select = |task: Task| task.next_tick_ms.map(|_| (task.id, task.name));
+        let schedule = |(_, name): (TaskId, String)| self.clone().schedule(name);
+        let mut runs = JoinSet::new();
+        tokio::select! {
+            () = term.cancelled() => {}
+            () = background::for_each(replica, watched::tasks(), select, schedule) => {}
+            () = self.execute_runs(&mut runs) => {}
+            () = self.keep_trimmed() => {}
+            () = webhooks::deliver(replica.clone(), self.stores.clone()) => {}
         }
         runs.shutdown().await;
-        notifying.shutdown().await;
     }
 
-    /// One pass over the state. Starts the work that is due, and returns when the next pass should run.
-    async fn run_pass(
-        &self,
-        runs: &mut JoinSet<TaskRun>,
-        driven: &mut HashSet<TaskRun>,
-        triggers: &mut Triggers,
-    ) -> Result<Duration> {
+    async fn schedule(self: Arc<Self>, name: String) {
+        let mut trigger = Trigger::default();
+        let mut pacer = Pacer::new(self.engine.replica(), format!("scheduling task '{name}'"));
+        loop {
+            pacer.run(self.take_due_tick(&name, &mut trigger)).await;
+        }
+    }
+
+    /// Returns when the next tick may be due.
+    async fn take_due_tick(&self, name: &str, trigger: &mut Trigger) -> Result<UnixMillis> {
         pause_point("task-driver").await;
         let replica = self.engine.replica();
         let view = replica.local();
-        self.start_runs(&*view, runs, driven)?;
+        let Some(task) = tasks::task(&*view, name)? else { return Ok(NEVER) };
         let now_ms = replica.now_ms();
-        let all = tasks::tasks(&*view)?;
-        let mut ticks = triggers.due_ticks(&*view, &all, now_ms)?;
-        let mut wait = POLL_INTERVAL;
-        for task in all {
-            match due_tick(&task, now_ms, Uuid::now_v7()) {
-                Ok(Some(tick)) => ticks.push(tick),
-                Ok(None) => {
-                    if let Some(next) = task.next_tick_ms.filter(|next| task.started && *next > now_ms) {
-                        wait = wait.min(Duration::from_millis((next - now_ms).unsigned_abs()));
-                    }
-                }
-                Err(error) => tracing::warn!(task = task.name, %error, "a schedule cannot be computed"),
+        let next = match due_tick(&task, now_ms, Uuid::now_v7())? {
+            Some(tick) => Next::Take(tick),
+            None if task.definition.schedule.is_none() => trigger.next(&*view, &task, now_ms)?,
+            None => Next::WaitUntil(task.next_tick_ms.filter(|next_ms| *next_ms > now_ms).unwrap_or(NEVER)),
+        };
+        drop(view);
+        match next {
+            Next::WaitUntil(due_ms) => Ok(due_ms),
+            Next::Take(tick) => {
+                self.take(tick).await;
+                Ok(now_ms + RETRY_MS)
             }
         }
-        drop(view);
-        if ticks.is_empty() {
-            return Ok(wait);
-        }
-        futures::stream::iter(ticks).for_each_concurrent(TICK_BATCH_SIZE, |tick| self.take(tick)).await;
-        self.start_runs(&*replica.local(), runs, driven)?;
-        Ok(Duration::ZERO)
     }
 
-    fn start_runs(
-        &self,
-        view: &dyn ReadView,
-        runs: &mut JoinSet<TaskRun>,
-        driven: &mut HashSet<TaskRun>,
-    ) -> Result<()> {
-        for number in tasks::live_task_runs(view)? {
-            if driven.insert(number) {
-                let engine = self.engine.clone();
-                runs.spawn(async move {
-                    run::carry_out(&engine, number).await;
-                    number
-                });
+    /// A run is not aborted when it leaves the live runs, because it must still cancel its statement.
+    async fn execute_runs(&self, runs: &mut JoinSet<TaskRun>) {
+        let replica = self.engine.replica();
+        let mut driven = HashSet::new();
+        loop {
+            let (live, reads) = replica.track(async { tasks::live_task_runs(&*replica.local()) }).await;
+            let live = live.inspect_err(|error| tracing::error!(%error, "could not read the runs of tasks"));
+            for number in live.unwrap_or_default() {
+                if driven.insert(number) {
+                    let engine = self.engine.clone();
+                    runs.spawn(async move {
+                        run::carry_out(&engine, number).await;
+                        number
+                    });
+                }
+            }
+            tokio::select! {
+                () = sleep_until_due(replica, &reads, NEVER) => {}
+                Some(ended) = runs.join_next() => if let Some(run) = propagate_panic(ended) {
+                    driven.remove(&run);
+                },
             }
         }
-        Ok(())
+    }
+
+    async fn keep_trimmed(&self) {
+        let mut rounds = self.engine.replica().timer().interval(TRIM_EVERY);
+        loop {
+            rounds.tick().await;
+            if let Err(error) = self.trim().await {
+                tracing::debug!(%error, "could not delete old runs yet");
+            }
+        }
     }
 
     async fn take(&self, tick: Tick) {
+        let _permit = self.ticks.acquire().await;
         let name = tick.name.clone();
         let taken = self.engine.replica().propose(Command::Task(TaskCommand::TakeTick(tick))).await;
         match taken {
@@ -201,18 +183,6 @@ impl CronDriver {
             replica.propose(Command::Task(command)).await?;
         }
         Ok(())
-    }
-}
-
-/// Waits until a task or run changes, or until events may have been missed.
-async fn next_change(events: &mut broadcast::Receiver<Event>) {
-    loop {
-        match events.recv().await {
-            Ok(Event::TasksChanged) | Err(broadcast::error::RecvError::Lagged(_)) => return,
-            Ok(_) => {}
-            // The node has stopped, and the term's token is about to be cancelled.
-            Err(broadcast::error::RecvError::Closed) => std::future::pending().await,
-        }
     }
 }
 

@@ -3,9 +3,9 @@
 //! RESUME arms such a task by giving it a next tick, which is the earliest time of its next run. Releases without triggers
 //! never did, so their tasks stay idle. Comparing offsets is only a cheap filter: the run evaluates WHEN as the task's owner.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
+use stevedore_cluster::background::NEVER;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_parser::task::trigger_streams;
 use stevedore_state::tasks::{self, RunState, Task, Tick};
@@ -14,7 +14,6 @@ use stevedore_state::{catalog, streams};
 use stevedore_types::Result;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::ids::TaskId;
 use uuid::Uuid;
 
 const MIN_INTERVAL_MS: i64 = 1_000;
@@ -30,8 +29,15 @@ struct Positions {
     is_broken: bool,
 }
 
-struct Trigger {
-    version: u64,
+pub(super) enum Next {
+    Take(Tick),
+    WaitUntil(UnixMillis),
+}
+
+/// For one version of a task.
+#[derive(Default)]
+pub(super) struct Trigger {
+    version: Option<u64>,
     streams: Vec<ObjectRef>,
     /// At the start of the last run.
     last: Option<Positions>,
@@ -39,53 +45,28 @@ struct Trigger {
     delays: u32,
 }
 
-#[derive(Default)]
-pub(super) struct Triggers(HashMap<TaskId, Trigger>);
-
-impl Triggers {
-    pub(super) fn due_ticks(
-        &mut self,
-        view: &dyn ReadView,
-        tasks: &[Task],
-        now_ms: UnixMillis,
-    ) -> Result<Vec<Tick>> {
-        let (mut known, mut ticks) = (std::mem::take(&mut self.0), Vec::new());
-        for task in tasks.iter().filter(|task| task.definition.schedule.is_none()) {
-            let (Some(first_ms), Some(condition)) = (task.next_tick_ms, &task.definition.condition) else {
-                continue;
-            };
-            let version = task.version;
-            let trigger = known.remove(&task.id).filter(|trigger| trigger.version == version);
-            let mut trigger = trigger.unwrap_or_else(|| Trigger {
-                version,
+impl Trigger {
+    pub(super) fn next(&mut self, view: &dyn ReadView, task: &Task, now_ms: UnixMillis) -> Result<Next> {
+        let (Some(first_ms), Some(condition)) = (task.next_tick_ms, &task.definition.condition) else {
+            return Ok(Next::WaitUntil(NEVER));
+        };
+        if self.version != Some(task.version) {
+            *self = Self {
+                version: Some(task.version),
                 streams: trigger_streams(condition),
                 last: None,
                 delays: 0,
-            });
-            let is_idle = task.live.is_none() && task.graph.is_none();
-            if is_idle && first_ms <= now_ms && trigger.fires(view, task, now_ms)? {
-                ticks.push(Tick {
-                    name: task.name.clone(),
-                    task: task.id,
-                    version,
-                    first_ms,
-                    last_ms: now_ms,
-                    due: 1,
-                    next_ms: Some(now_ms + MIN_INTERVAL_MS),
-                    run: Uuid::now_v7(),
-                });
-            }
-            self.0.insert(task.id, trigger);
+            };
         }
-        Ok(ticks)
-    }
-}
-
-impl Trigger {
-    fn fires(&mut self, view: &dyn ReadView, task: &Task, now_ms: UnixMillis) -> Result<bool> {
+        if task.live.is_some() || task.graph.is_some() {
+            return Ok(Next::WaitUntil(NEVER));
+        }
+        if first_ms > now_ms {
+            return Ok(Next::WaitUntil(first_ms));
+        }
         let now = self.positions(view, &task.definition.database)?;
         if now.offsets == now.heads && !now.is_broken {
-            return Ok(false);
+            return Ok(Next::WaitUntil(NEVER));
         }
         let state = tasks::task_runs(view, Some(task.name.as_str()), None, 1)?.pop().map(|run| run.state);
         let has_progress = self.last.as_ref().is_none_or(|last| match state {
@@ -94,12 +75,24 @@ impl Trigger {
             _ => false,
         });
         let delay_ms = BACKOFF.exponential(self.delays).as_millis() as i64;
-        if !has_progress && task.idle_since_ms.is_some_and(|ended_ms| now_ms < ended_ms + delay_ms) {
-            return Ok(false);
+        if !has_progress
+            && let Some(ended_ms) = task.idle_since_ms
+            && now_ms < ended_ms + delay_ms
+        {
+            return Ok(Next::WaitUntil(ended_ms + delay_ms));
         }
         self.delays = if has_progress { 0 } else { self.delays.saturating_add(1) };
         self.last = Some(now);
-        Ok(true)
+        Ok(Next::Take(Tick {
+            name: task.name.clone(),
+            task: task.id,
+            version: task.version,
+            first_ms,
+            last_ms: now_ms,
+            due: 1,
+            next_ms: Some(now_ms + MIN_INTERVAL_MS),
+            run: Uuid::now_v7(),
+        }))
     }
 
     fn positions(&self, view: &dyn ReadView, database: &str) -> Result<Positions> {

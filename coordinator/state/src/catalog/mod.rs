@@ -10,6 +10,8 @@ pub mod external;
 pub mod imports;
 pub(crate) mod objects;
 mod read;
+#[doc(hidden)]
+pub mod rejected_passwords;
 pub(crate) mod tables;
 #[doc(hidden)]
 pub mod vacuum;

@@ -48,6 +48,7 @@ impl Command {
             Self::Noop | Self::Bootstrap { cluster_id: _ } => 0,
             // Members that do not support the new level must read this command, so that they stop at it.
             Self::RaiseLevel { level: _, version: _ } => 0,
+            Self::RecordRejectedPassword { id: _ } => stevedore_types::sftp::LEVEL,
             Self::RaiseWorkerLevel { level: _ } => NEW_IN_3,
             Self::CreateDatabase { name: _, if_not_exists: _, or_replace: _, comment: _ }
             | Self::DropDatabase { name: _, if_exists: _ }

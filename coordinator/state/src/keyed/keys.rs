@@ -4,8 +4,12 @@ use stevedore_types::ids::{JobId, TableId};
 
 use crate::keys::Key;
 
+pub fn definitions() -> Key {
+    Key::new(b"Kd")
+}
+
 pub(super) fn definition(table: TableId) -> Key {
-    Key::new(b"Kd").u64(table.0)
+    definitions().u64(table.0)
 }
 
 pub(super) fn status(table: TableId) -> Key {

@@ -27,6 +27,7 @@ pub use self::command::{KeyedCommand, KeyedTarget, inherits_grants};
 pub(crate) use self::command::{remove, restore, run, set_layout};
 pub use self::guards::check_writable;
 pub(crate) use self::guards::{check_drop, check_job};
+pub use self::keys::definitions as definitions_prefix;
 pub use self::retention::{Ranking, retention_conflict};
 pub use self::status::{Failure, KeyedStatus, Refresh, RowCounts, status};
 pub(crate) use self::status::{after_job, before_table_change, check_again};

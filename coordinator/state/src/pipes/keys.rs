@@ -14,7 +14,7 @@ pub(super) fn definitions_revision() -> Key {
     Key::new(b"Ir")
 }
 
-pub(super) fn pipes() -> Key {
+pub fn pipes() -> Key {
     Key::new(b"Ip")
 }
 

@@ -45,6 +45,8 @@ pub use self::files::{ALERT_AT_ATTEMPT, is_uploading};
 pub use self::files::{
     FileState, FileUpdate, MAX_BACKLOG, NewFile, Origin, PipeFile, file, files, files_in_state, oldest_wait,
 };
+#[doc(hidden)]
+pub use self::keys::pipes as definitions_prefix;
 pub(crate) use self::progress::list_all_again;
 pub use self::progress::{Listing, Progress, Stall, StallCause, progress};
 pub(crate) use self::reload::after_commit;

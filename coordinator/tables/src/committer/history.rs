@@ -70,15 +70,6 @@ impl Retention {
         self.unreferenced(metadata, moment.now_ms, expired)
     }
 
-    /// Whether the table has more snapshots than it keeps, apart from those that refs retain.
-    #[doc(hidden)]
-    pub fn has_excess(&self, metadata: &TableMetadata, now_ms: UnixMillis) -> bool {
-        let excess = newest_first(metadata).into_iter().skip(self.at_most);
-        !self
-            .unreferenced(metadata, now_ms, excess.map(|(_, snapshot, _)| snapshot.snapshot_id()).collect())
-            .is_empty()
-    }
-
     pub(super) fn held(&self) -> usize {
         self.at_most.saturating_mul(HELD).max(MIN_HELD)
     }
@@ -89,11 +80,24 @@ impl Retention {
 
     /// Whether a stream has used up most of the time or the snapshots for which its changes are held.
     pub fn is_nearly_lost(&self, metadata: &TableMetadata, now_ms: UnixMillis, offset: Option<i64>) -> bool {
-        let Some(from) = sequence_of(metadata, offset) else { return false };
-        newest_first(metadata).into_iter().any(|(index, snapshot, replaced_ms)| {
-            snapshot.sequence_number() >= from
-                && (index > self.held() / 4 * 3 || replaced_ms < now_ms - self.held_ms() / 4 * 3)
-        })
+        now_ms > self.nearly_lost_after_ms(metadata, offset)
+    }
+
+    /// The time after which a stream [is nearly lost](Self::is_nearly_lost), unless it or its table changes.
+    #[doc(hidden)]
+    pub fn nearly_lost_after_ms(&self, metadata: &TableMetadata, offset: Option<i64>) -> UnixMillis {
+        let Some(from) = sequence_of(metadata, offset) else { return UnixMillis::MAX };
+        let mut after_ms = UnixMillis::MAX;
+        for (index, snapshot, replaced_ms) in newest_first(metadata) {
+            if snapshot.sequence_number() < from {
+                continue;
+            }
+            if index > self.held() / 4 * 3 {
+                return UnixMillis::MIN;
+            }
+            after_ms = after_ms.min(replaced_ms.saturating_add(self.held_ms() / 4 * 3));
+        }
+        after_ms
     }
 }
 

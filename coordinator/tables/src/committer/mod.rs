@@ -150,7 +150,7 @@ pub const HINT: &str = "version-hint.text";
 pub const METADATA_SUFFIX: &str = ".metadata.json";
 /// Files deleted concurrently.
 const DELETES: usize = 16;
-/// Memory for parsed metadata.
+/// The default memory for parsed metadata.
 const CACHE_BYTES: u64 = 128 << 20;
 
 /// A version of a table that is written, but not committed yet.
@@ -227,6 +227,12 @@ impl Committer {
     pub fn for_cluster(warehouse: &Store, replica: Replica) -> Self {
         let files = Files::of_warehouse(warehouse, replica.clone());
         Self { files, cluster: Some(Cluster(replica)), ..Self::new(file_io(warehouse)) }
+    }
+
+    /// Replaces the cache of parsed metadata with an empty one of roughly this size.
+    #[doc(hidden)]
+    pub fn set_cache_bytes(&mut self, bytes: u64) {
+        self.cache = Arc::new(MetadataCache::new(bytes));
     }
 
     fn level(&self) -> Result<u32> {

@@ -56,7 +56,7 @@ impl Seals {
         if table.is_external() {
             return Ok(Self::default());
         }
-        Self::of(&*committer.load(&table.metadata_location).await?)
+        Self::of(&*committer.head(&table.metadata_location).await?)
     }
 
     pub async fn plan_update(&self, committer: &Committer, base: &TableMetadata) -> Result<PendingCommit> {

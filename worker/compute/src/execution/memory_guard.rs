@@ -13,8 +13,11 @@ use stevedore_types::Error;
 use tokio::sync::Notify;
 
 use super::control::Control;
+use super::reclaim::Reclaim;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// The number of checks from one decision about returning free memory to the next.
+const CHECKS_PER_RECLAIM: u32 = 5;
 /// The time that a cancelled query gets to free its memory.
 const RELEASE_TIME: Duration = Duration::from_millis(100);
 /// The memory that the process may use in addition to the budget.
@@ -49,13 +52,29 @@ impl MemoryGuard {
     /// Runs until the future is dropped.
     pub async fn watch(self: Arc<Self>) {
         loop {
+            self.started.notified().await;
+            self.watch_until_idle().await;
+        }
+    }
+
+    async fn watch_until_idle(&self) {
+        let mut reclaim = Reclaim::default();
+        for check in (1..=CHECKS_PER_RECLAIM).cycle() {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let queries = self.queries();
             if queries.is_empty() {
-                self.started.notified().await;
-            } else if self.cancel_largest(queries, container::resident_memory) {
+                return reclaim.finish().await;
+            }
+            if queries.iter().any(|query| query.usage.bytes() >= MIN_QUERY_BYTES) {
+                reclaim.note_large_query();
+            }
+            if self.cancel_largest(queries, container::resident_memory) {
                 tokio::time::sleep(RELEASE_TIME).await;
                 spare_memory::release().await;
+            } else if check == CHECKS_PER_RECLAIM
+                && let Some(resident) = container::resident_memory()
+            {
+                reclaim.check(resident, self.budget).await;
             }
         }
     }

@@ -8,8 +8,7 @@ use arrow::compute::kernels::zip::zip;
 use arrow::compute::{CastOptions, and, cast, cast_with_options, is_not_null, nullif, try_binary};
 use arrow::datatypes::{DataType, Float64Type, Int64Type};
 use arrow::error::ArrowError;
-use datafusion::common::utils::take_function_args;
-use datafusion::common::{ScalarValue, plan_err};
+use datafusion::common::{ScalarValue, internal_err, plan_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
@@ -22,7 +21,7 @@ use super::numbers::decimals::{Decimals, Digits, Rounding, overflow};
 use super::operands::{Operand, compute_reporting};
 use crate::error::{division_by_zero, to_datafusion};
 
-/// The name of the function that implements `/` with a DOUBLE result.
+/// The name of the function that implements `/` with a DOUBLE result. It takes any number of divisors.
 pub const DIVIDE: &str = "__divide";
 /// The name of the function that implements `DIV`.
 pub const DIV: &str = "__div";
@@ -140,7 +139,10 @@ impl ScalarUDFImpl for Division {
 
     /// A parameter can be a string until the typing pass casts it.
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
-        if types.len() != 2 || !types.iter().all(|ty| ty.is_numeric() || ty.is_null() || ty.is_string()) {
+        let is_chain = self.quotient == Quotient::Double && types.len() > 2;
+        if types.len() != 2 && !is_chain
+            || !types.iter().all(|ty| ty.is_numeric() || ty.is_null() || ty.is_string())
+        {
             let types: Vec<String> = types.iter().map(ToString::to_string).collect();
             return plan_err!("DIV requires numbers, cannot divide {}", types.join(" by "));
         }
@@ -172,17 +174,20 @@ impl ScalarUDFImpl for Division {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let operands: [_; 2] = take_function_args(self.name(), ColumnarValue::values_to_arrays(&args.args)?)?;
-        let (operands, ty) = (operands.map(|array| Operand { array, constant: false }), args.return_type());
+        let mut operands = ColumnarValue::values_to_arrays(&args.args)?.into_iter();
+        let Some(mut quotients) = operands.next() else { return internal_err!("a division has no operands") };
+        let ty = args.return_type();
         let kernel = |sides: &[Operand]| match self.quotient {
             Quotient::OrZero | Quotient::OrNull => {
                 self.quotient.allowing_zero(&sides[0].array, &sides[1].array, ty)
             }
             _ => self.quotient.of(&sides[0].array, &sides[1].array, ty),
         };
-        let quotients =
-            compute_reporting(&operands, Operator::Divide, ty, kernel, |_, error| error_of(error))
+        for divisors in operands {
+            let sides = [quotients, divisors].map(|array| Operand { array, constant: false });
+            quotients = compute_reporting(&sides, Operator::Divide, ty, kernel, |_, error| error_of(error))
                 .map_err(to_datafusion)?;
+        }
         if args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
             return Ok(ColumnarValue::Scalar(scalar_of(&quotients)?));
         }

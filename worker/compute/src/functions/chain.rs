@@ -1,4 +1,4 @@
-//! Evaluates a long chain of checked arithmetic, `a + b - c + …`, as one call.
+//! Evaluates a long chain of checked arithmetic, `a + b - c + …`, or of divisions as one call.
 //!
 //! Whenever DataFusion needs the type of a call, it renders the name of every call below it. Each pass over nested calls
 //! therefore takes time that is cubic in their number.
@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
     Signature, Volatility,
 };
 
+use super::arithmetic::DIVIDE;
 use super::checked::{Arithmetic, Checked};
 use super::variant::fields;
 
@@ -43,6 +44,22 @@ fn steps(mut expr: &Expr) -> (&Expr, Vec<(Arithmetic, &Expr)>) {
     (expr, steps)
 }
 
+fn division(expr: &Expr) -> Option<&ScalarFunction> {
+    match expr {
+        Expr::ScalarFunction(call) if call.name() == DIVIDE => Some(call),
+        _ => None,
+    }
+}
+
+/// One call for a long chain `a / b / c / …` with DOUBLE quotients.
+fn joined_divisions(expr: &Expr) -> Option<Expr> {
+    let calls: Vec<_> = std::iter::successors(division(expr), |call| division(call.args.first()?)).collect();
+    let (first, later) = calls.split_last().filter(|_| calls.len() >= MIN_OPERATIONS)?;
+    let mut joined = ScalarFunction::clone(first);
+    joined.args.extend(later.iter().rev().flat_map(|call| &call.args[1..]).cloned());
+    Some(Expr::ScalarFunction(joined))
+}
+
 fn result_type(operation: Arithmetic, left: DataType, right: DataType) -> DfResult<DataType> {
     let types = [left, right];
     let error = || {
@@ -53,7 +70,7 @@ fn result_type(operation: Arithmetic, left: DataType, right: DataType) -> DfResu
 
 /// Whether the expression applies a binary operator. None returns a VARIANT, so the names of a chain need not be rendered.
 pub fn is_operation(expr: &Expr) -> bool {
-    matches!(expr, Expr::BinaryExpr(_)) || binary_call(expr).is_some()
+    matches!(expr, Expr::BinaryExpr(_)) || binary_call(expr).is_some() || division(expr).is_some()
 }
 
 pub fn is_variant(expr: &Expr, schema: &dyn ExprSchema) -> bool {
@@ -66,6 +83,9 @@ pub fn type_of(expr: &Expr, schema: &dyn ExprSchema) -> DfResult<DataType> {
     if matches!(expr, Expr::BinaryExpr(binary) if binary.op.is_logic_operator()) {
         return Ok(DataType::Boolean);
     }
+    if division(expr).is_some() {
+        return Ok(DataType::Float64);
+    }
     let (first, steps) = steps(expr);
     let step =
         |left, (operation, right): (Arithmetic, &Expr)| result_type(operation, left, type_of(right, schema)?);
@@ -75,6 +95,9 @@ pub fn type_of(expr: &Expr, schema: &dyn ExprSchema) -> DfResult<DataType> {
 /// Replaces each long chain in the expression with one call that has the same name, type and values.
 pub fn flatten(expr: Expr) -> DfResult<Transformed<Expr>> {
     expr.transform_down(|expr| {
+        if let Some(call) = joined_divisions(&expr) {
+            return Ok(Transformed::yes(call));
+        }
         let (first, steps) = steps(&expr);
         if steps.len() < MIN_OPERATIONS {
             return Ok(Transformed::no(expr));

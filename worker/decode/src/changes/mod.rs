@@ -17,7 +17,7 @@ use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::sql_type::SqlType;
 
 pub use self::delimited::envelope_positions;
-pub use self::full_load::keep_first_resync;
+pub use self::full_load::{empty_full_load_note, keep_first_resync};
 use crate::spec::{ColumnSource, DecodeSpec, OutputColumn};
 
 /// The fields that every record gains.

@@ -12,6 +12,7 @@ mod framed;
 mod heads;
 mod members;
 mod pending;
+mod pgp;
 mod single_zip;
 mod sniff;
 mod tar;

@@ -8,7 +8,7 @@ use stevedore_types::{Error, Result};
 use super::codecs::Codec;
 use super::framed::{LZ4_MAGIC, SNAPPY_MAGIC, is_skippable_frame};
 use super::pending::big_endian;
-use super::{EXTRACT, tar, zip};
+use super::{EXTRACT, pgp, tar, zip};
 use crate::xlsx;
 
 /// The number of leading bytes that identify a stream.
@@ -130,9 +130,15 @@ pub(super) fn describe(codec: Compression) -> String {
     }
 }
 
-/// Whether the first bytes of a file show neither a codec nor an archive.
+/// Whether the first bytes of a file show no codec, archive or encryption.
 pub(crate) fn is_plain(bytes: &[u8]) -> bool {
-    container(bytes).is_none()
+    container(bytes).is_none() && !is_pgp(bytes)
+}
+
+/// Only for bytes that match no codec.
+pub(super) fn is_pgp(bytes: &[u8]) -> bool {
+    let head = signature(bytes);
+    pgp::is_message(head) || (pgp::is_compressed_packet(head) && !is_text(head))
 }
 
 /// The binary format of a file that starts with `bytes`.
@@ -169,6 +175,9 @@ pub(super) fn refuse(head: &[u8], is_nested: bool) -> Result<()> {
             .hint(EXTRACT)
             .diagnosed(Code::CONTAINER_ERROR));
     }
+    if pgp::is_message(signature(head)) {
+        return Err(pgp::error());
+    }
     xlsx::refuse_other_spreadsheet(head)?;
     match binary_format(head) {
         Some(kind) if is_nested => Err(nested_binary(&format!("it contains {kind} data"), kind)),
@@ -189,8 +198,11 @@ fn nested_binary(finding: &str, kind: FormatKind) -> Error {
     .diagnosed(Code::CONTAINER_ERROR)
 }
 
-/// The error for a file that was expected to have a binary format, if its first bytes show a codec or an archive.
+/// The error for a file that was expected to have a binary format, if its first bytes show a codec, an archive or PGP.
 pub fn container_error(bytes: &[u8], expected: FormatKind) -> Option<Error> {
+    if is_pgp(bytes) {
+        return Some(pgp::error());
+    }
     let what = container(bytes).filter(|_| binary_format(bytes).is_none())?;
     Some(nested_binary(&format!("it is {what}"), expected))
 }

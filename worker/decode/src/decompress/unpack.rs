@@ -100,6 +100,7 @@ impl Origin {
             Compression::None if tar::is_archive(head) || (self.is_named_tar && !sniff::is_text(head)) => {
                 archive(Archive::new(TarParser::default()))
             }
+            Compression::None if sniff::is_pgp(head) => return Err(super::pgp::error()),
             Compression::None => return Ok(Layer::Plain),
             codec => {
                 let inner = Self { stated: Compression::Auto, named: Compression::None, depth, ..self };

@@ -255,8 +255,8 @@ impl FileJob {
         if let Item::Batch(batch, ..) = &mut item
             && self.spec.format.change_format == Some(ChangeFormat::Dms)
         {
-            let path = (self.task.range_start == 0).then_some(self.task.path.as_str());
-            keep_first_resync(batch, &self.spec, path)?;
+            let name = (self.task.range_start == 0).then_some(self.task.name.as_str());
+            keep_first_resync(batch, &self.spec, name)?;
         }
         self.out.send(item).await.map_err(|_| Error::cancelled("the consumer stopped reading this file"))
     }

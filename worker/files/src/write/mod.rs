@@ -19,6 +19,7 @@ mod local_file;
 mod memory;
 mod parquet_schema;
 mod partition;
+mod partition_buffer;
 mod partition_key;
 mod partition_values;
 mod source_column;
@@ -43,7 +44,11 @@ pub use file_names::FileNames;
 #[doc(hidden)]
 pub use file_names::is_written_by_worker;
 #[doc(hidden)]
+pub use partition_buffer::PartitionBuffer;
+#[doc(hidden)]
 pub use partition_values::TransformedField;
+#[doc(hidden)]
+pub use spill::Drained;
 #[doc(hidden)]
 pub use split::Partitions;
 #[doc(hidden)]

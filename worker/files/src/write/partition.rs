@@ -45,7 +45,7 @@ pub(super) struct PartitionedFiles {
     splitting: VecDeque<Split>,
     open: HashMap<PartitionKey, Box<FileWriter>>,
     /// Contains a partition that is in `open` only if encoded rows were appended to its file.
-    spill: Spill,
+    spill: Spill<PartitionKey>,
     /// Files that have all their rows and are being finished.
     finishing: JoinSet<Result<Option<WrittenFile>>>,
 }
@@ -64,7 +64,11 @@ impl PartitionedFiles {
             unsplit_bytes: context.encoders.memory().account(),
             splitting: VecDeque::new(),
             open: HashMap::new(),
-            spill: Spill::new(context.clone(), splitter.packer.clone()),
+            spill: Spill::new(
+                context.encoders.clone(),
+                context.spill_folder.clone(),
+                Some(splitter.packer.clone()),
+            ),
             splitter,
             finishing: JoinSet::new(),
             context,
@@ -240,12 +244,8 @@ impl PartitionedFiles {
         for partition in unbegun.map(|(partition, _)| partition.clone()).collect::<Vec<_>>() {
             self.move_to_spill(&partition);
         }
-        match self.spill.write_out().await {
-            Ok(()) if !self.context.encoders.spill_space.is_exceeded() => return Ok(()),
-            Ok(()) => {}
-            Err(error) => {
-                tracing::warn!(%error, "cannot spill partitioned rows: closing their files early")
-            }
+        if self.spill.make_room().await {
+            return Ok(());
         }
         self.finish_spilled(names, written).await
     }

@@ -6,10 +6,11 @@
 
 use std::collections::HashMap;
 use std::fs::File;
+use std::hash::Hash;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -24,10 +25,9 @@ use stevedore_encode::Packer;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
+use super::Encoders;
 use super::memory::{Account, bytes_of};
-use super::partition_key::PartitionKey;
 use super::split::PartitionRows;
-use super::table_writer::WriteContext;
 use crate::health::on_disk;
 use crate::messages::owned;
 
@@ -35,11 +35,13 @@ use crate::messages::owned;
 const RUN_BYTES: usize = 1 << 20;
 const MAX_MERGED_RUNS: usize = 4;
 
-pub(super) struct Spill {
-    context: Arc<WriteContext>,
-    packer: Arc<Packer>,
+pub(super) struct Spill<K> {
+    encoders: Encoders,
+    folder: Arc<Path>,
+    /// Needed only for packed rows.
+    packer: Option<Arc<Packer>>,
     file: Option<Arc<SpillFile>>,
-    partitions: HashMap<PartitionKey, Partition>,
+    partitions: HashMap<K, Partition>,
 }
 
 /// A partition's earlier rows are on disk, and its later rows in memory.
@@ -60,22 +62,22 @@ enum Piece {
 }
 
 /// The next rows of a partition.
-pub(super) struct Drained {
-    pub(super) partition: PartitionKey,
-    pub(super) batches: Vec<RecordBatch>,
-    pub(super) is_last: bool,
+pub struct Drained<K> {
+    pub partition: K,
+    pub batches: Vec<RecordBatch>,
+    pub is_last: bool,
 }
 
-impl Spill {
-    pub(super) fn new(context: Arc<WriteContext>, packer: Arc<Packer>) -> Self {
-        Self { context, packer, file: None, partitions: HashMap::new() }
+impl<K: Clone + Eq + Hash + Send + Sync + 'static> Spill<K> {
+    pub(super) fn new(encoders: Encoders, folder: PathBuf, packer: Option<Arc<Packer>>) -> Self {
+        Self { encoders, folder: folder.into(), packer, file: None, partitions: HashMap::new() }
     }
 
     pub(super) fn partitions(&self) -> usize {
         self.partitions.len()
     }
 
-    pub(super) fn has(&self, partition: &PartitionKey) -> bool {
+    pub(super) fn has(&self, partition: &K) -> bool {
         self.partitions.contains_key(partition)
     }
 
@@ -83,24 +85,31 @@ impl Spill {
         self.partitions.values().map(|partition| partition.account.held()).sum()
     }
 
-    /// Appends rows to a partition. They stay in memory until [`Spill::write_out`].
-    pub(super) fn push(&mut self, partition: PartitionKey, rows: PartitionRows) {
-        let new = || Partition { pieces: Vec::new(), account: self.context.encoders.memory().account() };
+    /// Appends rows to a partition. They stay in memory until [`Spill::make_room`].
+    pub(super) fn push(&mut self, partition: K, rows: PartitionRows) {
+        let new = || Partition { pieces: Vec::new(), account: self.encoders.memory().account() };
         let partition = self.partitions.entry(partition).or_insert_with(new);
         partition.account.add(rows.memory_bytes());
         partition.pieces.push(Piece::InMemory(rows));
     }
 
-    /// Moves all rows from memory to disk.
-    ///
+    /// Moves all rows from memory to disk. Returns false if the disk can take no more, so that the spill must be drained.
+    pub(super) async fn make_room(&mut self) -> bool {
+        if let Err(error) = self.write_out().await {
+            tracing::warn!(%error, "cannot spill partitioned rows: closing their files early");
+            return false;
+        }
+        !self.encoders.spill_space.is_exceeded()
+    }
+
     /// # Errors
     /// The directory cannot be written. No rows are lost: those that are not on disk remain in memory.
-    pub(super) async fn write_out(&mut self) -> Result<()> {
-        let folder = &self.context.spill_folder;
+    async fn write_out(&mut self) -> Result<()> {
+        let folder = &*self.folder;
         let file = match &self.file {
             Some(file) => file,
             None => {
-                let size = self.context.encoders.spill_space.account();
+                let size = self.encoders.spill_space.account();
                 self.file.insert(Arc::new(on_disk(folder, |folder| SpillFile::create(folder, size)).await?))
             }
         };
@@ -110,17 +119,17 @@ impl Spill {
     }
 
     /// Returns all rows and leaves the spill empty. The file is deleted when the stream is dropped.
-    pub(super) fn drain(&mut self) -> BoxStream<'static, Result<Drained>> {
-        let (context, packer) = (self.context.clone(), self.packer.clone());
+    pub(super) fn drain(&mut self) -> BoxStream<'static, Result<Drained<K>>> {
+        let (folder, packer) = (self.folder.clone(), self.packer.clone());
         let partitions = std::mem::take(&mut self.partitions);
         self.file = None;
         let reads = partitions.into_iter().flat_map(move |(key, Partition { pieces, .. })| {
             let runs: Vec<Vec<Piece>> = runs(&pieces).map(<[Piece]>::to_vec).collect();
-            let (count, context, packer) = (runs.len(), context.clone(), packer.clone());
+            let (count, folder, packer) = (runs.len(), folder.clone(), packer.clone());
             runs.into_iter().zip(1..).map(move |(run, number)| {
-                let (partition, context, packer) = (key.clone(), context.clone(), packer.clone());
+                let (partition, folder, packer) = (key.clone(), folder.clone(), packer.clone());
                 async move {
-                    let batches = on_disk(&context.spill_folder, move |_| read(&run, &packer)).await?;
+                    let batches = on_disk(&folder, move |_| read(&run, packer.as_deref())).await?;
                     Ok(Drained { partition, batches, is_last: number == count })
                 }
             })
@@ -203,9 +212,13 @@ fn write(run: &[Piece], file: &Arc<SpillFile>) -> Result<Piece, ArrowError> {
 }
 
 /// Reads the batches of a run. Blocking.
-fn read(run: &[Piece], packer: &Packer) -> Result<Vec<RecordBatch>, ArrowError> {
+fn read(run: &[Piece], packer: Option<&Packer>) -> Result<Vec<RecordBatch>, ArrowError> {
     let (packed, batches) = gather(run)?;
-    Ok(if packed.is_empty() { batches } else { vec![packer.unpack(&packed).map_err(external)?] })
+    if packed.is_empty() {
+        return Ok(batches);
+    }
+    let packer = packer.ok_or_else(|| external(Error::internal("spilled rows cannot be unpacked")))?;
+    Ok(vec![packer.unpack(&packed).map_err(external)?])
 }
 
 fn external(error: Error) -> ArrowError {

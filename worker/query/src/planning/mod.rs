@@ -176,7 +176,7 @@ pub(crate) async fn run(
     control: &Arc<Control>,
     memory_bytes: usize,
 ) -> DfResult<SendableRecordBatchStream> {
-    let plan = grouping::optimize(state, coercion::bind_calls(plan.clone())?)?;
+    let plan = grouping::optimize(state, coercion::bind_calls(plan.clone())?, memory_bytes)?;
     let plan = coercion::prepare_joins(read_documents_once(plan, state)?)?;
     let max = repeated_values::max_rows_with_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
     let operators = vec![FlattenExec::planner(), Arc::new(relational::shared::SharedPlanner)];

@@ -60,7 +60,7 @@ impl MetadataReader {
     }
 
     /// The manifests of a snapshot that have live files.
-    async fn list(
+    pub(super) async fn list(
         &self,
         file_io: &FileIO,
         metadata: &TableMetadata,
@@ -106,6 +106,29 @@ impl MetadataReader {
     ) -> Result<SnapshotFiles> {
         let manifests = self.list(file_io, metadata, snapshot).await?;
         self.live(file_io, metadata, manifests).await
+    }
+
+    /// The live files of the data manifests that `wanted` marks, and all delete files that may apply to them.
+    pub(super) async fn wanted_files(
+        &self,
+        file_io: &FileIO,
+        metadata: &TableMetadata,
+        manifests: Vec<ManifestFile>,
+        wanted: Vec<bool>,
+    ) -> Result<SnapshotFiles> {
+        let (mut data, mut deletes) = (Vec::new(), Vec::new());
+        for (manifest, is_wanted) in manifests.into_iter().zip(wanted) {
+            match manifest.content {
+                ManifestContentType::Data => data.extend(is_wanted.then_some(manifest)),
+                // Even in other partitions, deleted rows must not reach a filter, which could fail on them.
+                ManifestContentType::Deletes => deletes.push(manifest),
+            }
+        }
+        let mut files = self.live(file_io, metadata, data).await?;
+        let oldest = files.data.iter().map(|file| file.sequence).min().unwrap_or(i64::MAX);
+        deletes.retain(|manifest| manifest.sequence_number >= oldest);
+        files.deletes = self.live(file_io, metadata, deletes).await?.deletes;
+        Ok(files)
     }
 
     /// Returns the data files that are in only one of two snapshots, each side with the delete files of its snapshot. If `from`

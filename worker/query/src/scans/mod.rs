@@ -11,6 +11,7 @@ pub mod file_columns;
 #[doc(hidden)]
 pub mod hive_partitions;
 pub(crate) mod literals;
+mod manifest_bounds;
 pub(crate) mod manifests;
 #[doc(hidden)]
 pub mod numbered_scan;

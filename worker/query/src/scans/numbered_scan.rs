@@ -280,6 +280,11 @@ impl TableProvider for NumberedTable {
 
     scan_of!();
 
+    fn statistics(&self) -> Option<Statistics> {
+        let column_statistics = Statistics::unknown_column(&self.schema);
+        Some(Statistics { column_statistics, ..self.table.statistics()? })
+    }
+
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
     }

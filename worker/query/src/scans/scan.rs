@@ -6,13 +6,19 @@
 
 use std::sync::Arc;
 
+use arrow::datatypes::Schema;
 use datafusion::catalog::Session;
+use datafusion::common::Statistics;
+use datafusion::common::stats::Precision;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
 
 use crate::planning::optimizer::has_full_scans;
+
+/// The assumed ratio of decoded to stored size for variable-length values, based on how well documents compress.
+pub(super) const PACKED: u64 = 8;
 
 /// The result of `TableProvider::scan`.
 pub(crate) type ScanResult = DfResult<Arc<dyn ExecutionPlan>>;
@@ -26,6 +32,13 @@ pub(crate) trait Scan: Sync {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> impl Future<Output = ScanResult> + Send;
+}
+
+/// The result of `TableProvider::statistics`, which only our own rules read.
+pub(super) fn estimated_size(schema: &Schema, rows: u64, decoded_bytes: u64) -> Statistics {
+    let [num_rows, total_byte_size] =
+        [rows, decoded_bytes].map(|number| Precision::Inexact(usize::try_from(number).unwrap_or(usize::MAX)));
+    Statistics { num_rows, total_byte_size, ..Statistics::new_unknown(schema) }
 }
 
 pub(crate) fn boxed<'a>(

@@ -22,7 +22,7 @@ use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::DFSchema;
+use datafusion::common::{DFSchema, Statistics};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::TaskContext;
 use datafusion::logical_expr::utils::conjunction;
@@ -49,7 +49,7 @@ use stevedore_decode::variant::PathStep;
 use stevedore_files::infer::{FileDetection, FormatDetection, InferredColumn, ParquetInfo};
 use stevedore_proto::v1::{FileTask, StageScan};
 use stevedore_types::diagnostic::{Code, Diagnostic};
-use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::file_format::{Compression, FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::location::hive_partitions::HivePartitionValue;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -59,7 +59,7 @@ use super::file_columns::{FileColumn, Metadata, wanted_files};
 use super::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_name};
 use super::relations::Mentions;
 use super::row_filter::row_filter;
-use super::scan::{Scan, ScanResult, scan_of};
+use super::scan::{PACKED, Scan, ScanResult, estimated_size, scan_of};
 use super::stage_notes::StageNotes;
 use super::{hive_partitions, titles};
 use crate::planning::coercion::text::of_text_file;
@@ -71,6 +71,8 @@ use crate::planning::spelling::planned_names;
 const MAX_DISPLAYED: usize = 10_000;
 /// The number of rows that show which columns of a workbook hold numbers.
 const SAMPLED_ROWS: usize = 1000;
+/// The assumed size of a decoded row. It is small, so that row counts are rarely underestimated.
+const ROW_BYTES: u64 = 16;
 /// The whole-row column of formats that have named columns.
 #[doc(hidden)]
 pub const WHOLE_ROW: &str = "$1";
@@ -520,6 +522,11 @@ impl TableProvider for StageTable {
 
     scan_of!();
 
+    fn statistics(&self) -> Option<Statistics> {
+        let bytes = decoded_bytes(&self.scan.files, &self.format);
+        Some(estimated_size(&self.schema, bytes / ROW_BYTES, bytes))
+    }
+
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
         let is_of_file = |name: &str| {
             let source = self.schema.index_of(name).ok().and_then(|index| self.sources.get(index));
@@ -614,6 +621,18 @@ impl RowPaths {
     }
 }
 
+/// Estimates the size of all columns of the files.
+fn decoded_bytes<'a>(files: impl IntoIterator<Item = &'a FileTask>, format: &FileFormat) -> u64 {
+    let is_packed = format.kind.says_columns()
+        || format.kind == FormatKind::Xlsx
+        || !matches!(format.compression, Compression::Auto | Compression::None);
+    let of_file = |file: &FileTask| match is_packed || Compression::of_path(&file.path) != Compression::None {
+        true => file.size.saturating_mul(PACKED),
+        false => file.size,
+    };
+    files.into_iter().map(of_file).fold(0, u64::saturating_add)
+}
+
 /// Splits the files into consecutive groups of similar size, so that a single partition preserves file order.
 fn spread(scan: &StageScan, files: &[FileTask], partitions: usize) -> Vec<StageScan> {
     let total: u64 = files.iter().map(|file| file.size + 1).sum();
@@ -656,6 +675,12 @@ pub(crate) struct StageExec {
 }
 
 impl StageExec {
+    /// Estimates the size of the result without reading.
+    pub(crate) fn decoded_bytes(&self) -> usize {
+        let files = self.groups.iter().flat_map(|group| &group.files);
+        usize::try_from(decoded_bytes(files, &self.spec.format)).unwrap_or(usize::MAX)
+    }
+
     /// Estimates the bytes per row from the first rows. They are kept for [`ExecutionPlan::execute`].
     pub(crate) async fn row_bytes(&self) -> usize {
         let Some(scan) = self.groups.first() else { return 0 };

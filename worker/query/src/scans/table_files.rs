@@ -22,6 +22,7 @@ use parquet::file::metadata::{
 };
 use stevedore_compute::error::{from_datafusion, from_iceberg, to_datafusion};
 use stevedore_compute::execution::progress::{ScanCursor, ScanProgress};
+use stevedore_files::range_cache::CachedRanges;
 use stevedore_files::unlisted_columns;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
@@ -41,15 +42,23 @@ pub struct ParquetFiles {
     pub(crate) file_io: FileIO,
     pub(crate) io: Handle,
     pub(crate) small: Arc<SmallFiles>,
+    pub(crate) cached: Option<CachedRanges>,
 }
 
 impl ParquetFiles {
+    /// Reads through a cache, except for files so small that one request returns them whole.
+    #[doc(hidden)]
+    pub fn with_cache(self, cached: Option<CachedRanges>) -> Self {
+        Self { cached, ..self }
+    }
+
     pub(crate) fn open(&self, location: &str, size: u64) -> Result<TableFileReader> {
         let input = self.file_io.new_input(location)?;
         Ok(TableFileReader {
             input: Arc::new(input),
             reader: None,
             content: self.small.take(location),
+            cached: self.cached.clone(),
             size,
             io: self.io.clone(),
             file_index: None,
@@ -85,6 +94,7 @@ pub struct TableFileReader {
     reader: Option<Arc<dyn FileRead>>,
     /// The whole file, if the request for its footer would cover it anyway.
     content: Option<Bytes>,
+    cached: Option<CachedRanges>,
     size: u64,
     io: Handle,
     /// The file's index in its scan, if it should be recorded in the metadata.
@@ -109,6 +119,7 @@ impl TableFileReader {
                 .collect());
         }
         let (input, reader) = (Arc::clone(&self.input), self.reader.clone());
+        let cached = self.cached.clone();
         let task = self.on_io(async move {
             let reader = match reader {
                 Some(reader) => reader,
@@ -116,7 +127,15 @@ impl TableFileReader {
             };
             let reads = ranges.into_iter().map(|range| {
                 let reader = Arc::clone(&reader);
-                async move { reader.read(range).await }
+                let cached = cached.clone();
+                let input = Arc::clone(&input);
+                async move {
+                    let read = reader.read(range.clone());
+                    match cached {
+                        Some(cached) => cached.get_or_read(input.location(), range, read).await,
+                        None => read.await,
+                    }
+                }
             });
             let bytes = futures::future::try_join_all(reads).await?;
             Ok::<_, iceberg::Error>((reader, bytes))
@@ -157,6 +176,10 @@ impl AsyncFileReader for TableFileReader {
         ranges: Vec<Range<u64>>,
     ) -> BoxFuture<'_, parquet::errors::Result<Vec<Bytes>>> {
         async move {
+            if self.cached.is_some() {
+                // Separate column chunks also serve the scans that select other columns with them.
+                return self.read(ranges).await;
+            }
             // Coalesce nearby ranges into one request.
             let merged = merge_ranges(&ranges, GAP_BYTES);
             if let Some((cursor, first)) = self.cursor.as_mut().zip(merged.first()) {

@@ -50,10 +50,11 @@ use tokio::runtime::Handle;
 use super::converted::{self, TypeChange};
 use super::deletes::{self, Applicable, EqualityDeleteExec, KeySet};
 use super::field_ids::{Constants, FieldIdAdapterFactory};
+use super::manifest_bounds::ManifestBounds;
 use super::manifests::{MetadataReader, SnapshotFiles};
 use super::positions::Positions;
 use super::row_set::RowSet;
-use super::scan::{Scan, ScanResult, scan_of};
+use super::scan::{PACKED, Scan, ScanResult, estimated_size, scan_of};
 use super::selected_rows::{SelectedRows, SelectingSource};
 use super::source_filter::SourceFilter;
 use super::stored_fields::Names;
@@ -66,8 +67,6 @@ pub(crate) const STORE_URL: &str = "stevedore://files";
 /// A table within these limits is read in order, on one thread.
 const SMALL_ROWS: u64 = 50_000;
 const SMALL_BYTES: u64 = 4 << 20;
-/// The assumed ratio of decoded to stored size for variable-length values, based on how well documents compress.
-const PACKED: u64 = 8;
 
 /// A snapshot of a table, or some files of it.
 #[derive(Debug, Clone)]
@@ -166,7 +165,7 @@ impl IcebergTable {
             Err(error) => Names::Damaged(error),
         };
         Ok(Self {
-            files: ParquetFiles { file_io, io, small: Arc::default() },
+            files: ParquetFiles { file_io, io, small: Arc::default(), cached: None },
             metadata,
             contents: snapshot.map_or(Contents::Nothing, Contents::Snapshot),
             columns,
@@ -190,16 +189,27 @@ impl IcebergTable {
     /// Whether the table is so small that more threads would not be faster.
     #[doc(hidden)]
     pub fn is_small(&self) -> bool {
-        let snapshot = match &self.contents {
-            Contents::Nothing => return true,
-            Contents::Files(_) => return false,
-            Contents::Snapshot(snapshot) => snapshot,
-        };
-        let summary = &snapshot.summary().additional_properties;
-        let within = |key: &str, max: u64| {
-            summary.get(key).and_then(|total| total.parse::<u64>().ok()).is_some_and(|total| total <= max)
-        };
-        within("total-records", SMALL_ROWS) && within("total-files-size", SMALL_BYTES)
+        !matches!(self.contents, Contents::Files(_))
+            && self.totals().is_some_and(|(rows, bytes)| rows <= SMALL_ROWS && bytes <= SMALL_BYTES)
+    }
+
+    /// The rows and stored bytes of the files, if they are known without reading manifests.
+    fn totals(&self) -> Option<(u64, u64)> {
+        match &self.contents {
+            Contents::Nothing => Some((0, 0)),
+            Contents::Files(files) => {
+                let mut totals = FileTotals::default();
+                for file in &files.data {
+                    totals.count(file.entry.record_count(), file.entry.file_size_in_bytes());
+                }
+                Some((totals.rows, totals.bytes))
+            }
+            Contents::Snapshot(snapshot) => {
+                let total =
+                    |key: &str| snapshot.summary().additional_properties.get(key)?.parse::<u64>().ok();
+                total("total-records").zip(total("total-files-size"))
+            }
+        }
     }
 
     /// The version of the table that is read.
@@ -271,16 +281,16 @@ impl IcebergTable {
         filters: &[Expr],
         files: Vec<TableFile>,
     ) -> Vec<TableFile> {
-        let keep = self.may_match(state, filters, &files);
+        let keep = self.may_match(state, filters, &Bounds { table: self, files: &files });
         files.into_iter().zip(keep).filter_map(|(file, keep)| keep.then_some(file)).collect()
     }
 
-    /// Whether the filters may match rows of each file.
-    fn may_match(&self, state: &dyn Session, filters: &[Expr], files: &[TableFile]) -> Vec<bool> {
-        let all = || vec![true; files.len()];
+    /// Whether the filters may match rows of each file or manifest.
+    fn may_match(&self, state: &dyn Session, filters: &[Expr], bounds: &dyn PruningStatistics) -> Vec<bool> {
+        let all = || vec![true; bounds.num_containers()];
         let Some(condition) = self.condition(state, filters) else { return all() };
         let predicate = pruning::predicate(condition, Arc::clone(&self.schema));
-        match predicate.and_then(|predicate| predicate.prune(&Bounds { table: self, files })) {
+        match predicate.and_then(|predicate| predicate.prune(bounds)) {
             Ok(keep) => keep,
             Err(error) => {
                 tracing::debug!(%error, "cannot prune files with these filters");
@@ -322,6 +332,31 @@ impl IcebergTable {
         self.files.on_io(async move { cache.files(&files.file_io, &metadata, &snapshot).await }).await
     }
 
+    /// Like [`Self::live_files`], without reading the manifests of partitions that the filters exclude.
+    async fn candidate_files(&self, state: &dyn Session, filters: &[Expr]) -> Result<SnapshotFiles> {
+        let snapshot = match &self.contents {
+            // Shares are dealt from all files.
+            Contents::Snapshot(snapshot) if self.is_whole() && !filters.is_empty() => Arc::clone(snapshot),
+            _ => return self.live_files().await,
+        };
+        encryption::check_snapshot(&snapshot)?;
+        let handles = || (Arc::clone(&self.cache), self.files.file_io.clone(), Arc::clone(&self.metadata));
+        let (cache, file_io, metadata) = handles();
+        let manifests =
+            self.files.on_io(async move { cache.list(&file_io, &metadata, &snapshot).await }).await?;
+        let bounds = ManifestBounds {
+            metadata: &self.metadata,
+            schema: &self.schema,
+            fields: &self.fields,
+            manifests: &manifests,
+        };
+        let wanted = self.may_match(state, filters, &bounds);
+        let (cache, file_io, metadata) = handles();
+        self.files
+            .on_io(async move { cache.wanted_files(&file_io, &metadata, manifests, wanted).await })
+            .await
+    }
+
     /// The data files of this share, in the order by which `scan_each` indexes them.
     #[doc(hidden)]
     pub async fn file_list(&self) -> Result<Vec<DataFileInfo>> {
@@ -356,7 +391,7 @@ impl IcebergTable {
     ) -> Result<(Vec<FileScan>, FileTotals)> {
         let all = self.live_files().await?;
         let files = self.share(all.data);
-        let keep = self.may_match(state, filters, &files);
+        let keep = self.may_match(state, filters, &Bounds { table: self, files: &files });
         let condition = if skips_rows { self.condition(state, filters) } else { None };
         let pushdown = Pushdown { condition, limit: None };
         let (mut places, mut data, mut passed) = (Vec::new(), Vec::new(), FileTotals::default());
@@ -442,7 +477,7 @@ impl IcebergTable {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let wanted: Vec<usize> =
             projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
-        let all = self.live_files().await?;
+        let all = self.candidate_files(state, filters).await?;
         let total = all.data.len();
         let mut data = self.prune(state, filters, self.share(all.data));
         if state.config().target_partitions() == 1 {
@@ -772,6 +807,11 @@ impl TableProvider for IcebergTable {
     }
 
     scan_of!();
+
+    fn statistics(&self) -> Option<Statistics> {
+        let (rows, bytes) = self.totals()?;
+        Some(estimated_size(&self.schema, rows, bytes.saturating_mul(PACKED)))
+    }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])

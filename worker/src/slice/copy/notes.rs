@@ -1,5 +1,6 @@
 //! The notes of a load: those of each file, which are stored and subject to ON_WARNING, and a summary for the statement.
 
+use stevedore_decode::changes::empty_full_load_note;
 use stevedore_decode::findings::{FileFindings, Findings};
 use stevedore_files::read::findings_key;
 use stevedore_proto::v1::FileReport;
@@ -20,9 +21,18 @@ impl Input {
         let key = findings_key(&self.files[index]);
         let mut found = self.findings().map(|findings| findings.of_file(key)).unwrap_or_default();
         if has_no_records && self.should_have_records(index) {
-            found.notes.push(Note::new(Code::EMPTY_FILE, "the file has no records"));
+            found.notes.push(Note::new(Code::EMPTY_FILE, self.empty_file_text()));
         }
         found
+    }
+
+    fn empty_file_text(&self) -> &'static str {
+        // Only a strict table of snapshots takes copies for harmless.
+        if self.on_warning.reports(&Code::DUPLICATE_CONTENT) {
+            return "the file has no records";
+        }
+        "the file has no records, so the previous snapshot stays, even without this check; \
+         to let such a file empty the table, use EMPTY_FILE_COLUMN (stevedore init --allow-empty)"
     }
 
     /// False for a part, for a file that is not read, and for one that may consist of ignored records.
@@ -62,6 +72,7 @@ impl Input {
 
     pub(super) fn add_notes(&self, reports: &mut [FileReport], states: &[FileState]) {
         let mut empty = FileTally::default();
+        let mut of_full_load = None;
         for (index, (report, state)) in reports.iter_mut().zip(states).enumerate() {
             let mut found = self.findings_of(index, state.has_no_records());
             found.notes.retain(|note| !report.is_incomplete || note.diagnostic.code != Code::INCOMPLETE_FILE);
@@ -69,6 +80,14 @@ impl Input {
             report.warnings.extend(found.notes.iter().map(file_note));
             if state.has_no_records() && self.should_have_records(index) {
                 empty.add(state.name());
+            }
+            // ON_WARNING does not apply: the file is valid, and holding it would remove no rows either.
+            if state.has_no_records()
+                && self.is_read_whole(index)
+                && let Some(note) = empty_full_load_note(self.transform.spec(), &self.files[index].name)
+            {
+                report.warnings.push(file_note(&note));
+                of_full_load = Some(note);
             }
         }
         let general: Vec<Note> =
@@ -78,7 +97,9 @@ impl Input {
         }
         let of_files = self.findings().map(Findings::typed_notes).unwrap_or_default();
         let of_empty = empty.noted(Code::EMPTY_FILE, "without rows", str::to_owned);
-        of_empty.into_iter().chain(of_files).chain(general).for_each(|note| add_to_summary(reports, note));
+        for note in of_full_load.into_iter().chain(of_empty).chain(of_files).chain(general) {
+            add_to_summary(reports, note);
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Removes the changed rows from their data files, by delete files or by copying the other rows.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::array::AsArray;
@@ -21,22 +22,21 @@ use stevedore_types::{Error, Result};
 
 use super::Mutated;
 use super::row_changes::{Purpose, RowChanges};
+use super::small_files::{SizedFile, cheap_to_rewrite};
 use crate::slice::insert::Insert;
 use crate::slice::lineage::Lineage;
 use crate::slice::{SliceCounters, SliceFailure, SliceRunner, missing, sort_order};
 use crate::transform::Checks;
 
-/// Rewriting a smaller file once costs less than opening its delete file in every scan.
-pub(super) const SMALL_FILE_BYTES: u64 = 1 << 20;
 const RELATION: &str = "__rel_0";
 
-/// Whether a file that loses `changed` more rows gets a delete file.
-fn gets_delete_file(file: &DataFileInfo, changed: u64, mode: DeleteFiles) -> bool {
+/// Whether a file that loses `changed` more rows can get a delete file.
+fn allows_delete_file(file: &DataFileInfo, changed: u64, mode: DeleteFiles) -> bool {
     let deleted =
         file.deletes.iter().map(|delete| delete.entry.record_count()).fold(changed, u64::saturating_add);
     let pays = match mode {
         DeleteFiles::Never => false,
-        DeleteFiles::IfCheaper => file.bytes >= SMALL_FILE_BYTES && deleted <= file.rows / ROWS_PER_DELETE,
+        DeleteFiles::IfCheaper => deleted <= file.rows / ROWS_PER_DELETE,
         DeleteFiles::Always => deleted < file.rows,
     };
     // It could not supersede a delete file that also covers other data files.
@@ -49,6 +49,26 @@ fn has_known_partition(file: &DataFileInfo, table: &TableMetadata) -> bool {
         field.transform != Transform::Unknown && table.current_schema().field_by_id(field.source_id).is_some()
     };
     table.partition_spec_by_id(file.file.spec_id).is_some_and(|spec| spec.fields().iter().all(is_known))
+}
+
+/// The indexes of the affected files that get a delete file.
+fn files_getting_deletes(changes: &RowChanges, mode: DeleteFiles, table: &TableMetadata) -> HashSet<u32> {
+    let rewrites_small_files = mode == DeleteFiles::IfCheaper;
+    let mut candidates = Vec::new();
+    for (&index, rows) in &changes.marks {
+        let Some(file) = changes.files.get(index as usize) else { continue };
+        let is_merged = rewrites_small_files && changes.merged.contains(&index);
+        if !is_merged && allows_delete_file(file, rows.count(), mode) && has_known_partition(file, table) {
+            candidates.push(SizedFile { bytes: file.bytes, index });
+        }
+    }
+    let mut indexes: HashSet<u32> = candidates.iter().map(|file| file.index).collect();
+    if rewrites_small_files {
+        for index in cheap_to_rewrite(candidates) {
+            indexes.remove(&index);
+        }
+    }
+    indexes
 }
 
 async fn all_deleted(table: &IcebergTable, file: &DataFileInfo, changed: RowSet) -> Result<DeletedRows> {
@@ -90,12 +110,11 @@ impl SliceRunner {
         sink: &mut dyn BatchSink,
     ) -> Result<()> {
         let table = self.engine.table(&changes.scan).await?;
-        let (metadata, mut reads) = (table.metadata(), Vec::new());
+        let chosen = files_getting_deletes(changes, mode, &table.metadata());
+        let mut reads = Vec::new();
         for (index, rows) in std::mem::take(&mut changes.marks) {
             match changes.files.get(index as usize) {
-                Some(file)
-                    if gets_delete_file(file, rows.count(), mode) && has_known_partition(file, &metadata) =>
-                {
+                Some(file) if chosen.contains(&index) => {
                     reads.push(all_deleted(&table, file, rows));
                 }
                 _ => _ = changes.marks.insert(index, rows),

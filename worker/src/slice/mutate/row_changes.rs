@@ -16,13 +16,9 @@ use stevedore_query::scans::table_scan::DataFileInfo;
 use stevedore_types::row_action::RowAction;
 use stevedore_types::{Error, Result};
 
-use super::finish::SMALL_FILE_BYTES;
+use super::small_files::{SMALL_FILE_BYTES, SizedFile, worth_merging};
 use super::sources::SourceTranslator;
 use super::{LEADING, Mutated, SliceRunner, missing};
-
-/// A partition's small files are merged once it has this many, up to a total for the slice.
-const MANY_SMALL_FILES: usize = 8;
-const MAX_MERGED_FILES: usize = 64;
 
 /// Why data files are rewritten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +35,8 @@ pub(super) struct RowChanges {
     pub(super) files: Vec<DataFileInfo>,
     /// By file index. A file with an empty set is rewritten.
     pub(super) marks: BTreeMap<u32, RowSet>,
+    /// The indexes of the small files that are merged.
+    pub(super) merged: HashSet<u32>,
     pub(super) purpose: Purpose,
     /// The memory used by the row sets.
     bytes: u64,
@@ -75,6 +73,7 @@ impl RowChanges {
             scan,
             files,
             marks,
+            merged: HashSet::new(),
             purpose: Purpose::ChangeRows,
             bytes: 0,
             memory,
@@ -130,19 +129,15 @@ impl RowChanges {
 
     /// Also rewrites small files that have accumulated, for tables that change too often for compaction.
     pub(super) fn merge_small_files(&mut self) {
-        let mut partitions: HashMap<_, Vec<u32>> = HashMap::new();
+        let mut partitions: HashMap<_, Vec<SizedFile>> = HashMap::new();
         for (index, small) in (0..).zip(&self.files).filter(|(_, file)| file.bytes < SMALL_FILE_BYTES) {
             partitions
                 .entry((small.file.spec_id, small.file.entry.data_file().partition()))
                 .or_default()
-                .push(index);
+                .push(SizedFile { bytes: small.bytes, index });
         }
-        for index in partitions
-            .into_values()
-            .filter(|files| files.len() >= MANY_SMALL_FILES)
-            .flatten()
-            .take(MAX_MERGED_FILES)
-        {
+        for index in worth_merging(partitions.into_values()) {
+            self.merged.insert(index);
             self.marks.entry(index).or_default();
         }
     }

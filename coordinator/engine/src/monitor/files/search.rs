@@ -18,7 +18,7 @@ use stevedore_types::{Error, Result};
 use super::names::Names;
 use super::{FileFilter, FileStatus};
 use crate::listing::external_catalogs::loaded_tables;
-use crate::listing::system_tables::all_tables;
+use crate::listing::lookup::Lookup;
 
 pub(super) struct Search<'a> {
     pub(super) rights: &'a Rights,
@@ -37,7 +37,7 @@ impl<'a> Search<'a> {
         let (view, seen) = (&**rights.view(), Seen::by(rights));
         let allows =
             |wanted: &Option<String>, name: &str| wanted.as_deref().is_none_or(|wanted| wanted == name);
-        let mut tables = [all_tables(&*seen)?, loaded_tables(rights)?].concat();
+        let mut tables = [Lookup::default().tables(&*seen)?, loaded_tables(rights)?].concat();
         tables.retain(|(database, table)| {
             allows(&filter.database, database) && allows(&filter.table, &table.name)
         });

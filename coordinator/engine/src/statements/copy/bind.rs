@@ -23,7 +23,7 @@ use stevedore_types::{Error, Result};
 
 use super::empty_files::bind_empty_file_column;
 use super::evolution::evolution_plan;
-use super::load_options::manifest_scope;
+use super::load_options::{apply_store_defaults, manifest_scope};
 use super::policy::Policy;
 use super::rescue::bind_rescued_column;
 use crate::access::Needs;
@@ -80,7 +80,9 @@ impl Engine {
             stage.as_ref().map(|stage| copy_options_of(&stage.copy_options)).transpose()?.unwrap_or_default();
         let policy = Policy::of_table(&*view, &table)?;
         let format = policy.format(declared_format(&*view, copy.file_format.as_ref(), stage.as_ref())?)?;
-        let options = policy.options(copy, stage_options, Some(&format));
+        let mut options = policy.options(copy, stage_options, Some(&format));
+        let root = self.stores.resolve(&*view, &source)?.spec.root;
+        apply_store_defaults(&mut options, copy, &root);
         self.check_load_options(handle, copy, &table, &options).await?;
         if options.purge() && !copy.options.purge() {
             let mut needs = Needs::default();
@@ -89,14 +91,9 @@ impl Engine {
                 error.context("the stage's COPY_OPTIONS delete loaded files (PURGE = FALSE keeps them)")
             })?;
         }
-        if options.purge() {
-            let root = self.stores.resolve(&*view, &source)?.spec.root;
-            if root.storage_type().traits().is_read_only {
-                return Err(Error::not_supported(format!(
-                    "PURGE in '{root}', where files cannot be deleted"
-                ))
+        if options.purge() && root.storage_type().traits().is_read_only {
+            return Err(Error::not_supported(format!("PURGE in '{root}', where files cannot be deleted"))
                 .hint("omit PURGE: a table loads each file only once"));
-            }
         }
         require_known_options(&self.replica, &options)?;
         source.folder_columns = source.folder_columns.filter(|_| options.hive_partitioning());

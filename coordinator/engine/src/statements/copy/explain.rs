@@ -36,7 +36,7 @@ use stevedore_types::{Error, Result};
 use super::bind::{BoundCopy, copy_plan};
 use super::empty_files::bind_empty_file_column;
 use super::evolution::evolution_plan;
-use super::load_options::manifest_scope;
+use super::load_options::{apply_store_defaults, manifest_scope};
 use super::policy::Policy;
 use super::rescue::bind_rescued_column;
 use crate::columns::statements::EXPLAIN_COPY;
@@ -147,7 +147,10 @@ impl Engine {
             table.as_ref().map_or_else(|| Ok(Policy::default()), |table| Policy::of_table(&*view, table))?;
         let format = declared_format(&*view, copy.file_format.as_ref(), stage)
             .and_then(|format| policy.format(format));
-        let options = policy.options(copy, stage_options, format.as_ref().ok());
+        let mut options = policy.options(copy, stage_options, format.as_ref().ok());
+        if let Some((source, _)) = &planned {
+            apply_store_defaults(&mut options, copy, &self.stores.resolve(&*view, source)?.spec.root);
+        }
         let format =
             report.check("file format", format.and_then(|format| with_name_matching(format, &options)));
         let columns = schema.as_ref().map(|schema| checked_columns(&mut report, schema, copy, &options));

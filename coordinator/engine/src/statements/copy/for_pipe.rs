@@ -133,7 +133,7 @@ pub(crate) async fn pipe_scope(
             .hint("run the COPY on a schedule with CREATE TASK"));
     }
     let is_local = bound.source.is_internal() || root.storage_type() == StorageType::Fs;
-    if is_local && definition.integration.is_some() {
+    if (is_local || root.is_sftp()) && definition.integration.is_some() {
         return Err(Error::invalid(
             "INTEGRATION requires a location in a bucket, because events name a bucket and a key",
         )

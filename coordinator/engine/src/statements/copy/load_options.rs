@@ -10,6 +10,7 @@ use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{LoadOptions, RejectsTable};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::location::Location;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
@@ -21,6 +22,15 @@ use crate::core::Engine;
 use crate::external::{ResolvedTable, external_name};
 use crate::names::qualified;
 use crate::session::handle::StatementHandle;
+
+const SFTP_SETTLE_TIME_MS: u64 = 60_000;
+
+/// An SFTP upload that has paused looks complete. Markers and manifests rule that out, and an INSERT reads every file.
+pub(super) fn apply_store_defaults(options: &mut CopyOptions, copy: &CopyInto, root: &Location) {
+    if root.is_sftp() && options.marker_file.is_none() && !options.manifest() && !copy.is_insert {
+        options.settle_time_ms.get_or_insert(SFTP_SETTLE_TIME_MS);
+    }
+}
 
 pub(super) fn manifest_scope(copy: &CopyInto) -> Option<ManifestScope> {
     copy.options.manifest().then(|| match copy.location() {

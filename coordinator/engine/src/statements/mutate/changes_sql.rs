@@ -82,9 +82,7 @@ pub(crate) fn changes_sql(mutation: &Mutation, schema: &TableSchema, rows: Sourc
                 }
                 .to_string())
             })?;
-            let new = values(schema, &mut |column| {
-                merge.by_clause(clauses, "NULL", &mut |action| merge.value(action, column))
-            })?;
+            let new = values(schema, &mut |column| merge.new_value(clauses, column))?;
             // Unmatched source rows are needed only if they are inserted.
             let (join, filter) = match rows {
                 SourceRows::All if mutation.inserts() => ("LEFT", String::new()),
@@ -118,6 +116,20 @@ struct Merge<'a> {
 }
 
 impl Merge<'_> {
+    /// The value of a column in the new row. A CASE for each column is slow to plan, so an upsert does without.
+    fn new_value(&self, clauses: &[MergeClause], column: &Column) -> Result<String> {
+        let copied = self.value(&MergeAction::UpdateAll, column)?;
+        let is_copied = |clause: &MergeClause| {
+            clause.condition.is_none()
+                && self.value(&clause.action, column).is_ok_and(|value| value == copied)
+        };
+        // The cast must not see matched rows that no clause applies to.
+        if clauses.iter().all(is_copied) && clauses.iter().any(|clause| !clause.action.inserts()) {
+            return Ok(copied);
+        }
+        self.by_clause(clauses, "NULL", &mut |action| self.value(action, column))
+    }
+
     /// The value from the first clause that applies to a row.
     fn by_clause(
         &self,
@@ -217,6 +229,20 @@ mod tests {
             unmatched.contains(" LEFT JOIN ") && unmatched.ends_with("\"__target_file\" IS NULL"),
             "{unmatched}"
         );
+    }
+
+    #[test]
+    fn a_column_that_every_row_copies_needs_no_case() {
+        for (clauses, columns_with_case) in [
+            ("WHEN MATCHED THEN UPDATE * WHEN NOT MATCHED THEN INSERT *", 0),
+            ("WHEN MATCHED THEN UPDATE SET b = s.b WHEN NOT MATCHED THEN INSERT *", 2),
+            ("WHEN MATCHED AND s.a > 1 THEN UPDATE *", 2),
+            ("WHEN MATCHED THEN DELETE WHEN NOT MATCHED THEN INSERT *", 2),
+            ("WHEN NOT MATCHED THEN INSERT *", 2),
+        ] {
+            let sql = sql(&format!("MERGE INTO t USING s ON t.a = s.a {clauses}"), SourceRows::All).unwrap();
+            assert_eq!(sql.matches("ELSE NULL END").count(), columns_with_case, "{sql}");
+        }
     }
 
     #[test]

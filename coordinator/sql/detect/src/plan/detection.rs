@@ -15,7 +15,8 @@ const QUERY_CONCURRENCY: usize = 4;
 impl Planner<'_> {
     /// Completes the user's options. `known` holds the columns of an existing table.
     pub async fn detect(&self, known: Option<&[Column]>) -> Result<Detected> {
-        let format_options = &self.with_stage_format()?;
+        let stated = self.with_stage_format()?;
+        let format_options = &self.with_change_format(stated, known.unwrap_or_default()).await?;
         let request = Request { format_options, ..self.request.for_detection() };
         let table = known.map(|columns| (self.request.table.as_str(), columns));
         let detected = Detector::new(self, request, table, self.request.max_files).format().await;

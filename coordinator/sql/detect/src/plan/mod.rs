@@ -3,6 +3,7 @@
 //! It runs on a coordinator, for `plan_load` and the console. `stevedore load` calls `plan_load`, and runs this code itself only
 //! if the server is too old for that.
 
+mod change_files;
 mod column_order;
 mod column_types;
 mod detection;
@@ -18,6 +19,7 @@ mod target;
 use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use change_files::{recognize_envelope, stored_envelope};
 pub use column_types::{ColumnTypes, modify_statement};
 pub use exclusion::shell_quoted;
 pub use files::{Choice, Files, MAX_NAMES, MAX_PATTERN, escaped, extension, is_manifest_name, split_path};
@@ -212,6 +214,7 @@ impl<'a> Planner<'a> {
         let columns = types.apply(columns)?;
         self.check_later_points(detected, &columns, depth).await?;
         self.convert_stated_columns(detected, &columns);
+        self.suggest_change_format(&detected.format, &columns);
         check_new_columns(&columns, &files.location)?;
         Ok((columns, depth != Depth::Whole && detected.format.kind.is_text()))
     }

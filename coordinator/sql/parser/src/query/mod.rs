@@ -33,7 +33,7 @@ use rewrite::Rewriter;
 pub(crate) use rewrite::relations::OWN_FUNCTIONS;
 pub(crate) use rewrite::rewritten_functions;
 use row_by_row::is_row_by_row;
-pub use scan_filter::ScanFilter;
+pub use scan_filter::{ColumnValues, RelationFilter};
 use sqlparser::ast::{Expr, Query, SetExpr, Visitor};
 use sqlparser::parser::{Parser as LibParser, ParserError};
 use sqlparser::tokenizer::Token as LibToken;

@@ -92,13 +92,13 @@ impl Visitor for RowByRowCheck {
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         match expr {
-            Expr::Function(function) if !is_known(function) => ControlFlow::Break(()),
+            Expr::Function(function) if !is_known_scalar(function) => ControlFlow::Break(()),
             _ => ControlFlow::Continue(()),
         }
     }
 }
 
-fn is_known(function: &Function) -> bool {
+pub(super) fn is_known_scalar(function: &Function) -> bool {
     function.over.is_none()
         && matches!(function.name.0.as_slice(), [ObjectNamePart::Identifier(name)]
             if FUNCTIONS.iter().any(|known| name.value.eq_ignore_ascii_case(known)))

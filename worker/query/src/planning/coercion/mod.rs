@@ -6,6 +6,7 @@
 //! DataFusion checks types while it plans the SQL, so `planner` types each node as soon as it is built. The analyzer types the
 //! plan again when parameters have their values, and once more before it is optimized. Typing a node again must not change it.
 
+mod chains;
 mod conditionals;
 mod context;
 mod legacy;

@@ -26,7 +26,7 @@ use stevedore_compute::functions::MAP;
 use stevedore_walk::walk_mut;
 
 use super::numbers::literals::keep_exponents_approximate;
-use super::{Coercion, Context, Role, legacy, plans, sites, typed, variant};
+use super::{Coercion, Context, Role, chains, legacy, plans, sites, typed, variant};
 
 /// The marker operator. Its right operand states whether the node gives a column its name.
 const TYPED: &str = "typed";
@@ -181,8 +181,12 @@ impl ExprPlanner for Coercion {
         if is_marker(&expr.op) {
             return plan_marked(cx, expr.left, expr.right == lit(true)).map(PlannerResult::Planned);
         }
-        // The operators of arrays become calls.
-        let planned = match NestedFunctionPlanner.plan_binary_op(expr, schema)? {
+        // The operators of arrays become calls. Their planner would derive the type of a whole chain for each `||`.
+        let planned = match chains::is_concatenation(&expr.left) && cx.is_text(&expr.right) {
+            true => PlannerResult::Original(expr),
+            false => NestedFunctionPlanner.plan_binary_op(expr, schema)?,
+        };
+        let planned = match planned {
             PlannerResult::Planned(call) => call,
             PlannerResult::Original(expr) => match operator_of(&expr.op) {
                 Some(operator) => binary_expr(expr.left, operator, expr.right),

@@ -11,7 +11,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Union, ident};
 use datafusion::optimizer::analyzer::type_coercion::coerce_union_schema;
 use stevedore_compute::functions::flatten;
 
-use super::{Context, sites};
+use super::{Context, chains, sites};
 use crate::planning::rewriting::rewrite_expressions;
 
 pub(super) fn typed(cx: &Context<'_>, plan: LogicalPlan) -> DfResult<LogicalPlan> {
@@ -33,7 +33,7 @@ fn typed_node(cx: &Context<'_>, mut plan: LogicalPlan) -> DfResult<LogicalPlan> 
     let cx = &cx.with_schema(&schema);
     let typed_tree = |expr: Expr| match expr {
         Expr::Column(_) => Ok(Transformed::no(expr)),
-        _ => flatten(expr)?.data.transform_up(|expr| {
+        _ => chains::balance(cx, flatten(expr)?.data)?.transform_up(|expr| {
             super::typed(cx, super::conditionals::cast_operands(cx, expr)?).map(Transformed::yes)
         }),
     };

@@ -4,6 +4,7 @@
 //! aggregate and window function last, so that all other rules see the calls as they were written.
 
 mod aggregate_calls;
+mod distinct_calls;
 mod distinct_limits;
 mod group_by_all;
 pub(super) mod grouping_sets;
@@ -135,9 +136,16 @@ pub(crate) fn configure(mut session: SessionStateBuilder) -> SessionStateBuilder
 }
 
 /// Optimizes an analyzed plan. The result must not be analyzed or optimized again.
-pub(crate) fn optimize(state: &SessionState, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub(crate) fn optimize(
+    state: &SessionState,
+    plan: LogicalPlan,
+    memory_bytes: usize,
+) -> DfResult<LogicalPlan> {
     plan.apply_with_subqueries(window_calls::reject_nested)?;
     let plan = state.optimize(&plan.transform_up_with_subqueries(grouping_sets::complete)?.data)?;
+    let plan = plan
+        .transform_up_with_subqueries(|node| distinct_calls::group_first(node, state, memory_bytes))?
+        .data;
     let implemented = plan.transform_up_with_subqueries(|node| match node {
         LogicalPlan::Aggregate(aggregate) => {
             aggregate_calls::implement(opaque_keys::hide(aggregate)?).map(Transformed::yes)

@@ -17,6 +17,6 @@ pub(super) fn single_row_first(node: Plan) -> DfResult<Transformed<Plan>> {
     }
 }
 
-fn has_one_row(plan: &Plan) -> DfResult<bool> {
+pub(super) fn has_one_row(plan: &Plan) -> DfResult<bool> {
     Ok(plan.partition_statistics(None)?.num_rows.get_value() == Some(&1))
 }

@@ -7,6 +7,7 @@ mod cross_joins;
 mod filters;
 mod joins;
 mod limits;
+mod stage_joins;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, NullEquality};
 use datafusion::error::Result as DfResult;
+use datafusion::execution::memory_pool::MemoryLimit;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule};
@@ -87,13 +89,18 @@ pub(crate) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool)
     if !optimizes_scans {
         config.set_extension(Arc::new(FullScans));
     }
+    let memory_bytes = match session.runtime_env().as_ref().map(|runtime| runtime.memory_pool.memory_limit())
+    {
+        Some(MemoryLimit::Finite(bytes)) => bytes,
+        _ => usize::MAX,
+    };
     let logical = Optimizer::new().rules.into_iter().filter_map(logical_rule);
     let logical = logical.map(|rule| Arc::new(Cancellable(rule)) as LogicalRule);
     let physical = PhysicalOptimizer::new()
         .rules
         .into_iter()
         .filter(|rule| optimizes_scans || !SCAN_RULES.contains(&rule.name()))
-        .flat_map(physical_rules);
+        .flat_map(|rule| physical_rules(rule, memory_bytes));
     let physical = physical.map(|rule| Arc::new(Cancellable(rule)) as PhysicalRule);
     session.with_optimizer_rules(logical.collect()).with_physical_optimizer_rules(physical.collect())
 }
@@ -124,12 +131,13 @@ fn logical_rule(rule: LogicalRule) -> Option<LogicalRule> {
 }
 
 /// The rules that take the place of one of DataFusion's.
-fn physical_rules(rule: PhysicalRule) -> Vec<PhysicalRule> {
+fn physical_rules(rule: PhysicalRule, memory_bytes: usize) -> Vec<PhysicalRule> {
     let is_safe = match rule.name() {
         STATIC_FILTERS => return Vec::new(),
         JOIN_SIDES => {
             return vec![
                 rule,
+                Arc::new(stage_joins::StageJoins { memory_bytes }),
                 Arc::new(OperatorRule("SingleRowFirst", cross_joins::single_row_first)),
                 Arc::new(OperatorRule("OpaqueJoinInputs", joins::hide_properties)),
             ];

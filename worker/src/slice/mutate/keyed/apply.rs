@@ -131,7 +131,7 @@ impl Keyed<'_> {
         let (pass, outdated) = self.search(pass, target, scope, Pass::is_affected).await?;
         let scope = ScanScope::Rows(if with_ties { Positions::default() } else { outdated.clone() });
         let (batches, origins) =
-            self.read(target, self.rules.select_keyed(LINEAGE.map(number)), scope).await?;
+            self.read_cached(target, self.rules.select_keyed(LINEAGE.map(number)), scope).await?;
         let replaced =
             Replaced { lineage: vec![None; pass.keys.len()], pass, rows: Positions::default(), origins };
         Ok((self.fold(batches, replaced, Replaced::add).await?, outdated))

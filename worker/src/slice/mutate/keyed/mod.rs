@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::BoxFuture;
+use stevedore_files::range_cache::CachedRanges;
 use stevedore_iceberg::row_lineage;
 use stevedore_proto::v1::{KeyedMode, KeyedWork, QuerySpec};
 use stevedore_types::Result;
@@ -69,6 +70,8 @@ struct Keyed<'a> {
     changes: Arc<Table>,
     target: Arc<Table>,
     share: Share,
+    /// Set only for an incremental refresh. Rebuilds and VERIFY must notice lost or damaged files.
+    key_cache: Option<CachedRanges>,
     pass_memory: MemoryReservation,
     /// For the positions that outlast a pass.
     result_memory: MemoryReservation,
@@ -89,7 +92,7 @@ impl SliceRunner {
         Box::pin(async move {
             let keyed = Keyed::open(self, query).await?;
             match keyed.work.mode() {
-                KeyedMode::Apply => keyed.apply(changes, output).await,
+                KeyedMode::Apply => keyed.apply_with_cache(changes, output).await,
                 KeyedMode::Rebuild => keyed.rebuild(changes, output).await,
                 KeyedMode::DropBeaten => keyed.drop_beaten(changes).await,
                 KeyedMode::Verify | KeyedMode::Unspecified => Err(missing("a known kind of refresh")),
@@ -116,9 +119,22 @@ impl<'a> Keyed<'a> {
             changes: Arc::new(changes),
             target: Arc::new(target),
             share: Share { part: scan.part, parts: scan.parts.max(1) },
+            key_cache: None,
             pass_memory: runner.engine.reservation("keys of changes"),
             result_memory: runner.engine.reservation("positions of winning changes"),
         })
+    }
+
+    async fn apply_with_cache(mut self, changes: RowChanges, output: Output<'_>) -> Result<RowChanges> {
+        // The worker's memory budget, of which queries have half.
+        let max_bytes = (self.runner.engine.memory_limit() as u64).saturating_mul(2);
+        let owner = format!("{} {}", output.target.name, self.target.table.metadata().uuid());
+        self.key_cache = self.runner.folder.cached_ranges(&owner, max_bytes).await;
+        let result = self.apply(changes, output).await;
+        if let (Err(_), Some(cache)) = (&result, &self.key_cache) {
+            cache.clear();
+        }
+        result
     }
 
     async fn rebuild(&self, mut changes: RowChanges, mut output: Output<'_>) -> Result<RowChanges> {

@@ -106,6 +106,7 @@ impl Keyed<'_> {
             placeholders: Vec::new(),
             changes: Arc::clone(&self.changes),
             target: Arc::clone(&self.target),
+            key_cache: self.key_cache.clone(),
             pass_memory: self.runner.engine.reservation("keys of changes with placeholders"),
             result_memory: self.runner.engine.reservation("positions of unchanged values"),
             ..*self

@@ -9,6 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1::{QuerySpec, Relation, TableScan, relation};
 use stevedore_query::scans::origins::Origins;
 use stevedore_query::scans::positions::ScanScope;
+use stevedore_query::scans::table_files::ParquetFiles;
 use stevedore_query::scans::table_scan::{DataFileInfo, IcebergTable};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Result, quote};
@@ -73,11 +74,33 @@ impl Keyed<'_> {
         list: Vec<String>,
         scope: ScanScope,
     ) -> Result<(Batches, Arc<Origins>)> {
+        self.read_files(table.table.parquet_files(), table, list, scope).await
+    }
+
+    /// Like [`Self::read`], for the keys, ranks and lineage that successive refreshes read from the same files.
+    pub(super) async fn read_cached(
+        &self,
+        table: &Table,
+        list: Vec<String>,
+        scope: ScanScope,
+    ) -> Result<(Batches, Arc<Origins>)> {
+        let is_remote = !table.table.metadata().location().starts_with("file:");
+        let cache = self.key_cache.clone().filter(|_| is_remote);
+        self.read_files(table.table.parquet_files().with_cache(cache), table, list, scope).await
+    }
+
+    async fn read_files(
+        &self,
+        files: ParquetFiles,
+        table: &Table,
+        list: Vec<String>,
+        scope: ScanScope,
+    ) -> Result<(Batches, Arc<Origins>)> {
         if scope.is_empty() {
             return Ok((futures::stream::empty().boxed(), Arc::default()));
         }
         let (engine, query) = (&self.runner.engine, self.select(&table.relation, list));
-        let planned = engine.plan_on(&query, Some(table.table.parquet_files())).await?.limited_to(scope);
+        let planned = engine.plan_on(&query, Some(files)).await?.limited_to(scope);
         let origins = planned.origins();
         Ok((engine.execute(planned).await?.boxed(), origins))
     }

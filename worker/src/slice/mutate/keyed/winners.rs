@@ -72,7 +72,8 @@ impl Keyed<'_> {
         };
         let scope = changes.files_where(has_others, bounds);
         let (pass, rivals) = self.search(pass, changes, scope, |_, _| true).await?;
-        let (rivals, _) = self.read(changes, self.rules.select_ranked(), ScanScope::Rows(rivals)).await?;
+        let (rivals, _) =
+            self.read_cached(changes, self.rules.select_ranked(), ScanScope::Rows(rivals)).await?;
         let mut pass = self.fold(rivals, pass, Pass::add_rivals).await?;
         if !self.placeholders.is_empty() {
             // An outdated change can supply, or take away, the value for a winner's placeholder.
@@ -110,7 +111,7 @@ impl Keyed<'_> {
             }
             Ok(())
         };
-        let (keys, _) = self.read(table, self.rules.select_keyed([]), scope).await?;
+        let (keys, _) = self.read_cached(table, self.rules.select_keyed([]), scope).await?;
         let (pass, found) = self.fold(keys, (pass, Positions::default()), add).await?;
         reserve(&self.pass_memory, pass.bytes() + found.bytes())?;
         let found = found.without(&pass.own_rows);

@@ -337,7 +337,7 @@ fn elements(root: &mut Expr, chain: &mut Vec<AccessExpr>) -> Result<Expr> {
 }
 
 /// A string literal that prints in standard SQL.
-pub(super) fn literal(text: &str) -> Value {
+pub(crate) fn literal(text: &str) -> Value {
     // As with names, the library does not reliably escape embedded quotes. A placeholder is printed verbatim.
     if text.contains('\'') {
         Value::Placeholder(format!("'{}'", text.replace('\'', "''")))

@@ -14,6 +14,7 @@ mod subqueries;
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
+pub(super) use expressions::literal as string_literal;
 use expressions::{Qualifiers, literal};
 pub(super) use expressions::{call, is_status_name, position_of, string};
 pub(crate) use functions::rewritten_functions;

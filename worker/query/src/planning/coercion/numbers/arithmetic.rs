@@ -10,7 +10,7 @@ use stevedore_compute::functions::{Arithmetic, DIVIDE};
 
 use super::literals::{as_written, decimal_literal, has_written_operand, reciprocal};
 use super::{Context, Mixed};
-use crate::planning::coercion::sites;
+use crate::planning::coercion::{chains, sites};
 use crate::planning::relational::nodes::contains;
 
 pub(super) fn rewrite(cx: &Context<'_>, mut left: Expr, op: Operator, mut right: Expr) -> DfResult<Expr> {
@@ -32,7 +32,9 @@ pub(super) fn rewrite(cx: &Context<'_>, mut left: Expr, op: Operator, mut right:
         Arithmetic::Divide if is_of_integers(cx, &left) && is_of_integers(cx, &right) => {
             cx.call(DIVIDE, vec![left, right])
         }
-        _ if l.is_floating() || r.is_floating() => Ok(binary_expr(left, op, right)),
+        _ if l.is_floating() || r.is_floating() => {
+            Ok(binary_expr(chains::with_stated_type(left, &l), op, right))
+        }
         Arithmetic::Divide if is_written() => long_quotient(cx, left, right),
         Arithmetic::Divide if l.is_decimal() => {
             cx.call(operation.name(), vec![with_fixed_scale(cx, left)?, right])

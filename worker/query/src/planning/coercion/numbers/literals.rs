@@ -117,7 +117,9 @@ pub(super) fn written_digits(cx: &Context<'_>, expr: &Expr) -> Option<Digits> {
             branches.map(AsRef::as_ref).try_fold(Digits::default(), union)?
         }
         Expr::ScalarFunction(call) if call.name() == DIVIDE => {
-            product(reciprocal(call.args.last()?)?.1, of(call.args.first()?)?)
+            let (dividend, divisors) = call.args.split_first()?;
+            let divide = |all: Digits, divisor: &Expr| Some(product(all, reciprocal(divisor)?.1));
+            product(divisors.iter().try_fold(Digits::default(), divide)?, of(dividend)?)
         }
         Expr::ScalarFunction(call)
             if matches!(call.name(), AS_DOUBLE | "coalesce" | "nullif" | "greatest" | "least" | "abs") =>

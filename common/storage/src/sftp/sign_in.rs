@@ -1,0 +1,88 @@
+//! Authenticates with a key, a password, or both if the server requires that. Sends the password at most once.
+
+use russh::MethodKind;
+use russh::client::{AuthResult, Handle, KeyboardInteractiveAuthResponse as Interactive};
+use russh::keys::{HashAlg, PrivateKeyWithHashAlg};
+use stevedore_types::Error;
+
+use super::account::Account;
+use super::transport::HostKeyCheck;
+
+type Ssh = Handle<HostKeyCheck>;
+
+pub(super) enum SignInError {
+    PasswordRejected,
+    Other(Error),
+}
+
+impl From<Error> for SignInError {
+    fn from(error: Error) -> Self {
+        Self::Other(error)
+    }
+}
+
+pub(super) async fn sign_in(ssh: &mut Ssh, account: &Account) -> Result<(), SignInError> {
+    let Account { endpoint, user, .. } = account;
+    let broken = |error: russh::Error| account.connection_error(error);
+    let key = account.private_key().await?;
+    let first_step = match key.clone() {
+        Some(key) => {
+            let mut hash = None;
+            if key.algorithm().is_rsa() {
+                hash = ssh.best_supported_rsa_hash().await.map_err(broken)?.unwrap_or(Some(HashAlg::Sha256));
+            }
+            ssh.authenticate_publickey(user, PrivateKeyWithHashAlg::new(key, hash)).await
+        }
+        // The response lists the server's methods.
+        None => ssh.authenticate_none(user).await,
+    };
+    let AuthResult::Failure { remaining_methods: methods, partial_success } = first_step.map_err(broken)?
+    else {
+        return Ok(());
+    };
+    // The library reports a closed connection as a failure without methods.
+    if methods.is_empty() {
+        return Err(account
+            .connection_error("the server closed the connection during authentication")
+            .into());
+    }
+    // Some servers reject a password by disconnecting, so only a success counts as acceptance.
+    let is_accepted = match account.password.as_ref().map(|password| password.expose()) {
+        Some(password) if methods.contains(&MethodKind::Password) => {
+            ssh.authenticate_password(user, password).await.map_err(broken)?.success()
+        }
+        Some(password) if methods.contains(&MethodKind::KeyboardInteractive) => {
+            answer_prompt(ssh, user, password).await.map_err(broken)?
+        }
+        _ => {
+            let (finding, hint) = match key {
+                None => ("accepts no password for", "set PRIVATE_KEY"),
+                Some(_) if partial_success => ("requires more than the key of", "set PASSWORD too"),
+                Some(_) => ("rejected the key of", "check USER, and that the server has the public key"),
+            };
+            return Err(Error::storage(format!("{endpoint} {finding} user '{user}'")).hint(hint).into());
+        }
+    };
+    if is_accepted { Ok(()) } else { Err(SignInError::PasswordRejected) }
+}
+
+/// Returns whether the server accepted the password as the answer to its only question.
+async fn answer_prompt(ssh: &mut Ssh, user: &str, password: &str) -> Result<bool, russh::Error> {
+    let mut response = ssh.authenticate_keyboard_interactive_start(user, None).await?;
+    let mut is_sent = false;
+    loop {
+        let answers = match response {
+            Interactive::Success => return Ok(true),
+            Interactive::InfoRequest { prompts, .. } if prompts.is_empty() => Vec::new(),
+            Interactive::InfoRequest { prompts, .. } if prompts.len() == 1 && !is_sent => {
+                vec![password.to_owned()]
+            }
+            _ => return Ok(false),
+        };
+        is_sent |= !answers.is_empty();
+        response = match ssh.authenticate_keyboard_interactive_respond(answers).await {
+            Err(_) if is_sent => return Ok(false),
+            next => next?,
+        };
+    }
+}
