@@ -93,7 +93,7 @@ impl Dispatcher {
                 let _ = sender.send(result);
             })
         }))?;
-        receiver.await.map_err(|_| self.account.connection_error("the lease on the connection was lost"))?
+        receiver.await.map_err(|_| self.account.connection_error("the connection or its lease was lost"))?
     }
 
     fn submit(self: &Arc<Self>, operation: Operation) -> Result<()> {
@@ -202,6 +202,9 @@ impl Dispatcher {
                 break;
             }
         }
-        while running.join_next().await.is_some() {}
+        // The library leaves a request that is sent just as the connection ends to its timeout, so a broken session is not awaited.
+        while !running.is_empty() && !session.is_broken() {
+            let _ = timeout(POLL_INTERVAL, running.join_next()).await;
+        }
     }
 }
