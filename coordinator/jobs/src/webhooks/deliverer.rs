@@ -32,6 +32,7 @@ const USAGE_REVOKED: &str = "an alert was discarded: USAGE on the integration wa
 
 /// Runs until the future is dropped.
 pub async fn deliver(replica: Replica, stores: Arc<Stores>) {
+    super::request::register_outcomes();
     let timer = replica.timer();
     let mut events = replica.events();
     let mut couriers = Couriers {

@@ -116,6 +116,13 @@ impl Destination {
     }
 }
 
+/// Without a first sample of 0, Prometheus would miss the first increase.
+pub(super) fn register_outcomes() {
+    for outcome in ["delivered", "failed", "discarded"] {
+        metrics::counter!("stevedore_notifications_total", "outcome" => outcome).increment(0);
+    }
+}
+
 pub(super) fn count_outcome(outcome: &'static str) {
     metrics::counter!("stevedore_notifications_total", "outcome" => outcome).increment(1);
 }
