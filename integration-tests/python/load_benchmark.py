@@ -14,7 +14,8 @@ every file loaded). The time of `stevedore load` includes the start and the end 
     python integration-tests/python/load_benchmark.py --peers chdb duckdb polars --peers-python peers/bin/python
 
 loads the same files by other engines too (load_peers.py says how), each run in a process of its own, in turn with ours.
-All engines must load the same number of rows and, for the loads of benchmarks/load_statements.py, the same values.
+All engines must load the same number of rows and, for the loads of benchmarks/load_statements.py and
+benchmarks/pipeline_steps.py, the same values. The SET `pipelines` stands for all of the latter.
 """
 
 import argparse
@@ -40,11 +41,13 @@ import pyarrow.compute
 import pyarrow.orc
 import pyarrow.parquet
 
-from benchmarks import load_shapes
-from benchmarks.load_statements import DIMENSIONS, STATEMENTS, Statement, checksums
+from benchmarks import load_shapes, load_statements
+from benchmarks.load_statements import DIMENSIONS, Statement, checksums
+from benchmarks.pipeline_steps import PIPELINE_STEPS
 from load_peers import COLUMNS
 from stevedore_server import Server, binary, run
 
+STATEMENTS = load_statements.STATEMENTS | PIPELINE_STEPS
 ROWS = 200_000
 BIG = 15_000_000
 CACHE = Path(os.environ.get("STEVEDORE_BENCHMARK_DIR", Path.home() / ".cache" / "stevedore-benchmark")).resolve()
@@ -149,8 +152,8 @@ def gzipped(write):
     return write_gzip
 
 
-def shaped(name):
-    return lambda path, table: load_shapes.write(path, load_shapes.SHAPES[name], table["id"][0].as_py(), len(table))
+def shaped(name, write=load_shapes.write):
+    return lambda path, table: write(path, load_shapes.SHAPES[name], table["id"][0].as_py(), len(table))
 
 
 def write_repeated(path, write, times, compress=lambda data: data):
@@ -194,6 +197,16 @@ SETS = {
     "bad-50": (8, ROWS, with_bad_rows(50), "(TYPE = CSV)"),
     "headed": (8, ROWS, write_headed, "(TYPE = CSV SKIP_HEADER = 1)"),
     "small-headed": (2_000, 200, write_headed, "(TYPE = CSV SKIP_HEADER = 1)"),
+    "debezium": (4, 150_000, shaped("debezium"), "(TYPE = NDJSON)"),
+    "audit": (400, 1_000, shaped("audit", load_shapes.write_audit_log), "(TYPE = JSON RECORD_PATH = 'Records')"),
+    "json-field": (4, 100_000, shaped("json-field"), "(TYPE = CSV)"),
+    "documents": (4, 100_000, shaped("documents"), "(TYPE = PARQUET)"),
+    "events-parquet": (4, 100_000, shaped("events"), "(TYPE = PARQUET)"),
+    "european": (
+        8, ROWS, shaped("european", load_shapes.write_european),
+        "(TYPE = CSV ENCODING = 'latin1' FIELD_DELIMITER = ';' DECIMAL_SEPARATOR = ',' DATE_FORMAT = 'DD.MM.YYYY')",
+    ),
+    "changes": (8, ROWS, shaped("changes"), "(TYPE = PARQUET)"),
     "year": (8, ROWS, write_year, "(TYPE = CSV)"),
     "big": (1, BIG, write_big_csv, "(TYPE = CSV)"),
     "many": (20_000, 1, write_csv, "(TYPE = CSV)"),
@@ -219,7 +232,7 @@ VARIANTS = {
     "insert": ("parquet", None, "true"),
     "insert-where": ("parquet", None, "speed > 60"),
 }
-ONLY_FOR_STATEMENTS = {statement.of_set for statement in STATEMENTS.values()} - {"csv"}
+ONLY_FOR_STATEMENTS = {statement.of_set for statement in STATEMENTS.values()} - {"csv", "parquet"}
 LOADS = [*(name for name in SETS if name not in ONLY_FOR_STATEMENTS), *VARIANTS, *STATEMENTS]
 DEFAULT = [name for name in LOADS if not name.startswith(("big", "many", "huge", "year"))]
 
@@ -277,12 +290,20 @@ def result_of(seconds: float, files: list[Path], statement: Statement | None, pe
 
 
 def load(folder: Path, name: str, partition: str | None, where: str | None, statement: Statement | None = None) -> Result:
-    """Runs COPY on a fresh server."""
+    """Runs COPY, or the statement's CREATE TABLE, on a fresh server."""
     plan = statement or Statement(name, columns_of(name))
     with tempfile.TemporaryDirectory(prefix="stevedore-benchmark-") as temporary:
         with Server(Path(temporary) / "data", allow_fs=[folder]) as server, server.connect() as connection:
-            run(connection, create_table("t", plan.columns, partition, plan.checks))
             run(connection, f"CREATE STAGE s URL = 'fs://{folder}/' FILE_FORMAT = {SETS[name][3]}")
+            for setup in plan.setup:
+                run(connection, setup)
+            if plan.create:
+                started = time.monotonic()
+                run(connection, f"CREATE TABLE t {plan.create}")
+                elapsed = time.monotonic() - started
+                files = list(server.data_dir.rglob("t-*/data/*.parquet"))
+                return result_of(elapsed, files, statement, peak_memory(server.process.pid))
+            run(connection, create_table("t", plan.columns | plan.own_columns, partition, plan.checks))
             started = time.monotonic()
             report = run(connection, f"COPY INTO t FROM {plan.copy}")
             elapsed = time.monotonic() - started
@@ -385,13 +406,13 @@ def figures(folder: Path, ours: list[Result], theirs: dict[str, list[Result]], p
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("sets", nargs="*", metavar="SET", help=f"any of {', '.join(LOADS)}")
+    parser.add_argument("sets", nargs="*", metavar="SET", help=f"pipelines, or any of {', '.join(LOADS)}")
     parser.add_argument("--runs", type=int, default=3, help="loads of each set by each engine; 3 by default")
     parser.add_argument("--quick", action="store_true", help=QUICK_HELP)
     parser.add_argument("--peers", nargs="+", choices=list(PEER_NAMES), default=[])
     parser.add_argument("--peers-python", default=sys.executable, help="the Python that has the peers; this one by default")
     arguments = parser.parse_args()
-    chosen = arguments.sets or DEFAULT
+    chosen = [load for name in arguments.sets or DEFAULT for load in (PIPELINE_STEPS if name == "pipelines" else [name])]
     if unknown := set(chosen) - set(LOADS):
         parser.error(f"unknown sets: {', '.join(sorted(unknown))}")
     engines = ["Stevedore", *(PEER_NAMES[peer] for peer in arguments.peers)]

@@ -41,10 +41,11 @@ def duckdb(folder, extension, target, columns, partition, where, query=None, ski
     reader, options = {
         "csv": ("read_csv", f", header = false, {options}"),
         "ndjson": ("read_json", f", format = 'newline_delimited', {options}"),
+        "json": ("read_json", ""),
         "parquet": ("read_parquet", ""),
     }[extension]
     source = f"{reader}('{folder}/*'{options if columns else ''})"
-    query = query.format(files=source) if query else f"FROM {source} WHERE {where}"
+    query = query.format(files=source, glob=f"'{folder}/*'") if query else f"FROM {source} WHERE {where}"
     connection = duckdb.connect()
     started = time.monotonic()
     files = f"PARTITION_BY ({partition})" if partition else "PER_THREAD_OUTPUT"

@@ -1,5 +1,6 @@
 """Tables of other shapes than the standard one, for the benchmarks: each column with its type and its values."""
 
+import gzip
 from pathlib import Path
 
 import duckdb
@@ -78,14 +79,77 @@ SHAPES: dict[str, Shape] = {
     },
 }
 
+NOTE = f"concat_ws(' ', {word(1)}, {word(2)}, {word(3)}, {below(1_000, 4)})"
+PRICE = f"({below(9_000_000, 5)} / 100)::DECIMAL(12, 2)"
+DUE = f"DATE '2020-01-01' + {below(2_000, 6)}::INTEGER"
+BOOKING = f"{{'id': n // 3, 'customer': {below(50_000, 7)}, 'price': {PRICE}, 'due': {DUE}, 'note': {NOTE}}}"
+BOOKING_TYPE = "STRUCT(id BIGINT, customer BIGINT, price DOUBLE, due DATE, note VARCHAR)"
+
+
+def event_as_json(*names: str) -> str:
+    fields = ", ".join(f"'{name}': {SHAPES['events'][name][1]}" for name in names)
+    return f"to_json({{{fields}}})::VARCHAR"
+
+
+SHAPES |= {
+    "debezium": {
+        "before": (BOOKING_TYPE, f"if(n % 3 = 2, {BOOKING}, NULL)"),
+        "after": (BOOKING_TYPE, f"if(n % 9 = 8, NULL, {BOOKING})"),
+        "source": (
+            "STRUCT(lsn BIGINT)",
+            """{'connector': 'postgresql', 'db': 'port', 'schema': 'public', 'table': 'bookings', 'txId': n // 5,
+                'lsn': 1000 + 8 * n, 'ts_ms': 1714550400000 + n}""",
+        ),
+        "op": ("VARCHAR", "CASE WHEN n % 9 = 8 THEN 'd' WHEN n % 3 = 0 THEN 'c' ELSE 'u' END"),
+        "ts_ms": ("BIGINT", "1714550400000 + n"),
+    },
+    "audit": {
+        "id": ("BIGINT", "n"),
+        "action": ("VARCHAR", word(8)),
+        "sent": SHAPES["events"]["sent"],
+        "request": ("VARIANT", BOOKING),
+    },
+    "json-field": {"id": ("BIGINT", "n"), "body": ("VARCHAR", event_as_json("ship", "document"))},
+    "documents": {"body": ("VARCHAR", event_as_json(*SHAPES["events"]))},
+    "european": {
+        "customer": ("BIGINT", below(50_000, 7)),
+        "price": ("DECIMAL(12, 2)", f"replace({PRICE}::VARCHAR, '.', ',')"),
+        "due": ("DATE", f"strftime({DUE}, '%d.%m.%Y')"),
+        "note": ("VARCHAR", f"replace({NOTE}, 'a', 'ä')"),
+    },
+    "changes": {
+        "id": ("VARCHAR", f"md5({below(3_000_000, 8)}::VARCHAR)::UUID::VARCHAR"),
+        "version": ("BIGINT", "n"),
+        "customer": ("BIGINT", below(50_000, 7)),
+        "price": ("DECIMAL(12, 2)", PRICE),
+        "note": ("VARCHAR", NOTE),
+    },
+}
+
 
 def types_of(shape: Shape) -> dict[str, str]:
     return {name: kind for name, (kind, _) in shape.items()}
 
 
-def write(path: Path, shape: Shape, first: int, count: int) -> None:
-    """A file of CSV or NDJSON, as its name says."""
+def write(path: Path, shape: Shape, first: int, count: int, delimiter: str = ",") -> None:
+    """A file of CSV, NDJSON or Parquet, as its name says."""
     values = ", ".join(f"{value} AS {name}" for name, (_, value) in shape.items())
-    options = "FORMAT json" if path.suffix == ".ndjson" else "HEADER false"
+    formats = {".ndjson": "FORMAT json", ".parquet": "COMPRESSION zstd"}
+    options = formats.get(path.suffix, f"HEADER false, DELIMITER '{delimiter}'")
     with duckdb.connect() as engine:
         engine.execute(f"COPY (SELECT {values} FROM range({first}, {first + count}) AS t(n)) TO '{path}' ({options})")
+
+
+def write_european(path: Path, shape: Shape, first: int, count: int) -> None:
+    """CSV in Latin-1, with semicolons."""
+    write(path, shape, first, count, delimiter=";")
+    path.write_text(path.read_text("utf-8"), "latin-1")
+
+
+def write_audit_log(path: Path, shape: Shape, first: int, count: int) -> None:
+    """One JSON object with an array of all rows, in gzip, as CloudTrail writes it."""
+    lines = path.with_suffix(".ndjson")
+    write(lines, shape, first, count)
+    document = b'{"Records":[%b]}' % b",".join(lines.read_bytes().splitlines())
+    path.with_suffix(".json.gz").write_bytes(gzip.compress(document, 6))
+    lines.unlink()

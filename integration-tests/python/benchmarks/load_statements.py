@@ -24,13 +24,19 @@ class Statement:
     columns: dict[str, str] = field(default_factory=COLUMNS.copy)
     # What follows COPY INTO t FROM.
     copy: str = "@s"
-    # By peer. `{files}` stands for its table function.
+    # By peer. `{files}` stands for its table function, and in DuckDB `{glob}` for the paths.
     queries: dict[str, str] = field(default_factory=lambda: both("SELECT * FROM {files}"))
     # The columns that peers read with another type than the set's.
     read_as: dict[str, str] = field(default_factory=dict)
     checks: tuple[str, ...] = ()
     # No engine is given a schema, and Stevedore runs as `stevedore load`.
     detects: bool = False
+    # Statements that run first, and are not timed.
+    setup: tuple[str, ...] = ()
+    # What follows CREATE TABLE t, if that statement is timed instead of a COPY.
+    create: str | None = None
+    # Further columns of the table, which are not compared.
+    own_columns: dict[str, str] = field(default_factory=dict)
 
 
 def with_rejects(of_set: str) -> Statement:
@@ -133,7 +139,11 @@ def checksums(files: list[Path], columns: dict[str, str]) -> dict[str, int]:
     """The number of rows in Parquet files, and a sum of hashes for each column."""
     # ClickHouse's default parser can be off by the last bit of a DOUBLE.
     compared_as = {"DOUBLE": "DECIMAL(18, 6)", f"VECTOR({DIMENSIONS})": "FLOAT[]"}
-    values = (f'"{name}"::{compared_as.get(kind, kind)}' for name, kind in columns.items())
+    # Stevedore sorts the keys of a VARIANT, so only its length is compared.
+    values = (
+        f'length("{name}")' if kind == "VARIANT" else f'"{name}"::{compared_as.get(kind, kind)}'
+        for name, kind in columns.items()
+    )
     query = f"SELECT count(*){''.join(f', sum(hash({value}))' for value in values)} FROM read_parquet(?)"
     with duckdb.connect() as engine:
         engine.execute("SET TimeZone = 'UTC'")
