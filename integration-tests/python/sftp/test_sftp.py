@@ -208,7 +208,11 @@ def test_purge_of_many_files(sql, openssh, denied):
     feed = Feed(sql, openssh)
     feed.copy("PURGE = TRUE")
     assert feed.has_range(len(names))
-    wait_for(lambda: set(os.listdir(openssh.files)) == (set(names) if denied == "remove" else set()))
+    wait_for(lambda: set(os.listdir(openssh.files)) == (set() if denied == "symlink" else set(names)))
+    warnings = sql(f"SELECT code FROM system.load_warnings WHERE \"table\" = '{feed.table}'")
+    assert {row["code"] for row in warnings} == (set() if denied == "symlink" else {"purge_refused"})
+    feed.copy("PURGE = TRUE")
+    assert feed.has_range(len(names))
 
 
 def test_purge_keeps_a_delivery_that_arrives_at_the_last_moment(sql, asyncssh):

@@ -16,10 +16,16 @@ pub(super) async fn delete(session: &Session, file: &FileEntry) -> Result<bool> 
     match session.rename(&file.path, &hidden_path(file)).await {
         Ok(()) => delete_or_move_back(session, file).await,
         Err(error) if error.is_retryable() => Err(error),
-        // An earlier attempt has renamed it, or the account may only delete.
-        Err(_) => {
+        // An earlier attempt has renamed it, or the account may not rename files.
+        Err(error) => {
             resume(session, file).await?;
-            check_and_delete(session, &file.path, &file.version).await
+            match if_exists(session.version(&file.path).await)? {
+                Some(current) if current.same_content(&file.version) => Err(error.hint(
+                    "allow the user to rename files, so that PURGE cannot delete a new file of the same name",
+                )),
+                Some(_) => Ok(false),
+                None => Ok(true),
+            }
         }
     }
 }
