@@ -18,6 +18,9 @@ use crate::core::Engine;
 use crate::session::handle::StatementHandle;
 use crate::session::settings;
 
+const OVERWRITES_BY_NAME: &str = "OVERWRITE replaces only files with the same names, and names can differ between \
+    runs: unless the task uses REMOVE first, readers may see old or duplicate rows";
+
 /// The same before and after the statement has run.
 pub(crate) async fn notes(
     engine: &Engine,
@@ -103,6 +106,12 @@ fn of_statements(
         let mut found = stream_notes::notes_for_task(view, session, &statement)?;
         for error in missing_objects(view, session, &statement) {
             found.push(format!("the task will fail while {}", error.message()));
+        }
+        if let Statement::Unload(unload) = &statement
+            && unload.overwrite
+            && !unload.single
+        {
+            found.push(OVERWRITES_BY_NAME.to_owned());
         }
         for note in found {
             if !notes.contains(&note) {

@@ -3,7 +3,9 @@
 //! This module binds the statement and reads its result from the job's record. Workers write the files under hidden names, and
 //! the leader gives them their final names in the job's committing phase (`jobs::scheduler::unload`).
 
-use futures::StreamExt;
+use std::collections::BTreeSet;
+
+use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::TableMetadata;
 use stevedore_jobs::planner::plan::{JobPlan, RelationPlan, RelationTarget, UnloadPlan};
 use stevedore_jobs::planner::table_size::TableSize;
@@ -12,8 +14,10 @@ use stevedore_parser::ast::{LocationRef, Unload};
 use stevedore_state::jobs::{JobKind, JobSpec};
 use stevedore_storage::ListOptions;
 use stevedore_tables::stores::{LocationPlan, ResolvedSource};
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_types::ids::JobId;
+use stevedore_types::unloaded_file::UnloadedFile;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::columns::statements::{UNLOADED, UNLOADED_FILES};
@@ -26,6 +30,10 @@ use crate::query::streams::consumed;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 
+/// The start of every file name that an unload generates.
+const FILE_PREFIX: &str = "data_";
+const CONCURRENT_LISTINGS: usize = 16;
+
 impl Engine {
     pub(crate) async fn copy_into_location(
         &self,
@@ -37,8 +45,16 @@ impl Engine {
             self.create_job(JobId(handle.id), spec).await?;
         }
         let job = self.job_result(JobId(handle.id)).await?;
-        let view = self.replica.local();
-        let files = unloaded_files(&*view, &job)?;
+        let files = unloaded_files(&*self.replica.local(), &job)?;
+        // The unload has succeeded, even if its location cannot be listed.
+        if unload.overwrite
+            && !unload.use_raw_path
+            && let Ok(Some(note)) = self.earlier_files_note(handle, unload, &files).await
+        {
+            // A task has no client that would receive the note.
+            tracing::warn!(job = %job.id, "{}", note.text);
+            self.workers.put_notes(handle.id, &handle.user, vec![note]);
+        }
         if unload.detailed_output {
             let mut rows: Vec<(String, Vec<Value>)> = files
                 .into_iter()
@@ -51,6 +67,44 @@ impl Engine {
         let input = job.accepted_bytes;
         let row = vec![job.rows.into(), input.into(), job.output_bytes.into()];
         Ok(Execution::rows(UNLOADED, &[row])?.with_affected(job.rows as i64))
+    }
+
+    /// Warns about files of earlier unloads that OVERWRITE left beside the `written` ones. Other partitions are meant to stay.
+    async fn earlier_files_note(
+        &self,
+        handle: &StatementHandle,
+        unload: &Unload,
+        written: &[UnloadedFile],
+    ) -> Result<Option<Note>> {
+        let place = {
+            let view = self.replica.local();
+            let (mut target, _) = self.stores.plan(&*view, &handle.user, &unload.location, None, None)?;
+            as_folder(&mut target.path, &mut target.place, &unload.location);
+            self.stores.resolve(&*view, &target)?
+        };
+        let written: BTreeSet<String> =
+            written.iter().map(|file| format!("{}{}", place.prefix, file.name)).collect();
+        let mut directories: BTreeSet<String> =
+            written.iter().map(|path| directory_of(path).to_owned()).collect();
+        if !unload.partitioned {
+            directories.insert(place.prefix.clone());
+        }
+        let listings: Vec<_> = directories
+            .iter()
+            .map(|directory| place.store.list(&format!("{directory}{FILE_PREFIX}"), ListOptions::default()))
+            .collect();
+        let mut listed = futures::stream::iter(listings).flatten_unordered(CONCURRENT_LISTINGS).boxed();
+        while let Some(file) = listed.try_next().await? {
+            if directories.contains(directory_of(&file.path)) && !written.contains(&file.path) {
+                let text = format!(
+                    "OVERWRITE did not replace all earlier files, such as '{}', so readers may see old or duplicate \
+                     rows: REMOVE the files before you unload",
+                    place.name_of(&file.path)
+                );
+                return Ok(Some(Note::new(Code::POSSIBLE_DUPLICATE, text)));
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) async fn bind_unload(&self, handle: &StatementHandle, unload: &Unload) -> Result<JobSpec> {
@@ -127,6 +181,11 @@ impl Engine {
     }
 }
 
+/// Includes the trailing slash.
+fn directory_of(path: &str) -> &str {
+    path.trim_end_matches(|character| character != '/')
+}
+
 /// A location is a directory even without a trailing slash.
 fn as_folder(path: &mut String, place: &mut LocationPlan, location: &LocationRef) {
     let slashed = |text: &mut String| {
@@ -196,7 +255,7 @@ async fn check_free(unload: &Unload, place: &ResolvedSource) -> Result<()> {
         let mut found = None;
         while let Some(file) = files.next().await {
             let path = file?.path;
-            if path.rsplit('/').next().is_some_and(|name| name.starts_with("data_")) {
+            if path.rsplit('/').next().is_some_and(|name| name.starts_with(FILE_PREFIX)) {
                 found = Some(path);
                 break;
             }
