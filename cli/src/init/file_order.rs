@@ -23,7 +23,7 @@ pub(crate) enum FileOrder {
 /// How a keyed table follows a [`FileOrder`].
 #[derive(Debug)]
 pub(super) enum Sequence {
-    /// A snapshot is one file. Never stands in for a date: a later file may share its date, or have none.
+    /// A snapshot is one file. Never used instead of a date: a later file may share its date, or have none.
     Path,
     /// The column of `name=date` directories.
     Partition(String),

@@ -220,7 +220,8 @@ def test_a_stream_keeps_its_offset(db):
     assert db.sql("SELECT v FROM c") == [["a"]]
     assert "its pending changes" in db.notes("CREATE OR REPLACE STREAM c ON TABLE t")
     assert not db.notes("CREATE OR REPLACE STREAM c ON TABLE t")
-    assert "its rows with their load history and the offsets" in db.notes("CREATE OR REPLACE TABLE t (v INT)")
+    notes = db.notes("CREATE OR REPLACE TABLE t (v INT)")
+    assert "its rows with their load history and the unconsumed changes and offsets" in notes
 
 
 def test_a_pipe_stays_paused_and_loads_each_file_once(db, pipe):

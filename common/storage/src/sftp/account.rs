@@ -33,7 +33,7 @@ impl Account {
         let value = |option: &str| spec.value(option);
         sftp::check_options(&value)?;
         let endpoint = sftp::endpoint_of(&spec.root);
-        // Whoever may use a connection must not be able to send its password to another server.
+        // A user of a connection must not be able to send its password to another server.
         let declared = value("endpoint_url").unwrap_or_default();
         if declared != endpoint {
             return Err(Error::invalid(format!(

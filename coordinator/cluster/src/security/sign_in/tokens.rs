@@ -163,9 +163,12 @@ mod tests {
 
     #[test]
     fn token_is_accepted_with_the_same_key_until_expiry() {
-        let (tokens, session) = (tokens(), session(10));
+        // A short name could occur in the random text by chance.
+        let user = "administrator";
+        let session = SessionToken { ends_on_ms: 10, ..SessionToken::new(user, 3, Credential::Password, 0) };
+        let tokens = tokens();
         let token = tokens.seal(&session).unwrap();
-        assert!(!token.contains("ada"));
+        assert!(!token.contains(user));
         assert_eq!(tokens.open(&token, None, 9).unwrap(), session);
         assert!(tokens.open(&token, None, 10).unwrap_err().to_string().contains("is no longer valid"));
     }
