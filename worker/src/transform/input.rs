@@ -15,6 +15,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use stevedore_compute::error::{from_datafusion, to_datafusion};
 use stevedore_compute::expand::deferred;
+use stevedore_compute::functions::text::like::with_substring_searches;
 use stevedore_query::session::simplified;
 use stevedore_types::{Error, Result};
 
@@ -53,6 +54,7 @@ impl InputColumns {
         let expr = simplified(state, expr, &schema, now)?;
         let expr = deferred::compiled(expr, &schema, state.execution_props()).map_err(error)?;
         let expr = state.create_physical_expr(expr, &schema).map_err(error)?;
+        let expr = with_substring_searches(expr, schema.as_arrow()).map_err(error)?;
         let field = expr.return_field(schema.as_arrow()).map_err(error)?;
         Ok((self.bind(expr)?, field.as_ref().clone()))
     }

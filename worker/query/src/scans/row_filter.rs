@@ -22,6 +22,7 @@ use datafusion::physical_expr::{PhysicalExpr, conjunction, split_conjunction};
 use datafusion::physical_optimizer::pruning::PruningPredicate;
 use stevedore_compute::canonical::canonical_argument;
 use stevedore_compute::error::from_datafusion;
+use stevedore_compute::functions::text::like::SubstringSearch;
 use stevedore_decode::parquet::{PartBounds, RowFilter};
 use stevedore_types::{Error, Result};
 
@@ -152,6 +153,7 @@ fn cannot_fail(expr: &Arc<dyn PhysicalExpr>, input: &SchemaRef) -> bool {
         || any.is::<IsNotNullExpr>()
         || any.is::<InListExpr>()
         || any.is::<LikeExpr>()
+        || any.is::<SubstringSearch>()
         || canonical_argument(expr).is_some()
         || any.downcast_ref::<BinaryExpr>().is_some_and(|expr| {
             use Operator::{And, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq, Or};

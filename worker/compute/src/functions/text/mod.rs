@@ -1,6 +1,7 @@
 //! String functions. Positions and lengths count characters, and positions start at 1.
 
 mod length;
+pub mod like;
 mod search;
 
 use std::fmt::Write as _;
