@@ -10,6 +10,7 @@ use stevedore_types::file_format::DecimalSeparator;
 use super::notation::Notation;
 use super::values::{Native, ValueText};
 use super::{INVALID_NUMBER, Reason, trim};
+use crate::Padded;
 
 /// The reason for a number that is invalid with DECIMAL_SEPARATOR = ','.
 pub(super) const NOT_GROUPED: Reason = "not a valid number with DECIMAL_SEPARATOR ',': a point must be followed by a group of three digits, \
@@ -225,6 +226,29 @@ impl<P: ValueText> ValueText for FormattedNumber<P> {
         } else {
             INVALID_NUMBER
         })?
+    }
+
+    #[inline(always)]
+    fn parse_padded(&self, text: Padded<'_>) -> Result<Native<P>, Reason> {
+        self.parse_exact(text).map_or_else(|| self.parse(text.bytes()), Ok)
+    }
+
+    /// Reads short numbers that have no other formatting than their decimal separator.
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<Native<P>> {
+        if self.1.rejects_ambiguous && may_have_thousands(text.bytes()) {
+            return None;
+        }
+        if self.1.separator == DecimalSeparator::Point {
+            return self.0.parse_exact(text);
+        }
+        // Commas become points, and points become commas, which no plain number has.
+        let (bytes, length) = text.within::<16>()?;
+        let mut swapped = [0; 32];
+        for (new, old) in swapped.iter_mut().zip(bytes) {
+            *new = old ^ if matches!(old, b',' | b'.') { b',' ^ b'.' } else { 0 };
+        }
+        self.0.parse_exact(Padded::new(&swapped, 0..length))
     }
 
     fn keeps(&self, text: &[u8], value: Native<P>) -> bool {

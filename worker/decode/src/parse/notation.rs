@@ -15,7 +15,8 @@ use super::decimal::Digits;
 use super::epoch_unit::Epochs;
 use super::pattern::{self, Fields};
 use super::values::{DateText, TimestampText, ValueText};
-use super::{Reason, trim};
+use super::{Reason, short, trim};
+use crate::Padded;
 
 pub(super) const NOT_IN_DATE_FORMAT: Reason = "not a valid date in the DATE_FORMAT";
 pub(super) const NOT_IN_TIMESTAMP_FORMAT: Reason = "not a valid timestamp in the TIMESTAMP_FORMAT";
@@ -123,6 +124,23 @@ impl Notation {
         ordered_day(text, self.date_order).map(|(days, rest)| DateParts::with_time(days, rest))
     }
 
+    /// The order in which a DATE of three numbers with this separator is read, if the options simply state one.
+    #[inline(always)]
+    fn order_with_separator(&self, separator: u8) -> Option<DateOrder> {
+        use Element::{Day, Literal, Month, Year};
+        if !matches!(separator, b'/' | b'.' | b'-') {
+            return None;
+        }
+        let Some(pattern) = &self.date_format else {
+            return self.timestamp_format.is_none().then_some(self.date_order);
+        };
+        match *pattern.elements() {
+            [Day, Literal(a), Month, Literal(b), Year] if [a, b] == [separator; 2] => Some(DateOrder::Dmy),
+            [Month, Literal(a), Day, Literal(b), Year] if [a, b] == [separator; 2] => Some(DateOrder::Mdy),
+            _ => None,
+        }
+    }
+
     /// Reads a date or timestamp. Numbers count only if a pattern describes them.
     pub(super) fn date_parts(&self, text: &[u8]) -> Option<DateParts> {
         self.declared_date(text, false).unwrap_or_else(|| DateParts::parse(trim(text)))
@@ -192,6 +210,25 @@ impl ValueText for FormattedDate {
             None => DateText.parse(text).ok(),
         };
         days.ok_or(if self.0.date_format.is_some() { NOT_IN_DATE_FORMAT } else { INVALID_DATE })
+    }
+
+    #[inline(always)]
+    fn parse_padded(&self, text: Padded<'_>) -> Result<i32, Reason> {
+        self.parse_exact(text).map_or_else(|| self.parse(text.bytes()), Ok)
+    }
+
+    /// Reads dates like `31.12.2024` and `12/31/2024`.
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<i32> {
+        let text: &[u8; 10] = text.bytes().try_into().ok()?;
+        let separator = text[2];
+        let [first, second, century] = short::three_pairs(text.first_chunk()?, separator)?;
+        let year = 100 * century + digits(&text[8..], 2, 2)?.0;
+        match self.0.order_with_separator(separator)? {
+            DateOrder::Dmy => days_from_date(year, second, first),
+            DateOrder::Mdy => days_from_date(year, first, second),
+            DateOrder::Ymd => None,
+        }
     }
 
     fn keeps(&self, text: &[u8], _: i32) -> bool {

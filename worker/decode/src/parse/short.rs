@@ -119,10 +119,15 @@ pub(crate) fn boolean(field: Padded<'_>) -> Option<bool> {
 mod tests {
     use arrow::datatypes::{Float32Type, Float64Type, Int16Type, Int64Type, UInt64Type};
     use proptest::prelude::*;
+    use proptest::sample::select;
+    use stevedore_types::datetime_pattern::DateTimePattern;
+    use stevedore_types::file_format::{DateOrder, DecimalSeparator};
 
     use super::*;
+    use crate::parse::amount::FormattedNumber;
     use crate::parse::datetime::Zone;
     use crate::parse::epoch_unit::Epochs;
+    use crate::parse::notation::{Currency, FormattedDate, Notation};
     use crate::parse::parse_boolean;
     use crate::parse::values::{DecimalText, FloatText, IntegerText, TimestampText, ValueText};
 
@@ -155,6 +160,45 @@ mod tests {
         }
 
         #[test]
+        fn formatted_numbers_are_those_of_the_parsers(
+            text in "-?[0-9]{0,17}|-?[0-9]{0,9}[.,][0-9]{0,8}|[-+019.,e $]{0,9}",
+            behind in "[-0-9.,e]{0,24}",
+            (separator, thousands) in select(vec![
+                (DecimalSeparator::Comma, None),
+                (DecimalSeparator::Comma, Some(' ')),
+                (DecimalSeparator::Point, None),
+                (DecimalSeparator::Point, Some(',')),
+            ]),
+            currency in "[$]?",
+            rejects_ambiguous in any::<bool>(),
+        ) {
+            let currency = Currency::new(&currency).unwrap_or_default();
+            let notation = Notation { separator, thousands, currency, rejects_ambiguous, ..Notation::default() };
+            let buffer = format!("{text}{behind}");
+            let field = Padded::new(buffer.as_bytes(), 0..text.len());
+            prop_assert!(is_as_parsed(&FormattedNumber(IntegerText::<Int64Type>::new(false), notation), field));
+            prop_assert!(is_as_parsed(&FormattedNumber(FloatText::<Float64Type>::new(b"NaN"), notation), field));
+            prop_assert!(is_as_parsed(&FormattedNumber(DecimalText::new(10, 3), notation), field));
+        }
+
+        #[test]
+        fn formatted_dates_are_those_of_the_parser(
+            text in "[0-3][0-9][./][01][0-9][./][0-9]{4}|[01][0-9]-[0-3][0-9]-[0-9x ]{4}|[01 ./]{10}",
+            date_order in select(vec![DateOrder::Ymd, DateOrder::Dmy, DateOrder::Mdy]),
+            date_format in select(vec!["", "DD.MM.YYYY", "MM/DD/YYYY", "MM-DD-YYYY", "DD.MM/YYYY", "DD.MM.YY"]),
+            timestamp_format in select(vec!["", "MM.DD.YYYY"]),
+        ) {
+            let pattern = |text: &str| DateTimePattern::parse("", text).ok().filter(|_| !text.is_empty());
+            let notation = Notation {
+                date_order,
+                date_format: pattern(date_format),
+                timestamp_format: pattern(timestamp_format),
+                ..Notation::default()
+            };
+            prop_assert!(is_as_parsed(&FormattedDate(notation), Padded::from(text.as_bytes())));
+        }
+
+        #[test]
         fn exact_timestamps_lose_nothing(
             text in r"2026-03-29[ T]0[1-3]:30:0[0-9]([.,][0-9]{1,9})?(Z|\+01:00)?",
             zone in prop::sample::select(vec!["UTC", "+08:00", "Europe/Berlin"]),
@@ -170,5 +214,17 @@ mod tests {
         assert_eq!(integer(Padded::new(line, 0..11)), Some(-1_234_567_890));
         assert_eq!(fraction(Padded::new(line, 12..17)).map(|n| (n.mantissa, n.places)), Some((1250, 2)));
         assert_eq!(boolean(Padded::new(line, 18..23)), Some(false));
+
+        let german = Notation {
+            separator: DecimalSeparator::Comma,
+            date_order: DateOrder::Dmy,
+            ..Notation::default()
+        };
+        let line = b"12,50;01.02.1970;";
+        assert_eq!(
+            FormattedNumber(DecimalText::new(9, 2), german).parse_exact(Padded::new(line, 0..5)),
+            Some(1250)
+        );
+        assert_eq!(FormattedDate(german).parse_exact(Padded::new(line, 6..16)), Some(31));
     }
 }
