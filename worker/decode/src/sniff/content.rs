@@ -76,6 +76,7 @@ fn unpacked<'a>(head: Head<'a>, asked: Option<&FileFormat>) -> Result<(Cow<'a, [
 /// Detects UTF-16 without a byte order mark, in which half of the bytes are zeros.
 fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
     let head = &bytes[..bytes.len().min(4096) & !1];
+    memchr::memchr(0, head)?;
     let zeros = |first: usize| head.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
     let (even, odd, pairs) = (zeros(0), zeros(1), head.len() / 2);
     match pairs {

@@ -85,8 +85,9 @@ pub(super) fn unfit(
     let (width, share) = usual_width(table);
     let is_regular = width > 1 && share >= 0.9 && table.len() > 1;
     let head = &text[..text.floor_char_boundary(MAX_CHARS)];
-    let lines: Vec<&str> =
-        text.split(['\n', '\r']).filter(|line| !line.trim().is_empty()).take(MAX_LINES).collect();
+    // A search for one character is much faster than a search for either of two.
+    let lines = text.split('\n').flat_map(|line| line.split('\r'));
+    let lines: Vec<&str> = lines.filter(|line| !line.trim().is_empty()).take(MAX_LINES).collect();
     if is_binary(head, &format.field_delimiter, is_regular, is_malformed) {
         return Some(NonTabular::new(
             "binary data",
@@ -130,7 +131,7 @@ fn is_binary(head: &str, delimiter: &str, is_regular: bool, has_invalid: bool) -
     let is_control = |c: &char| {
         c.is_ascii_control() && !c.is_ascii_whitespace() && *c != '\x1b' && !delimiter.contains(*c)
     };
-    let controls = head.chars().filter(is_control).count();
+    let controls = head.bytes().map(char::from).filter(is_control).count();
     let least = if has_invalid && !is_regular { 1 } else { 3 };
     controls >= least && 30 * controls > head.chars().count() && (has_invalid || !is_regular)
 }

@@ -16,7 +16,7 @@ use stevedore_types::file_format::{DecimalSeparator, FileFormat, FormatKind};
 
 use self::amounts::Amounts;
 use super::cells::{Class, class, day_and_month, decimal_comma};
-use super::records::Record;
+use super::records::{Cell, Record};
 use super::set;
 use crate::csv::header::column_names;
 use crate::parse::notation::{self, Notation};
@@ -60,18 +60,20 @@ struct Column {
 }
 
 impl Column {
-    fn add(&mut self, text: &str, is_quoted: bool) {
-        let text = text.trim();
+    fn add(&mut self, cell: Cell<'_>) {
+        let whole_text = cell.text();
+        let text = whole_text.trim();
         if text.is_empty() {
             return;
         }
         if is_marker(text) {
             self.missing.insert(text.to_owned());
-            self.has_quoted_missing |= is_quoted;
+            self.has_quoted_missing |= cell.is_quoted();
             return;
         }
         let text = self.amounts.add(text).unwrap_or(text);
-        match class(text) {
+        let class = if text.len() == whole_text.len() { cell.class() } else { class(text) };
+        match class {
             Class::Empty | Class::Missing => return,
             Class::Text | Class::Boolean => {
                 self.texts += 1;
@@ -180,8 +182,7 @@ fn columns(header: &[String], table: &[Record<'_>]) -> Vec<Column> {
             columns.resize_with(record.cells.len(), Column::default);
         }
         for (column, cell) in columns.iter_mut().zip(&record.cells) {
-            let text: Cow<'_, str> = cell.text();
-            column.add(&text, cell.is_quoted());
+            column.add(*cell);
         }
     }
     let names = column_names(header, columns.len(), false);
