@@ -6,9 +6,10 @@ use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
 
-use super::heads::{Examined, Extent, examine, examine_small};
+use super::heads::{Examined, Extent, SMALL_BYTES, examine, examine_small};
 use super::member_name;
 use crate::read::{WorkerResources, version_of, xlsx};
 
@@ -16,6 +17,8 @@ use crate::read::{WorkerResources, version_of, xlsx};
 const GROUP_FILES: usize = 16;
 /// The number of groups whose first bytes are fetched concurrently.
 const GROUP_CONCURRENCY: usize = 4;
+/// The same for checking small remote files, which take little memory. Their store limits the connections.
+const SMALL_GROUP_CONCURRENCY: usize = 16;
 /// The number of members examined in each file of the first group.
 const MAX_MEMBERS: usize = 100;
 
@@ -68,7 +71,11 @@ pub async fn detect_all(
         .enumerate()
         .map(|(index, group)| detect_group(group, index == 0, &store, asked.as_ref(), &resources))
         .collect();
-    let mut results = futures::stream::iter(groups).buffered(GROUP_CONCURRENCY);
+    let checks_small_remote_files = asked.is_some()
+        && store.root().storage_type() != StorageType::Fs
+        && tasks.iter().all(|task| task.size <= SMALL_BYTES);
+    let concurrency = if checks_small_remote_files { SMALL_GROUP_CONCURRENCY } else { GROUP_CONCURRENCY };
+    let mut results = futures::stream::iter(groups).buffered(concurrency);
     let (mut files, mut further) = (Vec::new(), Vec::new());
     while let Some(group) = results.try_next().await? {
         for mut members in group.into_iter().map(Vec::into_iter) {

@@ -17,7 +17,7 @@ use crate::read::{WorkerResources, version_of};
 /// The size of each request after the first.
 const REQUEST_BYTES: u64 = 1 << 20;
 /// Up to this size, reading a whole file costs about as much as reading its brief head.
-const SMALL_BYTES: u64 = 64 << 10;
+pub(super) const SMALL_BYTES: u64 = 64 << 10;
 /// The options that select the content, and do not apply to it again.
 const UNPACKING_OPTIONS: [&str; 2] = ["COMPRESSION", "MEMBER_PATTERN"];
 

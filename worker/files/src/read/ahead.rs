@@ -23,8 +23,8 @@ const THREAD_BYTES: u64 = 8 << 20;
 /// Read-ahead multipliers for object stores: one for files, and one for bytes per request.
 const REMOTE_FILES: u64 = 4;
 const REMOTE_CHUNKS: u64 = 8;
-/// Enough groups of small files to use all the connections that a store allows, while others are decoded.
-const REMOTE_GROUPS: usize = 10;
+/// Enough groups of small files to use all the connections that a store allows, also while the oldest group is late.
+const REMOTE_GROUPS: usize = 16;
 /// A request may use at most 1/N of the read memory.
 const MEMORY_PART: u64 = 64;
 
@@ -39,9 +39,9 @@ pub(super) fn max_size(store: &Store, resources: &WorkerResources) -> u64 {
 
 /// How many groups of small files may be in flight. Each keeps a thread busy for a while, so few are needed, except to hide
 /// latency from a consumer that wants more than the first file.
-pub(super) fn max_groups(store: &Store, resources: &WorkerResources, is_at_first_file: bool) -> usize {
+pub(super) fn max_groups(store: &Store, resources: &WorkerResources, may_stop_early: bool) -> usize {
     let for_threads = 2 * resources.cpu.threads() + 2;
-    if is_local(store) || is_at_first_file { for_threads } else { for_threads.max(REMOTE_GROUPS) }
+    if is_local(store) || may_stop_early { for_threads } else { for_threads.max(REMOTE_GROUPS) }
 }
 
 /// A file counts as at most two threads' worth of work, or one if it must be decompressed.

@@ -350,7 +350,9 @@ impl Reader {
         let ahead = self.resources.settings.files_ahead.max(1);
         match self.in_flight.front().zip(self.in_flight.back()) {
             Some((first, last)) if last.files.len() > 1 => {
-                ahead.min(ahead::max_groups(&self.store, &self.resources, first.files.start == 0))
+                // Only a load joins files, and it reads all of them.
+                let may_stop_early = first.files.start == 0 && self.consumer.joining.is_none();
+                ahead.min(ahead::max_groups(&self.store, &self.resources, may_stop_early))
             }
             _ => ahead,
         }
