@@ -110,6 +110,28 @@ pub(crate) fn json_string_stop(bytes: &[u8], mut at: usize) -> usize {
     at
 }
 
+/// Appends the bytes before the first of `stops`, and returns their number. Made for short runs, such as those between the
+/// quotes of JSON in a CSV field.
+#[inline(always)]
+pub(crate) fn copy_until(bytes: &[u8], stops: [u8; 2], out: &mut Vec<u8>) -> usize {
+    let start = out.len();
+    let mut at = 0;
+    while let Some(block) = bytes[at..].first_chunk::<16>() {
+        let lane = u8x16::new(*block);
+        let found =
+            (lane.simd_eq(u8x16::splat(stops[0])) | lane.simd_eq(u8x16::splat(stops[1]))).to_bitmask();
+        out.extend_from_slice(block);
+        if found != 0 {
+            at += found.trailing_zeros() as usize;
+            out.truncate(start + at);
+            return at;
+        }
+        at += 16;
+    }
+    out.extend(bytes[at..].iter().take_while(|byte| **byte != stops[0] && **byte != stops[1]));
+    out.len() - start
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -141,6 +163,17 @@ mod tests {
         assert!(carry);
         // Byte 0 is escaped by the previous chunk's backslash, so only byte 1 escapes.
         assert_eq!(escaped(0b11, &mut carry), 0b101);
+    }
+
+    #[test]
+    fn a_copy_ends_before_either_stop() {
+        for (stop, at) in [b'a', b'b'].into_iter().flat_map(|stop| (0..=40).map(move |at| (stop, at))) {
+            let mut text: Vec<u8> = (0..=40).collect();
+            text[at] = stop;
+            let mut out = vec![0];
+            assert_eq!(copy_until(&text[..40], *b"ab", &mut out), at);
+            assert_eq!(out[1..], text[..at]);
+        }
     }
 
     fn reference_xor(mask: u64) -> u64 {

@@ -7,6 +7,7 @@ use stevedore_types::file_format::{EmptyFieldAs, FileFormat};
 use super::dialect::Dialect;
 use super::tokens::{MISSING, Tokens};
 use crate::Padded;
+use crate::bits::copy_until;
 use crate::cells::{Cell, Cells, PeekedField};
 
 /// How fields are interpreted, according to the format options.
@@ -162,16 +163,9 @@ impl CsvCells<'_> {
     /// Resolves doubled quotes and escapes up to the closing quote. Whitespace may follow that quote; any other text makes the
     /// row an error.
     fn unquote(&self, mut rest: &[u8], quote: u8, out: &mut Vec<u8>) {
+        let stops = [quote, self.dialect.escape.unwrap_or(quote)];
         loop {
-            let found = match self.dialect.escape {
-                Some(escape) => memchr::memchr2(quote, escape, rest),
-                None => memchr::memchr(quote, rest),
-            };
-            let Some(at) = found else {
-                out.extend_from_slice(rest);
-                return;
-            };
-            out.extend_from_slice(&rest[..at]);
+            let at = copy_until(rest, stops, out);
             match rest.get(at + 1) {
                 Some(next) if rest[at] != quote || *next == quote => {
                     out.push(*next);
