@@ -1,7 +1,7 @@
-//! A custom JSON scanner that validates and skips values, and string unescaping.
+//! The JSON scanner for files, VARIANT values and `parse_json`.
 //!
-//! Takes bytes and returns the end of a value, or an error with its position. Builds nothing for values that were not
-//! requested, never recurses, and limits nesting.
+//! `scan` finds and validates tokens, and `unescape` reads escapes. On top of them, `paths` extracts values and `sorted` writes
+//! whole documents. Nothing is built for values that were not requested, and nesting is limited.
 
 pub mod extended;
 pub mod floats;

@@ -4,7 +4,7 @@
 //! recursion.
 
 use super::floats::float_word;
-use crate::bits::json_string_stop;
+use crate::bits::{chunk_at, escaped, json_string_stop, prefix_xor};
 use crate::parse::Reason;
 use crate::parse::short::leading_digits;
 
@@ -16,11 +16,11 @@ pub(crate) struct JsonError {
 }
 
 /// A hard limit on nesting, regardless of the settings.
-const DEEPEST: usize = 1024;
+pub(super) const DEEPEST: usize = 1024;
 const UNEXPECTED_END: Reason = "unexpected end of JSON";
 
 #[inline(always)]
-fn error<T>(at: usize, reason: Reason) -> Result<T, JsonError> {
+pub(super) fn error<T>(at: usize, reason: Reason) -> Result<T, JsonError> {
     Err(JsonError { at, reason })
 }
 
@@ -224,6 +224,34 @@ fn skip_nested<const FLOATS: bool>(
             }
         }
     }
+}
+
+/// Returns the end of the innermost array or object that is open at `start`, which must be outside a string. It only counts
+/// brackets, so it is for text that was validated before.
+pub(crate) fn find_container_end(bytes: &[u8], start: usize) -> Option<usize> {
+    let mut depth = 1usize;
+    let mut is_escaped = false;
+    let mut in_string = 0u64;
+    let mut at = start;
+    while at < bytes.len() {
+        let (chunk, _) = chunk_at(bytes, at);
+        let quotes = chunk.eq(b'"') & !escaped(chunk.eq(b'\\'), &mut is_escaped);
+        in_string = prefix_xor(quotes) ^ (in_string >> 63).wrapping_neg();
+        // Brackets and braces differ in one bit.
+        let braces = chunk.with_bit(0x20);
+        let opening = braces.eq(b'{');
+        let mut brackets = (opening | braces.eq(b'}')) & !in_string;
+        while brackets != 0 {
+            let index = brackets.trailing_zeros() as usize;
+            depth = if opening >> index & 1 == 1 { depth + 1 } else { depth - 1 };
+            if depth == 0 {
+                return Some(at + index + 1);
+            }
+            brackets &= brackets - 1;
+        }
+        at += 64;
+    }
+    None
 }
 
 /// Checks that the text is one JSON value, with optional surrounding whitespace.

@@ -1,4 +1,4 @@
-//! Unescapes JSON strings.
+//! Reads and writes the escapes of JSON strings.
 
 use crate::parse::Reason;
 
@@ -7,6 +7,8 @@ pub(crate) const LONE_SURROGATE: Reason = "unpaired surrogate in a \\u escape; t
 /// For text that is known to come from a JSON file.
 pub(crate) const LONE_SURROGATE_IN_FILE: Reason =
     "unpaired surrogate in a \\u escape; use ENCODING_ERROR_MODE = REPLACE to load it as U+FFFD";
+/// The length of one `\u` escape.
+pub(crate) const UNIT_BYTES: usize = 6;
 
 /// Appends the unescaped content of a string. `content` has no quotes and was validated by the scanner.
 ///
@@ -16,26 +18,74 @@ pub(crate) fn unescape(content: &[u8], out: &mut Vec<u8>) -> Result<(), Reason> 
     let mut rest = content;
     while let Some(at) = memchr::memchr(b'\\', rest) {
         out.extend_from_slice(&rest[..at]);
-        let (plain, length) = match rest.get(at + 1) {
-            Some(b'b') => (8, 2),
-            Some(b'f') => (12, 2),
-            Some(b'n') => (b'\n', 2),
-            Some(b'r') => (b'\r', 2),
-            Some(b't') => (b'\t', 2),
-            Some(b'u') => {
-                let (c, length) = code_point(&rest[at..])?;
-                out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
-                rest = &rest[at + length..];
-                continue;
-            }
-            Some(other) => (*other, 2),
-            None => return Err("unclosed string"),
-        };
-        out.push(plain);
+        let (character, length) = read_escape(&rest[at..])?;
+        push_character(character, out);
         rest = &rest[at + length..];
     }
     out.extend_from_slice(rest);
     Ok(())
+}
+
+/// Appends a validated string with the shortest escapes, so that equal strings have equal text. An unpaired surrogate stays an
+/// escape, in lowercase.
+pub(crate) fn shorten_escapes(mut rest: &[u8], out: &mut Vec<u8>) {
+    while let Some(at) = memchr::memchr(b'\\', rest) {
+        out.extend_from_slice(&rest[..at]);
+        rest = &rest[at..];
+        let escape = read_escape(rest);
+        let length = escape.map_or(UNIT_BYTES.min(rest.len()), |(_, length)| length);
+        match escape {
+            Ok((character, _)) => match u8::try_from(character).ok().and_then(required_escape) {
+                Some(required) => out.extend_from_slice(required.as_bytes()),
+                None => push_character(character, out),
+            },
+            Err(_) => out.extend(rest[..length].iter().map(u8::to_ascii_lowercase)),
+        }
+        rest = &rest[length..];
+    }
+    out.extend_from_slice(rest);
+}
+
+/// The shortest escape of a byte that a JSON string cannot contain.
+#[inline(always)]
+pub(crate) fn required_escape(byte: u8) -> Option<&'static str> {
+    static CONTROLS: [&str; 32] = [
+        r"\u0000", r"\u0001", r"\u0002", r"\u0003", r"\u0004", r"\u0005", r"\u0006", r"\u0007", r"\b", r"\t",
+        r"\n", r"\u000b", r"\f", r"\r", r"\u000e", r"\u000f", r"\u0010", r"\u0011", r"\u0012", r"\u0013",
+        r"\u0014", r"\u0015", r"\u0016", r"\u0017", r"\u0018", r"\u0019", r"\u001a", r"\u001b", r"\u001c",
+        r"\u001d", r"\u001e", r"\u001f",
+    ];
+    match byte {
+        b'"' => Some(r#"\""#),
+        b'\\' => Some(r"\\"),
+        _ => CONTROLS.get(usize::from(byte)).copied(),
+    }
+}
+
+#[inline(always)]
+fn push_character(character: char, out: &mut Vec<u8>) {
+    if character.is_ascii() {
+        out.push(character as u8);
+    } else {
+        out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+    }
+}
+
+/// Returns the character and length of the escape at the start of `text`. A surrogate pair counts as one escape.
+#[inline(always)]
+pub(crate) fn read_escape(text: &[u8]) -> Result<(char, usize), Reason> {
+    let character = match text.get(1) {
+        Some(byte @ (b'"' | b'\\' | b'/')) => char::from(*byte),
+        Some(b'b') => '\u{8}',
+        Some(b'f') => '\u{c}',
+        Some(b'n') => '\n',
+        Some(b'r') => '\r',
+        Some(b't') => '\t',
+        Some(b'u') => return code_point(text),
+        Some(_) => return Err("invalid escape"),
+        None => return Err("unclosed string"),
+    };
+    Ok((character, 2))
 }
 
 /// Returns a copy of JSON text in which each unpaired surrogate is `\ufffd`, or `None` if there is none. Offsets are unchanged.
@@ -56,10 +106,10 @@ pub(crate) fn replace_lone_surrogates(text: &[u8]) -> Option<Vec<u8>> {
 
 fn unit(text: &[u8]) -> Option<u32> {
     match text {
-        [b'\\', b'u', digits @ ..] => {
-            let digits = std::str::from_utf8(digits.get(..4)?).ok()?;
-            u32::from_str_radix(digits, 16).ok()
-        }
+        [b'\\', b'u', digits @ ..] => digits
+            .get(..4)?
+            .iter()
+            .try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)?)),
         _ => None,
     }
 }

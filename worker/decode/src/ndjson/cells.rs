@@ -152,7 +152,7 @@ impl JsonCells<'_> {
         scratch.clear();
         let written = match self.format.null_if[..] {
             [] => write_sorted(record, scratch),
-            _ => write_record(record, |text| self.is_null(text), scratch),
+            _ => write_record(record, Some(&|text| self.is_null(text)), scratch),
         };
         match written {
             Ok(()) => Cell::Text(scratch),

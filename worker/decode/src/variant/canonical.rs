@@ -1,11 +1,13 @@
-//! Validates JSON text and writes it in canonical form, in one pass. An object with unsorted keys is sorted when it closes.
+//! Converts text to canonical JSON.
 
+use std::cell::RefCell;
 use std::fmt;
-use std::ops::Range;
 
 use arrow::array::{Array, StringArray, StringBuilder};
 
-use super::scan;
+use crate::bits::json_string_stop;
+use crate::json::sorted::{KEPT_BYTES, write_canonical};
+use crate::json::unescape::required_escape;
 
 /// The default limit on the nesting of arrays and objects.
 pub const MAX_NESTING: usize = 128;
@@ -29,13 +31,19 @@ impl fmt::Display for JsonError {
 /// # Errors
 /// `text` is not exactly one JSON value (RFC 8259), or nests deeper than `max_nesting`.
 pub fn canonical_into(text: &str, max_nesting: usize, out: &mut String) -> Result<(), JsonError> {
-    let start = out.len();
-    let mut parser = Parser { text, bytes: text.as_bytes(), i: 0, depth: max_nesting, members: Vec::new() };
-    let result = parser.document(out);
-    if result.is_err() {
-        out.truncate(start);
+    thread_local! {
+        static BYTES: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     }
-    result
+    BYTES.with_borrow_mut(|bytes| {
+        let written = write_canonical(text.as_bytes(), max_nesting, bytes);
+        if written.is_ok() {
+            // It is always UTF-8, so this neither copies nor replaces anything.
+            out.push_str(&encoding_rs::UTF_8.decode_without_bom_handling(bytes).0);
+        }
+        bytes.clear();
+        bytes.shrink_to(KEPT_BYTES);
+        written.map_err(|error| JsonError { reason: error.reason, offset: error.at })
+    })
 }
 
 /// Converts strings to VARIANT (canonical JSON). NULL and invalid JSON become NULL. Also returns the rejected rows in order,
@@ -64,317 +72,15 @@ pub fn parse_json(array: &StringArray) -> (StringArray, Vec<(usize, JsonError)>)
 /// Appends `text` as a JSON string, quotes included.
 pub fn push_escaped(text: &str, out: &mut String) {
     out.push('"');
-    push_content(text, out);
-    out.push('"');
-}
-
-fn push_content(text: &str, out: &mut String) {
-    let bytes = text.as_bytes();
     let mut done = 0;
-    for (i, &b) in bytes.iter().enumerate() {
-        if b >= 0x20 && b != b'"' && b != b'\\' {
-            continue;
-        }
-        out.push_str(&text[done..i]);
-        done = i + 1;
-        match b {
-            b'"' => out.push_str("\\\""),
-            b'\\' => out.push_str("\\\\"),
-            b'\n' => out.push_str("\\n"),
-            b'\r' => out.push_str("\\r"),
-            b'\t' => out.push_str("\\t"),
-            0x08 => out.push_str("\\b"),
-            0x0c => out.push_str("\\f"),
-            _ => {
-                const HEX: &[u8; 16] = b"0123456789abcdef";
-                out.push_str("\\u00");
-                out.push(char::from(HEX[usize::from(b >> 4)]));
-                out.push(char::from(HEX[usize::from(b & 15)]));
-            }
-        }
+    loop {
+        let stop = json_string_stop(text.as_bytes(), done);
+        out.push_str(&text[done..stop]);
+        let Some(escape) = text.as_bytes().get(stop).copied().and_then(required_escape) else { break };
+        out.push_str(escape);
+        done = stop + 1;
     }
-    out.push_str(&text[done..]);
-}
-
-/// The output ranges of a member's key and of its whole `"key":value`.
-struct Member {
-    key: Range<usize>,
-    whole: Range<usize>,
-}
-
-struct Parser<'a> {
-    text: &'a str,
-    bytes: &'a [u8],
-    i: usize,
-    depth: usize,
-    /// The members of all open objects, innermost last.
-    members: Vec<Member>,
-}
-
-impl Parser<'_> {
-    fn error<T>(&self, reason: &'static str) -> Result<T, JsonError> {
-        Err(JsonError { reason, offset: self.i.min(self.bytes.len()) })
-    }
-
-    fn skip_space(&mut self) {
-        self.i = scan::skip_space(self.bytes, self.i);
-    }
-
-    fn peek(&self) -> Option<u8> {
-        self.bytes.get(self.i).copied()
-    }
-
-    fn document(&mut self, out: &mut String) -> Result<(), JsonError> {
-        self.skip_space();
-        if self.i == self.bytes.len() {
-            return self.error("the input is empty");
-        }
-        self.value(out)?;
-        self.skip_space();
-        if self.i < self.bytes.len() {
-            return self.error("unexpected text after the value");
-        }
-        Ok(())
-    }
-
-    fn value(&mut self, out: &mut String) -> Result<(), JsonError> {
-        match self.peek() {
-            Some(b'"') => self.string(out),
-            Some(b'{') => self.nested(out, Self::object),
-            Some(b'[') => self.nested(out, Self::array),
-            Some(b'-' | b'0'..=b'9') => self.number(out),
-            Some(b't') => self.word("true", out),
-            Some(b'f') => self.word("false", out),
-            Some(b'n') => self.word("null", out),
-            Some(_) => self.error("expected a value"),
-            None => self.error("unexpected end of input, expected a value"),
-        }
-    }
-
-    fn nested(
-        &mut self,
-        out: &mut String,
-        parse: fn(&mut Self, &mut String) -> Result<(), JsonError>,
-    ) -> Result<(), JsonError> {
-        if self.depth == 0 {
-            return self.error("nested too deeply");
-        }
-        self.depth -= 1;
-        parse(self, out)?;
-        self.depth += 1;
-        Ok(())
-    }
-
-    fn word(&mut self, word: &str, out: &mut String) -> Result<(), JsonError> {
-        if !self.bytes[self.i..].starts_with(word.as_bytes()) {
-            return self.error("expected a value");
-        }
-        self.i += word.len();
-        if self.peek().is_some_and(|b| b.is_ascii_alphanumeric()) {
-            return self.error("expected a value");
-        }
-        out.push_str(word);
-        Ok(())
-    }
-
-    fn digits(&mut self) -> Result<(), JsonError> {
-        let start = self.i;
-        while self.peek().is_some_and(|b| b.is_ascii_digit()) {
-            self.i += 1;
-        }
-        if self.i == start { self.error("expected a digit") } else { Ok(()) }
-    }
-
-    fn number(&mut self, out: &mut String) -> Result<(), JsonError> {
-        let start = self.i;
-        if self.peek() == Some(b'-') {
-            self.i += 1;
-        }
-        if self.peek() == Some(b'0') {
-            self.i += 1;
-            if self.peek().is_some_and(|b| b.is_ascii_digit()) {
-                return self.error("leading zero in a number");
-            }
-        } else {
-            self.digits()?;
-        }
-        if self.peek() == Some(b'.') {
-            self.i += 1;
-            self.digits()?;
-        }
-        if let Some(b'e' | b'E') = self.peek() {
-            self.i += 1;
-            if let Some(b'+' | b'-') = self.peek() {
-                self.i += 1;
-            }
-            self.digits()?;
-        }
-        out.push_str(&self.text[start..self.i]);
-        Ok(())
-    }
-
-    fn string(&mut self, out: &mut String) -> Result<(), JsonError> {
-        let start = self.i;
-        let mut i = start + 1;
-        loop {
-            match self.bytes.get(i) {
-                None => {
-                    self.i = start;
-                    return self.error("unclosed string");
-                }
-                Some(b'"') => {
-                    out.push_str(&self.text[start..=i]);
-                    self.i = i + 1;
-                    return Ok(());
-                }
-                Some(b'\\') => return self.escaped_string(out),
-                Some(b) if *b < 0x20 => {
-                    self.i = i;
-                    return self.error("unescaped control character in a string");
-                }
-                Some(_) => i += 1,
-            }
-        }
-    }
-
-    /// Resolves a string's escapes and rewrites it with the shortest ones, so that equal strings have equal text.
-    /// An unpaired surrogate stays an escape, as in a VARIANT from a JSON file.
-    fn escaped_string(&mut self, out: &mut String) -> Result<(), JsonError> {
-        let start = self.i;
-        let mut done = start;
-        self.i += 1;
-        loop {
-            match self.peek() {
-                None => {
-                    self.i = start;
-                    return self.error("unclosed string");
-                }
-                Some(b'"') => {
-                    self.i += 1;
-                    out.push_str(&self.text[done..self.i]);
-                    return Ok(());
-                }
-                Some(b'\\') => {
-                    out.push_str(&self.text[done..self.i]);
-                    let rest = &self.text[self.i..];
-                    if let Some((c, used)) = scan::escape_at(rest) {
-                        push_content(c.encode_utf8(&mut [0; 4]), out);
-                        self.i += used;
-                    } else if let Some(surrogate) = scan::surrogate_at(rest) {
-                        out.push_str(&surrogate.to_ascii_lowercase());
-                        self.i += surrogate.len();
-                    } else {
-                        return self.error("invalid escape");
-                    }
-                    done = self.i;
-                }
-                Some(b) if b < 0x20 => {
-                    return self.error("unescaped control character in a string");
-                }
-                Some(_) => self.i += 1,
-            }
-        }
-    }
-
-    fn array(&mut self, out: &mut String) -> Result<(), JsonError> {
-        self.i += 1;
-        out.push('[');
-        self.skip_space();
-        if self.peek() == Some(b']') {
-            self.i += 1;
-            out.push(']');
-            return Ok(());
-        }
-        loop {
-            self.skip_space();
-            self.value(out)?;
-            self.skip_space();
-            match self.peek() {
-                Some(b',') => out.push(','),
-                Some(b']') => {
-                    self.i += 1;
-                    out.push(']');
-                    return Ok(());
-                }
-                Some(_) => return self.error("expected ',' or ']'"),
-                None => return self.error("unclosed array"),
-            }
-            self.i += 1;
-        }
-    }
-
-    fn object(&mut self, out: &mut String) -> Result<(), JsonError> {
-        self.i += 1;
-        out.push('{');
-        let base = self.members.len();
-        let content = out.len();
-        let mut sorted = true;
-        self.skip_space();
-        if self.peek() == Some(b'}') {
-            self.i += 1;
-            out.push('}');
-            return Ok(());
-        }
-        loop {
-            self.skip_space();
-            match self.peek() {
-                Some(b'"') => {}
-                Some(_) => return self.error("expected a key in quotes"),
-                None => return self.error("unclosed object"),
-            }
-            let start = out.len();
-            self.string(out)?;
-            let key = start + 1..out.len() - 1;
-            if let Some(last) = self.members[base..].last() {
-                sorted = sorted && out[last.key.clone()] < out[key.clone()];
-            }
-            self.skip_space();
-            if self.peek() != Some(b':') {
-                return self.error("expected ':'");
-            }
-            self.i += 1;
-            out.push(':');
-            self.skip_space();
-            self.value(out)?;
-            self.members.push(Member { key, whole: start..out.len() });
-            self.skip_space();
-            match self.peek() {
-                Some(b',') => out.push(','),
-                Some(b'}') => {
-                    self.i += 1;
-                    break;
-                }
-                Some(_) => return self.error("expected ',' or '}'"),
-                None => return self.error("unclosed object"),
-            }
-            self.i += 1;
-        }
-        if !sorted {
-            sort_members(&mut self.members[base..], content, out);
-        }
-        self.members.truncate(base);
-        out.push('}');
-        Ok(())
-    }
-}
-
-/// Sorts the members of the object in `out[content..]` by key. The last duplicate wins.
-fn sort_members(members: &mut [Member], content: usize, out: &mut String) {
-    members.sort_by(|a, b| out[a.key.clone()].cmp(&out[b.key.clone()]));
-    let mut sorted = String::with_capacity(out.len() - content);
-    for (i, member) in members.iter().enumerate() {
-        let replaced =
-            members.get(i + 1).is_some_and(|next| out[next.key.clone()] == out[member.key.clone()]);
-        if replaced {
-            continue;
-        }
-        if !sorted.is_empty() {
-            sorted.push(',');
-        }
-        sorted.push_str(&out[member.whole.clone()]);
-    }
-    out.truncate(content);
-    out.push_str(&sorted);
+    out.push('"');
 }
 
 #[cfg(test)]
@@ -420,6 +126,8 @@ mod tests {
             ("01", "leading zero"),
             ("1.", "expected a digit at byte 3"),
             ("-", "expected a digit"),
+            ("[-01]", "leading zero in a number at byte 4"),
+            ("[1.5e+x]", "expected a digit at byte 7"),
             ("1e", "expected a digit"),
             ("[1,]", "expected a value at byte 4"),
             ("[1", "unclosed array"),

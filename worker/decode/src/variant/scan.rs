@@ -4,7 +4,9 @@
 
 use std::borrow::Cow;
 
-use crate::json::unescape::{LONE_SURROGATE, replace_lone_surrogates};
+use crate::bits::json_string_stop;
+use crate::json::scan::find_container_end;
+use crate::json::unescape::{LONE_SURROGATE, UNIT_BYTES, read_escape, replace_lone_surrogates};
 
 /// The kind of a JSON value, determined from its first byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,52 +35,28 @@ pub fn kind(text: &str) -> Option<Kind> {
 
 /// The first position at or after `i` that is not JSON whitespace.
 #[inline]
-pub fn skip_space(bytes: &[u8], mut i: usize) -> usize {
-    while let Some(b' ' | b'\t' | b'\n' | b'\r') = bytes.get(i) {
-        i += 1;
-    }
-    i
+pub fn skip_space(bytes: &[u8], i: usize) -> usize {
+    crate::json::scan::skip_space(bytes, i)
 }
 
 /// The position after the string whose opening quote is at `i`.
-pub fn skip_string(bytes: &[u8], i: usize) -> usize {
-    let mut i = i + 1;
-    while i < bytes.len() {
-        match memchr::memchr2(b'"', b'\\', &bytes[i..]) {
+#[inline]
+pub fn skip_string(bytes: &[u8], mut i: usize) -> usize {
+    loop {
+        i = json_string_stop(bytes, i + 1);
+        match bytes.get(i) {
             None => return bytes.len(),
-            Some(n) if bytes[i + n] == b'"' => return i + n + 1,
-            Some(n) => i += n + 2,
+            Some(b'"') => return i + 1,
+            Some(byte) => i += usize::from(*byte == b'\\'),
         }
     }
-    bytes.len()
 }
 
 /// The position after the value that starts at `i`.
 pub fn skip_value(bytes: &[u8], i: usize) -> usize {
     match bytes.get(i) {
         Some(b'"') => skip_string(bytes, i),
-        Some(b'{' | b'[') => {
-            let mut depth = 0usize;
-            let mut i = i;
-            while let Some(b) = bytes.get(i) {
-                match b {
-                    b'"' => {
-                        i = skip_string(bytes, i);
-                        continue;
-                    }
-                    b'{' | b'[' => depth += 1,
-                    b'}' | b']' => {
-                        depth -= 1;
-                        if depth == 0 {
-                            return i + 1;
-                        }
-                    }
-                    _ => {}
-                }
-                i += 1;
-            }
-            bytes.len()
-        }
+        Some(b'{' | b'[') => find_container_end(bytes, i + 1).unwrap_or(bytes.len()),
         _ => {
             let mut i = i;
             while bytes
@@ -238,14 +216,13 @@ pub(super) fn resolve<'a>(raw: &'a str, buffer: &'a mut String) -> (&'a str, boo
     let (mut rest, mut has_surrogate) = (raw, false);
     while let Some(at) = memchr::memchr(b'\\', rest.as_bytes()) {
         buffer.push_str(&rest[..at]);
-        let escape = escape_at(&rest[at..]);
+        let escape = read_escape(&rest.as_bytes()[at..]);
         let (c, mut used) = escape.unwrap_or(('\u{fffd}', 1));
         buffer.push(c);
-        if escape.is_none()
-            && let Some(surrogate) = surrogate_at(&rest[at..])
-        {
-            buffer.push_str(&surrogate[1..].to_ascii_lowercase());
-            (has_surrogate, used) = (true, surrogate.len());
+        if escape == Err(LONE_SURROGATE) {
+            buffer.push_str(&rest[at + 1..at + UNIT_BYTES].to_ascii_lowercase());
+            has_surrogate = true;
+            used = UNIT_BYTES;
         }
         rest = rest.get(at + used..).unwrap_or("");
     }
@@ -253,51 +230,10 @@ pub(super) fn resolve<'a>(raw: &'a str, buffer: &'a mut String) -> (&'a str, boo
     (buffer, has_surrogate)
 }
 
-/// The escape at the start of `text`, if it is that of a surrogate.
-pub(super) fn surrogate_at(text: &str) -> Option<&str> {
-    let escape = text.get(..6)?;
-    let unit = u16::from_str_radix(escape.strip_prefix("\\u")?, 16).ok()?;
-    (0xd800..0xe000).contains(&unit).then_some(escape)
-}
-
 /// Returns the character and length of the escape at the start of `text`, or `None` if it is invalid. A surrogate pair counts
 /// as one escape.
 pub fn escape_at(text: &str) -> Option<(char, usize)> {
-    let bytes = text.as_bytes();
-    let simple = match bytes.get(1)? {
-        b'"' => '"',
-        b'\\' => '\\',
-        b'/' => '/',
-        b'b' => '\u{8}',
-        b'f' => '\u{c}',
-        b'n' => '\n',
-        b'r' => '\r',
-        b't' => '\t',
-        b'u' => {
-            let unit = |at: usize| -> Option<u32> {
-                let digits = text.get(at..at + 4)?;
-                if !digits.bytes().all(|b| b.is_ascii_hexdigit()) {
-                    return None;
-                }
-                u32::from_str_radix(digits, 16).ok()
-            };
-            let first = unit(2)?;
-            if !(0xd800..0xdc00).contains(&first) {
-                return Some((char::from_u32(first)?, 6));
-            }
-            if text.get(6..8)? != "\\u" {
-                return None;
-            }
-            let second = unit(8)?;
-            if !(0xdc00..0xe000).contains(&second) {
-                return None;
-            }
-            let c = 0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00);
-            return Some((char::from_u32(c)?, 12));
-        }
-        _ => return None,
-    };
-    Some((simple, 2))
+    read_escape(text.as_bytes()).ok()
 }
 
 #[cfg(test)]
