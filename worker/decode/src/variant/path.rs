@@ -2,7 +2,7 @@
 
 use arrow::array::{Array, StringArray, StringBuilder};
 
-use super::{MAX_NESTING, scan};
+use super::scan;
 use crate::json::paths::{Form, Location, Path, PathScanner, PathSet};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,7 +39,7 @@ pub fn get_path(array: &StringArray, path: &[PathStep]) -> StringArray {
     }
     let mut builder = StringBuilder::with_capacity(array.len(), array.value_data().len() / 4);
     let set = PathSet::new([Path { steps: path.to_vec(), form: Form::AsWritten }]);
-    let mut scanner = PathScanner::new(&set, MAX_NESTING);
+    let mut scanner = PathScanner::for_variants(&set);
     let mut locations = vec![Location::default(); scanner.width()];
     for (document, start) in array.iter().zip(array.value_offsets()) {
         builder.append_option(document.and_then(|document| {

@@ -9,8 +9,9 @@ use stevedore_types::Result;
 
 use super::{Flattened, Form, Location, PathScanner, PathSet};
 use crate::Padded;
-use crate::json::sorted::write_sorted;
-use crate::variant::{MAX_NESTING, path_of};
+use crate::json::scan::skip_space;
+use crate::json::sorted::{write_canonical, write_sorted};
+use crate::variant::{MAX_NESTING, canonical_into, path_of};
 
 pub struct PathColumns {
     set: Arc<PathSet>,
@@ -18,16 +19,22 @@ pub struct PathColumns {
     locations: Vec<Location>,
     columns: Vec<Column>,
     elements: ElementLists,
+    canonical: String,
 }
 
 impl PathColumns {
     pub fn new(set: &Arc<PathSet>, rows: usize) -> Self {
         Self {
             set: Arc::clone(set),
-            scanner: PathScanner::new(set, MAX_NESTING),
+            scanner: if set.parses_text() {
+                PathScanner::new(set, MAX_NESTING)
+            } else {
+                PathScanner::for_variants(set)
+            },
             locations: vec![Location::default(); set.nodes.len()],
             columns: set.paths.iter().map(|_| Column::new(rows)).collect(),
             elements: ElementLists::new(set),
+            canonical: String::new(),
         }
     }
 
@@ -37,9 +44,19 @@ impl PathColumns {
 
     /// Appends the row of any text, which it reads once for each path.
     pub fn append_text(&mut self, document: &str) {
+        self.canonical.clear();
+        let is_invalid =
+            self.set.parses_text() && canonical_into(document, MAX_NESTING, &mut self.canonical).is_err();
         for (column, (path, _)) in self.columns.iter_mut().zip(&self.set.paths) {
-            match path_of(document, &path.steps) {
-                Some(value) => column.push(value.as_bytes().into(), path.form),
+            let (value, form) = match path.form {
+                Form::InvalidText => (is_invalid.then_some(document), Form::AsWritten),
+                Form::Parsed => {
+                    (path_of(&self.canonical, &path.steps).filter(|_| !is_invalid), Form::AsWritten)
+                }
+                form => (path_of(document, &path.steps), form),
+            };
+            match value {
+                Some(value) => column.push(value.as_bytes().into(), form),
                 None => column.push_null(),
             }
         }
@@ -55,7 +72,9 @@ impl PathColumns {
 
     /// `buffer` starts with the document.
     pub(super) fn append_padded(&mut self, document: &str, buffer: &[u8]) {
-        if self.scan(buffer, 0..document.len()) == Some(document.len()) {
+        let text = document.as_bytes();
+        let end = self.scan(buffer, skip_space(text, 0)..text.len());
+        if end.is_some_and(|end| skip_space(text, end) == text.len()) {
             self.push_scanned(buffer);
         } else {
             self.append_text(document);
@@ -76,7 +95,7 @@ impl PathColumns {
 
     #[inline(always)]
     fn push_scanned(&mut self, buffer: &[u8]) {
-        let Self { set, scanner, locations, columns, elements } = self;
+        let Self { set, scanner, locations, columns, elements, .. } = self;
         push_row(columns, elements, set, buffer, locations, &scanner.elements, |_| false);
     }
 
@@ -199,6 +218,13 @@ impl Column {
         match (value.bytes().first(), form, value.within::<32>()) {
             (Some(b'{'), Form::SortedUnlessArray, _) | (Some(b'{' | b'['), Form::Sorted, _) => {
                 self.write_sorted(value.bytes())
+            }
+            (_, Form::InvalidText, _) => return self.push_null(),
+            (Some(first @ (b'{' | b'[' | b'"')), Form::Parsed, _)
+                if *first != b'"' || memchr::memchr(b'\\', value.bytes()).is_some() =>
+            {
+                // The scanner has validated it.
+                let _ = write_canonical(value.bytes(), MAX_NESTING, &mut self.values);
             }
             (.., Some((padded, len))) => {
                 let end = self.values.len() + len;

@@ -17,17 +17,27 @@ use stevedore_types::{Error, Result};
 
 use crate::variant::PathStep;
 
-/// How arrays and objects are returned.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Hash)]
+/// How values are returned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Form {
     AsWritten,
     /// As in `$1`: with sorted, unique keys and no whitespace.
     Sorted,
     /// For a FLATTEN that sorts only what it extracts from the elements.
     SortedUnlessArray,
+    /// As after `try_parse_json`: canonical, and NULL if any part of the document is invalid. No name may contain a backslash.
+    Parsed,
+    /// For a path without steps: the document as a VARCHAR if it is invalid, and otherwise NULL.
+    InvalidText,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
+impl Form {
+    pub fn sql_type(self) -> SqlType {
+        if self == Self::InvalidText { SqlType::String } else { SqlType::Variant }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Path {
     pub steps: Vec<PathStep>,
     pub form: Form,
@@ -135,6 +145,16 @@ impl PathSet {
         self.paths.len()
     }
 
+    fn parses_text(&self) -> bool {
+        self.paths.iter().any(|(path, _)| matches!(path.form, Form::Parsed | Form::InvalidText))
+    }
+
+    /// The location of one path in a scanned document.
+    #[inline]
+    pub(crate) fn location(&self, path: usize, locations: &[Location]) -> Location {
+        locations[self.paths[path].1]
+    }
+
     /// Whether a scanned document has any of the paths, even with the value `null`.
     pub(crate) fn has_any(&self, locations: &[Location]) -> bool {
         self.paths.iter().any(|(_, node)| locations[*node].range().is_some())
@@ -144,7 +164,7 @@ impl PathSet {
     pub fn fields(&self) -> Fields {
         let field = |index: usize| match &self.flattened {
             Some(array) if array.path == index => Field::new_struct(index.to_string(), array.fields(), true),
-            _ => SqlType::Variant.to_field(&index.to_string(), true),
+            _ => self.paths[index].0.form.sql_type().to_field(&index.to_string(), true),
         };
         (0..self.count()).map(field).collect()
     }

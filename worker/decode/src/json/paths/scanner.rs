@@ -9,12 +9,14 @@ use std::sync::Arc;
 use wide::u8x16;
 
 use super::{Flattened, Node, PathSet};
-use crate::json::scan::{skip_space, skip_string, skip_value};
+use crate::json::scan::{find_container_end, skip_space, skip_string, skip_value};
 use crate::json::unescape::unescape;
 use crate::variant::MAX_NESTING;
 
 /// The longest text that is predicted.
 const GAP_BYTES: usize = 32;
+/// The most that is read at once.
+const PADDING_BYTES: usize = 64;
 /// The number of members that are predicted for each node.
 const MAX_GAPS: usize = 512;
 /// Values on no path are predicted too. They share this many extra nodes, which have no steps.
@@ -67,6 +69,7 @@ pub(crate) struct PathScanner {
     gaps: Vec<Vec<Gap>>,
     name: Vec<u8>,
     max_nesting: usize,
+    validates_all: bool,
     /// The locations of each element of the flattened arrays since the caller cleared them. A document has its range of these
     /// in place of the location of [`Flattened::first_node`].
     pub(crate) elements: Vec<Location>,
@@ -76,7 +79,19 @@ impl PathScanner {
     pub(crate) fn new(set: &Arc<PathSet>, max_nesting: usize) -> Self {
         let (gaps, max_nesting) =
             (vec![Vec::new(); set.nodes.len() + SKIP_NODES], max_nesting.min(MAX_NESTING));
-        Self { set: Arc::clone(set), gaps, name: Vec::new(), max_nesting, elements: Vec::new() }
+        Self {
+            set: Arc::clone(set),
+            gaps,
+            name: Vec::new(),
+            max_nesting,
+            validates_all: true,
+            elements: Vec::new(),
+        }
+    }
+
+    /// A VARIANT is valid already, so this scanner only looks for the end of the arrays and objects that no path enters.
+    pub(crate) fn for_variants(set: &Arc<PathSet>) -> Self {
+        Self { validates_all: false, ..Self::new(set, MAX_NESTING) }
     }
 
     /// The number of locations for each document.
@@ -95,12 +110,13 @@ impl PathScanner {
         locations: &mut [Location],
     ) -> Option<usize> {
         // The bytes after the value only let its end be read in whole words.
-        let bytes = &buffer[..buffer.len().min(within.end + GAP_BYTES)];
+        let bytes = &buffer[..buffer.len().min(within.end + PADDING_BYTES)];
         let mut walk = Walk {
             nodes: &self.set.nodes,
             gaps: &mut self.gaps,
             name: &mut self.name,
             locations,
+            validates_all: self.validates_all,
             flattened: self.set.flattened.as_ref(),
             elements: &mut self.elements,
         };
@@ -114,6 +130,7 @@ struct Walk<'a> {
     gaps: &'a mut [Vec<Gap>],
     name: &'a mut Vec<u8>,
     locations: &'a mut [Location],
+    validates_all: bool,
     flattened: Option<&'a Flattened>,
     elements: &'a mut Vec<Location>,
 }
@@ -142,6 +159,9 @@ impl Walk<'_> {
     }
 
     fn object(&mut self, bytes: &[u8], mut at: usize, node: usize, nesting: usize) -> Option<usize> {
+        if !self.validates_all && self.nodes.get(node).is_none_or(|node| node.members.is_empty()) {
+            return find_container_end(bytes, at + 1);
+        }
         let mut position = 0;
         loop {
             let (end, next) = match self.gaps[node].get(position) {
@@ -170,6 +190,9 @@ impl Walk<'_> {
             self.flattened.filter(|array| array.node == node).map(|array| array.first_node);
         let first = self.elements.len();
         loop {
+            if !self.validates_all && element_node.is_none() && wanted.peek().is_none() {
+                return find_container_end(bytes, at);
+            }
             let child = wanted.next_if(|(wanted, _)| *wanted == index).map(|(_, child)| *child);
             let end = match child.or(element_node) {
                 Some(child) => self.value(bytes, at, child, nesting)?,

@@ -6,7 +6,7 @@ use prop::sample::select;
 
 use super::*;
 use crate::json::paths::{Form, Path, PathSet};
-use crate::variant::{PathStep, get_path, path_of};
+use crate::variant::{PathStep, get_path, parse_json, path_of};
 
 const LONG: &str = "a name that is longer than a prediction";
 const KEYS: &[&str] = &["a", "a", "b", "b", "c", "A", "", "\\u0061", "é", "\\u00e9", LONG];
@@ -62,6 +62,12 @@ fn set_of(paths: &[Vec<PathStep>], form: Form) -> Arc<PathSet> {
     PathSet::new(paths.iter().map(|steps| Path { steps: steps.clone(), form }))
 }
 
+fn without_escapes(mut paths: Vec<Vec<PathStep>>) -> Vec<Vec<PathStep>> {
+    paths
+        .retain(|path| !path.iter().any(|step| matches!(step, PathStep::Field(name) if name.contains('\\'))));
+    paths
+}
+
 fn one_by_one(documents: &StringArray, paths: &[Vec<PathStep>]) -> Vec<ArrayRef> {
     let column = |path| StringArray::from_iter(documents.iter().map(|document| path_of(document?, path)));
     paths.iter().map(|path| Arc::new(column(path)) as _).collect()
@@ -90,7 +96,45 @@ fn arrays_that_need_too_many_locations_remain_text() {
     assert_eq!(columns[0].null_count(), 1);
 }
 
+/// `None` for text that `serde_json` rejects.
+fn reference_value(text: &str) -> Option<serde_json::Value> {
+    serde_json::from_str(text).ok()
+}
+
 proptest! {
+    #[test]
+    fn every_reader_agrees_with_serde_json(documents in documents(), paths in paths()) {
+        // `serde_json` rejects unpaired surrogates, and does not match names as they are written.
+        let documents = StringArray::from(Vec::from_iter(documents.iter().map(|text| text.replace("ud800", "\\"))));
+        let paths = without_escapes(paths);
+        let parsed = parse_json(&documents).0;
+        let columns = [Form::AsWritten, Form::Sorted, Form::Parsed].map(|form| set_of(&paths, form).extract(&documents).unwrap());
+        for (row, document) in documents.iter().flatten().enumerate() {
+            let expected = reference_value(document);
+            prop_assert_eq!(parsed.is_valid(row), expected.is_some());
+            prop_assert_eq!(&reference_value(parsed.value(row)), &expected);
+            let Some(expected) = expected else { continue };
+            for (column, path) in columns.iter().flat_map(|columns| columns.iter().zip(&paths)) {
+                let value = path.iter().try_fold(&expected, |value, step| match step {
+                    PathStep::Field(name) => value.get(name),
+                    PathStep::Index(index) => value.get(*index),
+                });
+                prop_assert_eq!(reference_value(column.as_string::<i32>().value(row)), value.cloned());
+            }
+        }
+    }
+
+    #[test]
+    fn paths_of_text_are_those_of_its_parsed_form(documents in documents(), paths in paths()) {
+        let documents = StringArray::from_iter(documents.into_iter().map(Some).chain([None]));
+        let paths = without_escapes(paths);
+        let parsed = parse_json(&documents).0;
+        prop_assert_eq!(set_of(&paths, Form::Parsed).extract(&documents).unwrap(), one_by_one(&parsed, &paths));
+        let invalid = set_of(&[Vec::new()], Form::InvalidText).extract(&documents).unwrap();
+        let expected = documents.iter().zip(&parsed).map(|(text, parsed)| text.filter(|_| parsed.is_none()));
+        prop_assert_eq!(invalid[0].as_string::<i32>(), &StringArray::from_iter(expected));
+    }
+
     #[test]
     fn paths_of_elements_are_those_of_the_text_of_their_array(elements in documents(), paths in paths()) {
         // The spaces allow enough locations.
