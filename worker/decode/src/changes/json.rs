@@ -1,6 +1,6 @@
 //! Rewrites a block of JSON change events as flat records on the same lines, for the JSON decoder.
 
-use std::fmt::Write as _;
+use std::ops::Range;
 use std::sync::Arc;
 
 use stevedore_types::file_format::{ChangeFormat, EncodingErrorMode};
@@ -12,7 +12,7 @@ use crate::blocks::TextBlock;
 use crate::blocks::elements::lines;
 use crate::charset::encoding_name;
 use crate::fault::Fault;
-use crate::json::scan::validate;
+use crate::json::scan::{JsonError, validate};
 use crate::limits::TextLimits;
 use crate::ndjson::records::Records;
 use crate::spec::DecodeSpec;
@@ -36,16 +36,21 @@ impl Change {
     /// `name` is still escaped.
     pub(super) fn begin_member(&mut self, name: &str) -> Result<(), String> {
         check_field_name(name)?;
-        self.members.extend(["\"", name, "\":"]);
+        self.members.push('"');
+        self.members.push_str(name);
+        self.members.push_str("\":");
         Ok(())
     }
 
     /// Appends the flat record, on one line.
     fn write(&self, has_resync: bool, out: &mut String) {
         out.push('{');
-        out.extend(self.members.split('\n'));
-        let _ = write!(out, "\"{}\":\"{}\",", ChangeFormat::SEQUENCE, self.sequence);
-        let _ = write!(out, "\"{}\":{}", ChangeFormat::DELETED, self.is_delete);
+        match memchr::memchr(b'\n', self.members.as_bytes()) {
+            Some(_) => out.extend(self.members.split('\n')),
+            None => out.push_str(&self.members),
+        }
+        out.extend(["\"", ChangeFormat::SEQUENCE, "\":\"", &self.sequence, "\",\"", ChangeFormat::DELETED]);
+        out.push_str(if self.is_delete { "\":true" } else { "\":false" });
         if has_resync {
             out.extend([",\"", ChangeFormat::RESYNC, "\":"]);
             match self.resync_length {
@@ -73,26 +78,35 @@ struct Unwrapper<'a> {
 }
 
 impl Unwrapper<'_> {
-    /// Appends the flat record, or nothing on an error.
-    fn write(&mut self, event: &[u8], out: &mut String) -> Result<(), String> {
+    /// Appends the flat record of the event in a range of the block, or nothing on an error.
+    fn write(&mut self, block: &[u8], range: Range<usize>, out: &mut String) -> Result<(), String> {
         let format = &self.spec.format;
-        validate(event, self.spec.max_nesting).map_err(|error| {
-            format!("invalid JSON at byte {} of the record: {}", error.at + 1, error.reason)
-        })?;
-        let event =
-            std::str::from_utf8(event).map_err(|_| format!("invalid {}", encoding_name(&format.encoding)))?;
+        let check_syntax =
+            || validate(&block[range.clone()], self.spec.max_nesting).map_err(describe_invalid);
+        let Ok(event) = std::str::from_utf8(&block[range.clone()]) else {
+            check_syntax()?;
+            return Err(format!("invalid {}", encoding_name(&format.encoding)));
+        };
         let replaces = format.encoding_error_mode == EncodingErrorMode::Replace;
         let event = if replaces { replace_surrogates(event) } else { event.into() };
+        let buffer = if replaces { event.as_bytes() } else { &block[range.start..] };
         let change = &mut self.change;
         change.members.clear();
         change.sequence.clear();
         match &mut self.debezium {
-            Some(debezium) => debezium.read(&event, change)?,
-            None => read_datastream(&event, change)?,
+            Some(debezium) => debezium.read(&event, buffer, change)?,
+            None => {
+                check_syntax()?;
+                read_datastream(&event, change)?;
+            }
         }
         change.write(self.has_resync, out);
         Ok(())
     }
+}
+
+pub(super) fn describe_invalid(error: JsonError) -> String {
+    format!("invalid JSON at byte {} of the record: {}", error.at + 1, error.reason)
 }
 
 fn read_datastream(event: &str, change: &mut Change) -> Result<(), String> {
@@ -144,7 +158,7 @@ impl JsonChangeDecoder {
             json.extend((0..lines(&block.bytes[counted..event.start])).map(|_| '\n'));
             counted = event.start;
             let first = json.len();
-            if let Err(reason) = unwrapper.write(&block.bytes[event], &mut json) {
+            if let Err(reason) = unwrapper.write(&block.bytes, event, &mut json) {
                 // Clones share their text, which bounds the memory for a block of short, bad lines.
                 let repeated = failures.last().map(|(_, fault)| fault).filter(|fault| fault.reason == reason);
                 let fault = repeated.cloned().unwrap_or_else(|| Fault::malformed(reason));
@@ -175,7 +189,7 @@ impl JsonChangeDecoder {
             line += lines(&block.bytes[position..*start as usize]);
             position = *start as usize;
             record.clear();
-            match unwrapper.write(&block.bytes[position..*end as usize], &mut record) {
+            match unwrapper.write(&block.bytes, position..*end as usize, &mut record) {
                 Ok(()) => {
                     rows.begin(line);
                     rows.field(Some(record.as_bytes()));

@@ -1,5 +1,6 @@
 //! Unwraps the events that Debezium writes with Kafka Connect's JSON converter, with or without their schemas.
 
+mod envelope;
 mod position;
 mod schema;
 mod unavailable;
@@ -7,11 +8,13 @@ mod values;
 
 use std::collections::HashMap;
 
+use foldhash::fast::RandomState;
 use stevedore_types::sql_type::SqlType;
 
+use self::envelope::{Envelope, EnvelopeReader};
 use self::schema::{Encoding, RowSchema};
 use self::values::ValueWriter;
-use super::json::Change;
+use super::json::{Change, describe_invalid};
 use crate::errors::cut;
 use crate::spec::DecodeSpec;
 use crate::text::ndjson::NdjsonDecoder;
@@ -54,8 +57,9 @@ pub(super) struct Debezium<'a> {
     schema_text: String,
     schema: Option<RowSchema>,
     /// By escaped name.
-    fields: HashMap<String, Field<'a>>,
+    fields: HashMap<String, Field<'a>, RandomState>,
     values: ValueWriter,
+    envelopes: EnvelopeReader,
 }
 
 impl<'a> Debezium<'a> {
@@ -65,7 +69,8 @@ impl<'a> Debezium<'a> {
             flat,
             schema_text: String::new(),
             schema: None,
-            fields: HashMap::new(),
+            fields: HashMap::default(),
+            envelopes: EnvelopeReader::new(spec.max_nesting),
             values: ValueWriter::new(spec.max_nesting),
         }
     }
@@ -75,11 +80,10 @@ impl<'a> Debezium<'a> {
         self.schema.as_ref().map(|schema| schema.declared_types.as_str())
     }
 
-    /// `event` must be valid JSON.
-    pub(super) fn read(&mut self, event: &str, change: &mut Change) -> Result<(), String> {
-        let [schema, payload] = find_members(event, ["schema", "payload"]);
-        let envelope = if payload.is_empty() { event } else { payload };
-        let [op, before, after, source] = find_members(envelope, ["op", "before", "after", "source"]);
+    /// `buffer` starts with the event.
+    pub(super) fn read(&mut self, event: &str, buffer: &[u8], change: &mut Change) -> Result<(), String> {
+        let Envelope { schema, op, before, after, source } =
+            self.envelopes.read(event, buffer).map_err(describe_invalid)?;
         let operation = Operation::parse(op)?;
         change.is_delete = operation == Operation::Delete;
         change.resync_length = position::write_sequence(source, operation, &mut change.sequence)?;
@@ -125,11 +129,13 @@ impl<'a> Debezium<'a> {
         operation: Operation,
         out: &mut String,
     ) -> Result<(), &'static str> {
-        if !self.fields.contains_key(name) {
-            let field = self.plan_field(&unescape(name));
-            self.fields.insert(name.to_owned(), field);
-        }
-        let field = &self.fields[name];
+        let field = match self.fields.get(name) {
+            Some(field) => field,
+            None => {
+                let field = self.plan_field(&unescape(name));
+                &*self.fields.entry(name.to_owned()).or_insert(field)
+            }
+        };
         if !unavailable::is_placeholder(value) {
             return self.values.write(&field.encoding, value, out);
         }

@@ -1,19 +1,22 @@
 //! Derives `_sequence` from the log position in an event's `source`. Tables store these strings, so their form must never change.
 
-use std::fmt::Write as _;
-
-use super::{Operation, find_members};
+use super::Operation;
 use crate::errors::cut;
 use crate::variant::scan::content_of;
 
+pub(super) const SOURCE_FIELDS: [&str; 7] =
+    ["connector", "snapshot", "sequence", "lsn", "file", "pos", "row"];
+
+/// The values of [`SOURCE_FIELDS`].
+pub(super) type Source<'a> = [&'a str; 7];
+
 /// Writes the sequence into an empty buffer. For the last row of a table's snapshot, returns the length of the snapshot's position.
 pub(super) fn write_sequence(
-    source: &str,
+    source: Source<'_>,
     operation: Operation,
     out: &mut String,
 ) -> Result<Option<usize>, String> {
-    let [connector, snapshot, sequence, lsn, file, pos, row] =
-        find_members(source, ["connector", "snapshot", "sequence", "lsn", "file", "pos", "row"]);
+    let [connector, snapshot, sequence, lsn, file, pos, row] = source;
     let detail = match content_of(connector) {
         Some("postgresql") => write_postgres_position(sequence, lsn, out)
             .ok_or("the event cannot be ordered, because 'source.lsn' is missing or invalid")?,
@@ -31,7 +34,10 @@ pub(super) fn write_sequence(
     let position_length = out.len();
     // A snapshot does not contain the change at its own position.
     let is_snapshot = operation == Operation::Read;
-    let _ = write!(out, "-{:016X}-{}", if is_snapshot { 0 } else { detail }, operation as u8);
+    out.push('-');
+    push_hex(if is_snapshot { 0 } else { detail }, 16, out);
+    out.push('-');
+    push_hex(operation as u64, 1, out);
     let is_last = matches!(content_of(snapshot), Some("last" | "last_in_data_collection"));
     Ok((is_snapshot && is_last).then_some(position_length))
 }
@@ -46,7 +52,7 @@ fn write_postgres_position(sequence: &str, lsn: &str, out: &mut String) -> Optio
     let previous_commit = numbers.next().flatten().unwrap_or_default();
     // An incremental snapshot has no `lsn`.
     let lsn: u64 = if lsn.is_empty() { numbers.next()?? } else { lsn.parse().ok()? };
-    write!(out, "{:016X}", previous_commit.max(lsn)).ok()?;
+    push_hex(previous_commit.max(lsn), 16, out);
     Some(lsn)
 }
 
@@ -54,8 +60,16 @@ fn write_postgres_position(sequence: &str, lsn: &str, out: &mut String) -> Optio
 fn write_binlog_position(file: &str, pos: &str, row: &str, out: &mut String) -> Option<u64> {
     let file_number: u32 = content_of(file)?.rsplit_once('.')?.1.parse().ok()?;
     let offset: u64 = pos.parse().ok()?;
-    write!(out, "{file_number:08X}{offset:016X}").ok()?;
+    push_hex(file_number.into(), 8, out);
+    push_hex(offset, 16, out);
     row.parse().ok()
+}
+
+/// Appends the last digits of a number. `write!` would make a dynamic call for each leading zero.
+fn push_hex(number: u64, digits: usize, out: &mut String) {
+    let text: [u8; 16] =
+        std::array::from_fn(|index| b"0123456789ABCDEF"[(number >> (60 - 4 * index) & 15) as usize]);
+    out.push_str(std::str::from_utf8(&text[16 - digits..]).unwrap_or_default());
 }
 
 #[cfg(test)]
@@ -63,10 +77,11 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::Operation::{Create, Delete, Read, Update};
     use super::*;
+    use crate::changes::debezium::find_members;
 
     fn sequence(source: &str, operation: Operation) -> String {
         let mut out = String::new();
-        write_sequence(source, operation, &mut out).unwrap();
+        write_sequence(find_members(source, SOURCE_FIELDS), operation, &mut out).unwrap();
         out
     }
 
@@ -119,7 +134,11 @@ mod tests {
             ("last_in_data_collection", Some(16)),
         ] {
             let source = format!(r#"{{"connector":"postgresql","lsn":5,"snapshot":"{marker}"}}"#);
-            assert_eq!(write_sequence(&source, Read, &mut String::new()), Ok(expected), "{marker}");
+            assert_eq!(
+                write_sequence(find_members(&source, SOURCE_FIELDS), Read, &mut String::new()),
+                Ok(expected),
+                "{marker}"
+            );
         }
     }
 }
