@@ -426,14 +426,9 @@ async fn by_select(
         }
     }
 
-    let variants = sources
-        .iter()
-        .filter(|(_, column)| column.sql_type() == SqlType::Variant)
-        .map(|(name, _)| name.clone());
+    let types = sources.iter().map(|(name, column)| (name.clone(), column.sql_type()));
     let mut documents = match optimizes_scans(request.settings) {
-        true => {
-            Documents::plan(variants, request.format.kind, filter.as_mut(), &mut levels, &mut projection)?
-        }
+        true => Documents::plan(types, request.format.kind, filter.as_mut(), &mut levels, &mut projection)?,
         false => Documents::default(),
     };
     let fields = sources.iter().map(|(name, column)| column.sql_type().to_field(name, true));

@@ -14,7 +14,9 @@ use datafusion::logical_expr::{Expr, ident};
 use stevedore_compute::error::from_datafusion;
 use stevedore_compute::expand::ElementColumn;
 use stevedore_compute::functions::parse_path;
-use stevedore_compute::functions::variant::paths::{at_path, for_each_read, is_column_path, replace_paths};
+use stevedore_compute::functions::variant::paths::{
+    at_path, for_each_read, is_column_path, replace_paths, replace_text_paths,
+};
 use stevedore_decode::json::paths::{Form, Path, PathSet};
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_query::scans::stage_scan::WHOLE_ROW;
@@ -25,10 +27,12 @@ use stevedore_types::sql_type::SqlType;
 use super::input::InputColumns;
 use super::select::PlannedLevel;
 
-/// A VARIANT column, and the columns that replace its paths.
+/// A column that may hold JSON, and the columns that replace its paths.
 #[derive(Default)]
 struct Document {
     names: HashMap<Path, String>,
+    /// Whether it is a VARCHAR rather than a VARIANT.
+    is_text: bool,
     /// Whether it is `$1` or a part of it, but still as written in the file.
     is_unsorted: bool,
     is_in_filter: bool,
@@ -37,27 +41,36 @@ struct Document {
 }
 
 impl Document {
+    /// The column for a path of the document with this name.
+    fn add(&mut self, name: &str, path: Path) -> Expr {
+        let name = format!("__col_path_{}_{name}", self.names.len());
+        ident(self.names.entry(path).or_insert(name).as_str())
+    }
+
     fn columns(&self) -> BTreeMap<&String, &Path> {
         self.names.iter().map(|(path, name)| (name, path)).collect()
     }
 }
 
-/// The VARIANT columns of records or of elements, by name.
+/// The documents of records or of elements, by name.
 #[derive(Default)]
 pub(super) struct Documents(BTreeMap<String, Document>);
 
 impl Documents {
-    /// Rewrites all parts of a SELECT, and returns the documents among the `variants` of its records.
+    /// Rewrites all parts of a SELECT, and returns the documents among the `columns` of its records.
     pub(super) fn plan(
-        variants: impl Iterator<Item = String>,
+        columns: impl Iterator<Item = (String, SqlType)>,
         kind: FormatKind,
         filter: Option<&mut Expr>,
         levels: &mut [PlannedLevel],
         projection: &mut [Expr],
     ) -> Result<Self> {
         levels.iter_mut().try_for_each(move_path_to_input)?;
-        let mut records = Self(variants.map(|name| (name, Document::default())).collect());
-        if let Some(row) = records.0.get_mut(WHOLE_ROW) {
+        let mut records = Self::default();
+        for (name, ty) in columns.filter(|(_, ty)| matches!(ty, SqlType::Variant | SqlType::String)) {
+            records.0.insert(name, Document { is_text: ty == SqlType::String, ..Document::default() });
+        }
+        if let Some(row) = records.0.get_mut(WHOLE_ROW).filter(|row| !row.is_text) {
             row.is_unsorted = DecodeSpec::has_row_paths(kind)
                 && !is_read_whole(WHOLE_ROW, filter.as_deref(), levels, projection);
         }
@@ -74,12 +87,16 @@ impl Documents {
     fn replace(&mut self, expr: &mut Expr, form: Form) -> Result<bool> {
         let mut reads_unsorted = false;
         let replaced = replace_paths(std::mem::take(expr), &mut |column, steps| {
-            let Document { names, is_unsorted, .. } = self.0.get_mut(&column.name)?;
-            reads_unsorted |= *is_unsorted;
-            let name = format!("__col_path_{}_{}", names.len(), column.name);
-            let path = Path { steps, form: if *is_unsorted { form } else { Form::AsWritten } };
-            Some(ident(names.entry(path).or_insert(name).as_str()))
+            let document = self.0.get_mut(&column.name).filter(|document| !document.is_text)?;
+            reads_unsorted |= document.is_unsorted;
+            let path = Path { steps, form: if document.is_unsorted { form } else { Form::AsWritten } };
+            Some(document.add(&column.name, path))
         });
+        let replaced =
+            replace_text_paths(replaced.map_err(|e| from_datafusion(&e))?.data, &mut |column, path| {
+                let document = self.0.get_mut(&column.name).filter(|document| document.is_text)?;
+                Some(document.add(&column.name, path))
+            });
         *expr = replaced.map_err(|e| from_datafusion(&e))?.data;
         Ok(reads_unsorted)
     }
@@ -133,7 +150,10 @@ impl Documents {
     }
 
     pub(super) fn fields(&self) -> impl Iterator<Item = Field> {
-        self.0.values().flat_map(Document::columns).map(|(name, _)| SqlType::Variant.to_field(name, true))
+        self.0
+            .values()
+            .flat_map(Document::columns)
+            .map(|(name, path)| path.form.sql_type().to_field(name, true))
     }
 
     /// Forgets the paths that simplified expressions no longer read.

@@ -310,3 +310,22 @@ async fn subqueries_and_aliases_keep_their_spelling() {
     let names: Vec<&str> = planned.schema().fields().iter().map(|f| f.name().as_str()).collect();
     assert_eq!(names, ["Id", "Name", "id + 1"]);
 }
+
+#[tokio::test]
+async fn the_paths_of_a_filter_and_a_select_list_share_one_pass() {
+    for sql in [
+        r#"SELECT get(v, 'a') FROM "__rel_0" WHERE get_string(v, 'n') = '5'"#,
+        r#"SELECT max(get_string(name, 'a')) FROM "__rel_0" WHERE get_string(name, 'n') = '5'"#,
+        r#"SELECT get(j, 'a'), get(j, 'b') FROM (SELECT parse_json(name) AS j FROM "__rel_0") AS t
+           WHERE get_string(j, 'c') = get_string(j, 'd')"#,
+    ] {
+        let fixture = Fixture::new();
+        let spec =
+            QuerySpec { sql: format!("EXPLAIN {sql}"), relations: vec![people()], ..QuerySpec::default() };
+        let batches: Vec<RecordBatch> =
+            fixture.engine.query(&spec).await.unwrap().try_collect().await.unwrap();
+        let plan = &text_rows(&batches)[0];
+        let (above, below) = plan.split_once("Filter:").unwrap();
+        assert_eq!([above, below].map(|part| part.matches("__variant_paths(").count()), [0, 1], "{plan}");
+    }
+}

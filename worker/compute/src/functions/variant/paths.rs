@@ -1,4 +1,4 @@
-//! Finds the constant paths that expressions read from VARIANT columns, so that a plan can extract them together.
+//! Finds the constant paths that expressions read from JSON columns, so that a plan can extract them together.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -13,17 +13,20 @@ use datafusion::logical_expr::{
     Volatility, lit,
 };
 use serde_json::Value;
-use stevedore_decode::json::paths::PathSet;
+use stevedore_decode::json::paths::{Form, Path, PathSet};
 use stevedore_decode::variant::PathStep;
 use stevedore_types::sql_type::SqlType;
 
 use super::{Operation, Step, VARIANT_GET, parse_path};
 use crate::error::to_datafusion;
-use crate::functions::json;
+use crate::functions::{cast, json};
 use crate::normalize::natural_array;
+
+const CHECKED_PATH: &str = "__checked_path";
 
 /// A call with a constant path.
 struct PathCall<'a> {
+    call: &'a Expr,
     document: &'a Expr,
     steps: Vec<PathStep>,
     returns_text: bool,
@@ -42,17 +45,52 @@ impl<'a> PathCall<'a> {
             _ => return None,
         };
         let returns_text = matches!(name, "get_string" | "json_extract_path_text");
-        (!steps.is_empty()).then_some(Self { document, steps, returns_text })
+        (!steps.is_empty()).then_some(Self { call: expr, document, steps, returns_text })
     }
 
     /// Joins nested calls, as in `v['a']['b']`.
-    fn into_column_path(mut self) -> Option<(&'a Column, Vec<PathStep>)> {
+    fn joined(mut self) -> Self {
         while let Some(inner) = Self::of(self.document).filter(|inner| !inner.returns_text) {
             self.steps.splice(..0, inner.steps);
+            self.call = inner.call;
             self.document = inner.document;
         }
-        Some((self.document.try_as_col()?, self.steps))
+        self
     }
+
+    fn into_column_path(self) -> Option<(&'a Column, Vec<PathStep>)> {
+        let Self { document, steps, .. } = self.joined();
+        Some((document.try_as_col()?, steps))
+    }
+
+    /// See [`replace_text_paths`].
+    fn read_from_text(self, extracted: &mut dyn FnMut(&Column, Path) -> Option<Expr>) -> Option<Expr> {
+        let Self { call, document, steps, .. } = self.joined();
+        let parser = if parsed_column(document).is_some() { document } else { call };
+        let Expr::ScalarFunction(parser) = parser else { return None };
+        let column = parser.args.first()?.try_as_col()?;
+        // Unlike the functions, `text:a` does not parse its string.
+        if parser.name() == VARIANT_GET {
+            return extracted(column, Path { steps, form: Form::AsWritten });
+        }
+        if steps.iter().any(|step| matches!(step, PathStep::Field(name) if name.contains('\\'))) {
+            return None;
+        }
+        let value = extracted(column, Path { steps, form: Form::Parsed })?;
+        let mut check = parser.clone();
+        check.args[0] = extracted(column, Path { steps: Vec::new(), form: Form::InvalidText })?;
+        let function =
+            PathsFunction { part: Part::Checked, signature: Signature::any(2, Volatility::Immutable) };
+        Some(ScalarUDF::new_from_impl(function).call(vec![value, Expr::ScalarFunction(check)]))
+    }
+}
+
+/// The column that an expression converts to VARIANT, if it does nothing else.
+pub fn parsed_column(expr: &Expr) -> Option<&Column> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let parses = matches!(call.name(), "parse_json" | "try_parse_json")
+        || cast::target_of(call) == Some(SqlType::Variant);
+    call.args.first().filter(|_| parses)?.try_as_col()
 }
 
 /// Whether the expression is nothing but a path of a column.
@@ -78,11 +116,34 @@ pub fn replace_paths(
     expr: Expr,
     extracted: &mut dyn FnMut(&Column, Vec<PathStep>) -> Option<Expr>,
 ) -> DfResult<Transformed<Expr>> {
+    replace_calls(expr, &mut |call| {
+        let (column, steps) = call.into_column_path()?;
+        extracted(column, steps)
+    })
+}
+
+/// Like [`replace_paths`], for VARCHAR columns, as in `parse_json(text):a` or `text->>'a'`.
+///
+/// The call that parses the text stays in its place, but receives only the invalid documents. So it fails for the same rows, with
+/// the same errors.
+pub fn replace_text_paths(
+    expr: Expr,
+    extracted: &mut dyn FnMut(&Column, Path) -> Option<Expr>,
+) -> DfResult<Transformed<Expr>> {
+    replace_calls(expr, &mut |call| call.read_from_text(extracted))
+}
+
+fn replace_calls(
+    expr: Expr,
+    replace: &mut dyn FnMut(PathCall<'_>) -> Option<Expr>,
+) -> DfResult<Transformed<Expr>> {
     expr.transform_down(|expr| {
+        if matches!(&expr, Expr::ScalarFunction(call) if call.name() == CHECKED_PATH) {
+            return Ok(Transformed::new(expr, false, TreeNodeRecursion::Jump));
+        }
         let replacement = PathCall::of(&expr).and_then(|call| {
             let returns_text = call.returns_text;
-            let (column, steps) = call.into_column_path()?;
-            let value = extracted(column, steps)?;
+            let value = replace(call)?;
             Some(if returns_text { Operation::Text.function().call(vec![value]) } else { value })
         });
         Ok(replacement
@@ -122,6 +183,8 @@ enum Part {
     All(Arc<PathSet>),
     /// The index, and the name of the function.
     One(usize, String),
+    /// Returns its first argument. The second is evaluated only for its errors.
+    Checked,
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -139,6 +202,7 @@ impl ScalarUDFImpl for PathsFunction {
         match &self.part {
             Part::All(_) => "__variant_paths",
             Part::One(_, name) => name,
+            Part::Checked => CHECKED_PATH,
         }
     }
 
@@ -150,10 +214,14 @@ impl ScalarUDFImpl for PathsFunction {
         internal_err!("the result of {} is described by a field", self.name())
     }
 
-    fn return_field_from_args(&self, _: ReturnFieldArgs) -> DfResult<FieldRef> {
+    fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {
         Ok(Arc::new(match &self.part {
             Part::All(paths) => Field::new_struct(self.name(), paths.fields(), true),
-            Part::One(..) => SqlType::Variant.to_field(self.name(), true),
+            Part::One(index, _) => match args.arg_fields[0].data_type() {
+                DataType::Struct(fields) => Field::clone(&fields[*index]).with_name(self.name()),
+                other => return internal_err!("extracted paths have the type {other}"),
+            },
+            Part::Checked => SqlType::Variant.to_field(self.name(), true),
         }))
     }
 
@@ -165,6 +233,7 @@ impl ScalarUDFImpl for PathsFunction {
                 Arc::new(StructArray::try_new(paths.fields(), columns.map_err(to_datafusion)?, None)?)
             }
             Part::One(index, _) => Arc::clone(values.as_struct().column(*index)),
+            Part::Checked => values,
         }))
     }
 }
