@@ -128,7 +128,7 @@ def test_the_table_depends_only_on_the_loaded_rows(sql: Sql, folder: Path, name:
     assert sql("VERIFY k") == [(count, 0, 0, 0)]
 
 
-def test_keys_and_ties_that_exceed_the_memory_take_several_passes(sql: Sql) -> None:
+def test_keys_and_ties_that_exceed_the_memory_are_built_and_refreshed(sql: Sql) -> None:
     def insert(rows: int, keys: int, seq: int) -> None:
         sql(f"INSERT INTO c SELECT number * 7919 % {keys}, {seq}, number FROM numbers({rows})")
 

@@ -79,6 +79,25 @@ impl Spooled {
         }
     }
 
+    /// Concatenates one range of each piece. `folder` is the spool's directory, for the error.
+    pub async fn read_ranges(pieces: Vec<(Self, Range<usize>)>, folder: &Path) -> Result<Vec<u8>> {
+        let read = move |_: &Path| {
+            let mut all = Vec::with_capacity(pieces.iter().map(|(_, wanted)| wanted.len()).sum());
+            for (piece, wanted) in pieces {
+                match piece {
+                    Self::Memory { bytes, .. } => all.extend_from_slice(&bytes[wanted]),
+                    Self::Disk { file, range } => {
+                        let start = all.len();
+                        all.resize(start + wanted.len(), 0);
+                        file.read_exact_at(&mut all[start..], range.start + wanted.start as u64)?;
+                    }
+                }
+            }
+            Ok(all)
+        };
+        on_disk(folder, read).await
+    }
+
     /// `folder` is the spool's directory, for the error.
     pub async fn read(self, folder: &Path) -> Result<Bytes> {
         match self {

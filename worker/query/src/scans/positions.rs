@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use datafusion::logical_expr::Expr;
-use roaring::RoaringTreemap;
+use roaring::{RoaringBitmap, RoaringTreemap};
 
 use super::row_set::RowSet;
 
 const ROW_BITS: u32 = 40;
 /// The bits of the row that are in the key of a 32-bit bitmap.
 const HIGH_ROW_BITS: u32 = ROW_BITS - 32;
+/// The size of an uncompressed 32-bit bitmap.
+const BITMAP_BYTES: usize = 1 << 29;
 
 /// The index of a file and a position in it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +23,27 @@ impl Position {
     pub fn new(file: u32, row: u64) -> Self {
         Self(u64::from(file) << ROW_BITS | row)
     }
+
+    #[inline]
+    pub fn file(self) -> u32 {
+        (self.0 >> ROW_BITS) as u32
+    }
+
+    #[inline]
+    pub fn row(self) -> u64 {
+        self.0 % (1 << ROW_BITS)
+    }
+
+    /// Ordered like the positions, and consecutive within a file.
+    #[inline]
+    pub fn to_bits(self) -> u64 {
+        self.0
+    }
+
+    #[inline]
+    pub fn from_bits(bits: u64) -> Self {
+        Self(bits)
+    }
 }
 
 /// Takes at most one bit per row of the table, and almost nothing for consecutive rows.
@@ -28,6 +51,21 @@ impl Position {
 pub struct Positions(RoaringTreemap);
 
 impl Positions {
+    /// Takes one bitmap for each file, whose least significant bit is the first row.
+    pub fn from_bitmaps(files: impl Iterator<Item = Vec<u8>>) -> Self {
+        let mut bitmaps = Vec::new();
+        for (file, bytes) in (0_u32..).zip(files) {
+            for (high, bytes) in (file << HIGH_ROW_BITS..).zip(bytes.chunks(BITMAP_BYTES)) {
+                let mut rows = RoaringBitmap::from_lsb0_bytes(0, bytes);
+                rows.optimize();
+                if !rows.is_empty() {
+                    bitmaps.push((high, rows));
+                }
+            }
+        }
+        Self(RoaringTreemap::from_bitmaps(bitmaps))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -159,6 +197,18 @@ mod tests {
             let covers = (row..=row + length).all(|row| model.contains(&(file, row)));
             assert_eq!(set.covers(Position::new(file, row), Position::new(file, row + length)), covers);
         }
+    }
+
+    #[test]
+    fn bitmaps_of_any_density_become_positions() {
+        // With one row in 16, a container is at the limit between two representations.
+        let files = [vec![], vec![0; 9], vec![0xff; 8_200], [1_u8, 0].repeat(4_099), vec![0xb5; 2_001]];
+        let mut model = BTreeSet::new();
+        for (file, bytes) in (0_u32..).zip(&files) {
+            let rows = (0..bytes.len() * 8).filter(|row| bytes[row / 8] & (1 << (row % 8)) != 0);
+            model.extend(rows.map(|row| (file, row as u64)));
+        }
+        assert_same(&Positions::from_bitmaps(files.into_iter()), &model);
     }
 
     #[test]

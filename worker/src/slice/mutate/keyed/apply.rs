@@ -10,11 +10,11 @@ use stevedore_types::Result;
 
 use super::arrivals::OutcomesByFile;
 use super::columns::{integers, number};
+use super::memory::reserve;
 use super::output::OldLineage;
-use super::pass::{Pass, Tombstones};
+use super::pass::Pass;
 use super::ranks::NAME_BYTES;
 use super::warnings::unordered_rows_note;
-use super::winners::reserve;
 use super::{Keyed, Output};
 use crate::slice::lineage::Lineage;
 use crate::slice::missing;
@@ -76,8 +76,7 @@ impl Keyed<'_> {
         // Every slice finds the same outcomes.
         let reports = self.share.part == 0;
         for index in 0_u64.. {
-            let (mut pass, is_last) =
-                self.start_pass(&mut stream, Tombstones::Omit, Pass::add_streamed).await?;
+            let (mut pass, is_last) = self.start_pass(&mut stream, Pass::add_streamed).await?;
             if index > 0 || !is_last {
                 // Another pass may learn that one of the inserted rows was lost again.
                 pass.allow_any_sequence();

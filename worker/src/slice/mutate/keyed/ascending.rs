@@ -13,7 +13,7 @@ use super::Keyed;
 use super::bounds::Bounds;
 use super::columns::Rules;
 use super::encoding::encode;
-use super::winners::reserve;
+use super::memory::reserve;
 use crate::slice::missing;
 
 /// The first and the last key of a batch, encoded.

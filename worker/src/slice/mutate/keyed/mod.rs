@@ -4,25 +4,31 @@
 //! Winners are chosen as positions, from the key, sequence and source columns, and only then are their values read. Slices
 //! exchange nothing, so the choice must never depend on the order in which rows are read.
 
+mod all_winners;
 mod apply;
 mod arrivals;
 mod ascending;
 mod bounds;
+mod change_records;
 mod columns;
 mod encoding;
+mod groups;
 mod key_index;
+mod memory;
 mod old_rows;
 mod output;
+mod partitions;
 mod pass;
+mod pass_scans;
 mod placeholders;
 mod ranks;
+mod row_marks;
 mod scans;
 mod values;
 mod verify;
 mod warnings;
 mod whole_groups;
 mod winner_rows;
-mod winners;
 
 use std::sync::Arc;
 
@@ -33,15 +39,15 @@ use stevedore_iceberg::row_lineage;
 use stevedore_proto::v1::{KeyedMode, KeyedWork, QuerySpec};
 use stevedore_types::Result;
 
+use self::all_winners::{OwnRows, Tombstones};
 use self::columns::Rules;
 use self::output::OldLineage;
 pub(super) use self::output::Output;
-use self::pass::Tombstones;
 use self::placeholders::PlaceholderColumn;
 use self::scans::{Table, scan_of};
 use self::warnings::unordered_rows_note;
 use super::row_changes::RowChanges;
-use crate::slice::{SliceRunner, missing};
+use crate::slice::{SliceCounters, SliceRunner, missing};
 
 /// The data files that belong to a slice, by their indexes in the whole table.
 #[derive(Clone, Copy)]
@@ -141,18 +147,13 @@ impl<'a> Keyed<'a> {
         changes.done.removed = changes.files.iter().map(|file| file.location.clone()).collect();
         changes.done.deleted = changes.files.iter().map(|file| file.live_rows().unwrap_or(file.rows)).sum();
         if keeps_lineage(self.query) {
-            return self.rebuild_with_lineage(changes, output).await;
+            let own = self.rows_to_rebuild(output.counters).await?;
+            let rows = self.new_rows(changes, output.target, output.table).await?;
+            return Ok(self.write_with_lineage(rows, own, &mut output).await?.changes);
         }
         let winners = match self.winners_if_ascending().await? {
             Some(winners) => winners,
-            None => {
-                let own = self.own_rows(Tombstones::Omit).await?;
-                // A table that has rows has reported them already.
-                if own.has_unordered_rows && self.target.files.is_empty() {
-                    output.counters.scanned.add_notes([unordered_rows_note()]);
-                }
-                own.winners
-            }
+            None => self.rows_to_rebuild(output.counters).await?.winners,
         };
         let rows = self.new_rows(changes, output.target, output.table).await?;
         let partial = self.partial_changes(winners.clone()).await?;
@@ -160,6 +161,15 @@ impl<'a> Keyed<'a> {
             self.copy_whole_groups(rows, winners.without(&partial), &mut output).await?;
         winners.add(&partial);
         Ok(self.write(rows, winners, OldLineage::Unused, &mut output).await?.changes)
+    }
+
+    async fn rows_to_rebuild(&self, counters: &SliceCounters) -> Result<OwnRows> {
+        let own = self.own_rows(Tombstones::Omit).await?;
+        // A table that has rows has reported them already.
+        if own.has_unordered_rows && self.target.files.is_empty() {
+            counters.scanned.add_notes([unordered_rows_note()]);
+        }
+        Ok(own)
     }
 
     async fn drop_beaten(&self, mut changes: RowChanges) -> Result<RowChanges> {

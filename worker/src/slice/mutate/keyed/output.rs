@@ -71,7 +71,7 @@ impl NewRows {
         let sources = self.sources(rows.files, stored)?;
         let (batch, inserted) = match old {
             OldLineage::Replaced(replaced) => replaced.with_lineage(&rows.keys, &values, sources)?,
-            OldLineage::Rebuilt(old) => (old.with_lineage(&rows.keys, &values, sources)?, count),
+            OldLineage::Rebuilt(old) => (old.with_lineage(&rows, &values, sources)?, count),
             OldLineage::Unused => (self.source_column.append_array(values, sources)?, count),
         };
         self.changes.done.inserted += inserted as u64;

@@ -1,4 +1,4 @@
-//! Finds the winners of as many keys as fit in memory. Takes batches, and does no I/O.
+//! Finds the winners of some keys, as many as fit in memory. Takes batches, and does no I/O.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -17,16 +17,8 @@ use super::encoding::{Arena, Span, encode};
 use super::key_index::KeyIndex;
 use super::ranks::{BestRanks, FileNames, Holders, Rank};
 
-/// Whether a delete that wins is among the results.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Tombstones {
-    Keep,
-    Omit,
-}
-
 pub(super) struct Pass {
     pub(super) rules: Arc<Rules>,
-    tombstones: Tombstones,
     pub(super) keys: KeyIndex,
     key_bounds: Vec<Bounds>,
     /// Of the first sequence column. `None` if a change below it can win.
@@ -52,12 +44,11 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    pub(super) fn new(rules: Arc<Rules>, tombstones: Tombstones) -> Result<Self> {
+    pub(super) fn new(rules: Arc<Rules>) -> Result<Self> {
         Ok(Self {
             key_bounds: rules.keys.iter().map(Bounds::new).collect::<Result<_>>()?,
             sequence_bounds: rules.leading_sequence().map(Bounds::new).transpose()?,
             rules,
-            tombstones,
             keys: KeyIndex::default(),
             names: FileNames::default(),
             best: BestRanks::default(),
@@ -241,7 +232,7 @@ impl Pass {
         if !self.rules.with_ties {
             return self.break_ties(&rows, greatest, max_bytes);
         }
-        greatest.retain(|(row, _)| self.returns(rows.are_deletes.value(*row)));
+        greatest.retain(|(row, _)| !rows.are_deletes.value(*row));
         self.joint_winners.extend(greatest.into_iter().map(|(row, _)| rows.keyed.position(row)));
         Ok(())
     }
@@ -276,13 +267,9 @@ impl Pass {
         Ok(())
     }
 
-    fn returns(&self, is_delete: bool) -> bool {
-        !is_delete || self.tombstones == Tombstones::Keep
-    }
-
     pub(super) fn sole_winner(&self, key: usize) -> Option<Position> {
         let best = &self.best.of_keys[key];
-        (best.holders == Holders::One && self.returns(best.is_delete)).then_some(best.position)
+        (best.holders == Holders::One && !best.is_delete).then_some(best.position)
     }
 
     /// The winners of the affected keys, once all ties are settled.

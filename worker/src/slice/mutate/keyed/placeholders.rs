@@ -13,9 +13,10 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Result, quote};
 
 use super::Keyed;
+use super::all_winners::Tombstones;
 use super::columns::{Rules, quoted};
-use super::pass::{Pass, Tombstones};
-use super::winners::reserve;
+use super::memory::reserve;
+use super::pass::Pass;
 use crate::slice::missing;
 
 /// A column that can have the placeholder.
@@ -128,7 +129,7 @@ impl Keyed<'_> {
         let (mut batches, _) =
             self.read(&self.changes, self.rules.select_ranked(), ScanScope::Rows(partial)).await?;
         loop {
-            let (pass, is_last) = self.start_pass(&mut batches, Tombstones::Omit, Pass::add_own).await?;
+            let (pass, is_last) = self.start_pass(&mut batches, Pass::add_own).await?;
             // So far, each key has only its partial winner.
             let winners: Vec<_> = (0..pass.keys.len()).map(|key| pass.sole_winner(key)).collect();
             let (pass, _) = self.finish_pass(pass).await?;

@@ -57,7 +57,7 @@ impl FileNames {
     }
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rank<'a> {
     /// Encoded, and so never empty for a change.
     pub(super) sequence: &'a [u8],

@@ -56,6 +56,11 @@ impl Table {
         })
     }
 
+    /// Includes the rows that delete files have removed.
+    pub(super) fn rows(&self) -> u64 {
+        self.files.iter().map(|file| file.rows).sum()
+    }
+
     pub(super) fn files_where(
         &self,
         wanted: impl Fn(u32, &DataFileInfo) -> bool,

@@ -1,32 +1,28 @@
 //! VERIFY of a keyed table: recomputes all winners, and compares them with the table by their hashes.
 //!
-//! One scan of each side sums the hashes in buckets. Only the buckets that differ are then compared key by key, as many at a
-//! time as fit in memory. Under WITH TIES a row has no identity but its values, so it is missing or extra, and never different.
+//! The hashes of both sides are partitioned by key. Under WITH TIES a row has no identity but its values, so it is missing or
+//! extra, and never different.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, RecordBatch, UInt64Array};
 use arrow::datatypes::{DataType, Field, Schema};
+use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use stevedore_proto::v1::QuerySpec;
-use stevedore_query::scans::positions::Positions;
 use stevedore_types::Result;
 
 use super::Keyed;
+use super::all_winners::Tombstones;
 use super::columns::Rules;
-use super::encoding::encode;
-use super::pass::Tombstones;
+use super::encoding::Arena;
+use super::groups::{Digester, Groups, PartitionQueue};
+use super::partitions::{RecordBuffer, Workspace, take_field, write_batches};
 use super::values::Values;
-use super::winners::reserve;
 use crate::slice::{Checked, SliceRunner};
 
-const BUCKETS: usize = 1 << 14;
-/// The memory for a key in a hash map that is half full.
-const KEY_BYTES: usize = 2 * size_of::<(u64, Sums)>();
-const EXPECTED: usize = 0;
-const ACTUAL: usize = 1;
+const EXPECTED: u8 = 0;
+const ACTUAL: u8 = 1;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Sum {
@@ -37,46 +33,55 @@ struct Sum {
 /// Indexed by [`EXPECTED`] and [`ACTUAL`].
 type Sums = [Sum; 2];
 
-struct Comparison {
+/// The table's rows, and those that are missing, extra and different.
+type Counts = [u64; 4];
+
+/// Converts the rows of one side to records.
+struct Side {
+    index: u8,
     rules: Arc<Rules>,
-    values: [Values; 2],
-    hasher: RandomState,
-    buckets: Vec<Sums>,
-    /// The buckets whose keys are being compared. Empty during the first scan.
-    selected: Vec<bool>,
-    keys: HashMap<u64, Sums>,
+    values: Values,
+    digester: Digester,
 }
 
-impl Comparison {
-    fn add(&mut self, side: usize, batch: &RecordBatch) -> Result<()> {
-        let keys = encode(&self.rules.keyed(batch)?.keys)?;
-        for (key, values) in keys.iter().zip(&encode(self.values[side].of(batch)?.columns())?) {
-            let hash = self.hasher.hash_one(values.data());
-            let key = if self.rules.with_ties { hash } else { self.hasher.hash_one(key.data()) };
-            let bucket = key as usize % BUCKETS;
-            let sum = match self.selected.get(bucket) {
-                None => &mut self.buckets[bucket][side],
-                Some(true) => &mut self.keys.entry(key).or_default()[side],
-                Some(false) => continue,
-            };
-            *sum = Sum { rows: sum.rows + 1, hashes: sum.hashes.wrapping_add(hash) };
+impl Side {
+    fn encode(&self, batch: &RecordBatch, records: &mut RecordBuffer) -> Result<()> {
+        let hashes = self.digester.digests(self.values.of(batch)?.columns())?;
+        let keys = match self.rules.with_ties {
+            true => hashes.clone(),
+            false => self.digester.digests(&self.rules.keyed(batch)?.keys)?,
+        };
+        for (key, hash) in keys.into_iter().zip(hashes) {
+            records.push(key, [[self.index].as_slice(), (hash as u64).to_le_bytes().as_slice()]);
         }
         Ok(())
     }
+}
 
-    /// Selects the next buckets that differ. Returns false if there are none.
-    fn select(&mut self, max_rows: u64) -> bool {
-        let mut rows = 0;
-        let take = |sums: &mut Sums| {
-            let is_taken = sums[EXPECTED] != sums[ACTUAL] && rows <= max_rows;
-            if is_taken {
-                rows += std::mem::take(sums).iter().map(|sum| sum.rows).sum::<u64>();
-            }
-            is_taken
-        };
-        self.selected = self.buckets.iter_mut().map(take).collect();
-        rows > 0
+fn add_to_sums(sums: &mut Sums, _: &mut Arena, mut payload: &[u8]) {
+    let side = u8::from_le_bytes(take_field(&mut payload));
+    let hash = u64::from_le_bytes(take_field(&mut payload));
+    let sum = &mut sums[usize::from(side)];
+    *sum = Sum { rows: sum.rows + 1, hashes: sum.hashes.wrapping_add(hash) };
+}
+
+fn add_differences(counts: Counts, groups: &Groups<Sums>) -> Counts {
+    let [mut rows, mut missing, mut extra, mut different] = counts;
+    for [expected, actual] in groups.by_key.values() {
+        rows += actual.rows;
+        missing += expected.rows.saturating_sub(actual.rows);
+        extra += actual.rows.saturating_sub(expected.rows);
+        different += u64::from(expected.rows == actual.rows && expected != actual);
     }
+    [rows, missing, extra, different]
+}
+
+async fn count_differences(workspace: &Workspace, queue: &PartitionQueue) -> Result<Counts> {
+    let mut counts = Counts::default();
+    while let Some(groups) = queue.next_groups(workspace, add_to_sums).await? {
+        counts = workspace.cpu.run(move || Ok(add_differences(counts, &groups))).await?;
+    }
+    Ok(counts)
 }
 
 impl SliceRunner {
@@ -97,42 +102,29 @@ impl SliceRunner {
 }
 
 impl Keyed<'_> {
-    async fn verify(&self) -> Result<[u64; 4]> {
+    async fn verify(&self) -> Result<Counts> {
         let winners = self.own_rows(Tombstones::Omit).await?.winners;
+        let rows = winners.count() + self.target.rows();
         let shared = self.shared_columns();
-        let comparison = Comparison {
-            rules: Arc::clone(&self.rules),
-            values: [self.values(&self.changes.schema, &shared)?, self.values(&shared, &shared)?],
-            hasher: RandomState::new(),
-            buckets: vec![Sums::default(); BUCKETS],
-            selected: Vec::new(),
-            keys: HashMap::new(),
-        };
-        let mut comparison = self.compare(comparison, &winners).await?;
-        let rows = comparison.buckets.iter().map(|sums| sums[ACTUAL].rows).sum();
-        let (mut missing, mut extra, mut different) = (0, 0, 0);
-        while comparison.select((self.own_memory() / KEY_BYTES) as u64) {
-            reserve(&self.pass_memory, self.own_memory())?;
-            comparison = self.compare(comparison, &winners).await?;
-            for (_, [expected, actual]) in comparison.keys.drain() {
-                missing += expected.rows.saturating_sub(actual.rows);
-                extra += actual.rows.saturating_sub(expected.rows);
-                different += u64::from(expected.rows == actual.rows && expected != actual);
-            }
-        }
-        Ok([rows, missing, extra, different])
-    }
+        let digester = Digester::random();
+        let side = |index, values| Side { index, rules: Arc::clone(&self.rules), values, digester };
+        let expected = side(EXPECTED, self.values(&self.changes.schema, &shared)?);
+        let actual = side(ACTUAL, self.values(&shared, &shared)?);
 
-    async fn compare(&self, mut comparison: Comparison, winners: &Positions) -> Result<Comparison> {
-        let list = self.rules.select_keyed(comparison.values[EXPECTED].list.clone());
-        let mut expected = self.read_winners(list, winners.clone()).await?;
-        while let Some(batch) = expected.next_batch(self).await? {
-            (comparison, ()) =
-                self.on_cpu(comparison, move |comparison| comparison.add(EXPECTED, &batch)).await?;
-        }
-        let list = self.rules.select_keyed(comparison.values[ACTUAL].list.clone());
+        let list = self.rules.select_keyed(expected.values.list.clone());
+        let batches = self.read_winners(list, winners).await?.into_stream(self);
+        let workspace = self.workspace(rows)?;
+        let mut writers = workspace.writers(rows);
+        write_batches(&mut writers, batches, move |batch, records| expected.encode(batch, records)).await?;
+
+        let list = self.rules.select_keyed(actual.values.list.clone());
         let scope = self.target.files_where(|_, _| true, Vec::new());
-        let (actual, _) = self.read(&self.target, list, scope).await?;
-        self.fold(actual, comparison, |comparison, batch| comparison.add(ACTUAL, batch)).await
+        let (batches, _) = self.read(&self.target, list, scope).await?;
+        write_batches(&mut writers, batches, move |batch, records| actual.encode(batch, records)).await?;
+
+        let queue = PartitionQueue::from_writers(writers).await?;
+        let tasks = Vec::from_iter((0..workspace.tasks).map(|_| count_differences(&workspace, &queue)));
+        let of_tasks = try_join_all(tasks).await?;
+        Ok(std::array::from_fn(|index| of_tasks.iter().map(|counts| counts[index]).sum()))
     }
 }

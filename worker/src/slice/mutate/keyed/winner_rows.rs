@@ -7,16 +7,17 @@ use arrow::array::{Array, ArrayRef, RecordBatch};
 use arrow::compute::interleave;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::TryStreamExt;
+use futures::stream::{self, BoxStream};
 use stevedore_query::scans::positions::{Position, Positions, ScanScope};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Note;
 
 use super::Keyed;
 use super::columns::quoted;
+use super::memory::reserve;
 use super::placeholders::Donors;
 use super::scans::Batches;
 use super::warnings::unavailable_value_note;
-use super::winners::reserve;
 use crate::slice::missing;
 
 /// Placeholders stand for large values. A batch whose donors take more than this is halved.
@@ -86,6 +87,13 @@ impl WinnerRows {
     pub(super) fn notes(&self) -> Vec<Note> {
         let incomplete = self.donors.iter().filter(|(_, donors)| donors.is_incomplete);
         incomplete.map(|(_, donors)| unavailable_value_note(&donors.column.name)).collect()
+    }
+
+    pub(super) fn into_stream<'a>(self, keyed: &'a Keyed<'a>) -> BoxStream<'a, Result<RecordBatch>> {
+        Box::pin(stream::try_unfold(self, move |mut rows| async move {
+            let next = rows.next_batch(keyed).await;
+            next.map(|batch| batch.map(|batch| (batch, rows)))
+        }))
     }
 
     pub(super) async fn next_batch(&mut self, keyed: &Keyed<'_>) -> Result<Option<RecordBatch>> {

@@ -1,46 +1,24 @@
-//! The scans of a pass, and how much memory it takes.
+//! The scans of a pass.
 
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
-use datafusion::execution::memory_pool::MemoryReservation;
 use futures::TryStreamExt;
-use stevedore_compute::error::from_datafusion;
 use stevedore_query::scans::positions::{Position, Positions, ScanScope};
 use stevedore_query::scans::table_scan::DataFileInfo;
 use stevedore_types::Result;
 
 use super::Keyed;
-use super::pass::{Pass, Tombstones};
+use super::memory::reserve;
+use super::pass::Pass;
 use super::scans::{Batches, Table};
 
-/// A pass takes more keys until this fraction of the query memory is in use, by anything.
-const SHARED_MEMORY_DIVISOR: usize = 3;
-/// This fraction of a thread's share of the query memory is used even if the worker is busy.
-const OWN_MEMORY_DIVISOR: usize = 6;
 /// Keeps the numbers of keys within 32 bits.
 const MAX_KEYS: usize = 1 << 30;
 
-pub(super) fn reserve(memory: &MemoryReservation, bytes: usize) -> Result<()> {
-    memory.try_resize(bytes).map_err(|e| from_datafusion(&e).context("comparing changes by key"))
-}
-
-/// The rows of the slice's share of the change table.
-#[derive(Default)]
-pub(super) struct OwnRows {
-    pub(super) all: Positions,
-    pub(super) winners: Positions,
-    pub(super) has_unordered_rows: bool,
-}
-
 impl Keyed<'_> {
-    pub(super) fn own_memory(&self) -> usize {
-        self.runner.engine.memory_limit() / OWN_MEMORY_DIVISOR / self.runner.resources.cpu.threads().max(1)
-    }
-
     fn is_full(&self, pass: &Pass) -> bool {
-        let engine = &self.runner.engine;
-        let is_busy = engine.memory_used() as usize > engine.memory_limit() / SHARED_MEMORY_DIVISOR;
+        let is_busy = self.free_shared_memory() == 0;
         is_busy && pass.bytes() > self.own_memory() || pass.keys.len() > MAX_KEYS
     }
 
@@ -48,10 +26,9 @@ impl Keyed<'_> {
     pub(super) async fn start_pass(
         &self,
         batches: &mut Batches,
-        tombstones: Tombstones,
         add: fn(&mut Pass, &RecordBatch) -> Result<()>,
     ) -> Result<(Pass, bool)> {
-        let mut pass = Pass::new(Arc::clone(&self.rules), tombstones)?;
+        let mut pass = Pass::new(Arc::clone(&self.rules))?;
         while let Some(batch) = batches.try_next().await? {
             (pass, ()) = self.on_cpu(pass, move |pass| add(pass, &batch)).await?;
             reserve(&self.pass_memory, pass.bytes())?;
@@ -116,23 +93,5 @@ impl Keyed<'_> {
         reserve(&self.pass_memory, pass.bytes() + found.bytes())?;
         let found = found.without(&pass.own_rows);
         Ok((pass, found))
-    }
-
-    pub(super) async fn own_rows(&self, tombstones: Tombstones) -> Result<OwnRows> {
-        let scope = self.changes.files_where(|index, _| self.share.has(index), Vec::new());
-        let (mut batches, _) = self.read(&self.changes, self.rules.select_ranked(), scope).await?;
-        let mut own = OwnRows::default();
-        loop {
-            let (pass, is_last) = self.start_pass(&mut batches, tombstones, Pass::add_own).await?;
-            let (pass, winners) = self.finish_pass(pass).await?;
-            own.winners.add(&winners.within(&pass.own_rows));
-            own.all.add(&pass.own_rows);
-            own.has_unordered_rows |= pass.has_unordered_rows;
-            self.pass_memory.free();
-            reserve(&self.result_memory, own.all.bytes() + own.winners.bytes())?;
-            if is_last {
-                return Ok(own);
-            }
-        }
     }
 }
