@@ -114,7 +114,7 @@ impl KeyedTable<'_> {
         let mut relations = vec![(CHANGES, own_version(self.changes)), (TARGET, version)];
         let (all, slice_bytes) = (TableSize::at(&changes, None), context.scheduling.slice_bytes);
         let (mode, parts) = match since.filter(|(_, from)| !needs_rebuild(&changes, *from)) {
-            None => (KeyedMode::Rebuild, all.parts(slice_bytes)),
+            None => (KeyedMode::Rebuild, keyed_parts(context, &changes, &self.group).await?),
             Some((stream, from)) => {
                 let stream = RelationTarget::Stream {
                     stream,
@@ -219,7 +219,7 @@ pub(crate) async fn build_job(
     };
     let relations = vec![(CHANGES, own_version(changes)), (TARGET, version)];
     let query = QueryPlan { new_table: Some(table), ..rules.query(relations) };
-    let parts = TableSize::at(&source, None).parts(context.scheduling.slice_bytes);
+    let parts = keyed_parts(context, &source, &group).await?;
     let plan = rules.job_plan(KeyedMode::Rebuild, query, &target, parts);
     let plan = plan.store(job, context.stores.warehouse().store()).await?;
     Ok(JobSpec {
@@ -243,8 +243,14 @@ pub async fn drop_beaten_job(
     let table = KeyedTable { rules, changes, target: changes, external: None, name, group };
     let (metadata, version) = table.target_version(context).await?;
     let relations = vec![(CHANGES, version.clone()), (TARGET, version)];
-    let parts = TableSize::at(&metadata, None).parts(context.scheduling.slice_bytes);
+    let parts = keyed_parts(context, &metadata, &table.group).await?;
     table.job(context, job, KeyedMode::DropBeaten { sealed }, relations, &metadata, parts).await
+}
+
+/// The number of slices of a job that finds the winners of all keys.
+async fn keyed_parts(context: &Context, changes: &TableMetadata, group: &WorkerGroup) -> Result<u32> {
+    let (workers, _) = context.directory.size(group).await?;
+    Ok(TableSize::at(changes, None).keyed_parts(context.scheduling.slice_bytes, workers))
 }
 
 /// Whether the changes after a snapshot are unknown, or so many that a rebuild is less work.
