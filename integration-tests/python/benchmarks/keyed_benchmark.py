@@ -7,6 +7,9 @@ A batch is a Parquet file of changes to random keys: 80% updates, 10% inserts, 5
 Stevedore runs COPY and REFRESH, so its figures cover both tables and their maintenance. delta-rs merges each key's
 last change, and keeps deleted keys as flagged rows. DuckDB computes the expected rows from the files.
 
+The first file has ascending integer keys, or UUIDs with --random-keys. To see how a build grows with the table, run
+`--random-keys --batches 0` with `--rows 10000000` and `--rows 100000000`.
+
 Figures are means per batch. `MB written` is the kernel's count for the processes, with the coordinator's state and
 temporary files (0 on tmpfs); `MB added` is the growth of the tables' directory. Memory is the peak resident size of the
 largest process, which for delta-rs includes Python. The batches run in a new process, except with --workers.
@@ -43,6 +46,7 @@ COLUMNS = {
     "joined": ("DATE", "DATE '2015-01-01' + (hash(id) % 4000)::INT"),
     "deleted": ("BOOLEAN", "deleted"),
 }
+RANDOM_KEY = ("VARCHAR NOT NULL", "md5(id::VARCHAR)::UUID::VARCHAR")
 CHECKSUM = f"count(*), sum(hash(concat_ws(',', {', '.join(COLUMNS)})))"
 
 
@@ -158,6 +162,10 @@ def run_stevedore(home: Path, files: list[Path], workers: int, peer_batches: int
         with connection.cursor() as cursor:
             cursor.execute("SELECT * FROM t")
             check(cursor.fetch_record_batch(), files)
+        for step, statement in (("REFRESH FULL", "ALTER TABLE t REFRESH FULL"), ("VERIFY", "VERIFY t")):
+            meter = Meter(pids, home / "warehouse")
+            run(connection, statement)
+            meter.report(f"Stevedore, {step}")
 
 
 def write_delta(home: Path, files: list[Path]) -> None:
@@ -192,7 +200,10 @@ def main() -> None:
     parser.add_argument("--batch-rows", type=int, default=10_000)
     parser.add_argument("--peer-batches", type=int, default=5, help="how many delta-rs applies; 0 omits it")
     parser.add_argument("--workers", type=int, default=0, help="a cluster, in place of `stevedore local`")
+    parser.add_argument("--random-keys", action="store_true", help="UUIDs, in place of ascending integers")
     arguments = parser.parse_args()
+    if arguments.random_keys:
+        COLUMNS["id"] = RANDOM_KEY
     CACHE.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=CACHE) as folder:
         files = generate(Path(folder, "in"), arguments.rows, arguments.batches, arguments.batch_rows)
