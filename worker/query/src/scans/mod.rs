@@ -8,6 +8,7 @@ pub(crate) mod extremes;
 pub(crate) mod field_ids;
 #[doc(hidden)]
 pub mod file_columns;
+mod header_guesses;
 #[doc(hidden)]
 pub mod hive_partitions;
 pub(crate) mod literals;

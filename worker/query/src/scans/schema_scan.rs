@@ -122,7 +122,7 @@ impl PartitionStream for LazyRows {
                 SchemaQuestion::InspectParquet => parquet_info_batch(&reader.inspect_parquet(&files).await?),
                 SchemaQuestion::InferFormat => formats_batch(&reader.detect(&files, usize::MAX).await?),
                 _ => {
-                    let files = with_format(&files, reader.as_ref()).await?;
+                    let (files, _) = with_format(&files, reader.as_ref()).await?;
                     columns_batch(&reader.describe(&files, max_records).await?)
                 }
             }

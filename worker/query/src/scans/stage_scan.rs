@@ -48,7 +48,7 @@ use stevedore_decode::spec::{
 use stevedore_decode::variant::PathStep;
 use stevedore_files::infer::{FileDetection, FormatDetection, InferredColumn, ParquetInfo};
 use stevedore_proto::v1::{FileTask, StageScan};
-use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::location::hive_partitions::HivePartitionValue;
 use stevedore_types::sql_type::SqlType;
@@ -61,7 +61,7 @@ use super::relations::Mentions;
 use super::row_filter::row_filter;
 use super::scan::{PACKED, Scan, ScanResult, estimated_size, scan_of};
 use super::stage_notes::StageNotes;
-use super::{hive_partitions, titles};
+use super::{header_guesses, hive_partitions, titles};
 use crate::planning::coercion::text::of_text_file;
 use crate::planning::fields::Origin;
 use crate::planning::names::RelationColumns;
@@ -161,12 +161,16 @@ pub(crate) fn file_format(scan: &StageScan) -> Result<FileFormat> {
         .map_err(|e| Error::internal(format!("the file format of a stage cannot be read: {e}")))
 }
 
-/// Returns the scan with a format. If it has none, the format is detected from the first file.
+/// Returns the scan with a format. If it has none, the format is detected from the first file, and that result is returned too.
 ///
 /// # Errors
 /// Fails like [`StageReader::look`].
-pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> Result<StageScan> {
+pub(crate) async fn with_format(
+    scan: &StageScan,
+    reader: &dyn StageReader,
+) -> Result<(StageScan, Option<FileDetection>)> {
     let mut scan = scan.clone();
+    let mut detected = None;
     if scan.file_format.is_empty() {
         // Self-describing formats are recognized by file name, which saves a request.
         let first = scan.files.iter().find(|file| file.size > 0);
@@ -174,7 +178,10 @@ pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> R
             first.and_then(|file| FormatKind::of_path(&file.path)).filter(|kind| kind.says_columns());
         let format = match by_name {
             Some(kind) => Some(FileFormat::defaults(kind)),
-            None => reader.look(&scan, 1).await?.pop().map(|file| file.look.format),
+            None => {
+                detected = reader.detect(&scan, 1).await?.pop();
+                detected.as_ref().map(|file| file.detection.look.format.clone())
+            }
         };
         // If there are no files, any format works.
         let mut format = format.unwrap_or_else(|| FileFormat::defaults(FormatKind::Parquet));
@@ -184,7 +191,7 @@ pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> R
         scan.file_format = serde_json::to_string(&format)
             .map_err(|e| Error::internal(format!("a file format cannot be encoded: {e}")))?;
     }
-    Ok(scan)
+    Ok((scan, detected))
 }
 
 /// The columns of the first workbook that a load would infer as numeric, by position and by name.
@@ -234,6 +241,7 @@ pub struct StageTable {
     field_format: Option<FieldFormat>,
     /// The columns of a workbook that hold numbers.
     number_cells: Vec<ColumnSource>,
+    header_notes: Vec<Note>,
     cast: CastOptions,
     /// The expected columns that each file is checked against.
     expected: Option<Arc<ExpectedColumns>>,
@@ -262,11 +270,15 @@ impl StageTable {
         io: Handle,
     ) -> Result<(Self, RelationColumns)> {
         let is_detected = scan.file_format.is_empty();
-        let scan = with_format(&scan, reader.as_ref()).await?;
+        let (scan, detected) = with_format(&scan, reader.as_ref()).await?;
         let format = file_format(&scan)?;
         if is_detected {
             titles::check(&scan, &format, reader.as_ref()).await?;
         }
+        let header_notes = match &detected {
+            Some(first) => header_guesses::notes(&scan, first, mentions, reader.as_ref()).await?,
+            None => Vec::new(),
+        };
         let mut columns = RelationColumns::default();
         let mut fields = Vec::new();
         let mut sources = Vec::new();
@@ -376,6 +388,7 @@ impl StageTable {
                 FieldFormat::declared(&format)
             },
             number_cells: number_cells(&scan, &format, reader.as_ref()).await?,
+            header_notes,
             scan,
             format,
             cast,
@@ -488,6 +501,7 @@ impl Scan for StageTable {
             Boundedness::Bounded,
         );
         let progress = ScanProgress::of(state);
+        progress.add_notes(self.header_notes.iter().cloned());
         files.iter().for_each(|file| progress.plan(file.size));
         Ok(Arc::new(StageExec {
             groups,

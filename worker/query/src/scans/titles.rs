@@ -11,7 +11,7 @@ use stevedore_types::{Error, Result};
 use super::stage_scan::StageReader;
 
 /// The number of files that are examined at once, and in total if no lines are skipped, so that no row can be lost.
-const FILES: usize = 16;
+pub(super) const FILES: usize = 16;
 
 /// `format` is what was detected for the scan.
 ///
@@ -46,7 +46,11 @@ pub(super) async fn check(scan: &StageScan, format: &FileFormat, reader: &dyn St
     Ok(())
 }
 
-async fn detect(scan: &StageScan, file: &FileTask, reader: &dyn StageReader) -> Result<Vec<FileDetection>> {
+pub(super) async fn detect(
+    scan: &StageScan,
+    file: &FileTask,
+    reader: &dyn StageReader,
+) -> Result<Vec<FileDetection>> {
     let scan = StageScan {
         files: vec![file.clone()],
         storage: scan.storage.clone(),
