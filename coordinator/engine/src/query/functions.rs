@@ -22,6 +22,7 @@ use crate::listing::scan::Scan;
 use crate::listing::snapshots;
 use crate::names::location_of;
 use crate::session::handle::StatementHandle;
+use crate::statements::keyed_names::note_change_table_history;
 
 impl Engine {
     pub(super) async fn plan_function(
@@ -53,8 +54,11 @@ impl Engine {
         }
         if function.name == "copy_history" {
             let name = text("table_name").or_else(first).unwrap_or_default();
-            let table =
-                self.tables.resolve_table(view, handle, &stevedore_parser::parse_table_name(&name)?).await?;
+            let name = stevedore_parser::parse_table_name(&name)?;
+            let table = self.tables.resolve_table(view, handle, &name).await?;
+            if !matches!(reader, Reader::Description) {
+                note_change_table_history(self, handle, &name)?;
+            }
             let filter = reader.filter(handle, relation, COPY_HISTORY);
             let rows = copy_history_rows(&self.replica, table.into_record(), count("result_limit"));
             let scan = Scan::new("copy_history", COPY_HISTORY, &filter.values, rows);
