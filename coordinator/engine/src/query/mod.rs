@@ -4,9 +4,9 @@ mod functions;
 pub(crate) mod load_plan;
 mod paged_scan;
 pub(crate) mod relations;
+pub(crate) mod stage_checks;
 pub(crate) mod streams;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,13 +23,13 @@ use stevedore_proto::v1;
 use stevedore_server::timer::Timer;
 use stevedore_state::accounts::Rights;
 use stevedore_tables::stores::{LocationPlan, SourcePlan};
-use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::paged_scan::Reader;
+use self::stage_checks::check_stage_reads;
 use self::streams::consumed_by_query;
 use crate::class::Explain;
 use crate::core::{Engine, RunningQuery};
@@ -122,11 +122,7 @@ impl Engine {
         check_parameters(handle, query.parameters)?;
         let relations = self.plan_relations(handle, query).await?;
         let spec = self.query_spec(handle, text_of(query, explain), &relations).await?;
-        if let Some(source) = empty_source(&spec, &relations) {
-            let source = self.stores.resolve(&*self.replica.local(), source)?;
-            let note = Note::new(Code::NO_MATCHING_FILE, source.no_match_note().await);
-            self.workers.put_notes(handle.id, &handle.user, vec![note]);
-        }
+        check_stage_reads(self, handle, &spec, &relations, None).await?;
         let mut execution = self.relay(handle, &spec).await?;
         let moves = consumed_by_query(&relations);
         if explain.is_none() && !moves.is_empty() {
@@ -207,13 +203,12 @@ impl Engine {
         &self,
         handle: &StatementHandle,
         query: &AnalyzedQuery,
-    ) -> Result<(SchemaRef, Vec<RelationPlan>, BTreeMap<String, String>)> {
+    ) -> Result<(SchemaRef, Vec<RelationPlan>, v1::QuerySpec)> {
         check_parameters(handle, query.parameters)?;
         let relations = self.plan_relations(handle, query).await?;
         let spec = self.query_spec(handle, query.sql.clone(), &relations).await?;
         let (schema, _) = self.describe_on_worker(handle, &spec, &relations).await?;
-        let pins = pins_of(&relations);
-        Ok((schema, relations, pins))
+        Ok((schema, relations, spec))
     }
 }
 

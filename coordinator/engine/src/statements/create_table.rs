@@ -31,6 +31,7 @@ use crate::external::{ResolvedTable, external_name};
 use crate::jobs::query_job;
 use crate::names::{existing_database, mode_flags, no_database, qualified};
 use crate::query::query_plan;
+use crate::query::stage_checks::check_stage_reads;
 use crate::query::streams::consumed;
 use crate::session::handle::StatementHandle;
 
@@ -233,7 +234,8 @@ impl Engine {
         if external.is_none() {
             existing_database(&*view, &database)?;
         }
-        let (schema, relations, _) = self.query_schema(handle, query).await?;
+        let (schema, relations, spec) = self.query_schema(handle, query).await?;
+        check_stage_reads(self, handle, &spec, &relations, None).await?;
         let columns = columns_of_query(&schema, &create.columns)?;
         if let Some(name) = external {
             if !consumed(&relations).is_empty() {

@@ -14,6 +14,7 @@ use crate::external::ResolvedTable;
 use crate::jobs::query_job;
 use crate::names::{qualified, target_columns};
 use crate::query::query_plan;
+use crate::query::stage_checks::check_stage_reads;
 use crate::query::streams::consumed;
 use crate::session::handle::StatementHandle;
 
@@ -37,7 +38,8 @@ impl Engine {
         let (given, relations) = match &insert.source {
             InsertSource::Values { width, query, .. } => (*width, self.plan_relations(handle, query).await?),
             InsertSource::Select(query) => {
-                let (schema, relations, _) = self.query_schema(handle, query).await?;
+                let (schema, relations, spec) = self.query_schema(handle, query).await?;
+                check_stage_reads(self, handle, &spec, &relations, Some(&table)).await?;
                 (schema.fields().len(), relations)
             }
         };

@@ -36,6 +36,7 @@ use crate::execution::Execution;
 use crate::jobs::{MAX_RUNS, job_of_run, query_job};
 use crate::names::{existing_table, qualified};
 use crate::query::relations::pins_of;
+use crate::query::stage_checks::check_stage_reads;
 use crate::query::streams::consumed;
 use crate::query::{check_parameters, query_plan};
 use crate::results::Value;
@@ -225,6 +226,7 @@ impl Engine {
         // Report errors in the statement before a job is created.
         let described = self.workers.describe(&handle.group()?, &spec).await;
         described.map_err(|error| not_in_source(error, &mutation.change, &schema))?;
+        check_stage_reads(self, handle, &spec, &relations, Some(&table)).await?;
         // Each slice would list files again and get different random values, so such statements use a single slice.
         let listed = relations.iter().any(|relation| {
             matches!(relation.target, RelationTarget::Stage { .. } | RelationTarget::Schema { .. })
