@@ -1,9 +1,7 @@
 //! Hashes of strings and BINARY, and their hexadecimal and base64 encodings. Values of other types are hashed in their string
 //! form.
 
-mod lanes;
 mod md5_lanes;
-mod sha256_lanes;
 
 use std::fmt::Write as _;
 
@@ -11,10 +9,8 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::UInt64Type;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use lanes::RowDigests;
-use md5_lanes::Md5Lanes;
+use md5_lanes::LANES;
 use sha2::{Digest as _, Sha224, Sha256, Sha384, Sha512};
-use sha256_lanes::Sha256Lanes;
 use siphasher::sip::SipHasher13;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -128,22 +124,22 @@ fn push_hex(bytes: &[u8], out: &mut String) {
 fn md5_of(call: &Call<'_>) -> Result<ArrayRef> {
     let source = call.bytes(0)?;
     let value = |row| if row < call.rows() { source.at(row) } else { &[] };
-    let mut digests = RowDigests::new();
+    let (mut hashed, mut digests) = (0..0, [[0; 16]; LANES]);
     call.texts(|row, out| {
-        push_hex(digests.get::<Md5Lanes>(row, value), out);
+        if !hashed.contains(&row) {
+            hashed = row..row + LANES;
+            digests = md5_lanes::digests(std::array::from_fn(|lane| value(row + lane)));
+        }
+        push_hex(&digests[row - hashed.start], out);
         Ok(true)
     })
 }
 
 fn sha2_of(call: &Call<'_>) -> Result<ArrayRef> {
     let (source, lengths) = (call.bytes(0)?, call.int(1)?);
-    let value = |row| if row < call.rows() { source.at(row) } else { &[] };
-    let uses_lanes = !sha256_lanes::is_library_accelerated();
-    let mut digests = RowDigests::new();
     call.texts(|row, out| {
         let bytes = source.at(row);
         match lengths.at(row) {
-            0 | 256 if uses_lanes => push_hex(digests.get::<Sha256Lanes>(row, value), out),
             0 | 256 => push_hex(&Sha256::digest(bytes), out),
             224 => push_hex(&Sha224::digest(bytes), out),
             384 => push_hex(&Sha384::digest(bytes), out),
