@@ -4,11 +4,18 @@ use arrow::array::RecordBatch;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::StreamExt;
+use stevedore_bind::change_table::ChangeTable;
 use stevedore_jobs::planner::plan::{RelationTarget, SchemaQuestion};
-use stevedore_parser::ast::{FileFormatRef, FunctionArg, ListFiles, LocationRef, Statement, TableFunction};
+use stevedore_parser::ast::{
+    FileFormatRef, FunctionArg, ListFiles, LocationRef, ObjectRef, Statement, TableFunction,
+};
+use stevedore_state::accounts::Rights;
 use stevedore_state::catalog;
 use stevedore_state::view::ReadView;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::quote::literal;
 use stevedore_types::{Error, Result};
 
 use super::load_plan::PlanningServer;
@@ -22,7 +29,6 @@ use crate::listing::scan::Scan;
 use crate::listing::snapshots;
 use crate::names::location_of;
 use crate::session::handle::StatementHandle;
-use crate::statements::keyed_names::note_change_table_history;
 
 impl Engine {
     pub(super) async fn plan_function(
@@ -142,4 +148,17 @@ fn format_of(view: &dyn ReadView, text: &str) -> Result<FileFormatRef> {
             Err(error.hint_text().into_iter().fold(unplaced, Error::hint))
         }
     }
+}
+
+/// If `copy_history` names a keyed table, adds a note that names the table which has the history.
+fn note_change_table_history(engine: &Engine, handle: &StatementHandle, table: &ObjectRef) -> Result<()> {
+    let rights = Rights::of(engine.replica.local(), &handle.who)?;
+    let remedy = match ChangeTable::find(&rights, handle, table, Privilege::Select) {
+        Ok(None) => return Ok(()),
+        Ok(Some(changes)) => format!("use copy_history({})", literal(&changes.name.in_sql())),
+        Err(reason) => reason.to_string(),
+    };
+    let text = format!("the files of a keyed table are loaded into its change table: {remedy}");
+    engine.workers.put_notes(handle.id, &handle.user, vec![Note::new(Code::CHANGE_TABLE, text)]);
+    Ok(())
 }

@@ -212,19 +212,3 @@ async fn set_options(
     altered.map_err(|error| error.context(format!("setting {settings} on the change table '{changes}'")))?;
     Ok(vec![Note::new(Code::CHANGE_TABLE, text)])
 }
-
-/// If `copy_history` names a keyed table, adds a note that names the table which has the history.
-pub(crate) fn note_change_table_history(
-    engine: &Engine,
-    handle: &StatementHandle,
-    table: &ObjectRef,
-) -> Result<()> {
-    let remedy = match ChangeTable::find(&rights(engine, handle)?, handle, table, Privilege::Select) {
-        Ok(None) => return Ok(()),
-        Ok(Some(changes)) => format!("use copy_history({})", literal(&changes.name.in_sql())),
-        Err(reason) => reason.to_string(),
-    };
-    let text = format!("the files of a keyed table are loaded into its change table: {remedy}");
-    engine.workers.put_notes(handle.id, &handle.user, vec![Note::new(Code::CHANGE_TABLE, text)]);
-    Ok(())
-}
