@@ -16,7 +16,7 @@ use arrow::datatypes::{DataType, SchemaRef};
 use chrono::{DateTime, Utc};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
+use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::planner::ExprPlanner;
@@ -33,7 +33,6 @@ use parking_lot::Mutex;
 use stevedore_compute::error::{from_datafusion, of_spilling};
 use stevedore_compute::execution::control::StopOnDrop;
 use stevedore_compute::execution::memory_guard::MemoryGuard;
-use stevedore_compute::execution::memory_pool::QueryPool;
 use stevedore_compute::execution::order_watch::OrderNotes;
 use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_compute::execution::runtime::{CpuRuntime, CpuThreads};
@@ -72,8 +71,6 @@ use crate::scans::table_scan::{IcebergTable, STORE_URL};
 const RESULT_BATCHES: usize = 2;
 /// The size of the manifest cache in bytes.
 const METADATA_CACHE_BYTES: u64 = 256 << 20;
-/// Each sort may reserve 1/`SORT_SHARE` of a thread's share of the memory.
-const SORT_SHARE: usize = 8;
 /// The number of distinct settings for which a session with registered functions is cached.
 const KEPT_SESSIONS: usize = 16;
 /// How the coordinator renders the AT TIME ZONE of SQL that 0.3.0 stored.
@@ -238,10 +235,6 @@ impl QueryEngine {
         options.execution.batch_size = batch_rows::DEFAULT_ROWS;
         // Sharing a build side of this size is cheaper than repartitioning both sides by their keys.
         options.optimizer.hash_join_single_partition_threshold = 16 << 20;
-        // Limit what each sort reserves for merging its spill files, so that it does not take all the memory.
-        let share = config.memory_bytes / (SORT_SHARE * cores);
-        let merging = &mut options.execution.sort_spill_reservation_bytes;
-        *merging = share.min(*merging);
         let base = SessionStateBuilder::new()
             .with_config(session)
             .with_runtime_env(runtime)
@@ -454,7 +447,7 @@ impl QueryEngine {
 
 fn runtime_env(config: &EngineConfig) -> Result<Arc<RuntimeEnv>> {
     let runtime = RuntimeEnvBuilder::new()
-        .with_memory_pool(Arc::new(QueryPool::new(config.memory_bytes)))
+        .with_memory_pool(Arc::new(FairSpillPool::new(config.memory_bytes)))
         .with_temp_file_path(&config.spill_dir)
         .with_max_temp_directory_size(config.spill_bytes)
         .build_arc()

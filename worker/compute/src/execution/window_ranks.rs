@@ -41,6 +41,12 @@ fn rankings(operator: &Plan) -> Option<(&Plan, Vec<Ranking>)> {
     (window.input_order_mode == InputOrderMode::Sorted).then_some((window.input(), rankings))
 }
 
+/// Returns `None` for an aggregate.
+pub(super) fn function_name(call: &dyn WindowExpr) -> Option<&str> {
+    let standard = call.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr();
+    Some(standard.as_any().downcast_ref::<WindowUDFExpr>()?.fun().name())
+}
+
 fn with_ranks(batch: &RecordBatch, rankings: &mut [Ranking], schema: SchemaRef) -> DfResult<RecordBatch> {
     let mut columns = batch.columns().to_vec();
     for ranking in rankings {
@@ -67,8 +73,7 @@ struct Ranking {
 
 impl Ranking {
     fn of(call: &dyn WindowExpr) -> Option<Self> {
-        let standard = call.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr();
-        let function = match standard.as_any().downcast_ref::<WindowUDFExpr>()?.fun().name() {
+        let function = match function_name(call)? {
             "row_number" => Function::RowNumber,
             "rank" => Function::Rank,
             "dense_rank" => Function::DenseRank,
