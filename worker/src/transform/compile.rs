@@ -45,6 +45,7 @@ use super::paths::{Documents, PathExtraction};
 use super::rules::{LoadRules, with_epochs};
 use super::select::Select;
 use super::sources::{SourceColumn, source_columns};
+use super::typed_values::keep_types;
 use super::{Output, OutputSource, PathFallback, Transform, TransformRequest, reads, star, text_order};
 
 impl Transform {
@@ -362,6 +363,10 @@ async fn by_select(
         selection.notes.extend(selection.misplaced_field(&fields));
     }
     select.prune().map_err(|e| from_datafusion(&e))?;
+    if optimizes_scans(request.settings) {
+        let timezone = functions::cast_options(request.settings)?.timezone;
+        keep_types(&mut select, &mut sources, request, &timezone).map_err(|e| from_datafusion(&e))?;
+    }
     let Select { mut filter, mut levels, mut projection } = select;
     let mut uses: HashMap<String, usize> = HashMap::new();
     for expr in projection.iter().chain(&filter) {
@@ -465,7 +470,9 @@ async fn by_select(
                 _ if !used.contains(name) && !documents.contains(name) => {}
                 SourceColumn::Decoded(column) if !pass_file => {
                     // The other columns have the requested type, whatever their type in the file.
-                    own_types |= column.source != ColumnSource::WholeRow && !numbers.contains_key(name);
+                    let is_json_row =
+                        column.source == ColumnSource::WholeRow && column.ty == Some(SqlType::Variant);
+                    own_types |= !is_json_row && !numbers.contains_key(name);
                     columns.push(column.clone());
                     let column_number = numbers.get(name).copied().unwrap_or(columns.len());
                     column_numbers.push(column_number);

@@ -25,6 +25,7 @@ mod select;
 mod sources;
 mod star;
 mod text_order;
+mod typed_values;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -238,11 +238,11 @@ async fn where_comes_first_and_metadata_is_there() {
 async fn named_formats_go_by_name_in_any_case() {
     let fixture = Fixture::new();
     let table = table(vec![column("x", "INT"), column("y", "VARCHAR")]);
-    let sql = "SELECT a, __variant_get(\"$1\", '[\"k\"]') FROM \"__rel_0\"";
+    let sql = "SELECT a, __variant_get(\"$1\", '[\"b\"]') FROM \"__rel_0\"";
     let transform = compile(&fixture, FormatKind::Parquet, sql, &table, &[]).await.unwrap();
     let sources: Vec<ColumnSource> = transform.spec().columns.iter().map(|c| c.source.clone()).collect();
     assert_eq!(sources, [ColumnSource::Name("A".into()), ColumnSource::WholeRow]);
-    let batch = decoded(transform.spec(), vec![vec![Some("7")], vec![Some("{\"k\":\"v\"}")]]);
+    let batch = decoded(transform.spec(), vec![vec![Some("7")], vec![Some("{\"A\":7,\"b\":\"v\"}")]]);
     assert_eq!(apply(&transform, batch), (vec!["7|v".to_owned()], vec![]));
 
     let transform = compile(&fixture, FormatKind::Ndjson, "SELECT p, upper(q) FROM \"__rel_0\"", &table, &[])
@@ -348,4 +348,15 @@ async fn rows_keep_their_numbers_when_others_are_filtered_or_rejected() {
     assert_eq!(rows.row_numbers, [1, 3, 6]);
     assert!(rows.rejected().map(|row| (row.row, row.raw_record)).eq([(Some(3), None), (Some(5), None)]));
     assert_eq!(text_rows(&[rows.batch]), ["1", "3", "6"]);
+}
+
+#[tokio::test]
+async fn a_typed_row_becomes_json_only_if_it_is_read_whole() {
+    let fixture = Fixture::new();
+    let table = table(vec![column("v", "VARIANT")]);
+    for (item, is_json) in [(r#"__variant_get("$1", '["A"]')"#, false), (r#""$1""#, true)] {
+        let sql = format!(r#"SELECT {item} FROM "__rel_0""#);
+        let transform = compile(&fixture, FormatKind::Parquet, &sql, &table, &[]).await.unwrap();
+        assert_eq!(transform.spec().columns[0].ty == Some(SqlType::Variant), is_json, "{item}");
+    }
 }

@@ -13,6 +13,7 @@ use stevedore_decode::spec::DecodeSpec;
 use stevedore_types::{Error, Result};
 
 use super::json::JsonWalk;
+use super::lists::{element, output_column};
 use super::{ElementColumn, Expansion};
 use crate::normalize::natural_array;
 
@@ -58,7 +59,7 @@ impl Expander {
         schema: SchemaRef,
     ) -> Result<Self> {
         let elements = match (&expansion.json, arguments) {
-            (Some(options), [values]) => {
+            (Some(options), [values]) if values.as_list_opt::<i32>().is_none() => {
                 let (texts, extracted) = match values.as_struct_opt().map(|parts| parts.columns()) {
                     Some([texts, lists]) => (texts, Some(Box::new(as_list(lists)?))),
                     _ => (values, None),
@@ -161,24 +162,7 @@ impl Expander {
             }
             Elements::Lists(lists) => {
                 for output in outputs {
-                    columns.push(if let ElementColumn::Element(list) = output {
-                        let list = &lists[*list];
-                        let index = |(row, position): (&u32, &u32)| {
-                            element(list, *row as usize, position.checked_sub(1)?)
-                        };
-                        take(
-                            list.values(),
-                            &parents.iter().zip(positions).map(index).collect::<UInt32Array>(),
-                            None,
-                        )?
-                    } else {
-                        Arc::new(
-                            positions
-                                .iter()
-                                .map(|n| (*n > 0).then_some(i64::from(*n)))
-                                .collect::<Int64Array>(),
-                        )
-                    });
+                    columns.push(output_column(*output, lists, parents, positions, &self.numbers)?);
                 }
             }
         }
@@ -235,12 +219,6 @@ fn merge_paths(
     };
     let places: Vec<(usize, usize)> = indexes.map(place).collect();
     extracted.iter().zip(walked).map(|(a, b)| Ok(interleave(&[a.as_ref(), b.as_ref()], &places)?)).collect()
-}
-
-/// The position of a row's element among the values of all lists.
-fn element(lists: &ListArray, row: usize, index: u32) -> Option<u32> {
-    let exists = lists.is_valid(row) && index < lists.value_length(row).cast_unsigned();
-    exists.then(|| lists.value_offsets()[row].cast_unsigned() + index)
 }
 
 fn as_list(values: &ArrayRef) -> Result<ListArray> {

@@ -3,16 +3,19 @@
 pub mod deferred;
 mod expander;
 mod json;
+mod lists;
 
 use std::sync::Arc;
 
 pub use expander::{Expanded, Expander};
+pub(crate) use lists::ELEMENT;
+pub use lists::typed_value_fields;
 use stevedore_decode::json::paths::PathSet;
 
 /// How a row is expanded.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Hash)]
 pub struct Expansion {
-    /// Set for FLATTEN, whose argument is a VARIANT. The arguments of `unnest` are lists, which are read side by side.
+    /// Set for FLATTEN, whose argument is a VARIANT or a list. The arguments of `unnest` are lists, which are read side by side.
     pub json: Option<JsonOptions>,
     /// A row without elements yields one row of NULLs.
     pub outer: bool,

@@ -87,6 +87,17 @@ pub fn target_of(call: &ScalarFunction) -> Option<SqlType> {
     as_cast(&call.func, call.args.len())?.target(call.args.get(1).and_then(Expr::as_literal)).ok()
 }
 
+/// The target and the time zone of a cast that no option of a file format affects.
+pub(super) fn cast_in_sql_notation<'a>(
+    function: &'a ScalarUDF,
+    arguments: &[Expr],
+) -> Option<(SqlType, &'a str)> {
+    let cast = as_cast(function, arguments.len()).filter(|cast| cast.name != PLAIN_NUMBER)?;
+    let target = cast.target(arguments.get(1).and_then(Expr::as_literal)).ok()?;
+    let is_affected = cast.format.as_ref().is_some_and(|format| format.affects(&target));
+    (!is_affected).then_some((target, cast.timezone.as_str()))
+}
+
 /// Returns the cast for values in a file's format, or `None` if the function is not a cast.
 pub fn with_format(function: &ScalarUDF, arguments: usize, format: FieldFormat) -> Option<ScalarUDF> {
     let cast = as_cast(function, arguments)?;

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, new_null_array};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, StructArray, new_null_array,
+};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::compute;
 use arrow::datatypes::{DataType, Field, Schema};
@@ -302,9 +304,12 @@ impl ColumnPlan {
                         .map_err(|error| {
                             Error::internal(format!("columns do not match their schema: {error}"))
                         })?;
-                let json: ArrayRef = Arc::new(variant::rows_to_json(&whole, options)?);
-                let from = SqlType::Variant.to_field("", true);
-                let values = convert(&json, &from, &output.ty, &output.column.name)?;
+                let values = if output.ty.to_arrow() == DataType::Struct(whole.schema().fields().clone()) {
+                    Arc::new(StructArray::from(whole)) as ArrayRef
+                } else {
+                    let json: ArrayRef = Arc::new(variant::rows_to_json(&whole, options)?);
+                    convert(&json, &SqlType::Variant.to_field("", true), &output.ty, &output.column.name)?
+                };
                 // Several columns of the file may have rejected the same row.
                 rejected.sort_by_key(|(row, column, _)| (*column, *row));
                 Ok(values)

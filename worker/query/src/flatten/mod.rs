@@ -10,6 +10,7 @@ mod planner;
 pub(crate) mod pushdown;
 pub mod record_values;
 pub mod syntax;
+pub(crate) mod typed_lists;
 
 pub(crate) use exec::FlattenExec;
 pub use node::{FlattenNode, element_field};

@@ -12,7 +12,7 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, internal_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, Projection, UserDefinedLogicalNodeCore, lit};
-use stevedore_compute::expand::{ElementColumn, Expansion};
+use stevedore_compute::expand::{ElementColumn, Expansion, typed_value_fields};
 use stevedore_types::sql_type::SqlType;
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -68,7 +68,13 @@ impl FlattenNode {
             let field = match output {
                 Seq | Index | Ordinality => SqlType::Int64.to_field(name, true),
                 Key | Path => SqlType::String.to_field(name, true),
-                Value | ValuePath(_) | This => SqlType::Variant.to_field(name, true),
+                Value => match given.field(width).data_type() {
+                    DataType::List(item) => {
+                        Field::new_struct(name, typed_value_fields(item.data_type()), true)
+                    }
+                    _ => SqlType::Variant.to_field(name, true),
+                },
+                ValuePath(_) | This => SqlType::Variant.to_field(name, true),
                 Element(list) => element_field(given.field(width + list).data_type())?.with_name(name),
             };
             fields.push((relation.clone(), Arc::new(field)));
@@ -80,6 +86,10 @@ impl FlattenNode {
     pub fn of(plan: &LogicalPlan) -> Option<&Self> {
         let LogicalPlan::Extension(extension) = plan else { return None };
         extension.node.as_any().downcast_ref()
+    }
+
+    pub(super) fn value_column(&self) -> Option<&Column> {
+        self.names.get(self.expansion.outputs.iter().position(|output| *output == ElementColumn::Value)?)
     }
 
     /// The positions of the arguments in the input.

@@ -160,6 +160,10 @@ fn reads_once(plan: &LogicalPlan) -> bool {
 
 /// Avoids reading a document again for each of its elements or paths.
 fn read_documents_once(plan: LogicalPlan, state: &SessionState) -> DfResult<LogicalPlan> {
+    let plan = match optimizer::has_full_scans(state) {
+        true => plan,
+        false => flatten::typed_lists::expand_typed_lists(plan)?,
+    };
     let plan = flatten::pushdown::evaluate_early(plan)?
         .transform_data(|plan| paths::extract_together(plan, state))?;
     if !plan.transformed {

@@ -37,6 +37,10 @@ pub fn bind(expr: Expr, schema: &dyn ExprSchema) -> DfResult<Transformed<Expr>> 
     })
 }
 
+pub(super) fn without_binding(function: &ScalarUDF) -> &ScalarUDF {
+    function.inner().as_any().downcast_ref::<Bound>().map_or(function, |bound| &bound.function)
+}
+
 fn may_read_metadata(function: &ScalarUDF) -> bool {
     let inner = function.inner().as_any();
     !(inner.is::<Bound>()

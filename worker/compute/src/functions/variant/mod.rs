@@ -6,6 +6,7 @@ pub mod encoding;
 pub mod fields;
 mod key;
 pub mod paths;
+pub mod typed;
 
 use std::any::Any;
 use std::sync::Arc;
