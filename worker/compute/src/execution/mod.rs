@@ -3,6 +3,7 @@
 pub mod allocator;
 pub mod control;
 pub mod interrupts;
+pub mod lookup_joins;
 pub mod memory_guard;
 pub mod order_watch;
 pub mod progress;
