@@ -6,14 +6,11 @@
 //! U+FFFD. A byte order mark is more reliable than the encoding label and overrides any label. A UTF-8 mark is also removed
 //! when the label is UTF-8.
 
-mod single_byte;
-
 use bytes::Bytes;
 use encoding_rs::{CoderResult, Decoder, DecoderResult, Encoding, UTF_8};
 use stevedore_types::file_format::{EncodingErrorMode, FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
-use self::single_byte::ByteTable;
 use crate::xml::tokens::declared_label;
 
 /// The byte order mark of UTF-8.
@@ -24,8 +21,6 @@ const MALFORMED: u8 = 0xff;
 const PIECE: usize = 256 << 10;
 /// The number of leading bytes that are searched for an XML declaration.
 const PROLOG_BYTES: usize = 256;
-/// After this many bytes in one piece, no byte order mark can change the encoding, and a [`ByteTable`] is worth building.
-const BYTES_BEFORE_TABLE: usize = 32 << 10;
 
 /// Returns the UTF-16 variant whose byte order mark starts `head`. These bytes never occur in UTF-8.
 pub(crate) fn utf_16(head: &[u8]) -> Option<&'static Encoding> {
@@ -59,7 +54,6 @@ pub struct Transcoder {
     strict: bool,
     /// `None` for UTF-8 that passes through.
     decoder: Option<Decoder>,
-    table: Option<Box<ByteTable>>,
     /// The first bytes, buffered while they could still be a byte order mark (pass-through only).
     head: Option<Vec<u8>>,
     /// The first bytes of an XML file, buffered until its declaration has been read.
@@ -92,7 +86,6 @@ impl Transcoder {
             head: decoder.is_none().then(Vec::new),
             prolog: None,
             decoder,
-            table: None,
             buffer: Vec::new(),
         })
     }
@@ -197,11 +190,6 @@ impl Transcoder {
         self.buffer.resize(PIECE, 0);
         let mut filled = 0;
         loop {
-            if let Some(table) = &self.table {
-                let (read, written) = table.convert(input, &mut self.buffer[filled..]);
-                input = &input[read..];
-                filled += written;
-            }
             // Reserve the last byte for MALFORMED.
             let space = &mut self.buffer[filled..PIECE - 1];
             let (result, read, written) = if self.strict {
@@ -216,9 +204,6 @@ impl Transcoder {
             };
             input = &input[read..];
             filled += written;
-            if self.table.is_none() && read >= BYTES_BEFORE_TABLE {
-                self.table = ByteTable::new(decoder.encoding(), self.strict);
-            }
             if matches!(result, DecoderResult::Malformed(..)) {
                 self.buffer[filled] = MALFORMED;
                 filled += 1;
