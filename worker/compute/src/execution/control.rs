@@ -81,3 +81,27 @@ impl Drop for StopOnDrop {
         self.0.stop(cancelled());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use datafusion::common::DFSchema;
+    use datafusion::logical_expr::{ExprSchemable, lit};
+
+    use super::*;
+    use crate::functions;
+
+    #[test]
+    fn deriving_the_type_of_a_call_fails_once_the_query_is_stopped() {
+        let all = functions::all(&Default::default());
+        for (name, arguments) in [(functions::DIVIDE, vec![lit(1), lit(2)]), ("md5", vec![lit("a")])] {
+            let call = all.iter().find(|function| function.name() == name).unwrap().call(arguments);
+            let control = Control::new();
+            let derive_type = || control.plan(|| call.to_field(&DFSchema::empty()));
+            assert!(derive_type().is_ok(), "{name}");
+            control.stop(cancelled());
+            assert!(derive_type().is_err(), "{name}");
+        }
+    }
+}

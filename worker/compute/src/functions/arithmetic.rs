@@ -20,6 +20,7 @@ use super::kernel::scalar_of;
 use super::numbers::decimals::{Decimals, Digits, Rounding, overflow};
 use super::operands::{Operand, compute_reporting};
 use crate::error::{division_by_zero, to_datafusion};
+use crate::execution::control::check_planning;
 
 /// The name of the function that implements `/` with a DOUBLE result. It takes any number of divisors.
 pub const DIVIDE: &str = "__divide";
@@ -160,6 +161,7 @@ impl ScalarUDFImpl for Division {
     }
 
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
+        check_planning()?;
         Ok(match self.quotient {
             Quotient::Truncated => DataType::Int64,
             Quotient::Floor if types.iter().all(|ty| ty.is_integer() && *ty != DataType::UInt64) => {

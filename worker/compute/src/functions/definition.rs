@@ -26,6 +26,7 @@ use stevedore_types::{Error, Result};
 use super::call::{Argument, Call};
 use super::kernel;
 use crate::error::to_datafusion;
+use crate::execution::control::check_planning;
 use crate::normalize::natural_field;
 
 /// The type that an argument is cast to.
@@ -374,6 +375,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {
+        check_planning()?;
         let ty = self.returned(args.arg_fields, args.scalar_arguments).map_err(to_datafusion)?;
         Ok(Arc::new(ty.to_field(self.definition.name, true)))
     }
