@@ -1,4 +1,4 @@
-//! Authorization: compares what a statement requires ([`needs`]) with what the user may do ([`Rights::may`]).
+//! Authorization: compares what a statement requires (`needs`) with what the user may do ([`Rights::may`]).
 //!
 //! An object on which the user has no privilege is treated as missing: the error is the same as for an object that does not
 //! exist, and IF EXISTS does nothing. For this, names are resolved in the state as the user sees it ([`Seen`]), which listings

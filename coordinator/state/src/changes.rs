@@ -189,7 +189,7 @@ pub struct TableCommit {
     pub contents: TableContents,
 }
 
-/// How [`Command::EndJob`] ends a job.
+/// How `Command::EndJob` ends a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JobEnding {

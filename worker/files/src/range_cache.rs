@@ -1,7 +1,7 @@
 //! Keeps byte ranges of immutable data files on the worker's disk, for work that reads the same ranges repeatedly.
 //!
 //! The ranges are appended to one file without a name, encrypted with a key that exists only in memory. The file and the key are
-//! discarded after [`LIFETIME`], so erased rows cannot be recovered from the disk. A full cache admits nothing until then:
+//! discarded after `LIFETIME`, so erased rows cannot be recovered from the disk. A full cache admits nothing until then:
 //! eviction would make a repeated scan that exceeds the cache miss every time.
 //!
 //! Never fails a read. A range that cannot be stored or authenticated is read from its store.

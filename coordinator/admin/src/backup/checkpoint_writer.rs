@@ -3,7 +3,7 @@
 //! The leader writes one after each change. Any coordinator writes one on request, before it acknowledges a statement whose
 //! effect a restore could not detect otherwise ([`Replica::checkpoint_requests`]).
 //!
-//! Busy pipes are the exception. Version hints confirm their commits, so one checkpoint per [`MAX_DEFERRAL`] is enough.
+//! Busy pipes are the exception. Version hints confirm their commits, so one checkpoint per `MAX_DEFERRAL` is enough.
 
 use std::time::Duration;
 

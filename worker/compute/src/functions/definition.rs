@@ -223,7 +223,7 @@ impl Inputs<'_> {
 }
 
 /// The type that a function casts a string argument to, and whether an invalid value becomes NULL. Returns `None` for a function
-/// without a [`Definition`].
+/// without a `Definition`.
 pub fn argument_cast(function: &ScalarUDF, index: usize) -> Option<(SqlType, bool)> {
     let function = super::dates::with_format(function).unwrap_or(function);
     let Function { definition, .. } = function.inner().as_any().downcast_ref()?;

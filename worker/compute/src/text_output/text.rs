@@ -2,7 +2,7 @@
 //!
 //! Nested values and VARIANT are written as JSON. In CSV, values that would be read differently are quoted: the NULL_DISPLAY
 //! string, the empty string, and anything that contains a delimiter or a quote. In TSV they are escaped. Values that the
-//! options cannot represent are errors; see [`delimited`].
+//! options cannot represent are errors; see `delimited`.
 
 use std::borrow::Cow;
 

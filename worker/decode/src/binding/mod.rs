@@ -1,6 +1,6 @@
 //! Matches the fields of a file to the columns of a table and to what a SELECT reads, for every format.
 //!
-//! A header or a schema is bound before its rows are read. JSON has neither, so its decoder collects the same [`Unbound`] names,
+//! A header or a schema is bound before its rows are read. JSON has neither, so its decoder collects the same `Unbound` names,
 //! which are judged when the file ends. The result is a list of mismatches. This module only describes them: ON_WARNING
 //! decides whether the file loads.
 

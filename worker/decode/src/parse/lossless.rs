@@ -10,7 +10,7 @@
 //! | DATE | a time of day | midnight |
 //! | TIMESTAMP | nanoseconds; a local time that the clocks skip | a local time that occurs twice |
 //!
-//! A strict table also accepts nanoseconds and [binary noise](is_float_noise), and treats every FLOAT like an inferred one.
+//! A strict table also accepts nanoseconds and binary noise, and treats every FLOAT like an inferred one.
 //!
 //! An out-of-range number is an error with or without LOSSLESS. Strings are checked by their parsers (`values`), and arrays of
 //! other types by the casts (`crate::cast`). Both call the functions here.

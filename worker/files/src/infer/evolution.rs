@@ -1,7 +1,7 @@
 //! Merges the columns of files for schema evolution.
 //!
 //! A file that is unrelated to the table contributes nothing, and the load then fails it. If the table has rows, that is a file
-//! with none of its columns. Otherwise it is one whose first line is also not a plausible [header](super::headers).
+//! with none of its columns. Otherwise it is one whose first line is also not a plausible header.
 
 use std::collections::HashSet;
 

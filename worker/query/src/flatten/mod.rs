@@ -1,7 +1,7 @@
 //! FLATTEN and `unnest`: one row for each element of a value.
 //!
-//! DataFusion has no lateral table functions, so [`syntax`] groups each call with the relations before it, and [`planner`] turns
-//! that group into a [`node`]. Queries and the transform of a COPY both run an `Expander`, which can stop inside a value: no
+//! DataFusion has no lateral table functions, so [`syntax`] groups each call with the relations before it, and `planner` turns
+//! that group into a `node`. Queries and the transform of a COPY both run an `Expander`, which can stop inside a value: no
 //! batch grows with the number of elements.
 
 mod exec;

@@ -22,7 +22,7 @@ const TYPED_VALUES: &str = "__col_values";
 ///
 /// # Errors
 /// Returns invalid input for a malformed query, not supported for any other statement, and resource exhausted beyond the
-/// [`limits`].
+/// `limits`.
 pub fn parse(sql: &str) -> Result<Statement> {
     let mut statement = parse_query(sql)?;
     limits::check(&statement)?;

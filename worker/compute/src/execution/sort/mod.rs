@@ -1,8 +1,8 @@
 //! The operator for sorts without a LIMIT, which replaces DataFusion's.
 //!
 //! DataFusion 53 reserves twice the size of its rows, spills all of them once some do not fit, and copies each row up to four
-//! times. Here a row is copied into a [sorted run](run), and again by one merge of the runs of all partitions. Only the runs that
-//! do not fit are [spilled](sorter).
+//! times. Here a row is copied into a sorted run, and again by one merge of the runs of all partitions. Only the runs that
+//! do not fit are spilled.
 
 mod group_limit;
 mod key_order;

@@ -1,6 +1,6 @@
 //! Plans grouping, windows and ordering.
 //!
-//! [`prepare`] spells out or rejects the clauses that DataFusion would ignore. [`optimize`] chooses the implementation of each
+//! `prepare` spells out or rejects the clauses that DataFusion would ignore. `optimize` chooses the implementation of each
 //! aggregate and window function last, so that all other rules see the calls as they were written.
 
 mod aggregate_calls;

@@ -1,6 +1,6 @@
 //! Reads an ARRAY or TUPLE as if it had been converted to a VARIANT, without converting it.
 //!
-//! A path selects a child array. Only that child is written as JSON, and not even that if a cast would [restore its values](direct).
+//! A path selects a child array. Only that child is written as JSON, and not even that if a cast would restore its values.
 
 mod direct;
 mod read;
