@@ -9,6 +9,15 @@ pub(crate) fn parse<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     size.ok_or_else(|| "expected a number of bytes, or a size such as 2GB or 512MiB".to_owned())
 }
 
+/// Like [`parse`]. A cache below 1 MiB is useless, so its unit was probably forgotten.
+pub(crate) fn parse_cache_size(text: &str) -> Result<u64, String> {
+    let bytes = parse(text)?;
+    if bytes < bytesize::MIB {
+        return Err("expected at least 1MiB; add a unit, as in 512MiB".to_owned());
+    }
+    Ok(bytes)
+}
+
 /// The deserializer of an optional configuration key.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: TryFrom<u64>>(
     input: D,
@@ -36,6 +45,12 @@ mod tests {
         for text in ["", "GB", "-1", "2 apples"] {
             assert!(parse::<u64>(text).unwrap_err().contains("2GB"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_cache_size_without_its_unit_is_refused() {
+        assert_eq!(parse_cache_size("1MiB"), Ok(1 << 20));
+        assert!(parse_cache_size("512").unwrap_err().contains("add a unit"));
     }
 
     #[test]

@@ -118,7 +118,7 @@ pub(super) struct CoordinatorArgs {
     #[arg(long, env = "STEVEDORE_WAREHOUSE_WAIT_SECONDS")]
     warehouse_wait_seconds: Option<u32>,
     /// Memory for parsed table metadata and manifests, such as 512MiB [default: 128MiB]
-    #[arg(long, env = "STEVEDORE_METADATA_CACHE_BYTES", value_parser = crate::size::parse::<u64>)]
+    #[arg(long, env = "STEVEDORE_METADATA_CACHE_BYTES", value_parser = crate::size::parse_cache_size)]
     metadata_cache_bytes: Option<u64>,
     /// For tests: the Raft tick in milliseconds. An election starts after 10 to 20 ticks without a leader [default: 100]
     #[arg(long, env = "STEVEDORE_RAFT_TICK_MS", hide = true, value_parser = clap::value_parser!(u64).range(10..=1000))]
@@ -293,11 +293,6 @@ pub(super) fn start_options(args: &CoordinatorArgs) -> Result<StartOptions> {
     options.web_routes = Some(stevedore_console::routes);
     options.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
     options.warehouse_wait = args.warehouse_wait_seconds.map(seconds);
-    if args.metadata_cache_bytes.is_some_and(|bytes| bytes < 1 << 20) {
-        return Err(
-            Error::invalid("--metadata-cache-bytes must be at least 1MiB").hint("add a unit, as in 512MiB")
-        );
-    }
     options.metadata_cache_bytes = args.metadata_cache_bytes;
     let file = read_server(args.config.as_deref())?.0;
     args.vending.clone().apply(&file, &mut options)?;

@@ -78,6 +78,9 @@ pub(super) struct LocalArgs {
     /// Memory for loads and queries, such as 2GB [default: half the container limit, otherwise 512 MiB]
     #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse::<u64>)]
     memory_budget: Option<u64>,
+    /// Memory for parsed table metadata and manifests, such as 512MiB [default: 128MiB]
+    #[arg(long, env = "STEVEDORE_METADATA_CACHE_BYTES", value_name = "SIZE", value_parser = crate::size::parse_cache_size)]
+    metadata_cache_bytes: Option<u64>,
     #[command(flatten)]
     limits: LimitArgs,
 }
@@ -100,6 +103,7 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
     let mut options = StartOptions::default();
     options.reset_password = args.reset_password;
     options.protects_used_warehouse = !args.take_over_warehouse;
+    options.metadata_cache_bytes = args.metadata_cache_bytes;
     args.vending.apply(&CoordinatorFile::default(), &mut options)?;
     let config = InstanceConfig {
         data_dir: args.data_dir,
