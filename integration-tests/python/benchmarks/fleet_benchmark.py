@@ -1,18 +1,21 @@
 """Measures many old feeds on three coordinators and one worker: idle, partly busy, and when the leader is killed.
 
     export STEVEDORE_BIN=target/release/stevedore
-    integration-tests/python/run module benchmarks.fleet_benchmark --feeds 1000 --busy 50 --commits 500
-    integration-tests/python/run module benchmarks.fleet_benchmark --feeds 20 --busy 2 --commits 5 --seconds 40
+    integration-tests/python/run module benchmarks.fleet_benchmark --feeds 1000 --busy 50
+    integration-tests/python/run module benchmarks.fleet_benchmark --feeds 10 --busy 1 --snapshots 1 --commits 500
 
 A feed is a table, and a pipe that lists its own directory with MAX_DELAY = 0. Every fifth also has a keyed table and a
-daily task. The fleet ages by real commits, between which the coordinators' clock skips ahead. Each busy feed then
-receives a file at a fixed interval. Latency runs from writing a file until system.pipes counts it as loaded, and the
-polling is included in the costs. At the end, each table must have each of its rows once.
+daily task. Half a million commits would take hours, so each table first gets a history of copies of its first
+snapshot. The fleet then ages by real commits, between which the coordinators' clock skips ahead.
+
+Each busy feed receives a file at a fixed interval. Latency runs from writing a file until system.pipes counts it as
+loaded, and the polling is included in the costs. At the end, each table must have each of its rows once.
 Both buckets are fakes in this process, without added latency. They hold everything in memory.
 """
 
 import argparse
 import contextlib
+import json
 import statistics
 import tempfile
 import time
@@ -64,6 +67,8 @@ class Fleet:
     def create_feed(self, feed: int) -> None:
         self.sql(f"CREATE TABLE t{feed} (id BIGINT NOT NULL, feed BIGINT NOT NULL)")
         self.sql(f"CREATE PIPE p{feed} AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO t{feed} FROM @s/{feed}/")
+
+    def create_consumers(self, feed: int) -> None:
         if feed % KEYED_EVERY == 0:
             self.sql(f"CREATE TABLE keyed{feed} FROM CHANGES t{feed} ON (id) SEQUENCE BY (feed)")
             self.sql(f"CREATE TASK task{feed} SCHEDULE = 24 HOUR AS SELECT count(*) FROM t{feed}")
@@ -147,6 +152,41 @@ class Fleet:
                 raise SystemExit(f"expected {rows} distinct rows in {table}, found {found}")
 
 
+def with_history(metadata_file: bytes, snapshots: int, interval_seconds: int) -> bytes:
+    """Gives the only snapshot of a table ancestors that have the same files."""
+    metadata = json.loads(metadata_file)
+    [current] = metadata["snapshots"]
+    history = []
+    for age in reversed(range(snapshots)):
+        snapshot = current | {
+            "snapshot-id": current["snapshot-id"] - age,
+            "parent-snapshot-id": current["snapshot-id"] - age - 1,
+            "sequence-number": snapshots - age,
+            "timestamp-ms": current["timestamp-ms"] - age * interval_seconds * 1000,
+        }
+        history.append(snapshot)
+    del history[0]["parent-snapshot-id"]
+    metadata["snapshots"] = history
+    metadata["snapshot-log"] = [{key: entry[key] for key in ("snapshot-id", "timestamp-ms")} for entry in history]
+    metadata["last-sequence-number"] = snapshots
+    return json.dumps(metadata, separators=(",", ":")).encode()
+
+
+def write_histories(fleet: Fleet, warehouse: RecordedWarehouse, snapshots: int, interval_seconds: int) -> None:
+    """Restarts the cluster, because it caches metadata files."""
+    tables = fleet.sql("SELECT metadata_location FROM system.tables WHERE num_rows > 0")
+    processes = [*fleet.cluster.coordinators, fleet.cluster.worker]
+    for process in processes:
+        process.kill()
+    objects = warehouse.store.objects
+    for table in tables:
+        key = table["metadata_location"].removeprefix(f"s3://{BUCKET}/")
+        objects[key] = with_history(objects[key], snapshots, interval_seconds)
+    for process in processes:
+        process.start()
+    fleet.cluster.wait_until_ready()
+
+
 @contextlib.contextmanager
 def measured(title: str, fleet: Fleet, warehouse: RecordedWarehouse) -> Iterator[None]:
     print(title, flush=True)
@@ -204,13 +244,16 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--feeds", type=int, default=1_000)
     parser.add_argument("--busy", type=int, default=50)
-    parser.add_argument("--commits", type=int, default=500, help="of each feed, before the measurements")
+    parser.add_argument("--snapshots", type=int, default=500, help="that each table has before it ages")
+    parser.add_argument("--commits", type=int, default=1, help="by which each feed ages")
     parser.add_argument("--commit-minutes", type=int, default=10, help="by which the clock skips for each of them")
     parser.add_argument("--seconds", type=float, default=120, help="of each measurement")
     parser.add_argument("--file-seconds", type=float, default=5, help="between the files of a busy feed")
     arguments = parser.parse_args()
     if not 0 < arguments.busy <= arguments.feeds:
         parser.error("--busy must be from 1 to --feeds")
+    if arguments.snapshots < 1:
+        parser.error("--snapshots must be positive")
     if not 0 < 2 * arguments.file_seconds <= arguments.seconds:
         parser.error("--file-seconds must be positive, and at most half of --seconds")
     return arguments
@@ -228,11 +271,15 @@ def main() -> None:
     ):
         fleet = Fleet(cluster, bucket, Path(home, "clock"), arguments.feeds)
         fleet.create()
+        fleet.commit_once(fleet.feeds, skip_seconds)
+        write_histories(fleet, warehouse, arguments.snapshots, skip_seconds)
+        fleet.for_each_feed(fleet.create_consumers)
         with measured(f"ageing {arguments.feeds} feeds by {arguments.commits} commits", fleet, warehouse):
             for _ in range(arguments.commits):
                 fleet.commit_once(fleet.feeds, skip_seconds)
         wait_for_maintenance(fleet, warehouse)
-        with measured("idle", fleet, warehouse):
+        [last_table] = fleet.sql(f"SELECT count(*) AS snapshots FROM system.snapshots('t{fleet.feeds[-1]}')")
+        with measured(f"idle, with {last_table['snapshots']} snapshots in a table", fleet, warehouse):
             time.sleep(arguments.seconds)
         with measured("the first file of a quiet feed", fleet, warehouse):
             fleet.keep_busy(busy, arguments.file_seconds, arguments.file_seconds)
