@@ -3,7 +3,6 @@
 pub mod allocator;
 pub mod control;
 pub mod interrupts;
-pub mod lookup_joins;
 pub mod memory_guard;
 pub mod order_watch;
 pub mod progress;

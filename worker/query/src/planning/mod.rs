@@ -47,7 +47,7 @@ use stevedore_compute::error::from_datafusion;
 use stevedore_compute::execution::control::Control;
 use stevedore_compute::execution::interrupts::interruptible;
 use stevedore_compute::execution::order_watch::OrderNotes;
-use stevedore_compute::execution::{lookup_joins, repeated_values, sort, window_partitions, window_ranks};
+use stevedore_compute::execution::{repeated_values, sort, window_partitions, window_ranks};
 use stevedore_compute::functions;
 use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_compute::normalize::natural_schema;
@@ -190,7 +190,6 @@ pub(crate) async fn run(
     let mut physical = sort::replace_sorts(physical, control)?;
     if !optimizer::has_full_scans(state) {
         physical = sort::push_down_group_limits(physical)?;
-        physical = lookup_joins::bypass_probe_columns(physical)?.data;
     }
     let physical = physical.transform_up(|operator| {
         let makes_batches = operator.children().is_empty() || operator.as_any().is::<FlattenExec>();
