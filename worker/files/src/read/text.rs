@@ -1,7 +1,7 @@
 //! Reads text formats. Chunks are prefetched, one thread decompresses them and splits them into blocks, and the
 //! blocks are decoded on all threads and put back in order.
 //!
-//! Small files take another path ([`super::small`]).
+//! The splitting thread reads a file in the page cache directly. Small files take another path ([`super::small`]).
 
 use std::sync::Arc;
 
@@ -113,7 +113,14 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let checksum = start_checksum(job, &front, &file, range.start).await?;
     // A part's last record may extend any distance past its end.
     let rest = on_demand(file.clone(), range.end);
-    let mut totals = fetched_ahead(job, front, checksum, decoder, reading.chunks(file, range), rest).await?;
+    let mut totals = match file.cached(range.clone()) {
+        Some(cached) => {
+            let (step, end) = (settings.chunk_bytes.max(1), range.end);
+            let chunks = range.step_by(step as usize).map(move |at| cached.read(at..end.min(at + step)));
+            cut_and_decode(job, front, checksum, decoder, chunks.chain(rest)).await?
+        }
+        None => fetched_ahead(job, front, checksum, decoder, reading.chunks(file, range), rest).await?,
+    };
     totals.lines = totals.lines.saturating_sub(task.lines_before);
     Ok(totals)
 }
