@@ -27,12 +27,12 @@ pub(crate) mod readers;
 pub(crate) mod relations;
 #[doc(hidden)]
 pub mod row_filter;
+mod row_group_readers;
 #[doc(hidden)]
 pub mod row_set;
 pub(crate) mod scan;
 pub(crate) mod schema_scan;
 mod selected_rows;
-#[doc(hidden)]
 mod small_files;
 pub mod source_columns;
 mod source_filter;

@@ -53,6 +53,7 @@ use super::field_ids::{Constants, FieldIdAdapterFactory};
 use super::manifest_bounds::ManifestBounds;
 use super::manifests::{MetadataReader, SnapshotFiles};
 use super::positions::Positions;
+use super::row_group_readers::{limit_readers, useful_readers};
 use super::row_set::RowSet;
 use super::scan::{PACKED, Scan, ScanResult, estimated_size, scan_of};
 use super::selected_rows::{SelectedRows, SelectingSource};
@@ -498,7 +499,14 @@ impl IcebergTable {
         let pushdown = Pushdown { condition: self.condition(state, filters), limit };
         let mut plans = Vec::new();
         for files in groups.into_values() {
-            let scan = self.scan_group(state, &wanted, pushdown.clone(), files).await?;
+            let data_files = files.iter().map(|(file, _)| file.entry.data_file());
+            let readers =
+                useful_readers(data_files.map(|file| (file.file_size_in_bytes(), file.split_offsets())));
+            let mut scan = self.scan_group(state, &wanted, pushdown.clone(), files).await?;
+            if let Some(readers) = readers {
+                scan.plan = limit_readers(scan.plan, readers, state.config_options())
+                    .map_err(|e| from_datafusion(&e))?;
+            }
             plans.push(scan.without_deleted(wanted.len()).map_err(|e| from_datafusion(&e))?);
         }
         if plans.is_empty() {

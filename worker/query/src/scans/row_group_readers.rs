@@ -1,0 +1,89 @@
+//! Gives a table scan no more readers than its row groups can keep busy.
+//!
+//! DataFusion splits files into one byte range for each core, but a row group is read by the range in which it starts. The other
+//! ranges return nothing, and their cores stay idle in all later operators too. If a scan has fewer partitions than there are
+//! cores, DataFusion distributes its batches instead.
+
+use std::sync::Arc;
+
+use datafusion::config::ConfigOptions;
+use datafusion::datasource::physical_plan::FileScanConfig;
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::error::Result as DfResult;
+use datafusion::physical_plan::ExecutionPlan;
+
+/// Takes the size of each file, and the offsets of its row groups. Returns `None` if a file does not list them.
+pub(super) fn useful_readers<'a>(files: impl Iterator<Item = (u64, Option<&'a [i64]>)>) -> Option<usize> {
+    let mut total_bytes = 0_u64;
+    let mut largest_group = 1;
+    for (file_bytes, offsets) in files {
+        let starts = offsets.filter(|offsets| !offsets.is_empty())?.iter().map(|start| start.unsigned_abs());
+        let ends = starts.clone().skip(1).chain([file_bytes]);
+        largest_group =
+            starts.zip(ends).map(|(start, end)| end.abs_diff(start)).fold(largest_group, u64::max);
+        total_bytes = total_bytes.saturating_add(file_bytes);
+    }
+    let readers = (total_bytes as f64 / largest_group as f64).round() as usize;
+    Some(readers.max(1))
+}
+
+/// Splits a file scan for this many readers, and keeps the optimizer from splitting it further.
+pub(super) fn limit_readers(
+    scan: Arc<dyn ExecutionPlan>,
+    readers: usize,
+    options: &ConfigOptions,
+) -> DfResult<Arc<dyn ExecutionPlan>> {
+    if readers >= options.execution.target_partitions {
+        return Ok(scan);
+    }
+    let scan = scan.repartitioned(readers, options)?.unwrap_or(scan);
+    let source = scan.as_any().downcast_ref::<DataSourceExec>().map(DataSourceExec::data_source);
+    let Some(config) = source.and_then(|source| source.as_any().downcast_ref::<FileScanConfig>()) else {
+        return Ok(scan);
+    };
+    let mut config = config.clone();
+    // Without partition columns, this has no other effect.
+    config.partitioned_by_file_group = true;
+    Ok(DataSourceExec::from_data_source(config))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use arrow::datatypes::Schema;
+    use datafusion::datasource::listing::PartitionedFile;
+    use datafusion::datasource::object_store::ObjectStoreUrl;
+    use datafusion::datasource::physical_plan::{FileScanConfigBuilder, ParquetSource};
+    use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
+
+    use super::*;
+
+    #[test]
+    fn the_largest_row_group_limits_the_readers() {
+        let readers = |files: &[&[i64]]| useful_readers(files.iter().map(|offsets| (1000, Some(*offsets))));
+        assert_eq!(readers(&[&[4]]), Some(1));
+        assert_eq!(readers(&[&[4, 900]]), Some(1));
+        assert_eq!(readers(&[&[4, 340, 680]]), Some(3));
+        assert_eq!(readers(&[&[4, 340, 680], &[4]]), Some(2));
+        assert_eq!(readers(&[&[4], &[]]), None);
+    }
+
+    #[test]
+    fn the_optimizer_adds_no_readers_beyond_the_limit() {
+        let source = Arc::new(ParquetSource::new(Arc::new(Schema::empty())));
+        let config = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), source)
+            .with_file(PartitionedFile::new("0", 100 << 20))
+            .build();
+        let mut options = ConfigOptions::new();
+        options.execution.target_partitions = 8;
+        for (readers, expected) in [(1, 1), (3, 3), (20, 8)] {
+            let scan =
+                limit_readers(DataSourceExec::from_data_source(config.clone()), readers, &options).unwrap();
+            let optimized = scan.repartitioned(8, &options).unwrap().unwrap_or(scan);
+            assert!(
+                matches!(optimized.output_partitioning(), Partitioning::UnknownPartitioning(count) if *count == expected)
+            );
+        }
+    }
+}
