@@ -233,6 +233,8 @@ async fn text_and_bytes_are_hashed() {
             ("sha('Abc')", "915858afa2278f25527f192038108346164b47f2"),
             ("sha2('Abc', 0)", "06d90109c8cce34ec0c776950465421e176f08b831a938b3c6e76cb7bee8790b"),
             ("sha2('Abc', 224)", "11d86770f501294c6b395942a39f60fe286a15e06282abcb2294cfa0"),
+            ("right(sha2('Abc', 384), 32)", "f7792e1aa1745e052ef8ed56b920e49e"),
+            ("right(sha2('Abc', 512), 32)", "cfa5d7b3cdc8aea4c4e81e56a0fc9934"),
             ("sha2('Abc', 7)", "error: invalid sha2 length 7; valid lengths are 224, 256, 384 and 512 bits"),
             ("crc32('databend')", "1177678456"),
             ("xxhash32('1234567890')", "3896585587"),

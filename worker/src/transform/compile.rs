@@ -7,7 +7,7 @@
 //! columns, and the decode spec records this.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::Field;
 use chrono::{DateTime, Utc};
@@ -282,6 +282,7 @@ fn by_match(
         expr: Arc::new(PhysicalColumn::new(input.schema.field(place).name(), place)),
         direct: Some(place),
         format: None,
+        field: OnceLock::new(),
     };
     let sources = places.into_iter().map(source).collect();
     let fields = columns.len();
@@ -508,7 +509,7 @@ async fn by_select(
                     .filter(|_| target.ty.is_numeric())
             };
             let direct = direct.and_then(|name| input.index_of(&name).ok());
-            OutputSource::Expression { expr, direct, format: format.or_else(other) }
+            OutputSource::Expression { expr, direct, format: format.or_else(other), field: OnceLock::new() }
         })
         .collect();
     let filter = filter.map(place).transpose()?;

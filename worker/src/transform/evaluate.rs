@@ -374,9 +374,15 @@ fn column<'a>(
     let rows = input.num_rows();
     let values = match &output.source {
         OutputSource::Default => default_values(output, rows)?,
-        OutputSource::Expression { expr, direct, format } => {
+        OutputSource::Expression { expr, direct, format, field } => {
             let values = evaluate(expr, input, rejects, Purpose::Output(output))?;
-            let field = expr.return_field(&input.schema()).map_err(|e| from_datafusion(&e))?;
+            let field = match field.get() {
+                Some(known) => known,
+                None => {
+                    let derived = expr.return_field(input.schema_ref()).map_err(|e| from_datafusion(&e))?;
+                    field.get_or_init(|| derived)
+                }
+            };
             let field = Field::new(field.name(), values.data_type().clone(), true)
                 .with_metadata(field.metadata().clone());
             let context =

@@ -28,11 +28,11 @@ mod text_order;
 mod typed_values;
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::{Array, ArrayRef, RecordBatch};
-use arrow::datatypes::{DataType, SchemaRef};
+use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 pub(crate) use checks::Checks;
 pub(crate) use compile::{rescued_column, target_columns};
 use datafusion::physical_expr::PhysicalExpr;
@@ -160,7 +160,13 @@ struct Output {
 enum OutputSource {
     /// An expression over the input. `direct` is set if it is just a decoded column, whose rows may request the default.
     /// `format` applies when the result is cast to the column's type.
-    Expression { expr: Arc<dyn PhysicalExpr>, direct: Option<usize>, format: Option<FieldFormat> },
+    Expression {
+        expr: Arc<dyn PhysicalExpr>,
+        direct: Option<usize>,
+        format: Option<FieldFormat>,
+        /// Describes the result. For CASE and `coalesce`, deriving it can cost more than evaluating a batch.
+        field: OnceLock<FieldRef>,
+    },
     /// No source column maps to this column.
     Default,
 }

@@ -17,6 +17,7 @@ use stevedore_decode::spec::CastOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use super::dates::in_range;
 use super::kernel;
 use crate::normalize::natural_field;
 use crate::row_errors::{report, report_casts};
@@ -281,6 +282,13 @@ impl Call<'_> {
         let wanted = self.returns.to_arrow();
         if *array.data_type() == wanted {
             return Ok(array);
+        }
+        // Only the zone is missing, which is UTC. A cast would convert each value to a date and back.
+        if let Some(instants) = array.as_primitive_opt::<TimestampMicrosecondType>()
+            && matches!(self.returns, SqlType::Timestamp | SqlType::TimestampTz)
+            && instants.values().iter().all(|micros| in_range(*micros))
+        {
+            return Ok(Arc::new(instants.clone().with_data_type(wanted)));
         }
         Ok(compute::cast_with_options(
             &array,

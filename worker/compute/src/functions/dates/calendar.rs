@@ -195,6 +195,6 @@ pub(super) fn last_of(unit: Unit, date: NaiveDate) -> Option<NaiveDate> {
 }
 
 /// Whether an instant is within the years 0 to 9999.
-pub(super) fn in_range(micros: i64) -> bool {
+pub(crate) fn in_range(micros: i64) -> bool {
     (-719_528 * MICROS_PER_DAY..2_932_897 * MICROS_PER_DAY).contains(&micros)
 }

@@ -17,6 +17,7 @@ mod rounding;
 mod today;
 mod zones;
 
+pub(super) use calendar::in_range;
 use datafusion::logical_expr::ScalarUDF;
 pub use format::PARSE_TIME;
 pub(super) use format::{with_format, without_format};

@@ -10,7 +10,8 @@ use arrow::datatypes::UInt64Type;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5_lanes::LANES;
-use sha2::{Digest as _, Sha224, Sha256, Sha384, Sha512};
+use ring::digest::{SHA256, SHA384, SHA512, digest};
+use sha2::{Digest as _, Sha224};
 use siphasher::sip::SipHasher13;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -135,15 +136,16 @@ fn md5_of(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
+/// `ring` is faster on processors without SHA instructions, but lacks SHA-224.
 fn sha2_of(call: &Call<'_>) -> Result<ArrayRef> {
     let (source, lengths) = (call.bytes(0)?, call.int(1)?);
     call.texts(|row, out| {
         let bytes = source.at(row);
         match lengths.at(row) {
-            0 | 256 => push_hex(&Sha256::digest(bytes), out),
+            0 | 256 => push_hex(digest(&SHA256, bytes).as_ref(), out),
             224 => push_hex(&Sha224::digest(bytes), out),
-            384 => push_hex(&Sha384::digest(bytes), out),
-            512 => push_hex(&Sha512::digest(bytes), out),
+            384 => push_hex(digest(&SHA384, bytes).as_ref(), out),
+            512 => push_hex(digest(&SHA512, bytes).as_ref(), out),
             other => {
                 return Err(Error::invalid(format!(
                     "invalid sha2 length {other}; valid lengths are 224, 256, 384 and 512 bits"

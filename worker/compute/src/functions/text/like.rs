@@ -73,7 +73,7 @@ impl SubstringSearch {
     }
 }
 
-/// `bytes` stands for the concatenation of `strings`.
+/// `bytes` is the concatenation of `strings`, as written or in lower case.
 fn rows_containing(strings: &StringArray, bytes: &[u8], word: &str) -> BooleanArray {
     let offsets = strings.value_offsets();
     let end_of = |row: usize| (offsets[row + 1] - offsets[0]) as usize;
