@@ -122,7 +122,7 @@ impl Resolver<'_> {
             let written = alias.value.clone();
             let mut name = written.to_lowercase();
             match positions.get(&name).map(Vec::as_slice) {
-                Some([only]) if level != Level::Subquery => outputs[*only].name.clone_from(&name),
+                Some([only]) if level != Level::Subquery => outputs[*only].rename(name.clone()),
                 _ => name.clone_from(&written),
             }
             *alias = quoted(&name);

@@ -1,6 +1,7 @@
 //! The columns that a part of a query can see, and the lookup of a name among them.
 
 use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hasher};
 
 use datafusion::sql::sqlparser::ast::{Expr, TableAlias};
 
@@ -41,8 +42,10 @@ pub(super) enum Origin {
 #[derive(Clone, Default)]
 pub(super) struct Column {
     pub(super) table: String,
-    /// The name in the plan, or the text of an unnamed item.
+    /// The name in the plan, or the text of an unnamed item. Only [`Self::rename`] may change it.
     pub(super) name: String,
+    /// See [`folded_hash`].
+    pub(super) name_hash: u64,
     pub(super) visibility: Visibility,
     pub(super) role: Role,
     pub(super) origin: Origin,
@@ -50,7 +53,13 @@ pub(super) struct Column {
 
 impl Column {
     pub(super) fn new(name: impl Into<String>, origin: Origin) -> Self {
-        Self { name: name.into(), origin, ..Self::default() }
+        let name = name.into();
+        Self { name_hash: folded_hash(&name), name, origin, ..Self::default() }
+    }
+
+    pub(super) fn rename(&mut self, name: String) {
+        self.name_hash = folded_hash(&name);
+        self.name = name;
     }
 
     /// The table that provides the value for the unqualified name.
@@ -86,6 +95,13 @@ pub(super) fn is_same_name(a: &str, b: &str) -> bool {
     }
 }
 
+/// Is equal for [the same names](is_same_name), and much cheaper to compare: a wide statement compares millions of them.
+fn folded_hash(name: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(name.to_lowercase().as_bytes());
+    hasher.finish()
+}
+
 /// The positions of the columns that a name refers to. A visible column takes precedence, and then an exact spelling.
 pub(super) fn find_columns(scope: &[Column], table: Option<&str>, name: &str) -> Vec<usize> {
     let is_reachable = |column: &Column| match table {
@@ -94,7 +110,10 @@ pub(super) fn find_columns(scope: &[Column], table: Option<&str>, name: &str) ->
     };
     let matches =
         |column: &Column| is_same_name(&column.name, name) && column.has_name() && is_reachable(column);
-    let mut found: Vec<_> = (0..scope.len()).filter(|index| matches(&scope[*index])).collect();
+    let name_hash = folded_hash(name);
+    let candidates = scope.iter().enumerate().filter(|(_, column)| column.name_hash == name_hash);
+    let mut found: Vec<_> =
+        candidates.filter(|(_, column)| matches(column)).map(|(index, _)| index).collect();
     let rank = |index: &usize| (scope[*index].is_hidden(), scope[*index].name != name);
     let best = found.iter().map(rank).min();
     found.retain(|index| Some(rank(index)) == best);
@@ -113,7 +132,7 @@ pub(super) fn in_table(mut columns: Vec<Column>, table: &str) -> Vec<Column> {
         let repetitions =
             *counts.entry(column.name.clone()).and_modify(|count| *count += 1).or_insert(0usize);
         if repetitions > 0 && column.is_hidden() {
-            column.name = format!("{}:{repetitions}", column.name);
+            column.rename(format!("{}:{repetitions}", column.name));
         } else if repetitions > 0 {
             column.visibility = Visibility::Unnamed;
         }
