@@ -174,6 +174,16 @@ def test_a_late_invalid_byte_has_a_hint(loads: Loads) -> None:
     assert "ENCODING = 'windows-1252'" in loads.load().stderr
 
 
+@pytest.mark.parametrize(("encoding", "first_id", "is_doubted"), [("latin1", "x", False), ("euc-kr", "1", True)])
+def test_a_stated_encoding_is_doubted_only_for_invalid_bytes(
+    loads: Loads, encoding: str, first_id: str, is_doubted: bool
+) -> None:
+    loads.write({"a.csv": f"id,name\n{first_id},José Müller\n2,Köln\n".encode("latin-1")})
+    loads.create("id INT, name VARCHAR")
+    error = loads.error(loads.copy(f"FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE ENCODING = '{encoding}')"))
+    assert ("the text looks like" in error) == is_doubted, error
+
+
 def test_comments_that_look_like_rows_are_quoted_in_a_note(loads: Loads) -> None:
     loads.write({"a.csv": "# export\nid,n\nA1,1\nA2,2\n", "b.csv": "id,n\n#1001,5\nA3,7\n"})
     assert "as many fields as a row, such as: '#1001,5'" in loads.loaded()

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use stevedore_decode::fault::Fault;
+use stevedore_decode::fault::{Fault, FaultKind};
 use stevedore_decode::sniff::Detection;
 use stevedore_files::infer::detect_file;
 use stevedore_files::read::{FileEvent, WorkerResources, is_fault_of_file};
@@ -75,7 +75,8 @@ impl FormatAdvisor {
                 };
                 if let Some(first) = rows.errors.first_mut().filter(|error| is_telling(error))
                     && self.advised.swap(task.file, Ordering::Relaxed) != task.file
-                    && let Some(advice) = self.advice(task).await.or_else(|| encoding_advice(&first.fault))
+                    && let Some(advice) =
+                        self.advice(task, Some(&first.fault)).await.or_else(|| encoding_advice(&first.fault))
                     && (advice.diagnostic.option.is_none() || advice.diagnostic.option != first.fault.option)
                 {
                     first.fault.advise(advice.text, advice.diagnostic.option.as_deref());
@@ -87,7 +88,7 @@ impl FormatAdvisor {
                     && !is_unreadable(&error)
                     && !error.has_code(&Code::CONTAINER_ERROR) =>
             {
-                Ready::Other(FileEvent::Failed(match self.advice(task).await {
+                Ready::Other(FileEvent::Failed(match self.advice(task, None).await {
                     Some(advice) => advised(&error, advice),
                     None => error,
                 }))
@@ -113,8 +114,18 @@ impl FormatAdvisor {
         detect_file(task, &self.store, None, &self.resources).await.ok()
     }
 
-    async fn advice(&self, task: &FileTask) -> Option<Note> {
-        let found = self.detect_format(task).await?;
+    /// `fault` is that of a row, unless the whole file has failed.
+    async fn advice(&self, task: &FileTask, fault: Option<&Fault>) -> Option<Note> {
+        let mut found = self.detect_format(task).await?;
+        // Detection can only guess among legacy encodings. Replacing one that decodes the row could garble the text.
+        let states_legacy_encoding = !self.format.encoding.to_ascii_uppercase().starts_with("UTF");
+        if states_legacy_encoding
+            && fault.is_some_and(|fault| !matches!(fault.kind, FaultKind::InvalidEncoding))
+            && found.look.likely_encoding.is_some()
+        {
+            found.look.likely_encoding = None;
+            found.look.format.encoding.clone_from(&self.format.encoding);
+        }
         if is_manifest(task, &found) {
             return Some(Note::new(Code::MANIFEST, MANIFEST_ADVICE));
         }
