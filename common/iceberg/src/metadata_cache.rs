@@ -59,25 +59,45 @@ impl<T: Send + Sync + 'static> Files<T> {
         Self { cache: cache.build(), size }
     }
 
-    /// A failed read is reported only to the caller that started it. Callers that waited for it read the file themselves.
     async fn get_or_read<'a>(
         &self,
         key: String,
         read: impl Fn() -> BoxFuture<'a, iceberg::Result<T>>,
     ) -> iceberg::Result<Arc<T>> {
-        let measured = async {
-            let (file, size) = (Arc::new(read().await?), self.size);
-            off_the_runtime(move || Ok((Arc::clone(&file), size(&file)))).await
+        let size = self.size;
+        let measured = || {
+            let reading = read();
+            async move {
+                let file = reading.await?;
+                off_the_runtime(move || {
+                    let bytes = size(&file);
+                    Ok((file, bytes))
+                })
+                .await
+            }
+            .boxed()
         };
+        self.get_or_read_measured(key, measured).await
+    }
+
+    /// A failed read is reported only to the caller that started it. Callers that waited for it read the file themselves.
+    async fn get_or_read_measured<'a>(
+        &self,
+        key: String,
+        read: impl Fn() -> BoxFuture<'a, iceberg::Result<(T, usize)>>,
+    ) -> iceberg::Result<Arc<T>> {
         let mut failure = None;
-        let first = async { measured.await.map_err(|error| failure = Some(error)).ok() };
+        let first = async {
+            let (file, bytes) = read().await.map_err(|error| failure = Some(error)).ok()?;
+            Some((Arc::new(file), bytes))
+        };
         match (self.cache.optionally_get_with(key, first).await, failure) {
             (Some((file, bytes)), _) => {
                 self.make_room(bytes).await;
                 Ok(file)
             }
             (None, Some(error)) => Err(error),
-            (None, None) => read().await.map(Arc::new),
+            (None, None) => read().await.map(|(file, _)| Arc::new(file)),
         }
     }
 
@@ -131,9 +151,8 @@ impl MetadataCache {
                 return Ok(whole);
             }
             let files = if history == History::Whole { &self.tables } else { &self.heads };
-            files
-                .get_or_read(location.to_owned(), || table_metadata::read(io, location, history).boxed())
-                .await
+            let read = || table_metadata::read_measured(io, location, history).boxed();
+            files.get_or_read_measured(location.to_owned(), read).await
         })
     }
 

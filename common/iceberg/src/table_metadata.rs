@@ -5,18 +5,22 @@
 //! and the result is parsed again before it is written, and files written out of order are corrected on read.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use flate2::bufread::{GzEncoder, MultiGzDecoder};
 use iceberg::io::FileIO;
 use iceberg::spec::TableMetadata;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
+use tokio::sync::Semaphore;
 
-use crate::{compression, metadata_forms, partitioning};
+use crate::{compression, metadata_forms, metadata_size, partitioning};
 
 const GZIP: [u8; 2] = [0x1F, 0x8B];
 /// Commits wait for the compression, and higher levels gain little on random ids.
 const GZIP_LEVEL: flate2::Compression = flate2::Compression::new(2);
+/// With fewer, one or two large files would delay all others.
+const MIN_THREADS: usize = 4;
 
 /// How much of a table's history a reader needs. Nearly all of a metadata file is history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +36,16 @@ pub enum History {
 /// # Errors
 /// Storage errors, or data that is not valid table metadata.
 pub async fn read(file_io: &FileIO, location: &str, history: History) -> iceberg::Result<TableMetadata> {
+    let (metadata, _) = read_measured(file_io, location, history).await?;
+    Ok(metadata)
+}
+
+/// Also returns the estimated memory of the metadata.
+pub(crate) async fn read_measured(
+    file_io: &FileIO,
+    location: &str,
+    history: History,
+) -> iceberg::Result<(TableMetadata, usize)> {
     let bytes = file_io.new_input(location)?.read().await?;
     let location = location.to_owned();
     off_the_runtime(move || {
@@ -39,20 +53,35 @@ pub async fn read(file_io: &FileIO, location: &str, history: History) -> iceberg
             true => compression::read_bounded(MultiGzDecoder::new(&*bytes), compression::MAX_BYTES)?.into(),
             false => bytes,
         };
-        match history {
-            History::Current => parse_current(&bytes).map_or_else(|| parse(&bytes, &location), Ok),
-            History::Whole => parse(&bytes, &location),
-        }
+        let current = if history == History::Current { parse_current(&bytes) } else { None };
+        let (json_bytes, metadata) = match current {
+            Some(metadata) => (metadata_size::of_json(&metadata), metadata),
+            None => (bytes.len(), parse(&bytes, &location)?),
+        };
+        let memory_bytes = metadata_size::of_table(&metadata, json_bytes);
+        Ok((metadata, memory_bytes))
     })
     .await
 }
 
-/// Parses on a blocking thread, since parsing can take a long time.
-pub(crate) async fn off_the_runtime<T: Send + 'static>(
+/// Parses or encodes on a blocking thread, since that can take a long time.
+///
+/// Only a few threads run at once. Hundreds would starve Raft's heartbeats, and the leader would lose its term.
+#[doc(hidden)]
+pub async fn off_the_runtime<T: Send + 'static>(
     parse: impl FnOnce() -> iceberg::Result<T> + Send + 'static,
 ) -> iceberg::Result<T> {
+    static THREADS: LazyLock<Semaphore> = LazyLock::new(|| {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Semaphore::new(cores.max(MIN_THREADS))
+    });
+    // A task of its own waits for the permit. A caller that is no longer polled, as in a buffered stream, would keep it.
+    let task = tokio::spawn(async {
+        let _permit = THREADS.acquire().await;
+        tokio::task::spawn_blocking(parse).await
+    });
     let ended = |e| iceberg::Error::new(iceberg::ErrorKind::Unexpected, format!("parsing ended early: {e}"));
-    tokio::task::spawn_blocking(parse).await.map_err(ended)?
+    task.await.flatten().map_err(ended)?
 }
 
 /// Parses metadata; `location` is for the log. Blocks.

@@ -1,16 +1,15 @@
 //! Keeps the bound statement of a pipe until something that binding has read changes: a table, stage, format, connection or grant.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_cluster::background::ReadSet;
+use stevedore_cluster::background::{ReadSet, Turns};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::pipes::Pipe;
 use stevedore_types::Result;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::{DAY_MS, UnixMillis};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 
 use crate::bound::{Binder, BoundPipe};
 
@@ -20,8 +19,6 @@ const EXTERNAL_LIFETIME_MS: i64 = 60_000;
 const ERROR_LIFETIME: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// Each binding may parse the metadata of a table, and a new leader binds all pipes.
 pub(crate) const CONCURRENT_BINDINGS: usize = 8;
-/// A slower binding no longer counts, so that a catalog that hangs does not block other pipes.
-const MAX_TURN: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct Outcome {
@@ -40,12 +37,12 @@ pub(crate) struct Binding {
     replica: Replica,
     binder: Arc<dyn Binder>,
     /// Shared by all pipes.
-    turns: Arc<Semaphore>,
+    turns: Turns,
     cached: Mutex<Option<Cached>>,
 }
 
 impl Binding {
-    pub(crate) fn new(replica: Replica, binder: Arc<dyn Binder>, turns: Arc<Semaphore>) -> Self {
+    pub(crate) fn new(replica: Replica, binder: Arc<dyn Binder>, turns: Turns) -> Self {
         Self { replica, binder, turns, cached: Mutex::default() }
     }
 
@@ -88,12 +85,7 @@ impl Binding {
     }
 
     async fn bind_in_turn(&self, pipe: &Pipe) -> Result<BoundPipe> {
-        let turn = self.turns.acquire().await;
-        let mut binding = pin!(self.binder.bind(pipe));
-        if let Ok(bound) = tokio::time::timeout(MAX_TURN, &mut binding).await {
-            return bound;
-        }
-        drop(turn);
-        binding.await
+        let _turn = self.turns.take().await;
+        self.binder.bind(pipe).await
     }
 }

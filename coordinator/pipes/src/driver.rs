@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use stevedore_cluster::background::{self, NEVER, Pacer};
+use stevedore_cluster::background::{self, NEVER, Pacer, Turns};
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::panic_as_error;
@@ -16,16 +16,17 @@ use stevedore_state::pipes::{self, Pipe, PipeCommand};
 use stevedore_tables::stores::Stores;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::binding::{Binding, CONCURRENT_BINDINGS};
 use crate::bound::Binder;
-use crate::lister::Lister;
+use crate::lister::{CONCURRENT_LISTINGS, Lister};
 use crate::loader::Loader;
 use crate::{events, keyed_metrics, pipe_metrics, warning_metrics};
 
 const SWEEP_PAUSE: Duration = Duration::from_secs(1);
+/// The lifetime of a turn to bind or to list.
+const MAX_TURN: Duration = Duration::from_secs(1);
 
 /// Runs until shutdown.
 /// Boxed, so that it is compiled in this crate and not in its caller's.
@@ -37,8 +38,14 @@ pub fn run(
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     let status = replica.status();
-    let driver =
-        Driver { replica, binder, scheduler, binding_turns: Arc::new(Semaphore::new(CONCURRENT_BINDINGS)) };
+    let driver = Driver {
+        replica,
+        binder,
+        scheduler,
+        binding_turns: Turns::new(CONCURRENT_BINDINGS, MAX_TURN),
+        listing_turns: Turns::new(CONCURRENT_LISTINGS, MAX_TURN),
+        batch_turns: Turns::for_statements(),
+    };
     Box::pin(while_leading(status, shutdown, move |term| {
         term.run_until_cancelled_owned(driver.clone().lead(stores.clone())).map(drop)
     }))
@@ -49,7 +56,9 @@ struct Driver {
     replica: Replica,
     binder: Arc<dyn Binder>,
     scheduler: Arc<Scheduler>,
-    binding_turns: Arc<Semaphore>,
+    binding_turns: Turns,
+    listing_turns: Turns,
+    batch_turns: Turns,
 }
 
 impl Driver {
@@ -71,21 +80,27 @@ impl Driver {
     }
 
     async fn run_pipe(self, pipe: Pipe) {
-        let Self { replica, binder, scheduler, binding_turns } = self;
+        let Self { replica, binder, scheduler, binding_turns, listing_turns, batch_turns } = self;
         let binding = Arc::new(Binding::new(replica.clone(), binder.clone(), binding_turns));
         let listing = async {
             if !pipe.definition.auto_ingest {
                 return;
             }
-            let mut lister = Lister::new(replica.clone(), binding.clone(), pipe.clone());
+            let mut lister = Lister::new(replica.clone(), binding.clone(), listing_turns, pipe.clone());
             let mut pacer = Pacer::new(&replica, format!("listing pipe '{}'", pipe.name));
             loop {
                 pacer.run(panic_as_error(lister.step())).await;
             }
         };
         let loading = async {
-            let mut loader =
-                Loader::new(replica.clone(), binder, binding.clone(), scheduler.clone(), pipe.clone());
+            let mut loader = Loader::new(
+                replica.clone(),
+                binder,
+                binding.clone(),
+                scheduler.clone(),
+                batch_turns,
+                pipe.clone(),
+            );
             let mut pacer = Pacer::new(&replica, format!("loading pipe '{}'", pipe.name));
             loop {
                 pacer.run(panic_as_error(loader.step())).await;

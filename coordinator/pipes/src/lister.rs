@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use stevedore_cluster::background::untracked;
+use stevedore_cluster::background::{Turns, untracked};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::pipes::{self, Listing, Origin, Pipe, PipeChange, Progress};
 use stevedore_types::clock::UnixMillis;
@@ -16,6 +16,8 @@ use crate::bound::BoundPipe;
 use crate::listing::{FileSearch, Listed};
 use crate::transitions::clipped;
 
+/// All pipes are due when a leader starts. Their listings would slow each other, and then pause for [`IDLE_FACTOR`] times as long.
+pub(crate) const CONCURRENT_LISTINGS: usize = 64;
 const MIN_POLL_INTERVAL_MS: u64 = 2_000;
 /// Each listing signs in, and servers block clients that do so too often.
 const SFTP_INTERVAL_MS: u64 = 60_000;
@@ -60,6 +62,8 @@ fn listing_interval_ms(pipe: &Pipe, last: &Listing, quiet_ms: u64) -> u64 {
 pub(crate) struct Lister {
     replica: Replica,
     binding: Arc<Binding>,
+    /// Shared by all pipes.
+    turns: Turns,
     pipe: Pipe,
     /// May be newer than the recorded one.
     last: Option<Listing>,
@@ -68,8 +72,8 @@ pub(crate) struct Lister {
 }
 
 impl Lister {
-    pub(crate) fn new(replica: Replica, binding: Arc<Binding>, pipe: Pipe) -> Self {
-        Self { replica, binding, pipe, last: None, is_local: true }
+    pub(crate) fn new(replica: Replica, binding: Arc<Binding>, turns: Turns, pipe: Pipe) -> Self {
+        Self { replica, binding, turns, pipe, last: None, is_local: true }
     }
 
     /// Lists the files if that is due. Returns when to call it again.
@@ -94,11 +98,13 @@ impl Lister {
         };
         self.is_local = bound.source.store.root().storage_type() == StorageType::Fs;
 
+        let turn = self.turns.take().await;
         let started = Instant::now();
         let (listed, error) = match untracked(self.list(bound, &progress, is_requested)).await {
             Ok(listed) => (listed, None),
             Err(error) => (Listed::default(), Some(clipped(error))),
         };
+        drop(turn);
         let listing = Listing {
             request: if error.is_none() { progress.listing_requests } else { served },
             ended_on_ms: replica.now_ms(),

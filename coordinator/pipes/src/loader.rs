@@ -6,7 +6,7 @@ mod reloading;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_cluster::background::NEVER;
+use stevedore_cluster::background::{NEVER, Turn, Turns};
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
@@ -47,6 +47,10 @@ pub(crate) struct Loader {
     scheduler: Arc<Scheduler>,
     binder: Arc<dyn Binder>,
     binding: Arc<Binding>,
+    /// Shared by all pipes.
+    turns: Turns,
+    /// Held from binding a batch until it ends, or the pipe stalls.
+    turn: Option<Turn>,
     replica: Replica,
     pipe: Pipe,
     existing: Option<ExistingFiles>,
@@ -83,6 +87,7 @@ impl Loader {
         binder: Arc<dyn Binder>,
         binding: Arc<Binding>,
         scheduler: Arc<Scheduler>,
+        turns: Turns,
         pipe: Pipe,
     ) -> Self {
         // Registers the counters, so that their first increase is visible.
@@ -91,6 +96,8 @@ impl Loader {
         Self {
             binder,
             binding,
+            turns,
+            turn: None,
             replica,
             pipe,
             existing: None,
@@ -109,6 +116,14 @@ impl Loader {
 
     /// Does what is due. Returns when to call it again, unless something that it has read changes first.
     pub(crate) async fn step(&mut self) -> Result<UnixMillis> {
+        let next_ms = self.do_due_work().await;
+        if self.turn.is_some() && pipes::progress(&*self.replica.local(), self.pipe.id)?.batch.is_none() {
+            self.turn = None;
+        }
+        next_ms
+    }
+
+    async fn do_due_work(&mut self) -> Result<UnixMillis> {
         let progress = pipes::progress(&*self.replica.local(), self.pipe.id)?;
         if let Some(job) = progress.batch {
             self.finish_batch(job).await?;
@@ -124,13 +139,17 @@ impl Loader {
             && self.stopped_by.is_none()
             && self.abort.is_none();
         let next = self.batching.next(&*self.replica.local(), &progress)?.filter(|_| may_load);
-        let now_ms = self.replica.now_ms();
+        let mut now_ms = self.replica.now_ms();
         let batch_ms = next.map_or(NEVER, |(at_ms, _)| at_ms);
         let next_ms = batch_ms.min(self.next_check_ms);
         if next_ms > now_ms {
             return Ok(next_ms);
         }
         let due = next.filter(|(at_ms, _)| *at_ms <= now_ms);
+        if due.is_some() {
+            self.turn = Some(self.turns.take().await);
+            now_ms = self.replica.now_ms();
+        }
         let Outcome { bound, expires_on_ms } = match due {
             Some(_) => self.binding.renewed(&self.pipe).await,
             None => self.binding.current(&self.pipe).await,
@@ -316,7 +335,8 @@ impl Loader {
         Ok(())
     }
 
-    async fn stall(&self, cause: StallCause, error: &Error) -> Result<()> {
+    async fn stall(&mut self, cause: StallCause, error: &Error) -> Result<()> {
+        self.turn = None;
         self.set_stall(Some(Stall { cause, error: clipped(error) })).await?;
         self.replica.timer().sleep(STALL_PAUSE).await;
         Ok(())

@@ -108,3 +108,28 @@ async fn an_idle_pipe_notices_changes_to_what_it_uses() {
         wait_for_pipe(&site, remedy, true).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn batches_that_do_not_end_do_not_keep_other_pipes_from_their_turns() {
+    // More than can have a turn on any machine.
+    const PIPES: usize = 65;
+    let site = Site::start().await;
+    for feed in 0..PIPES {
+        site.run(&format!(
+            "CREATE PIPE p{feed} AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO t FROM @s/{feed}/"
+        ))
+        .await;
+    }
+    site.s3.hold(Operation::Write, ".metadata.json", 0);
+    let ids = Vec::from_iter((0..).take(PIPES));
+    for id in &ids {
+        site.deliver(&format!("{id}/a.csv"), [*id]);
+    }
+    wait::until("each pipe has started a batch", async || {
+        site.run("SELECT 1 FROM system.jobs WHERE ended_on IS NULL").await.len() == PIPES
+    })
+    .await;
+    site.s3.release();
+    site.advance_until("each file is loaded once", async || site.ids().await == ids).await;
+}

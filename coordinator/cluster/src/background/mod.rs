@@ -6,6 +6,7 @@
 mod objects;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::UnixMillis;
 
 pub use self::objects::for_each;
+#[doc(hidden)]
+pub use self::turns::{Turn, Turns};
 pub use crate::read_set::{ReadSet, untracked};
 use crate::replica::Replica;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use arrow::array::{Array, BooleanArray};
 use futures::StreamExt;
+use stevedore_cluster::background::Turns;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::panic_as_error;
 use stevedore_engine::legacy;
@@ -42,8 +43,9 @@ fn session_of(run: &Run, owner: Option<Grantee>) -> StatementHandle {
 }
 
 /// Executes a run to its end. Never returns before the run has ended, but the future can be dropped.
-pub(super) async fn carry_out(engine: &Engine, number: TaskRun) {
+pub(super) async fn carry_out(engine: &Engine, number: TaskRun, turns: &Turns) {
     Attempt::new(engine, number).wait_for_workers().await;
+    let _turn = turns.take().await;
     let timer = engine.replica().timer();
     let since = timer.now();
     let mut pause = Duration::ZERO;

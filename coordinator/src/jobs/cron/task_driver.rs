@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_cluster::background::{self, NEVER, Pacer, sleep_until_due};
+use stevedore_cluster::background::{self, NEVER, Pacer, Turns, sleep_until_due};
 use stevedore_cluster::config::DAY_MS;
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::pause_point::pause_point;
@@ -129,14 +129,16 @@ impl CronDriver {
     async fn execute_runs(&self, runs: &mut JoinSet<TaskRun>) {
         let replica = self.engine.replica();
         let mut driven = HashSet::new();
+        let turns = Turns::for_statements();
         loop {
             let (live, reads) = replica.track(async { tasks::live_task_runs(&*replica.local()) }).await;
             let live = live.inspect_err(|error| tracing::error!(%error, "could not read the runs of tasks"));
             for number in live.unwrap_or_default() {
                 if driven.insert(number) {
                     let engine = self.engine.clone();
+                    let turns = turns.clone();
                     runs.spawn(async move {
-                        run::carry_out(&engine, number).await;
+                        run::carry_out(&engine, number, &turns).await;
                         number
                     });
                 }

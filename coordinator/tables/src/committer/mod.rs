@@ -378,9 +378,7 @@ impl Committer {
             }
             _ => metadata,
         };
-        let encoded = tokio::task::spawn_blocking(move || table_metadata::encode(&metadata))
-            .await
-            .map_err(|e| Error::internal(format!("encoding table metadata: {e}")))?;
+        let encoded = table_metadata::off_the_runtime(move || table_metadata::encode(&metadata)).await;
         let (metadata, bytes) = encoded.map_err(|e| failed("checking new table metadata", e))?;
         let json_bytes = bytes.len();
         if json_bytes as u64 > MAX_METADATA_BYTES {
