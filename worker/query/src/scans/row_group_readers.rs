@@ -10,7 +10,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::datasource::physical_plan::FileScanConfig;
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result as DfResult;
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
 /// Takes the size of each file, and the offsets of its row groups. Returns `None` if a file does not list them.
 pub(super) fn useful_readers<'a>(files: impl Iterator<Item = (u64, Option<&'a [i64]>)>) -> Option<usize> {
@@ -27,12 +27,14 @@ pub(super) fn useful_readers<'a>(files: impl Iterator<Item = (u64, Option<&'a [i
     Some(readers.max(1))
 }
 
-/// Splits a file scan for this many readers, and keeps the optimizer from splitting it further.
+/// Splits a file scan for at least this many readers, and keeps the optimizer from splitting it further.
 pub(super) fn limit_readers(
     scan: Arc<dyn ExecutionPlan>,
     readers: usize,
     options: &ConfigOptions,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
+    // Small files add few bytes, but each costs a request. They should not wait behind a large row group.
+    let readers = readers.max(scan.output_partitioning().partition_count());
     if readers >= options.execution.target_partitions {
         return Ok(scan);
     }
@@ -55,7 +57,7 @@ mod tests {
     use datafusion::datasource::listing::PartitionedFile;
     use datafusion::datasource::object_store::ObjectStoreUrl;
     use datafusion::datasource::physical_plan::{FileScanConfigBuilder, ParquetSource};
-    use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
+    use datafusion::physical_plan::Partitioning;
 
     use super::*;
 
@@ -69,21 +71,32 @@ mod tests {
         assert_eq!(readers(&[&[4], &[]]), None);
     }
 
-    #[test]
-    fn the_optimizer_adds_no_readers_beyond_the_limit() {
+    /// Returns the partitions of a limited scan after the optimizer has split it for eight cores.
+    fn optimized_readers(file_sizes: &[u64], limit: usize) -> usize {
         let source = Arc::new(ParquetSource::new(Arc::new(Schema::empty())));
-        let config = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), source)
-            .with_file(PartitionedFile::new("0", 100 << 20))
-            .build();
+        let mut config = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), source);
+        for (index, size) in file_sizes.iter().enumerate() {
+            config = config.with_file(PartitionedFile::new(index.to_string(), *size));
+        }
         let mut options = ConfigOptions::new();
         options.execution.target_partitions = 8;
-        for (readers, expected) in [(1, 1), (3, 3), (20, 8)] {
-            let scan =
-                limit_readers(DataSourceExec::from_data_source(config.clone()), readers, &options).unwrap();
-            let optimized = scan.repartitioned(8, &options).unwrap().unwrap_or(scan);
-            assert!(
-                matches!(optimized.output_partitioning(), Partitioning::UnknownPartitioning(count) if *count == expected)
-            );
+        let scan = limit_readers(DataSourceExec::from_data_source(config.build()), limit, &options).unwrap();
+        let optimized = scan.repartitioned(8, &options).unwrap().unwrap_or(scan);
+        match optimized.output_partitioning() {
+            Partitioning::UnknownPartitioning(count) => *count,
+            other => panic!("the scan claims the partitioning {other}"),
         }
+    }
+
+    #[test]
+    fn the_optimizer_adds_no_readers_beyond_the_limit() {
+        for (limit, expected) in [(1, 1), (3, 3), (20, 8)] {
+            assert_eq!(optimized_readers(&[100 << 20], limit), expected);
+        }
+    }
+
+    #[test]
+    fn a_scan_of_several_files_loses_no_readers() {
+        assert_eq!(optimized_readers(&[100 << 20, 1000, 1000, 1000], 1), 4);
     }
 }

@@ -61,6 +61,7 @@ use super::source_filter::SourceFilter;
 use super::stored_fields::Names;
 use super::table_files::{FOOTER_BYTES, ParquetFiles, ReaderFactory, TableFileReader};
 use super::{extremes, literals, pruning};
+use crate::planning::optimizer::has_full_scans;
 use crate::planning::spelling::planned_names;
 
 /// The object store URL registered with DataFusion. Our readers never use that store.
@@ -503,7 +504,9 @@ impl IcebergTable {
             let readers =
                 useful_readers(data_files.map(|file| (file.file_size_in_bytes(), file.split_offsets())));
             let mut scan = self.scan_group(state, &wanted, pushdown.clone(), files).await?;
-            if let Some(readers) = readers {
+            if let Some(readers) = readers
+                && !has_full_scans(state)
+            {
                 scan.plan = limit_readers(scan.plan, readers, state.config_options())
                     .map_err(|e| from_datafusion(&e))?;
             }
