@@ -13,7 +13,7 @@ use iceberg::spec::{
     TableMetadata,
 };
 use stevedore_iceberg::manifest::ManifestWriter;
-use stevedore_iceberg::{data_file_json, partitioning, source_bounds};
+use stevedore_iceberg::{data_file_json, partitioning, source_bounds, table_metadata};
 use stevedore_types::{Error, Result};
 
 use super::manifests::{files_per_manifest, write_manifest};
@@ -140,7 +140,7 @@ impl Committer {
 }
 
 async fn off_the_runtime<T: Send + 'static>(parse: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(parse)
+    table_metadata::off_the_runtime(|| Ok(parse()))
         .await
-        .map_err(|e| Error::internal(format!("reading the reported data files: {e}")))?
+        .map_err(|e| failed("reading the reported data files", e))?
 }
