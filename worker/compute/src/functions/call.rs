@@ -317,3 +317,37 @@ impl Call<'_> {
         Ok(Arc::new(builder.finish()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use arrow::array::TimestampMicrosecondArray;
+
+    use super::*;
+
+    #[test]
+    fn timestamp_results_equal_those_of_a_cast() {
+        let (year_0, year_10_000) = (-62_167_219_200_000_000, 253_402_300_800_000_000);
+        let checked = compute::CastOptions { safe: false, ..compute::CastOptions::default() };
+        for returns in [SqlType::Timestamp, SqlType::TimestampTz] {
+            for micros in [i64::MIN, year_0 - 1, year_0, -1, 0, year_10_000 - 1, year_10_000, i64::MAX] {
+                let instants = vec![Some(1), None, Some(micros)];
+                let call = Call {
+                    name: "to_timestamp",
+                    zone: Zone::Utc,
+                    options: &CastOptions::default(),
+                    returns: &returns,
+                    rows: instants.len(),
+                    arguments: Vec::new(),
+                    receives_nulls: false,
+                    lenient: false,
+                };
+                let actual = call.values::<TimestampMicrosecondType>(|row| Ok(instants[row]));
+                let without_zone = TimestampMicrosecondArray::from(instants);
+                let expected = compute::cast_with_options(&without_zone, &returns.to_arrow(), &checked);
+                assert_eq!(actual.ok(), expected.ok(), "{micros} as {returns}");
+            }
+        }
+    }
+}
