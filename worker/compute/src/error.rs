@@ -371,8 +371,18 @@ fn failed_cast(text: &str) -> Option<Fault> {
     if let Some((value, ty)) =
         text.strip_prefix("Cannot cast string '").and_then(|rest| rest.rsplit_once("' to value of "))
     {
-        let ty = of_type(ty.strip_suffix(" type")?)?;
-        return Some(Fault::invalid_value(value, &ty, &format!("not a valid {ty}")));
+        let arrow_type = ty.strip_suffix(" type")?;
+        let ty = of_type(arrow_type)?;
+        let mut reason = format!("not a valid {ty}");
+        // Arrow performs only implicit casts, so the statement does not show where the type comes from.
+        let has_fraction = value.contains('.') && value.parse::<f64>().is_ok();
+        if has_fraction && arrow_type.parse::<DataType>().is_ok_and(|ty| ty.is_integer()) {
+            reason.push_str(
+                "; a string next to an integer is read as an integer, so cast it first, \
+                 as in coalesce(price::DECIMAL(18, 2), 0)",
+            );
+        }
+        return Some(Fault::invalid_value(value, &ty, &reason));
     }
     if let Some((value, ty)) =
         text.strip_prefix("Can't cast value ").and_then(|rest| rest.rsplit_once(" to type "))
