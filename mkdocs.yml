@@ -111,6 +111,8 @@ nav:
           - guide/schema-evolution.md
           - guide/corrections.md
           - guide/pipes.md
+          - guide/pipe-status.md
+          - guide/pipe-reload.md
           - guide/event-sources.md
           - guide/problems.md
           - guide/alerts.md
