@@ -30,6 +30,7 @@ plugins:
       separator: '[\s\-.,()=]+'
 
 markdown_extensions:
+  - admonition
   - pymdownx.highlight
   - pymdownx.superfences
   - toc:
@@ -61,6 +62,7 @@ nav:
           - how-to/history-of-a-key.md
           - how-to/schema-drift.md
           - how-to/deploy-from-git.md
+          - how-to/deploy-example.md
       - Change a live table:
           - how-to/backfill.md
           - how-to/reload.md

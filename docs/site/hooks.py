@@ -21,8 +21,11 @@ INCLUDED = {
     "integration-tests/rust-api/README.md": "internals/rust-api.md",
     "coordinator/console/assets/logo.svg": "images/logo.svg",
 }
+EXAMPLE = ROOT / "deploy/example"
+EXAMPLE_PAGE = "how-to/deploy-example.md"
 CODE_BLOCK = re.compile(r"(^ *```.*?^ *```$)", re.MULTILINE | re.DOTALL)
 RELATIVE_LINK = re.compile(r"\[([^\[\]]*)\]\(([^):#\s]+)(#[^)\s]*)?\)")
+GITHUB_WARNING = re.compile(r"^> \[!WARNING\]\n((?:>.*\n)+)", re.MULTILINE)
 REMOTE_RESOURCE = re.compile(r'<(?:script|link|img|iframe)\b[^>]*\b(?:src|href)="((?:https?:)?//[^"]*)')
 
 log = logging.getLogger("mkdocs.hooks")
@@ -31,10 +34,24 @@ log = logging.getLogger("mkdocs.hooks")
 def on_files(files: Files, config: MkDocsConfig) -> None:
     for source, path in INCLUDED.items():
         files.append(File.generated(config, path, abs_src_path=str(ROOT / source)))
+    files.append(File.generated(config, EXAMPLE_PAGE, content=render_example()))
+
+
+def render_example() -> str:
+    """Readers of the site have no checkout, so it shows the scripts that the guides tell them to copy."""
+    sections = ["# The example deployment\n\nThese are the scripts in `deploy/example`.\n"]
+    for script in sorted(EXAMPLE.glob("*.sql")):
+        sections.append(f"## {script.name}\n\n```sql\n{script.read_text(encoding='utf-8')}```\n")
+    return "\n".join(sections)
+
+
+def to_admonition(warning: re.Match[str]) -> str:
+    return "!!! warning\n\n" + re.sub(r"(?m)^> ?", "    ", warning[1])
 
 
 def on_page_markdown(markdown: str, page: Page, files: Files, **_: object) -> str:
     site_paths = {Path(file.abs_src_path).resolve(): file.src_uri for file in files if file.abs_src_path}
+    site_paths[EXAMPLE] = EXAMPLE_PAGE
 
     def site_link(link: re.Match[str]) -> str:
         """MkDocs checks the links within the site. A link to another file of the repository becomes its path."""
@@ -49,6 +66,7 @@ def on_page_markdown(markdown: str, page: Page, files: Files, **_: object) -> st
 
     parts = CODE_BLOCK.split(markdown)
     parts[::2] = [RELATIVE_LINK.sub(site_link, prose) for prose in parts[::2]]
+    parts[::2] = [GITHUB_WARNING.sub(to_admonition, prose) for prose in parts[::2]]
     # The word after a block's language, as in "sql no-run", is for the tests.
     parts[1::2] = [re.sub(r"\A( *```\w+) .*", r"\1", block) for block in parts[1::2]]
     return "".join(parts)

@@ -1,0 +1,53 @@
+"""The manual's site, as a reader uses it in Chromium."""
+
+import functools
+import subprocess
+import threading
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import expect
+
+from support.console_browser import chromium
+
+RUN = Path(__file__).resolve().parents[1] / "run"
+
+
+@pytest.fixture(scope="module")
+def page(tmp_path_factory):
+    site = tmp_path_factory.mktemp("site")
+    subprocess.run([RUN, "docs", "build", "--quiet", "--site-dir", site], check=True)
+    handler = functools.partial(SimpleHTTPRequestHandler, directory=site)
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server, chromium() as browser:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield browser.new_page(base_url=f"http://127.0.0.1:{server.server_port}/")
+        server.shutdown()
+
+
+@pytest.mark.parametrize(
+    ("words", "path"),
+    [
+        ("backfill", "how-to/backfill/"),
+        ("duplicates", "how-to/troubleshooting/"),
+        ("GDPR", "how-to/erase-a-person/"),
+        ("Python", "guide/clients/"),
+        ("Snowpipe", "how-to/from-snowpipe/"),
+        ("pause pipe", "guide/pipes/"),
+    ],
+)
+def test_the_first_result_of_a_search_is_the_page_for_that_job(page, words, path):
+    page.goto(f"?q={words}")
+    first_result = page.locator(".md-search-result__link").first
+    assert f"/{path}" in first_result.get_attribute("href")
+
+
+def test_a_warning_is_shown_as_a_box(page):
+    page.goto("guide/copy-into/")
+    expect(page.locator(".admonition.warning")).to_contain_text("A half-written local file")
+
+
+def test_the_guide_links_to_the_scripts_of_the_example(page):
+    page.goto("how-to/deploy-from-git/")
+    page.get_by_role("link", name="deploy/example").click()
+    expect(page.get_by_role("article")).to_contain_text("CREATE OR ALTER PIPE")
