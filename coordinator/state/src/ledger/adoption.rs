@@ -12,8 +12,8 @@ use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::{
-    Checksums, LoadId, Removal, StoreLedger, TableLedger, Unread, Verdicts, linked_stores, store_identities,
-    store_number,
+    Checksums, LoadId, Removal, StoreLedger, TableLedger, Unread, Verdicts, contents, linked_stores,
+    store_identities, store_number,
 };
 use crate::jobs::create::{put, wrong_phase};
 use crate::jobs::{FileOutcome, FilePart, FileReport, Job, JobPhase, PurgeOutcome, SliceState, lease, plan};
@@ -179,6 +179,12 @@ pub(super) fn accept(
         }
     }
     ledger.put_checksums(writes, job.id, &checksums)?;
+    if writes.level()? >= 4 {
+        // A file that nobody has read may have no rows, and such files are not copies of each other.
+        let with_rows = (first.0..).zip(files).filter(|(_, adopted)| adopted.rows > 0);
+        contents::index_listed(writes, &job, with_rows.map(|(file, _)| FileIndex(file)))?;
+        contents::index_checksums(writes, &job, &checksums)?;
+    }
     (job.planned_files, job.accepted_parts) = (end, end);
     put(writes, &job)
 }

@@ -1,7 +1,8 @@
 //! An index from a file's content to its path, which finds copies without a pass over the ledger. Feature level 3.
 //!
-//! A file is indexed when a worker reports it as loaded: by the hash that its listing shows, or else by its checksum. The index only
-//! names candidates. The path's own loads tell whether the rows are in the table, so aborts and reverts need not update it.
+//! A file is indexed when a worker reports it as loaded, and from level 4 when its load is adopted: by the hash that its listing
+//! shows, or else by its checksum. The index only names candidates. The path's own loads tell whether the rows are in the table, so
+//! aborts and reverts need not update it.
 
 use stevedore_types::Result;
 use stevedore_types::checksum::Checksum;
