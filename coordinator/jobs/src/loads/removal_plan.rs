@@ -198,7 +198,7 @@ impl RemovalPlan {
     fn check_sources(&self, verb: &str, remedy: &str) -> Result<()> {
         let Some(rows) = self.describe(|load| load.unknown) else { return Ok(()) };
         Err(Error::invalid(format!(
-            "cannot {verb} up to {rows}: the source is unknown for rows written by an older release, another engine or INSERT OVERWRITE, and for adopted files"
+            "cannot {verb} up to {rows}: the source is unknown for rows written by an older release, another engine or INSERT OVERWRITE, for rows copied into a rebuilt table, and for adopted files"
         ))
         .with_file(self.loads.iter().find(|load| load.unknown > 0).map_or("", |load| &load.name))
         .hint(format!("nothing was changed; remove those rows with DELETE, then {remedy}")))
