@@ -188,7 +188,19 @@ impl Feed {
             None => return Err(format!("it does not propose {keyword}")),
         };
         self.site.try_run(&statement).await.map_err(|error| format!("{statement}: {error}"))?;
+        if self.setup.route == Route::Pipe && statement.starts_with("COPY") {
+            // A listing only makes the failed record due, and `settle` does not wait until the pipe has examined it.
+            self.site.settle().await;
+            wait::until("the pipe removes the record", async || self.pipe_reason(name).await.is_none()).await;
+        }
         self.load(name).await
+    }
+
+    /// Why the pipe has not loaded the file, or `None` if it has no record of it.
+    async fn pipe_reason(&self, name: &str) -> Option<String> {
+        let held =
+            self.site.run(&format!("SELECT reason FROM system.pipe_files WHERE file = '{name}'")).await;
+        held.first().map(|file| file["reason"].clone())
     }
 
     async fn remove(&self, name: &str) {
@@ -202,9 +214,7 @@ impl Feed {
             Route::Copy => site.try_run(&self.copy("")).await.map(drop).map_err(|error| error.to_string()),
             Route::Pipe => {
                 site.settle().await;
-                let held =
-                    site.run(&format!("SELECT reason FROM system.pipe_files WHERE file = '{name}'")).await;
-                held.first().map_or(Ok(()), |file| Err(file["reason"].clone()))
+                self.pipe_reason(name).await.map_or(Ok(()), Err)
             }
             Route::Task => {
                 let ended = "SELECT state, exception_text FROM task_history('k') WHERE completed_time IS NOT NULL ORDER BY completed_time";
