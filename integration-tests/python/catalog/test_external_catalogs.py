@@ -209,7 +209,7 @@ def held_load(lake):
 def test_the_first_example_of_the_guide_loads_each_file_once(own_site, java, proxy):
     proxy.on(lambda request: "oauth" in request.path, lambda _: json_response({"access_token": "a"}))
     own_site.start(allow_fs=[java.folder])
-    (own_site.files / "a.csv").write_text("1,9.99\n")
+    (own_site.files / "a.csv").write_text("id,amount\n1,9.99\n")
     page = test_docs.DOCS / "guide/external-catalogs.md"
     example = [sql for _, sql, *_ in test_docs.statements(page, ["no-run"])][:4]
     example[0], address = example[0].split("https://catalog.example.com/api/catalog")
