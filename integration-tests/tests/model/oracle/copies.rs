@@ -18,8 +18,7 @@ impl Oracle {
                 .iter()
                 .any(|row| row["file"].ends_with(&name) && row["reason"].contains("duplicate_content"));
             match file.state {
-                // An adopted file is not compared.
-                State::Loaded if !is_duplicate && self.lost_histories == 0 && !self.has_swapped => {
+                State::Loaded if !is_duplicate && !self.has_unread_files => {
                     return Rule::RowsDoubled.broken(format!("a copy of {file} would load"));
                 }
                 State::Removed if file.may_be_reverted => {}

@@ -209,6 +209,7 @@ impl Oracle {
     fn adopt(&mut self, adoption: Adoption) {
         let pipe = Loader { route: None, options: self.pipe().unwrap().clone() };
         self.step.has_adopted = true;
+        self.has_unread_files |= adoption == Adoption::Files;
         self.has_unknown_sources |= adoption != Adoption::Nothing;
         let keeps_purge = pipe.has(Opt::Purge)
             && self.deliveries.iter().all(|file| file.load.is_none() || file.surely_loaded_with(Opt::Purge));

@@ -161,7 +161,8 @@ pub struct Oracle {
     is_sealed: bool,
     keyed: KeyedHistory,
     spare: Option<Spare>,
-    has_swapped: bool,
+    /// ADOPT FILES has run, which does not record the contents of the files.
+    has_unread_files: bool,
     is_just_rebuilt: bool,
     has_stream: bool,
     evolves: bool,

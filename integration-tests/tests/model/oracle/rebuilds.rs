@@ -54,7 +54,6 @@ impl Oracle {
         self.has_stream = false;
         self.evolves = false;
         self.has_unknown_sources = true;
-        self.has_swapped = true;
         self.doubt_dismissals();
         let unloaded = if self.lost_histories == 0 { State::New } else { State::Undecided };
         for delivery in &mut self.deliveries {
@@ -77,6 +76,7 @@ impl Oracle {
         // Otherwise the pipe may have another reason to stay stopped.
         let is_only_loss = self.lost_histories == 1;
         self.step.has_adopted = is_only_loss && !was_cleared;
+        self.has_unread_files |= adoption == Adoption::Files;
         self.doubt_dismissals();
         self.doubt_purges();
         let stage = Loader { route: Some(Route::Copy), options: Options::new() };
