@@ -189,6 +189,17 @@ def test_a_strict_table_explains_how_to_load_every_sheet(loads):
     assert loads.copied("TYPE = XLSX SHEET = 'More'", "FORCE = TRUE") == [(1, 7), (2, 8)]
 
 
+def test_the_hint_for_several_sheets_keeps_their_rows_if_the_stage_replaces_files(loads):
+    loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7)], More=[("id", "n"), (2, 8)])})
+    loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
+    loads.sql(f"CREATE OR REPLACE STAGE sheets URL = {loads.location} COPY_OPTIONS = (ON_CHANGE = REPLACE)")
+    copy = "COPY INTO t FROM @sheets FILE_FORMAT = (TYPE = XLSX {})"
+    assert "with FORCE and ON_CHANGE = APPEND after the first" in loads.error(copy.format(""))
+    loads.sql(copy.format("SHEET = 'Orders'"))
+    loads.sql(copy.format("SHEET = 'More'") + " FORCE = TRUE ON_CHANGE = APPEND")
+    assert loads.rows() == [(1, 7), (2, 8)]
+
+
 def test_value_formats_apply_only_to_text_cells(loads):
     loads.write({"a.xlsx": workbook(Orders=[(1.234, date(2024, 5, 1)), ("1.234,5", "02.05.2024")])})
     loads.create("amount DOUBLE, day DATE")

@@ -123,7 +123,7 @@ impl Workbook {
             format!("SHEET = {}", quoted(others.first()?)),
             format!(
                 "only {} is read, not {}; SHEET = {} reads only that sheet instead; to load several sheets, load \
-                 this file once for each, with FORCE after the first",
+                 this file once for each, with FORCE and ON_CHANGE = APPEND after the first",
                 label(read),
                 some_names(others.iter().map(String::as_str)),
                 quoted(others.first()?)
