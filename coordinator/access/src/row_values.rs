@@ -1,15 +1,20 @@
 //! SUPER shows the work of all users, but not their rows. Statements, errors and notes can quote values, so those of other users
 //! need SELECT on the table, or on the cluster if the table is unknown.
 
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::mask_row_values;
-use stevedore_state::accounts::{Grantee, Object, Rights};
+use stevedore_scripts::definition::reachable_statements_and_expressions;
+use stevedore_state::accounts::{Grantee, Object, Rights, Seen};
 use stevedore_state::external_catalogs::{self, ExternalName};
 use stevedore_state::jobs::{self, Job, JobSpec};
+use stevedore_state::tasks::{Run, TaskDefinition};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
+
+use crate::{Check, Need, Needs, On, needs_of_stored};
 
 /// Replaces an error for a user who may not read its table.
 pub const WITHHELD_ERROR: &str = "withheld: the error may quote a value, and needs SELECT on the table";
@@ -49,16 +54,59 @@ pub fn may_see_of_job(rights: &Rights, id: JobId) -> Result<bool> {
 
 /// A job as the user may see it.
 pub fn redacted(rights: &Rights, mut job: Job, mut spec: JobSpec) -> Result<(Job, JobSpec)> {
-    use ErrorKind::{BadData, Internal, InvalidInput, Unsupported};
     if !may_see(rights, &job, &spec)? {
         spec.statement = mask_row_values(&spec.statement);
         job.notes = Vec::from_iter(job.notes.first().map(|_| WITHHELD_NOTES.to_owned()));
-        job.error = job.error.map(|error| match error.kind() {
-            kind @ (BadData | Internal | InvalidInput | Unsupported) => Error::new(kind, WITHHELD_ERROR),
-            _ => error,
-        });
+        job.error = job.error.map(|error| if may_quote_value(&error) { withheld(&error) } else { error });
     }
     Ok((job, spec))
+}
+
+fn may_quote_value(error: &Error) -> bool {
+    use ErrorKind::{BadData, Internal, InvalidInput, Unsupported};
+    matches!(error.kind(), BadData | Internal | InvalidInput | Unsupported)
+}
+
+fn withheld(error: &Error) -> Error {
+    Error::new(error.kind(), WITHHELD_ERROR)
+}
+
+/// The error of a task's run as the user may see it. USAGE on a task shows no rows, and any of its tables may be quoted.
+pub fn error_of_run(rights: &Rights, run: &Run) -> Result<Option<Error>> {
+    let Some(error) = &run.error else { return Ok(None) };
+    let is_shown = !may_quote_value(error)
+        || rights.may(Privilege::Ownership, &Object::Task(run.task))?
+        || rights.may(Privilege::Select, &Object::Everything)?
+        || may_read_sources(rights, &run.definition)?;
+    Ok(Some(if is_shown { error.clone() } else { withheld(error) }))
+}
+
+fn may_read_sources(rights: &Rights, task: &TaskDefinition) -> Result<bool> {
+    let view = &**rights.view();
+    let mut statements = reachable_statements_and_expressions(view, &task.body)?;
+    statements.extend(task.condition.iter().map(|condition| format!("SELECT {condition}")));
+    let handle = StatementHandle::new(String::new(), String::new(), String::new(), task.database.clone());
+    let check = Check { rights, seen: Seen::by(rights), handle: &handle, allows_ambient: true };
+    for sql in statements {
+        let Some((_, needs)) = needs_of_stored(view, &task.database, &sql)? else { return Ok(false) };
+        // The error names the privilege that is missing, or the object that is hidden.
+        if check.needs(&needs_to_read(needs)).is_err() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// SELECT on each table of a statement, and what it needs on stages.
+fn needs_to_read(needs: Needs) -> Needs {
+    let to_read = needs.0.into_iter().filter_map(|need| match need {
+        Need::Privilege { on: on @ On::Relation(_), .. } => {
+            Some(Need::Privilege { privilege: Privilege::Select, on, if_exists: false })
+        }
+        Need::Privilege { on: On::Stage(_) | On::Connection(_), .. } | Need::Operators { .. } => Some(need),
+        _ => None,
+    });
+    Needs(to_read.collect())
 }
 
 /// A statement that `by` began at this time, as the user may see it.

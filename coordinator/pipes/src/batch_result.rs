@@ -23,6 +23,8 @@ pub(crate) struct BatchResult {
     pub(crate) is_indivisible: bool,
     /// The file because of which the job failed.
     pub(crate) file_at_fault: Option<FileEntry>,
+    /// The path of a file that failed because its store was unavailable.
+    pub(crate) undelivered: Option<String>,
     pub(crate) updates: Vec<FileUpdate>,
     /// The files that had no records.
     pub(crate) empty: Vec<FileEntry>,
@@ -76,6 +78,9 @@ impl BatchResult {
                 job.error.as_ref().and_then(Error::file) == Some(pipe.scope.name_of(&entry.path));
             if is_at_fault {
                 result.file_at_fault = Some(entry.clone());
+                if job.error.as_ref().is_some_and(|error| error.has_code(&Code::STORE_UNAVAILABLE)) {
+                    result.undelivered = Some(entry.path.clone());
+                }
             }
             let Some(file) = record.filter(|record| record.revision == revision) else { continue };
             let transition = Transition { file, now_ms }.observe(&entry.version).attempted();
@@ -92,6 +97,9 @@ impl BatchResult {
                 (Some(file), _) if file.status == FileStatusKind::Failed => {
                     let diagnostic = jobs::file_diagnostic(view, job.id, file.file)?;
                     let is_transient = diagnostic.is_some_and(|known| known.code == Code::STORE_UNAVAILABLE);
+                    if is_transient {
+                        result.undelivered = Some(entry.path.clone());
+                    }
                     transition.failed(&error_of(file).retryable(is_transient))
                 }
                 _ if !job.phase.is_committed() => match &job.error {

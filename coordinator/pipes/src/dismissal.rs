@@ -5,17 +5,22 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use stevedore_cluster::replica::Replica;
-use stevedore_state::pipes::{self, Dismissal, FileState, Pipe, PipeFile, PipeStep};
+use stevedore_state::pipes::{
+    self, ALERT_AT_ATTEMPT, Dismissal, FileState, Origin, Pipe, PipeFile, PipeStep,
+};
 use stevedore_state::view::ReadView;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::bound::Binder;
 use crate::intake::{chunks, records_named, records_under};
 use crate::selection::Selection;
+use crate::transitions::MAX_ATTEMPTS;
 
 /// How long the statement waits for a batch that has one of its files.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 const BATCH_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long it waits for files that are being tried again. A bad file fails for good within ten seconds.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_LISTED_NAMES: usize = 100;
 
 /// The result of the statement.
@@ -59,17 +64,62 @@ pub async fn dismiss(
 fn can_be_dismissed(file: &PipeFile) -> bool {
     match file.state {
         FileState::Failed | FileState::Skipped | FileState::Retrying | FileState::Waiting => true,
-        // ON_WARNING = ABORT has stopped the pipe at this file.
-        FileState::Pending => file.attempts > 0,
+        // After an attempt, ON_WARNING = ABORT has stopped the pipe at this file.
+        FileState::Pending => file.attempts > 0 || has_failed_before(file),
         FileState::Settling => false,
     }
+}
+
+/// Whether the file was queued again, by RETRY or by a strict pipe that has restarted, and has not worked since.
+fn has_failed_before(file: &PipeFile) -> bool {
+    let is_unexamined =
+        file.state == FileState::Pending && file.observed.is_none() && !file.reason.is_empty();
+    file.origin == Origin::Retry && (is_unexamined || file.state == FileState::Retrying)
+}
+
+/// Whether the next attempts show if the file is bad.
+fn is_undecided(file: &PipeFile) -> bool {
+    match file.state {
+        FileState::Pending | FileState::Settling => file.origin == Origin::Retry && file.attempts == 0,
+        FileState::Retrying => file.origin != Origin::Retry && file.attempts < MAX_ATTEMPTS,
+        FileState::Waiting | FileState::Failed | FileState::Skipped => false,
+    }
+}
+
+/// The files that have failed or were skipped, including those that the pipe is trying again. These may load now, so the
+/// statement first waits for their outcome.
+async fn failed_files(replica: &Replica, pipe: &Pipe) -> Result<Vec<PipeFile>> {
+    let mut undecided = records_under(replica, pipe, String::new()).await?;
+    undecided.retain(is_undecided);
+    let started = Instant::now();
+    while let Some(file) = undecided.last() {
+        if pipe.definition.is_paused || is_stalled(replica, pipe)? || started.elapsed() > RETRY_TIMEOUT {
+            break;
+        }
+        if pipes::file(&*replica.local(), pipe.id, &file.path)?.as_ref().is_some_and(is_undecided) {
+            tokio::time::sleep(BATCH_POLL_INTERVAL).await;
+        } else {
+            undecided.pop();
+        }
+    }
+    let mut files = records_under(replica, pipe, String::new()).await?;
+    // In a stalled pipe, as during an outage, good files are retried too.
+    let blames_files = !is_stalled(replica, pipe)?;
+    files.retain(|file| {
+        let keeps_failing = file.state == FileState::Retrying && file.attempts >= ALERT_AT_ATTEMPT;
+        file.state.is_final() || (blames_files && (keeps_failing || has_failed_before(file)))
+    });
+    Ok(files)
+}
+
+fn is_stalled(replica: &Replica, pipe: &Pipe) -> Result<bool> {
+    Ok(pipes::progress(&*replica.local(), pipe.id)?.stall.is_some())
 }
 
 async fn select(replica: &Replica, pipe: &Pipe, names: Option<&[String]>) -> Result<Records> {
     let mut selected = Vec::new();
     if names.is_none() {
-        selected = records_under(replica, pipe, String::new()).await?;
-        selected.retain(|file| file.state.is_final());
+        selected = failed_files(replica, pipe).await?;
     }
     for name in names.unwrap_or_default() {
         let mut records = records_named(replica, pipe, name).await?;

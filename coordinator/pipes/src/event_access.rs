@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use stevedore_parser::ast::{ConnectionRef, LocationRef, Statement};
+use stevedore_parser::ast::{ConnectionRef, CopyInto, LocationRef, Statement};
 use stevedore_parser::session::Session;
 use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::sponsors::{self, Access, ReferenceKind};
@@ -46,14 +46,28 @@ pub(crate) fn event_access(
     scope_access(&rights, stores, pipe)
 }
 
-fn scope_access(rights: &Rights, stores: &Stores, pipe: &Pipe) -> Result<EventAccess> {
-    let (view, allows_ambient) = (&**rights.view(), stores.allows_ambient_credentials());
+fn copy_of(pipe: &Pipe) -> Result<Option<CopyInto>> {
     let session =
         Session { user: &pipe.user, database: &pipe.definition.database, catalog: "", version: None };
     // Only the location matters here. Without the marker, some SQL of 0.3.0 no longer parses.
     let sql = stevedore_parser::legacy::mark(&pipe.definition.statement);
-    let statement = stevedore_parser::parse_in(&sql, &Variables::new(), &session)?;
-    let Statement::CopyIntoTable(copy) = statement else { return Ok(EventAccess::Denied) };
+    match stevedore_parser::parse_in(&sql, &Variables::new(), &session)? {
+        Statement::CopyIntoTable(copy) => Ok(Some(CopyInto::clone(&copy))),
+        _ => Ok(None),
+    }
+}
+
+/// The location that a pipe reads, without a check of privileges. `None` if its stage has been replaced since it was bound.
+pub(crate) fn source_of(view: &dyn ReadView, stores: &Stores, pipe: &Pipe) -> Result<Option<ResolvedSource>> {
+    let Some(copy) = copy_of(pipe)? else { return Ok(None) };
+    let (plan, _) = stores.plan(view, &pipe.user, copy.location(), None, None)?;
+    let source = stores.resolve(view, &plan)?;
+    Ok((source.identity == pipe.scope.store).then_some(source))
+}
+
+fn scope_access(rights: &Rights, stores: &Stores, pipe: &Pipe) -> Result<EventAccess> {
+    let (view, allows_ambient) = (&**rights.view(), stores.allows_ambient_credentials());
+    let Some(copy) = copy_of(pipe)? else { return Ok(EventAccess::Denied) };
     if let LocationRef::Uri { connection, .. } = copy.location() {
         let wants_identity = match connection {
             Some(ConnectionRef::Named { name, .. }) => {

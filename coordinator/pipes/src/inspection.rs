@@ -22,6 +22,7 @@ use crate::bound::BoundPipe;
 use crate::deliveries::Deliveries;
 use crate::intake::{change_files, propose_all};
 use crate::ledger_status::{LedgerStatus, PipeLedger};
+use crate::outage;
 use crate::selection::Selection;
 use crate::table_directories::TableDirectories;
 use crate::transitions::Transition;
@@ -70,16 +71,15 @@ impl Inspection {
         let (files, others): (Vec<_>, Vec<_>) =
             due.into_iter().partition(|file| selection.is_data_file(&file.path));
         let mut found = self.inspect_in_store(files, replica.now_ms()).await;
-        if found.iter().any(|(_, found)| found.as_ref().is_err_and(is_store_error))
-            && found.iter().all(|(_, found)| found.is_err())
-        {
-            self.bound.source.store.list(&self.bound.scope.prefix, ListOptions::default()).try_next().await?;
-        }
+        let outage = self.check_location(&found).await?;
 
         self.refuse_tables(replica, &selection.selector, tables, &mut found).await?;
         let (inspection, view, now_ms) = (self.clone(), replica.local(), replica.now_ms());
-        let (batch, updates, overwritten) =
+        let (batch, mut updates, overwritten) =
             blocking(move || inspection.decide(&*view, found, now_ms)).await??;
+        if outage.is_some() {
+            outage::excuse(&mut updates);
+        }
         propose_all(replica, &self.pipe, updates, PipeChange::UpdateFiles).await?;
 
         // These are marker files, or files that the statement no longer selects.
@@ -111,7 +111,27 @@ impl Inspection {
         ];
         warn(replica, &self.pipe, &self.bound, notes.into_iter().flatten()).await?;
         propose_all(replica, &self.pipe, removals, PipeChange::UpdateFiles).await?;
-        Ok(batch)
+        outage.map_or(Ok(batch), Err)
+    }
+
+    /// If the store has reported no file, finds out whether the files are at fault. Returns the error of an outage that has
+    /// spared listings.
+    async fn check_location(&self, files: &[(PipeFile, Result<Found>)]) -> Result<Option<Error>> {
+        let failed = files.iter().find(|(_, found)| found.as_ref().is_err_and(is_store_error));
+        let Some((file, _)) = failed else { return Ok(None) };
+        if files.iter().any(|(_, found)| found.is_ok()) {
+            return Ok(None);
+        }
+        let store = &self.bound.source.store;
+        let outage = outage::detect(store, &file.path).await;
+        let mut listing = store.list(&self.bound.scope.prefix, ListOptions::default());
+        match &outage {
+            None => listing.try_next().await?,
+            Some(error) => tokio::time::timeout(outage::PROBE_TIMEOUT, listing.try_next())
+                .await
+                .map_err(|_| error.clone())??,
+        };
+        Ok(outage)
     }
 
     /// A listing that has ended has checked the files that it found.

@@ -12,10 +12,10 @@ use stevedore_state::pipes::{self, FileState, NewFile, Origin, Pipe, PipeChange,
 use stevedore_tables::stores::Stores;
 use stevedore_types::{Error, Result};
 
-use crate::event_access::{EventAccess, event_access};
+use crate::event_access::{EventAccess, event_access, source_of};
 use crate::routes::{RouteCache, Routes};
 use crate::selection::Selection;
-use crate::store_access::StoreAccess;
+use crate::store_access::{StoreAccess, absent_paths};
 
 /// Commands in flight. The log syncs several of them at once.
 const PROPOSAL_CONCURRENCY: usize = 4;
@@ -30,6 +30,15 @@ pub struct ObjectEvent {
     pub(crate) keys: Vec<String>,
     /// The object is still being written.
     pub(crate) is_unfinished: bool,
+    /// The storage account, which only the events of Azure state.
+    pub(crate) account: Option<String>,
+}
+
+/// The storage account in a URL of Azure Blob Storage or Data Lake Storage.
+pub(crate) fn azure_account(url: &str) -> Option<String> {
+    let url = url::Url::parse(url).ok()?;
+    let (account, _) = url.host_str()?.strip_suffix(".core.windows.net")?.split_once('.')?;
+    Some(account.to_owned())
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +58,8 @@ struct Arrivals {
     files: Vec<NewFile>,
     unfinished: Vec<String>,
     access: EventAccess,
+    /// Some of the files may be in another store that has a bucket of the same name.
+    may_be_foreign: bool,
 }
 
 impl Arrivals {
@@ -57,7 +68,14 @@ impl Arrivals {
         for (index, event) in events.iter().enumerate() {
             for key in &event.keys {
                 for pipe in routes.pipes_for(integration, &event.bucket, key) {
-                    by_pipe.entry(pipe.id).or_insert_with(|| Self::new(pipe)).add(index, event, key.clone());
+                    let accounts = event.account.as_ref().zip(azure_account(&pipe.scope.store.endpoint));
+                    if accounts.as_ref().is_some_and(|(of_event, of_pipe)| *of_event != of_pipe) {
+                        continue;
+                    }
+                    let arrivals = by_pipe.entry(pipe.id).or_insert_with(|| Self::new(pipe));
+                    arrivals.may_be_foreign |=
+                        accounts.is_none() && routes.is_ambiguous(integration, &event.bucket);
+                    arrivals.add(index, event, key.clone());
                 }
             }
         }
@@ -71,6 +89,7 @@ impl Arrivals {
             files: Vec::new(),
             unfinished: Vec::new(),
             access: EventAccess::Denied,
+            may_be_foreign: false,
         }
     }
 
@@ -101,15 +120,34 @@ impl Arrivals {
                 }
             }
         };
-        self.files.retain(|file| !hidden.contains(&file.path));
-        self.unfinished.retain(|path| !hidden.contains(path));
+        self.remove(&hidden);
         Ok(!hidden.is_empty())
     }
 
-    async fn record(mut self, replica: &Replica, store_access: &StoreAccess) -> Result<()> {
+    fn remove(&mut self, paths: &HashSet<String>) {
+        self.files.retain(|file| !paths.contains(&file.path));
+        self.unfinished.retain(|path| !paths.contains(path));
+    }
+
+    /// Removes the files that the pipe's own store does not have. If it cannot be asked now, the pipe drops them later.
+    async fn remove_foreign(&mut self, replica: &Replica, stores: &Stores) {
+        for file in &mut self.files {
+            file.origin = Origin::AmbiguousEvent;
+        }
+        let source = source_of(&*replica.local(), stores, &self.pipe);
+        if let Ok(Some(source)) = source {
+            let absent = absent_paths(&source, self.paths()).await;
+            self.remove(&absent);
+        }
+    }
+
+    async fn record(mut self, replica: &Replica, stores: &Stores, store_access: &StoreAccess) -> Result<()> {
         // The listing finds withheld files once access returns. During an upgrade, the periodic one does.
         if self.withhold(replica, store_access).await? && replica.level()? >= 3 {
             replica.propose(self.pipe.step(PipeStep::RequestListing)).await?;
+        }
+        if self.may_be_foreign {
+            self.remove_foreign(replica, stores).await;
         }
         if replica.level()? >= 3 {
             for paths in chunks(self.unfinished) {
@@ -135,17 +173,19 @@ pub(crate) async fn deliver(
     events: Vec<ObjectEvent>,
 ) -> Result<Vec<Delivery>> {
     let (view, mut deliveries) = (replica.read().await?, vec![Delivery::Unmatched; events.len()]);
+    let shared_stores = Arc::clone(&stores);
     let by_pipe = blocking(move || -> Result<_> {
         let mut by_pipe = Arrivals::of(&*routes.get(&*view)?, &integration, &events);
         for arrivals in &mut by_pipe {
-            arrivals.access =
-                event_access(&view, &stores, &arrivals.pipe, &integration).unwrap_or(EventAccess::Denied);
+            arrivals.access = event_access(&view, &shared_stores, &arrivals.pipe, &integration)
+                .unwrap_or(EventAccess::Denied);
         }
         Ok(by_pipe)
     })
     .await??;
+    let stores = &*stores;
     let record = |mut arrivals: Arrivals| async move {
-        (std::mem::take(&mut arrivals.events), arrivals.record(replica, store_access).await)
+        (std::mem::take(&mut arrivals.events), arrivals.record(replica, stores, store_access).await)
     };
     for (matched, recorded) in future::join_all(by_pipe.into_iter().map(record)).await {
         for index in matched {

@@ -26,6 +26,7 @@ mod ledger_status;
 pub mod lister;
 pub mod listing;
 mod loader;
+mod outage;
 mod pipe_metrics;
 pub mod pipe_status;
 mod reload;

@@ -31,10 +31,10 @@ use crate::bound::{Binder, BoundPipe};
 use crate::deliveries::Deliveries;
 use crate::inspection::Inspection;
 use crate::intake::{self, chunks, propose_all};
-use crate::labels;
 use crate::table_directories::TableDirectories;
 use crate::transitions::clipped;
 use crate::warnings::{show_in_status, warn};
+use crate::{labels, outage};
 
 /// The minimum time between two checks of a pipe that has no batch to load. Other writers may change its table far more often.
 const CHECK_INTERVAL_MS: i64 = 3_000;
@@ -285,6 +285,11 @@ impl Loader {
             let notes = jobs::job_notes(&*self.replica.local(), &job)?;
             show_in_status(&self.replica, &self.pipe, notes).await?;
         }
+        let outage = self.find_outage(&result).await;
+        if let Some(error) = &outage {
+            outage::excuse(&mut result.updates);
+            self.set_stall(Some(Stall { cause: StallCause::Execution, error: clipped(error) })).await?;
+        }
         propose_all(&self.replica, &self.pipe, std::mem::take(&mut result.updates), PipeChange::UpdateFiles)
             .await?;
         self.propose(PipeChange::EndBatch { job: id, totals: result.totals.clone() }).await?;
@@ -292,7 +297,7 @@ impl Loader {
         let Some(error) = job.error.as_ref().filter(|_| !job.phase.is_committed()) else {
             measure(&self.pipe, &result, job.rows, now_ms);
             self.batching.committed();
-            return self.set_stall(None).await;
+            return if outage.is_some() { Ok(()) } else { self.set_stall(None).await };
         };
         self.trusts_listing = false;
         if error.has_code(&Code::WARNING_ABORT) {
@@ -308,6 +313,13 @@ impl Loader {
             self.stall(StallCause::Execution, error).await?;
         }
         Ok(())
+    }
+
+    async fn find_outage(&self, result: &BatchResult) -> Option<Error> {
+        let path = result.undelivered.as_ref()?;
+        // The next step reports a pipe that cannot be bound.
+        let bound = self.binding.current(&self.pipe).await.bound.ok()?;
+        outage::detect(&bound.source.store, path).await
     }
 
     /// Stalls the pipe if its job waits for something that is broken.

@@ -1,12 +1,13 @@
 //! Finds the pipes that an event concerns, at a cost that does not depend on the pipes of other directories.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use stevedore_state::pipes::{self, Pipe};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
+use stevedore_types::file_identity::StoreIdentity;
 
 use crate::selection::{MAX_PATH_BYTES, Selection, directory_of};
 
@@ -24,11 +25,17 @@ impl Route {
     }
 }
 
-type ByDirectory = HashMap<String, Vec<Route>>;
-
-/// The pipes by integration, bucket and the directory of their prefix, under which all their files and markers are.
+/// The pipes of one integration whose buckets have the same name.
 #[derive(Default)]
-pub(crate) struct Routes(HashMap<String, HashMap<String, ByDirectory>>);
+struct Bucket {
+    stores: BTreeSet<StoreIdentity>,
+    /// By the directory of their prefix, under which all their files and markers are.
+    directories: HashMap<String, Vec<Route>>,
+}
+
+/// The pipes by integration and name of the bucket.
+#[derive(Default)]
+pub(crate) struct Routes(HashMap<String, HashMap<String, Bucket>>);
 
 impl Routes {
     fn of(pipes: Vec<Pipe>) -> Self {
@@ -36,16 +43,27 @@ impl Routes {
         for pipe in pipes {
             let Some(integration) = pipe.definition.integration.clone() else { continue };
             let buckets = routes.0.entry(integration).or_default();
-            let directories = buckets.entry(pipe.scope.store.container.clone()).or_default();
+            let Bucket { stores, directories } =
+                buckets.entry(pipe.scope.store.container.clone()).or_default();
+            stores.insert(pipe.scope.store.clone());
             let directory = directory_of(&pipe.scope.prefix).to_owned();
             directories.entry(directory).or_default().push(Route { pipe, selection: OnceLock::new() });
         }
         routes
     }
 
+    fn bucket(&self, integration: &str, name: &str) -> Option<&Bucket> {
+        self.0.get(integration)?.get(name)
+    }
+
+    /// Whether the integration serves buckets of this name in several stores. Most events do not name their store.
+    pub(crate) fn is_ambiguous(&self, integration: &str, bucket: &str) -> bool {
+        self.bucket(integration, bucket).is_some_and(|bucket| bucket.stores.len() > 1)
+    }
+
     /// Blocks, because it may compile patterns.
     pub(crate) fn pipes_for(&self, integration: &str, bucket: &str, key: &str) -> Vec<&Pipe> {
-        let directories = self.0.get(integration).and_then(|buckets| buckets.get(bucket));
+        let directories = self.bucket(integration, bucket).map(|bucket| &bucket.directories);
         let Some(directories) = directories.filter(|_| key.len() <= MAX_PATH_BYTES) else {
             return Vec::new();
         };
@@ -74,7 +92,6 @@ impl RouteCache {
 #[cfg(test)]
 mod tests {
     use stevedore_state::pipes::{PipeDefinition, PipeId, Scope};
-    use stevedore_types::file_identity::StoreIdentity;
 
     use super::*;
 
@@ -112,7 +129,12 @@ mod tests {
         assert_eq!(names("in/orders/a.csv"), ["", "in/", "in/or"]);
         assert_eq!(names("in/DONE"), ["", "in/", "in/or", "in/re"]);
         assert!(names("in/orders/a.json").is_empty());
-        let all = routes.0.values().flat_map(HashMap::values).flat_map(HashMap::values).flatten();
+        let all = routes
+            .0
+            .values()
+            .flat_map(HashMap::values)
+            .flat_map(|bucket| bucket.directories.values())
+            .flatten();
         assert_eq!(all.filter(|route| route.selection.get().is_some()).count(), 4);
     }
 }

@@ -99,6 +99,21 @@ impl StoreAccess {
     }
 }
 
+/// Those of the paths of which the store reports in time that they do not exist.
+pub(crate) async fn absent_paths(source: &ResolvedSource, paths: Vec<String>) -> HashSet<String> {
+    let checks =
+        stream::iter(paths).map(|path| path_if_absent(source, path)).buffer_unordered(HEAD_CONCURRENCY);
+    let absent: Vec<Option<String>> = checks.take_until(tokio::time::sleep(TIMEOUT)).collect().await;
+    absent.into_iter().flatten().collect()
+}
+
+async fn path_if_absent(source: &ResolvedSource, path: String) -> Option<String> {
+    match source.store.head(&path).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => Some(path),
+        _ => None,
+    }
+}
+
 async fn path_if_unreadable(source: &ResolvedSource, path: String) -> Result<Option<String>> {
     match with_timeout(source.store.head(&path)).await {
         Ok(_) => Ok(None),

@@ -12,7 +12,7 @@ use stevedore_types::file_identity::{FileVersion, OnChange};
 
 use crate::ledger_status::LedgerStatus;
 
-const MAX_ATTEMPTS: u32 = 3;
+pub(crate) const MAX_ATTEMPTS: u32 = 3;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(120)).with_factor(4);
 const WAIT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
 /// An upload that has not changed for this long is taken to be complete, since the event of its end can be lost.

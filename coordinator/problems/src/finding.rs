@@ -1,16 +1,18 @@
 //! A problem as a rule reports it, before privileges are applied.
 
 use chrono::DateTime;
+use stevedore_access::row_values::error_of_run;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::alerts::{Kind, Sender};
 use stevedore_state::problems::{ProblemKey, Subject};
-use stevedore_state::warnings::Summary;
+use stevedore_state::tasks::Run;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
 
 use crate::problem::{ObjectType, Problem, ProblemKind, Severity};
 use crate::target::Target;
+use crate::warning_summaries::Summary;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 
@@ -65,6 +67,11 @@ pub(crate) enum Cause {
         otherwise: &'static str,
     },
     Warnings(Box<Summary>),
+    /// The error of a task's run, which may quote values, and what follows it.
+    FailedRun {
+        run: Option<Box<Run>>,
+        suffix: &'static str,
+    },
 }
 
 #[derive(Debug, Clone)]
@@ -213,6 +220,17 @@ impl Finding {
             Cause::Plain(text) => text.clone(),
             Cause::Guarded { text, privilege, object, .. } if may(*privilege, object)? => text.clone(),
             Cause::Guarded { otherwise, .. } => (*otherwise).to_owned(),
+            Cause::FailedRun { run, suffix } => {
+                let error = match (run, rights) {
+                    (Some(run), Some(rights)) => error_of_run(rights, run)?,
+                    (Some(run), None) => run.error.clone(),
+                    (None, _) => None,
+                };
+                match error {
+                    Some(error) => format!("{error}{suffix}"),
+                    None => format!("no run has succeeded since one failed{suffix}"),
+                }
+            }
             Cause::Warnings(summary) => {
                 let mut last = summary.last.clone();
                 if let Some(rights) = rights {

@@ -16,6 +16,7 @@ mod scope;
 mod survey;
 mod target;
 mod tracker;
+mod warning_summaries;
 mod watcher;
 
 pub use self::inspector::{Inspector, StreamBacklog};

@@ -97,10 +97,19 @@ pub fn returns(procedure: &ProcedureDefinition) -> String {
 
 /// The ordinary statements of a script, and of the procedures in `view` that it can reach.
 pub fn reachable_statements(view: &dyn ReadView, script: &str) -> Result<Vec<String>> {
+    reachable(view, script, scripting::statements)
+}
+
+/// Like [`reachable_statements`], with a query for each expression.
+pub fn reachable_statements_and_expressions(view: &dyn ReadView, script: &str) -> Result<Vec<String>> {
+    reachable(view, script, scripting::statements_and_expressions)
+}
+
+fn reachable(view: &dyn ReadView, script: &str, parts_of: fn(&Script) -> Vec<String>) -> Result<Vec<String>> {
     let (mut scripts, mut called, mut found) =
         (vec![scripting::compile(script, &[])], HashSet::<String>::new(), Vec::new());
     while let Some(script) = scripts.pop() {
-        for sql in script.iter().flat_map(scripting::statements) {
+        for sql in script.iter().flat_map(parts_of) {
             match task::parse(&sql) {
                 Ok(Statement::Procedure(ProcedureStatement::Call(call))) if !called.contains(&call.name) => {
                     scripts.extend(

@@ -102,6 +102,39 @@ def run_task(client, name):
     wait_until(lambda: runs() != before)
 
 
+def test_a_user_without_select_reads_no_value_from_tasks_or_the_audit_log(ada, new_user):
+    ada.data("CREATE TABLE pay AS SELECT 'hidden-3' AS salary")
+    ada.data("CREATE TABLE totals (n INT)")
+    ada.data("CREATE TASK add_up AS INSERT INTO totals SELECT sum(salary::INT) FROM pay")
+    scheduler = new_user("scheduler", "USAGE ON TASK add_up")
+    run_task(ada, "add_up")
+    for sql in ("SHOW PROBLEMS LIKE 'add_up'", "SELECT * FROM system.task_history WHERE name = 'add_up'"):
+        wait_until(lambda sql=sql: scheduler.data(sql))
+        assert "withheld" in str(scheduler.data(sql))
+        assert "hidden-3" not in str(scheduler.data(sql))
+        assert "hidden-3" in str(ada.data(sql))
+
+    ada.data("CREATE STAGE payslips")
+    ada.data("COPY INTO @payslips FROM pay")
+    ada.data("GRANT SELECT ON default.totals TO scheduler")
+    for name, body in {
+        "by_variable": "BEGIN LET pay := (SELECT min(salary) FROM pay); INSERT INTO totals VALUES (:pay); END",
+        "from_stage": "INSERT INTO totals SELECT salary::INT FROM @payslips",
+    }.items():
+        ada.data(f"CREATE TASK {name} AS {body}")
+        ada.data(f"GRANT USAGE ON TASK {name} TO scheduler")
+        run_task(ada, name)
+        history = f"SELECT exception_text FROM task_history('{name}')"
+        assert "hidden-3" in str(ada.data(history))
+        assert "withheld" in str(scheduler.data(history))
+
+    operator = new_user("operator", "SUPER ON *.*")
+    ada.data("SELECT count(*) AS audited FROM pay WHERE salary = 'hidden-4'")
+    audit = "SELECT statement FROM system.audit_log WHERE `user` = 'ada'"
+    wait_until(lambda: "audited" in str(operator.data(audit)))
+    assert "hidden-" not in str(operator.data(audit))
+
+
 def test_a_task_reads_the_own_stage_of_the_user_who_wrote_it(ada, new_user):
     for sql in ("CREATE ROLE team", "GRANT CREATE TASK ON *.* TO ROLE team", "CREATE TABLE seen (a VARCHAR)"):
         ada.data(sql)

@@ -129,3 +129,21 @@ async fn a_pipe_that_a_warning_has_stopped_continues() {
     wait_for_files(&site, &["a.csv: dismissed"]).await;
     assert_eq!(site.ids().await, [1]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_file_is_dismissed_while_the_pipe_tries_it_again() {
+    let site = Site::start().await;
+    site.put("a.csv", BAD);
+    site.pipe("").await;
+    site.run("ALTER PIPE p SET PIPE_EXECUTION_PAUSED = TRUE").await;
+    site.run("ALTER PIPE p RETRY").await;
+    assert_eq!(dismiss(&site, "").await, "1");
+    site.run("ALTER PIPE p SET PIPE_EXECUTION_PAUSED = FALSE").await;
+
+    site.put("b.csv", "worse,x\n");
+    site.settle().await;
+    site.restart().await;
+    assert_eq!(dismiss(&site, "").await, "1");
+    site.settle().await;
+    assert_eq!(site.pipe_files().await, ["a.csv: dismissed", "b.csv: dismissed"]);
+}

@@ -375,3 +375,40 @@ async fn a_held_copy_is_one_problem_that_ends_with_its_dismissal() {
     site.run("ALTER PIPE p DISMISS").await;
     assert_eq!(problems(&site).await, NONE);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pipe_recovers_only_with_a_file_that_loses_no_field() {
+    let site = Site::start().await;
+    site.run("ALTER NOTIFICATION INTEGRATION alerts SET EVENTS = ALL").await;
+    site.put("a.csv", "id,v,extra\n1,x,y\n");
+    site.pipe("FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)").await;
+    let mut expected = vec!["LOAD_WARNING unmatched_fields"];
+    expect_messages(&site, &expected).await;
+    for (name, content, message) in [
+        ("b.csv", "id,v,extra\n2,x,y\n", None),
+        ("c.csv", "id,v\n3,x\n", Some("PIPE_RECOVERED")),
+        ("d.csv", "id,v,extra\n4,x,y\n", Some("LOAD_WARNING unmatched_fields")),
+    ] {
+        site.put(name, content);
+        site.settle().await;
+        pass_delays(&site).await;
+        expected.extend(message);
+        expect_messages(&site, &expected).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_acknowledgement_of_requested_behavior_lasts() {
+    let site = Site::start().await;
+    site.run("CREATE OR REPLACE TABLE t (id INT NOT NULL, price DECIMAL(10, 2), v VARCHAR)").await;
+    let format = "TYPE = CSV ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE EMPTY_FIELD_AS = FIELD_DEFAULT";
+    let copy = format!("COPY INTO t FROM @s FILE_FORMAT = ({format})");
+    site.put("a.csv", "1,1.005,x\n2,1\n,1,x\n");
+    site.run(&copy).await;
+    expect_problems(&site, &["t: invented_values", "t: rounded_numbers", "t: short_rows"]).await;
+    site.run("ACKNOWLEDGE ALL ON TABLE t").await;
+    site.put("b.csv", "3,2.005,x\n4,1\n,2,x\n");
+    site.run(&copy).await;
+    pass_delays(&site).await;
+    assert_eq!(problems(&site).await, NONE);
+}

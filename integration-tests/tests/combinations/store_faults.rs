@@ -1,10 +1,12 @@
 //! A pipe reports the faults of a store, and recovers from them.
 
-use stevedore_integration_tests::objectstore::{Operation, S3Error};
-use stevedore_integration_tests::site::{STAGE, Site, create_pipe};
+use stevedore_integration_tests::memory_store::MemoryStore;
+use stevedore_integration_tests::objectstore::{Operation, S3Error, S3Server};
+use stevedore_integration_tests::site::{STAGE, Site, connection, create_pipe};
 use stevedore_integration_tests::wait;
+use stevedore_types::clock::Clock;
 
-use super::assert_contains;
+use super::{NONE, assert_contains};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retry_loads_a_once_unreadable_file() {
@@ -47,4 +49,45 @@ async fn warehouse_outage_shows_in_the_pipe() {
     site.advance_until("the pipe recovers", async || site.status().await["state_reason"] == "NULL").await;
     site.settle().await;
     assert_eq!(site.ids().await, [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_of_the_source_is_one_problem() {
+    let site = Site::start().await;
+    site.run("ALTER NOTIFICATION INTEGRATION alerts SET EVENTS = ALL").await;
+    site.s3.refuse(Operation::Read, STAGE, 0, usize::MAX, S3Error::INTERNAL);
+    (0..5).for_each(|id| site.deliver(&format!("{id}.csv"), [id]));
+    site.run(&create_pipe("", "COPY INTO t FROM @s")).await;
+    wait::until("the pipe stalls", async || site.status().await["state"] == "STALLED_EXECUTION_ERROR").await;
+    let until_ms = site.clock.now_ms() + 30 * 60_000;
+    site.advance_until("half an hour has passed", async || site.clock.now_ms() > until_ms).await;
+    site.advance_until("the alert arrives", async || !site.alerts().is_empty()).await;
+    let problems = site.run("SELECT code FROM system.problems WHERE code <> 'process_trouble'").await;
+    assert_eq!(Vec::from_iter(problems.iter().map(|problem| &problem["code"])), ["pipe_stalled"]);
+
+    site.s3.forgive();
+    site.advance_until("the pipe recovers", async || site.alerts().concat().contains("PIPE_RECOVERED")).await;
+    site.settle().await;
+    assert_eq!(site.ids().await, Vec::from_iter(0..5));
+    let alerts = site.alerts_without_delays();
+    assert!(alerts.iter().all(|alert| alert.contains("PIPE_STALLED")), "{alerts:?}");
+    assert!(site.run("SELECT code FROM system.load_warnings").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_for_a_bucket_of_the_same_name_in_another_store_is_ignored() {
+    let site = Site::start().await;
+    let other_store = S3Server::in_memory(&MemoryStore::default()).await;
+    let location = format!("'s3://{STAGE}' CONNECTION = ({})", connection(&other_store.endpoint()));
+    site.run(&format!("CREATE STAGE other URL = {location} FILE_FORMAT = (TYPE = CSV)")).await;
+    site.run("CREATE TABLE u (id INT, v VARCHAR)").await;
+    let create = create_pipe("INTEGRATION = 'events'", "COPY INTO t FROM @s");
+    site.run(&create.replace("PIPE p", "PIPE q").replace("t FROM @s", "u FROM @other")).await;
+    site.run(&create).await;
+    site.settle().await;
+    site.deliver("a.csv", [1]);
+    site.announce("a.csv").await;
+    site.advance_until("the file is loaded", async || site.ids().await == [1]).await;
+    site.settle().await;
+    assert_eq!(site.pipe_files().await, NONE);
 }

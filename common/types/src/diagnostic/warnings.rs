@@ -67,6 +67,15 @@ const OF_LAYOUT: &[Code] = &[
     Code::UNREAD_RECORDS,
 ];
 
+/// Like [`OF_LAYOUT`], from feature level 5 on. They follow from the options of a load and the types of its table.
+const OF_DEFINITION: &[Code] = &[
+    Code::EXTRA_FIELDS,
+    Code::INVENTED_VALUES,
+    Code::LOST_PRECISION,
+    Code::ROUNDED_NUMBERS,
+    Code::SHORT_ROWS,
+];
+
 /// The warnings that only format detection finds. `stevedore load` applies ON_WARNING to them.
 const OF_DETECTION: &[Code] = &[
     Code::AMBIGUOUS_DATES,
@@ -116,9 +125,9 @@ impl Code {
         !INFORMATION.contains(self) && !OTHER_INFORMATION.contains(self)
     }
 
-    /// Whether equal warnings about several files are stored once. The state machine depends on the answer.
-    pub fn is_lasting(&self) -> bool {
-        OF_LAYOUT.contains(self)
+    /// Whether equal warnings about several files are stored once at this feature level. The state machine depends on it.
+    pub fn is_lasting(&self, level: u32) -> bool {
+        (level >= 4 && OF_LAYOUT.contains(self)) || (level >= 5 && OF_DEFINITION.contains(self))
     }
 }
 

@@ -305,7 +305,7 @@ impl Listings {
             ("system", "streams") => {
                 stream_of(self.stream_rows(view, objects, SummaryDetail::WithOffset).await?)
             }
-            ("system", "task_history") => tasks::run_rows(seen.clone(), names, self.awaited(view).await?),
+            ("system", "task_history") => tasks::run_rows(rights.clone(), names, self.awaited(view).await?),
             ("system", "tasks") => stream_of(tasks::task_rows(view, names, &self.awaited(view).await?)?),
             ("system", "table_health") => self.health_rows(tables.tables(view)?).await?,
             ("system", "functions") => stream_of(self.function_rows(handle).await?),

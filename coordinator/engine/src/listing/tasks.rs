@@ -2,16 +2,17 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeZone};
 use futures::StreamExt;
+use stevedore_access::row_values::error_of_run;
 use stevedore_parser::ast::{FunctionArg, GivenName, TableFunction};
 use stevedore_parser::{ColumnValues, mask_signatures};
 use stevedore_scripts::streams::stream_problem;
 use stevedore_scripts::task_loads::NotLoaded;
 use stevedore_scripts::triggers::{why_idle, with_predecessors};
+use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::tasks::{self, Run, RunState, Task};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
@@ -73,14 +74,16 @@ fn task_row(view: &dyn ReadView, task: &Task, all: &[Task], awaited: &Awaited) -
     ]
 }
 
-fn run_row(run: &Run, not_loaded: Option<NotLoaded>, awaited: &Awaited) -> Vec<Value> {
+fn run_row(rights: &Rights, run: &Run, awaited: &Awaited) -> Result<Vec<Value>> {
     let Run { definition, .. } = run;
+    let not_loaded = NotLoaded::of(&**rights.view(), run)?;
+    let error = error_of_run(rights, run)?;
     let waits_for = || {
         let remark = awaited.remark(&definition.warehouse).filter(|_| run.state == RunState::Scheduled);
         remark.map(|remark| format!("waiting: {remark}"))
     };
-    let text = run.error.as_ref().map(ToString::to_string).or_else(|| run.remark.clone()).or_else(waits_for);
-    vec![
+    let text = error.as_ref().map(ToString::to_string).or_else(|| run.remark.clone()).or_else(waits_for);
+    Ok(vec![
         run.name.as_str().into(),
         run.task.0.into(),
         run.owner.as_str().into(),
@@ -102,7 +105,7 @@ fn run_row(run: &Run, not_loaded: Option<NotLoaded>, awaited: &Awaited) -> Vec<V
         not_loaded.map(|sums| sums.rows_rejected).into(),
         not_loaded.map(|sums| sums.files_failed).into(),
         not_loaded.map(|sums| sums.files_changed).into(),
-    ]
+    ])
 }
 
 /// Which runs are requested.
@@ -141,8 +144,8 @@ fn runs_before(view: &dyn ReadView, names: Names<'_>, before: Option<TaskRun>) -
 }
 
 /// The matching runs, newest first.
-fn history_rows(view: Arc<dyn ReadView>, filter: HistoryFilter, awaited: Awaited) -> RowStream<'static> {
-    let state = view.clone();
+fn history_rows(rights: Rights, filter: HistoryFilter, awaited: Awaited) -> RowStream<'static> {
+    let state = Seen::by(&rights);
     let mut before = None;
     let runs = stepwise(move || {
         let mut runs = runs_before(&*state, filter.names.as_ref(), before)?;
@@ -151,12 +154,12 @@ fn history_rows(view: Arc<dyn ReadView>, filter: HistoryFilter, awaited: Awaited
         runs.retain(|run| filter.matches(run));
         Ok(Some(runs))
     });
-    runs.map(move |run| run.and_then(|run| Ok(run_row(&run, NotLoaded::of(&*view, &run)?, &awaited)))).boxed()
+    runs.map(move |run| run_row(&rights, &run?, &awaited)).boxed()
 }
 
 /// `system.task_history`.
-pub(super) fn run_rows(view: Arc<dyn ReadView>, names: Names<'_>, awaited: Awaited) -> RowStream<'static> {
-    history_rows(view, HistoryFilter { names: names.cloned(), ..HistoryFilter::default() }, awaited)
+pub(super) fn run_rows(rights: Rights, names: Names<'_>, awaited: Awaited) -> RowStream<'static> {
+    history_rows(rights, HistoryFilter { names: names.cloned(), ..HistoryFilter::default() }, awaited)
 }
 
 /// `system.tasks`.
@@ -171,27 +174,28 @@ pub(super) fn task_rows(view: &dyn ReadView, names: Names<'_>, awaited: &Awaited
 
 /// The newest runs of a task, or without one, the run of each task that ended last.
 pub(crate) async fn newest_runs(
-    view: Arc<dyn ReadView>,
+    rights: Rights,
     task: Option<&str>,
     awaited: Awaited,
 ) -> Result<Vec<RecordBatch>> {
     let rows = match task {
-        Some(task) => {
-            run_rows(view, Some(&BTreeSet::from([task.to_owned()])), awaited).take(DEFAULT_LIMIT.rows).boxed()
-        }
-        None => stream_of(last_runs(&*view, &awaited)?),
+        Some(task) => run_rows(rights, Some(&BTreeSet::from([task.to_owned()])), awaited)
+            .take(DEFAULT_LIMIT.rows)
+            .boxed(),
+        None => stream_of(last_runs(&rights, &awaited)?),
     };
     let any_values = ColumnValues::default();
     Scan::new("task_history", TASK_HISTORY, &any_values, rows).read_all().await
 }
 
-fn last_runs(view: &dyn ReadView, awaited: &Awaited) -> Result<Vec<Vec<Value>>> {
+fn last_runs(rights: &Rights, awaited: &Awaited) -> Result<Vec<Vec<Value>>> {
+    let view = &*Seen::by(rights);
     let mut rows = Vec::new();
     for task in tasks::tasks(view)? {
         // The newest ones may be scheduled or executing.
         let newest = tasks::task_runs(view, Some(&task.name), None, 4)?;
         if let Some(run) = newest.iter().find(|run| run.state.is_ended()) {
-            rows.push(run_row(run, NotLoaded::of(view, run)?, awaited));
+            rows.push(run_row(rights, run, awaited)?);
         }
     }
     Ok(rows)
@@ -247,7 +251,8 @@ impl Listings {
         function: &TableFunction,
         wanted: &'a ColumnValues,
     ) -> Result<Scan<'a>> {
-        let view = self.access.seen(&handle.who).await?;
+        let rights = self.access.rights(&handle.who).await?;
+        let view = Seen::by(&rights);
         let mut filter = HistoryFilter::default();
         let mut limit = None;
         for (index, (name, value)) in function.arguments.iter().enumerate() {
@@ -277,7 +282,8 @@ impl Listings {
             filter.names = wanted.get("name").cloned();
         }
         let awaited = self.awaited(&*view).await?;
-        let rows = history_rows(view, filter, awaited).take(limit.map_or(usize::MAX, |limit| limit as usize));
+        let rows =
+            history_rows(rights, filter, awaited).take(limit.map_or(usize::MAX, |limit| limit as usize));
         let mut scan = Scan::new("task_history", TASK_HISTORY, wanted, rows.boxed());
         scan.default_limit = limit.is_none().then_some(DEFAULT_LIMIT);
         Ok(scan)

@@ -7,7 +7,7 @@ use stevedore_parser::ColumnValues;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_problems::{ObjectType, ProblemObject};
 use stevedore_proto::v1::WorkerStatus;
-use stevedore_state::accounts::Identity;
+use stevedore_state::accounts::{Identity, Seen};
 use stevedore_state::{catalog, external_catalogs, keyed};
 use stevedore_types::Result;
 use tokio_util::sync::CancellationToken;
@@ -84,9 +84,9 @@ impl Monitor {
 
     /// The newest rows of `task_history`: the runs of a task, or without one, the last ended run of each task.
     pub async fn task_runs(&self, who: &Identity, task: Option<&str>) -> Result<Vec<RecordBatch>> {
-        let view = self.access.seen(who).await?;
-        let awaited = self.listings.awaited(&*view).await?;
-        tasks::newest_runs(view, task, awaited).boxed().await
+        let rights = self.access.rights(who).await?;
+        let awaited = self.listings.awaited(&*Seen::by(&rights)).await?;
+        tasks::newest_runs(rights, task, awaited).boxed().await
     }
 
     /// The external catalogs that a user may see.

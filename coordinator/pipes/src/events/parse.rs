@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use crate::intake::ObjectEvent;
+use crate::intake::{ObjectEvent, azure_account};
 
 /// How much of an unreadable message is kept.
 const EXCERPT_BYTES: usize = 200;
@@ -98,8 +98,14 @@ fn created(bucket: &str, key: &str, encoding: KeyEncoding) -> Option<Parsed> {
         return ignored("directory");
     }
     let is_complete = !bucket.is_empty() && !key.is_empty();
-    is_complete
-        .then(|| Parsed::Created(vec![ObjectEvent { bucket: bucket.to_owned(), keys, is_unfinished: false }]))
+    is_complete.then(|| {
+        Parsed::Created(vec![ObjectEvent {
+            bucket: bucket.to_owned(),
+            keys,
+            is_unfinished: false,
+            account: None,
+        }])
+    })
 }
 
 fn s3_object(json: &Value, encoding: KeyEncoding) -> Option<Parsed> {
@@ -168,6 +174,7 @@ fn event_grid(kind: &str, json: &Value) -> Option<Parsed> {
         // `FlushWithClose` or `SftpCommit` follows these (Event Grid, "Blob Storage event schema").
         objects[0].is_unfinished =
             matches!(data["api"].as_str(), Some("CreateFile" | "SftpCreate" | "SftpWrite"));
+        objects[0].account = data["url"].as_str().or(data["destinationUrl"].as_str()).and_then(azure_account);
     }
     Some(parsed)
 }

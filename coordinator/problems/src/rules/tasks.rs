@@ -7,7 +7,7 @@ use stevedore_state::tasks::{self, RunState, Task};
 use stevedore_types::{ErrorKind, Result};
 
 use super::{Check, NO_WORKERS, SLACK_MS};
-use crate::finding::{Delay, Finding, format_duration};
+use crate::finding::{Cause, Delay, Finding, format_duration};
 use crate::problem::ProblemKind;
 use crate::target::Target;
 
@@ -71,20 +71,18 @@ impl Check<'_> {
         let error = run.as_ref().and_then(|run| run.error.as_ref());
         // Missing workers are a problem of their own, and the next run may succeed once they are back.
         let is_outage = error.is_some_and(|error| error.kind() == ErrorKind::Unavailable);
-        let error =
-            error.map_or_else(|| "no run has succeeded since one failed".to_owned(), ToString::to_string);
-        let (cause, remedy) = match task.has_suspended_itself() {
-            true => (format!("{error}; the task has suspended itself"), resume(target)),
-            false => (error, format!("EXECUTE TASK {}", target.sql_name)),
+        let (suffix, remedy) = match task.has_suspended_itself() {
+            true => ("; the task has suspended itself", resume(target)),
+            false => ("", format!("EXECUTE TASK {}", target.sql_name)),
         };
-        let finding = Finding::new(target, FAILED, ProblemKind::Failing, cause)
+        let finding = Finding::new(target, FAILED, ProblemKind::Failing, "")
             .with_remedy(remedy)
             .since(failed_on_ms)
             .latest(failed_on_ms)
-            .acknowledgeable(run.map_or(0, |run| run.number.0))
+            .acknowledgeable(run.as_ref().map_or(0, |run| run.number.0))
             .delayed(if is_outage { Delay::Extended } else { Delay::None })
             .already_raised(task.definition.error_integration.as_ref());
-        self.report(finding);
+        self.report(Finding { cause: Cause::FailedRun { run: run.map(Box::new), suffix }, ..finding });
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use stevedore_state::alerts::Kind;
 use stevedore_state::ledger::ledger_entry;
 use stevedore_state::pipes::{self, FileState};
 use stevedore_state::problems::{self, ProblemKey, Subject};
-use stevedore_state::warnings::{self, Summary, Warning};
+use stevedore_state::warnings::Warning;
 use stevedore_state::{catalog, keyed};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
@@ -17,10 +17,7 @@ use super::pipes::{DELIVERY_HELD, FILES_FAILED, STALLED};
 use super::tasks::FAILED as TASK_FAILED;
 use crate::finding::{Cause, Delay, Finding};
 use crate::problem::ProblemKind;
-
-fn key_of(warning: &Warning) -> ProblemKey {
-    ProblemKey { subject: Subject::Table(warning.table), code: warning.code.as_str().to_owned() }
-}
+use crate::warning_summaries::{self, Summary};
 
 fn is_about_unloaded_file(warning: &Warning) -> bool {
     warning.failed_file.is_some() || Kind::of_code(&warning.code) == Some(Kind::SkippedFiles)
@@ -42,10 +39,10 @@ impl Check<'_> {
                 return Ok(false);
             }
             let is_acknowledged =
-                acknowledged.get(&key_of(warning)).is_some_and(|last| warning.occurrence() <= *last);
+                acknowledged.get(&warning.problem_key()).is_some_and(|last| warning.occurrence() <= *last);
             Ok(warning.code.is_warning() && !is_acknowledged && !self.is_resolved(warning)?)
         };
-        for summary in warnings::recent(self.view, since_ms, is_open)? {
+        for summary in warning_summaries::recent(self.view, since_ms, is_open)? {
             self.report_warnings(summary)?;
         }
         Ok(())

@@ -70,7 +70,7 @@ fn mask_nested_signatures(sql: &str, depth: usize) -> String {
     masked + sql.get(copied..).unwrap_or("")
 }
 
-/// Masks the literals of a statement that writes them to a table, or compares its rows with them.
+/// Masks the literals of a statement that writes them to a table or variable, returns them, or compares rows with them.
 pub fn mask_row_values(sql: &str) -> String {
     let (tokens, readable) =
         tokenize(sql).map_or_else(|failed| (failed.tokens, failed.offset), |tokens| (tokens, sql.len()));
@@ -79,7 +79,13 @@ pub fn mask_row_values(sql: &str) -> String {
     let replaces = tokens.windows(2).position(|pair| pair[0].is_word("REPLACE") && pair[1].is_word("INTO"));
     let calls = has("CALL").or(has("IMMEDIATE"));
     let creates = has("CREATE").and(has("TABLE")).and(has("AS"));
-    let Some(first) = [writes, replaces, creates, calls].into_iter().flatten().min() else {
+    // These words name a privilege in GRANT and REVOKE, and filter names in SHOW.
+    let is_about_objects = ["GRANT", "REVOKE", "SHOW"].into_iter().any(|verb| has(verb) == Some(0));
+    let reads = match is_about_objects {
+        true => None,
+        false => ["SELECT", "VALUES", "WHERE", "VARIABLE"].into_iter().filter_map(has).min(),
+    };
+    let Some(first) = [writes, replaces, creates, calls, reads].into_iter().flatten().min() else {
         return sql.to_owned();
     };
     let (mut masked, mut copied) = (String::with_capacity(sql.len()), 0);

@@ -2,7 +2,7 @@
 
 use stevedore_types::{Error, Result};
 
-use crate::ast::{Instruction, Script, Statement};
+use crate::ast::{Fragment, Instruction, Script, Statement};
 use crate::lexer::{Tok, tokenize};
 use crate::statement_text::with_stack;
 use crate::variables::{Variables, inline, text_literal};
@@ -25,11 +25,30 @@ pub fn statements(script: &Script) -> Vec<String> {
 pub fn statements_with_value(script: &Script, value: &str) -> Vec<String> {
     let texts = script.instructions.iter().filter_map(|(_, instruction)| {
         let Instruction::Run { statement, .. } = instruction else { return None };
-        let values: Variables =
-            statement.bindings.iter().map(|binding| (binding.name.clone(), value.to_owned())).collect();
-        Some(inline(&statement.text, &values).unwrap_or_else(|| statement.text.clone()))
+        Some(with_value(statement, value))
     });
     texts.collect()
+}
+
+/// Like [`statements`], followed by a query for each expression, whose subqueries can read tables too.
+#[doc(hidden)]
+pub fn statements_and_expressions(script: &Script) -> Vec<String> {
+    let expressions = script.instructions.iter().flat_map(|(_, instruction)| match instruction {
+        Instruction::Assign { value, .. }
+        | Instruction::JumpUnless { condition: value, .. }
+        | Instruction::Return(Some(value))
+        | Instruction::Throw(value) => vec![value],
+        Instruction::OpenRange { low, high, .. } => vec![low, high],
+        _ => Vec::new(),
+    });
+    let queries = expressions.map(|expression| format!("SELECT {}", with_value(expression, "''")));
+    statements(script).into_iter().chain(queries).collect()
+}
+
+fn with_value(fragment: &Fragment, value: &str) -> String {
+    let values: Variables =
+        fragment.bindings.iter().map(|binding| (binding.name.clone(), value.to_owned())).collect();
+    inline(&fragment.text, &values).unwrap_or_else(|| fragment.text.clone())
 }
 
 /// Returns the query with a new variable in place of each string, so that its text can be logged.

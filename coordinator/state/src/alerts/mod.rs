@@ -19,7 +19,7 @@ pub(crate) use self::options::set_options;
 pub use self::options::{AlertOptions, Watch, options};
 pub use self::outbox::Group;
 pub use self::store::{details, due_groups, senders_with_alerts};
-pub(crate) use self::store::{end, forget, on_failed_refresh, on_warning, raise, resolve, seal};
+pub(crate) use self::store::{end, forget, on_failed_refresh, on_warning, prolong, raise, resolve, seal};
 use crate::accounts::sponsors::{Reference, ReferenceKind};
 use crate::pipes::AlertKind;
 use crate::tasks::Run;

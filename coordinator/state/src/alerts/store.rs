@@ -113,19 +113,34 @@ fn add_details(writes: &mut WriteSet<'_>, group: &mut Group, new: Vec<Detail>) -
     if kept.len() == known { Ok(()) } else { writes.put(keys::details(group.number), &kept) }
 }
 
-/// Raises the alert for a new warning, if a pipe or a task ran its load. Returns the webhook that receives it.
-pub(crate) fn on_warning(writes: &mut WriteSet<'_>, warning: &Warning) -> Result<Option<String>> {
+/// The pipe or task that ran the load of a warning, and the kind of its alert. `None` if there is no alert.
+fn alert_of(view: &dyn ReadView, warning: &Warning) -> Result<Option<(Sender, Kind)>> {
     let Some(kind) = Kind::of_code(&warning.code) else { return Ok(None) };
     let sender = match (&warning.pipe, warning.job) {
         // The pipe tries these files again, and reports them to every webhook when it gives up.
         (Some(_), _) if kind == Kind::SkippedFiles => None,
-        (Some((id, name)), _) => pipes::pipe(writes.view(), name)?
-            .filter(|pipe| pipe.id == *id)
-            .map(|pipe| Sender::Pipe(pipe.name)),
-        (None, Some(job)) => tasks::alerts::sender_of_job(writes.view(), job)?,
+        (Some((id, name)), _) => {
+            pipes::pipe(view, name)?.filter(|pipe| pipe.id == *id).map(|pipe| Sender::Pipe(pipe.name))
+        }
+        (None, Some(job)) => tasks::alerts::sender_of_job(view, job)?,
         (None, None) => None,
     };
-    let Some(sender) = sender else { return Ok(None) };
+    Ok(sender.map(|sender| (sender, kind)))
+}
+
+/// Records that the cause of an unresolved alert has occurred again, and sends nothing. Returns false if there is no such alert.
+pub(crate) fn prolong(writes: &mut WriteSet<'_>, warning: &Warning) -> Result<bool> {
+    let Some((sender, kind)) = alert_of(writes.view(), warning)? else { return Ok(false) };
+    let mut outbox = outbox(writes.view(), &sender)?;
+    let Some((_, last_ms)) = outbox.unresolved.get_mut(&kind) else { return Ok(false) };
+    *last_ms = writes.now_ms;
+    put(writes, &sender, &outbox)?;
+    Ok(true)
+}
+
+/// Raises the alert for a new warning, if a pipe or a task ran its load. Returns the webhook that receives it.
+pub(crate) fn on_warning(writes: &mut WriteSet<'_>, warning: &Warning) -> Result<Option<String>> {
+    let Some((sender, kind)) = alert_of(writes.view(), warning)? else { return Ok(None) };
     let is_raised = raise(writes, &sender, kind, vec![Detail::Warning(Box::new(warning.clone()))])?;
     if is_raised { sender.integration(writes.view()) } else { Ok(None) }
 }

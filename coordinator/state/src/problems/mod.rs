@@ -21,7 +21,7 @@ pub use self::command::ProblemCommand;
 pub(crate) use self::command::run;
 pub use self::renames::{FormerName, Takeover, change_table_takeover, former_name, takeover};
 pub(crate) use self::renames::{before_rename, before_swap};
-use crate::keys::read_all;
+use crate::keys::{read, read_all};
 use crate::pipes::PipeId;
 use crate::view::ReadView;
 
@@ -72,4 +72,9 @@ pub fn open_problems(view: &dyn ReadView) -> Result<Vec<OpenProblem>> {
 
 pub fn acknowledgements(view: &dyn ReadView) -> Result<Vec<Acknowledgement>> {
     read_all(view, &keys::acknowledgements())
+}
+
+pub(crate) fn is_acknowledged(view: &dyn ReadView, key: &ProblemKey, occurrence: u64) -> Result<bool> {
+    let last: Option<Acknowledgement> = read(view, &keys::acknowledgement(key))?;
+    Ok(last.is_some_and(|last| occurrence <= last.occurrence))
 }

@@ -111,7 +111,7 @@ fn a_lasting_condition_is_one_warning_that_stays_recent() {
     for day in 1..=10 {
         world.now_ms += DAY_MS;
         load_with_notes(&mut world, day, table, notes(&Code::UNMATCHED_FIELDS, 1));
-        assert_eq!(warnings::recent(&world.state, world.now_ms - DAY_MS / 2, |_| Ok(true)).unwrap().len(), 1);
+        assert!(stored(&world, table)[0].time_ms > world.now_ms - DAY_MS / 2);
     }
     let [warning] = &stored(&world, table)[..] else { panic!("not one warning") };
     assert!(warning.message.starts_with("note 0 (in 10 files"), "{}", warning.message);

@@ -20,6 +20,8 @@ use crate::{keys, problems, tasks};
 /// Files with errors that one command reads in full, and further ones that it only counts.
 const READ_FILES: usize = 1_000;
 const COUNTED_FILES: usize = 100_000;
+/// The feature level from which a pipe leaves no warning for a file whose store was unavailable.
+const OUTAGES_LEVEL: u32 = 5;
 
 /// Runs in the command with which a job stops loading. The caller writes the job.
 pub(crate) fn publish_at_end(writes: &mut WriteSet<'_>, job: &mut Job) -> Result<()> {
@@ -89,6 +91,8 @@ struct Draft {
     cut: Findings,
     /// The rejected rows of the files whose warnings were cut.
     cut_rows: u64,
+    /// The job is a pipe's. It retries the files that the store did not deliver, and reports if that lasts.
+    awaits_store: bool,
 }
 
 impl Draft {
@@ -116,6 +120,7 @@ impl Draft {
             warnings: Vec::new(),
             cut: Findings::default(),
             cut_rows: 0,
+            awaits_store: false,
         }
     }
 
@@ -130,6 +135,8 @@ impl Draft {
                 draft.blank.failed_task = Some(name);
             }
         }
+        draft.awaits_store =
+            writes.level()? >= OUTAGES_LEVEL && jobs::load_options(writes.view(), job.id)?.pipe.is_some();
         if job.phase.is_committed() && [job.rows, job.rows_updated, job.rows_deleted] != [0; 3] {
             draft.once = OncePer::Job;
         }
@@ -196,6 +203,9 @@ impl Draft {
         let mut counts = BTreeMap::new();
         for file in &files {
             let (code, rows) = match file.status {
+                FileStatusKind::Failed if self.awaits_store && is_store_unavailable(view, job, file)? => {
+                    continue;
+                }
                 FileStatusKind::Failed => {
                     self.mark_as_failed(file);
                     (Code::SKIPPED_FILE, 0)
@@ -230,6 +240,7 @@ impl Draft {
         let file = error.file().map(str::to_owned);
         let code = match error.diagnostic().and_then(|diagnostic| diagnostic.value.clone()) {
             Some(code) if error.has_code(&Code::WARNING_ABORT) => code.into(),
+            _ if self.awaits_store && error.has_code(&Code::STORE_UNAVAILABLE) => return,
             _ if file.is_some() => Code::SKIPPED_FILE,
             _ => return,
         };
@@ -267,6 +278,11 @@ impl Draft {
         }
         store::add(writes, self.warnings)
     }
+}
+
+fn is_store_unavailable(view: &dyn ReadView, job: &Job, file: &FileStatus) -> Result<bool> {
+    let diagnostic = jobs::file_diagnostic(view, job.id, file.file)?;
+    Ok(diagnostic.is_some_and(|known| known.code == Code::STORE_UNAVAILABLE))
 }
 
 /// A note about a load of one file is about that file.

@@ -10,7 +10,6 @@ pub(crate) mod pending;
 mod store;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
@@ -27,6 +26,7 @@ pub(crate) use self::store::trim;
 use crate::accounts::{Object, Rights};
 use crate::keys::{decode, last_u64, read, read_all, scan_all};
 use crate::pipes::PipeId;
+use crate::problems::{ProblemKey, Subject};
 use crate::streams;
 use crate::view::ReadView;
 
@@ -78,6 +78,11 @@ impl Warning {
         self.first_number.unwrap_or(self.number)
     }
 
+    /// The problem that lists it.
+    pub fn problem_key(&self) -> ProblemKey {
+        ProblemKey { subject: Subject::Table(self.table), code: self.code.as_str().to_owned() }
+    }
+
     pub fn count(&self) -> u64 {
         self.omitted.max(1)
     }
@@ -106,18 +111,6 @@ impl Warning {
     pub fn shown_code(&self) -> Code {
         if self.omitted > 0 { Code::WARNINGS_OMITTED } else { self.code.clone() }
     }
-}
-
-/// The warnings of one table with one code.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Summary {
-    pub count: u64,
-    pub rejected_rows: u64,
-    pub first_ms: UnixMillis,
-    /// The highest [`Warning::occurrence`].
-    pub occurrence: u64,
-    /// The newest one, unless it only stands for omitted ones.
-    pub last: Warning,
 }
 
 pub fn last_number(view: &dyn ReadView) -> Result<u64> {
@@ -153,55 +146,4 @@ pub fn of_table(view: &dyn ReadView, table: TableId) -> Result<Vec<Warning>> {
 /// Whether the table has any warning with this code.
 pub fn exists(view: &dyn ReadView, table: TableId, code: &Code) -> Result<bool> {
     Ok(view.get(&keys::tally(table, code))?.is_some())
-}
-
-/// Newest first. Reads every warning since that time, so it must not run on an async thread.
-pub fn recent(
-    view: &dyn ReadView,
-    since_ms: UnixMillis,
-    is_wanted: impl Fn(&Warning) -> Result<bool>,
-) -> Result<Vec<Summary>> {
-    const PAGE: usize = 1_000;
-    let mut summaries = BTreeMap::new();
-    let mut page = after(view, last_before(view, since_ms)?, PAGE)?;
-    while let Some(last) = page.last().map(|last| last.number) {
-        for warning in page {
-            if !is_wanted(&warning)? {
-                continue;
-            }
-            let summary =
-                summaries.entry((warning.table, warning.code.as_str().to_owned())).or_insert_with(|| {
-                    Summary {
-                        count: 0,
-                        rejected_rows: 0,
-                        first_ms: warning.time_ms,
-                        occurrence: 0,
-                        last: warning.clone(),
-                    }
-                });
-            summary.occurrence = summary.occurrence.max(warning.occurrence());
-            summary.count += warning.count();
-            summary.rejected_rows += warning.rejected_rows;
-            if warning.omitted == 0 {
-                summary.last = warning;
-            }
-        }
-        page = after(view, last, PAGE)?;
-    }
-    let mut summaries: Vec<Summary> = summaries.into_values().collect();
-    summaries.sort_by_key(|summary| Reverse(summary.last.number));
-    Ok(summaries)
-}
-
-/// The number of the last warning before a time, or 0.
-fn last_before(view: &dyn ReadView, time_ms: UnixMillis) -> Result<u64> {
-    let (mut low, mut high) = (0, last_number(view)?);
-    while low < high {
-        let middle = u64::midpoint(low, high);
-        match after(view, middle, 1)?.pop() {
-            Some(next) if next.time_ms < time_ms => low = next.number,
-            _ => high = middle,
-        }
-    }
-    Ok(low)
 }

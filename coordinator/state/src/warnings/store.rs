@@ -17,8 +17,8 @@ use crate::{alerts, catalog, problems};
 const REPEAT_AFTER_MS: i64 = 12 * 3_600_000;
 /// A condition that no file has had for this long has ended. A weekly feed stays within it.
 const CONDITION_ENDS_AFTER_MS: i64 = 8 * 24 * 3_600_000;
-/// The feature level from which a lasting condition is stored once.
-const CONDITIONS_LEVEL: u32 = 4;
+/// The feature level from which a repeated warning keeps its alert open.
+const REPEATS_LEVEL: u32 = 5;
 const TRIMMED_AT_ONCE: usize = 1_000;
 
 #[derive(Serialize, Deserialize)]
@@ -60,25 +60,49 @@ pub(super) fn stored(view: &dyn ReadView, number: u64) -> Result<Option<Stored>>
 
 /// Numbers and stores the warnings of one job or one step of a pipe.
 pub(super) fn add(writes: &mut WriteSet<'_>, warnings: Vec<(Warning, OncePer)>) -> Result<()> {
+    let level = writes.level()?;
+    let mut new_codes = Vec::new();
     for (mut warning, once) in warnings {
-        let is_lasting = matches!(once, OncePer::Job)
-            && warning.code.is_lasting()
-            && warning.file.is_some()
-            && writes.level()? >= CONDITIONS_LEVEL;
+        let is_condition = matches!(once, OncePer::Job) && warning.code.is_lasting(level);
+        // It comes last, and stands for more files of a load whose other files have only repeated a condition.
+        if level >= REPEATS_LEVEL && is_condition && warning.omitted > 0 && !new_codes.contains(&warning.code)
+        {
+            continue;
+        }
+        let is_lasting = is_condition && warning.file.is_some();
         let identity = if is_lasting { &Warning { file: None, ..warning.clone() } } else { &warning };
         let digest = digest(writes.view(), identity, &once)?;
         let is_known = match is_lasting {
             true => count_repeat(writes, digest, &warning)?,
             false => is_repetition(writes, digest, &warning, &once)?,
         };
+        if is_known && is_lasting && level >= REPEATS_LEVEL {
+            continue_alert(writes, digest, &warning)?;
+        }
         if !is_known {
+            if !new_codes.contains(&warning.code) {
+                new_codes.push(warning.code.clone());
+            }
             warning.number = super::last_number(writes.view())? + 1;
             let alerted = alerts::on_warning(writes, &warning)?;
-            if writes.level()? >= problems::LEVEL {
+            if level >= problems::LEVEL {
                 warning.alerted = alerted;
             }
             insert(writes, &Stored { warning, digest, repeats: None })?;
         }
+    }
+    Ok(())
+}
+
+/// A load that repeats a condition is no recovery. If a good load has been one, the condition is announced again.
+fn continue_alert(writes: &mut WriteSet<'_>, digest: Uuid, repeat: &Warning) -> Result<()> {
+    if alerts::prolong(writes, repeat)? {
+        return Ok(());
+    }
+    let Some(number) = writes.read(&keys::last_with(digest))? else { return Ok(()) };
+    let Some(first) = super::warning(writes.view(), number)? else { return Ok(()) };
+    if !problems::is_acknowledged(writes.view(), &first.problem_key(), first.occurrence())? {
+        alerts::on_warning(writes, repeat)?;
     }
     Ok(())
 }

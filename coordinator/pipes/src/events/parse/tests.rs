@@ -16,6 +16,7 @@ fn object(keys: &[&str]) -> Parsed {
         bucket: "lake".into(),
         keys: keys.iter().map(|key| (*key).into()).collect(),
         is_unfinished: false,
+        account: None,
     }])
 }
 
@@ -163,5 +164,19 @@ proptest! {
                 prop_assert!(objects.iter().all(|object| !object.bucket.is_empty() && !object.keys[0].is_empty()));
             }
         }
+    }
+}
+
+#[test]
+fn an_event_of_azure_names_its_account() {
+    for (url, expected) in [
+        ("https://eu1.blob.core.windows.net/lake/a.csv", Some("eu1")),
+        ("https://eu1.dfs.core.windows.net/lake/a.csv", Some("eu1")),
+        ("http://127.0.0.1:10000/eu1/lake/a.csv", None),
+    ] {
+        let mut event = grid("BlobCreated", "PutBlob", "a.csv");
+        event["data"]["url"] = json!(url);
+        let Parsed::Created(objects) = parsed(&event) else { panic!("{event}") };
+        assert_eq!(objects[0].account.as_deref(), expected, "{url}");
     }
 }
