@@ -9,6 +9,19 @@ use stevedore_types::{Error, Result};
 
 use crate::results::Value;
 
+/// Encloses the digits of a FLOAT. Workers recognize this form, and use the digits wherever the value meets a wider number. For
+/// those of version 0.5, it is an ordinary FLOAT.
+const FLOAT_PREFIX: &str = "to_float32(to_string(";
+const FLOAT_SUFFIX: &str = "))";
+
+fn float_literal(digits: &str) -> String {
+    format!("{FLOAT_PREFIX}{digits}{FLOAT_SUFFIX}")
+}
+
+fn digits_of_float(literal: &str) -> Option<&str> {
+    literal.strip_prefix(FLOAT_PREFIX)?.strip_suffix(FLOAT_SUFFIX)
+}
+
 /// Renders the only value of an array as a constant expression.
 pub fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<String> {
     if array.logical_null_count() > 0 {
@@ -27,7 +40,7 @@ pub fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<String> {
         (_, DataType::Utf8) => text_literal(array.as_string::<i32>().value(0)),
         (_, DataType::Boolean) => shown()?.to_uppercase(),
         (_, ty) if ty.is_integer() => shown()?,
-        (_, DataType::Float32) => format!("to_float32({})", text_literal(&shown()?)),
+        (_, DataType::Float32) => float_literal(&text_literal(&shown()?)),
         (_, ty) if ty.is_floating() => {
             let text = shown()?;
             let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
@@ -51,7 +64,7 @@ pub fn null_literal(ty: Option<&SqlType>) -> String {
     // The parser reads the type of a CAST from the statement's text, which does not contain the value.
     let function = match ty {
         Some(ty) if ty.is_integer() => "to_int64",
-        Some(SqlType::Float32) => "to_float32",
+        Some(SqlType::Float32) => return float_literal("NULL"),
         Some(SqlType::Float64) => "to_float64",
         Some(SqlType::Decimal(precision, scale)) => return format!("to_decimal({precision}, {scale})(NULL)"),
         Some(SqlType::Boolean) => "to_boolean",
@@ -65,7 +78,7 @@ pub fn null_literal(ty: Option<&SqlType>) -> String {
 }
 
 pub fn is_null_literal(literal: &str) -> bool {
-    literal == "NULL" || literal.ends_with("(NULL)")
+    literal == "NULL" || literal.ends_with("(NULL)") || digits_of_float(literal) == Some("NULL")
 }
 
 /// Infers the type of a literal from the form in which [`literal`] wrote it.
@@ -92,7 +105,11 @@ fn type_of(literal: &str) -> String {
 /// The rows of SHOW VARIABLES.
 pub fn rows(variables: &Variables) -> impl Iterator<Item = Vec<Value>> {
     variables.iter().map(|(name, value)| {
-        let shown = if is_null_literal(value) { "NULL" } else { value };
+        let shown = match digits_of_float(value) {
+            _ if is_null_literal(value) => "NULL".to_owned(),
+            Some(digits) => format!("to_float32({digits})"),
+            None => value.clone(),
+        };
         vec![name.as_str().into(), shown.into(), type_of(value).into()]
     })
 }
@@ -120,7 +137,18 @@ mod tests {
             ("TIMESTAMP", Arc::new(time), "to_timestamp('1970-01-01T00:00:01.500Z')", "TIMESTAMP"),
             ("INT", Arc::new(arrow::array::Int32Array::from(vec![None::<i32>])), "to_int64(NULL)", "NULL"),
             ("VARCHAR", Arc::new(StringArray::from(vec![None::<&str>])), "NULL", "NULL"),
-            ("FLOAT", Arc::new(arrow::array::Float32Array::from(vec![0.1])), "to_float32('0.1')", "FLOAT"),
+            (
+                "FLOAT",
+                Arc::new(arrow::array::Float32Array::from(vec![0.1])),
+                "to_float32(to_string('0.1'))",
+                "FLOAT",
+            ),
+            (
+                "FLOAT",
+                Arc::new(arrow::array::Float32Array::from(vec![None])),
+                "to_float32(to_string(NULL))",
+                "NULL",
+            ),
         ] {
             let field = SqlType::parse(ty).unwrap().to_field("x", true);
             let literal = literal("x", &field, &array).unwrap();

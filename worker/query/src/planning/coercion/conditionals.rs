@@ -1,13 +1,13 @@
 //! Gives `nvl` and `nvl2` the types of their results, and evaluates a volatile operand of `coalesce` only once.
 
-use arrow::datatypes::{DataType, Field};
+use arrow::datatypes::DataType;
 use datafusion::common::utils::take_function_args;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, cast};
+use stevedore_compute::functions::CAST;
 use stevedore_compute::functions::cast::target_of;
 use stevedore_compute::functions::eager::FIRST_NON_NULL;
-use stevedore_compute::functions::{CAST, kernel};
 use stevedore_types::sql_type::SqlType;
 
 use super::{Context, numbers};
@@ -39,11 +39,7 @@ pub(super) fn expand(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {
 fn is_date_literal(cx: &Context<'_>, text: &Expr) -> bool {
     // A number such as '0' would be cast as an epoch.
     let literal = text.as_literal().filter(|value| value.to_string().parse::<f64>().is_err());
-    literal.and_then(|value| value.to_array().ok()).is_some_and(|value| {
-        let field = Field::new("value", value.data_type().clone(), true);
-        kernel::cast(&value, &field, &SqlType::Timestamp, cx.options)
-            .is_ok_and(|cast| cast.rejects.is_empty())
-    })
+    literal.is_some_and(|value| cx.can_cast(value, &SqlType::Timestamp))
 }
 
 /// Reads the string in `coalesce(price, 0)::DOUBLE` as the type of the cast, and not as an integer. This waits for the analyzer,

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
-use datafusion::common::{DFSchema, internal_datafusion_err};
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::{DFSchema, ScalarValue, internal_datafusion_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ScalarUDF, lit};
-use stevedore_compute::functions::{CAST, TRY_CAST, is_variant, type_of};
+use stevedore_compute::functions::{CAST, TRY_CAST, is_variant, kernel, type_of};
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::sql_type::SqlType;
 
@@ -40,6 +40,12 @@ impl Context<'_> {
     /// Whether the expression is a string and not a VARIANT.
     pub(super) fn is_text(&self, expr: &Expr) -> bool {
         self.type_of(expr).is_some_and(|ty| ty.is_string()) && !self.is_variant(expr)
+    }
+
+    pub(super) fn can_cast(&self, value: &ScalarValue, ty: &SqlType) -> bool {
+        let Ok(values) = value.to_array() else { return false };
+        let field = Field::new("value", value.data_type(), true);
+        kernel::cast(&values, &field, ty, self.options).is_ok_and(|cast| cast.rejects.is_empty())
     }
 
     /// Finds a scalar function by its name, not by an alias.

@@ -9,7 +9,9 @@
 mod chains;
 mod conditionals;
 mod context;
+pub(crate) mod float_variables;
 mod legacy;
+mod null_variables;
 mod numbers;
 mod planner;
 mod plans;
@@ -89,9 +91,17 @@ fn unify(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) -> DfResult<(
     if role != Role::Choice {
         sites::unify_tuples(cx, role, operands)?;
     }
-    [variant::unify, text::unify, text_comparison::unify, time::unify, numbers::unify]
-        .iter()
-        .try_for_each(|unify| unify(cx, role, operands))
+    [
+        null_variables::unify,
+        float_variables::unify,
+        variant::unify,
+        text::unify,
+        text_comparison::unify,
+        time::unify,
+        numbers::unify,
+    ]
+    .iter()
+    .try_for_each(|unify| unify(cx, role, operands))
 }
 
 /// Types one node whose operands are typed.
@@ -102,6 +112,7 @@ fn typed(cx: &Context<'_>, mut expr: Expr) -> DfResult<Expr> {
     check_planning()?;
     expr = variant::expand(cx, conditionals::expand(cx, expr)?)?;
     sites::unify_operands(cx, &mut expr)?;
+    float_variables::narrow_operands(cx, &mut expr)?;
     [
         variant::rewrite,
         strings::rewrite,

@@ -26,7 +26,7 @@ use stevedore_compute::functions::MAP;
 use stevedore_walk::walk_mut;
 
 use super::numbers::literals::keep_exponents_approximate;
-use super::{Coercion, Context, Role, chains, legacy, plans, sites, typed, variant};
+use super::{Coercion, Context, Role, chains, float_variables, legacy, plans, sites, typed, variant};
 
 /// The marker operator. Its right operand states whether the node gives a column its name.
 const TYPED: &str = "typed";
@@ -79,6 +79,11 @@ fn needs_marker(expr: &ast::Expr) -> bool {
 
 impl VisitorMut for Marking {
     type Break = ();
+
+    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+        float_variables::recognize(expr);
+        ControlFlow::Continue(())
+    }
 
     fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
         // DataFusion recognizes the subquery of ANY and ALL by its syntax.
