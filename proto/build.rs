@@ -7,7 +7,8 @@ use prost::Message;
 
 const FILES: [&str; 8] = ["common", "job", "worker", "lane", "raft", "admin", "stage", "ledger"];
 /// Not part of the public API, and so not offered by reflection.
-const INTERNAL_FILE: &str = "stevedore/internal/connection_lease.proto";
+const INTERNAL_FILES: [&str; 2] =
+    ["stevedore/internal/connection_lease.proto", "stevedore/internal/query_facts.proto"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let paths: Vec<String> = FILES.iter().map(|name| format!("stevedore/v1/{name}.proto")).collect();
@@ -25,7 +26,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         .message_attribute(".stevedore.v1.FileReport", "#[derive(Eq, Hash)]")
         .message_attribute(".stevedore.v1.SliceFailed", "#[derive(Eq, Hash)]")
         .compile_fds(descriptors)?;
-    println!("cargo:rerun-if-changed={INTERNAL_FILE}");
-    tonic_prost_build::configure().compile_fds(protox::compile([INTERNAL_FILE], ["."])?)?;
+    for path in INTERNAL_FILES {
+        println!("cargo:rerun-if-changed={path}");
+    }
+    tonic_prost_build::configure().compile_fds(protox::compile(INTERNAL_FILES, ["."])?)?;
     Ok(())
 }

@@ -17,6 +17,12 @@ pub mod v1 {
 #[allow(missing_docs, clippy::all, clippy::unwrap_used, clippy::expect_used)]
 pub mod internal {
     tonic::include_proto!("stevedore.internal");
+
+    impl QueryFacts {
+        /// The type of the Flight action that asks a worker for them.
+        pub const ACTION: &str = "query_facts";
+        pub const FEATURE_LEVEL: u32 = 5;
+    }
 }
 
 /// The encoded descriptor set, for gRPC reflection.

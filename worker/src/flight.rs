@@ -4,7 +4,8 @@
 //! is run and its rows are streamed; in a descriptor's command, only its schema is returned. Results are Arrow batches in
 //! messages of bounded size, produced at the reader's pace. The query stops if the reader disconnects. Rows from DoPut are
 //! passed undecoded, with backpressure, to the attempt named in their descriptor ([`crate::inbox`]). DoExchange runs a task
-//! of a lane, or returns the rows that one has retained. All other calls are unimplemented.
+//! of a lane, or returns the rows that one has retained. DoAction returns the facts of a query. All other calls are
+//! unimplemented.
 //!
 //! Only coordinators and workers are meant to call this service. Specs contain credentials and are never logged.
 
@@ -29,6 +30,7 @@ use prost::Message;
 use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_files::messages::TARGET_MESSAGE_BYTES;
 pub use stevedore_proto::MAX_MESSAGE_BYTES;
+use stevedore_proto::internal::QueryFacts;
 use stevedore_proto::v1::{Progress, PutCommand, QueryNotes, QuerySpec};
 use stevedore_query::QueryEngine;
 use stevedore_server::telemetry::SpanParentExt;
@@ -253,8 +255,14 @@ impl FlightService for WorkerFlight {
         Ok(Response::new(response.map_err(status_of).boxed()))
     }
 
-    async fn do_action(&self, _: Request<Action>) -> Result<Response<Self::DoActionStream>, Status> {
-        unimplemented("DoAction")
+    async fn do_action(&self, request: Request<Action>) -> Result<Response<Self::DoActionStream>, Status> {
+        let action = request.into_inner();
+        if action.r#type != QueryFacts::ACTION {
+            return unimplemented("DoAction");
+        }
+        let planned = self.engine.plan(&spec(&action.body)?).await.map_err(status_of)?;
+        let result = arrow_flight::Result::new(planned.facts().encode_to_vec());
+        Ok(Response::new(futures::stream::iter([Ok(result)]).boxed()))
     }
 
     async fn list_actions(&self, _: Request<Empty>) -> Result<Response<Self::ListActionsStream>, Status> {

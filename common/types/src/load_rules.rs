@@ -17,6 +17,7 @@ pub const LEVEL: u32 = 3;
 pub const STRICT_LEVEL: u32 = 4;
 pub const RELOAD_LEVEL: u32 = 4;
 pub const EMPTY_FILE_LEVEL: u32 = 4;
+const REFUSED_DEFAULTS_LEVEL: u32 = 5;
 /// The value of ON_ERROR.
 pub const SKIP_DELIVERY: &str = "skip_delivery";
 
@@ -41,6 +42,9 @@ pub struct LoadRules {
     /// ALTER PIPE … RELOAD: the job loads the files that the statement has selected, instead of those of a listing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_reload: bool,
+    /// In a reload: the field ids of the columns that order changes and whose DEFAULT reads the clock. No row may take it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refused_defaults: Vec<i32>,
 }
 
 impl LoadRules {
@@ -49,7 +53,9 @@ impl LoadRules {
     }
 
     fn level(&self) -> u32 {
-        if self.is_reload {
+        if !self.refused_defaults.is_empty() {
+            REFUSED_DEFAULTS_LEVEL
+        } else if self.is_reload {
             RELOAD_LEVEL
         } else if self.empty_file_column.is_some() {
             EMPTY_FILE_LEVEL

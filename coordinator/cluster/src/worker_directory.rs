@@ -19,11 +19,12 @@ use arrow::error::ArrowError;
 use arrow_flight::decode::FlightRecordBatchStream;
 use arrow_flight::error::FlightError;
 use arrow_flight::flight_service_client::FlightServiceClient;
-use arrow_flight::{FlightData, FlightDescriptor, IpcMessage, Ticket};
+use arrow_flight::{Action, FlightData, FlightDescriptor, IpcMessage, Ticket};
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
+use stevedore_proto::internal::QueryFacts;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::{MAX_MESSAGE_BYTES, v1};
 use stevedore_server::tls::Role;
@@ -211,8 +212,14 @@ impl WorkerDirectory {
     }
 
     /// Tries the workers of a group in order until one responds. `call` receives the worker's name. It must have no side
-    /// effects, because several workers may execute it.
-    async fn with_worker<T, F, Fut>(&self, group: &WorkerGroup, spec: &v1::QuerySpec, call: F) -> Result<T>
+    /// effects, because several workers may execute it. `call_level` is the feature level that it needs for any query.
+    async fn with_worker<T, F, Fut>(
+        &self,
+        group: &WorkerGroup,
+        spec: &v1::QuerySpec,
+        call_level: u32,
+        call: F,
+    ) -> Result<T>
     where
         F: Fn(WorkerClient, String) -> Fut,
         Fut: Future<Output = Result<T>>,
@@ -228,8 +235,9 @@ impl WorkerDirectory {
             listed.retain(|worker| is_of(worker, group));
             if listed.iter().any(|worker| worker.feature_level < KNOWN_LEVEL) {
                 let unlisted_columns = has_unlisted_columns(&*self.replica.local())?;
-                let level =
-                    message_levels::of_query(spec).max(message_levels::of_data_files(spec, unlisted_columns));
+                let level = message_levels::of_query(spec)
+                    .max(message_levels::of_data_files(spec, unlisted_columns))
+                    .max(call_level);
                 listed.retain(|worker| worker.feature_level >= level);
                 if listed.is_empty() {
                     last = too_old(group, level);
@@ -287,7 +295,7 @@ impl WorkerDirectory {
     ) -> Result<(SchemaRef, Vec<DataType>)> {
         let _under_way = self.queries.begin(group);
         let command = spec.encode_to_vec();
-        self.with_worker(group, spec, |mut client, worker| {
+        self.with_worker(group, spec, 0, |mut client, worker| {
             let descriptor = FlightDescriptor::new_cmd(command.clone());
             async move {
                 let info = client.get_flight_info(descriptor).await;
@@ -304,6 +312,37 @@ impl WorkerDirectory {
             }
         })
         .await
+    }
+
+    /// Returns what a worker learns when it resolves a query.
+    ///
+    /// # Errors
+    /// Errors in the query; unavailable if no worker [reports facts](Self::has_only_workers_without_facts).
+    #[doc(hidden)]
+    pub async fn query_facts(&self, group: &WorkerGroup, spec: &v1::QuerySpec) -> Result<QueryFacts> {
+        let _under_way = self.queries.begin(group);
+        let action = Action::new(QueryFacts::ACTION, spec.encode_to_vec());
+        self.with_worker(group, spec, QueryFacts::FEATURE_LEVEL, |mut client, worker| {
+            let action = action.clone();
+            async move {
+                let result = async { client.do_action(action).await?.into_inner().message().await };
+                let result = result.await.map_err(|status| of_worker(error_of_status(&status), &worker))?;
+                let result =
+                    result.ok_or_else(|| Error::internal("a worker returned no facts for a query"))?;
+                QueryFacts::decode(result.body)
+                    .map_err(|e| Error::internal(format!("a worker returned invalid facts for a query: {e}")))
+            }
+        })
+        .await
+    }
+
+    /// Whether the group has workers, and all are too old for [`Self::query_facts`].
+    #[doc(hidden)]
+    pub async fn has_only_workers_without_facts(&self, group: &WorkerGroup) -> bool {
+        // The request for facts waits for a leader, and reports its absence.
+        let Ok(listed) = self.listed().await else { return false };
+        let levels = listed.iter().filter(|worker| is_of(worker, group)).map(|worker| worker.feature_level);
+        levels.max().is_some_and(|level| level < QueryFacts::FEATURE_LEVEL)
     }
 
     /// Runs a query on a worker of the group.
@@ -342,7 +381,7 @@ impl WorkerDirectory {
         let in_flight = self.queries.begin(group);
         let ticket = Ticket::new(spec.encode_to_vec());
         let (schema, batches) = self
-            .with_worker(group, spec, |mut client, worker| {
+            .with_worker(group, spec, 0, |mut client, worker| {
                 let (ticket, progress) = (ticket.clone(), Arc::clone(progress));
                 let (recent, asker) = (Arc::clone(&self.notes), asker.clone());
                 async move {

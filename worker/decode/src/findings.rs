@@ -165,6 +165,14 @@ impl Found {
                 self.add(Finding::MissingColumn, &cut(&path));
             }
         }
+        let is_query = spec.contract.is_of_query() && !spec.of_table;
+        if is_query && !unbound.columns.is_empty() && unbound.columns.len() == spec.columns.len() {
+            let names = some_names(spec.columns.iter().map(|column| column.name.as_str()));
+            self.add_note(&Note::new(
+                Code::MISSING_COLUMNS,
+                format!("a file has none of the selected fields: {names}"),
+            ));
+        }
         if self.has_paths == Some(false) {
             let text = "a file has none of the paths that are selected from $1";
             self.add_note(&Note::new(Code::MISSING_COLUMNS, text));

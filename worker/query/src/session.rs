@@ -40,6 +40,7 @@ use stevedore_compute::functions;
 use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_compute::normalize::natural_batch;
 use stevedore_iceberg::table_file::TableFile;
+use stevedore_proto::internal::QueryFacts;
 use stevedore_proto::v1::{QuerySpec, TableScan};
 use stevedore_storage::Stores;
 use stevedore_types::sql_type::SqlType;
@@ -51,11 +52,13 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::flatten::FlattenPlanner;
 use crate::parameter_types;
 use crate::planning::coercion::time::with_series_tables;
-use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, settle_round};
+use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, float_variables, settle_round};
 use crate::planning::column_lists::ColumnLists;
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
-use crate::planning::{CATALOG, Edit, SCHEMA, analyze, batch_rows, grouping, optimizer, relational, run};
+use crate::planning::{
+    Analyzed, CATALOG, Edit, SCHEMA, analyze, batch_rows, grouping, optimizer, relational, run,
+};
 use crate::scans::manifests::MetadataReader;
 use crate::scans::origins::Origins;
 use crate::scans::plain_scan;
@@ -112,6 +115,7 @@ pub struct QueryEngine {
 pub struct PlannedQuery {
     schema: SchemaRef,
     field_formats: Vec<Option<FieldFormat>>,
+    facts: QueryFacts,
     plan: LogicalPlan,
     state: SessionState,
     origins: Arc<Origins>,
@@ -155,7 +159,12 @@ impl PlannedQuery {
     /// Prepares the last columns of the result for being stored in columns of these types.
     #[doc(hidden)]
     pub fn stored_as(self, targets: &[SqlType]) -> Result<Self> {
-        Ok(Self { plan: fit_to_targets(self.plan, targets).map_err(|e| from_datafusion(&e))?, ..self })
+        let schema = float_variables::with_result_type(self.schema, self.plan.schema(), &DataType::Float64);
+        Ok(Self {
+            schema,
+            plan: fit_to_targets(self.plan, targets).map_err(|e| from_datafusion(&e))?,
+            ..self
+        })
     }
 
     /// Makes the query's scans report their progress.
@@ -197,6 +206,11 @@ impl PlannedQuery {
     #[doc(hidden)]
     pub fn field_formats(&self) -> &[Option<FieldFormat>] {
         &self.field_formats
+    }
+
+    #[doc(hidden)]
+    pub fn facts(&self) -> &QueryFacts {
+        &self.facts
     }
 
     /// The schema of the result.
@@ -363,8 +377,9 @@ impl QueryEngine {
             Arc::new(Sources { opened, ..Sources::clone(&self.sources) }),
             Arc::clone(&origins),
         );
-        let (state, plan, schema, field_formats) = self.cpu.current().plan(&stop.0, step.boxed()).await?;
-        Ok(PlannedQuery { schema, field_formats, plan, state, origins, reader, stop })
+        let Analyzed { state, plan, schema, field_formats, facts } =
+            self.cpu.current().plan(&stop.0, step.boxed()).await?;
+        Ok(PlannedQuery { schema, field_formats, facts, plan, state, origins, reader, stop })
     }
 
     /// Runs a step that plans expressions on a planning thread. The step stops when the returned future is dropped.
@@ -481,7 +496,8 @@ fn sessions(base: SessionState) -> Box<Sessions> {
 
 fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Result<SessionState> {
     let options = functions::cast_options(settings)?;
-    let ours: Vec<Arc<ScalarUDF>> = functions::all(&options).into_iter().map(Arc::new).collect();
+    let ours: Vec<Arc<ScalarUDF>> =
+        functions::all(&options).into_iter().chain([float_variables::function()]).map(Arc::new).collect();
     let flatten = FlattenPlanner::new(&ours)
         .map(Arc::new)
         .ok_or_else(|| Error::internal("the VARIANT functions are not registered"))?;

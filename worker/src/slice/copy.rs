@@ -42,6 +42,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::splitting::work_factor;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result, load_rules};
+use stevedore_walk::value_facts::ValueFacts;
 
 use self::evolution::Evolving;
 use super::advice::FormatAdvisor;
@@ -547,7 +548,15 @@ impl SliceRunner {
             self.folders_of(scan, &store, &format, positional.then_some(targets.as_slice())).await;
         let aliases = aliased_fields::names(&self.engine, &source.transform, &format).await?;
         let on_warning = rules.on_warning.clone();
-        let contract = Contract::new(&target.name, table, &target.properties, &evolving.new_columns, rules);
+        let is_generated = |sql: &str| ValueFacts::of_expression(sql).is_generated();
+        let contract = Contract::new(
+            &target.name,
+            table,
+            &target.properties,
+            &evolving.new_columns,
+            rules,
+            &is_generated,
+        );
         let transforms = Transforms {
             aliases,
             evolving,

@@ -135,8 +135,11 @@ async fn plan(
         .filter(|(name, column)| !sources.is_in_star(name, column))
         .map(|(name, _)| name.clone())
         .collect();
-    let columns =
-        RelationColumns { columns: fields.iter().map(|field| field.name().clone()).collect(), hidden };
+    let columns = RelationColumns {
+        columns: fields.iter().map(|field| field.name().clone()).collect(),
+        hidden,
+        is_of_files: true,
+    };
     let relations: Relations = [(request.relation.to_owned(), columns)].into();
     names::resolve_transform(statement, &relations, state)?;
     reject_ignored_clauses(statement, state)?;

@@ -127,6 +127,7 @@ impl Transform {
                     number,
                     source,
                     default,
+                    is_default_refused: contract.rules.refused_defaults.contains(&column.id),
                     cast: rules.cast_of(column, &cast),
                 })
             })

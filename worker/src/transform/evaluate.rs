@@ -419,6 +419,15 @@ fn reject_foreign<'a>(output: &'a Output, values: &ArrayRef, stored: &DataType, 
 }
 
 pub(super) fn default_values(output: &Output, rows: usize) -> Result<ArrayRef> {
+    if output.is_default_refused && rows > 0 {
+        let message = format!(
+            "a reload would change the order of changes: a keyed table orders them by '{}', and a row without a value \
+             would get the time of the load as its DEFAULT",
+            output.column.name
+        );
+        return Err(Error::invalid(message)
+            .hint("select a value of the file for that column, such as metadata$file_last_modified"));
+    }
     match &output.default {
         Some(default) => default.values(rows),
         None => Ok(new_null_array(&output.column.ty.to_arrow(), rows)),

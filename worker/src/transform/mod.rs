@@ -153,6 +153,8 @@ struct Output {
     number: usize,
     source: OutputSource,
     default: Option<DefaultValue>,
+    /// In a reload, the default would make an old change the latest one.
+    is_default_refused: bool,
     cast: CastOptions,
 }
 

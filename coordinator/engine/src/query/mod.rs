@@ -1,5 +1,6 @@
 //! SELECT and EXPLAIN: planned and run by a worker, relayed to the client.
 
+pub(crate) mod empty_locations;
 mod functions;
 pub(crate) mod load_plan;
 mod paged_scan;
@@ -212,20 +213,25 @@ impl Engine {
     }
 }
 
-/// The first location of a query in which no file matches.
-fn empty_source<'a>(spec: &v1::QuerySpec, relations: &'a [RelationPlan]) -> Option<&'a SourcePlan> {
-    spec.relations.iter().zip(relations).find_map(|(sent, planned)| match (&sent.relation, &planned.target) {
-        (Some(v1::relation::Relation::Stage(scan)), RelationTarget::Stage { source, .. })
-            if scan.files.is_empty() =>
+/// The locations of a query in which no file matches, with the names of their relations.
+fn empty_sources<'a>(spec: &v1::QuerySpec, relations: &'a [RelationPlan]) -> Vec<(&'a str, &'a SourcePlan)> {
+    let mut sources = Vec::new();
+    for (sent, planned) in spec.relations.iter().zip(relations) {
+        if let RelationTarget::Stage { source, .. } = &planned.target
+            && matches!(&sent.relation, Some(v1::relation::Relation::Stage(scan)) if scan.files.is_empty())
         {
-            Some(source)
+            sources.push((planned.name.as_str(), source));
         }
-        _ => None,
-    })
+    }
+    sources
+}
+
+fn empty_source<'a>(spec: &v1::QuerySpec, relations: &'a [RelationPlan]) -> Option<&'a SourcePlan> {
+    empty_sources(spec, relations).first().map(|(_, source)| *source)
 }
 
 /// If a column is not found because no files matched, adds the empty location to the error.
-fn about_empty(error: Error, spec: &v1::QuerySpec, relations: &[RelationPlan]) -> Error {
+pub(crate) fn about_empty(error: Error, spec: &v1::QuerySpec, relations: &[RelationPlan]) -> Error {
     if error.kind() != ErrorKind::NotFound {
         return error;
     }

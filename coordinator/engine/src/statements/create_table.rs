@@ -30,8 +30,9 @@ use crate::execution::Execution;
 use crate::external::{ResolvedTable, external_name};
 use crate::jobs::query_job;
 use crate::names::{existing_database, mode_flags, no_database, qualified};
+use crate::query::empty_locations::RowChange;
 use crate::query::query_plan;
-use crate::query::stage_checks::check_stage_reads;
+use crate::query::stage_checks::{Target, check_stage_reads};
 use crate::query::streams::consumed;
 use crate::session::handle::StatementHandle;
 
@@ -235,7 +236,11 @@ impl Engine {
             existing_database(&*view, &database)?;
         }
         let (schema, relations, spec) = self.query_schema(handle, query).await?;
-        check_stage_reads(self, handle, &spec, &relations, None).await?;
+        let (if_not_exists, or_replace) = mode_flags(create.mode);
+        let replaced = catalog::table(&*view, &database, &name)?
+            .filter(|table| or_replace && options::is_strict(&table.options));
+        let target = replaced.as_ref().map(|table| Target { table, change: RowChange::Overwrite });
+        check_stage_reads(self, handle, &spec, &relations, target).await?;
         let columns = columns_of_query(&schema, &create.columns)?;
         if let Some(name) = external {
             if !consumed(&relations).is_empty() {
@@ -249,7 +254,6 @@ impl Engine {
             return self.insert_job(handle, &database, table, plan).await;
         }
         let (created, options) = self.write_new_table(handle, create, &database, columns).await?;
-        let (if_not_exists, or_replace) = mode_flags(create.mode);
         let field_ids = created.schema.columns.iter().map(|column| column.id).collect();
         let new_table = NewTablePlan {
             database: database.clone(),

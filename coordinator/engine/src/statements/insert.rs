@@ -13,8 +13,9 @@ use crate::execution::Execution;
 use crate::external::ResolvedTable;
 use crate::jobs::query_job;
 use crate::names::{qualified, target_columns};
+use crate::query::empty_locations::RowChange;
 use crate::query::query_plan;
-use crate::query::stage_checks::check_stage_reads;
+use crate::query::stage_checks::{Target, check_stage_reads};
 use crate::query::streams::consumed;
 use crate::session::handle::StatementHandle;
 
@@ -39,7 +40,9 @@ impl Engine {
             InsertSource::Values { width, query, .. } => (*width, self.plan_relations(handle, query).await?),
             InsertSource::Select(query) => {
                 let (schema, relations, spec) = self.query_schema(handle, query).await?;
-                check_stage_reads(self, handle, &spec, &relations, Some(&table)).await?;
+                let change = if insert.overwrite { RowChange::Overwrite } else { RowChange::Insert };
+                check_stage_reads(self, handle, &spec, &relations, Some(Target { table: &table, change }))
+                    .await?;
                 (schema.fields().len(), relations)
             }
         };

@@ -6,6 +6,7 @@ use arrow::array::RecordBatch;
 use arrow::util::display::array_value_to_string;
 use stevedore_cluster::replica::Replica;
 use stevedore_iceberg::converted_fields::current_id;
+use stevedore_parser::stored_default;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job};
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::ledger::LoadId;
@@ -141,8 +142,7 @@ fn has_literals(column: &Column) -> bool {
 /// A correction may well change every amount, and a DEFAULT such as `uuid()` gives each load other values.
 fn may_be_key(column: &Column) -> bool {
     let is_fractional = matches!(column.ty, SqlType::Float32 | SqlType::Float64 | SqlType::Decimal(_, 1..));
-    let is_generated = column.default.as_ref().is_some_and(|sql| sql.contains("()"));
-    !is_fractional && !is_generated
+    !is_fractional && !stored_default::facts(column).is_generated()
 }
 
 /// A condition for the rows in which each key column has one of the sampled values.

@@ -46,9 +46,13 @@ pub use compat::ScanFilter;
 pub use mask::mask_row_values;
 pub use mask::{has_secret, mask_for_job, mask_for_record, mask_secrets, mask_signatures};
 #[doc(hidden)]
+pub use query::location_use::{RowBounds, row_bounds, subqueries_reading};
+#[doc(hidden)]
 pub use query::{ColumnValues, RelationFilter};
 use session::Session;
 use stevedore_types::Result;
+#[doc(hidden)]
+pub use stevedore_walk::value_facts::ValueFacts;
 use variables::Variables;
 
 /// The maximum length of a statement.

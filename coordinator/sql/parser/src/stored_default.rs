@@ -1,6 +1,8 @@
 //! A column's default is stored as [rendered](crate::render) SQL, which statements may not contain.
 
 use serde_json::Value;
+use stevedore_types::schema::Column;
+use stevedore_walk::value_facts::ValueFacts;
 
 use crate::lexer::{Tok, Token, tokenize};
 use crate::query::render_default;
@@ -9,6 +11,15 @@ use crate::statement_text::with_stack;
 
 /// Internal functions whose last argument is a string, and what precedes their parenthesis in a statement.
 const CALLS: [(&str, &str); 3] = [("__cast", "CAST"), ("__try_cast", "TRY_CAST"), ("__variant_get", "")];
+
+/// What the default of a column depends on.
+#[doc(hidden)]
+pub fn facts(column: &Column) -> ValueFacts {
+    column
+        .default
+        .as_deref()
+        .map_or_else(ValueFacts::default, |sql| with_stack(|| ValueFacts::of_expression(sql)))
+}
 
 /// The default as a statement can write it.
 pub fn in_dialect(stored: &str) -> String {

@@ -33,22 +33,19 @@ pub struct Contract {
 
 impl Contract {
     /// `name` is `database.table`. `new_columns` are those of `schema` that the table does not have yet.
+    /// `is_generated` tells whether a DEFAULT gives each load another value.
     pub fn new(
         name: &str,
         schema: &TableSchema,
         properties: &HashMap<String, String>,
         new_columns: &[String],
         rules: LoadRules,
+        is_generated: &dyn Fn(&str) -> bool,
     ) -> Self {
         let numbers: HashMap<&String, usize> = new_columns.iter().zip(0..).collect();
         let need_of = |column: &Column| match (numbers.get(&column.name), &column.default) {
             (Some(number), _) => Need::New(*number),
-            (None, Some(sql))
-                if (sql.contains("()") && !sql.starts_with('\''))
-                    || sql.to_lowercase().starts_with("current_") =>
-            {
-                Need::Generated
-            }
+            (None, Some(sql)) if is_generated(sql) => Need::Generated,
             (None, Some(_)) => Need::Optional,
             (None, None) if !column.nullable => Need::Required,
             (None, None) if properties.contains_key(&inferred_type_property(column.id)) => Need::Optional,

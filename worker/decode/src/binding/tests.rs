@@ -37,7 +37,8 @@ fn spec(kind: FormatKind, new: &[&str]) -> DecodeSpec {
     rules.on_warning.is_strict = true;
     rules.aliases.set("net", vec!["Net EUR".to_owned()]);
     let new: Vec<String> = new.iter().map(|name| (*name).to_owned()).collect();
-    let contract = Arc::new(Contract::new("db.t", &table, &HashMap::new(), &new, rules));
+    let contract =
+        Arc::new(Contract::new("db.t", &table, &HashMap::new(), &new, rules, &|sql| sql == "now()"));
     DecodeSpec { contract, of_table: true, ..DecodeSpec::new(FileFormat::defaults(kind), outputs.collect()) }
 }
 

@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{DataType, SchemaRef};
 use chrono::{DateTime, Utc};
 use datafusion::catalog::{
     CatalogProvider, CatalogProviderList, MemoryCatalogProvider, MemoryCatalogProviderList,
@@ -51,6 +51,7 @@ use stevedore_compute::execution::{repeated_values, sort, window_partitions, win
 use stevedore_compute::functions;
 use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_compute::normalize::natural_schema;
+use stevedore_proto::internal::QueryFacts;
 use stevedore_proto::v1::QuerySpec;
 use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
@@ -72,14 +73,24 @@ pub(crate) const SCHEMA: &str = "query";
 /// Changes a statement after it is parsed.
 pub(crate) type Edit = Box<dyn FnOnce(&mut Statement) + Send>;
 
-/// Returns a query's logical plan, the session that holds its relations, and its result schema and [formats](fields).
+pub(crate) struct Analyzed {
+    /// The session that holds the query's relations.
+    pub(crate) state: SessionState,
+    pub(crate) plan: LogicalPlan,
+    pub(crate) schema: SchemaRef,
+    /// See [`fields`].
+    pub(crate) field_formats: Vec<Option<FieldFormat>>,
+    pub(crate) facts: QueryFacts,
+}
+
+/// Resolves a query, and returns its logical plan.
 pub(crate) async fn analyze(
     mut state: SessionState,
     spec: QuerySpec,
     edit: Edit,
     sources: Arc<Sources>,
     origins: Arc<Origins>,
-) -> Result<(SessionState, LogicalPlan, SchemaRef, Vec<Option<FieldFormat>>)> {
+) -> Result<Analyzed> {
     let start = started_on(&spec);
     state.execution_props_mut().query_execution_start_time = Some(start);
     state.register_udf(Arc::new(functions::now_at(start))).map_err(|e| from_datafusion(&e))?;
@@ -114,7 +125,7 @@ pub(crate) async fn analyze(
     let mut state = with_tables(state, schema)?;
     spelling.aliases(&statement);
     let has_mixed_versions = spec.settings.contains_key(MIXED_VERSIONS_SETTING);
-    let result_aliases = names::resolve(&mut statement, &relations, &state, has_mixed_versions)?;
+    let resolved = names::resolve(&mut statement, &relations, &state, has_mixed_versions)?;
     grouping::prepare(&mut statement, &mut state, &spec.settings)?;
     relational::prepare(&mut statement, &mut state)?;
     flatten::syntax::lower(&mut statement, false);
@@ -138,10 +149,11 @@ pub(crate) async fn analyze(
     if extremes::are_wanted(&plan) && reads_once(&plan) {
         state.config_mut().set_extension(Arc::new(extremes::Wanted));
     }
-    let schema = natural_schema(&spelling.output(plan.schema(), &result_aliases));
+    let schema = natural_schema(&spelling.output(plan.schema(), &resolved.result_aliases));
+    let schema = coercion::float_variables::with_result_type(schema, plan.schema(), &DataType::Float32);
     state.config_mut().set_extension(Arc::new(OrderNotes::default()));
-    let (plan, formats) = fields::of_stages(plan, &state).map_err(|e| from_datafusion(&e))?;
-    Ok((state, plan, schema, formats))
+    let (plan, field_formats) = fields::of_stages(plan, &state).map_err(|e| from_datafusion(&e))?;
+    Ok(Analyzed { state, plan, schema, field_formats, facts: QueryFacts { outer_name: resolved.outer_name } })
 }
 
 /// Whether a plan derives its rows from a single relation, so that its work is proportional to the size of that relation.

@@ -279,7 +279,8 @@ impl StageTable {
             Some(first) => header_guesses::notes(&scan, first, mentions, reader.as_ref()).await?,
             None => Vec::new(),
         };
-        let mut columns = RelationColumns::default();
+        let mut columns =
+            RelationColumns { is_of_files: !scan.files.is_empty(), ..RelationColumns::default() };
         let mut fields = Vec::new();
         let mut sources = Vec::new();
         let (mut expected, mut star_fields) = (None, None);

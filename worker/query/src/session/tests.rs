@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int32Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, TimeUnit};
+use datafusion::logical_expr::Volatility;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1::{QuerySpec, Relation};
 use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
+use stevedore_walk::value_facts::ValueFacts;
 
 use crate::test_support::{Fixture, ipc, rows_relation, text_rows};
 
@@ -327,5 +329,16 @@ async fn the_paths_of_a_filter_and_a_select_list_share_one_pass() {
         let plan = &text_rows(&batches)[0];
         let (above, below) = plan.split_once("Filter:").unwrap();
         assert_eq!([above, below].map(|part| part.matches("__variant_paths(").count()), [0, 1], "{plan}");
+    }
+}
+
+#[tokio::test]
+async fn coordinators_know_which_functions_are_not_pure() {
+    let state = Fixture::new().engine.session(&Default::default()).unwrap();
+    for (name, function) in state.scalar_functions().iter().filter(|(name, _)| !name.starts_with("__")) {
+        let facts = ValueFacts::of_function(name);
+        let volatility = function.signature().volatility;
+        assert_eq!(facts.reads_clock, volatility == Volatility::Stable, "{name}");
+        assert_eq!(facts.is_random, volatility == Volatility::Volatile, "{name}");
     }
 }

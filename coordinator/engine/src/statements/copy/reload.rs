@@ -7,6 +7,7 @@ use stevedore_iceberg::converted_fields::current_id;
 use stevedore_jobs::loads::reload::{FileResult, ReloadPlan};
 use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::{CopyInto, CopySource, ReloadFiles};
+use stevedore_parser::{ValueFacts, stored_default};
 use stevedore_state::accounts::Object;
 use stevedore_state::jobs::{JobSpec, LoadOptions};
 use stevedore_state::keyed::keyed_tables_of;
@@ -15,6 +16,7 @@ use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
 use stevedore_types::load_rules::{LoadRules, RELOAD_LEVEL};
 use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::bind::BoundCopy;
@@ -22,23 +24,12 @@ use super::for_pipe::{owners_handle, pipe_copy};
 use crate::columns::pipes::FILES_RELOADED;
 use crate::core::Engine;
 use crate::execution::Execution;
+use crate::external::ResolvedTable;
 use crate::jobs::{recorded_session, recorded_text};
 use crate::query::run_cancellable;
 use crate::results::Value;
 use crate::session::handle::StatementHandle;
 use crate::statements::pipes::find_pipe;
-
-/// Parts of the expressions whose value is the time of the load.
-const LOAD_TIMES: &[&str] = &[
-    "now(",
-    "today(",
-    "yesterday(",
-    "tomorrow(",
-    "curdate(",
-    "current_date",
-    "current_timestamp",
-    "$start_scan_time",
-];
 
 pub(crate) async fn run(
     engine: &Engine,
@@ -106,7 +97,7 @@ struct BoundReload {
     /// The handle of the pipe's COPY, with the id of the RELOAD.
     owner: StatementHandle,
     copy: BoundCopy,
-    orders_by_file_time: bool,
+    order: ChangeOrder,
 }
 
 impl BoundReload {
@@ -119,10 +110,8 @@ impl BoundReload {
             return Err(Error::not_supported(format!("RELOAD for the external table '{}'", external.name)));
         }
         check_privileges(engine, handle, &copy).await?;
-        let sequences = sequence_columns(engine, &statement, &copy).await?;
-        sequences.iter().try_for_each(SequenceColumn::check_not_load_time)?;
-        let orders_by_file_time = sequences.iter().any(SequenceColumn::is_file_time);
-        Ok(Self { owner, copy, orders_by_file_time })
+        let order = ChangeOrder::check(engine, &statement, &copy).await?;
+        Ok(Self { owner, copy, order })
     }
 
     async fn survey(&self, engine: &Engine, reload: &ReloadFiles) -> Result<ReloadPlan> {
@@ -130,16 +119,21 @@ impl BoundReload {
         let context = engine.context();
         let group = self.owner.group()?;
         let pattern = reload.pattern.as_deref();
-        ReloadPlan::survey(&context, &group, &self.copy.table, &source, pattern, self.orders_by_file_time)
+        ReloadPlan::survey(&context, &group, &self.copy.table, &source, pattern, self.order.reads_file_time)
             .await
     }
 
     async fn create_job(self, engine: &Engine, handle: &StatementHandle, plan: ReloadPlan) -> Result<()> {
-        let Self { owner, mut copy, .. } = self;
+        let Self { owner, mut copy, order } = self;
         let id = JobId(handle.id);
         let may_purge = plan.store(&engine.context(), id).await?.may_purge;
         // A file that fails keeps its rows, so its delivery stays complete.
-        let rules = LoadRules { is_reload: true, skips_deliveries: false, ..copy.plan.rules()? };
+        let rules = LoadRules {
+            is_reload: true,
+            skips_deliveries: false,
+            refused_defaults: order.refused_defaults,
+            ..copy.plan.rules()?
+        };
         copy.plan.settings = rules.added_to(std::mem::take(&mut copy.plan.settings));
         if let Some(timeout) = handle.settings.get(statement_timeout::SETTING) {
             copy.plan.settings.insert(statement_timeout::SETTING.to_owned(), timeout.clone());
@@ -176,55 +170,59 @@ async fn check_privileges(engine: &Engine, handle: &StatementHandle, copy: &Boun
     Err(Error::denied(message).hint("the table's owner or an administrator can grant them"))
 }
 
-/// A column of the table that is in a keyed table's SEQUENCE BY.
-struct SequenceColumn {
-    name: String,
-    /// What the COPY fills it with, in lower case. Empty if the statement and the column state nothing.
-    expression: String,
+/// How a reload keeps the values by which keyed tables order the changes: those of SEQUENCE BY and RESYNC BY.
+#[derive(Default)]
+struct ChangeOrder {
+    reads_file_time: bool,
+    /// See [`LoadRules::refused_defaults`].
+    refused_defaults: Vec<i32>,
 }
 
-impl SequenceColumn {
-    /// Refuses to give old changes a new sequence, with which they would win over later ones.
-    fn check_not_load_time(&self) -> Result<()> {
-        if !LOAD_TIMES.iter().any(|part| self.expression.contains(*part)) {
-            return Ok(());
+impl ChangeOrder {
+    /// Refuses to give old changes the time of the reload, with which they would win over later ones.
+    async fn check(engine: &Engine, statement: &CopyInto, copy: &BoundCopy) -> Result<Self> {
+        let mut order = Self::default();
+        for column in ordering_columns(engine, &copy.table).await? {
+            let default = stored_default::facts(&column);
+            let facts = selected_facts(statement, copy, &column).unwrap_or(default);
+            if facts.reads_clock {
+                return Err(load_time_error(&column));
+            }
+            order.reads_file_time |= facts.reads_file_time;
+            // A selected field takes the DEFAULT only in some rows, which the worker finds.
+            if default.reads_clock {
+                order.refused_defaults.push(column.id);
+            }
         }
-        let message = format!(
-            "a reload would change the order of changes: a keyed table has SEQUENCE BY '{}', which is the time of the load",
-            self.name
-        );
-        Err(Error::invalid(message)
-            .hint("select a value of the file for that column, such as metadata$file_last_modified"))
-    }
-
-    fn is_file_time(&self) -> bool {
-        self.expression.contains("$file_last_modified")
+        Ok(order)
     }
 }
 
-async fn sequence_columns(
-    engine: &Engine,
-    statement: &CopyInto,
-    copy: &BoundCopy,
-) -> Result<Vec<SequenceColumn>> {
-    let followers = keyed_tables_of(&*engine.replica.local(), copy.table.id)?;
-    let schema = engine.tables.schema_of(&copy.table).await?;
-    let metadata = engine.tables.metadata_of(&copy.table).await?;
-    let defined_ids = followers.iter().flat_map(|keyed| &keyed.definition.sequence);
-    let sequence_ids: Vec<i32> = defined_ids.map(|id| current_id(&metadata, *id)).collect();
+async fn ordering_columns(engine: &Engine, table: &ResolvedTable) -> Result<Vec<Column>> {
+    let metadata = engine.tables.metadata_of(table).await?;
+    let mut ids = Vec::new();
+    for keyed in keyed_tables_of(&*engine.replica.local(), table.id)? {
+        let defined_ids = keyed.definition.sequence.iter().chain(&keyed.definition.resync_by);
+        ids.extend(defined_ids.map(|id| current_id(&metadata, *id)));
+    }
+    let mut columns = TableSchema::from_metadata(&metadata)?.columns;
+    columns.retain(|column| ids.contains(&column.id));
+    Ok(columns)
+}
+
+/// `None` if no expression of a SELECT supplies the column.
+fn selected_facts(statement: &CopyInto, copy: &BoundCopy, column: &Column) -> Option<ValueFacts> {
+    let CopySource::Transform(transform) = &statement.source else { return None };
     let written = &copy.plan.field_ids;
-    let mut sequences = Vec::new();
-    for column in &schema.columns {
-        if !sequence_ids.contains(&column.id) {
-            continue;
-        }
-        let item = match (&statement.source, written.iter().position(|id| *id == column.id)) {
-            (CopySource::Transform(transform), Some(position)) => transform.item_for(position, written.len()),
-            _ => None,
-        };
-        let selected = item.filter(|item| !item.is_star()).map(|item| item.sql.as_str());
-        let expression = selected.or(column.default.as_deref()).unwrap_or_default().to_lowercase();
-        sequences.push(SequenceColumn { name: column.name.clone(), expression });
-    }
-    Ok(sequences)
+    let position = written.iter().position(|id| *id == column.id)?;
+    transform.facts_for(position, written.len())
+}
+
+fn load_time_error(column: &Column) -> Error {
+    let message = format!(
+        "a reload would change the order of changes: a keyed table orders them by '{}', which is the time of the load",
+        column.name
+    );
+    Error::invalid(message)
+        .hint("select a value of the file for that column, such as metadata$file_last_modified")
 }

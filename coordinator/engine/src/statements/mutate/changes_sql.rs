@@ -23,7 +23,7 @@ pub(super) fn value_of(column: &Column, value: Option<&str>) -> String {
 }
 
 /// The assigned values, by column.
-fn assigned<'a>(
+pub(super) fn assigned<'a>(
     schema: &'a TableSchema,
     set: &'a [Assignment],
     table: &ObjectRef,

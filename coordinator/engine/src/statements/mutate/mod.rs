@@ -7,6 +7,7 @@
 //! These statements take a per-table lock. If the commit still finds that one of the files was changed, by a transaction or by
 //! a client of another coordinator, the job fails and the statement is rerun on the current rows.
 
+mod changed_rows;
 mod changes_sql;
 mod replace;
 
@@ -35,10 +36,11 @@ use crate::core::Engine;
 use crate::execution::Execution;
 use crate::jobs::{MAX_RUNS, job_of_run, query_job};
 use crate::names::{existing_table, qualified};
+use crate::query::empty_locations::RowChange;
 use crate::query::relations::pins_of;
-use crate::query::stage_checks::check_stage_reads;
+use crate::query::stage_checks::{Target, check_stage_reads};
 use crate::query::streams::consumed;
-use crate::query::{check_parameters, query_plan};
+use crate::query::{about_empty, check_parameters, query_plan};
 use crate::results::Value;
 use crate::session::handle::{Description, StatementHandle, StatementKind};
 
@@ -225,8 +227,12 @@ impl Engine {
             self.changes(handle, mutation).await?;
         // Report errors in the statement before a job is created.
         let described = self.workers.describe(&handle.group()?, &spec).await;
-        described.map_err(|error| not_in_source(error, &mutation.change, &schema))?;
-        check_stage_reads(self, handle, &spec, &relations, Some(&table)).await?;
+        described.map_err(|error| {
+            about_empty(not_in_source(error, &mutation.change, &schema), &spec, &relations)
+        })?;
+        let changed_rows = |empty: &[&str]| changed_rows::queries(mutation, &schema, empty);
+        let target = Target { table: &table, change: RowChange::Mutation(&changed_rows) };
+        check_stage_reads(self, handle, &spec, &relations, Some(target)).await?;
         // Each slice would list files again and get different random values, so such statements use a single slice.
         let listed = relations.iter().any(|relation| {
             matches!(relation.target, RelationTarget::Stage { .. } | RelationTarget::Schema { .. })

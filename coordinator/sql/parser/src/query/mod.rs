@@ -8,6 +8,8 @@ mod aliases;
 mod check;
 mod dialect;
 mod flatten;
+mod item_facts;
+pub(crate) mod location_use;
 mod mutation;
 mod names;
 mod numbers;

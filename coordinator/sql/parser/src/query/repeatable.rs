@@ -10,12 +10,11 @@ use sqlparser::ast::{
     Distinct, Expr, Function, ObjectNamePart, Query, SetExpr, TableFactor, Visitor, WindowFrameUnits,
     WindowType,
 };
+use stevedore_walk::value_facts::ValueFacts;
 use stevedore_walk::walk;
 
 use super::flatten::is_flatten;
 
-/// Functions that return a different value on each call.
-const VOLATILE: &[&str] = &["gen_random_uuid", "rand", "random", "randstr", "uuid", "uuid_string"];
 /// Multi-row functions whose result depends on an order that ORDER BY may not fully specify.
 const ORDERED: &[&str] = &[
     "any_value",
@@ -49,7 +48,7 @@ pub(super) fn is_repeatable_source(query: &Query) -> bool {
 
 /// Whether a function returns a different value on each call.
 pub(super) fn is_volatile(function: &Function) -> bool {
-    is_one_of(function, VOLATILE)
+    ValueFacts::of_call(function).is_random
 }
 
 fn is_one_of(function: &Function, names: &[&str]) -> bool {

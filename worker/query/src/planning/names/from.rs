@@ -11,7 +11,7 @@ use stevedore_types::Result;
 
 use super::key_position::KeyPosition;
 use super::last_part;
-use super::resolver::{Level, Resolver};
+use super::resolver::Resolver;
 use super::scope::{Column, Origin, Visibility, in_table, with_alias};
 use super::using::{constraint_of, merge_keys, merges_keys};
 use crate::flatten::syntax::Call;
@@ -118,7 +118,7 @@ impl Resolver<'_> {
     fn relation(&mut self, factor: &mut TableFactor, before: &[Column]) -> Result<(String, Vec<Column>)> {
         if let TableFactor::Derived { lateral, subquery, .. } = factor {
             self.scopes.push(if *lateral { before.to_vec() } else { Vec::new() });
-            let columns = self.query(subquery, Level::Subquery, None)?;
+            let columns = self.table_query(subquery, None)?;
             self.scopes.pop();
             let name =
                 inherited_name(subquery).filter(|name| before.iter().all(|column| column.table != *name));
@@ -132,18 +132,21 @@ impl Resolver<'_> {
             }
             (_, TableFactor::Table { name, args: None, .. }) => {
                 let name = last_part(name).unwrap_or_default();
-                (name.clone(), self.columns_of(&name))
+                (name.clone(), self.read_table(&name))
             }
             // `range` and `generate_series`.
             _ => (self.new_table_name(), vec![Column::new("value", Origin::Subquery)]),
         })
     }
 
-    fn columns_of(&self, table: &str) -> Vec<Column> {
-        if let Some((_, columns)) = self.ctes.iter().rfind(|(name, _)| name == table) {
-            return columns.clone();
+    /// Returns the columns of a WITH query or relation, and counts it in `file_reads`.
+    fn read_table(&mut self, table: &str) -> Vec<Column> {
+        if let Some(cte) = self.ctes.iter().rfind(|cte| cte.name == table) {
+            self.file_reads += usize::from(cte.reads_files);
+            return cte.columns.clone();
         }
         let Some(relation) = self.relations.get(table) else { return Vec::new() };
+        self.file_reads += usize::from(relation.is_of_files);
         let column = |name: &String| {
             let visibility =
                 if relation.hidden.contains(name) { Visibility::Hidden } else { Visibility::Visible };

@@ -8,6 +8,7 @@ mod clauses;
 mod distinct_on;
 mod from;
 pub(super) mod key_position;
+mod outer_names;
 mod precedence;
 pub(super) mod references;
 mod resolver;
@@ -23,6 +24,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
     Expr, ObjectName, Query, Select, SetExpr, Statement, Visit, Visitor, VisitorMut,
 };
+use stevedore_proto::internal::OuterName;
 use stevedore_types::Result;
 use stevedore_walk::{walk, walk_mut};
 
@@ -36,6 +38,8 @@ pub struct RelationColumns {
     pub columns: Vec<String>,
     /// The columns that `*` excludes.
     pub hidden: BTreeSet<String>,
+    /// The columns are those of a location's files, so they can differ from one statement to the next.
+    pub is_of_files: bool,
 }
 
 /// The columns of a query's relations, by generated name.
@@ -96,25 +100,34 @@ impl VisitorMut for SelectSearch {
     }
 }
 
-/// Resolves the names of a query. Returns the aliases of its result as written, by their names in the plan.
+/// What resolving the names of a query has found.
+#[derive(Default)]
+pub(super) struct Resolved {
+    /// The aliases of the result as written, by their names in the plan.
+    pub(super) result_aliases: HashMap<String, String>,
+    pub(super) outer_name: Option<OuterName>,
+}
+
+/// Resolves the names of a query.
 pub(super) fn resolve(
     statement: &mut Statement,
     relations: &Relations,
     state: &SessionState,
     has_mixed_versions: bool,
-) -> Result<HashMap<String, String>> {
+) -> Result<Resolved> {
     let query = match statement {
         Statement::Query(query) => query,
         Statement::Explain { statement, .. } => {
-            return resolve(statement, relations, state, has_mixed_versions).map(|_| HashMap::new());
+            let resolved = resolve(statement, relations, state, has_mixed_versions)?;
+            return Ok(Resolved { result_aliases: HashMap::new(), ..resolved });
         }
-        _ => return Ok(HashMap::new()),
+        _ => return Ok(Resolved::default()),
     };
     let expander = Some(Expander::new(state));
     let mut resolver = Resolver { expander, has_mixed_versions, ..Resolver::new(relations, state) };
     resolver.query(query, Level::Result, None)?;
     resolver.expander.map_or(Ok(()), |expander| expander.finish(statement))?;
-    Ok(resolver.result_aliases)
+    Ok(Resolved { result_aliases: resolver.result_aliases, outer_name: resolver.outer_name })
 }
 
 /// Resolves the names in the SELECT of a COPY, whose aliases are already expanded.

@@ -1,5 +1,6 @@
 //! Visits the column references of one query level.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use datafusion::execution::session_state::SessionState;
@@ -7,14 +8,49 @@ use datafusion::sql::sqlparser::ast::{Expr, Query, VisitMut, VisitorMut};
 use stevedore_types::{Error, Result};
 use stevedore_walk::walk_mut;
 
+use super::mentioned;
+
 pub(crate) enum Node<'a> {
     /// A name, with or without a table.
     Reference {
         expr: &'a mut Expr,
         is_aggregated: bool,
     },
-    Subquery(&'a mut Query),
+    Subquery(&'a mut Query, Consumer),
     Aggregate,
+}
+
+/// The expression that reads the rows of a subquery.
+#[derive(Clone, Default)]
+pub(crate) enum Consumer {
+    /// It reads their values.
+    #[default]
+    Other,
+    /// It ignores the select list.
+    Exists,
+    /// IN, ANY or ALL, with the column names in the operand.
+    Comparison(BTreeSet<String>),
+}
+
+impl Consumer {
+    fn of(expr: &Expr) -> Option<Self> {
+        match expr {
+            Expr::Exists { .. } => Some(Self::Exists),
+            Expr::InSubquery { expr: operand, .. }
+            | Expr::AnyOp { left: operand, .. }
+            | Expr::AllOp { left: operand, .. } => Some(Self::Comparison(mentioned(operand))),
+            _ => None,
+        }
+    }
+}
+
+/// The qualifier and the name of a reference to a column.
+pub(super) fn table_and_column(reference: &Expr) -> Option<(Option<&str>, &str)> {
+    match reference {
+        Expr::Identifier(name) => Some((None, &name.value)),
+        Expr::CompoundIdentifier(parts) if parts.len() == 2 => Some((Some(&parts[0].value), &parts[1].value)),
+        _ => None,
+    }
 }
 
 /// Visits neither the inside of a subquery, nor the expression that replaces a reference.
@@ -23,7 +59,7 @@ pub(crate) fn visit_nodes(
     state: &SessionState,
     visit: &mut dyn FnMut(Node<'_>) -> Result<()>,
 ) -> Result<()> {
-    walk_mut(part, &mut Nodes { state, visit, subqueries: 0, aggregates: 0 })
+    walk_mut(part, &mut Nodes { state, visit, subqueries: 0, aggregates: 0, consumers: Vec::new() })
         .break_value()
         .map_or(Ok(()), Err)
 }
@@ -34,6 +70,8 @@ struct Nodes<'a> {
     /// The numbers of subqueries and aggregates that enclose the current expression.
     subqueries: usize,
     aggregates: usize,
+    /// Those that enclose the current expression, outside of subqueries.
+    consumers: Vec<Consumer>,
 }
 
 impl Nodes<'_> {
@@ -59,11 +97,18 @@ impl VisitorMut for Nodes<'_> {
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
         self.subqueries -= 1;
-        self.report(Node::Subquery(query))
+        if self.subqueries > 0 {
+            return ControlFlow::Continue(());
+        }
+        let consumer = self.consumers.last().cloned().unwrap_or_default();
+        self.report(Node::Subquery(query, consumer))
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         self.aggregates += usize::from(self.is_aggregate(expr));
+        if self.subqueries == 0 {
+            self.consumers.extend(Consumer::of(expr));
+        }
         ControlFlow::Continue(())
     }
 
@@ -71,6 +116,12 @@ impl VisitorMut for Nodes<'_> {
         match expr {
             Expr::Identifier(_) | Expr::CompoundIdentifier(_) => {
                 self.report(Node::Reference { expr, is_aggregated: self.aggregates > 0 })
+            }
+            Expr::Exists { .. } | Expr::InSubquery { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. }
+                if self.subqueries == 0 =>
+            {
+                self.consumers.pop();
+                ControlFlow::Continue(())
             }
             _ if self.is_aggregate(expr) => {
                 self.aggregates -= 1;

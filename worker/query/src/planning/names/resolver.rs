@@ -9,11 +9,12 @@ use datafusion::sql::sqlparser::ast::{
     SetQuantifier, TableAlias, TableFactor, VisitMut,
 };
 use stevedore_compute::error::ambiguous_column;
+use stevedore_proto::internal::OuterName;
 use stevedore_types::Result;
 
 use super::clauses::{Renamed, number_sort_keys};
 use super::from::FromClause;
-use super::references::{Node, visit_nodes};
+use super::references::{Consumer, Node, table_and_column, visit_nodes};
 use super::scope::{Column, Origin, Role, find_columns, has_column, with_alias};
 use super::{Relations, distinct_on, synonyms, wildcards};
 use crate::planning::aliases::Expander;
@@ -36,19 +37,32 @@ struct Tail {
     limit: Option<LimitClause>,
 }
 
+/// A WITH query.
+pub(super) struct Cte {
+    pub(super) name: String,
+    pub(super) columns: Vec<Column>,
+    pub(super) reads_files: bool,
+}
+
 pub(super) struct Resolver<'a> {
     pub(super) relations: &'a Relations,
     pub(super) state: &'a SessionState,
     pub(super) has_mixed_versions: bool,
     /// `None` if the aliases are already expanded.
     pub(super) expander: Option<Expander<'a>>,
-    /// The WITH queries in scope and their columns, innermost last.
-    pub(super) ctes: Vec<(String, Vec<Column>)>,
+    /// The WITH queries in scope, innermost last.
+    pub(super) ctes: Vec<Cte>,
     /// The columns of the enclosing FROM clauses, innermost last.
     pub(super) scopes: Vec<Vec<Column>>,
     pub(super) generated_tables: usize,
     /// The aliases of the result as written, by their names in the plan.
     pub(super) result_aliases: HashMap<String, String>,
+    /// The number of references to files so far, including those through WITH queries.
+    pub(super) file_reads: usize,
+    /// What reads the innermost subquery of an expression.
+    pub(super) consumer: Consumer,
+    /// The first name that seems meant for files, but binds to an outer query.
+    pub(super) outer_name: Option<OuterName>,
 }
 
 impl<'a> Resolver<'a> {
@@ -62,6 +76,9 @@ impl<'a> Resolver<'a> {
             scopes: Vec::new(),
             generated_tables: 0,
             result_aliases: HashMap::new(),
+            file_reads: 0,
+            consumer: Consumer::Other,
+            outer_name: None,
         }
     }
 
@@ -75,8 +92,9 @@ impl<'a> Resolver<'a> {
         let outer_ctes = self.ctes.len();
         let is_recursive = query.with.as_ref().is_some_and(|with| with.recursive);
         for cte in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
-            let columns = self.query(&mut cte.query, Level::Subquery, is_recursive.then_some(&cte.alias))?;
-            self.ctes.push((cte.alias.name.value.clone(), with_alias(columns, &cte.alias)));
+            let file_reads = self.file_reads;
+            let columns = self.table_query(&mut cte.query, is_recursive.then_some(&cte.alias))?;
+            self.define_cte(&cte.alias, columns, self.file_reads > file_reads);
         }
         let mut tail = Tail { order: query.order_by.take(), limit: query.limit_clause.take() };
         let columns = self.body(&mut query.body, &mut tail, level, recursive)?;
@@ -84,6 +102,39 @@ impl<'a> Resolver<'a> {
         query.limit_clause = tail.limit;
         self.ctes.truncate(outer_ctes);
         Ok(columns)
+    }
+
+    /// Like [`Self::query`], for a WITH query or a subquery in FROM. Its select list matters even within EXISTS.
+    pub(super) fn table_query(
+        &mut self,
+        query: &mut Query,
+        recursive: Option<&TableAlias>,
+    ) -> Result<Vec<Column>> {
+        let consumer = match &self.consumer {
+            Consumer::Exists => Consumer::Other,
+            other => other.clone(),
+        };
+        self.subquery(query, consumer, recursive)
+    }
+
+    fn subquery(
+        &mut self,
+        query: &mut Query,
+        consumer: Consumer,
+        recursive: Option<&TableAlias>,
+    ) -> Result<Vec<Column>> {
+        let outer_consumer = replace(&mut self.consumer, consumer);
+        let columns = self.query(query, Level::Subquery, recursive);
+        self.consumer = outer_consumer;
+        columns
+    }
+
+    fn define_cte(&mut self, alias: &TableAlias, columns: Vec<Column>, reads_files: bool) {
+        self.ctes.push(Cte {
+            name: alias.name.value.clone(),
+            columns: with_alias(columns, alias),
+            reads_files,
+        });
     }
 
     fn body(
@@ -109,7 +160,7 @@ impl<'a> Resolver<'a> {
             SetExpr::SetOperation { left, right, op, set_quantifier } => {
                 let mut columns = self.body(left, &mut Tail::default(), operand_level, None)?;
                 if let Some(alias) = recursive {
-                    self.ctes.push((alias.name.value.clone(), with_alias(columns.clone(), alias)));
+                    self.define_cte(alias, columns.clone(), false);
                 }
                 let mut others = self.body(right, &mut Tail::default(), Level::Subquery, None)?;
                 if matches!(set_quantifier, ByName | AllByName | DistinctByName) {
@@ -147,6 +198,7 @@ impl<'a> Resolver<'a> {
         let mut from = FromClause::new(select, self.has_mixed_versions);
         let mut tables = take(&mut select.from);
         let mut scope = Vec::new();
+        let file_reads = self.file_reads;
         for joined in &mut tables {
             scope.extend(self.joins(joined, &scope, &mut from)?);
         }
@@ -157,6 +209,9 @@ impl<'a> Resolver<'a> {
             distinct_on::expand_aliases(select, sort_keys, expander)?;
         }
         select.projection.iter_mut().for_each(|item| synonyms::prepare_item(item, &is_column));
+        if self.file_reads > file_reads && self.outer_name.is_none() {
+            self.outer_name = self.find_outer_name(select, &mut tables, &scope)?;
+        }
 
         let group_by = replace(&mut select.group_by, GroupByExpr::All(Vec::new()));
         let filters = (select.having.take(), select.qualify.take());
@@ -190,16 +245,10 @@ impl<'a> Resolver<'a> {
     pub(super) fn bind_node(&mut self, node: Node<'_>) -> Result<()> {
         let expr = match node {
             Node::Reference { expr, .. } => expr,
-            Node::Subquery(query) => return self.query(query, Level::Subquery, None).map(drop),
+            Node::Subquery(query, consumer) => return self.subquery(query, consumer, None).map(drop),
             Node::Aggregate => return Ok(()),
         };
-        let (table, name) = match &*expr {
-            Expr::Identifier(name) => (None, &name.value),
-            Expr::CompoundIdentifier(parts) if parts.len() == 2 => {
-                (Some(parts[0].value.as_str()), &parts[1].value)
-            }
-            _ => return Ok(()),
-        };
+        let Some((table, name)) = table_and_column(expr) else { return Ok(()) };
         let mut bound = self.reference(table, name)?;
         if bound.is_none()
             && let Some(column) = synonyms::change_column(name)
