@@ -1,7 +1,9 @@
 //! ALTER TABLE … SET PARTITION BY, CLUSTER BY and DROP CLUSTER KEY.
 
 use async_trait::async_trait;
+use futures::FutureExt;
 use iceberg::spec::TableMetadata;
+use stevedore_jobs::keyed::type_change::follow_before_layout;
 use stevedore_parser::ast::{LayoutChange, ObjectRef};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::TableChangeKind;
@@ -35,9 +37,17 @@ pub(crate) async fn alter_layout(
         return Err(external_layout_error());
     }
     let context = &engine.context();
+    if names_columns(change) {
+        follow_before_layout(context, table.id).boxed().await?;
+    }
     let mut alter = AlterLayout { context, statement: key_of(handle), table: &table, change };
     let finished = CommitRunner::new(context, Locking::Table(table.id)).run(&mut alter).await?;
     finished.or_conflict(&table.name).map(|_| Execution::nothing())
+}
+
+pub(super) fn names_columns(change: &LayoutChange) -> bool {
+    change.partition_by.iter().flatten().next().is_some()
+        || change.cluster_by.iter().flatten().next().is_some()
 }
 
 pub(super) fn external_layout_error() -> Error {

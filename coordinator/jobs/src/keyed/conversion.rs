@@ -66,11 +66,13 @@ pub(super) async fn follow(context: &Context, keyed: &KeyedTable, changes: &Tabl
     let replica = &context.replica;
     let table = keyed::record(&*replica.read().await?, keyed.table)?;
     let metadata = context.committer.load(&table.metadata_location).await?;
-    let Some(plan) = plan(context, table.id, &metadata, changes)? else { return Ok(()) };
+    let sql_name = keyed::sql_name(&*replica.local(), table.id)?;
+    let rebuild_hint = format!("build it again with CREATE OR REPLACE TABLE {sql_name} FROM CHANGES …");
+    let plan = plan(context, table.id, &metadata, changes).map_err(|error| error.hint(&rebuild_hint))?;
+    let Some(plan) = plan else { return Ok(()) };
     let job = JobId::generate();
     let plan = JobPlan::ColumnRewrite(Box::new(plan)).store(job, context.stores.warehouse().store()).await?;
     let owner = keyed.owner(&*replica.local())?;
-    let sql_name = keyed::sql_name(&*replica.local(), table.id)?;
     let statement = format!("ALTER TABLE {sql_name} REFRESH");
     let spec = JobSpec {
         table: Some(table.id),
@@ -89,9 +91,7 @@ pub(super) async fn follow(context: &Context, keyed: &KeyedTable, changes: &Tabl
     let error =
         jobs::job_error(&job).unwrap_or_else(|| Error::cancelled(format!("job {} was cancelled", job.id)));
     if matches!(error.kind(), ErrorKind::BadData | ErrorKind::NotFound) {
-        return Err(
-            error.hint(format!("build it again with CREATE OR REPLACE TABLE {sql_name} FROM CHANGES …"))
-        );
+        return Err(error.hint(rebuild_hint));
     }
     Err(error)
 }

@@ -2,10 +2,12 @@
 
 use iceberg::spec::TableMetadata;
 use stevedore_state::keyed;
+use stevedore_tables::committer::Following;
 use stevedore_tables::context::Context;
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
+use super::catch_up::refresh_or_fail;
 use super::conversion;
 use super::guards::check_new_version;
 use super::refresher::refresh;
@@ -53,4 +55,24 @@ pub async fn refresh_followers(context: &Context, table: TableId) -> Result<()> 
         }
     }
     Ok(())
+}
+
+/// Gives a keyed table the columns of its change table before it gets a layout, because the columns of a layout cannot be
+/// converted. Does nothing for other tables.
+#[doc(hidden)]
+pub async fn follow_before_layout(context: &Context, table: TableId) -> Result<()> {
+    let view = context.replica.read().await?;
+    let Some(keyed) = keyed::keyed_table(&*view, table)? else { return Ok(()) };
+    let changes = keyed::record(&*view, keyed.definition.change_table)?;
+    if keyed.followed_schema_id == changes.schema_id {
+        return Ok(());
+    }
+    let Err(error) = refresh_or_fail(context, &keyed).await else { return Ok(()) };
+    let record = keyed::record(&*context.replica.read().await?, table)?;
+    let metadata = context.committer.load(&record.metadata_location).await?;
+    let changes = context.committer.load(&changes.metadata_location).await?;
+    if Following::conversions(&changes, &metadata)?.is_empty() {
+        return Ok(());
+    }
+    Err(error.context("the keyed table must first get the new column types of its change table"))
 }

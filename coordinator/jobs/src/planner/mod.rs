@@ -18,6 +18,7 @@ pub mod evolution;
 #[doc(hidden)]
 pub mod keyed;
 pub mod level;
+mod moved_folder;
 mod name_order;
 mod other_routes;
 pub mod plan;

@@ -22,6 +22,8 @@ use stevedore_types::ids::JobId;
 use stevedore_types::uploaded_file::{local_part_of_upload, split_upload_path};
 use stevedore_types::{Error, Result};
 
+use super::moved_folder::FormerFeed;
+
 const PAGE: usize = 1_000;
 /// Bounds the search for the folders of earlier loads.
 const MAX_SEARCHED_LOADS: usize = 10_000;
@@ -226,10 +228,14 @@ impl EarlierLoads<'_> {
         {
             return Err(other_folder(&file.name));
         }
+        let former = self.former_feed(store, &options.naming.folder)?;
         while let Some(last) = page.last().map(|(index, _)| *index) {
             for ledger in &self.ledgers {
                 let is_own = ledger.covers(self.view, store)?;
                 for (_, file) in &page {
+                    if let Some(former) = former.as_ref().filter(|_| !is_upload(&file.path)) {
+                        former.check(file)?;
+                    }
                     let is_replaced = replaces && (is_own || is_upload(&file.path));
                     if !is_replaced && self.has_namesake(ledger, file)? {
                         return Err(reused_name(&file.name));
@@ -239,6 +245,15 @@ impl EarlierLoads<'_> {
             page = jobs::job_files(self.view, job, Some(last), PAGE)?;
         }
         Ok(())
+    }
+
+    fn former_feed(&self, store: &StoreIdentity, folder: &str) -> Result<Option<FormerFeed>> {
+        for ledger in &self.ledgers {
+            if self.has_base_folder && ledger.covers(self.view, store)? {
+                return FormerFeed::find(self.view, ledger, folder);
+            }
+        }
+        Ok(None)
     }
 
     fn has_namesake(&self, ledger: &StoreLedger, file: &JobFile) -> Result<bool> {

@@ -16,7 +16,7 @@ pub fn can_split(format: &FileFormat, on_error: ErrorMode, file: &FileEntry) -> 
 pub fn split_rule(plan: &CopyPlan) -> SplitRule<'_> {
     let transform = plan.transform.as_ref().map_or("", |transform| &transform.sql);
     let skips_files = plan.on_error.mode.takes_whole_files()
-        || plan.rules().map_or(true, |rules| rules.on_warning.skips_files());
+        || plan.rules().map_or(true, |rules| rules.skips_deliveries || rules.on_warning.skips_files());
     SplitRule { format: &plan.format, skips_files, transform }
 }
 

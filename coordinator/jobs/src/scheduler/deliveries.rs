@@ -11,6 +11,7 @@ use stevedore_cluster::supervisor::blocking;
 use stevedore_state::command::Command;
 use stevedore_state::jobs::deliveries::{self, DeliveryStep, Members};
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobPhase};
+use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::ledger::{LoadId, TableLedger, Unread};
 use stevedore_state::view::ReadView;
 use stevedore_tables::context::Context;
@@ -20,6 +21,7 @@ use stevedore_types::ids::{FileIndex, JobId};
 
 use super::removal::{skips_short_versions, with_rows_to_replace};
 use crate::planner::deliveries::{Fault, Faults, propose, withhold};
+use crate::planner::plan::JobPlan;
 use crate::planner::screening::NOW_EMPTY;
 
 /// Files read from the state at a time.
@@ -72,12 +74,12 @@ async fn skip_short_files(
     let (mut notes, mut skipped) = (Vec::new(), Vec::new());
     for file in std::mem::take(&mut outcomes.short) {
         if has_deliveries || with_rows_to_replace(&context.replica, job, vec![file.file]).await?.count() > 0 {
-            let first_error = "the file has fewer rows than its footer states".to_owned();
-            let note = Note::new(Diagnostic::from(Code::INCOMPLETE_FILE).with_file(&file.name), &first_error);
+            let diagnostic = Diagnostic::from(Code::INCOMPLETE_FILE).with_file(&file.name);
+            let note = Note::new(diagnostic, &file.first_error);
             notes.push(note.clone().naming_file(&file.name));
             skipped.push((file.file, note));
             outcomes.loaded.remove(&file.file);
-            outcomes.failed.insert(file.file, FileStatus { first_error, ..file });
+            outcomes.failed.insert(file.file, file);
         }
     }
     warn_and_skip(context, job, &notes, &skipped).await
@@ -86,8 +88,13 @@ async fn skip_short_files(
 /// Withholds the loaded files of failed deliveries, and returns whether there were any.
 async fn withhold_failed(context: &Context, id: JobId, outcomes: &mut Outcomes) -> Result<bool> {
     let replica = &context.replica;
+    let needs_bytes = !outcomes.empty.is_empty() && loads_binary_snapshots(context, id).await?;
     for file in std::mem::take(&mut outcomes.empty) {
-        if with_rows_to_replace(replica, id, vec![file.file]).await?.count() > 0 {
+        let listed = jobs::job_file(&*replica.local(), id, file.file)?;
+        if needs_bytes && listed.is_some_and(|listed| listed.version.size == 0) {
+            let first_error = "the file has 0 bytes, so it lacks even the schema of its format".to_owned();
+            outcomes.failed.insert(file.file, FileStatus { first_error, ..file });
+        } else if with_rows_to_replace(replica, id, vec![file.file]).await?.count() > 0 {
             outcomes.failed.insert(file.file, FileStatus { first_error: NOW_EMPTY.to_owned(), ..file });
         }
     }
@@ -98,6 +105,17 @@ async fn withhold_failed(context: &Context, id: JobId, outcomes: &mut Outcomes) 
         pause_point("files-withheld").await;
     }
     Ok(has_withheld)
+}
+
+/// Whether a keyed table WITH TIES follows the table, and the format is one in which even a file without rows has bytes.
+async fn loads_binary_snapshots(context: &Context, job: JobId) -> Result<bool> {
+    let Some(spec) = jobs::job_spec(&*context.replica.local(), job)? else { return Ok(false) };
+    let Some(table) = spec.table else { return Ok(false) };
+    let followers = keyed_tables_of(&*context.replica.local(), table)?;
+    if !followers.iter().any(|keyed| keyed.definition.with_ties) {
+        return Ok(false);
+    }
+    Ok(matches!(JobPlan::of(context, &spec).await?, JobPlan::Copy(plan) if !plan.format.kind.is_text()))
 }
 
 fn name_of(context: &Context, job: JobId, file: FileIndex) -> Result<String> {
@@ -112,7 +130,7 @@ struct Outcomes {
     withheld: BTreeMap<FileIndex, FileStatus>,
     /// Those that were read, and had no records.
     empty: Vec<FileStatus>,
-    /// Loaded files with fewer rows than their footer states.
+    /// Loaded files that lack rows, each with the reason as its error.
     short: Vec<FileStatus>,
 }
 
@@ -134,7 +152,15 @@ impl Outcomes {
         match file.status {
             FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => {
                 self.loaded.insert(file.file);
-                self.short.extend((unread == Some(Unread::MissingRows)).then_some(file));
+                let reason = match unread {
+                    Some(Unread::MissingRows) => "the file has fewer rows than its footer states".to_owned(),
+                    // Only under CONTINUE. Without an error, it is from an attempt that was discarded.
+                    Some(Unread::Rest) if file.errors > 0 && !self.members.is_empty() => {
+                        format!("the file cannot be read to its end: {}", file.first_error)
+                    }
+                    _ => return Ok(()),
+                };
+                self.short.push(FileStatus { first_error: reason, ..file });
             }
             FileStatusKind::Failed | FileStatusKind::Pending => {
                 let is_withheld = deliveries::is_withheld(view, job.id, file.file)?;

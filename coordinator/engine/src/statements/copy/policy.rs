@@ -6,6 +6,7 @@ use stevedore_detect::remembered::complete_format;
 use stevedore_parser::ast::{CopyInto, CopyOptions, OnError};
 use stevedore_state::catalog::Table;
 use stevedore_state::keyed::keyed_tables_of;
+use stevedore_state::level::feature_level;
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::options::{LOAD_FORMAT, is_strict};
 use stevedore_types::Result;
@@ -14,25 +15,32 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
 
+/// The feature level from which a job can withhold a delivery.
+const DELIVERY_LEVEL: u32 = 3;
+
 /// What a table contributes to its loads.
 #[derive(Debug, Default)]
 pub(super) struct Policy {
     is_strict: bool,
     /// A keyed table WITH TIES follows it, so each delivery is a snapshot.
     takes_snapshots: bool,
+    /// Such a snapshot can have several files, because a sequence identifies it.
+    has_snapshots_in_parts: bool,
     /// LOAD_FORMAT.
     remembered_format: Option<String>,
 }
 
 impl Policy {
     pub(super) fn of_table(view: &dyn ReadView, table: &Table) -> Result<Self> {
-        if !is_strict(&table.options) {
-            return Ok(Self::default());
-        }
+        let mut snapshots = keyed_tables_of(view, table.id)?;
+        snapshots.retain(|keyed| keyed.definition.with_ties);
+        let is_strict = is_strict(&table.options);
         Ok(Self {
-            is_strict: true,
-            takes_snapshots: keyed_tables_of(view, table.id)?.iter().any(|keyed| keyed.definition.with_ties),
-            remembered_format: table.options.get(LOAD_FORMAT).cloned(),
+            is_strict,
+            takes_snapshots: !snapshots.is_empty(),
+            has_snapshots_in_parts: feature_level(view)? >= DELIVERY_LEVEL
+                && snapshots.iter().any(|keyed| !keyed.definition.sequence.is_empty()),
+            remembered_format: table.options.get(LOAD_FORMAT).filter(|_| is_strict).cloned(),
         })
     }
 
@@ -75,10 +83,13 @@ impl Policy {
                 other => other,
             });
         }
+        let has_deliveries = options.manifest() || (options.marker_file.is_some() && copy.files.is_none());
+        // CONTINUE gives up bad rows. A snapshot without one of its files would also delete all the keys of that file.
+        options.skips_deliveries |=
+            self.has_snapshots_in_parts && has_deliveries && options.on_error() == OnError::Continue;
         if !self.is_strict {
             return options;
         }
-        let has_deliveries = options.manifest() || (options.marker_file.is_some() && copy.files.is_none());
         // Any other COPY loads all its files or none.
         let may_take_part = options.is_of_pipe
             || options.max_files.is_some()

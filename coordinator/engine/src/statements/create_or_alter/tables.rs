@@ -8,6 +8,7 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::tables::{Declared, Difference, check_keyed, keyed_changes};
 use stevedore_jobs::constraints::{AlterConstraints, CheckedChange};
 use stevedore_jobs::keyed::guards::check_alter;
+use stevedore_jobs::keyed::type_change::follow_before_layout;
 use stevedore_parser::ast::{CreateKeyed, CreateTable};
 use stevedore_state::accounts::Object;
 use stevedore_state::catalog::Table;
@@ -30,7 +31,7 @@ use crate::statements::constraints::Relay;
 use crate::statements::create_table::{cluster_key, definition};
 use crate::statements::external_tables::check_definition;
 use crate::statements::keyed::{BoundKeyed, KeyedStatements};
-use crate::statements::layout::external_layout_error;
+use crate::statements::layout::{external_layout_error, names_columns};
 
 impl CreateOrAlter<'_> {
     pub(super) async fn table(&self, create: &CreateTable) -> Result<Action> {
@@ -130,7 +131,8 @@ impl CreateOrAlter<'_> {
         let declared = Declared { target: &self.target, create, options, is_keyed: keyed.is_some() };
         let Difference { edits, mut changes } =
             declared.compare(table, &*engine.tables.metadata_of(table).await?)?;
-        let changes_layout = !declared.layout_change(&*engine.tables.metadata_of(table).await?)?.is_empty();
+        let layout = declared.layout_change(&*engine.tables.metadata_of(table).await?)?;
+        let changes_layout = !layout.is_empty();
         if changes_layout {
             engine.replica.require_level(LAYOUT_LEVEL, "changing PARTITION BY or CLUSTER BY")?;
             if external.is_some() {
@@ -168,6 +170,9 @@ impl CreateOrAlter<'_> {
             self.convert_columns(table, create, &edits.modified, &commit, &action).boxed().await?;
         if self.begin(&action).await? {
             engine.expect_workers(warehouse.as_deref()).await?;
+            if names_columns(&layout) {
+                follow_before_layout(context, table.id).boxed().await?;
+            }
             commit.run(external).boxed().await.map_err(|error| match has_converted {
                 true => error.context("the new column types are committed, but the other changes are not"),
                 false => error,

@@ -209,7 +209,10 @@ impl CopyOptions {
     /// The value of ON_ERROR in SQL.
     #[doc(hidden)]
     pub fn on_error_text(&self) -> String {
-        if self.skips_deliveries { SKIP_DELIVERY.to_owned() } else { self.on_error().to_string() }
+        match self.on_error() {
+            OnError::SkipFile if self.skips_deliveries => SKIP_DELIVERY.to_owned(),
+            other => other.to_string(),
+        }
     }
 
     #[doc(hidden)]
