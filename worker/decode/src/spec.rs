@@ -14,6 +14,7 @@ use crate::binding::{Contract, Need, Selection};
 use crate::errors;
 use crate::findings::{Finding, Findings};
 use crate::json::paths::PathSet;
+use crate::parse::epoch::DayNumbers;
 use crate::parse::epoch_unit::Epochs;
 use crate::parse::notation::Notation;
 
@@ -94,6 +95,12 @@ pub struct CastOptions {
     /// For a strict table, `lossless` accepts digits below a microsecond and binary noise, but no other rounding of a FLOAT.
     #[doc(hidden)]
     pub is_strict: bool,
+}
+
+impl CastOptions {
+    pub(crate) fn day_numbers(&self) -> DayNumbers {
+        DayNumbers::new(self.is_strict, &self.epochs)
+    }
 }
 
 impl Default for CastOptions {

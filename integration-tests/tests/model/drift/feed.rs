@@ -131,7 +131,7 @@ impl Feed {
                     .await
                     .map_err(|error| Violation::BadRemedy(format!("{cause} => {error}")))?;
             }
-            None if matches!(drift, Drift::ErrorPage | Drift::Copy) => return Err(Violation::NotHeld),
+            None if rows.is_empty() && !is_harmless => return Err(Violation::NotHeld),
             None => {}
         }
         if !rows.is_empty() {

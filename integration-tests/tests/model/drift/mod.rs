@@ -47,6 +47,7 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
         AddField,
         DropField,
         MoreDigits,
+        ShortenedId,
         ErrorPage,
         EmptyDay,
         Copy,
@@ -54,6 +55,9 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
     drifts.extend(["id", "net", "net"].map(Rename));
     if setup.format == Format::Csv {
         drifts.extend([DecimalComma, Semicolons]);
+    }
+    if matches!(setup.format, Format::Csv | Format::Xlsx) && select != Select::Listed {
+        drifts.push(RepeatName);
     }
     if setup.format != Format::Xlsx {
         drifts.push(Gzip);

@@ -30,6 +30,10 @@ pub enum Drift {
     AddField,
     DropField,
     MoreDigits,
+    /// A spreadsheet or a DOUBLE has cut the ids.
+    ShortenedId,
+    /// For one file, a new field has the name of the one that follows it.
+    RepeatName,
     DecimalComma,
     Semicolons,
     ErrorPage,
@@ -74,6 +78,9 @@ impl Producer {
             }
             Drift::AddField => self.fields.push(Field { column: "extra", name: "extra".to_owned() }),
             Drift::DropField => self.fields.retain(|field| field.column != "note"),
+            Drift::RepeatName => {
+                self.fields.insert(1, Field { column: "other", name: self.fields[1].name.clone() })
+            }
             _ => {}
         }
         let count = if drift == Drift::EmptyDay { 0 } else { 3 };
@@ -81,9 +88,13 @@ impl Producer {
         let content = match self.format {
             Format::Csv => text(self.csv_lines(&rows, drift), drift),
             Format::Ndjson => text(rows.iter().map(|row| self.json_line(row)).collect(), drift),
-            Format::Parquet => self.parquet(&rows),
+            Format::Parquet => self.parquet(&rows, drift),
             Format::Xlsx => self.workbook(&rows),
         };
+        self.fields.retain(|field| field.column != "other");
+        if matches!(drift, Drift::ShortenedId | Drift::RepeatName) {
+            return (content, Vec::new());
+        }
         (if drift == Drift::Gzip { files::gzip(&content) } else { content }, rows)
     }
 
@@ -91,6 +102,7 @@ impl Producer {
         let id = self.next_id;
         self.next_id += 1;
         let value = |column| match column {
+            "id" if drift == Drift::ShortenedId => "9.91214E+15".to_owned(),
             "net" if drift == Drift::MoreDigits => format!("{id}.0625"),
             "net" => format!("{}.25", id * 100),
             "tax" => format!("{id}.5"),
@@ -130,13 +142,14 @@ impl Producer {
         format!("{{{}}}", Vec::from_iter(members).join(", "))
     }
 
-    fn parquet(&self, rows: &[TrueRow]) -> Vec<u8> {
+    fn parquet(&self, rows: &[TrueRow], drift: Drift) -> Vec<u8> {
         let columns = self.fields.iter().map(|field| {
             let values: ArrayRef =
                 Arc::new(StringArray::from_iter_values(rows.iter().map(|row| &row[field.column])));
             let ty = match field.column {
                 _ if self.is_text(field) => DataType::Utf8,
                 "net" | "tax" => DataType::Float64,
+                "id" if drift == Drift::ShortenedId => DataType::Float64,
                 _ => DataType::Int64,
             };
             (&field.name, cast(&values, &ty).unwrap())

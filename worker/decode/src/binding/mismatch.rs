@@ -176,6 +176,28 @@ impl Unbound {
     }
 }
 
+/// For a strict table, describes a name that a header repeats although earlier files had it once. Either field may be the old one.
+/// `unique_names` are the `given` ones, with a number for each repetition.
+pub(crate) fn newly_repeated_name(
+    given: &[String],
+    unique_names: &[String],
+    spec: &DecodeSpec,
+) -> Option<Note> {
+    let contract = &spec.contract;
+    if !contract.is_strict() {
+        return None;
+    }
+    let is_new = |name: &str| matches!(contract.need(name), Need::New(_));
+    let is_newly_repeated =
+        |(name, numbered): &(&String, &String)| !name.is_empty() && is_new(numbered) && !is_new(name);
+    let (name, numbered) = given.iter().zip(unique_names).find(is_newly_repeated)?;
+    let text = format!(
+        "the file repeats the name '{name}', and either field may be the earlier one; rename the new field, or if it is the later of the two, {}",
+        add_column(numbered, spec)
+    );
+    Some(Note::new(Diagnostic::from(Code::PROBABLE_RENAME).with_column(name), text))
+}
+
 /// Whether a nullable column without a DEFAULT may be missing.
 fn tolerates_missing_fields(spec: &DecodeSpec) -> bool {
     spec.format.kind.is_json() || spec.format.missing_field_as != MissingFieldAs::Error

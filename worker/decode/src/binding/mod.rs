@@ -18,7 +18,7 @@ use stevedore_types::{Error, Result};
 pub use self::contract::Contract;
 pub(crate) use self::contract::Need;
 pub(crate) use self::edges::{EDGE_RECORDS, Edges};
-pub(crate) use self::mismatch::Unbound;
+pub(crate) use self::mismatch::{Unbound, newly_repeated_name};
 pub(crate) use self::paths::{PathSearch, Sighting, sightings_in_schema};
 pub use self::selection::{Read, Selection, Step};
 pub(crate) use self::whole_rows::report_renamed_column;

@@ -5,12 +5,14 @@
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use arrow::compute;
-use arrow::datatypes::{Float32Type, Float64Type};
+use arrow::datatypes::{ArrowPrimitiveType, Float32Type, Float64Type};
 use stevedore_types::error::Result;
 use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, convert_plain, show};
-use crate::parse::lossless::{float_is, is_float_noise, is_same_number, would_change};
+use crate::parse::lossless::{
+    MAX_EXACT_DOUBLE, SHORTENED, float_is, is_float_noise, is_same_number, is_whole, would_change,
+};
 use crate::parse::number::Float;
 use crate::spec::CastOptions;
 
@@ -47,16 +49,33 @@ pub(super) fn without_changed(
         values.is_valid(*row) && !is_kept(before, &values, *row, inferred || is_strict) && !is_noise(*row)
     };
     let changed: Vec<usize> = differs.values().set_indices().filter(changed).collect();
-    if changed.is_empty() {
+    let shortened = if is_strict && is_whole(to) { rows_beyond_exact_integers(before) } else { Vec::new() };
+    if changed.is_empty() && shortened.is_empty() {
         return Ok(values);
     }
     let mut mask = vec![false; values.len()];
+    for row in shortened {
+        mask[row] = true;
+        rejects.push(Reject { row, option: None, value: show(before, row), reason: SHORTENED.into() });
+    }
     for row in changed {
         mask[row] = true;
         let reason = would_change(to, &show(&values, row), env.options.inferred).into();
         rejects.push(Reject { row, option: None, value: show(before, row), reason });
     }
     compute::nullif(&values, &BooleanArray::from(mask)).map_err(arrow_error)
+}
+
+/// The rows in which a FLOAT or DOUBLE is so large that several integers would have become that value.
+fn rows_beyond_exact_integers(floats: &ArrayRef) -> Vec<usize> {
+    fn beyond<T: ArrowPrimitiveType<Native: Into<f64>>>(floats: &ArrayRef, limit: u64) -> Option<Vec<usize>> {
+        let values = floats.as_primitive_opt::<T>()?.values();
+        let is_beyond = |row: &usize| f64::abs(values[*row].into()) > limit as f64;
+        Some((0..values.len()).filter(is_beyond).filter(|row| floats.is_valid(*row)).collect())
+    }
+    beyond::<Float64Type>(floats, MAX_EXACT_DOUBLE)
+        .or_else(|| beyond::<Float32Type>(floats, 1 << f32::MANTISSA_DIGITS))
+        .unwrap_or_default()
 }
 
 /// Whether a value that does not round-trip is acceptable anyway.

@@ -5,6 +5,7 @@
 //! type. Returns the rejected rows and an array of exactly [`SqlType::to_arrow`], which is the input array if nothing needs to
 //! change. Each pair of types has one kernel that runs over the whole array. No data can cause a panic.
 
+pub(crate) mod binary_variant;
 mod lossless;
 mod matrix;
 mod nested;

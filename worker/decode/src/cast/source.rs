@@ -15,7 +15,7 @@ use arrow::datatypes::{
 use stevedore_types::error::Result;
 use stevedore_types::sql_type::{EXTENSION_NAME, SqlType};
 
-use super::{Env, Reject, arrow_error, numeric, reject_new_nulls, temporal, wide_decimal};
+use super::{Env, Reject, arrow_error, binary_variant, numeric, reject_new_nulls, temporal, wide_decimal};
 use crate::names::name_unnamed;
 use crate::parse::datetime::{OUT_OF_YEARS, Zone};
 use crate::parse::lossless::SKIPPED_TIME;
@@ -71,6 +71,7 @@ pub fn natural_type(field: &Field) -> Result<SqlType> {
             Ok(SqlType::Variant) => Ok(SqlType::Variant),
             _ => Ok(SqlType::Array(Box::new(natural_type(item)?))),
         },
+        DataType::Struct(_) if binary_variant::is_encoded(field) => Ok(SqlType::Variant),
         DataType::Struct(fields) => tuple_fields(fields).map(SqlType::Tuple),
         DataType::Map(entries, _) => match entries.data_type() {
             DataType::Struct(kv) if kv.len() == 2 => {
@@ -148,6 +149,10 @@ pub(super) fn plain<'a>(
         DataType::FixedSizeBinary(12) if is_interval(from) => {
             let text = intervals(array, rejects)?;
             return Ok((text, Cow::Owned(Field::new(from.name(), DataType::Utf8, true))));
+        }
+        DataType::Struct(_) if binary_variant::is_encoded(from) => {
+            let json = binary_variant::to_json(array, env.zone, rejects)?;
+            return Ok((json, Cow::Owned(binary_variant::decoded(from))));
         }
         other if reads_as_text(other) => DataType::Utf8,
         DataType::LargeUtf8 | DataType::Utf8View => DataType::Utf8,

@@ -18,7 +18,7 @@ use stevedore_types::sql_type::SqlType;
 use super::{Env, Reject, arrow_cast, numeric, wrong_layout};
 use crate::parse::datetime::{DAYS, INSTANTS, OUT_OF_YEARS, Zone};
 use crate::parse::decimal::power_of_ten;
-use crate::parse::epoch::{NO_DAY, NO_TIME, date_from_integer};
+use crate::parse::epoch::{NO_DAY, NO_TIME};
 use crate::parse::epoch_unit::Epochs;
 
 const INEXACT: &str =
@@ -138,6 +138,7 @@ pub(super) fn convert(
 ) -> Result<ArrayRef> {
     use SqlType::{Date, Decimal, Float64, Timestamp, TimestampTz};
     let (zone, epochs) = (env.zone, &env.options.epochs);
+    let day_numbers = env.options.day_numbers();
     let check_exact = |millionths: i128| match env.options.lossless
         && !env.options.is_strict
         && !epochs.is_exact(millionths, zone)
@@ -174,11 +175,9 @@ pub(super) fn convert(
         }
         (from, Date) if from.is_integer() => {
             let days = arrow_cast(array, &DataType::Int64, NO_DAY, rejects)?;
-            Ok(Arc::new(numeric::map::<Int64Type, Date32Type>(
-                days.as_primitive(),
-                rejects,
-                date_from_integer,
-            )))
+            Ok(Arc::new(numeric::map::<Int64Type, Date32Type>(days.as_primitive(), rejects, |value| {
+                day_numbers.date(value)
+            })))
         }
         (from, Timestamp | TimestampTz) if from.is_integer() => {
             let integers = arrow_cast(array, &DataType::Int64, NO_TIME, rejects)?;
@@ -188,7 +187,7 @@ pub(super) fn convert(
             }))
         }
         (Float64, Date) => {
-            let day = |value| date_from_integer(whole(millionths(value).ok_or(NO_DAY)?).ok_or(NO_DAY)?);
+            let day = |value| day_numbers.date(whole(millionths(value).ok_or(NO_DAY)?).ok_or(NO_DAY)?);
             Ok(Arc::new(numeric::map::<Float64Type, Date32Type>(array.as_primitive(), rejects, day)))
         }
         (Float64, Timestamp | TimestampTz) => {
@@ -199,7 +198,7 @@ pub(super) fn convert(
         (Decimal(_, scale), Date) => {
             let day = |value| {
                 let millionths = numeric::rescale(value, *scale, 6, i128::MAX).map_err(|_| NO_DAY)?;
-                date_from_integer(whole(millionths).ok_or(NO_DAY)?)
+                day_numbers.date(whole(millionths).ok_or(NO_DAY)?)
             };
             Ok(Arc::new(numeric::map::<Decimal128Type, Date32Type>(array.as_primitive(), rejects, day)))
         }

@@ -93,8 +93,15 @@ fn unquoted(json: &StringArray, to: &SqlType, env: &Env<'_>, rejects: &mut Vec<R
             {
                 builder.append_value(String::from_utf8_lossy(&plain));
             }
-            Some((value, _)) if counts_days && write_day(value.as_bytes(), &mut plain) => {
-                builder.append_value(String::from_utf8_lossy(&plain));
+            Some((value, _)) if counts_days => {
+                match write_day(value.as_bytes(), env.options.day_numbers(), &mut plain) {
+                    Ok(true) => builder.append_value(String::from_utf8_lossy(&plain)),
+                    Ok(false) => builder.append_value(value),
+                    Err(reason) => {
+                        rejects.push(reject(row, value, reason));
+                        builder.append_null();
+                    }
+                }
             }
             // The point of a JSON number is never a thousands separator.
             Some((value, Some(Kind::Number))) if needs_commas => {

@@ -11,7 +11,7 @@ use stevedore_types::sql_type::SqlType;
 
 use super::columns::FileColumn;
 use crate::binding::{Binding, sightings_in_schema};
-use crate::cast;
+use crate::cast::{self, binary_variant};
 use crate::changes::columnar::{ChangeLayout, flatten_columns, omit_unread_resync};
 use crate::errors::cut;
 use crate::findings::Finding;
@@ -80,6 +80,7 @@ impl ColumnPlan {
         if changes.is_some() {
             omit_unread_resync(&mut columns, spec);
         }
+        columns.iter_mut().for_each(|column| keep_declared_encoding(column, spec));
         let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
         let mut binding = Binding::new(&names, &NameIndex::new(names.iter().copied()), spec)?;
         let mut is_read = vec![false; columns.len()];
@@ -129,8 +130,10 @@ impl ColumnPlan {
                 !(spec.ignores_empty_fields() && columns[*index].field.data_type().is_null())
             });
             let mut unbound = binding.unbound(&names, spec);
-            unbound.paths =
-                sightings_in_schema(|| columns.iter().map(|column| column.field.clone()).collect(), spec);
+            unbound.paths = sightings_in_schema(
+                || columns.iter().map(|column| binary_variant::decoded(&column.field)).collect(),
+                spec,
+            );
             unbound.notes(spec).into_iter().for_each(|note| spec.report_note(note));
             spec.report_missing(&unbound.columns);
             for index in binding.unread.iter().filter(|index| !is_read[**index] && !spec.contract.is_strict())
@@ -153,6 +156,19 @@ impl ColumnPlan {
     /// Whether the records are changes. If so, the file's statistics and encoded columns do not correspond to `columns`.
     pub(crate) fn has_changes(&self) -> bool {
         self.changes.is_some()
+    }
+}
+
+/// A VARIANT column is not decoded for a table that has a TUPLE for its encoding.
+fn keep_declared_encoding(column: &mut FileColumn, spec: &DecodeSpec) {
+    if !binary_variant::has_encoded(&column.field) {
+        return;
+    }
+    let requested = spec.columns.iter().filter(|output| output.name.eq_ignore_ascii_case(&column.name));
+    let in_table = spec.contract.column(&column.name).map(|declared| &declared.ty);
+    if requested.filter_map(|output| output.ty.as_ref()).chain(in_table).any(binary_variant::holds_encoding) {
+        column.field = binary_variant::as_structs(&column.field);
+        column.source = binary_variant::as_structs(&column.source);
     }
 }
 

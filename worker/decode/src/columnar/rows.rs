@@ -280,7 +280,9 @@ impl ColumnPlan {
             ColumnOrigin::Rescued(rescued) => {
                 let writers = rescued.indexes().map(|number| {
                     let (column, (array, from)) = (&self.columns[number], self.source(batch, number)?);
-                    if let Some(writer) = crate::rescue::instants::writer_with_offsets(&array, options)? {
+                    if !cast::binary_variant::has_encoded(&from)
+                        && let Some(writer) = crate::rescue::instants::writer_with_offsets(&array, options)?
+                    {
                         return Ok(writer);
                     }
                     let ty = column.natural_type()?;

@@ -28,6 +28,7 @@ use crate::fault::{Fault, FaultKind};
 use crate::findings::Findings;
 use crate::ndjson::cells::JsonCells;
 use crate::parse::datetime::Zone;
+use crate::parse::epoch::DayNumbers;
 use crate::parse::hints::ColumnHints;
 use crate::parse::notation::Notation;
 use crate::parse::rounded_floats::RoundingReport;
@@ -363,6 +364,7 @@ pub(crate) struct Capacity {
 /// Creates the column builder for a parser.
 struct Column<'a> {
     ty: &'a SqlType,
+    day_numbers: DayNumbers,
     rows: usize,
 }
 
@@ -370,7 +372,7 @@ impl WithParser for Column<'_> {
     type Output = Box<dyn Builder>;
 
     fn with<P: ValueText + 'static>(self, parser: P) -> Box<dyn Builder> {
-        Box::new(PrimitiveColumn::new(parser, self.ty, self.rows))
+        Box::new(PrimitiveColumn::new(parser, self.ty, self.day_numbers, self.rows))
     }
 }
 
@@ -379,7 +381,8 @@ impl WithParser for Column<'_> {
 /// # Errors
 /// Unsupported for a MAP whose keys are not scalars.
 pub(crate) fn builder(ty: &SqlType, rules: &ValueRules, room: Capacity) -> Result<Box<dyn Builder>> {
-    if let Some(column) = with_parser(ty, &rules.text, Column { ty, rows: room.rows }) {
+    let day_numbers = DayNumbers::new(rules.text.is_strict, &rules.text.epochs);
+    if let Some(column) = with_parser(ty, &rules.text, Column { ty, day_numbers, rows: room.rows }) {
         return Ok(column);
     }
     Ok(match ty {

@@ -14,6 +14,7 @@ use crate::csv::cells::CsvCells;
 use crate::json::extended::{write_day, write_scalar};
 use crate::json::unescape::unescape;
 use crate::ndjson::cells::JsonCells;
+use crate::parse::epoch::DayNumbers;
 use crate::parse::values::ValueText;
 use crate::parse::{Reason, parse_boolean, short};
 
@@ -38,15 +39,17 @@ pub(super) fn scalar_text<'a>(raw: &'a [u8], scratch: &'a mut Vec<u8>) -> Result
 pub(crate) struct PrimitiveColumn<P: ValueText> {
     parser: P,
     data_type: DataType,
+    day_numbers: DayNumbers,
     values: Vec<<P::Arrow as ArrowPrimitiveType>::Native>,
     valid: Bitmap,
     scratch: Vec<u8>,
 }
 
 impl<P: ValueText> PrimitiveColumn<P> {
-    pub(crate) fn new(parser: P, ty: &SqlType, rows: usize) -> Self {
+    pub(crate) fn new(parser: P, ty: &SqlType, day_numbers: DayNumbers, rows: usize) -> Self {
         Self {
             parser,
+            day_numbers,
             data_type: ty.to_arrow(),
             values: Vec::with_capacity(rows),
             valid: Bitmap::with_capacity(rows),
@@ -92,8 +95,15 @@ impl<P: ValueText> Builder for PrimitiveColumn<P> {
             self.push_null();
             return Ok(());
         }
-        let is_day = matches!(self.data_type, DataType::Date32) && write_day(raw, &mut self.scratch);
-        let text = if is_day { Ok(self.scratch.as_slice()) } else { scalar_text(raw, &mut self.scratch) };
+        let is_day = match self.data_type {
+            DataType::Date32 => write_day(raw, self.day_numbers, &mut self.scratch),
+            _ => Ok(false),
+        };
+        let text = match is_day {
+            Ok(true) => Ok(self.scratch.as_slice()),
+            Ok(false) => scalar_text(raw, &mut self.scratch),
+            Err(reason) => Err(reason),
+        };
         match text.and_then(|text| self.parser.parse(text)) {
             Ok(value) => {
                 self.values.push(value);

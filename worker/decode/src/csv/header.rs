@@ -13,7 +13,7 @@ use stevedore_types::{Error, Result};
 use super::cells::{CsvCells, FieldRules};
 use super::dialect::Dialect;
 use super::tokens::{FieldCount, Tokeniser, Tokens};
-use crate::binding::Binding;
+use crate::binding::{Binding, newly_repeated_name};
 use crate::cells::{Cell, Cells};
 use crate::changes::{self, delimited::ChangeLayout};
 use crate::charset::BOM;
@@ -279,6 +279,7 @@ impl Layout {
         layout.width = envelope.iter().map(|position| position + 1).fold(layout.width, usize::max);
         layout.notes = unbound.notes(spec);
         layout.notes.extend(spec.selection.misplaced_field(&names));
+        layout.notes.extend(newly_repeated_name(&header.fields, &unique_names, spec));
         layout.missing = unbound.columns;
         for position in presumed_empty {
             layout.width = layout.width.max(position + 1);

@@ -10,7 +10,8 @@ use stevedore_types::file_format::BinaryFormat;
 
 use super::scan::{for_each_entry, skip_space};
 use super::unescape::unescape;
-use crate::parse::epoch::date_from_integer;
+use crate::parse::Reason;
+use crate::parse::epoch::DayNumbers;
 
 /// The type of an Extended JSON scalar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,11 +60,16 @@ pub(crate) fn write_binary(raw: &[u8], format: BinaryFormat, out: &mut Vec<u8>) 
 }
 
 /// If `raw` is an integer that can be cast to DATE, replaces the content of `out` with that date.
-pub(crate) fn write_day(raw: &[u8], out: &mut Vec<u8>) -> bool {
-    let days = integer(raw).and_then(|number| date_from_integer(number).ok());
+///
+/// # Errors
+/// The integer is a day number that is not `accepted`.
+pub(crate) fn write_day(raw: &[u8], accepted: DayNumbers, out: &mut Vec<u8>) -> Result<bool, Reason> {
     out.clear();
-    days.and_then(|days| DateTime::from_timestamp(i64::from(days) * 86_400, 0))
-        .is_some_and(|midnight| write!(out, "{}", midnight.date_naive()).is_ok())
+    let Some(number) = integer(raw).filter(|number| DayNumbers::All.date(*number).is_ok()) else {
+        return Ok(false);
+    };
+    let midnight = DateTime::from_timestamp(i64::from(accepted.date(number)?) * 86_400, 0);
+    Ok(midnight.is_some_and(|midnight| write!(out, "{}", midnight.date_naive()).is_ok()))
 }
 
 fn is_extended(raw: &[u8]) -> bool {

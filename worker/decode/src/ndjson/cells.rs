@@ -12,6 +12,7 @@ use crate::json::scan::validate;
 use crate::json::sorted::{write_record, write_sorted};
 use crate::json::unescape::{LONE_SURROGATE_IN_FILE, unescape};
 use crate::parse::Reason;
+use crate::parse::epoch::DayNumbers;
 use crate::xml::coerce;
 
 /// The kind of values that a field had in the sampled records.
@@ -80,6 +81,7 @@ pub(crate) struct JsonCells<'a> {
     pub(crate) slot: Option<usize>,
     pub(crate) ty: &'a SqlType,
     pub(crate) format: &'a FileFormat,
+    pub(crate) day_numbers: DayNumbers,
     pub(crate) missing_is_default: bool,
     pub(crate) null_is_default: bool,
     /// An extra constraint on the values, besides the column's type.
@@ -136,14 +138,19 @@ impl JsonCells<'_> {
     }
 
     /// Returns the text of an object or a number, converted if it is a known notation for the column's type.
-    fn converted<'s>(&self, value: &'s [u8], scratch: &'s mut Vec<u8>) -> &'s [u8] {
+    fn converted<'s>(&self, value: &'s [u8], scratch: &'s mut Vec<u8>) -> Cell<'s> {
         let is_converted = match self.ty {
-            SqlType::String => return value,
-            SqlType::Date => self.format.date_format.is_empty() && write_day(value, scratch),
+            SqlType::String => return Cell::Text(value),
+            SqlType::Date if self.format.date_format.is_empty() => {
+                match write_day(value, self.day_numbers, scratch) {
+                    Ok(is_day) => is_day,
+                    Err(reason) => return Cell::Bad(value, reason),
+                }
+            }
             SqlType::Binary => write_binary(value, self.format.binary_format, scratch).is_some(),
             _ => false,
         };
-        if is_converted || write_scalar(value, scratch).is_some() { scratch } else { value }
+        Cell::Text(if is_converted || write_scalar(value, scratch).is_some() { scratch } else { value })
     }
 
     fn whole_row<'s>(&'s self, row: usize, scratch: &'s mut Vec<u8>) -> Cell<'s> {
@@ -252,11 +259,7 @@ impl Cells for JsonCells<'_> {
             b'n' => self.null(),
             _ => {
                 let value = &self.bytes[span.start..span.end];
-                if self.is_null_float(value) {
-                    Cell::Null
-                } else {
-                    Cell::Text(self.converted(value, scratch))
-                }
+                if self.is_null_float(value) { Cell::Null } else { self.converted(value, scratch) }
             }
         }
     }

@@ -15,6 +15,7 @@ use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
 
 use super::writer;
 use crate::cast;
+use crate::cast::binary_variant::VARIANT_EXTENSION;
 use crate::changes::columnar::flatten_columns;
 use crate::columnar::{FileColumn, columns_in_sql, guarded, map_fields};
 
@@ -65,6 +66,10 @@ pub(super) fn resolve(
                 let options = options().with_schema(Arc::new(schema));
                 reader = ArrowReaderMetadata::try_new(plain.clone(), options).map_err(damaged)?;
             }
+            let mut variants = Vec::new();
+            if format.use_logic_type {
+                find_variants(parquet.root_schema(), &mut 0, &mut variants);
+            }
             let mut leaf = 0;
             let columns = reader
                 .schema()
@@ -73,7 +78,8 @@ pub(super) fn resolve(
                 .map(|field| {
                     let first = leaf;
                     let marked = map_leaves(field, &mut leaf, parquet, &mark);
-                    let mut field = marked.as_ref().clone();
+                    let mut next_leaf = first;
+                    let mut field = mark_variants(&marked, &mut next_leaf, &variants);
                     let mut physical = None;
                     if !format.use_logic_type {
                         let ty = physical_type(field.data_type());
@@ -202,6 +208,34 @@ fn mark(field: Field, parquet: &SchemaDescriptor, leaf: usize) -> Field {
     let mut metadata = field.metadata().clone();
     metadata.insert(EXTENSION_NAME.into(), extension.into());
     field.with_metadata(metadata)
+}
+
+/// Collects the leaves of each group that has the logical type VARIANT.
+fn find_variants(group: &Type, leaf: &mut usize, found: &mut Vec<Range<usize>>) {
+    let first = *leaf;
+    for field in group.get_fields() {
+        if field.is_primitive() { *leaf += 1 } else { find_variants(field, leaf, found) }
+    }
+    if matches!(group.get_basic_info().logical_type_ref(), Some(LogicalType::Variant { .. })) {
+        found.push(first..*leaf);
+    }
+}
+
+/// Marks the structs that have those leaves with an Arrow extension type.
+fn mark_variants(field: &Field, leaf: &mut usize, variants: &[Range<usize>]) -> Field {
+    let first = *leaf;
+    let Some(nested) = map_fields(field.data_type(), |field| Arc::new(mark_variants(field, leaf, variants)))
+    else {
+        *leaf += 1;
+        return field.clone();
+    };
+    // A struct with a VARIANT as its only field has the same leaves.
+    let is_group = matches!(&nested, DataType::Struct(fields) if fields.len() > 1);
+    let mut metadata = field.metadata().clone();
+    if is_group && variants.contains(&(first..*leaf)) {
+        metadata.insert(EXTENSION_NAME.into(), VARIANT_EXTENSION.into());
+    }
+    field.clone().with_data_type(nested).with_metadata(metadata)
 }
 
 /// Maps dates, times and timestamps to their underlying integer types.

@@ -474,7 +474,7 @@ fn index_range(offset: Option<i64>, length: Option<i32>) -> Option<Range<u64>> {
 /// Whether a cast from a field to a type succeeds for every value.
 fn always_casts(from: &Field, to: &SqlType, utc: bool) -> bool {
     let same = cast::natural_type(from).is_ok_and(|natural| natural == *to);
-    same && always_fits_natural_type(from.data_type(), utc)
+    same && !cast::binary_variant::has_encoded(from) && always_fits_natural_type(from.data_type(), utc)
 }
 
 /// Whether every value of an Arrow type fits its natural SQL type, provided that its year is in range.

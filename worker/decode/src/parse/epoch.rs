@@ -20,6 +20,7 @@
 
 use super::Reason;
 use super::datetime::{MICROS_PER_DAY, MICROS_PER_SECOND, Zone, days_from_date};
+use super::epoch_unit::Epochs;
 
 /// The reason for a number that is not a valid date.
 pub const NO_DAY: Reason = "neither YYYYMMDD nor a number of days since 1970 within the years 1900 to 2199; load it into a \
@@ -28,6 +29,11 @@ pub const NO_DAY: Reason = "neither YYYYMMDD nor a number of days since 1970 wit
 pub const NO_TIME: Reason = "neither YYYYMMDD nor seconds, milliseconds, microseconds or nanoseconds since 1970 within the years \
      1900 to 2199; load it into a BIGINT and then convert it";
 
+pub(crate) const DOUBTFUL_DAY: Reason = "as days since 1970, this number is a date from 2050 onward, so it may be a spreadsheet's day number; \
+     if so, select DATE '1899-12-30' + <field>::INT in the COPY; or set EPOCH_UNIT in the file format if the numbers count from 1970";
+
+/// A spreadsheet's number for 1980-01-01. As days since 1970, it is in 2050.
+const FIRST_DOUBTFUL_DAY: i64 = 29_221;
 /// From 1900-01-01 to the end of 2199.
 pub(super) const DAYS: std::ops::Range<i64> = -25_567..84_006;
 const SECONDS_PER_DAY: i64 = 86_400;
@@ -44,6 +50,29 @@ pub fn date_from_integer(value: i64) -> Result<i32, Reason> {
         return Ok(value as i32);
     }
     calendar_day(value).ok_or(NO_DAY)
+}
+
+/// Which counts of days since 1970 a DATE accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DayNumbers {
+    All,
+    /// None that a spreadsheet writes for a recent date, counting from 1900.
+    Plausible,
+}
+
+impl DayNumbers {
+    pub(crate) fn new(is_strict: bool, epochs: &Epochs) -> Self {
+        if is_strict && !matches!(epochs, Epochs::Stated { .. }) { Self::Plausible } else { Self::All }
+    }
+
+    /// Like [`date_from_integer`].
+    #[inline]
+    pub(crate) fn date(self, value: i64) -> Result<i32, Reason> {
+        if self == Self::Plausible && (FIRST_DOUBTFUL_DAY..DAYS.end).contains(&value) {
+            return Err(DOUBTFUL_DAY);
+        }
+        date_from_integer(value)
+    }
 }
 
 /// Converts a YYYYMMDD number to a date.
@@ -167,6 +196,19 @@ mod tests {
         ] {
             assert_eq!(date(value), expected, "{value}");
         }
+    }
+
+    #[test]
+    fn a_strict_table_doubts_the_day_numbers_of_spreadsheets() {
+        let strict = DayNumbers::new(true, &Epochs::ByMagnitude);
+        for value in [-25_567, 0, 20_515, 29_220, 20_960_304] {
+            assert_eq!(strict.date(value), date_from_integer(value), "{value}");
+        }
+        for value in [29_221, 46_084, 84_005] {
+            assert_eq!(strict.date(value), Err(DOUBTFUL_DAY), "{value}");
+        }
+        assert_eq!(DayNumbers::new(true, &Epochs::Stated { per_second: 1 }).date(46_084), Ok(46_084));
+        assert_eq!(DayNumbers::new(false, &Epochs::ByMagnitude).date(46_084), Ok(46_084));
     }
 
     #[test]

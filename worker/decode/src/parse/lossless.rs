@@ -10,10 +10,13 @@
 //! | DATE | a time of day | midnight |
 //! | TIMESTAMP | nanoseconds; a local time that the clocks skip | a local time that occurs twice |
 //!
-//! A strict table also accepts nanoseconds and binary noise, and treats every FLOAT like an inferred one.
+//! A strict table also accepts nanoseconds and binary noise, and treats every FLOAT like an inferred one. It rejects an integer
+//! whose producer has evidently dropped digits: see [`is_shortened`].
 //!
 //! An out-of-range number is an error with or without LOSSLESS. Strings are checked by their parsers (`values`), and arrays of
 //! other types by the casts (`crate::cast`). Both call the functions here.
+
+use stevedore_types::sql_type::SqlType;
 
 use super::decimal::Digits;
 use super::number::Float;
@@ -22,11 +25,13 @@ use super::{Reason, trim};
 /// The reason for an element of a nested value. Messages for fields show the changed value instead.
 pub(crate) const CHANGED: Reason = "an element cannot be stored exactly in its type";
 pub(crate) const CUT_NANOSECONDS: Reason = "TIMESTAMP holds microseconds, so its nanoseconds would be truncated (STRICT = TRUE on the table accepts that)";
+pub(crate) const SHORTENED: Reason = "its last digits were probably lost in a spreadsheet or a floating-point number; export it as text or as \
+     an integer, or set LOSSLESS = FALSE if it is exact";
 pub(crate) const SKIPPED_TIME: Reason =
     "this local time does not exist in the session's time zone; set timezone to the zone of the data";
 
 /// Builds `INT would change it to 3`, with a remedy if schema evolution `inferred` the type.
-pub(crate) fn would_change(ty: &stevedore_types::sql_type::SqlType, changed: &str, inferred: bool) -> String {
+pub(crate) fn would_change(ty: &SqlType, changed: &str, inferred: bool) -> String {
     let remedy = match inferred {
         true => {
             ", and schema evolution inferred that type; declare the column with a wider type, or cast the value in the \
@@ -75,6 +80,47 @@ pub(crate) fn integer_keeps(text: &[u8]) -> bool {
         return is_plain(text);
     }
     decimal_keeps(text, 0) && !is_code(trim(text))
+}
+
+/// Up to this, a DOUBLE holds every integer.
+pub(crate) const MAX_EXACT_DOUBLE: u64 = 1 << f64::MANTISSA_DIGITS;
+
+/// Whether a type has no fraction, as those of identifiers.
+pub(crate) fn is_whole(ty: &SqlType) -> bool {
+    ty.is_integer() || matches!(ty, SqlType::Decimal(_, 0))
+}
+
+/// Whether a whole number is written as a spreadsheet shortens it (`9.91214E+15`), or as a DOUBLE that is too large to hold every
+/// integer (`1.2345678901234568e+18`, `9912140633506420.0`). Round numbers such as `1e18` are not.
+#[inline]
+pub(crate) fn is_shortened(text: &[u8]) -> bool {
+    const MAX_EXPONENT_LENGTH: usize = "e+123".len();
+    !text.iter().rev().take(MAX_EXPONENT_LENGTH).all(u8::is_ascii_digit) && is_shortened_float(trim(text))
+}
+
+#[inline(never)]
+fn is_shortened_float(text: &[u8]) -> bool {
+    /// Spreadsheets write shorter numbers in full.
+    const MIN_LENGTH: usize = 12;
+    const SPREADSHEET_DIGITS: usize = 6;
+    const ROUND_DIGITS: usize = 3;
+    let integer = |digits: &[u8]| lexical_core::parse::<u128>(digits).ok();
+    let text = text.strip_prefix(b"-").unwrap_or(text);
+    let Some(place) = text.iter().position(|byte| byte.eq_ignore_ascii_case(&b'e')) else {
+        let whole = text.strip_suffix(b".0").and_then(integer);
+        return whole.is_some_and(|whole| whole > MAX_EXACT_DOUBLE.into() && whole as f64 as u128 == whole);
+    };
+    let (mantissa, exponent) = text.split_at(place);
+    let digits = mantissa.iter().copied().filter(u8::is_ascii_digit);
+    let significant =
+        digits.clone().count() - digits.clone().rev().take_while(|digit| *digit == b'0').count();
+    let before_point = mantissa.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    let length = integer(&exponent[1..]).map_or(0, |shift| shift.min(100) as usize + before_point);
+    let first_digits = digits.chain(std::iter::repeat(b'0')).take(length.min(17));
+    let exceeds_double =
+        first_digits.fold(0, |sum, digit| 10 * sum + u64::from(digit - b'0')) > MAX_EXACT_DOUBLE;
+    let is_round = significant <= ROUND_DIGITS && !exponent.starts_with(b"E+");
+    length >= MIN_LENGTH && !is_round && (significant <= SPREADSHEET_DIGITS || exceeds_double)
 }
 
 /// Whether a FLOAT or DOUBLE preserves a numeric string. See [`float_is`].
@@ -204,6 +250,35 @@ mod tests {
             ("0e-400", 2, true),
         ] {
             assert_eq!(decimal_keeps(text.as_bytes(), scale), keeps, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_number_shows_that_its_producer_has_shortened_it() {
+        let shortened = [
+            "9.91214E+15",
+            " -9,91214E+15 ",
+            "1.23457e+11",
+            "1E+12",
+            "1.2345678901234568e+18",
+            "9.912140633506420E15",
+            "9912140633506420.0",
+        ];
+        for text in shortened {
+            assert!(is_shortened(text.as_bytes()), "{text}");
+        }
+        let exact = [
+            "9912140633506421",
+            "9912140633506421.0",
+            "20.0",
+            "1e+05",
+            "1.5E+7",
+            "1e18",
+            "1.71455760001E12",
+            "1e-20",
+        ];
+        for text in exact {
+            assert!(!is_shortened(text.as_bytes()), "{text}");
         }
     }
 

@@ -21,8 +21,8 @@ use super::datetime::{DateParts, Zone, has_nanoseconds, has_time, parse_date, pa
 use super::decimal::{Digits, parse_decimal, scaled_fraction};
 use super::epoch_unit::Epochs;
 use super::lossless::{
-    CHANGED, CUT_NANOSECONDS, decimal_keeps, float_keeps, integer_keeps, is_float_noise, is_plain,
-    safe_digits, would_change,
+    CHANGED, CUT_NANOSECONDS, SHORTENED, decimal_keeps, float_keeps, integer_keeps, is_float_noise, is_plain,
+    is_shortened, is_whole, safe_digits, would_change,
 };
 use super::notation::{FormattedDate, FormattedTimestamp, Notation};
 use super::number::{Float, Integer, parse_float, parse_integer};
@@ -107,6 +107,7 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
             then.with(Lossless {
                 inferred: rules.inferred,
                 is_strict: rules.is_strict,
+                wants_all_digits: rules.is_strict && is_whole(ty),
                 ..Lossless::new(parser, ty)
             })
         } else {
@@ -348,15 +349,24 @@ pub(crate) struct Lossless<P> {
     ty: SqlType,
     inferred: bool,
     is_strict: bool,
+    wants_all_digits: bool,
 }
 
 impl<P> Lossless<P> {
     pub(crate) fn new(parser: P, ty: &SqlType) -> Self {
-        Self { parser, ty: ty.clone(), inferred: false, is_strict: false }
+        Self { parser, ty: ty.clone(), inferred: false, is_strict: false, wants_all_digits: false }
     }
 }
 
 impl<P: ValueText> Lossless<P> {
+    #[inline]
+    fn checked(&self, text: &[u8], value: Native<P>) -> Result<Native<P>, Reason> {
+        if !self.keeps(text, value) {
+            return Err(CHANGED);
+        }
+        if self.wants_all_digits && is_shortened(text) { Err(SHORTENED) } else { Ok(value) }
+    }
+
     /// Whether a strict table accepts what the type changes.
     #[inline(never)]
     fn is_harmless(&self, text: &[u8], value: Native<P>) -> bool {
@@ -373,8 +383,7 @@ impl<P: ValueText> ValueText for Lossless<P> {
 
     #[inline]
     fn parse(&self, text: &[u8]) -> Result<Native<P>, Reason> {
-        let value = self.parser.parse(text)?;
-        if self.keeps(text, value) { Ok(value) } else { Err(CHANGED) }
+        self.checked(text, self.parser.parse(text)?)
     }
 
     #[inline]
@@ -382,8 +391,7 @@ impl<P: ValueText> ValueText for Lossless<P> {
         if let Some(value) = self.parser.parse_exact(text) {
             return Ok(value);
         }
-        let value = self.parser.parse_padded(text)?;
-        if self.keeps(text.bytes(), value) { Ok(value) } else { Err(CHANGED) }
+        self.checked(text.bytes(), self.parser.parse_padded(text)?)
     }
 
     #[inline]
@@ -394,6 +402,7 @@ impl<P: ValueText> ValueText for Lossless<P> {
     #[cold]
     fn in_words(&self, text: &[u8], reason: Reason) -> Cow<'static, str> {
         match self.parser.parse(text) {
+            Ok(_) if reason == SHORTENED => reason.into(),
             Ok(value) => match self.parser.loss(text) {
                 Some(loss) => loss.into(),
                 None => {

@@ -288,6 +288,7 @@ impl NdjsonDecoder {
                 slot: self.slots[i],
                 ty: self.plan.column_type(i).unwrap_or(&SqlType::Variant),
                 format: &spec.format,
+                day_numbers: spec.cast_of(i).day_numbers(),
                 missing_is_default: missing_is_default[i],
                 null_is_default: spec.format.null_field_as == NullFieldAs::FieldDefault,
                 sampled: sampled(i),

@@ -287,7 +287,7 @@ fn converted(array: &ArrayRef, to: &DataType) -> Result<Arc<dyn Array>> {
 }
 
 /// Appends the shortest digits that round-trip to the same float, always with a point or an exponent.
-fn push_float<T: lexical_core::ToLexical>(value: T, wide: f64, out: &mut String) {
+pub(crate) fn push_float<T: lexical_core::ToLexical>(value: T, wide: f64, out: &mut String) {
     if wide.is_nan() {
         out.push_str("\"NaN\"");
     } else if wide.is_infinite() {

@@ -43,6 +43,8 @@ fn type_for(value: &str, ty: &SqlType) -> Option<SqlType> {
     let wider = match ty {
         _ if whole.len() > 1 && whole.starts_with('0') => SqlType::String,
         SqlType::Float64 => SqlType::String,
+        // No type restores the digits that a DOUBLE has dropped.
+        _ if fraction == "0" && whole.len() > f64::DIGITS as usize => return None,
         SqlType::Float32 => SqlType::Float64,
         SqlType::Decimal(_, scale) => SqlType::Decimal(MAX_DIGITS, places.max(*scale)),
         _ if value.parse::<i64>().is_ok() && ty.is_integer() && *ty != SqlType::UInt64 => SqlType::Int64,
@@ -65,6 +67,7 @@ mod tests {
             ("1234567.89", "FLOAT", Some("DOUBLE")),
             ("2026-03-02 17:30:00", "DATE", Some("TIMESTAMP")),
             ("n/a", "INT", None),
+            ("505874728897085440.0", "BIGINT", None),
         ] {
             assert_eq!(
                 type_for(value, &SqlType::parse(ty)?),

@@ -1,0 +1,49 @@
+"""Parquet's VARIANT, which DuckDB shreds, loads as the JSON that it encodes."""
+
+import json
+
+import duckdb
+import pytest
+
+PARQUET = "FILE_FORMAT = (TYPE = PARQUET)"
+DOCUMENTS = [
+    {"b": "x", "a": 1},
+    {"a": "two", "c": [1, None, {"z": 2.5, "y": True}]},
+    {"a": 3, 'é"': {}},
+    [1, "mixed"],
+    "text",
+]
+
+
+@pytest.fixture
+def events(loads, tmp_path):
+    rows = ", ".join(f"({number}, $${json.dumps(document)}$$)" for number, document in enumerate(DOCUMENTS))
+    query = f"SELECT id, text::JSON::VARIANT AS v FROM (VALUES {rows}) AS documents (id, text)"
+    duckdb.execute(f"COPY ({query}) TO '{tmp_path}/events.parquet'")
+    loads.write({"events.parquet": (tmp_path / "events.parquet").read_bytes()})
+    return loads
+
+
+@pytest.mark.parametrize("source", ["{}", "(SELECT id, v FROM {})", "(SELECT id, $1:v FROM {} WHERE id >= 0)"])
+def test_a_variant_column_gets_the_documents(events, source):
+    events.sql("CREATE OR REPLACE TABLE t (id INT, v VARIANT) STRICT = TRUE")
+    events.sql(f"COPY INTO t FROM {source.format(events.location)} {PARQUET}")
+    assert [json.loads(text) for (text,) in events.sql("SELECT v FROM t ORDER BY id")] == DOCUMENTS
+
+
+def test_a_strict_table_reads_a_path(events):
+    events.sql("CREATE OR REPLACE TABLE t (id INT, a VARCHAR) STRICT = TRUE")
+    events.sql(f"COPY INTO t FROM (SELECT id, v:a FROM {events.location} WHERE id < 3) {PARQUET}")
+    assert events.sql("SELECT a FROM t ORDER BY id") == [("1",), ("two",), ("3",)]
+
+
+def test_the_type_is_inferred(events):
+    query = f"SELECT DISTINCT typeof(v) FROM {events.location} (FILE_FORMAT => 'PARQUET')"
+    assert events.sql(query)[0][0].startswith("VARIANT")
+
+
+@pytest.mark.parametrize("source", ["{}", "(SELECT id, v FROM {})"])
+def test_a_declared_tuple_gets_the_encoding(events, source):
+    events.create("id INT, v TUPLE(metadata BINARY, value BINARY)")
+    events.sql(f"COPY INTO t FROM {source.format(events.location)} {PARQUET}")
+    assert events.sql("SELECT count(v.metadata) FROM t") == [(len(DOCUMENTS),)]
