@@ -2,10 +2,11 @@
 
 import pytest
 
-from stevedore_server import Server, run
+from stevedore_server import run
 from support.coordinator_cluster import wait_for
-from support.releases.binaries import LATEST, unpack_binary
+from support.releases.binaries import LATEST
 from support.releases.results import Result, outcome
+from support.releases.servers import execute_task, local_server, values
 
 TABLES = [
     """CREATE TABLE orders AS
@@ -30,25 +31,6 @@ QUERIES = [
 ]
 PIPE = """PIPE p AUTO_INGEST = TRUE MAX_DELAY = 1 SECOND
           AS COPY INTO piped FROM (SELECT nvl($1, 0), $2::INT ^ 2 FROM @inbox)"""
-
-
-def local_server(directory, version=None):
-    program = version and str(unpack_binary(version, directory))
-    (directory / "in").mkdir(exist_ok=True)
-    return Server(directory / "data", allow_fs=[directory / "in"], program=program)
-
-
-def values(connection, sql):
-    return [tuple(row.values()) for row in run(connection, sql)]
-
-
-def execute_task(connection, name):
-    """Returns the state and error of the run."""
-    ended = f"""SELECT state, exception_text FROM task_history('{name}')
-                WHERE completed_time IS NOT NULL ORDER BY completed_time"""
-    earlier = len(values(connection, ended))
-    run(connection, f"EXECUTE TASK {name}")
-    return wait_for(lambda: values(connection, ended)[earlier:])[0]
 
 
 def deliver(connection, directory, number):
