@@ -103,9 +103,9 @@ def run_task(client, name):
 
 
 def test_a_user_without_select_reads_no_value_from_tasks_or_the_audit_log(ada, new_user):
-    ada.data("CREATE TABLE pay AS SELECT 'hidden-3' AS salary")
+    ada.data("CREATE TABLE wages AS SELECT 'hidden-3' AS salary")
     ada.data("CREATE TABLE totals (n INT)")
-    ada.data("CREATE TASK add_up AS INSERT INTO totals SELECT sum(salary::INT) FROM pay")
+    ada.data("CREATE TASK add_up AS INSERT INTO totals SELECT sum(salary::INT) FROM wages")
     scheduler = new_user("scheduler", "USAGE ON TASK add_up")
     run_task(ada, "add_up")
     for sql in ("SHOW PROBLEMS LIKE 'add_up'", "SELECT * FROM system.task_history WHERE name = 'add_up'"):
@@ -115,10 +115,10 @@ def test_a_user_without_select_reads_no_value_from_tasks_or_the_audit_log(ada, n
         assert "hidden-3" in str(ada.data(sql))
 
     ada.data("CREATE STAGE payslips")
-    ada.data("COPY INTO @payslips FROM pay")
+    ada.data("COPY INTO @payslips FROM wages")
     ada.data("GRANT SELECT ON default.totals TO scheduler")
     for name, body in {
-        "by_variable": "BEGIN LET pay := (SELECT min(salary) FROM pay); INSERT INTO totals VALUES (:pay); END",
+        "by_variable": "BEGIN LET pay := (SELECT min(salary) FROM wages); INSERT INTO totals VALUES (:pay); END",
         "from_stage": "INSERT INTO totals SELECT salary::INT FROM @payslips",
     }.items():
         ada.data(f"CREATE TASK {name} AS {body}")
@@ -129,7 +129,7 @@ def test_a_user_without_select_reads_no_value_from_tasks_or_the_audit_log(ada, n
         assert "withheld" in str(scheduler.data(history))
 
     operator = new_user("operator", "SUPER ON *.*")
-    ada.data("SELECT count(*) AS audited FROM pay WHERE salary = 'hidden-4'")
+    ada.data("SELECT count(*) AS audited FROM wages WHERE salary = 'hidden-4'")
     audit = "SELECT statement FROM system.audit_log WHERE `user` = 'ada'"
     wait_until(lambda: "audited" in str(operator.data(audit)))
     assert "hidden-" not in str(operator.data(audit))

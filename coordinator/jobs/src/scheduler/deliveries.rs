@@ -11,7 +11,6 @@ use stevedore_cluster::supervisor::blocking;
 use stevedore_state::command::Command;
 use stevedore_state::jobs::deliveries::{self, DeliveryStep, Members};
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobPhase};
-use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::ledger::{LoadId, TableLedger, Unread};
 use stevedore_state::view::ReadView;
 use stevedore_tables::context::Context;
@@ -21,7 +20,6 @@ use stevedore_types::ids::{FileIndex, JobId};
 
 use super::removal::{skips_short_versions, with_rows_to_replace};
 use crate::planner::deliveries::{Fault, Faults, propose, withhold};
-use crate::planner::plan::JobPlan;
 use crate::planner::screening::NOW_EMPTY;
 
 /// Files read from the state at a time.
@@ -88,13 +86,8 @@ async fn skip_short_files(
 /// Withholds the loaded files of failed deliveries, and returns whether there were any.
 async fn withhold_failed(context: &Context, id: JobId, outcomes: &mut Outcomes) -> Result<bool> {
     let replica = &context.replica;
-    let needs_bytes = !outcomes.empty.is_empty() && loads_binary_snapshots(context, id).await?;
     for file in std::mem::take(&mut outcomes.empty) {
-        let listed = jobs::job_file(&*replica.local(), id, file.file)?;
-        if needs_bytes && listed.is_some_and(|listed| listed.version.size == 0) {
-            let first_error = "the file has 0 bytes, so it lacks even the schema of its format".to_owned();
-            outcomes.failed.insert(file.file, FileStatus { first_error, ..file });
-        } else if with_rows_to_replace(replica, id, vec![file.file]).await?.count() > 0 {
+        if with_rows_to_replace(replica, id, vec![file.file]).await?.count() > 0 {
             outcomes.failed.insert(file.file, FileStatus { first_error: NOW_EMPTY.to_owned(), ..file });
         }
     }
@@ -105,17 +98,6 @@ async fn withhold_failed(context: &Context, id: JobId, outcomes: &mut Outcomes) 
         pause_point("files-withheld").await;
     }
     Ok(has_withheld)
-}
-
-/// Whether a keyed table WITH TIES follows the table, and the format is one in which even a file without rows has bytes.
-async fn loads_binary_snapshots(context: &Context, job: JobId) -> Result<bool> {
-    let Some(spec) = jobs::job_spec(&*context.replica.local(), job)? else { return Ok(false) };
-    let Some(table) = spec.table else { return Ok(false) };
-    let followers = keyed_tables_of(&*context.replica.local(), table)?;
-    if !followers.iter().any(|keyed| keyed.definition.with_ties) {
-        return Ok(false);
-    }
-    Ok(matches!(JobPlan::of(context, &spec).await?, JobPlan::Copy(plan) if !plan.format.kind.is_text()))
 }
 
 fn name_of(context: &Context, job: JobId, file: FileIndex) -> Result<String> {
