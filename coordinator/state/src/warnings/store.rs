@@ -94,7 +94,7 @@ pub(super) fn add(writes: &mut WriteSet<'_>, warnings: Vec<(Warning, OncePer)>) 
     Ok(())
 }
 
-/// A load that repeats a condition is no recovery. If a good load has been one, the condition is announced again.
+/// A load that repeats a condition is not a recovery. If a good load has ended its alert, the condition is announced again.
 fn continue_alert(writes: &mut WriteSet<'_>, digest: Uuid, repeat: &Warning) -> Result<()> {
     if alerts::prolong(writes, repeat)? {
         return Ok(());

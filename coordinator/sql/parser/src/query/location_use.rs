@@ -50,7 +50,7 @@ impl Effect {
 /// Variants of a query whose numbers of rows show what its empty relations cause.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowBounds {
-    /// Lacks the rows that rows in those relations could exclude. `None` if there are no such rows.
+    /// Omits the rows that those relations could exclude if they had any. `None` if there are no such rows.
     pub lower: Option<String>,
     /// Also has the rows that its WHERE could accept if those relations had rows. `None` if there are no such rows.
     pub upper: Option<String>,

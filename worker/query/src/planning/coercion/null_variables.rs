@@ -10,7 +10,7 @@ use stevedore_types::sql_type::SqlType;
 use super::{Context, Role};
 use crate::planning::relational::nodes::contains;
 
-/// Removes the type of constant NULLs if all other choices are strings, and one is no value of that type.
+/// Removes the type of constant NULLs if all other choices are strings, and one is not valid for that type.
 pub(super) fn unify(cx: &Context<'_>, role: Role, operands: &mut [&mut Expr]) -> DfResult<()> {
     if role != Role::Choice || !operands.iter().any(|operand| is_call_on_null(operand)) {
         return Ok(());
