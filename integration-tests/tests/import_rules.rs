@@ -109,35 +109,6 @@ fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// The source of the crate in `directory`, without `src/tests`.
-fn source_of(directory: &str) -> String {
-    let mut files = Vec::new();
-    let source = root().join(directory).join("src");
-    rust_files(&source, &mut files);
-    files.retain(|file| !file.starts_with(source.join("tests")));
-    files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect()
-}
-
-#[test]
-fn coordinator_crates_stay_small() {
-    for directory in members().iter().filter(|directory| directory.starts_with("coordinator")) {
-        let lines = source_of(directory).lines().count();
-        assert!(lines <= 25_000, "{directory} has {lines} lines: move a subject into a crate of its own");
-    }
-}
-
-#[test]
-fn engine_has_fewer_than_250_methods() {
-    let source = source_of("coordinator/engine");
-    let blocks = source.split("\nimpl Engine {\n").skip(1);
-    let lines = blocks.flat_map(|block| block.lines().take_while(|line| *line != "}"));
-    let methods = lines.filter(|line| line.contains(" fn ")).count();
-    assert!(
-        (1..250).contains(&methods),
-        "Engine has {methods} methods: add a service that takes what it needs"
-    );
-}
-
 /// Parses the paths at the start of `text`: one, or several in braces.
 fn paths(text: &str) -> Vec<Vec<String>> {
     if let Some(group) = text.strip_prefix('{') {

@@ -3,6 +3,9 @@
 //!
 //! Such a write either joins the transaction or is recorded beside it, so that a rollback can report it.
 
+use stevedore_bind::class::{Class, Joins};
+use stevedore_bind::names::qualified;
+use stevedore_bind::session::handle::{StatementHandle, TransactionRef};
 use stevedore_cluster::replica::Replica;
 use stevedore_parser::ast::{CopyInto, ObjectRef, RelationTarget, Statement};
 use stevedore_state::command::Command;
@@ -13,11 +16,8 @@ use stevedore_types::ids::{JobId, TransactionId};
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER, split_upload_path};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::class::{Class, Joins};
 use crate::core::Engine;
 use crate::jobs::SubmittedJob;
-use crate::names::qualified;
-use crate::session::handle::{StatementHandle, TransactionRef};
 pub use crate::transactions::AUTOCOMMIT;
 use crate::transactions::{OUTSIDE_LEVEL, note_outside, unknown};
 

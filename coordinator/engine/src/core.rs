@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dashmap::DashMap;
+use stevedore_access::Authorizer;
+use stevedore_bind::external::TableResolver;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::config::Scheduling;
 use stevedore_cluster::node_stats::NodeStats;
 use stevedore_cluster::replica::Replica;
@@ -20,14 +23,11 @@ use stevedore_types::ids::TransactionId;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::access::Authorizer;
 use crate::accounts::AccountStatements;
-use crate::external::TableResolver;
 use crate::history::History;
 use crate::listing::Listings;
 use crate::registration::TableRegistrar;
 use crate::result_columns::ResultColumns;
-use crate::session::handle::StatementHandle;
 use crate::statement_results::Proposer;
 
 /// The statement engine of one coordinator.

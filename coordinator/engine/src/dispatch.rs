@@ -2,6 +2,9 @@
 
 use std::pin::Pin;
 
+use stevedore_bind::execution::{Execution, SessionChange};
+use stevedore_bind::names::qualified;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{ConstraintChange, ObjectKind, ObjectRef, Statement};
 use stevedore_state::catalog::views::ViewChange;
 use stevedore_state::command::Command;
@@ -9,9 +12,6 @@ use stevedore_state::tasks::TaskCommand;
 use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
-use crate::execution::{Execution, SessionChange};
-use crate::names::qualified;
-use crate::session::handle::StatementHandle;
 use crate::statements::alter_table::{TableEdit, set_table_comment};
 use crate::statements::create_or_alter::CreateOrAlter;
 use crate::statements::keyed::KeyedStatements;

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::proposal::JobCreated;
 use stevedore_jobs::planner::plan::JobPlan;
 use stevedore_jobs::planner::{level, query_inputs};
@@ -19,7 +20,6 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::core::Engine;
-use crate::session::handle::StatementHandle;
 
 /// The maximum length of the statement text in a job's record, in bytes.
 const MAX_STATEMENT: usize = 4 * 1024;

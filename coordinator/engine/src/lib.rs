@@ -37,13 +37,16 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Schema};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use stevedore_access as access;
+use stevedore_bind::audited::{self, begin_entry};
+use stevedore_bind::class::{Class, ResultKind};
+use stevedore_bind::formats;
 #[doc(hidden)]
 pub use stevedore_bind::legacy;
 use stevedore_bind::name_errors::with_name_position;
 pub use stevedore_bind::results;
+use stevedore_bind::results::schema_of;
 use stevedore_bind::schemas::SharedSchema;
-use stevedore_bind::{audited, class, columns, execution, external, formats, names, rows, session};
+use stevedore_bind::session::tuning;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::warnings;
 use stevedore_parser::ast::Statement;
@@ -54,10 +57,7 @@ use stevedore_types::ids::JobId;
 use tracing::Instrument;
 use uuid::Uuid;
 
-use self::class::{Class, ResultKind};
-pub use self::columns::system::{CATALOG, SYSTEM_VIEW};
 pub use self::core::Engine;
-pub use self::execution::{Execution, SessionChange, change_values};
 pub use self::jobs::{JobProgress, SubmittedJob};
 #[doc(hidden)]
 pub use self::listing::jobs::needs_worker;
@@ -66,27 +66,26 @@ pub use self::listing::jobs::seen_job;
 pub use self::listing::tables::{STREAM, TABLE, TableListing, VIEW};
 #[doc(hidden)]
 pub use self::query::load_plan::PlanningServer;
-pub use self::session::handle::{
-    DEFAULT_USER, Description, NO_SESSION, StatementHandle, StatementKind, TransactionRef,
-};
-pub use self::session::identity::{DATABEND, DATABEND_VERSION, IDENTIFY_AS};
-#[doc(hidden)]
-pub use self::session::settings::DEFAULT_IDLE_SECONDS;
-#[doc(hidden)]
-pub use self::session::settings::IDEMPOTENCY_KEY;
-#[doc(hidden)]
-pub use self::session::settings::WAREHOUSE;
-#[doc(hidden)]
-pub use self::session::settings::is_default_setting;
-use self::session::tuning;
 #[doc(hidden)]
 pub use self::statements::copy::for_pipe::PipeBinder;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
-use crate::audited::begin_entry;
-use crate::results::schema_of;
 use crate::statements::keyed_names::FollowUp;
 #[doc(hidden)]
 pub use stevedore_access::row_values;
+pub use stevedore_bind::columns::system::{CATALOG, SYSTEM_VIEW};
+pub use stevedore_bind::execution::{Execution, SessionChange, change_values};
+pub use stevedore_bind::session::handle::{
+    DEFAULT_USER, Description, NO_SESSION, StatementHandle, StatementKind, TransactionRef,
+};
+pub use stevedore_bind::session::identity::{DATABEND, DATABEND_VERSION, IDENTIFY_AS};
+#[doc(hidden)]
+pub use stevedore_bind::session::settings::DEFAULT_IDLE_SECONDS;
+#[doc(hidden)]
+pub use stevedore_bind::session::settings::IDEMPOTENCY_KEY;
+#[doc(hidden)]
+pub use stevedore_bind::session::settings::WAREHOUSE;
+#[doc(hidden)]
+pub use stevedore_bind::session::settings::is_default_setting;
 
 impl Engine {
     /// Returns the kind of a statement and the schema of its rows. Changes nothing.

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 
 use stevedore_bind::change_table;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::identity::IDENTIFY_AS;
+use stevedore_bind::session::settings::{self, WAREHOUSE};
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::Statement;
 use stevedore_parser::session::Session;
@@ -14,9 +17,6 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
-use crate::session::handle::StatementHandle;
-use crate::session::identity::IDENTIFY_AS;
-use crate::session::settings::{self, WAREHOUSE};
 
 impl Engine {
     /// Parses and authorizes a handle's statement. Also returns the handle with the statement's own settings applied. Fills in
@@ -59,7 +59,7 @@ impl Engine {
                     // Not a missing table, which IF EXISTS and clients would take it for.
                     let error = Error::invalid(error.message()).about(name);
                     let error = error.hint(format!("SHOW CATALOGS lists them; {NO_SCHEMAS}"));
-                    crate::with_name_position(error, &handle)
+                    stevedore_bind::name_errors::with_name_position(error, &handle)
                 })?;
             }
         }

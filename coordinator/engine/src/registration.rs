@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use iceberg::spec::TableMetadata;
+use stevedore_access::warehouse_files::WarehouseFiles;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{existing_database, qualified};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::proposal::Proposal;
 use stevedore_cluster::replica::Replica;
 use stevedore_parser::ast::ObjectRef;
@@ -20,10 +24,6 @@ use stevedore_types::schema::checks;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use crate::access::warehouse_files::WarehouseFiles;
-use crate::execution::Execution;
-use crate::names::{existing_database, qualified};
-use crate::session::handle::StatementHandle;
 use crate::statement_results::Proposer;
 
 /// Adds existing Iceberg tables to the catalog.

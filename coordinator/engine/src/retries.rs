@@ -4,6 +4,9 @@
 //! this module does if they ended without a command. A result takes precedence over any error that the statement would
 //! have now, such as a table that no longer exists.
 
+use stevedore_bind::class::Class;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::{StatementHandle, age_ms};
 use stevedore_cluster::config::DAY_MS;
 use stevedore_parser::ast::{PipeStatement, Statement};
 use stevedore_state::result::CommandResult;
@@ -12,10 +15,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::accounts::tokens::repeated_token;
-use crate::class::Class;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::session::handle::{StatementHandle, age_ms};
 use crate::statement_results::key_of;
 use crate::statements::create_or_alter::CreateOrAlter;
 use crate::statements::keyed::KeyedStatements;

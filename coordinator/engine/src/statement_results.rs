@@ -2,6 +2,9 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use stevedore_access::{dependents, sponsors};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::proposal::Proposal;
 use stevedore_cluster::replica::Replica;
 use stevedore_state::accounts::{Principal, Rights};
@@ -11,10 +14,6 @@ use stevedore_state::statements::{self, StatementCommand, StatementKey};
 use stevedore_types::ids::derived_id;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
-
-use crate::access::{dependents, sponsors};
-use crate::execution::Execution;
-use crate::session::handle::StatementHandle;
 
 /// Escaping can double the size of a part, and its command must stay under the size limit.
 const PART_BYTES: usize = 24 * 1024;

@@ -2,6 +2,8 @@
 
 use futures::future::BoxFuture;
 use sha2::{Digest, Sha256};
+use stevedore_bind::audited::begin_entry;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::Statement;
 use stevedore_state::accounts::Principal;
@@ -9,12 +11,10 @@ use stevedore_state::jobs;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
-use crate::audited::begin_entry;
 use crate::core::Engine;
 use crate::job_keys::stored_key;
 use crate::jobs::SubmittedJob;
 use crate::scripts::submitted;
-use crate::session::handle::StatementHandle;
 
 /// A digest that distinguishes requests under the same idempotency key. It excludes secrets.
 fn digest(handle: &StatementHandle) -> String {

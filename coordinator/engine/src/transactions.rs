@@ -7,6 +7,12 @@
 use std::time::Duration;
 
 use futures::StreamExt;
+use stevedore_bind::audited::user_of;
+use stevedore_bind::class::{Class, Joins};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::qualified;
+use stevedore_bind::session::handle::{StatementHandle, TransactionRef, age_ms};
+use stevedore_bind::session::settings::idle_limit_ms;
 use stevedore_cluster::replica::Replica;
 use stevedore_jobs::scheduler::transaction_commits::{commit, rolled_back};
 use stevedore_jobs::scheduler::transactions::propose;
@@ -24,13 +30,7 @@ use stevedore_types::ids::{JobId, TableId, TransactionId};
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
-use crate::audited::user_of;
-use crate::class::{Class, Joins};
 use crate::core::{Engine, Unrecorded};
-use crate::execution::Execution;
-use crate::names::qualified;
-use crate::session::handle::{StatementHandle, TransactionRef, age_ms};
-use crate::session::settings::idle_limit_ms;
 
 /// The feature level of the commands about writes beside a transaction.
 pub(crate) const OUTSIDE_LEVEL: u32 = 3;

@@ -6,6 +6,10 @@ pub(crate) mod tokens;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use stevedore_access::{Authorizer, granted_object};
+use stevedore_bind::execution::{Execution, SessionChange};
+use stevedore_bind::names::{grantee_of, mode_flags, require_integration};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::sign_in::passwords;
 use stevedore_parser::ast::{
@@ -22,10 +26,6 @@ use stevedore_tables::stores::Stores;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result, quote};
 
-use crate::access::{Authorizer, granted_object};
-use crate::execution::{Execution, SessionChange};
-use crate::names::{grantee_of, mode_flags, require_integration};
-use crate::session::handle::StatementHandle;
 use crate::statement_results::Proposer;
 
 /// The privileges that a statement names for an object of this kind. ALL means those of the cluster's feature level.

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use stevedore_bind::columns::statements::NEW_TOKEN;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::mode_flags;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::sign_in::access_tokens;
 use stevedore_parser::ast::CreateToken;
 use stevedore_state::accounts::{self, AccountCommand, NewToken};
@@ -10,10 +14,6 @@ use stevedore_state::result::CommandResult;
 use stevedore_types::{Error, Result};
 
 use super::AccountStatements;
-use crate::columns::statements::NEW_TOKEN;
-use crate::execution::Execution;
-use crate::names::mode_flags;
-use crate::session::handle::StatementHandle;
 
 /// The lifetime of a token whose statement specifies none.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3_600);
@@ -74,7 +74,7 @@ impl AccountStatements {
             made.name.into(),
             made.user.into(),
             text.expose().as_str().into(),
-            crate::results::Value::Int(made.ends_on_ms),
+            stevedore_bind::results::Value::Int(made.ends_on_ms),
         ];
         Execution::rows(NEW_TOKEN, &[row])
     }

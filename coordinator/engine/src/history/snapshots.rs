@@ -4,6 +4,7 @@ use arrow::array::{Array, TimestampMicrosecondArray};
 use chrono::{DateTime, SecondsFormat};
 use futures::StreamExt;
 use iceberg::spec::TableMetadata;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{ObjectRef, TimeTravel};
 use stevedore_proto::v1;
 use stevedore_state::catalog::Table;
@@ -14,7 +15,6 @@ use stevedore_types::quote::literal;
 use stevedore_types::{Error, Result};
 
 use super::History;
-use crate::session::handle::StatementHandle;
 
 /// How errors refer to the time travel timestamp.
 pub(crate) const AT_TIME: &str = "AT (TIMESTAMP => …)";

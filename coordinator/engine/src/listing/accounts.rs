@@ -3,6 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use stevedore_access::granted_object;
+use stevedore_bind::columns::statements::{GRANTS, HOLDERS, ROLES, TOKENS, USERS};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::grantee_of;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::GrantsFilter;
 use stevedore_state::accounts::{
     self, BUILT_IN_ROLES, Grantee, Kind, Object, Rights, missing_grantee, role_exists, with_their_roles,
@@ -17,12 +23,6 @@ use stevedore_types::privilege::Privilege;
 
 use super::Listings;
 use super::like::Like;
-use crate::access::granted_object;
-use crate::columns::statements::{GRANTS, HOLDERS, ROLES, TOKENS, USERS};
-use crate::execution::Execution;
-use crate::names::grantee_of;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 /// The names of objects that have no index by id.
 struct Names<'a> {

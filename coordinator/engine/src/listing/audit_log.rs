@@ -1,6 +1,11 @@
 //! `system.audit_log`: the newest records of all coordinators.
 
 use futures::future::join_all;
+use stevedore_access::row_values::redacted_statement;
+use stevedore_bind::columns::system::AUDIT_LOG;
+use stevedore_bind::results::Value;
+use stevedore_bind::rows::{MAX_BYTES, MAX_ROWS, row_bytes};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::config::Peer;
 use stevedore_cluster::security::audit::{Newest, Record};
 use stevedore_parser::ColumnValues;
@@ -10,11 +15,6 @@ use stevedore_types::{ErrorKind, Result};
 
 use super::Listings;
 use super::scan::{Scan, stream_of};
-use crate::access::row_values::redacted_statement;
-use crate::columns::system::AUDIT_LOG;
-use crate::results::Value;
-use crate::rows::{MAX_BYTES, MAX_ROWS, row_bytes};
-use crate::session::handle::StatementHandle;
 
 /// Marks the row of a coordinator whose records are missing.
 const MISSING: &str = "missing";

@@ -1,5 +1,10 @@
 //! SHOW CREATE of everything but tables.
 
+use stevedore_bind::columns::statements::show_create_columns;
+use stevedore_bind::columns::system::is_virtual_database;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_definitions::{Definition, Target};
 use stevedore_parser::ast::{ObjectKind, ObjectRef};
 use stevedore_state::accounts::{BUILT_IN_ROLES, Object, Rights};
@@ -9,11 +14,6 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result, quote};
 
 use super::Listings;
-use crate::columns::statements::show_create_columns;
-use crate::columns::system::is_virtual_database;
-use crate::execution::Execution;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 impl Listings {
     pub(crate) async fn show_create(

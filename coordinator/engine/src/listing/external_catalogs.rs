@@ -1,5 +1,9 @@
 //! SHOW CATALOGS, SHOW CREATE CATALOG, and the databases and tables of an external catalog.
 
+use stevedore_bind::columns::statements::{CATALOGS, DATABASES, SHOW_CREATE_CATALOG, TABLES};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::CATALOG;
 use stevedore_parser::connection::masked_params;
 use stevedore_state::accounts::{Rights, Seen};
@@ -9,10 +13,6 @@ use stevedore_types::Result;
 
 use super::Listings;
 use super::like::Like;
-use crate::columns::statements::{CATALOGS, DATABASES, SHOW_CREATE_CATALOG, TABLES};
-use crate::execution::Execution;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 /// The external tables that have a load history and that a user can see, each with its database.
 pub(crate) fn loaded_tables(rights: &Rights) -> Result<Vec<(String, Table)>> {

@@ -1,6 +1,11 @@
 //! LIST, and locations in stages.
 
 use futures::StreamExt;
+use stevedore_access::Needs;
+use stevedore_bind::columns::statements::FILES;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::{Value, batch_of, schema_of};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{ListFiles, LocationRef};
 use stevedore_state::accounts::Identity;
@@ -9,11 +14,6 @@ use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
 
 use super::Listings;
-use crate::access::Needs;
-use crate::columns::statements::FILES;
-use crate::execution::Execution;
-use crate::results::{Value, batch_of, schema_of};
-use crate::session::handle::StatementHandle;
 
 /// Rows in one batch of LIST.
 const BATCH_ROWS: usize = 4096;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use arrow::array::AsArray;
 use futures::TryStreamExt;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_proto::v1::QuerySpec;
 use stevedore_types::{Error, Result};
 
 use super::Listings;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 impl Listings {
     pub(super) async fn function_rows(&self, handle: &StatementHandle) -> Result<Vec<Vec<Value>>> {

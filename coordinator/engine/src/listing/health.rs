@@ -2,6 +2,8 @@
 
 use futures::StreamExt;
 use iceberg::spec::Operation;
+use stevedore_bind::columns::system::HEALTH;
+use stevedore_bind::results::Value;
 use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode, Rewrite};
 use stevedore_jobs::maintenance::history;
 use stevedore_state::catalog::Table;
@@ -11,8 +13,6 @@ use stevedore_types::{Error, Result};
 
 use super::Listings;
 use super::scan::RowStream;
-use crate::columns::system::HEALTH;
-use crate::results::Value;
 
 /// The number of tables examined concurrently.
 const CONCURRENCY: usize = 8;

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use stevedore_bind::columns::statements::INTEGRATIONS;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::require_integration;
+use stevedore_bind::results::Value;
 use stevedore_jobs::webhooks::options::shown;
 use stevedore_state::ReadView;
 use stevedore_state::event_sources::{Channel, EventSource, QueueKind, event_source, event_sources};
@@ -12,10 +16,6 @@ use stevedore_types::secret::MASK;
 
 use super::Listings;
 use super::like::Like;
-use crate::columns::statements::INTEGRATIONS;
-use crate::execution::Execution;
-use crate::names::require_integration;
-use crate::results::Value;
 
 fn webhook_row(view: &dyn ReadView, integration: &NotificationIntegration) -> Result<Vec<Value>> {
     let webhook = &integration.webhook;

@@ -5,6 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use stevedore_access::row_values::redacted;
+use stevedore_bind::columns::statements::JOBS;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::Value;
+use stevedore_bind::rows::PAGE;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::progress::{Pace, display_phase, phase_name};
 use stevedore_parser::ColumnValues;
 use stevedore_proto::v1;
@@ -17,12 +23,6 @@ use stevedore_types::{Error, Result};
 use super::Listings;
 use super::like::Like;
 use super::scan::{DefaultLimit, RowStream, Scan, stepwise, stream_of};
-use crate::access::row_values::redacted;
-use crate::columns::statements::JOBS;
-use crate::execution::Execution;
-use crate::results::Value;
-use crate::rows::PAGE;
-use crate::session::handle::StatementHandle;
 
 /// Limits the ended jobs in `system.jobs`.
 const ENDED_IN_TABLE: DefaultLimit = DefaultLimit {

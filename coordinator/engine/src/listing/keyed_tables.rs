@@ -1,5 +1,6 @@
 //! The rows of `system.keyed_tables`.
 
+use stevedore_bind::results::Value;
 use stevedore_parser::ast::duration_text;
 use stevedore_pipes::keyed_status::KeyedReport;
 use stevedore_state::accounts::Rights;
@@ -8,7 +9,6 @@ use stevedore_types::Result;
 
 use super::Listings;
 use super::lookup::Lookup;
-use crate::results::Value;
 
 const LEFT_BEHIND: &str = "it misses the changes of the table that has taken the name of its change table; SHOW PROBLEMS has the remedy";
 

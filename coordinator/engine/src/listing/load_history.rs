@@ -6,6 +6,9 @@
 use std::collections::BTreeSet;
 
 use futures::StreamExt;
+use stevedore_access::row_values::WITHHELD_ERROR;
+use stevedore_bind::results::Value;
+use stevedore_bind::rows::{MAX_ROWS, PAGE};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::Table;
@@ -17,9 +20,6 @@ use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 
 use super::scan::{Row, RowStream, stepwise};
-use crate::access::row_values::WITHHELD_ERROR;
-use crate::results::Value;
-use crate::rows::{MAX_ROWS, PAGE};
 
 /// The database of an external table is `catalog.database`.
 pub(crate) fn may_select(rights: &Rights, database: &str, table: &Table) -> Result<bool> {

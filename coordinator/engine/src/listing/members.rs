@@ -1,8 +1,7 @@
 //! `system.members`: the coordinators of the cluster, as seen by the one that is queried.
 
+use stevedore_bind::results::Value;
 use stevedore_cluster::members::Member;
-
-use crate::results::Value;
 
 /// The row of a coordinator. Values that it does not report are NULL.
 pub(super) fn member_row(member: Member) -> Vec<Value> {

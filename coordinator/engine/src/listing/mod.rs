@@ -4,16 +4,16 @@
 
 use std::sync::Arc;
 
+use stevedore_access::Authorizer;
+use stevedore_bind::external::TableResolver;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::AuditLog;
 use stevedore_jobs::progress::LiveProgress;
 use stevedore_problems::Surveyor;
 use stevedore_tables::context::Context;
 use stevedore_types::diagnostic::{Code, Note};
 
-use crate::access::Authorizer;
-use crate::external::TableResolver;
 use crate::history::History;
-use crate::session::handle::StatementHandle;
 mod accounts;
 mod audit_log;
 mod damage;

@@ -1,5 +1,14 @@
 //! Connections, stages, file formats, settings and variables as rows.
 
+use stevedore_bind::columns::statements::{
+    CONNECTIONS, FILE_FORMATS, SETTINGS as SETTING_COLUMNS, STAGES, VARIABLES,
+};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::formats::copy_options_of;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings::SETTINGS;
+use stevedore_bind::session::variables;
 use stevedore_parser::connection::{display_value, masked_params};
 use stevedore_state::accounts::whole;
 use stevedore_state::catalog::{
@@ -12,13 +21,6 @@ use stevedore_types::quote::literal;
 
 use super::Listings;
 use super::like::Like;
-use crate::columns::statements::{CONNECTIONS, FILE_FORMATS, SETTINGS as SETTING_COLUMNS, STAGES, VARIABLES};
-use crate::execution::Execution;
-use crate::formats::copy_options_of;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
-use crate::session::settings::SETTINGS;
-use crate::session::variables;
 
 pub(crate) fn file_format_row(format: NamedFileFormat) -> Vec<Value> {
     vec![format.name.into(), format.format.to_string().into()]

@@ -2,6 +2,8 @@
 
 use std::collections::{HashSet, VecDeque};
 
+use stevedore_bind::results::Value;
+use stevedore_bind::rows::PAGE;
 use stevedore_cluster::replica::Replica;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::pipes::{self, FileState, Pipe, PipeFile};
@@ -12,8 +14,6 @@ use stevedore_types::privilege::Privilege;
 
 use super::lookup::{Names, by_name};
 use super::scan::{RowStream, stepwise};
-use crate::results::Value;
-use crate::rows::PAGE;
 
 /// The current batch of the pipe that is being read.
 #[derive(Default)]

@@ -1,6 +1,10 @@
 //! SHOW PIPES, DESC PIPE, `system.pipes` and SYSTEM$PIPE_STATUS.
 
 use arrow::array::RecordBatch;
+use stevedore_bind::columns::pipes::{PIPE_STATUS, PIPES};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::{Value, batch_of};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_parser::ast::duration_text;
 use stevedore_pipes::pipe_status::{PipeStatus, Timestamp};
@@ -10,10 +14,6 @@ use stevedore_types::Result;
 
 use super::Listings;
 use super::like::Like;
-use crate::columns::pipes::{PIPE_STATUS, PIPES};
-use crate::execution::Execution;
-use crate::results::{Value, batch_of};
-use crate::session::handle::StatementHandle;
 
 fn time_value(time: Option<Timestamp>) -> Value {
     time.map(|time| time.0).into()

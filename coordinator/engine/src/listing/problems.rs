@@ -3,6 +3,12 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
+use stevedore_access::{Need, On, needs_of_stored};
+use stevedore_bind::columns::system::{PROBLEMS, PROBLEMS_ACKNOWLEDGED};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{qualified, require_integration};
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{Acknowledge, ObjectKind};
 use stevedore_problems::{Inspector, ObjectType, Problem, ProblemFilter, ProblemObject, StreamBacklog};
 use stevedore_state::accounts::Rights;
@@ -17,14 +23,8 @@ use stevedore_types::privilege::Privilege;
 use super::Listings;
 use super::like::Like;
 use super::tables::replace_keyed_statement;
-use crate::access::{Need, On, needs_of_stored};
-use crate::columns::system::{PROBLEMS, PROBLEMS_ACKNOWLEDGED};
-use crate::execution::Execution;
 use crate::history::History;
 use crate::history::stream_summaries::SummaryDetail;
-use crate::names::{qualified, require_integration};
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 fn problem_row(problem: Problem) -> Vec<Value> {
     vec![

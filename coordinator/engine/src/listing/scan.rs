@@ -3,11 +3,10 @@
 use arrow::array::RecordBatch;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use stevedore_bind::results::{ColumnKind, Columns, Value};
+use stevedore_bind::rows::{MAX_BYTES, MAX_ROWS, RowBuffer};
 use stevedore_parser::ColumnValues;
 use stevedore_types::{Error, Result};
-
-use crate::results::{ColumnKind, Columns, Value};
-use crate::rows::{MAX_BYTES, MAX_ROWS, RowBuffer};
 
 pub(crate) type Row = Vec<Value>;
 pub(crate) type RowStream<'a> = BoxStream<'a, Result<Row>>;

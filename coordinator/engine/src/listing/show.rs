@@ -1,5 +1,11 @@
 //! SHOW and DESC of databases, tables and their columns.
 
+use stevedore_bind::columns::statements::{DATABASES, DESC_TABLE, SHOW_COLUMNS, SHOW_CREATE, TABLES};
+use stevedore_bind::columns::system::{self, VIRTUAL_TABLES, is_virtual_database};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{existing_database, no_database, qualified, view_of_name};
+use stevedore_bind::results::{ColumnKind, Value};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{ObjectKind, ObjectRef};
 use stevedore_state::accounts::Seen;
 use stevedore_state::{catalog, external_catalogs};
@@ -9,12 +15,6 @@ use stevedore_types::schema::{Column, TableSchema};
 use super::Listings;
 use super::like::Like;
 use super::views::schema_of_view;
-use crate::columns::statements::{DATABASES, DESC_TABLE, SHOW_COLUMNS, SHOW_CREATE, TABLES};
-use crate::columns::system::{self, VIRTUAL_TABLES, is_virtual_database};
-use crate::execution::Execution;
-use crate::names::{existing_database, no_database, qualified, view_of_name};
-use crate::results::{ColumnKind, Value};
-use crate::session::handle::StatementHandle;
 
 impl Listings {
     pub(crate) async fn show_databases(

@@ -2,15 +2,14 @@
 
 use arrow::array::RecordBatch;
 use iceberg::spec::{Snapshot, TableMetadata};
+use stevedore_bind::columns::system::SNAPSHOTS;
+use stevedore_bind::results::Value;
+use stevedore_bind::rows::{MAX_ROWS, RowBuffer};
 use stevedore_iceberg::position_deletes::{live_rows, removed_rows};
 use stevedore_parser::ast::ObjectRef;
 use stevedore_tables::committer::{EXTERNAL_JOB_IDS, JOB_ID, JOB_IDS};
 use stevedore_types::quote::literal;
 use stevedore_types::{Error, Result};
-
-use crate::columns::system::SNAPSHOTS;
-use crate::results::Value;
-use crate::rows::{MAX_ROWS, RowBuffer};
 
 fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
     let summary = snapshot.summary();

@@ -1,6 +1,13 @@
 //! Streams as rows, and `stream_status('s')`.
 
 use arrow::array::RecordBatch;
+use stevedore_bind::columns::statements::SHOW_STREAMS;
+use stevedore_bind::columns::system::{CATALOG, STATUS};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{existing_database, require_stream};
+use stevedore_bind::results::Value;
+use stevedore_bind::rows::RowBuffer;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{FunctionArg, ObjectRef, TableFunction};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, streams};
@@ -9,15 +16,8 @@ use stevedore_types::Result;
 use super::Listings;
 use super::like::Like;
 use super::lookup::Lookup;
-use crate::columns::statements::SHOW_STREAMS;
-use crate::columns::system::{CATALOG, STATUS};
-use crate::execution::Execution;
 use crate::history::stream_summaries::{StreamSummary, SummaryDetail};
 use crate::history::streams::unreadable;
-use crate::names::{existing_database, require_stream};
-use crate::results::Value;
-use crate::rows::RowBuffer;
-use crate::session::handle::StatementHandle;
 
 struct ListedStream {
     stream: streams::Stream,

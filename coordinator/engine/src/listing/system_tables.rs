@@ -4,6 +4,9 @@
 //! contain no secrets: whatever SHOW masks is masked here too. The tables are read-only, and never list a dropped table.
 
 use futures::{StreamExt, TryStreamExt};
+use stevedore_bind::columns::system::{SCHEMATA, SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES, columns_of};
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::members::members;
 use stevedore_cluster::worker_directory::group_of;
 use stevedore_parser::ColumnValues;
@@ -30,10 +33,7 @@ use super::scan::{Row, RowStream, Scan, stream_of};
 use super::tables::VIEW;
 use super::views::{schema_of_view, view_row};
 use super::{Listings, objects, tasks, transactions};
-use crate::columns::system::{SCHEMATA, SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES, columns_of};
 use crate::history::stream_summaries::SummaryDetail;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 /// The number of metadata files read concurrently.
 const METADATA_READS: usize = 16;

@@ -2,6 +2,9 @@
 
 use arrow::datatypes::Schema;
 use iceberg::spec::TableMetadata;
+use stevedore_bind::columns::system::{SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES};
+use stevedore_bind::external::ResolvedTable;
+use stevedore_bind::results::schema_of;
 use stevedore_definitions::settings_clause;
 use stevedore_definitions::tables::layout_clauses;
 use stevedore_jobs::keyed::define;
@@ -21,10 +24,7 @@ use stevedore_types::schema::aliases::{self, Aliases};
 use super::Listings;
 use super::lookup::Lookup;
 use super::views::schema_of_view;
-use crate::columns::system::{SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES};
-use crate::external::ResolvedTable;
 use crate::history::streams::with_change_columns;
-use crate::results::schema_of;
 
 /// The table type that is reported for catalog tables.
 pub const TABLE: &str = "TABLE";

@@ -7,6 +7,11 @@ use arrow::array::RecordBatch;
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeZone};
 use futures::StreamExt;
 use stevedore_access::row_values::error_of_run;
+use stevedore_bind::columns::statements::TASKS;
+use stevedore_bind::columns::system::TASK_HISTORY;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{FunctionArg, GivenName, TableFunction};
 use stevedore_parser::{ColumnValues, mask_signatures};
 use stevedore_scripts::streams::stream_problem;
@@ -24,11 +29,6 @@ use super::like::Like;
 use super::lookup::Names;
 use super::scan::{DefaultLimit, RowStream, Scan, stepwise, stream_of};
 use super::warehouses::Awaited;
-use crate::columns::statements::TASKS;
-use crate::columns::system::TASK_HISTORY;
-use crate::execution::Execution;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 /// The row limit of TASK_HISTORY without RESULT_LIMIT.
 const DEFAULT_LIMIT: DefaultLimit = DefaultLimit {

@@ -1,11 +1,10 @@
 //! `system.transactions`.
 
+use stevedore_bind::results::Value;
+use stevedore_bind::rows::MAX_ROWS;
 use stevedore_state::transactions::{self, ClientTransaction};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
-
-use crate::results::Value;
-use crate::rows::MAX_ROWS;
 
 /// The rows of `system.transactions`, at most one more than fit in a result. The tables that a transaction changed remain known
 /// for a while after it ends.

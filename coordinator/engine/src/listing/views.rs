@@ -1,5 +1,10 @@
 //! Views as rows.
 
+use stevedore_bind::columns::statements::VIEWS;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::existing_database;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_state::accounts::{self, Object};
 use stevedore_state::catalog::views::{View, ViewColumn, ViewDefinition};
 use stevedore_state::view::ReadView;
@@ -9,11 +14,6 @@ use stevedore_types::schema::{Column, TableSchema};
 use super::Listings;
 use super::like::Like;
 use super::lookup::Lookup;
-use crate::columns::statements::VIEWS;
-use crate::execution::Execution;
-use crate::names::existing_database;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 pub(super) fn schema_of_view(view: &View) -> TableSchema {
     let column = |(id, ViewColumn { name, source: _, ty })| Column {

@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use stevedore_bind::columns::statements::WAREHOUSES;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::worker_directory::group_of;
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::accounts::{Object, Rights};
@@ -14,10 +18,6 @@ use stevedore_types::worker_group::WorkerGroup;
 
 use super::Listings;
 use super::like::Like;
-use crate::columns::statements::WAREHOUSES;
-use crate::execution::Execution;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 /// How long a request for a job waits to learn whether the job has workers.
 const WORKER_LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);

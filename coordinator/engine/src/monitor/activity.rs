@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry;
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use stevedore_access::row_values::table_object;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::accounts::{Identity, Rights};
 use stevedore_state::activity::{Loaded, Series};
@@ -13,7 +14,6 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
 use super::{Monitor, time};
-use crate::access::row_values::table_object;
 
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default)]

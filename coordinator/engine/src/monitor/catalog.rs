@@ -3,6 +3,10 @@
 use arrow::array::RecordBatch;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use stevedore_bind::columns::system::columns_of;
+use stevedore_bind::names::existing_table;
+use stevedore_bind::results::batch_of;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ColumnValues;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_problems::{ObjectType, ProblemObject};
@@ -13,13 +17,9 @@ use stevedore_types::Result;
 use tokio_util::sync::CancellationToken;
 
 use super::{Monitor, Problem, ProblemFilter};
-use crate::columns::system::columns_of;
 use crate::history::stream_summaries::SummaryDetail;
 use crate::listing::lookup::Lookup;
 use crate::listing::tasks;
-use crate::names::existing_table;
-use crate::results::batch_of;
-use crate::session::handle::StatementHandle;
 
 pub(super) fn handle_of(who: &Identity) -> StatementHandle {
     let handle = StatementHandle::new(String::new(), String::new(), String::new(), String::new());

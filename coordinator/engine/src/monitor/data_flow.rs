@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use stevedore_access::{Need, On, redacted_url};
 use stevedore_cluster::supervisor::blocking;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::{Identity, Rights, Seen};
@@ -16,7 +17,6 @@ use stevedore_types::privilege::Privilege;
 use super::Monitor;
 use super::load_targets::TableNames;
 use super::parsed_needs::{ParsedNeeds, StoredSql};
-use crate::access::{Need, On, redacted_url};
 
 /// A `location` is a URL that a statement uses without a stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]

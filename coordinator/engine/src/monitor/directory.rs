@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use stevedore_bind::audited::user_of;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_state::accounts::Identity;
 use stevedore_tables::stores::ResolvedSource;
@@ -12,7 +13,6 @@ use stevedore_types::{ErrorKind, Result};
 
 use super::paging::page_limit;
 use super::{Monitor, time};
-use crate::audited::user_of;
 
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default)]

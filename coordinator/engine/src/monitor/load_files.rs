@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use stevedore_access::row_values::WITHHELD_ERROR;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::accounts::{Identity, Rights};
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, PurgeOutcome, SkippedFiles};
@@ -15,7 +16,6 @@ use stevedore_types::privilege::Privilege;
 use super::Monitor;
 use super::load_targets::{may_on_table, table_with_load};
 use super::paging::{page_limit, parse_token};
-use crate::access::row_values::WITHHELD_ERROR;
 use crate::listing::jobs::require_job;
 
 /// Records of skipped files that are read for one page. Many have only a count.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use stevedore_access::row_values::table_object;
 use stevedore_state::accounts::Rights;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::external_catalogs;
@@ -11,8 +12,6 @@ use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::ids::{DatabaseId, TableId};
 use stevedore_types::privilege::Privilege;
-
-use crate::access::row_values::table_object;
 
 /// The database and name of tables, cached for one request.
 pub(super) struct TableNames<'a> {

@@ -6,6 +6,8 @@ use std::collections::btree_map::Entry;
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use stevedore_access::row_values::redacted;
+use stevedore_bind::rows::PAGE;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_jobs::progress::display_phase;
 use stevedore_parser::script::copy_source;
@@ -17,9 +19,7 @@ use stevedore_types::Result;
 use super::load_targets::TableNames;
 use super::paging::{page_limit, parse_token};
 use super::{ErrorDetails, Monitor, time};
-use crate::access::row_values::redacted;
 use crate::listing::jobs::{ListedJob, needs_worker};
-use crate::rows::PAGE;
 
 /// The work for one page, in index entries.
 const SEARCH_BUDGET: usize = 250_000;

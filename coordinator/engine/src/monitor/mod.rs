@@ -28,6 +28,8 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use stevedore_access::Authorizer;
+use stevedore_bind::external::TableResolver;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::AuditLog;
 #[doc(hidden)]
@@ -37,9 +39,7 @@ pub use stevedore_problems::{
 use stevedore_tables::stores::Stores;
 use stevedore_types::Error;
 
-use crate::access::Authorizer;
 use crate::core::Engine;
-use crate::external::TableResolver;
 use crate::listing::Listings;
 
 /// Converts milliseconds since 1970.

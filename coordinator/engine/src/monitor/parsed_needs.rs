@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use stevedore_access::{Need, needs_of_stored};
 use stevedore_parser::ast::Statement;
 use stevedore_scripts::definition::reachable_statements;
 use stevedore_state::external_catalogs::catalog_of_session;
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
-
-use crate::access::{Need, needs_of_stored};
 
 const KEEP_UNUSED: Duration = Duration::from_secs(3_600);
 

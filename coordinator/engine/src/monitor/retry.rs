@@ -1,5 +1,8 @@
 //! The statement that retries a load. It must mean what the original meant, and must not load a file twice.
 
+use stevedore_bind::formats::copy_options_of;
+use stevedore_bind::session::handle::DEFAULT_USER;
+use stevedore_bind::session::settings::IDEMPOTENCY_KEY;
 use stevedore_jobs::planner::plan::JobPlan;
 use stevedore_parser::ast::{self, CopyInto, LocationRef};
 use stevedore_parser::quote::identifier;
@@ -18,10 +21,7 @@ use stevedore_types::secret::MASK;
 
 use super::Statement;
 use super::load_targets::{TableNames, existing_table};
-use crate::formats::copy_options_of;
 use crate::jobs::TRUNCATION_MARK;
-use crate::session::handle::DEFAULT_USER;
-use crate::session::settings::IDEMPOTENCY_KEY;
 
 /// The statement, or the reason why there is none.
 type Retry = Result<Statement, &'static str>;

@@ -5,6 +5,7 @@ use futures::FutureExt;
 use iceberg::spec::TableMetadata;
 use schemars::JsonSchema;
 use serde::Serialize;
+use stevedore_access::Needs;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_parser::ast::ObjectRef;
@@ -15,7 +16,6 @@ use stevedore_types::schema::{Column, TableSchema};
 
 use super::catalog::handle_of;
 use super::{Monitor, time};
-use crate::access::Needs;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct SchemaVersion {

@@ -1,5 +1,6 @@
 //! The files that a COPY would select in a stage, and the defaults that the stage gives it.
 
+use stevedore_bind::formats::{copy_options_of, declared_format};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_state::accounts::Identity;
 use stevedore_state::catalog;
@@ -9,7 +10,6 @@ use stevedore_types::privilege::Privilege;
 
 use super::Monitor;
 use super::directory::StageFile;
-use crate::formats::{copy_options_of, declared_format};
 
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]

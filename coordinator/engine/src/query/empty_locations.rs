@@ -9,6 +9,7 @@ use std::sync::Arc;
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
 use futures::TryStreamExt;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
 use stevedore_parser::{RowBounds, row_bounds};
 use stevedore_proto::v1::relation::Relation;
@@ -21,7 +22,6 @@ use uuid::Uuid;
 
 use super::empty_sources;
 use crate::core::Engine;
-use crate::session::handle::StatementHandle;
 
 /// Takes the names of the empty relations, and returns queries of the rows that a statement changes.
 type ChangedRows<'a> = dyn Fn(&[&str]) -> Result<Vec<String>> + Sync + 'a;

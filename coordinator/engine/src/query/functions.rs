@@ -5,6 +5,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::StreamExt;
 use stevedore_bind::change_table::ChangeTable;
+use stevedore_bind::columns::system::{COPY_HISTORY, TASK_HISTORY};
+use stevedore_bind::formats::declared_format;
+use stevedore_bind::names::location_of;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::{RelationTarget, SchemaQuestion};
 use stevedore_parser::ast::{
     FileFormatRef, FunctionArg, ListFiles, LocationRef, ObjectRef, Statement, TableFunction,
@@ -21,14 +25,10 @@ use stevedore_types::{Error, Result};
 use super::load_plan::PlanningServer;
 use super::paged_scan::Reader;
 use super::relations::{choose_folder_columns, ipc_stream, rows_target};
-use crate::columns::system::{COPY_HISTORY, TASK_HISTORY};
 use crate::core::Engine;
-use crate::formats::declared_format;
 use crate::listing::load_history::copy_history_rows;
 use crate::listing::scan::Scan;
 use crate::listing::snapshots;
-use crate::names::location_of;
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     pub(super) async fn plan_function(

@@ -6,6 +6,12 @@ use arrow::array::RecordBatch;
 use arrow::util::display::array_value_to_string;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
+use stevedore_access::Needs;
+use stevedore_bind::formats::{copy_options_of, declared_format};
+use stevedore_bind::names::{location_of, qualified};
+use stevedore_bind::results::ColumnKind::Text;
+use stevedore_bind::results::{Columns, batch_of};
+use stevedore_bind::session::handle::{NO_SESSION, StatementHandle};
 use stevedore_cluster::security::audit::Entry;
 use stevedore_detect::plan::{Files, Layout, Listing, LoadRequest, Rows, Server, Settings, plan};
 use stevedore_parser::ast::{Statement, TableFunction};
@@ -16,13 +22,7 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
 use super::paged_scan::Reader;
-use crate::access::Needs;
 use crate::core::Engine;
-use crate::formats::{copy_options_of, declared_format};
-use crate::names::{location_of, qualified};
-use crate::results::ColumnKind::Text;
-use crate::results::{Columns, batch_of};
-use crate::session::handle::{NO_SESSION, StatementHandle};
 
 const COLUMNS: Columns = &[
     ("file_format", Text),

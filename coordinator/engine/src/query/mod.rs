@@ -17,6 +17,9 @@ use dashmap::DashMap;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
+use stevedore_bind::class::Explain;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind};
 use stevedore_jobs::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget};
 use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::AnalyzedQuery;
@@ -32,11 +35,8 @@ use uuid::Uuid;
 use self::paged_scan::Reader;
 use self::stage_checks::check_stage_reads;
 use self::streams::consumed_by_query;
-use crate::class::Explain;
 use crate::core::{Engine, RunningQuery};
-use crate::execution::Execution;
 use crate::query::relations::pins_of;
-use crate::session::handle::{Description, StatementHandle, StatementKind};
 
 /// Planning that takes less time is not listed: a KILL would be too late for it, and too early for the run that follows.
 const LISTED_AFTER: Duration = Duration::from_millis(500);

@@ -8,6 +8,9 @@ use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use arrow::ipc::reader::StreamReader;
 use futures::TryStreamExt;
+use stevedore_bind::results::{Columns, schema_of};
+use stevedore_bind::rows::{MAX_BYTES, MAX_ROWS};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
 use stevedore_parser::RelationFilter;
 use stevedore_types::{Error, Result};
@@ -15,9 +18,6 @@ use stevedore_types::{Error, Result};
 use super::relations::rows_target;
 use crate::core::Engine;
 use crate::listing::scan::Scan;
-use crate::results::{Columns, schema_of};
-use crate::rows::{MAX_BYTES, MAX_ROWS};
-use crate::session::handle::StatementHandle;
 
 /// The names of a page and of its row numbers on a worker.
 const PAGE_RELATION: &str = "__rel_0";

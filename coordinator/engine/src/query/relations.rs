@@ -6,6 +6,10 @@ use arrow::array::RecordBatch;
 use arrow::ipc::writer::StreamWriter;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use stevedore_bind::columns::system::{columns_of, is_virtual_database};
+use stevedore_bind::formats::{copy_options_of, declared_format};
+use stevedore_bind::names::{existing_table, full_name, qualified, require_stream, stream_of_name};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
 use stevedore_jobs::planner::relations;
 use stevedore_parser::ast::{
@@ -20,12 +24,8 @@ use stevedore_types::{Error, Result};
 
 use super::paged_scan::{Reader, no_rows};
 use super::streams::pin_stream;
-use crate::columns::system::{columns_of, is_virtual_database};
 use crate::core::Engine;
-use crate::formats::{copy_options_of, declared_format};
 use crate::history::snapshots::{self, named, pin_of, pinned_metadata};
-use crate::names::{existing_table, full_name, qualified, require_stream, stream_of_name};
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     /// Plans the query's relations. Tables use the handle's pins, or else their current version.

@@ -1,5 +1,6 @@
 //! Reports valid statements that do not read what they name: a location without files, or a column that the files lack.
 
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::RelationPlan;
 use stevedore_parser::subqueries_reading;
 use stevedore_proto::internal::OuterName;
@@ -13,7 +14,6 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::empty_locations::{self, RowChange};
 use super::{empty_source, run_cancellable};
 use crate::core::Engine;
-use crate::session::handle::StatementHandle;
 
 /// The existing table that a statement changes.
 pub(crate) struct Target<'a> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use arrow::array::RecordBatch;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
 use stevedore_parser::ast::StreamOptions;
 use stevedore_state::command::Command;
@@ -18,7 +19,6 @@ use stevedore_types::{Error, Result};
 use crate::core::Engine;
 use crate::history::snapshots::pinned_metadata;
 use crate::history::streams::{read_up_to, unreadable};
-use crate::session::handle::StatementHandle;
 use crate::statement_results;
 
 /// The pin key for a stream's range, which is pinned in addition to its table's metadata.

@@ -7,6 +7,8 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use iceberg::TableUpdate;
 use iceberg::spec::TableMetadataRef;
+use stevedore_access::{Need, Needs, On};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_jobs::keyed::guards::check_foreign_commit;
@@ -29,8 +31,6 @@ use stevedore_types::schema::checks;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::{Authorized, ExternalCommit, RestCatalog, TableName};
-use crate::access::{Need, Needs, On};
-use crate::session::handle::StatementHandle;
 use crate::statement_results::key_of;
 
 /// The replicated command must hold two locations for each table.

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use iceberg::TableCreation;
 use iceberg::spec::TableMetadata;
+use stevedore_access::{Needs, On};
+use stevedore_bind::audited::user_of;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::catalog::{self, external};
 use stevedore_state::view::ReadView;
@@ -13,9 +16,6 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::{ExternalCommit, FileAccess, LoadedTable, RestCatalog, TableName, check_new_name, namespaces};
-use crate::access::{Needs, On};
-use crate::audited::user_of;
-use crate::session::handle::StatementHandle;
 
 impl RestCatalog {
     /// Reserves a directory and stores the metadata of a new table, which a commit then adds to the catalog. Returns `None` if a

@@ -10,6 +10,9 @@ mod tables;
 
 use std::sync::Arc;
 
+use stevedore_access::{Authorizer, Needs};
+use stevedore_bind::audited::user_of;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::{AuditLog, Entry};
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::{Rights, Seen};
@@ -21,11 +24,8 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 
 pub use self::tables::{FileAccess, LoadedTable};
-use crate::access::{Authorizer, Needs};
-use crate::audited::user_of;
 use crate::core::Engine;
 use crate::registration::TableRegistrar;
-use crate::session::handle::StatementHandle;
 use crate::statement_results::{Proposer, key_of};
 
 /// The name of a table.

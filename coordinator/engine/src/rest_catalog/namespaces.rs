@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_access::{Needs, On, needs};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{CreateMode, Statement};
 use stevedore_state::catalog::external::{self, ExternalCommand};
 use stevedore_state::catalog::{self, Database};
@@ -13,8 +15,6 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
 use super::{RestCatalog, after_change, check_new_name};
-use crate::access::{Needs, On, needs};
-use crate::session::handle::StatementHandle;
 
 /// The property with the directory for a namespace's tables. It cannot be changed.
 const LOCATION: &str = "location";

@@ -1,6 +1,8 @@
 //! Lists, loads, registers, renames and drops tables.
 
 use iceberg::spec::TableMetadataRef;
+use stevedore_access::needs;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::Statement;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::external::ExternalCommand;
@@ -11,8 +13,6 @@ use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
 
 use super::{RestCatalog, TableName, after_change, check_new_name, namespaces};
-use crate::access::needs;
-use crate::session::handle::StatementHandle;
 
 /// What a user may do with the files of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use stevedore_bind::audited::begin_entry;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings;
 use stevedore_cluster::replica::Replica;
 use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::{CatalogStatement, Statement};
@@ -17,11 +21,7 @@ use stevedore_types::ids::{JobId, derived_id};
 use stevedore_types::secret::{Sealed, Secret};
 use tokio_util::sync::CancellationToken;
 
-use crate::audited::begin_entry;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::session::handle::StatementHandle;
-use crate::session::settings;
 use crate::statements::external_catalogs::first_database;
 use crate::statements::tasks::check_fits_task;
 

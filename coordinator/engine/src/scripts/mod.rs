@@ -6,6 +6,9 @@ pub mod submitted;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use stevedore_bind::columns::statements::{DESC_PROCEDURE, PROCEDURES, SHOW_CREATE_PROCEDURE};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_definitions::{Definition, Stored, Target};
 use stevedore_parser::ast::{ObjectKind, ObjectRef, ProcedureRef, ProcedureStatement};
 use stevedore_scripts::{Attempted, Run, definition};
@@ -18,13 +21,10 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tracing::Instrument;
 
 use self::host::EngineHost;
-pub use crate::columns::statements::SCRIPT_RESULT;
-use crate::columns::statements::{DESC_PROCEDURE, PROCEDURES, SHOW_CREATE_PROCEDURE};
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::listing::like::Like;
 use crate::query::new_query;
-use crate::session::handle::StatementHandle;
+pub use stevedore_bind::columns::statements::SCRIPT_RESULT;
 
 /// How often a client's script is continued after transient failures of one statement.
 const MAX_RETRIES: u32 = 8;

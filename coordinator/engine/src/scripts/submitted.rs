@@ -1,5 +1,7 @@
 //! CALL PROCEDURE and EXECUTE IMMEDIATE through JobService, which shows their runs as jobs.
 
+use stevedore_access::row_values::WITHHELD_ERROR;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_proto::v1;
 use stevedore_scripts::definition::check_storable;
 use stevedore_state::accounts::{Object, Rights};
@@ -14,11 +16,9 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use crate::access::row_values::WITHHELD_ERROR;
 use crate::core::Engine;
 use crate::job_keys::display_key;
 use crate::jobs::{SubmittedJob, recorded_text};
-use crate::session::handle::StatementHandle;
 
 /// The id that a user's script with this idempotency key has.
 pub fn id_under_key(rights: &Rights, key: &str) -> JobId {

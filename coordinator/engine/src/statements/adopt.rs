@@ -1,5 +1,8 @@
 //! ALTER PIPE … ADOPT.
 
+use stevedore_bind::columns::pipes::FILES_ADOPTED;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{AdoptFiles, Adopted};
 use stevedore_pipes::adoption;
 use stevedore_state::pipes::PipeStep;
@@ -8,12 +11,9 @@ use stevedore_types::ids::JobId;
 
 use super::copy::for_pipe::PipeBinder;
 use super::pipes::find_pipe;
-use crate::columns::pipes::FILES_ADOPTED;
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::jobs::recorded_text;
 use crate::listing::tasks::time_of_text;
-use crate::session::handle::StatementHandle;
 
 pub(crate) fn result(files: u32) -> Result<Execution> {
     Ok(Execution::rows(FILES_ADOPTED, &[vec![u64::from(files).into()]])?.with_affected(files.into()))

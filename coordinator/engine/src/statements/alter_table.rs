@@ -4,6 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
 use iceberg::spec::TableMetadataRef;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::external::ResolvedTable;
+use stevedore_bind::names::{qualified, view_of_name};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::keyed::guards;
 use stevedore_parser::ast::{NewField, ObjectRef};
 use stevedore_state::catalog::external::COMMENT;
@@ -20,10 +24,6 @@ use stevedore_types::{ErrorKind, Result};
 
 use super::external_tables;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::external::ResolvedTable;
-use crate::names::{qualified, view_of_name};
-use crate::session::handle::StatementHandle;
 use crate::statement_results::key_of;
 
 /// A change to a table's metadata, which can be reapplied to a newer version.

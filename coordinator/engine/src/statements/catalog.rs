@@ -1,5 +1,8 @@
 //! Databases and file formats: CREATE and DROP.
 
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::mode_flags;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::CreateMode;
 use stevedore_state::command::Command;
 use stevedore_state::external_catalogs;
@@ -7,9 +10,6 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::mode_flags;
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     pub(crate) async fn create_database(

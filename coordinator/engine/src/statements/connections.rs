@@ -1,5 +1,9 @@
 //! CREATE and ALTER CONNECTION.
 
+use stevedore_access::{Needs, On};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::mode_flags;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{AlterConnection, CreateMode};
 use stevedore_parser::connection::ConnectionOptions;
@@ -9,11 +13,7 @@ use stevedore_state::sealing::connection_owner;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Result, connection_options};
 
-use crate::access::{Needs, On};
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::mode_flags;
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     pub(crate) fn bind_connection(

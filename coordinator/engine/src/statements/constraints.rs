@@ -2,6 +2,8 @@
 
 use async_trait::async_trait;
 use futures::{FutureExt, TryStreamExt};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::constraints::{AlterConstraints, RunOnWorker, compile_request};
 use stevedore_jobs::keyed::guards::check_alter;
 use stevedore_parser::ast::{ConstraintChange, CreateTable, ObjectRef};
@@ -13,8 +15,6 @@ use stevedore_types::schema::{TableSchema, aliases};
 
 use super::modify_columns::authorize_null_check;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::session::handle::StatementHandle;
 use crate::statement_results::key_of;
 
 impl Engine {

@@ -3,6 +3,8 @@
 //! The rewrite checks only the current rows. A stream also converts the old values of the updates and deletes that it has yet to return.
 
 use iceberg::spec::TableMetadata;
+use stevedore_bind::external::ResolvedTable;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_iceberg::ancestry::{Ancestry, Step};
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::streams::{Stream, streams_on};
@@ -16,8 +18,6 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
-use crate::external::ResolvedTable;
-use crate::session::handle::StatementHandle;
 
 /// Returns a warning for each such stream. The table's keyed tables must be current.
 ///

@@ -2,6 +2,12 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use stevedore_access::{Need, Needs, On};
+use stevedore_bind::columns::system::is_virtual_database;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::external::{ResolvedTable, external_name};
+use stevedore_bind::names::{existing_database, mode_flags, no_database, qualified};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::proposal::Proposal;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::tables::partition_fields;
@@ -23,18 +29,12 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::external_tables::is_maintenance_option;
-use crate::access::{Need, Needs, On};
-use crate::columns::system::is_virtual_database;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::external::{ResolvedTable, external_name};
 use crate::jobs::query_job;
-use crate::names::{existing_database, mode_flags, no_database, qualified};
 use crate::query::empty_locations::RowChange;
 use crate::query::query_plan;
 use crate::query::stage_checks::{Target, check_stage_reads};
 use crate::query::streams::consumed;
-use crate::session::handle::StatementHandle;
 
 /// Validates a new table, and returns it without a location, and its options.
 pub(super) fn definition(

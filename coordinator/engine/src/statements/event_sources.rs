@@ -2,6 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{mode_flags, require_integration};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{CreateMode, EventChannelOptions, EventSourceOptions};
 use stevedore_pipes::events::open_queue;
 use stevedore_state::catalog::require_connection;
@@ -12,9 +15,6 @@ use stevedore_state::view::ReadView;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::{mode_flags, require_integration};
-use crate::session::handle::StatementHandle;
 
 /// Requests with a wrong token are not throttled, so a token must be too long to guess.
 const TOKEN_LENGTHS: RangeInclusive<usize> = 16..=1024;

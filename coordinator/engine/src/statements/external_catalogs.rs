@@ -1,5 +1,9 @@
 //! CREATE, DROP and USE CATALOG, and the statements that settle the commits and the ledger of an external table.
 
+use stevedore_access::catalogs;
+use stevedore_bind::execution::{Execution, SessionChange};
+use stevedore_bind::names::mode_flags;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{CatalogStatement, CreateMode, ObjectRef};
 use stevedore_parser::catalog_options::CatalogOptions;
 use stevedore_state::command::Command;
@@ -12,11 +16,7 @@ use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
-use crate::access::catalogs;
 use crate::core::Engine;
-use crate::execution::{Execution, SessionChange};
-use crate::names::mode_flags;
-use crate::session::handle::StatementHandle;
 
 /// The session's database after USE CATALOG.
 pub fn first_database(catalog: Option<&str>) -> String {

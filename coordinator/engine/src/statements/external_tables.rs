@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{CreateMode, CreateTable};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::external_catalogs::ExternalName;
@@ -16,8 +18,6 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::alter_table::TableEdit;
 use super::create_table::definition;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::session::handle::StatementHandle;
 
 const MAX_CONFLICTS: u32 = 10;
 

@@ -7,6 +7,9 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
+use stevedore_bind::columns::statements::PRESIGNED;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::PresignFile;
 use stevedore_state::accounts::{self, Identity, Object, Principal, Rights, sponsors};
@@ -20,10 +23,7 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::secret::{Sealed, Secret};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::columns::statements::PRESIGNED;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::session::handle::StatementHandle;
 
 /// The owner that links are sealed for.
 const LINK_OWNER: &str = "link to a file";

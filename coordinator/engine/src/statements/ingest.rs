@@ -15,6 +15,12 @@ use arrow::datatypes::Schema;
 use arrow_flight::{FlightData, FlightDescriptor};
 use futures::{Stream, StreamExt, TryFutureExt};
 use prost::Message;
+use stevedore_access::{Need, Needs, On};
+use stevedore_bind::audited::begin_entry;
+use stevedore_bind::class::Joins;
+use stevedore_bind::external::external_name;
+use stevedore_bind::names::{existing_database, existing_table, qualified};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_cluster::worker_directory::no_worker;
@@ -37,15 +43,9 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::create_table::columns_of_query;
 use super::ingest_names;
-use crate::access::{Need, Needs, On};
-use crate::audited::begin_entry;
-use crate::class::Joins;
 use crate::client_writes::admit_table;
 use crate::core::Engine;
-use crate::external::external_name;
 use crate::jobs::query_job;
-use crate::names::{existing_database, existing_table, qualified};
-use crate::session::handle::StatementHandle;
 use crate::transactions;
 
 /// The only slice of an ingestion.

@@ -1,6 +1,8 @@
 //! The names of a bulk ingestion are case-sensitive, but SQL stores an unquoted name in lower case. Falls back to the lower-case
 //! name where the ingestion would otherwise fail, and reports a new table that differs from another only in case.
 
+use stevedore_bind::names::{existing_database, existing_table, qualified};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::catalog;
 use stevedore_types::diagnostic::{Code, Note};
@@ -8,8 +10,6 @@ use stevedore_types::{Error, ErrorKind, Result, quote};
 
 use super::ingest::{IngestMode, IngestRequest};
 use crate::core::Engine;
-use crate::names::{existing_database, existing_table, qualified};
-use crate::session::handle::StatementHandle;
 
 /// Returns the request to run, and the note for its job.
 pub(super) async fn resolve(

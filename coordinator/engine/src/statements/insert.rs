@@ -1,23 +1,23 @@
 //! INSERT: a job whose rows come from a query.
 
 use arrow::datatypes::DataType;
+use stevedore_bind::columns::statements::INSERT;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::external::ResolvedTable;
+use stevedore_bind::names::{qualified, target_columns};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::{JobPlan, QueryPlan};
 use stevedore_parser::ast::{Insert, InsertSource, Statement};
 use stevedore_state::jobs::{JobKind, JobSpec};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
-use crate::columns::statements::INSERT;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::external::ResolvedTable;
 use crate::jobs::query_job;
-use crate::names::{qualified, target_columns};
 use crate::query::empty_locations::RowChange;
 use crate::query::query_plan;
 use crate::query::stage_checks::{Target, check_stage_reads};
 use crate::query::streams::consumed;
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     pub(crate) async fn insert(&self, handle: &StatementHandle, insert: &Insert) -> Result<Execution> {

@@ -1,5 +1,11 @@
 //! CREATE TABLE … FROM CHANGES, and ALTER TABLE and VERIFY of a keyed table.
 
+use stevedore_access::{Need, Needs, On, sponsors};
+use stevedore_bind::columns::statements::{REFRESH, VERIFY_KEYED};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::external::external_name;
+use stevedore_bind::names::{mode_flags, qualified};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::keyed::{BuildRequest, define, guards, prepare_detach, refresh, verify};
 use stevedore_parser::ast::{CreateKeyed, CreateMode, CreateTable, KeyedAction, KeyedOption, KeyedStatement};
@@ -20,14 +26,8 @@ use stevedore_types::{Error, Result};
 use super::constraints::Relay;
 use super::create_table::unless_existing;
 use super::pipes::kept_settings;
-use crate::access::{Need, Needs, On, sponsors};
-use crate::columns::statements::{REFRESH, VERIFY_KEYED};
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::external::external_name;
 use crate::jobs::{MAX_RUNS, job_of_run, recorded_text};
-use crate::names::{mode_flags, qualified};
-use crate::session::handle::StatementHandle;
 use crate::statement_results::key_of;
 
 pub(crate) struct KeyedStatements<'a> {

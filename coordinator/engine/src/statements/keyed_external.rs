@@ -1,5 +1,6 @@
 //! Creates and finds keyed tables in external catalogs.
 
+use stevedore_bind::external::external_name;
 use stevedore_parser::ast::{CreateTable, ObjectRef};
 use stevedore_state::external_catalogs::{self, ExternalName};
 use stevedore_state::keyed::{self, KeyedTable};
@@ -9,7 +10,6 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::create_table::unless_existing;
 use super::keyed::KeyedStatements;
-use crate::external::external_name;
 
 impl KeyedStatements<'_> {
     /// Creates and links an empty table. Returns `None` if IF NOT EXISTS finds one.

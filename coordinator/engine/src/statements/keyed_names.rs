@@ -1,7 +1,10 @@
 //! Completes a statement that names a keyed table and concerns its change table. [`change_table`] resolves the name.
 
 use futures::FutureExt;
+use stevedore_access::Needs;
 use stevedore_bind::change_table::{self, ChangeTable, Redirection};
+use stevedore_bind::names::{existing_table, full_name};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::keyed::refresh_or_fail;
 use stevedore_parser::ast::{CreateMode, KeyedAction, ObjectRef, Statement};
@@ -16,10 +19,7 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::quote::literal;
 use stevedore_types::{Error, Result};
 
-use crate::access::Needs;
 use crate::core::Engine;
-use crate::names::{existing_table, full_name};
-use crate::session::handle::StatementHandle;
 use crate::statement_results::key_of;
 
 type Options = Vec<(String, String)>;

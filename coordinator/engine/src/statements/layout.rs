@@ -3,6 +3,8 @@
 use async_trait::async_trait;
 use futures::FutureExt;
 use iceberg::spec::TableMetadata;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::keyed::type_change::follow_before_layout;
 use stevedore_parser::ast::{LayoutChange, ObjectRef};
 use stevedore_state::catalog::{self, Table};
@@ -17,8 +19,6 @@ use stevedore_tables::context::Context;
 use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::session::handle::StatementHandle;
 use crate::statement_results::key_of;
 
 pub(crate) async fn alter_layout(

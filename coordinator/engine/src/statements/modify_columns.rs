@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 
 use futures::FutureExt;
 use iceberg::spec::TableMetadata;
+use stevedore_access::Needs;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::external::ResolvedTable;
+use stevedore_bind::names::qualified;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_detect::remembered::stored_format;
 use stevedore_iceberg::converted_fields::{FORMAT_SETTING, LOSSY_SETTING};
@@ -28,13 +33,8 @@ use stevedore_types::{Error, Result, quote};
 use super::alter_table::TableEdit;
 use super::conversion_hints;
 use super::conversion_streams::check_streams;
-use crate::access::Needs;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::external::ResolvedTable;
 use crate::jobs::query_job;
-use crate::names::qualified;
-use crate::session::handle::StatementHandle;
 
 const REWRITE: &str = "a type change that rewrites the table";
 /// To a user without privileges on it, the change table does not exist.

@@ -4,6 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::FutureExt;
+use stevedore_access::missing_objects;
+use stevedore_bind::class::{Class, Joins};
+use stevedore_bind::names::target_columns;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::copy_questions::CopyQuestion;
 use stevedore_parser::ast::{
@@ -17,11 +21,7 @@ use stevedore_state::tasks::require_task;
 use stevedore_state::view::ReadView;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::access::missing_objects;
-use crate::class::{Class, Joins};
 use crate::core::Engine;
-use crate::names::target_columns;
-use crate::session::handle::StatementHandle;
 
 /// How long a definition may wait for busy workers.
 const TIMEOUT: Duration = Duration::from_secs(10);

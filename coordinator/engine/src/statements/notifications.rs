@@ -1,5 +1,10 @@
 //! Notification integrations: the webhooks that receive the alerts of tasks and pipes.
 
+use stevedore_access::integrations::check_redirection;
+use stevedore_bind::columns::statements::WEBHOOK_TEST;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{mode_flags, require_integration};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::webhooks::has_any_placeholder;
 use stevedore_jobs::webhooks::options::changed;
 use stevedore_jobs::webhooks::send_test;
@@ -16,12 +21,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use url::Url;
 
 use super::event_sources::{alter_command, type_mismatch};
-use crate::access::integrations::check_redirection;
-use crate::columns::statements::WEBHOOK_TEST;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::{mode_flags, require_integration};
-use crate::session::handle::StatementHandle;
 
 const DEFAULT_METHOD: &str = "POST";
 

@@ -4,6 +4,11 @@
 //! job compacts the files, and a metadata commit expires old snapshots. Unlike the leader, it first rewrites the files that do not
 //! have the table's partitioning or cluster key.
 
+use stevedore_bind::columns::statements::OPTIMIZE_TABLE;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{existing_table, qualified};
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode, Rewrite};
 use stevedore_jobs::maintenance::{compaction, history};
 use stevedore_parser::ast::{ObjectRef, OptimizeWhat};
@@ -12,12 +17,7 @@ use stevedore_tables::committer::gc;
 use stevedore_tables::context::Context;
 use stevedore_types::{ErrorKind, Result};
 
-use crate::columns::statements::OPTIMIZE_TABLE;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::{existing_table, qualified};
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 /// The `action` value in the result of COMPACT.
 const COMPACT_ACTION: &str = "write files together";

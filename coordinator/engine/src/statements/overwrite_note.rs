@@ -1,12 +1,12 @@
 //! Warns that an INSERT OVERWRITE of a table from itself keeps the rows, but not their sources.
 
+use stevedore_bind::names::{existing_table, qualified};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{RelationRef, RelationTarget, Statement};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 
 use crate::core::Engine;
-use crate::names::{existing_table, qualified};
-use crate::session::handle::StatementHandle;
 
 /// Must be called before the statement runs, because it examines the files that the statement replaces.
 pub(crate) async fn note(

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Schema};
+use stevedore_bind::names::target_columns;
+use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind};
 use stevedore_parser::ast::{
     AnalyzedQuery, Call, Change, Insert, InsertSource, ProcedureStatement, Statement,
 };
@@ -14,8 +16,6 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::mutate::Changes;
 use crate::core::Engine;
-use crate::names::target_columns;
-use crate::session::handle::{Description, StatementHandle, StatementKind};
 
 /// Leaves an error to the execution if the values of parameters may resolve it. They cannot resolve an error about a name.
 pub(crate) fn defer_error(statement: &Statement, error: Error) -> Result<Description> {

@@ -1,6 +1,8 @@
 //! Warns about statements that affect a pipe in a way that their user may not expect. Names only pipes that the user can see.
 //! For a strict table, refuses those that would make a pipe or task fill the wrong columns.
 
+use stevedore_bind::names::{existing_table, full_name};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_definitions::positions::Positions;
 use stevedore_definitions::stored_copies::{ColumnEdit, expressions_without_column_list, stored_copies};
 use stevedore_jobs::planner::source_ledger::SourceLedger;
@@ -16,8 +18,6 @@ use stevedore_types::{Result, quote};
 
 use super::copy::for_pipe::{bind_pipe, bind_pipe_copy, format_of_copy};
 use crate::core::Engine;
-use crate::names::{existing_table, full_name};
-use crate::session::handle::StatementHandle;
 
 pub(crate) async fn notes(engine: &Engine, handle: &StatementHandle, statement: &Statement) -> Vec<String> {
     let notes = match statement {

@@ -2,6 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_access::{Needs, On};
+use stevedore_bind::audited::user_of;
+use stevedore_bind::columns::pipes::{FILES_DISMISSED, FILES_QUEUED};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::mode_flags;
+use stevedore_bind::session::handle::{NO_SESSION, StatementHandle};
 use stevedore_parser::ast::{CreatePipe, DismissFiles, GivenName, PipeFiles, PipeOption, PipeStatement};
 use stevedore_pipes::dismissal::{self, Dismissed};
 use stevedore_pipes::intake;
@@ -16,14 +22,8 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::copy::for_pipe::{PipeBinder, pipe_scope, refresh_pipe, start_pipe};
-use crate::access::{Needs, On};
-use crate::audited::user_of;
-use crate::columns::pipes::{FILES_DISMISSED, FILES_QUEUED};
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::listing::tasks::time_of_text;
-use crate::names::mode_flags;
-use crate::session::handle::{NO_SESSION, StatementHandle};
 
 /// The session settings that a pipe or a keyed table keeps, because they affect values.
 pub(super) fn kept_settings(handle: &StatementHandle) -> BTreeMap<String, String> {

@@ -1,10 +1,10 @@
 //! Points out `^` between integers, which is the exclusive or in other systems and in 0.3.0.
 
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{InsertSource, RelationRef, RelationTarget, Statement};
 use stevedore_parser::legacy::integer_powers;
 
 use crate::core::Engine;
-use crate::session::handle::StatementHandle;
 
 const NOTE: &str = "^ is a power and returns a DOUBLE, also between integers; write a XOR b for the exclusive or, \
                     or power(a, b) to avoid this note";

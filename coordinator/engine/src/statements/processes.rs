@@ -2,19 +2,19 @@
 //!
 //! Work that the user may not see is treated exactly like work that does not exist.
 
+use stevedore_access::row_values::redacted_statement;
+use stevedore_bind::columns::statements::PROCESSES;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_status::progress::percent;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
-use crate::access::row_values::redacted_statement;
-use crate::columns::statements::PROCESSES;
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::jobs::recorded_text;
 use crate::listing::jobs::{seen_job, user_value};
 use crate::listing::like::Like;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     pub(crate) async fn show_processlist(

@@ -1,5 +1,9 @@
 //! ALTER TABLE … SWAP WITH and ADOPT, and the warnings about what CREATE OR REPLACE TABLE drops and INSERT doubles.
 
+use stevedore_bind::execution::Execution;
+use stevedore_bind::external::ResolvedTable;
+use stevedore_bind::names::qualified;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_definitions::rebuild_notes::{self, Described};
 use stevedore_jobs::planner::query_inputs::file_set;
 use stevedore_parser::ast::{
@@ -21,12 +25,8 @@ use stevedore_types::{Error, Result};
 
 use super::adopt;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::external::ResolvedTable;
 use crate::jobs::query_job;
 use crate::listing::tasks::time_of_text;
-use crate::names::qualified;
-use crate::session::handle::StatementHandle;
 
 fn require_own_table(table: ResolvedTable, statement: &str) -> Result<Table> {
     if table.external.is_some() {

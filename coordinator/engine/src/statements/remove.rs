@@ -5,6 +5,10 @@
 
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
+use stevedore_bind::columns::statements::REMOVED;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_parser::ast::ListFiles;
 use stevedore_storage::Store;
@@ -12,11 +16,7 @@ use stevedore_types::file_identity::FileEntry;
 use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
-use crate::columns::statements::REMOVED;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 #[derive(Serialize, Deserialize)]
 struct Removal {

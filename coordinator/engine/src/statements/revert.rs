@@ -2,6 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_access::Needs;
+use stevedore_bind::columns::statements::REVERT;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{existing_table, location_of, qualified};
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_jobs::loads::removal_plan::Targets;
@@ -14,14 +20,8 @@ use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
-use crate::access::Needs;
-use crate::columns::statements::REVERT;
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::jobs::query_job;
-use crate::names::{existing_table, location_of, qualified};
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     pub(crate) async fn revert(

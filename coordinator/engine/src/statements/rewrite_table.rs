@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{existing_table, qualified};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::worker_level;
 use stevedore_jobs::maintenance::compaction::{self, Rewrite};
 use stevedore_parser::ast::ObjectRef;
@@ -11,9 +14,6 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::optimize::{MAX_TRIES, done, result_of};
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::{existing_table, qualified};
-use crate::session::handle::StatementHandle;
 
 /// How often to check whether another compaction of the table has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

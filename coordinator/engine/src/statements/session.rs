@@ -1,18 +1,18 @@
 //! Statements that change the session: USE, SET, UNSET and SET VARIABLE.
 
 use futures::StreamExt;
+use stevedore_bind::columns::system::is_virtual_database;
+use stevedore_bind::execution::{Execution, SessionChange};
+use stevedore_bind::names::existing_database;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings;
+use stevedore_bind::session::variables::literal;
 use stevedore_parser::ast::AnalyzedQuery;
 use stevedore_state::accounts::Identity;
 use stevedore_state::{catalog, external_catalogs};
 use stevedore_types::{Error, Result};
 
-use crate::columns::system::is_virtual_database;
 use crate::core::Engine;
-use crate::execution::{Execution, SessionChange};
-use crate::names::existing_database;
-use crate::session::handle::StatementHandle;
-use crate::session::settings;
-use crate::session::variables::literal;
 
 /// The maximum total size of a session's variables, in bytes.
 const MAX_BYTES: usize = 64 << 10;

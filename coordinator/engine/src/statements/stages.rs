@@ -2,6 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_access::Needs;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::formats::{named_format, option_pairs, require_known_options};
+use stevedore_bind::names::mode_flags;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{
     AlterStage, ConnectionRef, ConnectionSpec, CreateStage, FileFormatRef, LocationRef,
@@ -18,12 +23,7 @@ use stevedore_types::location::{Location, signatures};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
-use crate::access::Needs;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::formats::{named_format, option_pairs, require_known_options};
-use crate::names::mode_flags;
-use crate::session::handle::StatementHandle;
 
 fn holds_signatures(source: &StageSource) -> bool {
     matches!(source, StageSource::Inline { secrets, .. } if secrets.keys().any(|key| signatures::is_placeholder(key)))

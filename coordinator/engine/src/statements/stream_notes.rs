@@ -1,5 +1,7 @@
 //! Warns about statements whose changes an append-only stream will not show. Names only streams that the user can see.
 
+use stevedore_bind::names::existing_table;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{Change, ObjectRef, Statement};
 use stevedore_state::streams::{Stream, streams_on};
 use stevedore_state::view::ReadView;
@@ -7,8 +9,6 @@ use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 
 use crate::core::Engine;
-use crate::names::existing_table;
-use crate::session::handle::StatementHandle;
 
 /// Must be called before the statement runs, because it tests the rows and the snapshot that the statement replaces.
 pub(crate) async fn notes(

@@ -1,5 +1,10 @@
 //! CREATE STREAM, DROP STREAM and CONSUME STREAM.
 
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{
+    existing_database, existing_table, full_name, mode_flags, qualified, require_stream,
+};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::RelationPlan;
 use stevedore_parser::ast::{CreateStream, ObjectRef, StreamOptions, StreamStart, TimeTravel};
 use stevedore_state::command::Command;
@@ -9,12 +14,9 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::history::snapshots::{AT_TIME, shown};
 use crate::history::streams::between;
-use crate::names::{existing_database, existing_table, full_name, mode_flags, qualified, require_stream};
 use crate::query::streams::{consumed, consumption};
-use crate::session::handle::StatementHandle;
 
 /// How far ahead the clock of the worker that evaluates a timestamp may be.
 const MAX_CLOCK_SKEW_MS: i64 = 60_000;

@@ -1,5 +1,9 @@
 //! Warns about a task that cannot run, or will not run as its author probably expects.
 
+use stevedore_access::missing_objects;
+use stevedore_bind::class::{Class, Joins};
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings;
 use stevedore_parser::ast::{AlterTask, AlterTaskAction, Statement};
 use stevedore_parser::task::{self, trigger_streams};
 use stevedore_parser::{mask_signatures, scripting};
@@ -12,11 +16,7 @@ use stevedore_types::clock::UnixMillis;
 
 use super::stream_notes;
 use super::tasks::{altered, next_tick};
-use crate::access::missing_objects;
-use crate::class::{Class, Joins};
 use crate::core::Engine;
-use crate::session::handle::StatementHandle;
-use crate::session::settings;
 
 const OVERWRITES_BY_NAME: &str = "OVERWRITE replaces only files with the same names, and names can differ between \
     runs: unless the task uses REMOVE first, readers may see old or duplicate rows";

@@ -5,6 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::mode_flags;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings::{self, WAREHOUSE};
+use stevedore_bind::session::tuning::{self, only_tunes};
 use stevedore_cluster::null_order;
 use stevedore_jobs::schedule::Ticks;
 use stevedore_parser::ast::{
@@ -21,11 +26,6 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::mode_flags;
-use crate::session::handle::StatementHandle;
-use crate::session::settings::{self, WAREHOUSE};
-use crate::session::tuning::{self, only_tunes};
 
 /// How many times a statement on a task is tried if the task is changed concurrently.
 pub(super) const TRIES: u64 = 8;

@@ -7,6 +7,11 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::TableMetadata;
+use stevedore_bind::columns::statements::{UNLOADED, UNLOADED_FILES};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::formats::resolve_format;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::{JobPlan, RelationPlan, RelationTarget, UnloadPlan};
 use stevedore_jobs::planner::table_size::TableSize;
 use stevedore_jobs::scheduler::unload::unloaded_files;
@@ -20,15 +25,10 @@ use stevedore_types::ids::JobId;
 use stevedore_types::unloaded_file::UnloadedFile;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::columns::statements::{UNLOADED, UNLOADED_FILES};
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::formats::resolve_format;
 use crate::jobs::query_job;
 use crate::query::query_plan;
 use crate::query::streams::consumed;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 /// The start of every file name that an unload generates.
 const FILE_PREFIX: &str = "data_";

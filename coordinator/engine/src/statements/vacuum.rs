@@ -1,15 +1,15 @@
 //! VACUUM DROP TABLE.
 
+use stevedore_bind::columns::statements::VACUUMED;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{existing_database, qualified};
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_tables::vacuum::{self, Report};
 use stevedore_types::Result;
 
-use crate::columns::statements::VACUUMED;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::{existing_database, qualified};
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 pub(crate) async fn run(
     engine: &Engine,

@@ -5,6 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_bind::columns::statements::VERIFY;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_jobs::loads::inventory::{Inventory, InventoryFile};
 use stevedore_jobs::loads::row_counts::{RowCounter, RowCounts};
@@ -14,11 +18,7 @@ use stevedore_state::ledger::{FileLoad, LoadId, LoadOutcome, VersionStatus, late
 use stevedore_tables::committer::seals::Seals;
 use stevedore_types::{Error, Result};
 
-use crate::columns::statements::VERIFY;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     pub(crate) async fn verify(

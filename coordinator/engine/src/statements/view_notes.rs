@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use futures::FutureExt;
+use stevedore_bind::names::full_name;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_definitions::stored_copies::ColumnEdit;
 use stevedore_parser::ast::{AnalyzedQuery, ObjectRef, RelationRef, RelationTarget, Statement};
 use stevedore_parser::view::select_all;
@@ -12,8 +14,6 @@ use stevedore_types::{ErrorKind, Result};
 use tokio::time::{Instant, timeout_at};
 
 use crate::core::Engine;
-use crate::names::full_name;
-use crate::session::handle::StatementHandle;
 
 /// How long a statement may wait for busy workers to plan the views.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,6 +1,10 @@
 //! CREATE, RENAME and DROP of views. A worker plans the query before the view is added to the catalog.
 
 use arrow::datatypes::Schema;
+use stevedore_bind::columns::system::is_virtual_database;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{existing_database, mode_flags, qualified, view_of_name};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{CreateMode, CreateView, ObjectRef};
 use stevedore_parser::view::select_all;
 use stevedore_state::MAX_COMMAND_BYTES;
@@ -9,11 +13,7 @@ use stevedore_state::command::Command;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use crate::columns::system::is_virtual_database;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::{existing_database, mode_flags, qualified, view_of_name};
-use crate::session::handle::StatementHandle;
 
 /// A view must fit in one command, together with its names.
 const MAX_BYTES: usize = MAX_COMMAND_BYTES - 4096;

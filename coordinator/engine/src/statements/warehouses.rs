@@ -2,6 +2,8 @@
 //!
 //! Never drops a group that has a live worker. This is checked here because the state does not know which workers are alive.
 
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::worker_directory::group_of;
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::command::Command;
@@ -11,9 +13,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::listing::warehouses::awaits;
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     /// Registers a warehouse that a task or pipe names before any worker joins it.

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use regex::bytes::{Regex, RegexBuilder};
+use stevedore_bind::names::location_of;
+use stevedore_bind::session::handle::DEFAULT_USER;
 use stevedore_jobs::loads::addresses::{root_url, unique_url, url, without_query};
 use stevedore_parser::ast::LocationRef;
 use stevedore_state::accounts::{Object, Rights, Seen};
@@ -16,8 +18,6 @@ use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
 use super::SourceFile;
-use crate::names::location_of;
-use crate::session::handle::DEFAULT_USER;
 
 const MAX_TEXT_BYTES: usize = 2_048;
 

@@ -1,5 +1,6 @@
 //! Searches the files that pipes have not loaded.
 
+use stevedore_bind::rows::PAGE;
 use stevedore_state::catalog::Table;
 use stevedore_state::pipes::{self, FileState, Pipe, PipeFile};
 use stevedore_types::Result;
@@ -11,7 +12,6 @@ use super::search::Search;
 use super::{FileStatus, SourceFile};
 use crate::listing::pipe_files::Batch;
 use crate::monitor::time;
-use crate::rows::PAGE;
 
 fn status_of(state: FileState) -> FileStatus {
     match state {

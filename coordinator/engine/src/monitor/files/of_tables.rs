@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use stevedore_access::row_values::WITHHELD_ERROR;
 use stevedore_state::accounts::Object;
 use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{LatestLoads, TableLedger};
@@ -16,7 +17,6 @@ use super::of_pipes::is_attempt_at;
 use super::page::{PageBuilder, Position, Source};
 use super::search::Search;
 use super::{FileStatus, SourceFile};
-use crate::access::row_values::WITHHELD_ERROR;
 use crate::listing::load_history::may_select;
 use crate::monitor::time;
 

@@ -1,7 +1,13 @@
 //! Binds a COPY statement to the objects that it names.
 
 use futures::{StreamExt, stream};
+use stevedore_access::Needs;
+use stevedore_bind::external::ResolvedTable;
+use stevedore_bind::formats::{copy_options_of, declared_format, require_known_options, with_name_matching};
 use stevedore_bind::legacy;
+use stevedore_bind::names::{qualified, target_columns};
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings::group_of;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::keyed::guards::check_placeholders;
 use stevedore_jobs::planner::evolution::{Inspection, inspect_files};
@@ -26,13 +32,7 @@ use super::evolution::evolution_plan;
 use super::load_options::{apply_store_defaults, manifest_scope};
 use super::policy::Policy;
 use super::rescue::bind_rescued_column;
-use crate::access::Needs;
 use crate::core::Engine;
-use crate::external::ResolvedTable;
-use crate::formats::{copy_options_of, declared_format, require_known_options, with_name_matching};
-use crate::names::{qualified, target_columns};
-use crate::session::handle::StatementHandle;
-use crate::session::settings::group_of;
 
 /// A COPY, bound to the objects that it names.
 pub(crate) struct BoundCopy {

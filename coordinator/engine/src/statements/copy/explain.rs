@@ -9,6 +9,13 @@ use std::collections::BTreeMap;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::TryStreamExt;
+use stevedore_bind::columns::statements::EXPLAIN_COPY;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::formats::{copy_options_of, declared_format, with_name_matching};
+use stevedore_bind::names::{qualified, target_columns};
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings::group_of;
 use stevedore_cluster::workers::WorkerCapacity;
 use stevedore_jobs::keyed::guards::check_placeholders;
 use stevedore_jobs::planner::copy_questions::CopyQuestion;
@@ -39,14 +46,7 @@ use super::evolution::evolution_plan;
 use super::load_options::{apply_store_defaults, manifest_scope};
 use super::policy::Policy;
 use super::rescue::bind_rescued_column;
-use crate::columns::statements::EXPLAIN_COPY;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::formats::{copy_options_of, declared_format, with_name_matching};
-use crate::names::{qualified, target_columns};
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
-use crate::session::settings::group_of;
 
 /// The maximum number of files listed.
 const MAX_LISTED: usize = 1_000_000;

@@ -4,7 +4,10 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use stevedore_bind::formats::declared_format;
 use stevedore_bind::legacy;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings::WAREHOUSE;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::plan::EvolutionPlan;
@@ -28,9 +31,6 @@ use uuid::Uuid;
 
 use super::policy::Policy;
 use crate::core::Engine;
-use crate::formats::declared_format;
-use crate::session::handle::StatementHandle;
-use crate::session::settings::WAREHOUSE;
 
 /// How long CREATE PIPE waits for the listing of the files that START_WITH = NEW excludes.
 const BASELINE_TIMEOUT: Duration = Duration::from_secs(10);

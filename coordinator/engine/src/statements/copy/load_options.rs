@@ -1,5 +1,9 @@
 //! Binds ON_CHANGE, REJECTS, SETTLE_TIME, MARKER_FILE and MANIFEST.
 
+use stevedore_access::{Needs, On};
+use stevedore_bind::external::{ResolvedTable, external_name};
+use stevedore_bind::names::qualified;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{
     CopyInto, CopyOptions, CreateMode, CreateTable, LocationRef, ObjectRef, OnError,
@@ -17,11 +21,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result, quote, rejects};
 use uuid::Uuid;
 
-use crate::access::{Needs, On};
 use crate::core::Engine;
-use crate::external::{ResolvedTable, external_name};
-use crate::names::qualified;
-use crate::session::handle::StatementHandle;
 
 const SFTP_SETTLE_TIME_MS: u64 = 60_000;
 

@@ -1,5 +1,7 @@
 //! Whether a table has loaded a client's local files: as uploads, or because the server read them in place.
 
+use stevedore_access::Needs;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_proto::v1::{LocalFile, LocalFileStatus};
 use stevedore_state::ledger::{FileLoad, LedgerEntry, StoreLedger, latest_live};
@@ -10,10 +12,8 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::uploaded_file::{upload_path, upload_prefix};
 use stevedore_types::{Error, Result};
 
-use crate::access::Needs;
 use crate::client_writes::has_uncommitted_version;
 use crate::core::Engine;
-use crate::session::handle::StatementHandle;
 
 impl Engine {
     /// The status of each file in the ledger of a table.

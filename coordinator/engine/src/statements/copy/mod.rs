@@ -13,6 +13,9 @@ mod rescue;
 mod result;
 mod validate;
 
+use stevedore_bind::columns::statements::INSERT;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::JobPlan;
 use stevedore_parser::ast::{CopyInto, OnError};
 use stevedore_state::jobs::{JobKind, JobSpec, LoadOptions};
@@ -22,11 +25,8 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use self::bind::BoundCopy;
 use self::load_options::selection_options;
-use crate::columns::statements::INSERT;
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::jobs::{recorded_session, recorded_text};
-use crate::session::handle::StatementHandle;
 
 /// A bad file fails every later COPY too, so its error must show a way past it.
 fn with_bad_file_hint(error: Error, copy: &CopyInto) -> Error {

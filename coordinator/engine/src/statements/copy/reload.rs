@@ -2,6 +2,11 @@
 //!
 //! The files are read with the privileges of the pipe's owner. The rows are replaced with those of the user who asks for it.
 
+use stevedore_bind::columns::pipes::FILES_RELOADED;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::external::ResolvedTable;
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_iceberg::converted_fields::current_id;
 use stevedore_jobs::loads::reload::{FileResult, ReloadPlan};
@@ -21,14 +26,9 @@ use stevedore_types::{Error, Result};
 
 use super::bind::BoundCopy;
 use super::for_pipe::{owners_handle, pipe_copy};
-use crate::columns::pipes::FILES_RELOADED;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::external::ResolvedTable;
 use crate::jobs::{recorded_session, recorded_text};
 use crate::query::run_cancellable;
-use crate::results::Value;
-use crate::session::handle::StatementHandle;
 use crate::statements::pipes::find_pipe;
 
 pub(crate) async fn run(

@@ -2,17 +2,17 @@
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use stevedore_bind::columns::statements::COPY_INTO;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::results::{Value, batch_of, schema_of};
 use stevedore_cluster::replica::Replica;
 use stevedore_jobs::planner::plan::JobPlan;
 use stevedore_state::jobs::{self, ErrorMode, FileStatus, FileStatusKind, Job};
 use stevedore_types::ids::FileIndex;
 use stevedore_types::{Error, Result};
 
-use crate::columns::statements::COPY_INTO;
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::listing::files::MAX_SORTED;
-use crate::results::{Value, batch_of, schema_of};
 
 /// Files read from the state at a time.
 const PAGE: usize = 1_000;

@@ -4,6 +4,8 @@
 //! all non-empty files for RETURN_ALL_ERRORS. Never claims, records or writes anything, and creates no job.
 
 use arrow::datatypes::SchemaRef;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::copy_questions::{CopyQuestion, copy_check};
 use stevedore_jobs::planner::row_sample::RowSampler;
 use stevedore_jobs::planner::validation::ValidatedFiles;
@@ -17,8 +19,6 @@ use stevedore_types::schema::Column;
 use super::bind::BoundCopy;
 use super::load_options::selection_options;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::session::handle::StatementHandle;
 
 fn question_of(mode: ValidationMode) -> CopyQuestion {
     match mode {

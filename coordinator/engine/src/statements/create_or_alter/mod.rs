@@ -6,6 +6,10 @@ mod tables;
 
 use futures::FutureExt;
 use serde::{Deserialize, Serialize};
+use stevedore_access::Needs;
+use stevedore_bind::columns::statements::CREATE_OR_ALTER;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::{Target, preview};
 use stevedore_parser::ast::{CreateMode, KeyedAction, ProcedureStatement, Statement};
@@ -16,11 +20,7 @@ use stevedore_types::{Error, Result};
 
 use super::keyed::KeyedStatements;
 use super::keyed_names::pending_changes;
-use crate::access::Needs;
-use crate::columns::statements::CREATE_OR_ALTER;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::session::handle::StatementHandle;
 
 pub(crate) struct CreateOrAlter<'a> {
     engine: &'a Engine,

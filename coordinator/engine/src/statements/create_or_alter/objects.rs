@@ -1,7 +1,10 @@
 //! CREATE OR ALTER of the objects whose whole definition is in the replicated state.
 
 use futures::FutureExt;
+use stevedore_access::integrations::check_redirection;
 use stevedore_bind::legacy;
+use stevedore_bind::names::{qualified, view_of_name};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_definitions::guards::{Change, check_database, check_role_change};
 use stevedore_definitions::in_place::InPlace;
 use stevedore_definitions::{Definition, Stored};
@@ -14,9 +17,6 @@ use stevedore_state::{Command, CommandResult, alerts};
 use stevedore_types::{Error, Result};
 
 use super::{Action, CreateOrAlter};
-use crate::access::integrations::check_redirection;
-use crate::names::{qualified, view_of_name};
-use crate::session::handle::StatementHandle;
 use crate::statements::copy::for_pipe::start_pipe;
 use crate::statements::tasks::{TRIES, alter_command};
 

@@ -2,6 +2,7 @@
 
 use futures::FutureExt;
 use iceberg::spec::TableMetadata;
+use stevedore_bind::external::ResolvedTable;
 use stevedore_jobs::constraints::AlterConstraints;
 use stevedore_parser::ast::CreateTable;
 use stevedore_tables::committer::converted_columns;
@@ -11,7 +12,6 @@ use stevedore_types::Result;
 use stevedore_types::schema::ColumnChange;
 
 use super::{Action, CreateOrAlter};
-use crate::external::ResolvedTable;
 use crate::statements::modify_columns::{
     RewriteRequest, authorize_null_check, finish_rewrite, plan_rewrite, start_rewrite,
 };

@@ -3,6 +3,9 @@
 use async_trait::async_trait;
 use futures::FutureExt;
 use iceberg::spec::TableMetadata;
+use stevedore_access::Needs;
+use stevedore_bind::external::{ResolvedTable, external_name};
+use stevedore_bind::names::qualified;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::tables::{Declared, Difference, check_keyed, keyed_changes};
@@ -23,9 +26,6 @@ use stevedore_types::{Error, Result};
 
 use super::rewrite::without_conversions;
 use super::{Action, CreateOrAlter};
-use crate::access::Needs;
-use crate::external::{ResolvedTable, external_name};
-use crate::names::qualified;
 use crate::statement_results::key_of;
 use crate::statements::constraints::Relay;
 use crate::statements::create_table::{cluster_key, definition};

@@ -1,11 +1,10 @@
 //! The query of a DELETE, UPDATE or MERGE INTO, which returns one row per change.
 
+use stevedore_bind::names::target_columns;
 use stevedore_parser::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef};
 use stevedore_types::row_action::RowAction;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
-
-use crate::names::target_columns;
 
 /// Quotes a name in the form that workers match.
 pub(super) fn quoted(name: &str) -> String {

@@ -16,6 +16,11 @@ use std::collections::BTreeMap;
 use arrow::datatypes::DataType;
 use futures::future::BoxFuture;
 use iceberg::spec::TableMetadataRef;
+use stevedore_bind::columns::statements::{mutation_actions, mutation_columns};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::{existing_table, qualified};
+use stevedore_bind::results::Value;
+use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind};
 use stevedore_jobs::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
 use stevedore_jobs::planner::spec::number_target;
 use stevedore_parser::ast::{Change, MergeAction, Mutation, ObjectRef};
@@ -31,18 +36,13 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use self::changes_sql::{SourceRows, changes_sql};
-use crate::columns::statements::{mutation_actions, mutation_columns};
 use crate::core::Engine;
-use crate::execution::Execution;
 use crate::jobs::{MAX_RUNS, job_of_run, query_job};
-use crate::names::{existing_table, qualified};
 use crate::query::empty_locations::RowChange;
 use crate::query::relations::pins_of;
 use crate::query::stage_checks::{Target, check_stage_reads};
 use crate::query::streams::consumed;
 use crate::query::{about_empty, check_parameters, query_plan};
-use crate::results::Value;
-use crate::session::handle::{Description, StatementHandle, StatementKind};
 
 fn kind_of(change: &Change) -> JobKind {
     match change {

@@ -3,6 +3,10 @@
 //! Each source row enters the MERGE twice. One copy deletes the rows that it matches, however many there are. The other copy
 //! matches nothing and is inserted. So no slice needs to know what another slice has matched.
 
+use stevedore_bind::columns::statements::REPLACE;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::names::target_columns;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{
     Change, InsertSource, MergeAction, MergeClause, Mutation, RelationRef, RelationTarget, Replace,
 };
@@ -13,11 +17,7 @@ use stevedore_types::{Error, Result};
 
 use super::changes_sql::{quoted, value_of};
 use super::rows_changed;
-use crate::columns::statements::REPLACE;
 use crate::core::Engine;
-use crate::execution::Execution;
-use crate::names::target_columns;
-use crate::session::handle::StatementHandle;
 
 /// The target's relation.
 const TARGET: &str = "__rel_target";
