@@ -40,7 +40,7 @@ pub(crate) async fn of_statement(engine: &Engine, handle: &StatementHandle) -> V
     if handle.sql.len() <= MAX_PARSED_BYTES
         && let Ok(statement) = stevedore_parser::parse_with(&handle.sql, &handle.variables)
     {
-        notes = engine.notes(handle, &statement).await.unwrap_or_default();
+        notes = engine.notes(handle, &statement).await;
     }
     [notes, of_job(engine, handle), of_query(engine, handle)].concat()
 }

@@ -39,16 +39,12 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use stevedore_bind::audited::{self, begin_entry};
 use stevedore_bind::class::{Class, ResultKind};
-use stevedore_bind::formats;
 #[doc(hidden)]
 pub use stevedore_bind::legacy;
 use stevedore_bind::name_errors::with_name_position;
 pub use stevedore_bind::results;
 use stevedore_bind::results::schema_of;
-use stevedore_bind::schemas::SharedSchema;
-use stevedore_bind::session::tuning;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_definitions::warnings;
 use stevedore_parser::ast::Statement;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Identity;
@@ -66,10 +62,11 @@ pub use self::listing::jobs::seen_job;
 pub use self::listing::tables::{STREAM, TABLE, TableListing, VIEW};
 #[doc(hidden)]
 pub use self::query::load_plan::PlanningServer;
+use self::statements::checks::Checks;
 #[doc(hidden)]
 pub use self::statements::copy::for_pipe::PipeBinder;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
-use crate::statements::keyed_names::FollowUp;
+
 #[doc(hidden)]
 pub use stevedore_access::row_values;
 pub use stevedore_bind::columns::system::{CATALOG, SYSTEM_VIEW};
@@ -144,43 +141,15 @@ impl Engine {
             let refined =
                 statements::parameter_types::refine(self, &handle, &statement, &mut described.parameters);
             self.or_fail(&handle, refined.boxed().await).await?;
-            described.notes = self.notes(&handle, &statement).await?;
+            described.notes = self.notes(&handle, &statement).await;
             Ok(described)
         })
     }
 
     /// Notes for the client about a statement that is allowed to run.
     #[doc(hidden)]
-    pub async fn notes(&self, handle: &StatementHandle, statement: &Statement) -> Result<Vec<String>> {
-        let of_tasks =
-            statements::task_notes::notes(self, handle, statement).boxed().await.unwrap_or_default();
-        let statement = statement.without_or_alter();
-        let tuned = match statement {
-            Statement::Set { settings, .. } => tuning::note(settings.iter().map(|(name, _)| name)),
-            Statement::Unset { names, .. } => tuning::note(names),
-            // These come from `SETTINGS (…)`, since a session never stores such settings.
-            _ => tuning::note(handle.settings.keys()),
-        };
-        let own = match statement {
-            Statement::DropTable { .. } => statements::vacuum::note(handle),
-            Statement::Pipe(pipe) => self.note_of_warehouse(pipe.warehouse(), "the pipe").await?,
-            _ => self.note_of_task(statement).await?,
-        };
-        let of_pipes = statements::pipe_notes::notes(self, handle, statement).boxed().await;
-        let of_names =
-            statements::name_notes::notes(self, handle, statement).boxed().await.unwrap_or_default();
-        let of_power = statements::power_note::note(self, handle, statement).boxed().await;
-        let of_case = accounts::case_note::note(&*self.replica.local(), statement)?;
-        Ok(tuned
-            .into_iter()
-            .chain(own)
-            .chain(of_tasks)
-            .chain(of_pipes)
-            .chain(of_names)
-            .chain(of_power)
-            .chain(of_case)
-            .chain(formats::option_warnings(statement))
-            .collect())
+    pub async fn notes(&self, handle: &StatementHandle, statement: &Statement) -> Vec<String> {
+        statements::checks::standing_notes(self, handle, statement).boxed().await
     }
 
     async fn describe_statement(
@@ -268,50 +237,14 @@ impl Engine {
         let started = std::time::Instant::now();
         let span = tracing::info_span!("statement", id = %handle.id, statement = statement.name());
         span.set_parent_from(&handle.traceparent);
-        let mut notes = Vec::new();
-        if warnings::can_arise(&statement) {
-            notes = warnings::of(&*self.access.seen(&handle.who).await?, &statement, &handle.database)?;
-        }
-        if let Some(schema) = SharedSchema::from_statement(handle, &statement) {
-            notes.push(schema.check(&*self.replica.read().await?)?);
-        }
-        let stream_notes = statements::stream_notes::notes(self, handle, &statement).boxed().await;
-        let reload_note =
-            statements::pipe_notes::earlier_definition_note(self, handle, &statement).boxed().await;
-        let pipe_note = statements::pipe_notes::unknown_rows_note(self, handle, &statement).boxed().await;
-        let overwrite_note = statements::overwrite_note::note(self, handle, &statement).boxed().await;
-        // The statement itself reports what is wrong with it.
-        notes.extend(overwrite_note.unwrap_or_default());
-        let reinserted_note = statements::rebuilds::reinserted_rows_note(self, handle, &statement);
-        notes.extend(reinserted_note.unwrap_or_default());
-        notes.extend(stream_notes.unwrap_or_default());
-        notes.extend(pipe_note.unwrap_or_default());
-        notes.extend(reload_note.unwrap_or_default());
-        notes.extend(statements::pipe_notes::check_column_edit(self, handle, &statement).boxed().await?);
-        let table_losing_column = statements::view_notes::table_losing_column(&statement).cloned();
-        let follow_up = FollowUp::plan(self, handle, &statement).boxed().await?;
-        let replaced =
-            statements::rebuilds::ReplacedTable::find(self, handle, &statement).unwrap_or_default();
+        let checks = Checks::before(self, handle, &statement).boxed().await?;
         // Boxed, because this future contains those of all statements.
         let running = self.dispatch(handle, statement).boxed();
         let mut result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));
-        if result.is_ok() {
-            match follow_up.run(self, handle).boxed().await {
-                Ok(more) => notes.extend(more),
-                Err(error) => result = Err(error),
-            }
-        }
-        if let Some(replaced) = replaced.filter(|_| result.is_ok()) {
-            notes.extend(replaced.note(self).boxed().await.unwrap_or_default());
-        }
-        if let Some(table) = table_losing_column.filter(|_| result.is_ok()) {
-            notes.extend(
-                statements::view_notes::broken_views(self, handle, &table).boxed().await.unwrap_or_default(),
-            );
-        }
-        if result.is_ok() && !notes.is_empty() {
-            notes.extend(self.workers.take_notes(handle.id, &handle.user));
-            self.workers.put_notes(handle.id, &handle.user, notes);
+        if result.is_ok()
+            && let Err(error) = checks.after(self, handle).boxed().await
+        {
+            result = Err(error);
         }
         tracing::info!(
             sql = %stevedore_parser::mask_for_record(&handle.sql),

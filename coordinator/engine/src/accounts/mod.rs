@@ -1,6 +1,5 @@
 //! Users, roles, GRANT and REVOKE, SET ROLE.
 
-pub(crate) mod case_note;
 pub(crate) mod tokens;
 
 use std::collections::BTreeSet;

@@ -97,7 +97,7 @@ impl Host for EngineHost<'_> {
             // No client receives them.
             return Vec::new();
         }
-        let texts = self.engine.notes(handle, statement).await.unwrap_or_default();
+        let texts = self.engine.notes(handle, statement).await;
         notes.extend(texts.into_iter().map(|text| Note::new(Code::default(), text)));
         let view = self.engine.replica.local();
         if let Ok(Some(job)) = jobs::job(&*view, JobId(handle.id)) {

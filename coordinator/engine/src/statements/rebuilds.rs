@@ -1,19 +1,16 @@
-//! ALTER TABLE … SWAP WITH and ADOPT, and the warnings about what CREATE OR REPLACE TABLE drops and INSERT doubles.
+//! ALTER TABLE … SWAP WITH and ADOPT.
 
 use stevedore_bind::execution::Execution;
 use stevedore_bind::external::ResolvedTable;
-use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_definitions::rebuild_notes::{self, Described};
 use stevedore_jobs::planner::query_inputs::file_set;
-use stevedore_parser::ast::{
-    CreateMode, LocationRef, ObjectRef, RelationTarget, Statement, TableAdopted, TableAdoption,
-};
+use stevedore_parser::ast::{LocationRef, ObjectRef, TableAdopted, TableAdoption};
 use stevedore_pipes::table_adoption;
-use stevedore_state::catalog::{self, Table};
+use stevedore_state::catalog::Table;
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, JobKind, JobSpec};
-use stevedore_state::keyed::{self, KeyedOptions};
+use stevedore_state::keyed;
 use stevedore_state::ledger::Adoption;
 use stevedore_state::rebuilds::{
     self, Baseline, Decision, RebuildCommand, SwapSide, history_to_carry, origins,
@@ -24,6 +21,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use super::adopt;
+use super::checks::advice;
 use crate::core::Engine;
 use crate::jobs::query_job;
 use crate::listing::tasks::time_of_text;
@@ -75,7 +73,7 @@ pub(crate) async fn swap(
     let mut notes = Vec::new();
     for (new, old, baseline) in rebuilt {
         // The swap has succeeded, even if its notes cannot be read.
-        notes.extend(swap_notes(engine, handle, old, new, baseline).await.unwrap_or_default());
+        notes.extend(advice("swapped tables", swap_notes(engine, handle, old, new, baseline).await));
     }
     if !notes.is_empty() {
         engine.workers.put_notes(handle.id, &handle.user, notes);
@@ -189,77 +187,4 @@ async fn run_adoption(
         table_adoption::create_job(&engine.replica, job, spec, resolved.naming(), adoption).await?;
     }
     Ok(engine.job_result(job).await?.files)
-}
-
-pub(crate) fn reinserted_rows_note(
-    engine: &Engine,
-    handle: &StatementHandle,
-    statement: &Statement,
-) -> Result<Option<Note>> {
-    let Statement::Insert(insert) = statement else { return Ok(None) };
-    if insert.overwrite {
-        return Ok(None);
-    }
-    let view = engine.replica.local();
-    let find = |table: &ObjectRef| {
-        let (database, name) = qualified(handle, table);
-        catalog::table(&*view, &database, &name)
-    };
-    for relation in &insert.source.query().relations {
-        if let RelationTarget::Table(name) = &relation.target
-            && let Some(source) = find(name)?
-            && let Some(target) = find(&insert.table)?
-            && let Some(note) = rebuild_notes::reinserted_rows(&*view, &target, &source)?
-        {
-            return Ok(Some(note));
-        }
-    }
-    Ok(None)
-}
-
-/// The table that a statement is about to replace.
-pub(crate) struct ReplacedTable {
-    database: String,
-    table: Table,
-    keyed_options: Option<KeyedOptions>,
-}
-
-fn keyed_options(engine: &Engine, table: &Table) -> Result<Option<KeyedOptions>> {
-    Ok(keyed::keyed_table(&*engine.replica.local(), table.id)?.map(|keyed| keyed.options))
-}
-
-impl ReplacedTable {
-    pub(crate) fn find(
-        engine: &Engine,
-        handle: &StatementHandle,
-        statement: &Statement,
-    ) -> Result<Option<Self>> {
-        if !matches!(statement, Statement::CreateTable(_) | Statement::Keyed(_)) {
-            return Ok(None);
-        }
-        let Some((_, replaced, CreateMode::OrReplace)) = statement.defined() else { return Ok(None) };
-        let (database, name) = qualified(handle, &replaced);
-        let Some(table) = catalog::table(&*engine.replica.local(), &database, &name)? else {
-            return Ok(None);
-        };
-        let keyed_options = keyed_options(engine, &table)?;
-        Ok(Some(Self { database, table, keyed_options }))
-    }
-
-    /// Called after the statement has succeeded.
-    pub(crate) async fn note(&self, engine: &Engine) -> Result<Option<Note>> {
-        let successor = catalog::table(&*engine.replica.local(), &self.database, &self.table.name)?;
-        let Some(successor) = successor else { return Ok(None) };
-        let old_metadata = engine.committer.head(&self.table.metadata_location).await?;
-        let new_metadata = engine.committer.head(&successor.metadata_location).await?;
-        let new_options = keyed_options(engine, &successor)?;
-        let old = Described {
-            table: &self.table,
-            metadata: &old_metadata,
-            keyed_options: self.keyed_options.as_ref(),
-        };
-        let new =
-            Described { table: &successor, metadata: &new_metadata, keyed_options: new_options.as_ref() };
-        rebuild_notes::lost_properties(&format!("{}.{}", self.database, successor.name), old, new)
-    }
 }

@@ -14,15 +14,15 @@ use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 
-use super::stream_notes;
-use super::tasks::{altered, next_tick};
+use super::streams;
 use crate::core::Engine;
+use crate::statements::tasks::{altered, next_tick};
 
 const OVERWRITES_BY_NAME: &str = "OVERWRITE replaces only files with the same names, and names can differ between \
     runs: unless the task uses REMOVE first, readers may see old or duplicate rows";
 
 /// The same before and after the statement has run.
-pub(crate) async fn notes(
+pub(super) async fn notes(
     engine: &Engine,
     handle: &StatementHandle,
     statement: &Statement,
@@ -103,7 +103,7 @@ fn of_statements(
     let statements =
         scripting::compile(body, &[])?.constant_statements.into_iter().map(|(_, statement)| statement);
     for statement in condition.into_iter().chain(statements) {
-        let mut found = stream_notes::notes_for_task(view, session, &statement)?;
+        let mut found = streams::notes_for_task(view, session, &statement)?;
         for error in missing_objects(view, session, &statement) {
             found.push(format!("the task will fail while {}", error.message()));
         }

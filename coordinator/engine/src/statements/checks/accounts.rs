@@ -7,7 +7,7 @@ use stevedore_types::Result;
 
 type Exists = fn(&dyn ReadView, &str) -> Result<bool>;
 
-pub(crate) fn note(view: &dyn ReadView, statement: &Statement) -> Result<Option<String>> {
+pub(super) fn note(view: &dyn ReadView, statement: &Statement) -> Result<Option<String>> {
     match statement {
         Statement::DropUser { name, if_exists: true } => note_for(view, "user", name, user_exists),
         Statement::DropRole { name, if_exists: true } => note_for(view, "role", name, role_exists),

@@ -18,13 +18,13 @@ use crate::core::Engine;
 /// How long a statement may wait for busy workers to plan the views.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) fn table_losing_column(statement: &Statement) -> Option<&ObjectRef> {
+pub(super) fn table_losing_column(statement: &Statement) -> Option<&ObjectRef> {
     let (table, edit) = ColumnEdit::of_statement(statement)?;
     edit.removed_name().map(|_| table)
 }
 
 /// Must be called after the statement has run, because it plans the views.
-pub(crate) async fn broken_views(
+pub(super) async fn broken_views(
     engine: &Engine,
     handle: &StatementHandle,
     table: &ObjectRef,

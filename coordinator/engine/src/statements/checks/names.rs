@@ -26,7 +26,7 @@ use crate::core::Engine;
 /// How long a definition may wait for busy workers.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) async fn notes(
+pub(super) async fn notes(
     engine: &Engine,
     handle: &StatementHandle,
     statement: &Statement,
@@ -134,7 +134,7 @@ async fn plan_statement(engine: &Engine, handle: &StatementHandle) -> Result<boo
     let Ok((statement, handle)) = engine.parsed(handle, &mut Entry::default()).await else {
         return Ok(false);
     };
-    // `task_notes` reports these.
+    // The checks of tasks report these.
     if !missing_objects(&*engine.replica.local(), &handle, &statement).is_empty() {
         return Ok(false);
     }

@@ -16,24 +16,26 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::load_rules::RELOAD_LEVEL;
 use stevedore_types::{Result, quote};
 
-use super::copy::for_pipe::{bind_pipe, bind_pipe_copy, format_of_copy};
 use crate::core::Engine;
+use crate::statements::copy::for_pipe::{bind_pipe, bind_pipe_copy, format_of_copy};
 
-pub(crate) async fn notes(engine: &Engine, handle: &StatementHandle, statement: &Statement) -> Vec<String> {
-    let notes = match statement {
+pub(super) async fn notes(
+    engine: &Engine,
+    handle: &StatementHandle,
+    statement: &Statement,
+) -> Result<Vec<String>> {
+    match statement {
         Statement::Pipe(PipeStatement::Create(create)) => of_new_pipe(engine, handle, create).await,
         Statement::TruncateTable { table } => of_truncate(engine, handle, table).await,
         Statement::AlterTableAddColumn { table, column, .. } => {
             of_new_column(engine, handle, table, &column.name).await
         }
         _ => Ok(Vec::new()),
-    };
-    // The statement itself reports what is wrong with it.
-    notes.unwrap_or_default()
+    }
 }
 
 /// Must be called before the statement runs, because it applies only to a pipe that does not exist yet.
-pub(crate) async fn unknown_rows_note(
+pub(super) async fn unknown_rows(
     engine: &Engine,
     handle: &StatementHandle,
     statement: &Statement,
@@ -51,7 +53,7 @@ pub(crate) async fn unknown_rows_note(
 }
 
 /// Must be called before the statement runs, because it compares the pipe with its new definition.
-pub(crate) async fn earlier_definition_note(
+pub(super) async fn earlier_definition(
     engine: &Engine,
     handle: &StatementHandle,
     statement: &Statement,
@@ -88,7 +90,7 @@ pub(crate) async fn earlier_definition_note(
 ///
 /// # Errors
 /// The table is strict, and values would go into another column than before.
-pub(crate) async fn check_column_edit(
+pub(super) async fn check_column_edit(
     engine: &Engine,
     handle: &StatementHandle,
     statement: &Statement,

@@ -10,7 +10,7 @@ const NOTE: &str = "^ is a power and returns a DOUBLE, also between integers; wr
                     or power(a, b) to avoid this note";
 
 /// An operand of unknown type, such as a file's field, counts as an integer.
-pub(crate) async fn note(engine: &Engine, handle: &StatementHandle, statement: &Statement) -> Option<String> {
+pub(super) async fn note(engine: &Engine, handle: &StatementHandle, statement: &Statement) -> Option<String> {
     let mut powers = integer_powers(&handle.sql);
     for relation in relations(statement) {
         if !powers.is_empty()

@@ -11,7 +11,7 @@ use stevedore_types::diagnostic::{Code, Note};
 use crate::core::Engine;
 
 /// Must be called before the statement runs, because it tests the rows and the snapshot that the statement replaces.
-pub(crate) async fn notes(
+pub(super) async fn notes(
     engine: &Engine,
     handle: &StatementHandle,
     statement: &Statement,
