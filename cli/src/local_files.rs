@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use regex::Regex;
 use stevedore_storage::FileTally;
 use stevedore_types::file_selector::{Exclusion, FileSelector, StagePattern};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use crate::source::FileSource;
@@ -75,7 +75,7 @@ pub(crate) fn find_data(
 /// Selects by the path below the source's directory.
 pub(crate) fn selector_of(source: &FileSource) -> Result<FileSelector> {
     let pattern = source.pattern.as_deref().map(StagePattern::new).transpose()?;
-    Ok(FileSelector::new(StorageType::Fs, &source.path, pattern))
+    Ok(FileSelector::new(StoreKind::Fs, &source.path, pattern))
 }
 
 /// Why a matching file, or everything in a directory, is not data.

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use stevedore_sql::quote::literal;
 use stevedore_types::error::ResultExt;
 use stevedore_types::location::azure::AzureUri;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 /// The CONNECTION clause that follows the URL in CREATE STAGE. It contains secrets, so it does not implement `Debug`.
@@ -108,22 +108,23 @@ fn read_options(
 
 fn options_for_url(url: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Vec<ConnectionOption>> {
     // The server reports invalid URLs.
-    let Ok(storage_type) = StorageType::of_uri(url) else { return Ok(Vec::new()) };
-    let variables = match storage_type {
-        StorageType::S3 => S3,
-        StorageType::Azblob => AZBLOB,
-        StorageType::Hf => HUB,
-        StorageType::Gcs => GCS,
-        StorageType::SFTP => SFTP,
-        StorageType::Oss
-        | StorageType::Cos
-        | StorageType::Ipfs
-        | StorageType::Https
-        | StorageType::Http
-        | StorageType::Fs => return Ok(Vec::new()),
+    let Ok(store_kind) = StoreKind::of_uri(url) else { return Ok(Vec::new()) };
+    let variables = match store_kind {
+        StoreKind::S3 => S3,
+        StoreKind::Azblob => AZBLOB,
+        StoreKind::Hf => HUB,
+        StoreKind::Gcs => GCS,
+        StoreKind::Sftp => SFTP,
+        StoreKind::Oss
+        | StoreKind::Cos
+        | StoreKind::Ipfs
+        | StoreKind::Https
+        | StoreKind::Http
+        | StoreKind::Fs
+        | StoreKind::Memory => return Ok(Vec::new()),
     };
     let mut options = read_options(variables, environment)?;
-    if storage_type == StorageType::SFTP && options.is_empty() {
+    if store_kind == StoreKind::Sftp && options.is_empty() {
         return Err(Error::invalid("an SFTP URL needs credentials").hint(format!(
             "use --connection, or set SFTP_USER, SFTP_HOST_KEY, and {SFTP_KEY_FILE} or SFTP_PASSWORD"
         )));

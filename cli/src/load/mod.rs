@@ -55,7 +55,7 @@ use stevedore_types::diagnostic::{Diagnostic, Note};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 use upload::Uploads;
 use work::Work;
@@ -179,7 +179,7 @@ impl Load {
 
     /// An HTTP URL is itself the stage, so there is no directory to list.
     fn is_listable(&self) -> bool {
-        !matches!(StorageType::of_uri(&self.display_sources()), Ok(StorageType::Http | StorageType::Https))
+        !matches!(StoreKind::of_uri(&self.display_sources()), Ok(StoreKind::Http | StoreKind::Https))
     }
 
     /// The error of `--no-create`.

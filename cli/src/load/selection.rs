@@ -6,7 +6,7 @@ use regex::RegexSet;
 use stevedore_sql::load::plan::{Choice, Files, is_manifest_name};
 use stevedore_storage::FileTally;
 use stevedore_types::file_selector::{FileSelector, StagePattern};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use super::upload::Sending;
@@ -22,7 +22,7 @@ pub(super) fn is_lock_file(path: &str) -> bool {
 
 /// Whether filtering may remove one of the files.
 pub(super) async fn has_side_file(client: &Client, files: &Files) -> Result<bool> {
-    Ok(paths(client, files, StorageType::Fs)
+    Ok(paths(client, files, StoreKind::Fs)
         .await?
         .iter()
         .any(|path| is_manifest_name(path) || is_lock_file(path)))
@@ -72,7 +72,7 @@ impl Exclusions {
         files: Files,
         shown: &str,
     ) -> Result<Files> {
-        let paths = paths(client, &files, StorageType::of_uri(url)?).await?;
+        let paths = paths(client, &files, StoreKind::of_uri(url)?).await?;
         let (mut kept, mut skipped) = (Vec::new(), Skipped::default());
         for path in &paths {
             if self.matches(&format!("{url}{path}")) {
@@ -98,7 +98,7 @@ impl Exclusions {
 }
 
 /// The paths in the stage that a COPY would read.
-async fn paths(client: &Client, files: &Files, storage: StorageType) -> Result<Vec<String>> {
+async fn paths(client: &Client, files: &Files, storage: StoreKind) -> Result<Vec<String>> {
     let (stage, prefix) = files.stage_and_prefix();
     let pattern = match &files.choice {
         Choice::Named(names) => return Ok(names.iter().map(|name| format!("{prefix}{name}")).collect()),

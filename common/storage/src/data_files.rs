@@ -195,11 +195,11 @@ impl DataFiles {
 impl Store {
     /// Lists the data files under a raw prefix. Like [`Store::list`], but skips marker and hidden files unless they are named.
     pub fn list_data(&self, prefix: &str, options: ListOptions) -> DataFiles {
-        let storage_type = self.root().storage_type();
+        let store_kind = self.root().kind();
         let rule = Rule {
             // Globs in a URL also count as explicit names.
-            explicit: options.files.is_some() || storage_type.is_http(),
-            ..Rule::new(FileSelector::new(storage_type, prefix, options.pattern.clone()))
+            explicit: options.files.is_some() || store_kind.is_http(),
+            ..Rule::new(FileSelector::new(store_kind, prefix, options.pattern.clone()))
         };
         DataFiles { listing: self.list(prefix, options), rule, manifests: None }
     }
@@ -221,7 +221,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use stevedore_types::file_selector::StagePattern;
-    use stevedore_types::storage_type::StorageType;
+    use stevedore_types::store_kind::StoreKind;
 
     use super::*;
 
@@ -231,7 +231,7 @@ mod tests {
     }
 
     fn prefix(prefix: &str) -> Rule {
-        Rule::new(FileSelector::new(StorageType::S3, prefix, None))
+        Rule::new(FileSelector::new(StoreKind::S3, prefix, None))
     }
 
     #[test]
@@ -268,7 +268,7 @@ mod tests {
         assert!(taken(prefix("in/o"), &paths).1.is_empty());
         assert!(
             taken(
-                Rule::new(FileSelector::new(StorageType::S3, "in/o.csv", StagePattern::new(".*").ok())),
+                Rule::new(FileSelector::new(StoreKind::S3, "in/o.csv", StagePattern::new(".*").ok())),
                 &paths
             )
             .1

@@ -87,7 +87,7 @@ use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::location::{Location, check_store_path};
 use stevedore_types::secret::Secret;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 pub use store_cache::Stores;
 use table_scope::{Access, TableScope};
 #[doc(hidden)]
@@ -169,8 +169,8 @@ impl StorageSpec {
             true => warehouse::azure_location(table_uri::top(uri), &mut params)?,
             false => Location::parse_root(table_uri::top(&table_uri::canonical(uri)))?,
         };
-        match root.storage_type() {
-            StorageType::S3 | StorageType::Gcs | StorageType::Azblob | StorageType::Fs => {
+        match root.kind() {
+            StoreKind::S3 | StoreKind::Gcs | StoreKind::Azblob | StoreKind::Fs => {
                 Ok(Self { params, ..Self::new(root.store_root(), policy) })
             }
             other => Err(Error::not_supported(format!("tables in stores of type {other}"))),
@@ -198,7 +198,7 @@ impl StorageSpec {
     /// such as the warehouse.
     #[must_use]
     pub fn with_aws_environment(mut self) -> Self {
-        if self.root.storage_type() != StorageType::S3 {
+        if self.root.kind() != StoreKind::S3 {
             return self;
         }
         let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
@@ -269,8 +269,8 @@ impl StorageSpec {
 
 /// How many small files all users of a store read at a time, each on its own connection. At 30 ms per request, 256 reach the
 /// request rate that object stores allow. Other servers get fewer.
-fn small_file_concurrency(storage: StorageType) -> usize {
-    use StorageType::{Azblob, Cos, Gcs, Oss, S3};
+fn small_file_concurrency(storage: StoreKind) -> usize {
+    use StoreKind::{Azblob, Cos, Gcs, Oss, S3};
     if matches!(storage, S3 | Azblob | Gcs | Oss | Cos) { 256 } else { 96 }
 }
 
@@ -308,23 +308,23 @@ impl Store {
         if !spec.root.is_folder() {
             return Err(Error::invalid(format!("the root '{}' of a store must be a directory", spec.root)));
         }
-        connection_options::check(spec.root.storage_type(), &|option| spec.value(option))?;
+        connection_options::check(spec.root.kind(), &|option| spec.value(option))?;
         let of_object = |object| Ok(Self::of_object(object, spec));
-        let backend: Arc<dyn Backend> = match spec.root.storage_type() {
-            StorageType::S3 if spec.value("region").is_some() => return of_object(object::s3(spec)?),
-            StorageType::S3 => object::s3_of_any_region(spec)?,
-            StorageType::Azblob => return of_object(object::azblob(spec)?),
-            StorageType::Gcs => return of_object(object::gcs(spec)?),
-            StorageType::Oss => return of_object(object::oss(spec)?),
-            StorageType::Cos => return of_object(object::cos(spec)?),
-            StorageType::Hf => Arc::new(HubBackend::new(spec)?),
-            StorageType::Ipfs => Arc::new(IpfsBackend::new(spec)?),
-            StorageType::Fs => Arc::new(FsBackend::new(&spec.policy.allowed_fs_roots)?),
-            StorageType::Http | StorageType::Https => {
+        let backend: Arc<dyn Backend> = match spec.root.kind() {
+            StoreKind::S3 if spec.value("region").is_some() => return of_object(object::s3(spec)?),
+            StoreKind::S3 => object::s3_of_any_region(spec)?,
+            StoreKind::Azblob => return of_object(object::azblob(spec)?),
+            StoreKind::Gcs => return of_object(object::gcs(spec)?),
+            StoreKind::Oss => return of_object(object::oss(spec)?),
+            StoreKind::Cos => return of_object(object::cos(spec)?),
+            StoreKind::Hf => Arc::new(HubBackend::new(spec)?),
+            StoreKind::Ipfs => Arc::new(IpfsBackend::new(spec)?),
+            StoreKind::Fs => Arc::new(FsBackend::new(&spec.policy.allowed_fs_roots)?),
+            StoreKind::Http | StoreKind::Https => {
                 Arc::new(HttpBackend::new(&spec.root, spec.secrets.clone(), spec.policy.egress())?)
             }
-            StorageType::SFTP if spec.root.is_sftp() => Arc::new(SftpBackend::new(spec, arbiter)?),
-            StorageType::Memory => return Err(Error::not_supported("in-memory stores outside of tests")),
+            StoreKind::Sftp => Arc::new(SftpBackend::new(spec, arbiter)?),
+            StoreKind::Memory => return Err(Error::not_supported("in-memory stores outside of tests")),
         };
         Ok(Self::new(backend, spec))
     }
@@ -351,7 +351,7 @@ impl Store {
             root: Arc::new(spec.root.clone()),
             top_uri: table_uri::of_store(spec).into(),
             scope: None,
-            small_reads: Arc::new(Semaphore::new(small_file_concurrency(spec.root.storage_type()))),
+            small_reads: Arc::new(Semaphore::new(small_file_concurrency(spec.root.kind()))),
         }
     }
 
@@ -387,9 +387,9 @@ impl Store {
     /// and takes paths from [`Store::object_path`]. It does not check allowed roots, so use it only for our own files. Returns
     /// `None` if `object_store` does not support this store, or if the region is detected on first use.
     pub fn object_store(&self) -> Option<Arc<dyn ObjectStore>> {
-        match (&self.object, self.root.storage_type()) {
+        match (&self.object, self.root.kind()) {
             (Some(object), _) => Some(Arc::clone(&object.store)),
-            (None, StorageType::Fs) => Some(Arc::new(LocalFileSystem::new())),
+            (None, StoreKind::Fs) => Some(Arc::new(LocalFileSystem::new())),
             _ => None,
         }
     }
@@ -435,7 +435,7 @@ impl Store {
 
     fn full_path(&self, path: &str) -> Result<String> {
         let full = format!("{}{path}", self.root.path());
-        check_store_path(self.root.storage_type(), &full)?;
+        check_store_path(self.root.kind(), &full)?;
         if path.is_empty() {
             return Err(Error::invalid("an empty path names no file"));
         }
@@ -460,7 +460,7 @@ impl Store {
     fn full_prefix(&self, prefix: &str) -> Result<String> {
         let full = format!("{}{prefix}", self.root.path());
         if !full.is_empty() {
-            check_store_path(self.root.storage_type(), full.trim_end_matches('/'))?;
+            check_store_path(self.root.kind(), full.trim_end_matches('/'))?;
         }
         self.check_scope(&full, Access::Write)?;
         Ok(full)

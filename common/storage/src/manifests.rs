@@ -11,7 +11,7 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::location::Location;
 use stevedore_types::manifest::{self, ManifestEntry};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::list::HEAD_CONCURRENCY;
@@ -153,13 +153,11 @@ impl Manifests {
 
     /// Whether the manifest was copied from the store of `url` to a local directory or an internal stage.
     fn is_copy_of(&self, url: &Location) -> bool {
-        self.scope.as_ref().is_none_or(|scope| {
-            scope.storage_type() == StorageType::Fs && url.storage_type() != StorageType::Fs
-        })
+        self.scope.as_ref().is_none_or(|scope| scope.kind() == StoreKind::Fs && url.kind() != StoreKind::Fs)
     }
 
     fn path_in_scope(&self, url: &Location, text: &str) -> Result<String> {
-        if url.storage_type().is_http() && url.path().contains('?') {
+        if url.kind().is_http() && url.path().contains('?') {
             return Err(Error::not_supported("a URL with a query string in a manifest"));
         }
         let contains = |scope: &Location| {

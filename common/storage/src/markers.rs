@@ -93,7 +93,7 @@ impl MarkerFiles {
 
 fn without_query<'a>(store: &Store, path: &'a str) -> &'a str {
     match path.split_once('?') {
-        Some((path, _)) if store.root().storage_type().is_http() => path,
+        Some((path, _)) if store.root().kind().is_http() => path,
         _ => path,
     }
 }

@@ -15,7 +15,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -35,8 +35,8 @@ impl Store {
     pub fn for_load(&self, skippable: Option<Vec<(String, FileVersion)>>) -> Self {
         let full = |(path, version): (String, _)| Some((self.full_path(&path).ok()?, version));
         // Gateways and hubs can be slow to begin every response, and an SFTP read may wait for a connection.
-        let may_be_slow = self.root.is_sftp()
-            || matches!(self.root.storage_type(), StorageType::Fs | StorageType::Ipfs | StorageType::Hf);
+        let may_be_slow =
+            matches!(self.root.kind(), StoreKind::Sftp | StoreKind::Fs | StoreKind::Ipfs | StoreKind::Hf);
         let watchdog = skippable.filter(|_| !may_be_slow).map(|files| {
             Arc::new(Watchdog {
                 prober: Prober { backend: Arc::clone(&self.backend), given_up: watch::Sender::default() },

@@ -2,13 +2,13 @@
 
 pub(crate) use stevedore_types::location::azure::AzureUri;
 use stevedore_types::location::azure::CLOUDS;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 
 use crate::StorageSpec;
 
 /// The URI of the top of a bucket or file system, with a trailing slash.
 pub(crate) fn of_store(spec: &StorageSpec) -> String {
-    if spec.root.storage_type() != StorageType::Azblob {
+    if spec.root.kind() != StoreKind::Azblob {
         return spec.root.store_root().iceberg_uri();
     }
     let [account, endpoint] =

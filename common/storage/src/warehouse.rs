@@ -12,6 +12,7 @@ use stevedore_types::error::{Error, Result};
 use stevedore_types::location::Location;
 use stevedore_types::secret::Secret;
 use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use uuid::Uuid;
 
 use super::egress::root_cause;
@@ -56,7 +57,7 @@ impl Warehouse {
         let mut spec = Self::spec_of(root, params, secrets)?;
         // At AWS, the region in the environment is that of the machine, not necessarily that of the bucket.
         let is_known = has_region || spec.value("region").is_some() && !identity::is_at_provider(&spec);
-        if spec.root.storage_type() == StorageType::S3 && !is_known {
+        if spec.root.kind() == StoreKind::S3 && !is_known {
             let found = tokio::time::timeout(REGION_TIMEOUT, region_of(&spec)).await;
             match found.map_err(|e| e.to_string()).and_then(|found| found.map_err(|e| root_cause(&e))) {
                 Ok(region) => spec.params.extend(region.map(|region| ("region".to_owned(), region))),
@@ -90,7 +91,7 @@ impl Warehouse {
             false => Location::parse_root(root).map_err(with_schemes)?,
         };
         let mut policy = StoragePolicy { allow_private_network: true, ..StoragePolicy::default() };
-        if location.storage_type() == StorageType::Fs {
+        if location.kind() == StoreKind::Fs {
             let folder = Path::new("/").join(location.path());
             let failed = |e: std::io::Error| {
                 Error::from(e).context(format!("creating the warehouse directory '{}'", folder.display()))
@@ -108,7 +109,7 @@ impl Warehouse {
     }
 
     fn of_spec(mut spec: StorageSpec) -> Result<Self> {
-        if spec.root.storage_type() == StorageType::S3 {
+        if spec.root.kind() == StoreKind::S3 {
             // Never detect the region lazily: table writers need the store immediately.
             spec.params.entry("region".into()).or_insert_with(|| "us-east-1".into());
         }
@@ -123,7 +124,7 @@ impl Warehouse {
 
     /// Describes how this process signs in to the store. `None` for a local directory.
     pub fn credentials(&self) -> Option<String> {
-        let storage_type = self.spec.root.storage_type();
+        let storage_type = self.spec.root.kind();
         let options = Some(credential_options(storage_type)).filter(|options| !options.is_empty())?;
         let base = match options.iter().find(|option| self.spec.value(option).is_some()) {
             Some(option) => format!("a static {option}"),
@@ -167,7 +168,7 @@ impl Warehouse {
     /// # Errors
     /// I/O errors.
     pub async fn create_table_directories(&self, table_location: &str) -> Result<()> {
-        if self.spec.root.storage_type() == StorageType::Fs {
+        if self.spec.root.kind() == StoreKind::Fs {
             let table = self.store.path_of_uri(table_location)?;
             let table = Path::new("/").join(self.spec.root.path()).join(table);
             for directory in ["data", "metadata"] {
@@ -199,7 +200,7 @@ pub(crate) fn azure_location(root: &str, params: &mut BTreeMap<String, String>) 
     if params.insert("account_name".to_owned(), account.to_owned()).is_some_and(|other| other != account) {
         return Err(Error::invalid(format!("account_name differs from the account '{account}' in the URL")));
     }
-    let endpoint = identity::configured_endpoint(StorageType::Azblob);
+    let endpoint = identity::configured_endpoint(StoreKind::Azblob);
     params
         .entry("endpoint_url".to_owned())
         .or_insert(endpoint.unwrap_or(format!("https://{account}.blob.{cloud}")));

@@ -4,7 +4,7 @@
 
 use base64::Engine as _;
 
-use crate::storage_type::StorageType;
+use crate::store_kind::StoreKind;
 use crate::{Error, Result, sftp};
 
 pub const USE_MACHINE_IDENTITY: &str = "use_machine_identity";
@@ -38,20 +38,20 @@ pub fn level(option: &str) -> u32 {
 }
 
 /// The secrets that authenticate a connection of this type. They are mutually exclusive.
-pub fn credential_options(storage_type: StorageType) -> &'static [&'static str] {
-    match storage_type {
-        StorageType::S3 => &["secret_access_key"],
-        StorageType::Azblob => &["account_key", "sas_token", "client_secret"],
-        StorageType::Gcs => &["credential"],
+pub fn credential_options(kind: impl Into<StoreKind>) -> &'static [&'static str] {
+    match kind.into() {
+        StoreKind::S3 => &["secret_access_key"],
+        StoreKind::Azblob => &["account_key", "sas_token", "client_secret"],
+        StoreKind::Gcs => &["credential"],
         _ => &[],
     }
 }
 
 /// Whether a connection signs in as the machine if the operator allows that. Only S3 does so by default.
-pub fn wants_machine_identity(storage_type: StorageType, value: Lookup<'_>) -> bool {
+pub fn wants_machine_identity(kind: impl Into<StoreKind>, value: Lookup<'_>) -> bool {
     match value(USE_MACHINE_IDENTITY) {
         Some(setting) => setting == "true",
-        None => storage_type == StorageType::S3 && value("secret_access_key").is_none(),
+        None => kind.into() == StoreKind::S3 && value("secret_access_key").is_none(),
     }
 }
 
@@ -59,14 +59,14 @@ pub fn wants_machine_identity(storage_type: StorageType, value: Lookup<'_>) -> b
 ///
 /// # Errors
 /// Invalid input that names the options.
-pub fn check(storage_type: StorageType, value: Lookup<'_>) -> Result<()> {
+pub fn check(kind: impl Into<StoreKind>, value: Lookup<'_>) -> Result<()> {
     let has = |option: &str| value(option).is_some();
     let conflict = |first: &str, second: &str| {
         let (first, second) = (first.to_uppercase(), second.to_uppercase());
         Err(Error::invalid(format!("options {first} and {second} cannot be used together")))
     };
     let mut methods: Vec<&str> =
-        credential_options(storage_type).iter().copied().filter(|option| has(option)).collect();
+        credential_options(kind).iter().copied().filter(|option| has(option)).collect();
     methods.extend(value(USE_MACHINE_IDENTITY).filter(|on| on == "true").map(|_| USE_MACHINE_IDENTITY));
     if let [first, second, ..] = methods[..] {
         return conflict(first, second);
@@ -125,16 +125,16 @@ mod tests {
     #[test]
     fn only_s3_uses_the_machine_by_default() {
         let wants = |storage_type, pairs| wants_machine_identity(storage_type, &lookup(pairs));
-        assert!(wants(StorageType::S3, &[]));
-        assert!(!wants(StorageType::S3, &[("secret_access_key", "k")]));
-        assert!(!wants(StorageType::S3, &[(USE_MACHINE_IDENTITY, "false")]));
-        assert!(!wants(StorageType::Gcs, &[]) && !wants(StorageType::Azblob, &[]));
-        assert!(wants(StorageType::Gcs, &[(USE_MACHINE_IDENTITY, "true")]));
+        assert!(wants(StoreKind::S3, &[]));
+        assert!(!wants(StoreKind::S3, &[("secret_access_key", "k")]));
+        assert!(!wants(StoreKind::S3, &[(USE_MACHINE_IDENTITY, "false")]));
+        assert!(!wants(StoreKind::Gcs, &[]) && !wants(StoreKind::Azblob, &[]));
+        assert!(wants(StoreKind::Gcs, &[(USE_MACHINE_IDENTITY, "true")]));
     }
 
     #[test]
     fn contradictions_are_named_without_their_secrets() {
-        use StorageType::{Azblob, Gcs, S3};
+        use StoreKind::{Azblob, Gcs, S3};
         for (storage_type, pairs, expected) in [
             (Azblob, &[("account_key", "hush"), ("sas_token", "sig=hush")][..], "ACCOUNT_KEY and SAS_TOKEN"),
             (Gcs, &[("credential", "hush"), (USE_MACHINE_IDENTITY, "true")], "and USE_MACHINE_IDENTITY"),

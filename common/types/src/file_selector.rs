@@ -3,7 +3,7 @@
 use regex::Regex;
 
 use crate::location::{can_be_named, is_hidden, is_temporary, refuse_table_directory};
-use crate::storage_type::StorageType;
+use crate::store_kind::StoreKind;
 use crate::{Error, Result};
 
 const MAX_PATTERN_PROGRAM: usize = 4 << 20;
@@ -54,15 +54,15 @@ pub enum Exclusion {
 /// Selects the data files under a prefix.
 #[derive(Debug, Clone)]
 pub struct FileSelector {
-    storage_type: StorageType,
+    store_kind: StoreKind,
     prefix: String,
     pattern: Option<StagePattern>,
     is_continuous: bool,
 }
 
 impl FileSelector {
-    pub fn new(storage_type: StorageType, prefix: &str, pattern: Option<StagePattern>) -> Self {
-        Self { storage_type, prefix: prefix.to_owned(), pattern, is_continuous: false }
+    pub fn new(store_kind: StoreKind, prefix: &str, pattern: Option<StagePattern>) -> Self {
+        Self { store_kind, prefix: prefix.to_owned(), pattern, is_continuous: false }
     }
 
     /// For a location that is watched. Such a load meets every unfinished file, so it skips all temporary names.
@@ -93,7 +93,7 @@ impl FileSelector {
 
     /// For a path that is known to match the prefix and PATTERN.
     pub fn exclusion_of_match(&self, path: &str) -> Option<Exclusion> {
-        if !can_be_named(self.storage_type, path) {
+        if !can_be_named(self.store_kind, path) {
             Some(Exclusion::Unnameable)
         } else if is_hidden(&self.prefix, path) {
             Some(Exclusion::Hidden)
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     fn selector(prefix: &str, pattern: Option<&str>) -> FileSelector {
-        FileSelector::new(StorageType::S3, prefix, pattern.map(|pattern| StagePattern::new(pattern).unwrap()))
+        FileSelector::new(StoreKind::S3, prefix, pattern.map(|pattern| StagePattern::new(pattern).unwrap()))
     }
 
     #[test]

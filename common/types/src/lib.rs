@@ -53,6 +53,8 @@ pub mod sql_type;
 #[doc(hidden)]
 pub mod statement_start;
 pub mod storage_type;
+#[doc(hidden)]
+pub mod store_kind;
 pub mod unloaded_file;
 pub mod uploaded_file;
 pub mod worker_group;

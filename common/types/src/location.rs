@@ -30,7 +30,8 @@ use self::azure::AzureUri;
 use crate::error::{Error, Result};
 use crate::file_identity::StoreIdentity;
 use crate::sftp;
-use crate::storage_type::{Authority, StorageType};
+use crate::storage_type::StorageType;
+use crate::store_kind::{Authority, StoreKind};
 
 /// The longest path accepted, in bytes (S3's limit for a key).
 pub const MAX_PATH_BYTES: usize = 1024;
@@ -46,15 +47,14 @@ pub const HUB_ENDPOINT: &str = "https://huggingface.co";
 /// full name of a file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Location {
-    storage_type: StorageType,
+    kind: StoreKind,
     authority: String,
     path: String,
-    is_sftp: bool,
 }
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}/{}", self.scheme_name(), self.authority, self.path)
+        write!(f, "{}://{}/{}", self.kind.as_str(), self.authority, self.path)
     }
 }
 
@@ -70,8 +70,8 @@ impl Location {
                 wrong("missing scheme").hint("use s3://bucket/path/, fs:///dir/ or https://host/file")
             );
         };
-        let storage_type = StorageType::of_scheme(scheme)?;
-        let syntax = storage_type.external_traits().authority;
+        let kind = StoreKind::of_scheme(scheme)?;
+        let syntax = kind.traits().authority;
         let (authority, path) = match syntax {
             Authority::Repository => {
                 let end = rest.match_indices('/').nth(1).map_or(rest.len(), |(at, _)| at);
@@ -123,20 +123,15 @@ impl Location {
                 }
                 String::new()
             }
-            Authority::Host => normal_authority(storage_type, authority).ok_or_else(|| {
+            Authority::Host => normal_authority(kind, authority).ok_or_else(|| {
                 wrong("expected a host and an optional port, without a user name or password")
             })?,
         };
-        if storage_type.is_http() && path.contains('#') {
+        if kind.is_http() && path.contains('#') {
             return Err(wrong("a '#' in a file name must be written as %23"));
         }
-        check_path(storage_type, path).map_err(|e| wrong(e.message()))?;
-        Ok(Self {
-            storage_type,
-            authority,
-            path: path.to_owned(),
-            is_sftp: storage_type == StorageType::SFTP,
-        })
+        check_path(kind, path).map_err(|e| wrong(e.message()))?;
+        Ok(Self { kind, authority, path: path.to_owned() })
     }
 
     /// Parses the location of a warehouse or another root that Stevedore writes to. Accepts the same URIs as
@@ -148,11 +143,11 @@ impl Location {
         let local = text.strip_prefix("file://").unwrap_or(text);
         let mut location =
             if local.starts_with('/') { Self::parse(&format!("fs://{local}"))? } else { Self::parse(text)? };
-        if location.is_sftp {
+        if location.kind == StoreKind::Sftp {
             return Err(Error::not_supported("tables on an SFTP server")
                 .hint("use S3, Google Cloud Storage, Azure Storage or a local directory"));
         }
-        let traits = location.storage_type.traits();
+        let traits = location.kind.traits();
         if traits.is_read_only {
             return Err(Error::invalid(format!("'{}' is read-only", sanitized(text)))
                 .hint("use S3, Google Cloud Storage, Azure Storage or a local directory"));
@@ -169,35 +164,26 @@ impl Location {
 
     /// The root of an in-memory store.
     pub fn memory() -> Self {
-        Self {
-            storage_type: StorageType::Memory,
-            authority: "test".into(),
-            path: String::new(),
-            is_sftp: false,
-        }
+        Self { kind: StoreKind::Memory, authority: "test".into(), path: String::new() }
     }
 
     /// This location as it appears in Iceberg metadata, where local files are `file:///…`. Azure URIs also need the account,
     /// so the store builds them.
     pub fn iceberg_uri(&self) -> String {
-        match self.storage_type {
-            StorageType::Fs => format!("file:///{}", self.path),
-            StorageType::Gcs => format!("gs://{}/{}", self.authority, self.path),
+        match self.kind {
+            StoreKind::Fs => format!("file:///{}", self.path),
+            StoreKind::Gcs => format!("gs://{}/{}", self.authority, self.path),
             _ => self.to_string(),
         }
     }
 
     pub fn storage_type(&self) -> StorageType {
-        self.storage_type
+        self.kind.into()
     }
 
     #[doc(hidden)]
-    pub fn is_sftp(&self) -> bool {
-        self.is_sftp
-    }
-
-    fn scheme_name(&self) -> &'static str {
-        if self.is_sftp { sftp::SCHEME } else { self.storage_type.as_str() }
+    pub fn kind(&self) -> StoreKind {
+        self.kind
     }
 
     /// The bucket, container, repository, CID or `host[:port]`; empty for `fs`.
@@ -220,7 +206,7 @@ impl Location {
     /// # Errors
     /// Invalid input, with a hint to add the slash.
     pub fn require_folder(&self) -> Result<()> {
-        if self.storage_type.is_http() || self.is_folder() {
+        if self.kind.is_http() || self.is_folder() {
             return Ok(());
         }
         Err(Error::invalid(format!("the URL '{self}' must refer to a directory"))
@@ -244,16 +230,16 @@ impl Location {
             return Ok(self.clone());
         }
         let wrong = |what: &str| Error::invalid(format!("invalid path '{}': {what}", sanitized(relative)));
-        if self.path.contains('?') && self.storage_type.is_http() {
+        if self.path.contains('?') && self.kind.is_http() {
             return Err(wrong("cannot append a path to a URL with a query string"));
         }
         if relative.starts_with('/') {
             return Err(wrong("it must be relative, without a leading slash"));
         }
-        check_path(self.storage_type, relative).map_err(|e| wrong(e.message()))?;
+        check_path(self.kind, relative).map_err(|e| wrong(e.message()))?;
         let slash = if self.is_folder() { "" } else { "/" };
         let path = format!("{}{slash}{relative}", self.path);
-        check_path(self.storage_type, &path).map_err(|e| wrong(e.message()))?;
+        check_path(self.kind, &path).map_err(|e| wrong(e.message()))?;
         Ok(Self { path, ..self.clone() })
     }
 
@@ -281,25 +267,25 @@ impl Location {
 
     /// The directory that names are relative to: the path up to its last slash before any glob.
     pub fn folder_path(&self) -> &str {
-        let plain = if self.storage_type.is_http() {
+        let plain = if self.kind.is_http() {
             let end = self.path.find(['{', '[', '?']).unwrap_or(self.path.len());
             &self.path[..end]
         } else {
             &self.path
         };
-        &plain[..plain.rfind('/').map_or(0, |slash| slash + 1)]
+        directory_of(plain)
     }
 
     /// The name that users see for the file at `path`, which starts at the root of the store. The name is relative to this
     /// location's directory and has no URL query. A path outside the directory is returned in full.
     pub fn relative_name<'a>(&self, path: &'a str) -> &'a str {
         let name = path.strip_prefix(self.folder_path()).unwrap_or(path);
-        if self.storage_type.is_http() { name.split('?').next().unwrap_or(name) } else { name }
+        if self.kind.is_http() { name.split('?').next().unwrap_or(name) } else { name }
     }
 
     /// Whether the path contains globs that [`Location::expand`] would expand.
     pub fn has_globs(&self) -> bool {
-        self.storage_type.is_http() && glob::is_pattern(&self.path)
+        self.kind.is_http() && glob::is_pattern(&self.path)
     }
 
     /// Expands `{a,b}` and `[1-3]` in an HTTP URL to explicit paths, in order. Any other location returns its own path.
@@ -313,7 +299,7 @@ impl Location {
         let paths =
             glob::expand(&self.path, MAX_GLOB_NAMES).map_err(|e| e.context(format!("expanding '{self}'")))?;
         for path in &paths {
-            check_path(self.storage_type, path).map_err(|e| {
+            check_path(self.kind, path).map_err(|e| {
                 Error::invalid(format!(
                     "'{self}' expands to the invalid path '{}': {}",
                     sanitized(path),
@@ -330,45 +316,55 @@ impl Location {
     pub fn identity(&self, params: &BTreeMap<String, String>) -> StoreIdentity {
         let value = |key: &str| params.get(key).map(String::as_str).filter(|value| !value.is_empty());
         let endpoint = value("endpoint_url").map(normal_endpoint);
-        let (endpoint, container) = match self.storage_type {
+        let (endpoint, container) = match self.kind {
             // Two users of one server can see different files at one path.
-            _ if self.is_sftp => {
+            StoreKind::Sftp => {
                 let declared = value("endpoint_url").and_then(|url| sftp::normalize_endpoint(url).ok());
                 (
                     declared.unwrap_or_else(|| sftp::endpoint_of(self)),
                     value("user").unwrap_or_default().to_owned(),
                 )
             }
-            StorageType::S3 | StorageType::Cos => (endpoint.unwrap_or_default(), self.authority.clone()),
+            StoreKind::S3 | StoreKind::Cos => (endpoint.unwrap_or_default(), self.authority.clone()),
             // The internal, public and bucket-specific endpoints all lead to the same buckets.
-            StorageType::Oss => {
+            StoreKind::Oss => {
                 let endpoint = endpoint.unwrap_or_default().replacen("-internal.", ".", 1);
                 let endpoint = endpoint.replacen(&format!("://{}.", self.authority), "://", 1);
                 (endpoint, self.authority.clone())
             }
-            StorageType::Azblob => {
+            StoreKind::Azblob => {
                 let account = value("account_name").unwrap_or_default();
                 let usual = format!("https://{account}.blob.core.windows.net");
                 (endpoint.unwrap_or(usual), self.authority.clone())
             }
-            StorageType::Gcs => {
+            StoreKind::Gcs => {
                 let usual = |url: &String| url != "https://storage.googleapis.com";
                 (endpoint.filter(usual).unwrap_or_default(), self.authority.clone())
             }
-            StorageType::Hf => {
-                let kind = value("repo_type").unwrap_or("dataset");
+            StoreKind::Hf => {
+                let repo_type = value("repo_type").unwrap_or("dataset");
                 let revision = value("revision").unwrap_or("main");
                 let endpoint = endpoint.filter(|url| url != HUB_ENDPOINT).unwrap_or_default();
-                (endpoint, format!("{kind} {}@{revision}", self.authority))
+                (endpoint, format!("{repo_type} {}@{revision}", self.authority))
             }
-            StorageType::Ipfs
-            | StorageType::Fs
-            | StorageType::Http
-            | StorageType::Https
-            | StorageType::Memory => (String::new(), self.authority.clone()),
+            StoreKind::Ipfs | StoreKind::Fs | StoreKind::Http | StoreKind::Https | StoreKind::Memory => {
+                (String::new(), self.authority.clone())
+            }
         };
-        StoreIdentity { kind: self.scheme_name().into(), endpoint, container }
+        StoreIdentity { kind: self.kind.as_str().into(), endpoint, container }
     }
+}
+
+/// A path up to and including its last slash. Empty for a path without one.
+#[doc(hidden)]
+pub fn directory_of(path: &str) -> &str {
+    split_directory(path).0
+}
+
+/// Splits a path after its last slash, into its directory and its name.
+#[doc(hidden)]
+pub fn split_directory(path: &str) -> (&str, &str) {
+    path.split_at(path.rfind('/').map_or(0, |slash| slash + 1))
 }
 
 /// The identity of an internal stage, whose paths are relative to the stage.
@@ -393,9 +389,9 @@ pub fn normal_endpoint(endpoint: &str) -> String {
 }
 
 /// Whether a path from a listing can be used in a request. Stores can also contain paths that cannot, such as `/a` or `a/../b`.
-pub fn can_be_named(storage_type: StorageType, path: &str) -> bool {
-    check_store_path(storage_type, path).is_ok()
-        && !(storage_type.traits().has_keys && path.contains(char::is_control))
+pub fn can_be_named(kind: impl Into<StoreKind>, path: &str) -> bool {
+    let kind = kind.into();
+    check_store_path(kind, path).is_ok() && !(kind.traits().has_keys && path.contains(char::is_control))
 }
 
 /// Checks a path from a listing or a task before it reaches a store. Rejects path traversal and, in stores with real
@@ -403,13 +399,14 @@ pub fn can_be_named(storage_type: StorageType, path: &str) -> bool {
 ///
 /// # Errors
 /// Invalid input that quotes the path.
-pub fn check_store_path(storage_type: StorageType, path: &str) -> Result<()> {
+pub fn check_store_path(kind: impl Into<StoreKind>, path: &str) -> Result<()> {
+    let kind = kind.into();
     let wrong = |what: &str| Error::invalid(format!("invalid path '{}': {what}", sanitized(path)));
     if path.is_empty() || path.ends_with('/') {
         return Err(wrong("it is not a file name"));
     }
-    if storage_type.is_http() {
-        return check_path(storage_type, path).map_err(|e| wrong(e.message()));
+    if kind.is_http() {
+        return check_path(kind, path).map_err(|e| wrong(e.message()));
     }
     if path.starts_with('/') || path.contains('\0') {
         return Err(wrong("it must be relative and must not contain NUL"));
@@ -417,22 +414,22 @@ pub fn check_store_path(storage_type: StorageType, path: &str) -> Result<()> {
     if path.split('/').any(|segment| matches!(segment, "." | "..")) {
         return Err(wrong("'..' and '.' are not allowed"));
     }
-    if !storage_type.traits().has_keys && path.contains("//") {
+    if !kind.traits().has_keys && path.contains("//") {
         return Err(wrong("empty segments are not allowed"));
     }
     Ok(())
 }
 
 /// Validates a path that a user wrote. A trailing slash is allowed, and every segment must be a plain name.
-fn check_path(storage_type: StorageType, path: &str) -> Result<()> {
-    if path.len() > MAX_PATH_BYTES * if storage_type.is_http() { 4 } else { 1 } {
+fn check_path(kind: StoreKind, path: &str) -> Result<()> {
+    if path.len() > MAX_PATH_BYTES * if kind.is_http() { 4 } else { 1 } {
         return Err(Error::invalid(format!("it is longer than {MAX_PATH_BYTES} bytes")));
     }
     if path.chars().any(char::is_control) {
         return Err(Error::invalid("control characters are not allowed"));
     }
     // The query of a URL is opaque and not part of the path.
-    let path = if storage_type.is_http() { path.split('?').next().unwrap_or(path) } else { path };
+    let path = if kind.is_http() { path.split('?').next().unwrap_or(path) } else { path };
     if path.contains('\\') {
         return Err(Error::invalid("backslashes are not allowed").hint("separate directories with '/'"));
     }
@@ -440,7 +437,7 @@ fn check_path(storage_type: StorageType, path: &str) -> Result<()> {
     if path.starts_with('/') {
         return Err(Error::invalid("a name that begins with '/' cannot be read"));
     }
-    if !storage_type.traits().has_keys && body.split('/').skip(1).any(str::is_empty) {
+    if !kind.traits().has_keys && body.split('/').skip(1).any(str::is_empty) {
         return Err(Error::invalid("empty segments ('//') are not allowed"));
     }
     // Decode repeatedly, as a careless lower layer might, so that `%252e%252e` is rejected too.
@@ -479,18 +476,18 @@ fn percent_decoded(text: &str) -> String {
 }
 
 /// Returns `host[:port]` in the canonical form of the URL standard, so that `0x7f.1` becomes `127.0.0.1`.
-fn normal_authority(storage_type: StorageType, authority: &str) -> Option<String> {
+fn normal_authority(kind: StoreKind, authority: &str) -> Option<String> {
     if authority.is_empty() || authority.contains(['@', '\\', '?', '#', ' ']) {
         return None;
     }
-    let url = Url::parse(&format!("{}://{authority}/", storage_type.external_name())).ok()?;
+    let url = Url::parse(&format!("{}://{authority}/", kind.as_str())).ok()?;
     if !url.username().is_empty() || url.password().is_some() || url.path() != "/" {
         return None;
     }
     match url.host()? {
         Host::Domain("") => None,
         // The standard normalizes only the hosts and ports of web schemes.
-        host if storage_type == StorageType::SFTP => {
+        host if kind == StoreKind::Sftp => {
             let host = Host::parse(&host.to_string()).ok()?;
             let port = url.port().filter(|port| *port != sftp::DEFAULT_PORT);
             Some(port.map_or_else(|| host.to_string(), |port| format!("{host}:{port}")))

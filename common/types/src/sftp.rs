@@ -2,6 +2,7 @@
 
 use crate::connection_options::Lookup;
 use crate::location::Location;
+use crate::store_kind::StoreKind;
 use crate::{Error, Result};
 
 pub const SCHEME: &str = "sftp";
@@ -21,7 +22,9 @@ const DIGEST_CHARS: usize = 43;
 pub fn normalize_endpoint(text: &str) -> Result<String> {
     let url = if text.contains("://") { text.to_owned() } else { format!("{SCHEME}://{text}") };
     match Location::parse(&url) {
-        Ok(location) if location.is_sftp() && location.path().is_empty() => Ok(endpoint_of(&location)),
+        Ok(location) if location.kind() == StoreKind::Sftp && location.path().is_empty() => {
+            Ok(endpoint_of(&location))
+        }
         _ => Err(Error::invalid("option ENDPOINT_URL must be sftp://host[:port], without a user or a path")),
     }
 }
@@ -98,7 +101,7 @@ mod tests {
 
     #[test]
     fn an_in_memory_location_is_not_sftp() {
-        assert!(!Location::memory().is_sftp());
+        assert_eq!(Location::memory().kind(), StoreKind::Memory);
         assert_eq!(Location::memory().to_string(), "memory://test/");
         let error = Location::parse_root("sftp://files.test/tables").unwrap_err();
         assert!(error.message().contains("SFTP"), "{error}");

@@ -1,13 +1,11 @@
-//! The storage types and their fixed properties: names, capabilities and connection options.
-//!
-//! To add a type, describe it here. Compiler errors then point to the code that must identify its locations
-//! ([`Location::identity`](crate::location::Location::identity)) and build its client (`Store::build` in `stevedore-storage`).
+//! The released types that describe a store. Our own code uses [`StoreKind`], which can gain variants.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, Result};
+use crate::Result;
+use crate::store_kind::{Authority, StoreKind};
 
 /// A kind of store, by protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -33,52 +31,19 @@ pub enum StorageType {
     Http,
     /// The local file system, under the roots that the operator allows.
     Fs,
-    /// In-process memory, for tests. As the type of a URI or a connection, it means SFTP. Must remain the last variant.
+    /// In-process memory, for tests. As the type of a URI or a connection, it means SFTP.
     Memory,
-}
-
-/// Every type, in the order in which messages list them. Omitting one is a compile error.
-const ALL: [StorageType; StorageType::Memory as usize + 1] = [
-    StorageType::S3,
-    StorageType::Azblob,
-    StorageType::Gcs,
-    StorageType::Oss,
-    StorageType::Cos,
-    StorageType::Hf,
-    StorageType::Ipfs,
-    StorageType::Https,
-    StorageType::Http,
-    StorageType::Fs,
-    StorageType::Memory,
-];
-
-/// Schemes that are recognized but not implemented.
-const NOT_BUILT: &[&str] = &["azfs", "obs", "webhdfs", "hdfs"];
-
-/// The part of a URI between `://` and the path.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Authority {
-    /// The name of a bucket or container.
-    Bucket,
-    /// `org/name`.
-    Repository,
-    /// The CID of a directory.
-    Cid,
-    /// `host[:port]`.
-    Host,
-    /// Empty, because there is only one store of this type.
-    Nothing,
 }
 
 /// The fixed properties of a storage type.
 #[derive(Debug)]
 pub struct StorageTraits {
     /// The name in URIs and in STORAGE_TYPE.
-    name: &'static str,
+    pub(crate) name: &'static str,
     /// Alternative URI schemes.
-    other_schemes: &'static [&'static str],
+    pub(crate) other_schemes: &'static [&'static str],
     /// Alternative STORAGE_TYPE values. `None` if connections of this type cannot be created.
-    other_types: Option<&'static [&'static str]>,
+    pub(crate) other_types: Option<&'static [&'static str]>,
     pub(crate) authority: Authority,
     /// Whether file names are flat object keys, in which a slash is an ordinary character, as in `a//b`.
     pub has_keys: bool,
@@ -116,193 +81,11 @@ pub enum KeyValue {
     HttpUrl,
 }
 
-const fn open(names: &'static [&'static str], value: KeyValue) -> ConnectionKey {
-    ConnectionKey { names, secret: false, value }
-}
-
-const fn secret(names: &'static [&'static str]) -> ConnectionKey {
-    ConnectionKey { names, secret: true, value: KeyValue::Text }
-}
-
-const ENDPOINT: ConnectionKey = open(&["ENDPOINT_URL"], KeyValue::HttpUrl);
-const ALIASES: ConnectionKey = open(&["ENDPOINT_ALIASES"], KeyValue::Text);
-const MACHINE_IDENTITY: ConnectionKey = open(&["USE_MACHINE_IDENTITY"], KeyValue::Bool);
-
-/// Defaults for object stores with buckets and keys.
-const BUCKETS: StorageTraits = StorageTraits {
-    name: "",
-    other_schemes: &[],
-    other_types: Some(&[]),
-    authority: Authority::Bucket,
-    has_keys: true,
-    is_read_only: false,
-    holds_tables: false,
-    keys: &[ENDPOINT],
-    required: None,
-    credentials: None,
-};
-
-const S3: StorageTraits = StorageTraits {
-    name: "s3",
-    other_schemes: &["s3a"],
-    holds_tables: true,
-    keys: &[
-        ENDPOINT,
-        open(&["ACCESS_KEY_ID", "AWS_KEY_ID"], KeyValue::Text),
-        secret(&["SECRET_ACCESS_KEY", "AWS_SECRET_KEY"]),
-        secret(&["SESSION_TOKEN", "AWS_TOKEN", "SECURITY_TOKEN"]),
-        open(&["REGION"], KeyValue::Text),
-        open(&["ENABLE_VIRTUAL_HOST_STYLE"], KeyValue::Bool),
-        secret(&["MASTER_KEY"]),
-        open(&["ROLE_ARN", "AWS_ROLE_ARN"], KeyValue::Text),
-        secret(&["EXTERNAL_ID", "AWS_EXTERNAL_ID"]),
-        MACHINE_IDENTITY,
-        open(&["SSE_KMS_KEY_ID"], KeyValue::Text),
-        open(&["CHECKSUM_ALGORITHM"], KeyValue::OneOf(&["sha256", "none"])),
-        open(&["REQUESTER_PAYS"], KeyValue::Bool),
-        ALIASES,
-    ],
-    credentials: Some(("access_key_id", "secret_access_key")),
-    ..BUCKETS
-};
-const AZBLOB: StorageTraits = StorageTraits {
-    name: "azblob",
-    other_schemes: crate::location::azure::SCHEMES,
-    other_types: Some(&["azure"]),
-    holds_tables: true,
-    keys: &[
-        ENDPOINT,
-        open(&["ACCOUNT_NAME"], KeyValue::Text),
-        secret(&["ACCOUNT_KEY"]),
-        secret(&["SAS_TOKEN"]),
-        open(&["TENANT_ID"], KeyValue::Text),
-        open(&["CLIENT_ID"], KeyValue::Text),
-        secret(&["CLIENT_SECRET"]),
-        open(&["AUTHORITY_HOST"], KeyValue::HttpUrl),
-        MACHINE_IDENTITY,
-        ALIASES,
-    ],
-    required: Some("account_name"),
-    credentials: Some(("account_name", "account_key")),
-    ..BUCKETS
-};
-const GCS: StorageTraits = StorageTraits {
-    name: "gcs",
-    other_schemes: &["gs"],
-    other_types: Some(&["gs"]),
-    holds_tables: true,
-    keys: &[secret(&["CREDENTIAL"]), ENDPOINT, MACHINE_IDENTITY, ALIASES],
-    ..BUCKETS
-};
-const OSS: StorageTraits = StorageTraits {
-    name: "oss",
-    keys: &[
-        ENDPOINT,
-        open(&["ACCESS_KEY_ID"], KeyValue::Text),
-        secret(&["ACCESS_KEY_SECRET"]),
-        open(&["PRESIGN_ENDPOINT_URL"], KeyValue::HttpUrl),
-        open(&["CUSTOM_DOMAIN"], KeyValue::HttpUrl),
-        ALIASES,
-    ],
-    required: Some("endpoint_url"),
-    credentials: Some(("access_key_id", "access_key_secret")),
-    ..BUCKETS
-};
-const COS: StorageTraits = StorageTraits {
-    name: "cos",
-    keys: &[ENDPOINT, open(&["SECRET_ID"], KeyValue::Text), secret(&["SECRET_KEY"]), ALIASES],
-    required: Some("endpoint_url"),
-    credentials: Some(("secret_id", "secret_key")),
-    ..BUCKETS
-};
-
-/// Defaults for read-only stores that others publish.
-const PUBLISHED: StorageTraits =
-    StorageTraits { authority: Authority::Host, has_keys: false, is_read_only: true, keys: &[], ..BUCKETS };
-
-const HF: StorageTraits = StorageTraits {
-    name: "hf",
-    other_types: Some(&["huggingface"]),
-    authority: Authority::Repository,
-    keys: &[
-        ENDPOINT,
-        open(&["REPO_TYPE"], KeyValue::OneOf(&["dataset", "model"])),
-        open(&["REVISION"], KeyValue::Text),
-        secret(&["TOKEN"]),
-        ALIASES,
-    ],
-    ..PUBLISHED
-};
-const IPFS: StorageTraits =
-    StorageTraits { name: "ipfs", authority: Authority::Cid, keys: &[ENDPOINT], ..PUBLISHED };
-const HTTPS: StorageTraits = StorageTraits { name: "https", other_types: Some(&["http"]), ..PUBLISHED };
-const HTTP: StorageTraits = StorageTraits { name: "http", other_types: None, ..PUBLISHED };
-const FS: StorageTraits = StorageTraits {
-    name: "fs",
-    authority: Authority::Nothing,
-    has_keys: false,
-    holds_tables: true,
-    keys: &[],
-    ..BUCKETS
-};
-const MEMORY: StorageTraits = StorageTraits {
-    name: "memory",
-    other_types: None,
-    has_keys: false,
-    holds_tables: true,
-    keys: &[],
-    ..BUCKETS
-};
-
-const SFTP: StorageTraits = StorageTraits {
-    name: crate::sftp::SCHEME,
-    authority: Authority::Host,
-    has_keys: false,
-    keys: &[
-        ENDPOINT,
-        open(&["USER"], KeyValue::Text),
-        secret(&["PASSWORD"]),
-        secret(&["PRIVATE_KEY"]),
-        secret(&["PASSPHRASE"]),
-        open(&["HOST_KEY"], KeyValue::Text),
-        open(&["MAX_CONNECTIONS"], KeyValue::Text),
-        ALIASES,
-    ],
-    required: Some("endpoint_url"),
-    ..BUCKETS
-};
-
 impl StorageType {
-    /// The type of SFTP URIs and connections. Released programs match this enum exhaustively, so SFTP shares the one variant that
-    /// no URI or connection can name. Both have the same rules for paths, and `Location::is_sftp` tells them apart.
-    #[doc(hidden)]
-    pub const SFTP: Self = Self::Memory;
-
-    /// The properties of the type of a URI or a connection.
-    #[doc(hidden)]
-    pub fn external_traits(self) -> &'static StorageTraits {
-        if self == Self::SFTP { &SFTP } else { self.traits() }
-    }
-
-    /// The name of the type of a URI or a connection.
-    #[doc(hidden)]
-    pub fn external_name(self) -> &'static str {
-        self.external_traits().name
-    }
-
     pub fn traits(self) -> &'static StorageTraits {
         match self {
-            Self::S3 => &S3,
-            Self::Azblob => &AZBLOB,
-            Self::Gcs => &GCS,
-            Self::Oss => &OSS,
-            Self::Cos => &COS,
-            Self::Hf => &HF,
-            Self::Ipfs => &IPFS,
-            Self::Https => &HTTPS,
-            Self::Http => &HTTP,
-            Self::Fs => &FS,
-            Self::Memory => &MEMORY,
+            Self::Memory => StoreKind::Memory.traits(),
+            _ => StoreKind::from(self).traits(),
         }
     }
 
@@ -313,12 +96,12 @@ impl StorageType {
 
     /// Whether this is HTTP or HTTPS.
     pub fn is_http(self) -> bool {
-        self.traits().authority == Authority::Host
+        StoreKind::from(self).is_http()
     }
 
     /// The types that STORAGE_TYPE accepts, other than SFTP.
     pub fn of_connections() -> impl Iterator<Item = Self> {
-        ALL.into_iter().filter(|kind| kind.traits().other_types.is_some())
+        StoreKind::of_connections().filter(|kind| *kind != StoreKind::Sftp).map(Self::from)
     }
 
     /// Parses a STORAGE_TYPE value, ignoring case.
@@ -326,19 +109,12 @@ impl StorageType {
     /// # Errors
     /// Names the option and lists the allowed values.
     pub fn parse(text: &str) -> Result<Self> {
-        let lower = text.to_ascii_lowercase();
-        let is_named = |kind: &Self| {
-            let traits = kind.external_traits();
-            traits.name == lower || traits.other_types.is_some_and(|names| names.contains(&lower.as_str()))
-        };
-        Self::of_connections().chain([Self::SFTP]).find(is_named).ok_or_else(|| {
-            Error::invalid(format!("option STORAGE_TYPE is '{text}'; allowed: {}", Self::storage_types()))
-        })
+        StoreKind::parse(text).map(Self::from)
     }
 
     /// The allowed STORAGE_TYPE values, for messages.
     pub fn storage_types() -> String {
-        Self::of_connections().chain([Self::SFTP]).map(Self::external_name).collect::<Vec<_>>().join(", ")
+        StoreKind::storage_types()
     }
 
     /// Returns the type for a URI scheme, ignoring case.
@@ -346,26 +122,7 @@ impl StorageType {
     /// # Errors
     /// Invalid input; "not supported yet" for known schemes that are not implemented.
     pub fn of_scheme(scheme: &str) -> Result<Self> {
-        let lower = scheme.to_ascii_lowercase();
-        let is_named = |kind: &Self| {
-            let traits = kind.external_traits();
-            traits.name == lower || traits.other_schemes.contains(&lower.as_str())
-        };
-        match ALL.into_iter().find(is_named) {
-            Some(kind) => Ok(kind),
-            None if lower == "file" => {
-                Err(Error::invalid("the scheme 'file' is not allowed for stages and locations")
-                    .hint("use fs:///dir/ for local directories"))
-            }
-            None if NOT_BUILT.contains(&lower.as_str()) => {
-                Err(Error::not_supported_yet(format!("locations with the scheme '{lower}'")))
-            }
-            None => {
-                let known = ALL.map(Self::external_name);
-                Err(Error::invalid(format!("unknown location scheme '{lower}'"))
-                    .hint(format!("supported schemes: {}", known.join(", "))))
-            }
-        }
+        StoreKind::of_scheme(scheme).map(Self::from)
     }
 
     /// The STORAGE_TYPE of the connections that serve a URI.
@@ -373,45 +130,50 @@ impl StorageType {
     /// # Errors
     /// Invalid input for a URI without a scheme; as [`StorageType::of_scheme`].
     pub fn of_uri(uri: &str) -> Result<Self> {
-        let Some((scheme, _)) = uri.split_once("://") else {
-            return Err(Error::invalid(format!("the location '{uri}' has no scheme"))
-                .hint("use s3://bucket/path/, fs:///dir/ or https://host/file"));
-        };
-        Ok(match Self::of_scheme(scheme)? {
-            Self::Http => Self::Https,
-            kind => kind,
-        })
+        StoreKind::of_uri(uri).map(Self::from)
+    }
+}
+
+/// Released programs match [`StorageType`] exhaustively, so SFTP shares the one variant that no URI or connection can name.
+impl From<StoreKind> for StorageType {
+    fn from(kind: StoreKind) -> Self {
+        match kind {
+            StoreKind::S3 => Self::S3,
+            StoreKind::Azblob => Self::Azblob,
+            StoreKind::Gcs => Self::Gcs,
+            StoreKind::Oss => Self::Oss,
+            StoreKind::Cos => Self::Cos,
+            StoreKind::Hf => Self::Hf,
+            StoreKind::Ipfs => Self::Ipfs,
+            StoreKind::Https => Self::Https,
+            StoreKind::Http => Self::Http,
+            StoreKind::Fs => Self::Fs,
+            StoreKind::Sftp | StoreKind::Memory => Self::Memory,
+        }
+    }
+}
+
+/// For the type of a URI or a connection.
+impl From<StorageType> for StoreKind {
+    fn from(storage_type: StorageType) -> Self {
+        match storage_type {
+            StorageType::S3 => Self::S3,
+            StorageType::Azblob => Self::Azblob,
+            StorageType::Gcs => Self::Gcs,
+            StorageType::Oss => Self::Oss,
+            StorageType::Cos => Self::Cos,
+            StorageType::Hf => Self::Hf,
+            StorageType::Ipfs => Self::Ipfs,
+            StorageType::Https => Self::Https,
+            StorageType::Http => Self::Http,
+            StorageType::Fs => Self::Fs,
+            StorageType::Memory => Self::Sftp,
+        }
     }
 }
 
 impl fmt::Display for StorageType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn kinds_are_found_by_all_their_names() {
-        for kind in ALL {
-            assert_eq!(ALL.iter().filter(|other| other.as_str() == kind.as_str()).count(), 1);
-        }
-        let types = [("S3", StorageType::S3), ("azure", StorageType::Azblob), ("gs", StorageType::Gcs)];
-        for (text, kind) in types.into_iter().chain([("http", StorageType::Https), ("fs", StorageType::Fs)]) {
-            assert_eq!(StorageType::parse(text).unwrap(), kind);
-        }
-        let error = StorageType::parse("S4").unwrap_err().to_string();
-        assert!(error.contains("allowed: s3, azblob, gcs, oss, cos, hf, ipfs, https, fs"), "{error}");
-        assert!(StorageType::parse("memory").is_err());
-
-        assert_eq!(StorageType::of_uri("S3://b/").unwrap(), StorageType::S3);
-        assert_eq!(StorageType::of_uri("http://h/x").unwrap(), StorageType::Https);
-        assert_eq!(StorageType::of_scheme("http").unwrap(), StorageType::Http);
-        assert!(StorageType::of_uri("file:///x").unwrap_err().to_string().contains("fs:///dir/"));
-        assert!(StorageType::of_uri("/x").unwrap_err().to_string().contains("no scheme"));
     }
 }

@@ -7,7 +7,7 @@ use stevedore_state::accounts::sponsors::ReferenceKind;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::{catalog, external_catalogs};
 use stevedore_types::privilege::Privilege;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result, quote};
 
 /// The options that determine where rows are written.
@@ -17,7 +17,7 @@ const DESTINATION: [&str; 5] = [ADDRESS, WAREHOUSE, DEFAULT_LOCATION, S3_ENDPOIN
 pub fn check_machine_identity(rights: &Rights, options: &CatalogOptions) -> Result<()> {
     let connection = options.get(CONNECTION_NAME).map(|name| catalog::connection(&**rights.view(), name));
     let has_keys = options.get(S3_SECRET_ACCESS_KEY).is_some()
-        || connection.transpose()?.flatten().is_some_and(|of| of.storage_type == StorageType::S3.as_str());
+        || connection.transpose()?.flatten().is_some_and(|of| of.storage_type == StoreKind::S3.as_str());
     let may = |privilege| rights.may(privilege, &Object::Everything);
     if has_keys || may(Privilege::CreateConnection)? || may(Privilege::Read)? && may(Privilege::Write)? {
         return Ok(());

@@ -9,7 +9,6 @@ use stevedore_parser::ast::{
     TableFunction, TaskOptions,
 };
 use stevedore_parser::catalog_options::CONNECTION_NAME;
-use stevedore_parser::connection::StorageType;
 use stevedore_parser::session::Session;
 use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::Grantee;
@@ -18,6 +17,7 @@ use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::store_kind::StoreKind;
 
 use stevedore_bind::names::{grantee_of, location_of};
 use stevedore_bind::session::settings::WAREHOUSE;
@@ -742,10 +742,10 @@ impl Needs {
 
 /// Whether a URL is accessed with the machines' own permissions instead of supplied credentials.
 pub fn is_operators(url: &str, wants_identity: bool, allows_ambient: bool) -> bool {
-    matches!(StorageType::of_uri(url), Ok(StorageType::Fs)) || wants_identity && allows_ambient
+    matches!(StoreKind::of_uri(url), Ok(StoreKind::Fs)) || wants_identity && allows_ambient
 }
 
 /// Without options, only S3 uses the machine's identity.
 fn is_s3(url: &str) -> bool {
-    matches!(StorageType::of_uri(url), Ok(StorageType::S3))
+    matches!(StoreKind::of_uri(url), Ok(StoreKind::S3))
 }

@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 
 use stevedore_parser::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
-use stevedore_parser::connection::StorageType;
 use stevedore_state::accounts::{self, Grantee, Principal};
 use stevedore_state::catalog::views::{self, View};
 use stevedore_state::catalog::{self, Table};
@@ -14,6 +13,7 @@ use stevedore_state::{external_catalogs, transactions};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::spellings::Kind;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result, quote};
 
 use crate::columns::system::{columns_of, is_virtual_database};
@@ -207,7 +207,7 @@ pub fn grantee_of(grantee: &ast::Grantee) -> Grantee {
 /// The location that the argument of a table function names.
 pub fn location_of(text: &str, connection: Option<String>) -> Result<LocationRef> {
     let Some(stage) = text.strip_prefix('@') else {
-        let storage_type = StorageType::of_uri(text)?;
+        let storage_type = StoreKind::of_uri(text)?.into();
         let connection = connection.map(|name| ConnectionRef::Named { name, storage_type });
         return Ok(LocationRef::Uri { url: text.to_owned(), connection });
     };

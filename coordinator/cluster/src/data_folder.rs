@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use stevedore_storage::{Warehouse, protect_local_path};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 /// The files that the coordinator and a co-located worker store there.
@@ -23,7 +23,7 @@ pub fn prepare(folder: &Path) -> Result<()> {
 /// Hides a local warehouse from `fs://`.
 pub fn protect_warehouse(warehouse: &Warehouse) {
     let root = warehouse.store().root();
-    if root.storage_type() == StorageType::Fs {
+    if root.kind() == StoreKind::Fs {
         protect_local_path(&Path::new("/").join(root.path()));
     }
 }

@@ -17,7 +17,7 @@ use stevedore_types::file_format::FileFormat;
 use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::location::signatures;
 use stevedore_types::schema::{SOURCE_COLUMNS, checks};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{connection_options, load_rules, scan_optimizations};
 
 use crate::null_order;
@@ -191,7 +191,7 @@ fn of_warehouse(access: &StorageAccess) -> u32 {
     if access.params.contains_key(SSE_TYPE) {
         return 3;
     }
-    let is_new = matches!(StorageType::of_uri(&access.root), Ok(StorageType::Azblob | StorageType::Gcs));
+    let is_new = matches!(StoreKind::of_uri(&access.root), Ok(StoreKind::Azblob | StoreKind::Gcs));
     if is_new || access.params.contains_key(RENEWAL_ID) { 2 } else { of_access(access) }
 }
 

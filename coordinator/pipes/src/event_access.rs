@@ -12,7 +12,7 @@ use stevedore_state::view::ReadView;
 use stevedore_tables::stores::{ResolvedSource, Stores};
 use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 
 pub(crate) enum EventAccess {
     Denied,
@@ -74,7 +74,7 @@ fn scope_access(rights: &Rights, stores: &Stores, pipe: &Pipe) -> Result<EventAc
                 return Access::Connection(name.clone()).is_held_by(rights).map(EventAccess::granted_if);
             }
             Some(ConnectionRef::Inline(options)) => options.wants_machine_identity(),
-            None => pipe.scope.store.kind == StorageType::S3.as_str(),
+            None => pipe.scope.store.kind == StoreKind::S3.as_str(),
         };
         let may_read =
             !(wants_identity && allows_ambient) || rights.may(Privilege::Read, &Object::Everything)?;

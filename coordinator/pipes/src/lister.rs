@@ -7,7 +7,7 @@ use stevedore_cluster::background::{Turns, untracked};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::pipes::{self, Listing, Origin, Pipe, PipeChange, Progress};
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Result, sftp};
 
 use crate::baseline::{self, ExistingFiles};
@@ -52,7 +52,7 @@ fn listing_interval_ms(pipe: &Pipe, last: &Listing, quiet_ms: u64) -> u64 {
     }
     let shortest = if definition.integration.is_some() { SWEEP_INTERVAL_MS } else { of_store };
     // Object stores charge for each request, which returns 1,000 files. This averages one request a second.
-    let by_requests = if pipe.scope.store.kind == StorageType::Fs.as_str() { 0 } else { last.files };
+    let by_requests = if pipe.scope.store.kind == StoreKind::Fs.as_str() { 0 } else { last.files };
     let busy_ms = shortest.max(by_requests).max(last.duration_ms.saturating_mul(IDLE_FACTOR));
     let slowed_ms =
         (quiet_ms / QUIET_DIVISOR).min(busy_ms.saturating_mul(MAX_SLOWDOWN)).min(MAX_QUIET_INTERVAL_MS);
@@ -96,7 +96,7 @@ impl Lister {
         let Some(bound) = bound.filter(|bound| bound.scope == self.pipe.scope) else {
             return Ok(replica.now_ms().saturating_add_unsigned(RETRY_INTERVAL_MS));
         };
-        self.is_local = bound.source.store.root().storage_type() == StorageType::Fs;
+        self.is_local = bound.source.store.root().kind() == StoreKind::Fs;
 
         let turn = self.turns.take().await;
         let started = Instant::now();

@@ -8,7 +8,7 @@ use stevedore_state::pipes::Scope;
 use stevedore_types::Result;
 use stevedore_types::file_selector::{FileSelector, StagePattern};
 use stevedore_types::location::{can_be_named, check_store_path};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 
 /// No store has longer paths.
 pub(crate) const MAX_PATH_BYTES: usize = 4_096;
@@ -31,19 +31,19 @@ pub(crate) fn compiled(text: &str) -> Result<StagePattern> {
 
 pub(crate) struct Selection {
     scope: Scope,
-    storage_type: StorageType,
+    store_kind: StoreKind,
     pub(crate) selector: FileSelector,
 }
 
 impl Selection {
     pub(crate) fn of(scope: &Scope) -> Result<Self> {
         // Internal stages have no storage type of their own.
-        let storage_type = StorageType::parse(&scope.store.kind).unwrap_or(StorageType::Fs);
+        let store_kind = StoreKind::parse(&scope.store.kind).unwrap_or(StoreKind::Fs);
         let pattern = scope.pattern.as_deref().map(compiled).transpose()?;
         Ok(Self {
             scope: scope.clone(),
-            storage_type,
-            selector: FileSelector::new(storage_type, &scope.prefix, pattern).continuous(),
+            store_kind,
+            selector: FileSelector::new(store_kind, &scope.prefix, pattern).continuous(),
         })
     }
 
@@ -65,7 +65,7 @@ impl Selection {
     }
 
     fn is_valid(&self, path: &str) -> bool {
-        path.len() <= MAX_PATH_BYTES && can_be_named(self.storage_type, path)
+        path.len() <= MAX_PATH_BYTES && can_be_named(self.store_kind, path)
     }
 
     /// The path for a file name that a user gives.
@@ -73,7 +73,7 @@ impl Selection {
     /// # Errors
     /// Invalid input for a name that would leave the location.
     pub(crate) fn path_of_file(&self, name: &str) -> Result<String> {
-        check_store_path(self.storage_type, name.strip_prefix('/').unwrap_or(name))?;
+        check_store_path(self.store_kind, name.strip_prefix('/').unwrap_or(name))?;
         Ok(self.path_of(name))
     }
 

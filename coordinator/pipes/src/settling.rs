@@ -2,7 +2,7 @@
 
 use stevedore_state::pipes::{FileState, Origin, PipeFile, Scope};
 use stevedore_types::sftp;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 
 /// A local file is visible while it is being written.
 const LOCAL_MS: u64 = 5_000;
@@ -21,10 +21,10 @@ pub struct Settling {
 
 impl Settling {
     pub fn new(scope: &Scope, settle_time_ms: Option<u64>) -> Self {
-        let is_azure = scope.store.kind == StorageType::Azblob.as_str();
+        let is_azure = scope.store.kind == StoreKind::Azblob.as_str();
         let (listed_ms, announced_ms) = match settle_time_ms {
             Some(ms) => (ms, ms),
-            None if scope.store.kind == StorageType::Fs.as_str() => (LOCAL_MS, LOCAL_MS),
+            None if scope.store.kind == StoreKind::Fs.as_str() => (LOCAL_MS, LOCAL_MS),
             None if scope.store.kind == sftp::SCHEME => (SFTP_MS, SFTP_MS),
             None if is_azure && scope.marker_file.is_none() => (AZURE_MS, 0),
             None => (0, 0),

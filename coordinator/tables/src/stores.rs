@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_cluster::config::CoordinatorConfig;
 use stevedore_cluster::security::key_ring::KeyRing;
 use stevedore_parser::ast::{ConnectionRef, LocationRef};
-use stevedore_parser::connection::{ConnectionOptions, StorageType};
+use stevedore_parser::connection::ConnectionOptions;
 use stevedore_proto::v1;
 use stevedore_state::accounts;
 use stevedore_state::catalog::{self, Stage, StageKind, StageSource};
@@ -34,6 +34,7 @@ use stevedore_types::location::signatures::Signatures;
 use stevedore_types::location::{Location, internal_identity, signatures};
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::secret::{Sealed, Secret};
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result, connection_options, sftp};
 
 use crate::rest_client::RestClients;
@@ -201,7 +202,7 @@ impl ResolvedSource {
     /// The rule of [`Self::name_of`], for the ledger.
     #[doc(hidden)]
     pub fn naming(&self) -> FileNaming {
-        FileNaming { folder: self.base.folder_path().to_owned(), is_url: self.base.storage_type().is_http() }
+        FileNaming { folder: self.base.folder_path().to_owned(), is_url: self.base.kind().is_http() }
     }
 
     /// Lists all files, in the store's order.
@@ -246,14 +247,14 @@ impl ResolvedSource {
     /// The note of a COPY whose listing has no data file.
     #[doc(hidden)]
     pub async fn no_match_note(&self) -> String {
-        let storage_type = self.store.root().storage_type();
+        let storage_type = self.store.root().kind();
         let hint = if !storage_type.is_http() && self.prefix.contains(['*', '?']) {
             "; a path is a prefix and has no wildcards: use PATTERN, as in PATTERN = '.*[.]csv'"
         } else if self.is_missing_folder().await {
             "; its directory does not exist"
         } else if self.pattern.is_some() {
             "; PATTERN is a regular expression that must match all of the path after the location"
-        } else if self.base.is_sftp() {
+        } else if self.base.kind() == StoreKind::Sftp {
             "; an SFTP path starts at the server's root, not at the user's home directory"
         } else if self.prefix.starts_with(&format!("{}/", self.identity.container)) {
             "; the path repeats the name of the bucket"
@@ -268,7 +269,7 @@ impl ResolvedSource {
 
     async fn is_missing_folder(&self) -> bool {
         let folder = self.prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
-        self.identity.kind == StorageType::Fs.as_str()
+        self.identity.kind == StoreKind::Fs.as_str()
             && matches!(tokio::fs::try_exists(format!("/{folder}")).await, Ok(false))
     }
 
@@ -287,9 +288,9 @@ impl ResolvedSource {
     /// The endpoint of an identity that does not specify one.
     #[doc(hidden)]
     pub fn default_endpoint(&self) -> &'static str {
-        match self.store.root().storage_type() {
-            StorageType::Gcs => "https://storage.googleapis.com",
-            StorageType::Hf => "https://huggingface.co",
+        match self.store.root().kind() {
+            StoreKind::Gcs => "https://storage.googleapis.com",
+            StoreKind::Hf => "https://huggingface.co",
             _ => "https://s3.amazonaws.com",
         }
     }
@@ -387,7 +388,7 @@ impl Stores {
     #[doc(hidden)]
     pub fn open_connection(&self, connection: &catalog::Connection) -> Result<ConnectionOptions> {
         Ok(ConnectionOptions {
-            storage_type: StorageType::parse(&connection.storage_type)?,
+            storage_type: StoreKind::parse(&connection.storage_type)?.into(),
             secrets: self.open_all(&connection_owner(&connection.name), &connection.secrets)?,
             params: connection.params.clone(),
         })
@@ -413,14 +414,14 @@ impl Stores {
         &self,
         view: &dyn ReadView,
         name: &str,
-        storage_type: StorageType,
+        kind: impl Into<StoreKind>,
     ) -> Result<catalog::Connection> {
+        let needed = kind.into().as_str();
         let connection = catalog::require_connection(view, name)?;
-        if connection.storage_type != storage_type.external_name() {
+        if connection.storage_type != needed {
             return Err(Error::invalid(format!(
-                "connection '{name}' is of type {}, the URL needs {}",
-                connection.storage_type,
-                storage_type.external_name()
+                "connection '{name}' is of type {}, the URL needs {needed}",
+                connection.storage_type
             )));
         }
         Ok(connection)
@@ -514,7 +515,7 @@ impl Stores {
                 return self.resolve_internal(user_folder(user, Some(*stage)), plan);
             }
             LocationPlan::Connection { url, connection } => {
-                let connection = self.require_connection(view, connection, StorageType::of_uri(url)?)?;
+                let connection = self.require_connection(view, connection, StoreKind::of_uri(url)?)?;
                 (url, connection.params, connection_owner(&connection.name), connection.secrets)
             }
             LocationPlan::Inline { url, owner, params, secrets } => {

@@ -7,7 +7,7 @@ use stevedore_coordinator::config::CoordinatorConfig;
 use stevedore_coordinator::node::StartOptions;
 use stevedore_coordinator::tables::stores::connect_warehouse;
 use stevedore_storage::{CredentialVendor, ListOptions, Store};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::Report;
@@ -117,10 +117,10 @@ fn clock(report: &mut Report, ahead: i64) {
 }
 
 fn with_permission(store: &Store, (_, [s3, google, azure]): Operation, result: Result<()>) -> Result<()> {
-    let permission = match store.root().storage_type() {
-        StorageType::S3 => s3,
-        StorageType::Gcs => google,
-        StorageType::Azblob => azure,
+    let permission = match store.root().kind() {
+        StoreKind::S3 => s3,
+        StoreKind::Gcs => google,
+        StoreKind::Azblob => azure,
         _ => return result,
     };
     result.map_err(|error| match error.kind() {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use stevedore_sql::load::plan::{Choice, Files, LoadRequest, Plan};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::OnceCell;
 
@@ -53,7 +53,7 @@ impl<'a> Export<'a> {
             return Err(Error::invalid(format!("'{argument}' is not a directory"))
                 .hint("give the directory, and select its files with --tables, as in: export/ --tables '{table}.csv'"));
         }
-        if StorageType::of_uri(argument).is_ok_and(|storage| storage.is_http()) {
+        if StoreKind::of_uri(argument).is_ok_and(|storage| storage.is_http()) {
             return Err(Error::not_supported("finding tables at an HTTP URL, which cannot be listed")
                 .hint("load each table with its own command"));
         }

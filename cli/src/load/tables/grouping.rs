@@ -10,7 +10,7 @@ use stevedore_storage::FileTally;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_selector::{Exclusion, FileSelector, StagePattern};
 use stevedore_types::location::{is_hidden, is_temporary, refuse_table_directory};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use super::pattern::{Selection, TablePattern};
@@ -145,7 +145,7 @@ pub(crate) fn normalize_name(text: &str) -> String {
 
 /// COPY skips such a file in a directory, but a PATTERN would load it now, and again under its final name.
 fn refuse_unfinished_file(path: &str) -> Result<()> {
-    if FileSelector::new(StorageType::Fs, "", None).exclusion(path) == Some(Exclusion::Temporary) {
+    if FileSelector::new(StoreKind::Fs, "", None).exclusion(path) == Some(Exclusion::Temporary) {
         return Err(Error::invalid(format!("'{path}' has the name of an unfinished file"))
             .hint("wait until it is complete, or end --tables with the extension of the data files, such as '*.csv'"));
     }

@@ -14,7 +14,7 @@ use object_store::client::HttpError;
 use object_store::gcp::{GcpCredentialProvider, GoogleCloudStorageBuilder};
 use stevedore_types::connection_options::{USE_MACHINE_IDENTITY, wants_machine_identity};
 use stevedore_types::error::{Error, Result};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use url::Url;
 
 use super::token_client::TokenConnector;
@@ -40,7 +40,7 @@ pub(crate) fn variable(names: &[&str]) -> Option<String> {
 /// # Errors
 /// Permission denied if the connection asks for it and the operator does not allow it.
 pub(crate) fn is_used(spec: &StorageSpec) -> Result<bool> {
-    let is_wanted = wants_machine_identity(spec.root.storage_type(), &|option| spec.value(option));
+    let is_wanted = wants_machine_identity(spec.root.kind(), &|option| spec.value(option));
     if is_wanted && !spec.policy.allow_ambient_credentials && spec.value(USE_MACHINE_IDENTITY).is_some() {
         return Err(Error::denied("option USE_MACHINE_IDENTITY is not allowed on this server")
             .hint("an operator can allow it with --allow-ambient-credentials"));
@@ -49,29 +49,29 @@ pub(crate) fn is_used(spec: &StorageSpec) -> Result<bool> {
 }
 
 /// The endpoint that the environment sets for this type of store.
-pub(crate) fn configured_endpoint(storage_type: StorageType) -> Option<String> {
-    variable(match storage_type {
-        StorageType::Azblob => &["AZURE_STORAGE_ENDPOINT"],
-        StorageType::Gcs => &["STORAGE_EMULATOR_HOST"],
+pub(crate) fn configured_endpoint(store_kind: StoreKind) -> Option<String> {
+    variable(match store_kind {
+        StoreKind::Azblob => &["AZURE_STORAGE_ENDPOINT"],
+        StoreKind::Gcs => &["STORAGE_EMULATOR_HOST"],
         _ => &[],
     })
 }
 
 /// Whether a store is at its cloud provider, and not at a compatible service.
 pub(crate) fn is_at_provider(spec: &StorageSpec) -> bool {
-    let domains: &[&str] = match spec.root.storage_type() {
-        StorageType::S3 => &[".amazonaws.com", ".amazonaws.com.cn"],
-        StorageType::Azblob => {
+    let domains: &[&str] = match spec.root.kind() {
+        StoreKind::S3 => &[".amazonaws.com", ".amazonaws.com.cn"],
+        StoreKind::Azblob => {
             &[".blob.core.windows.net", ".blob.core.chinacloudapi.cn", ".blob.core.usgovcloudapi.net"]
         }
-        StorageType::Gcs => &[".googleapis.com"],
+        StoreKind::Gcs => &[".googleapis.com"],
         _ => return false,
     };
     let Some(endpoint) = spec.value("endpoint_url") else { return true };
     let is_provider = |url: Url| {
         let host = url.host_str().unwrap_or_default();
         // Customers' servers and load balancers have names under amazonaws.com too.
-        let is_storage = spec.root.storage_type() != StorageType::S3
+        let is_storage = spec.root.kind() != StoreKind::S3
             || host.split('.').any(|label| label == "s3" || label.starts_with("s3-"));
         url.scheme() == "https" && is_storage && domains.iter().any(|domain| host.ends_with(domain))
     };
@@ -83,11 +83,11 @@ pub(crate) fn is_at_provider(spec: &StorageSpec) -> bool {
 /// # Errors
 /// Permission denied if the machine's token would go to an endpoint of the user's choice.
 pub(crate) fn check_token_endpoint(spec: &StorageSpec) -> Result<()> {
-    let storage_type = spec.root.storage_type();
+    let store_kind = spec.root.kind();
     let parsed = |text: Option<String>| endpoint_url("ENDPOINT_URL", &text?).ok();
-    let is_configured = parsed(configured_endpoint(storage_type))
+    let is_configured = parsed(configured_endpoint(store_kind))
         .is_some_and(|configured| parsed(spec.value("endpoint_url")) == Some(configured));
-    if storage_type == StorageType::S3 || !is_used(spec)? || is_at_provider(spec) || is_configured {
+    if store_kind == StoreKind::S3 || !is_used(spec)? || is_at_provider(spec) || is_configured {
         return Ok(());
     }
     Err(Error::denied("the machine's identity is sent only to the cloud provider's own HTTPS endpoints")
@@ -109,14 +109,14 @@ impl Source {
     }
 
     /// The source that `object_store` selects for the machine, which tries them in this order.
-    pub(crate) fn of_machine(storage_type: StorageType) -> Self {
+    pub(crate) fn of_machine(store_kind: StoreKind) -> Self {
         let one = |name| variable(&[name]);
         let metadata = |name: &str, endpoints: &[&str], hint| Self {
             is_configured: variable(endpoints).is_some(),
             ..Self::new(name, hint)
         };
-        match storage_type {
-            StorageType::Azblob => match (one("AZURE_CLIENT_ID"), one("AZURE_TENANT_ID")) {
+        match store_kind {
+            StoreKind::Azblob => match (one("AZURE_CLIENT_ID"), one("AZURE_TENANT_ID")) {
                 (Some(id), Some(_)) if let Some(file) = one("AZURE_FEDERATED_TOKEN_FILE") => Self::new(
                     format!("the workload identity '{id}' (token file '{file}')"),
                     "check the token file, and the identity's federated credential for this service account",
@@ -130,7 +130,7 @@ impl Source {
                     "assign a managed identity; on AKS, label the pod azure.workload.identity/use: \"true\"",
                 ),
             },
-            StorageType::Gcs => match one("GOOGLE_APPLICATION_CREDENTIALS") {
+            StoreKind::Gcs => match one("GOOGLE_APPLICATION_CREDENTIALS") {
                 Some(file) => Self::new(
                     format!("the credentials file '{file}'"),
                     "it must contain the credentials of a service account or of a user",
@@ -274,7 +274,7 @@ fn require_companions(name: &str, companions: &[&str]) -> Result<()> {
 
 /// `sts` is the endpoint for web identity tokens.
 pub(super) fn aws(sts: &Url, label: &StoreLabel) -> Result<AwsCredentialProvider> {
-    let source = Source::of_machine(StorageType::S3);
+    let source = Source::of_machine(StoreKind::S3);
     let denied = |cause: &str| Error::denied(source.failed(&label.place, cause)).hint(source.hint);
     let is_disabled =
         variable(&["AWS_EC2_METADATA_DISABLED"]).is_some_and(|on| on.eq_ignore_ascii_case("true"));
@@ -309,7 +309,7 @@ pub(super) fn azure(label: &StoreLabel) -> Result<AzureCredentialProvider> {
     for (names, set) in settings {
         builder = variable(names).into_iter().fold(builder, set);
     }
-    azure_provider(builder, Source::of_machine(StorageType::Azblob), UNRESTRICTED, label)
+    azure_provider(builder, Source::of_machine(StoreKind::Azblob), UNRESTRICTED, label)
 }
 
 /// The provider that a builder's credential settings select.
@@ -329,7 +329,7 @@ pub(super) fn azure_provider(
 }
 
 pub(super) fn google(label: &StoreLabel) -> Result<GcpCredentialProvider> {
-    let source = Source::of_machine(StorageType::Gcs);
+    let source = Source::of_machine(StoreKind::Gcs);
     let builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(NO_BUCKET)
         .with_http_connector(TokenConnector(UNRESTRICTED))

@@ -7,7 +7,7 @@ use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::HttpRequest;
 use object_store::gcp::GcpCredentialProvider;
 use stevedore_types::error::{Error, Result};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 
 use super::api::Api;
 use crate::StorageSpec;
@@ -27,7 +27,7 @@ impl RequestSigner {
     /// # Errors
     /// Invalid parameters.
     pub fn new(spec: &StorageSpec, service: &str) -> Result<Option<Self>> {
-        let is_google = spec.root.storage_type() == StorageType::Gcs;
+        let is_google = spec.root.kind() == StoreKind::Gcs;
         let backend = if is_google { super::gcs(spec)? } else { super::s3(spec)? };
         Ok(backend.bucket.and_then(|bucket| match &bucket.api {
             Api::S3 { credentials, region, .. } => {

@@ -6,36 +6,36 @@ use base64::Engine as _;
 use stevedore_types::connection_options::{USE_MACHINE_IDENTITY, credential_options};
 use stevedore_types::error::{Error, Result};
 use stevedore_types::secret::Secret;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 
 use crate::StorageSpec;
 use crate::object::identity::{self, Source, variable};
 
 pub(super) fn complete(spec: StorageSpec) -> Result<StorageSpec> {
     let mut spec = spec.with_aws_environment();
-    let storage_type = spec.root.storage_type();
-    if credential_options(storage_type).is_empty() {
+    let store_kind = spec.root.kind();
+    if credential_options(store_kind).is_empty() {
         return Ok(spec);
     }
-    set(&mut spec, "endpoint_url", identity::configured_endpoint(storage_type));
-    if storage_type == StorageType::Azblob {
+    set(&mut spec, "endpoint_url", identity::configured_endpoint(store_kind));
+    if store_kind == StoreKind::Azblob {
         set(&mut spec, "account_name", variable(&["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"]));
     }
     let has_keys =
-        |spec: &StorageSpec| credential_options(storage_type).iter().any(|key| spec.value(key).is_some());
+        |spec: &StorageSpec| credential_options(store_kind).iter().any(|key| spec.value(key).is_some());
     let setting = spec.value(USE_MACHINE_IDENTITY).map(|on| on == "true");
-    match storage_type {
+    match store_kind {
         _ if has_keys(&spec) || setting == Some(true) => {}
-        StorageType::Azblob => add_azure_keys(&mut spec),
-        StorageType::Gcs => add_google_key(&mut spec)?,
+        StoreKind::Azblob => add_azure_keys(&mut spec),
+        StoreKind::Gcs => add_google_key(&mut spec)?,
         _ => {}
     }
     // A compatible store may allow anonymous access, and its machine may have no metadata service.
     let has_identity = identity::is_at_provider(&spec)
-        || Source::of_machine(storage_type).is_configured
+        || Source::of_machine(store_kind).is_configured
         || spec.value("role_arn").is_some();
     spec.policy.allow_ambient_credentials = setting.unwrap_or(!has_keys(&spec) && has_identity);
-    if spec.policy.allow_ambient_credentials && storage_type != StorageType::S3 {
+    if spec.policy.allow_ambient_credentials && store_kind != StoreKind::S3 {
         set(&mut spec, USE_MACHINE_IDENTITY, Some("true".to_owned()));
     }
     Ok(spec)

@@ -9,6 +9,7 @@ use stevedore_state::accounts::Identity;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{ErrorKind, Result};
 
 use super::paging::page_limit;
@@ -93,7 +94,7 @@ impl Monitor {
             let token = filter.page_token.clone();
             let page = source.store.list_directory(&source.prefix, token, limit).await?;
             let root = source.store.root();
-            let is_read_only = root.is_sftp() || root.storage_type().traits().is_read_only;
+            let is_read_only = root.kind() == StoreKind::Sftp || root.kind().traits().is_read_only;
             let writable = !is_read_only && self.may_write_stage(user, who, stage).await?;
             let directories = page.directories.iter().map(|path| source.name_of(path));
             Ok(Directory {

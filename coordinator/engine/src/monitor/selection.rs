@@ -47,7 +47,7 @@ impl Monitor {
         Ok(StageSettings {
             file_format: declared_format(&*view, None, Some(&stage))?,
             copy_options: copy_options_of(&stage.copy_options)?,
-            is_http: root.store.root().storage_type().is_http(),
+            is_http: root.store.root().kind().is_http(),
             names_files: root.file().is_ok(),
         })
     }

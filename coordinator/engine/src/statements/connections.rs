@@ -28,7 +28,7 @@ impl Engine {
         let (if_not_exists, or_replace) = mode_flags(mode);
         let secrets = self.stores.seal_all(&connection_owner(&name), &options.secrets)?;
         Ok(Command::CreateConnection {
-            storage_type: options.storage_type.external_name().to_owned(),
+            storage_type: options.kind().as_str().to_owned(),
             name,
             params: options.params,
             secrets,

@@ -11,7 +11,7 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{
     AlterStage, ConnectionRef, ConnectionSpec, CreateStage, FileFormatRef, LocationRef,
 };
-use stevedore_parser::connection::{ConnectionOptions, StorageType};
+use stevedore_parser::connection::ConnectionOptions;
 use stevedore_state::catalog::{self, StageFormat, StageKind, StageSource};
 use stevedore_state::command::{Command, StageChange};
 use stevedore_state::result::CommandResult;
@@ -21,6 +21,7 @@ use stevedore_tables::stores::extract_signatures;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::location::{Location, signatures};
 use stevedore_types::privilege::Privilege;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
@@ -46,7 +47,7 @@ impl Engine {
             }
             Some(ConnectionRef::Inline(options)) => self.inline_source(stage, options),
             None => Ok(StageSource::Inline {
-                storage_type: StorageType::of_uri(url)?.external_name().to_owned(),
+                storage_type: StoreKind::of_uri(url)?.as_str().to_owned(),
                 params: BTreeMap::new(),
                 secrets: BTreeMap::new(),
             }),
@@ -55,7 +56,7 @@ impl Engine {
 
     fn inline_source(&self, stage: &str, options: &ConnectionOptions) -> Result<StageSource> {
         Ok(StageSource::Inline {
-            storage_type: options.storage_type.external_name().to_owned(),
+            storage_type: options.kind().as_str().to_owned(),
             params: options.params.clone(),
             secrets: self.stores.seal_all(&stage_owner(stage), &options.secrets)?,
         })
@@ -65,7 +66,7 @@ impl Engine {
     fn seal_url(&self, view: &dyn ReadView, stage: &str, url: &str) -> Result<(String, Option<StageSource>)> {
         let (url, secrets) = extract_signatures(view, url)?;
         let options =
-            ConnectionOptions { storage_type: StorageType::Https, params: BTreeMap::new(), secrets };
+            ConnectionOptions { storage_type: StoreKind::Https.into(), params: BTreeMap::new(), secrets };
         Ok((url, (!options.is_empty()).then(|| self.inline_source(stage, &options)).transpose()?))
     }
 
@@ -149,7 +150,7 @@ impl Engine {
             url = Some(stored);
         }
         if let (Some(connection), Some(url)) = (&alter.connection, &url) {
-            let storage_type = StorageType::of_uri(url)?;
+            let storage_type = StoreKind::of_uri(url)?;
             new_source = Some(match connection {
                 ConnectionSpec::Named(name) => {
                     self.stores.require_connection(&*view, name, storage_type)?;
@@ -171,7 +172,7 @@ impl Engine {
             if let (Some(_), StageSource::Inline { params, secrets, .. }) = (&alter.url, source) {
                 let secrets = self.stores.open_all(&stage_owner(&alter.name), secrets)?;
                 let options = ConnectionOptions {
-                    storage_type: StorageType::of_uri(url)?,
+                    storage_type: StoreKind::of_uri(url)?.into(),
                     params: params.clone(),
                     secrets,
                 };

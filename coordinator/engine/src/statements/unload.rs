@@ -22,6 +22,7 @@ use stevedore_tables::stores::{LocationPlan, ResolvedSource};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_types::ids::JobId;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::unloaded_file::UnloadedFile;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -116,13 +117,13 @@ impl Engine {
             as_folder(&mut target.path, &mut target.place, &unload.location);
         }
         let place = self.stores.resolve(&*view, &target)?;
-        if place.spec.root.storage_type().is_http() {
+        if place.spec.root.kind().is_http() {
             return Err(Error::not_supported(format!(
                 "unloading to '{}': HTTP is read-only",
                 place.spec.root
             )));
         }
-        if place.spec.root.is_sftp() {
+        if place.spec.root.kind() == StoreKind::Sftp {
             return Err(Error::not_supported("unloading to an SFTP server"));
         }
         place.store.check_allowed(&place.prefix)?;

@@ -57,10 +57,10 @@ impl Inventory {
         let mut screening =
             Screening::open(replica, table, source, ClaimRule::default(), &options, async { Ok(None) })
                 .await?;
-        let storage_type = source.store.root().storage_type();
+        let store_kind = source.store.root().kind();
         let mut inventory = Self {
             statement,
-            selector: FileSelector::new(storage_type, &source.prefix, source.list_options()?.pattern),
+            selector: FileSelector::new(store_kind, &source.prefix, source.list_options()?.pattern),
             pattern,
             files: BTreeMap::new(),
             stores: screening.aliases().iter().chain([&source.identity]).cloned().collect(),

@@ -32,7 +32,7 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::load_rules::LoadRules;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use super::deliveries::{self, Deliveries};
@@ -388,7 +388,7 @@ async fn claim(
     let mut proposed = FuturesOrdered::new();
     let mut chunk: Vec<ListedFile> = Vec::new();
     // The local files of the chunk that are not loaded under their own paths.
-    let (is_local, mut new_paths) = (source.identity.kind == StorageType::Fs.as_str(), Vec::new());
+    let (is_local, mut new_paths) = (source.identity.kind == StoreKind::Fs.as_str(), Vec::new());
     let (mut bytes, mut number, mut listed) = (0, 0u32, 0usize);
     // The number of files that are certainly claimed.
     let mut taken = 0u32;

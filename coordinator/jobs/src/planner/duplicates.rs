@@ -17,7 +17,7 @@ use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::uploaded_file::{split_upload_path, upload_path};
 
 use super::content::hash;
@@ -73,7 +73,7 @@ impl<'a> Duplicates<'a> {
         on_change: Option<OnChange>,
         on_warning: &OnWarning,
     ) -> Result<Self> {
-        let is_local = source.is_internal() || source.identity.kind == StorageType::Fs.as_str();
+        let is_local = source.is_internal() || source.identity.kind == StoreKind::Fs.as_str();
         Ok(Self {
             replica,
             source,

@@ -33,7 +33,7 @@ impl Reruns {
     pub(crate) async fn of_job(replica: &Replica, source: &ResolvedSource, job: &Job) -> Result<Self> {
         let mut reruns = Self::default();
         let marker_file = jobs::load_options(&*replica.local(), job.id)?.marker_file;
-        let can_list = !source.store.root().storage_type().is_http();
+        let can_list = !source.store.root().kind().is_http();
         let Some((marker_file, table)) = marker_file.zip(job.table).filter(|_| can_list) else {
             return Ok(reruns);
         };

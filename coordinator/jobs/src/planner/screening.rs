@@ -24,7 +24,7 @@ use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
 use stevedore_types::location::{is_temporary, signatures};
 use stevedore_types::quote::literal;
 use stevedore_types::schema::{TableSchema, checks};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 use stevedore_types::{Error, Result};
 
@@ -179,7 +179,7 @@ impl<'a> Screening<'a> {
                 verdicts,
                 matches: FileTally::default(),
             }));
-            if source.identity.kind == StorageType::Fs.as_str() {
+            if source.identity.kind == StoreKind::Fs.as_str() {
                 uploads = EarlierUploads::open(view, table)?;
             }
         }
@@ -402,7 +402,7 @@ impl<'a> Screening<'a> {
     fn is_named(&self, path: &str) -> Result<bool> {
         Ok(path == self.source.prefix
             || self.options.manifest.is_some()
-            || self.source.store.root().storage_type().is_http()
+            || self.source.store.root().kind().is_http()
             || self.source.list_options()?.files.is_some())
     }
 

@@ -10,25 +10,20 @@ use stevedore_types::location::azure::AzureUri;
 use stevedore_types::secret::{MASK, Secret};
 pub use stevedore_types::storage_type::StorageType;
 use stevedore_types::storage_type::{ConnectionKey, KeyValue};
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result, connection_options, sftp};
 
 /// Finds an option by any of its names, in upper case. Also returns its canonical name.
-fn key_of(storage_type: StorageType, name: &str) -> Result<(&'static ConnectionKey, String)> {
-    let key = storage_type.external_traits().keys.iter().find(|key| key.names.contains(&name)).ok_or_else(
-        || {
-            Error::invalid(format!(
-                "connections of type {} have no option {name}",
-                storage_type.external_name()
-            ))
-            .hint(allowed_keys(storage_type))
-        },
-    )?;
+fn key_of(kind: StoreKind, name: &str) -> Result<(&'static ConnectionKey, String)> {
+    let key = kind.traits().keys.iter().find(|key| key.names.contains(&name)).ok_or_else(|| {
+        Error::invalid(format!("connections of type {} have no option {name}", kind.as_str()))
+            .hint(allowed_keys(kind))
+    })?;
     Ok((key, key.names.first().map_or_else(String::new, |name| name.to_ascii_lowercase())))
 }
 
-fn allowed_keys(storage_type: StorageType) -> String {
-    let names: Vec<String> =
-        storage_type.external_traits().keys.iter().map(|key| key.names.join("|")).collect();
+fn allowed_keys(kind: StoreKind) -> String {
+    let names: Vec<String> = kind.traits().keys.iter().map(|key| key.names.join("|")).collect();
     if names.is_empty() {
         "this type takes no options".to_owned()
     } else {
@@ -39,8 +34,8 @@ fn allowed_keys(storage_type: StorageType) -> String {
 /// Whether an option name is, or looks like, the name of a secret. Masking hides such options in any statement.
 pub fn is_secret_option(name: &str) -> bool {
     let upper = name.to_ascii_uppercase();
-    StorageType::of_connections()
-        .flat_map(|storage_type| storage_type.traits().keys)
+    StoreKind::of_connections()
+        .flat_map(|kind| kind.traits().keys)
         .any(|key| key.secret && key.names.contains(&upper.as_str()))
         || ["SECRET", "PASSWORD", "TOKEN", "CREDENTIAL", "AUTHORIZATION"]
             .iter()
@@ -67,10 +62,10 @@ impl ConnectionOptions {
     /// Invalid input that names the key, if it is unknown for the type, is given twice (also under an alias), or has an invalid
     /// value.
     pub fn from_pairs(
-        storage_type: StorageType,
+        kind: impl Into<StoreKind>,
         pairs: impl IntoIterator<Item = (String, Secret<String>)>,
     ) -> Result<Self> {
-        let options = Self::of_keys(storage_type, pairs)?;
+        let options = Self::of_keys(kind, pairs)?;
         options.check()?;
         Ok(options)
     }
@@ -78,11 +73,11 @@ impl ConnectionOptions {
     /// Like [`ConnectionOptions::from_pairs`], for options that are written beside a URL, which may name the account or server.
     #[doc(hidden)]
     pub fn for_url(url: &str, pairs: impl IntoIterator<Item = (String, Secret<String>)>) -> Result<Self> {
-        let mut options = Self::of_keys(StorageType::of_uri(url)?, pairs)?;
+        let mut options = Self::of_keys(StoreKind::of_uri(url)?, pairs)?;
         if let Some(azure) = AzureUri::parse(url) {
             azure.complete(&mut options.params)?;
         }
-        if options.storage_type == StorageType::SFTP {
+        if options.kind() == StoreKind::Sftp {
             let endpoint = sftp::endpoint_of(&Location::parse(url)?);
             options.params.entry("endpoint_url".to_owned()).or_insert(endpoint);
         }
@@ -95,13 +90,15 @@ impl ConnectionOptions {
     /// # Errors
     /// As [`ConnectionOptions::from_pairs`].
     pub fn of_keys(
-        storage_type: StorageType,
+        kind: impl Into<StoreKind>,
         pairs: impl IntoIterator<Item = (String, Secret<String>)>,
     ) -> Result<Self> {
-        let mut options = Self { storage_type, params: BTreeMap::new(), secrets: BTreeMap::new() };
+        let kind = kind.into();
+        let mut options =
+            Self { storage_type: kind.into(), params: BTreeMap::new(), secrets: BTreeMap::new() };
         for (name, value) in pairs {
             let upper = name.to_ascii_uppercase();
-            let (key, canonical) = key_of(storage_type, &upper)?;
+            let (key, canonical) = key_of(kind, &upper)?;
             if options.params.contains_key(&canonical) || options.secrets.contains_key(&canonical) {
                 return Err(Error::invalid(format!(
                     "option {} is given twice{}",
@@ -119,7 +116,7 @@ impl ConnectionOptions {
             }
             let text = value.expose();
             if has_user_part(&canonical, text) {
-                let scheme = if storage_type == StorageType::SFTP { sftp::SCHEME } else { "https" };
+                let scheme = if kind == StoreKind::Sftp { sftp::SCHEME } else { "https" };
                 return Err(Error::invalid(format!("option {upper} has a user name or password in its URL"))
                     .hint(format!(
                         "write {scheme}://host[:port], and give the credentials in their own options"
@@ -146,7 +143,7 @@ impl ConnectionOptions {
                     }
                     lower
                 }
-                KeyValue::HttpUrl if storage_type == StorageType::SFTP => sftp::normalize_endpoint(text)?,
+                KeyValue::HttpUrl if kind == StoreKind::Sftp => sftp::normalize_endpoint(text)?,
                 KeyValue::HttpUrl => {
                     let lower = text.to_ascii_lowercase();
                     if text.is_empty() || (lower.contains("://") && !lower.starts_with("http")) {
@@ -163,21 +160,26 @@ impl ConnectionOptions {
         Ok(options)
     }
 
+    #[doc(hidden)]
+    pub fn kind(&self) -> StoreKind {
+        self.storage_type.into()
+    }
+
     fn check(&self) -> Result<()> {
         let needs = |option: &str| match self.params.contains_key(option) {
             true => Ok(()),
             false => Err(Error::invalid(format!(
                 "connections of type {} need option {}",
-                self.storage_type.external_name(),
+                self.kind().as_str(),
                 option.to_uppercase()
             ))),
         };
-        let traits = self.storage_type.external_traits();
+        let traits = self.kind().traits();
         if let Some(option) = traits.required {
             needs(option)?;
         }
-        connection_options::check(self.storage_type, &|option| self.value(option))?;
-        if self.storage_type == StorageType::SFTP {
+        connection_options::check(self.kind(), &|option| self.value(option))?;
+        if self.kind() == StoreKind::Sftp {
             sftp::check_options(&|option| self.value(option))?;
         }
         let Some((id, key)) = traits.credentials else { return Ok(()) };
@@ -199,7 +201,7 @@ impl ConnectionOptions {
 
     /// Whether the connection signs in as the machine if the operator allows that.
     pub fn wants_machine_identity(&self) -> bool {
-        connection_options::wants_machine_identity(self.storage_type, &|option| self.value(option))
+        connection_options::wants_machine_identity(self.kind(), &|option| self.value(option))
     }
 
     /// Applies ALTER CONNECTION. The names in `unset` are in upper case.
@@ -207,19 +209,14 @@ impl ConnectionOptions {
     /// # Errors
     /// As [`ConnectionOptions::from_pairs`]. Also if a stored secret, which the user may not know, would go to a new address.
     pub fn altered(mut self, set: Vec<(String, Secret<String>)>, unset: &[String]) -> Result<Self> {
-        let (set, before) = (Self::of_keys(self.storage_type, set)?, self.params.clone());
+        let (set, before) = (Self::of_keys(self.kind(), set)?, self.params.clone());
         for name in unset {
-            let (_, option) = key_of(self.storage_type, name)?;
+            let (_, option) = key_of(self.kind(), name)?;
             self.params.remove(&option);
             self.secrets.remove(&option);
         }
         self.params.extend(set.params);
-        let addresses = self
-            .storage_type
-            .external_traits()
-            .keys
-            .iter()
-            .filter(|key| matches!(key.value, KeyValue::HttpUrl));
+        let addresses = self.kind().traits().keys.iter().filter(|key| matches!(key.value, KeyValue::HttpUrl));
         let moved = addresses.filter_map(|key| key.names.first()).find(|name| {
             let option = name.to_ascii_lowercase();
             self.params.get(&option).is_some_and(|url| before.get(&option) != Some(url))
@@ -278,7 +275,7 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
     use super::*;
 
-    fn of(ty: StorageType, pairs: &[(&str, &str)]) -> Result<ConnectionOptions> {
+    fn of(ty: StoreKind, pairs: &[(&str, &str)]) -> Result<ConnectionOptions> {
         ConnectionOptions::from_pairs(
             ty,
             pairs.iter().map(|(k, v)| ((*k).to_owned(), Secret::new((*v).to_owned()))),
@@ -288,7 +285,7 @@ mod tests {
     #[test]
     fn a_password_in_an_endpoint_is_refused_and_masked_where_it_was_stored() {
         for endpoint in ["https://me:HUSH@host:9000", "me:HUSH@host:9000"] {
-            let error = of(StorageType::S3, &[("endpoint_url", endpoint)]).unwrap_err().to_string();
+            let error = of(StoreKind::S3, &[("endpoint_url", endpoint)]).unwrap_err().to_string();
             assert!(error.contains("ENDPOINT_URL has a user name") && !error.contains("HUSH"), "{error}");
         }
         let stored = [("endpoint_url".to_owned(), "https://me:HUSH@host:9000".to_owned())].into();
@@ -298,7 +295,7 @@ mod tests {
     #[test]
     fn aliases_become_the_canonical_key_and_secrets_stay_apart() {
         let options = of(
-            StorageType::S3,
+            StoreKind::S3,
             &[("aws_key_id", "AKIA"), ("AWS_SECRET_KEY", "shh"), ("security_token", "tok"), ("REGION", "eu")],
         )
         .unwrap();
@@ -314,36 +311,36 @@ mod tests {
     #[test]
     fn wrong_keys_and_values_are_named_with_what_is_allowed() {
         for (ty, pairs, expected) in [
-            (StorageType::S3, &[("REGIO", "x")][..], "type s3 have no option REGIO; allowed: ENDPOINT_URL"),
-            (StorageType::Fs, &[("REGION", "x")], "have no option REGION; this type takes no options"),
+            (StoreKind::S3, &[("REGIO", "x")][..], "type s3 have no option REGIO; allowed: ENDPOINT_URL"),
+            (StoreKind::Fs, &[("REGION", "x")], "have no option REGION; this type takes no options"),
             (
-                StorageType::S3,
+                StoreKind::S3,
                 &[("AWS_KEY_ID", "a"), ("ACCESS_KEY_ID", "b")],
                 "option ACCESS_KEY_ID is given twice; ACCESS_KEY_ID and AWS_KEY_ID are the same option",
             ),
-            (StorageType::S3, &[("ENABLE_VIRTUAL_HOST_STYLE", "ja")], "allowed: TRUE, FALSE"),
-            (StorageType::Hf, &[("REPO_TYPE", "space")], "allowed: dataset, model"),
-            (StorageType::S3, &[("ENDPOINT_URL", "ftp://x")], "https://"),
-            (StorageType::S3, &[("ACCESS_KEY_ID", "x")], "needs SECRET_ACCESS_KEY"),
-            (StorageType::S3, &[("EXTERNAL_ID", "x")], "EXTERNAL_ID needs ROLE_ARN"),
-            (StorageType::S3, &[("MASTER_KEY", "hush")], "MASTER_KEY must be a 256-bit key"),
-            (StorageType::Azblob, &[("ACCOUNT_KEY", "hush")], "azblob need option ACCOUNT_NAME"),
-            (StorageType::Oss, &[], "oss need option ENDPOINT_URL"),
-            (StorageType::Cos, &[("ENDPOINT_URL", "cos.x"), ("SECRET_KEY", "hush")], "needs SECRET_ID"),
-            (StorageType::S3, &[("SECRET_ACCESS_KEY", "hush")], "needs ACCESS_KEY_ID"),
+            (StoreKind::S3, &[("ENABLE_VIRTUAL_HOST_STYLE", "ja")], "allowed: TRUE, FALSE"),
+            (StoreKind::Hf, &[("REPO_TYPE", "space")], "allowed: dataset, model"),
+            (StoreKind::S3, &[("ENDPOINT_URL", "ftp://x")], "https://"),
+            (StoreKind::S3, &[("ACCESS_KEY_ID", "x")], "needs SECRET_ACCESS_KEY"),
+            (StoreKind::S3, &[("EXTERNAL_ID", "x")], "EXTERNAL_ID needs ROLE_ARN"),
+            (StoreKind::S3, &[("MASTER_KEY", "hush")], "MASTER_KEY must be a 256-bit key"),
+            (StoreKind::Azblob, &[("ACCOUNT_KEY", "hush")], "azblob need option ACCOUNT_NAME"),
+            (StoreKind::Oss, &[], "oss need option ENDPOINT_URL"),
+            (StoreKind::Cos, &[("ENDPOINT_URL", "cos.x"), ("SECRET_KEY", "hush")], "needs SECRET_ID"),
+            (StoreKind::S3, &[("SECRET_ACCESS_KEY", "hush")], "needs ACCESS_KEY_ID"),
         ] {
             let error = of(ty, pairs).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
             assert!(!error.contains("hush"));
         }
-        assert!(StorageType::parse("S4").unwrap_err().to_string().contains("allowed: s3, azblob"));
+        assert!(StoreKind::parse("S4").unwrap_err().to_string().contains("allowed: s3, azblob"));
     }
 
     #[test]
     fn uri_determines_the_storage_type() {
-        assert_eq!(StorageType::of_uri("S3://b/").unwrap(), StorageType::S3);
-        assert_eq!(StorageType::of_uri("http://h/x").unwrap(), StorageType::Https);
-        assert!(StorageType::of_uri("file:///x").unwrap_err().to_string().contains("fs:///dir/"));
-        assert!(StorageType::of_uri("/x").unwrap_err().to_string().contains("no scheme"));
+        assert_eq!(StoreKind::of_uri("S3://b/").unwrap(), StoreKind::S3);
+        assert_eq!(StoreKind::of_uri("http://h/x").unwrap(), StoreKind::Https);
+        assert!(StoreKind::of_uri("file:///x").unwrap_err().to_string().contains("fs:///dir/"));
+        assert!(StoreKind::of_uri("/x").unwrap_err().to_string().contains("no scheme"));
     }
 }

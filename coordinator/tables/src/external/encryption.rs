@@ -2,7 +2,7 @@
 
 use stevedore_storage::{SSE_TYPE, StorageSpec};
 use stevedore_types::secret::Secret;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use crate::rest_client::{LoadedTable, Properties};
@@ -25,14 +25,14 @@ impl Encryption {
     ///
     /// # Errors
     /// Not supported, naming the property, if files cannot be written as required.
-    pub(super) fn of(table: &LoadedTable, uri: &str, store: StorageType) -> Result<Self> {
+    pub(super) fn of(table: &LoadedTable, uri: &str, store: StoreKind) -> Result<Self> {
         let mut properties: Properties = table.metadata.properties().clone().into_iter().collect();
         properties.extend(table.config_for(uri));
         properties.retain(|_, value| !value.is_empty());
         match store {
-            StorageType::S3 => Self::of_s3(&properties),
-            StorageType::Gcs => Self::only_default(&properties, "gcs."),
-            StorageType::Azblob => Self::only_default(&properties, "adls."),
+            StoreKind::S3 => Self::of_s3(&properties),
+            StoreKind::Gcs => Self::only_default(&properties, "gcs."),
+            StoreKind::Azblob => Self::only_default(&properties, "adls."),
             _ => Ok(Self::BucketDefault),
         }
     }

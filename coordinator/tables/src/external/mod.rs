@@ -13,7 +13,6 @@ use iceberg::spec::TableMetadataRef;
 use iceberg::{TableRequirement, TableUpdate};
 use serde_json::Value;
 use stevedore_parser::catalog_options::{CatalogOptions, DEFAULT_LOCATION, SIGNING_REGION};
-use stevedore_parser::connection::StorageType;
 use stevedore_state::accounts::sponsors::{self, Access, ReferenceKind};
 use stevedore_state::external_catalogs::{self, CONNECTION_NAME, ExternalName, Link, secret_owner};
 use stevedore_state::jobs::Job;
@@ -22,6 +21,7 @@ use stevedore_state::{accounts, catalog};
 use stevedore_storage::{StorageSpec, Store, file_io};
 use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 use stevedore_types::diagnostic::Code;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
@@ -48,8 +48,8 @@ pub fn connect(
 ) -> Result<RestClient> {
     let stored = connection_of(view, &options.params)?;
     let connection = stored.map(|stored| stores.open_connection(&stored)).transpose()?;
-    let has_tables = |ty| matches!(ty, StorageType::S3 | StorageType::Gcs | StorageType::Azblob);
-    if connection.as_ref().is_some_and(|connection| !has_tables(connection.storage_type)) {
+    let has_tables = |ty| matches!(ty, StoreKind::S3 | StoreKind::Gcs | StoreKind::Azblob);
+    if connection.as_ref().is_some_and(|connection| !has_tables(connection.kind())) {
         return Err(Error::invalid("the connection of a catalog must be of type s3, gcs or azblob"));
     }
     if let Some(location) = options.get(DEFAULT_LOCATION) {
@@ -192,7 +192,7 @@ impl ExternalTable {
         for uri in [self.location(), &self.data_location()] {
             // An invalid location is reported when its store is opened.
             if let Ok(spec) = StorageSpec::of_table_uri(uri, Default::default()) {
-                Encryption::of(&self.loaded, uri, spec.root.storage_type())?;
+                Encryption::of(&self.loaded, uri, spec.root.kind())?;
             }
         }
         Ok(())
@@ -215,11 +215,11 @@ impl ExternalTable {
         let open = async {
             let mut spec = storage::spec_of(&self.client, &self.loaded, uri, stores.policy())?;
             // Unsupported encryption prevents only writes.
-            if let Ok(encryption) = Encryption::of(&self.loaded, uri, spec.root.storage_type()) {
+            if let Ok(encryption) = Encryption::of(&self.loaded, uri, spec.root.kind()) {
                 encryption.apply(&mut spec);
             }
             // Table writers need the region in advance.
-            if spec.root.storage_type() == StorageType::S3 && !spec.params.contains_key("region") {
+            if spec.root.kind() == StoreKind::S3 && !spec.params.contains_key("region") {
                 let mut region = self.client.options.get(SIGNING_REGION).map(str::to_owned);
                 if region.is_none() && !spec.params.contains_key("endpoint_url") {
                     region = spec.detect_region().await?;

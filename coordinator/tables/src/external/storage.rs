@@ -4,11 +4,12 @@ use stevedore_parser::catalog_options::{
     ACCESS_DELEGATION, AUTH_TYPE, CatalogOptions, S3_ACCESS_KEY_ID, S3_ENDPOINT, S3_PATH_STYLE, S3_REGION,
     S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN, SIGNING_NAME, SIGNING_REGION,
 };
-use stevedore_parser::connection::{ConnectionOptions, StorageType};
+use stevedore_parser::connection::ConnectionOptions;
 use stevedore_storage::renewable::{ACCESS_TOKEN, ISSUED_ON_MS, RENEWAL_ID};
 use stevedore_storage::{RequestSigner, StoragePolicy, StorageSpec};
 use stevedore_types::connection_options::USE_MACHINE_IDENTITY;
 use stevedore_types::secret::Secret;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use crate::rest_client::{LoadedTable, Properties, RestClient};
@@ -54,11 +55,11 @@ fn set_secrets(spec: &mut StorageSpec, secrets: &[(&str, &str)]) {
 
 /// Applies the connection, and then the catalog's own options.
 fn apply_options(spec: &mut StorageSpec, options: &CatalogOptions, connection: Option<&ConnectionOptions>) {
-    if let Some(connection) = connection.filter(|of| of.storage_type == spec.root.storage_type()) {
+    if let Some(connection) = connection.filter(|of| of.kind() == spec.root.kind()) {
         spec.params.extend(connection.params.clone());
         spec.secrets.extend(connection.secrets.clone());
     }
-    if spec.root.storage_type() == StorageType::S3 {
+    if spec.root.kind() == StoreKind::S3 {
         configure_s3(spec, |name| options.get(name));
         let keys = s3_keys(|name| options.get(name));
         if !keys.is_empty() {
@@ -71,15 +72,15 @@ fn apply_options(spec: &mut StorageSpec, options: &CatalogOptions, connection: O
 /// Applies what the catalog reports about the store, and returns the credentials in it.
 fn apply_config<'a>(spec: &mut StorageSpec, config: &'a Properties) -> Vec<(&'static str, &'a str)> {
     let property = |name: &str| config.get(name).map(String::as_str).filter(|value| !value.is_empty());
-    let (endpoint, secret) = match spec.root.storage_type() {
-        StorageType::S3 => {
+    let (endpoint, secret) = match spec.root.kind() {
+        StoreKind::S3 => {
             configure_s3(spec, property);
             return s3_keys(property);
         }
-        StorageType::Gcs => {
+        StoreKind::Gcs => {
             (property("gcs.service.host"), property("gcs.oauth2.token").map(|t| (ACCESS_TOKEN, t)))
         }
-        StorageType::Azblob => {
+        StoreKind::Azblob => {
             // The key ends in the account's name or host.
             let key =
                 format!("adls.sas-token.{}", spec.params.get("account_name").map_or("", String::as_str));
@@ -128,7 +129,7 @@ pub(super) fn signer(
     let mut spec = StorageSpec::of_table_uri(bucket, policy.clone())?;
     apply_options(&mut spec, options, connection);
     spec.params.extend(options.get(SIGNING_REGION).map(|region| ("region".to_owned(), region.to_owned())));
-    if spec.root.storage_type() == StorageType::Gcs {
+    if spec.root.kind() == StoreKind::Gcs {
         // The token goes to the catalog, so the rules for a store's endpoint apply to its address.
         let mut at_catalog = spec.clone();
         let address = options.get(stevedore_parser::catalog_options::ADDRESS).unwrap_or_default();

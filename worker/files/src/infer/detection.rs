@@ -6,7 +6,7 @@ use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use super::heads::{Examined, Extent, SMALL_BYTES, examine, examine_small};
@@ -72,7 +72,7 @@ pub async fn detect_all(
         .map(|(index, group)| detect_group(group, index == 0, &store, asked.as_ref(), &resources))
         .collect();
     let checks_small_remote_files = asked.is_some()
-        && store.root().storage_type() != StorageType::Fs
+        && store.root().kind() != StoreKind::Fs
         && tasks.iter().all(|task| task.size <= SMALL_BYTES);
     let concurrency = if checks_small_remote_files { SMALL_GROUP_CONCURRENCY } else { GROUP_CONCURRENCY };
     let mut results = futures::stream::iter(groups).buffered(concurrency);

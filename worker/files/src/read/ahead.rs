@@ -12,7 +12,7 @@ use futures::stream::BoxStream;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::{PinnedFile, ReadAhead, Store};
 use stevedore_types::file_format::{Compression, FileFormat};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -29,7 +29,7 @@ const REMOTE_GROUPS: usize = 16;
 const MEMORY_PART: u64 = 64;
 
 fn is_local(store: &Store) -> bool {
-    store.root().storage_type() == StorageType::Fs
+    store.root().kind() == StoreKind::Fs
 }
 
 /// No more files are opened once the [`estimate_size`] of those in flight adds up to this.

@@ -5,7 +5,7 @@ use stevedore_sql::load::plan::{Files, Server, escaped, extension, split_path};
 use stevedore_sql::quote::{identifier, literal};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_selector::{Exclusion, FileSelector};
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::resources::stage_files::StageFiles;
@@ -28,7 +28,7 @@ pub(super) async fn watched_files(
         return Ok(selected.files);
     }
     // The type of the store affects neither of these exclusions.
-    let selector = FileSelector::new(StorageType::Fs, directory, None).continuous();
+    let selector = FileSelector::new(StoreKind::Fs, directory, None).continuous();
     if matches!(selector.exclusion(path), Some(Exclusion::Hidden | Exclusion::Temporary)) {
         return Err(Error::invalid(format!("a pipe skips hidden and temporary files such as '{name}'"))
             .hint("load it once, or rename it"));

@@ -91,7 +91,7 @@ impl Engine {
                 error.context("the stage's COPY_OPTIONS delete loaded files (PURGE = FALSE keeps them)")
             })?;
         }
-        if options.purge() && root.storage_type().traits().is_read_only {
+        if options.purge() && root.kind().traits().is_read_only {
             return Err(Error::not_supported(format!("PURGE in '{root}', where files cannot be deleted"))
                 .hint("omit PURGE: a table loads each file only once"));
         }

@@ -24,7 +24,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -128,12 +128,12 @@ pub(crate) async fn pipe_scope(
     let (copy, handle) = pipe_copy(engine, &handle).await?;
     let bound = bind_pipe_copy(engine, &handle, &copy).await?;
     let root = bound.source.store.root();
-    if root.storage_type().is_http() {
+    if root.kind().is_http() {
         return Err(Error::not_supported("a pipe on an HTTP location, which cannot be listed")
             .hint("run the COPY on a schedule with CREATE TASK"));
     }
-    let is_local = bound.source.is_internal() || root.storage_type() == StorageType::Fs;
-    if (is_local || root.is_sftp()) && definition.integration.is_some() {
+    let is_local = bound.source.is_internal() || root.kind() == StoreKind::Fs;
+    if (is_local || root.kind() == StoreKind::Sftp) && definition.integration.is_some() {
         return Err(Error::invalid(
             "INTEGRATION requires a location in a bucket, because events name a bucket and a key",
         )

@@ -18,6 +18,7 @@ use stevedore_types::location::Location;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result, quote, rejects};
 use uuid::Uuid;
 
@@ -27,7 +28,11 @@ const SFTP_SETTLE_TIME_MS: u64 = 60_000;
 
 /// An SFTP upload that has paused looks complete. Markers and manifests rule that out, and an INSERT reads every file.
 pub(super) fn apply_store_defaults(options: &mut CopyOptions, copy: &CopyInto, root: &Location) {
-    if root.is_sftp() && options.marker_file.is_none() && !options.manifest() && !copy.is_insert {
+    if root.kind() == StoreKind::Sftp
+        && options.marker_file.is_none()
+        && !options.manifest()
+        && !copy.is_insert
+    {
         options.settle_time_ms.get_or_insert(SFTP_SETTLE_TIME_MS);
     }
 }

@@ -113,11 +113,11 @@ impl<'a> Survey<'a> {
     /// Lists the ready directories for files that the statement, or a pipe's `batch`, leaves out.
     async fn find_unselected(&mut self, batch: Option<HashSet<String>>) -> Result<()> {
         let ResolvedSource { store, prefix, .. } = self.source;
-        let storage_type = store.root().storage_type();
-        if self.markers.is_none() || storage_type.is_http() {
+        let store_kind = store.root().kind();
+        if self.markers.is_none() || store_kind.is_http() {
             return Ok(());
         }
-        let selector = FileSelector::new(storage_type, prefix, self.source.list_options()?.pattern);
+        let selector = FileSelector::new(store_kind, prefix, self.source.list_options()?.pattern);
         let is_selected =
             |path: &str| batch.as_ref().map_or_else(|| selector.selects(path), |batch| batch.contains(path));
         // With a pattern, temporary names are selected.
@@ -126,7 +126,7 @@ impl<'a> Survey<'a> {
             if self.found[*number].0 != Standing::Ready {
                 continue;
             }
-            let data = FileSelector::new(storage_type, directory, Some(any.clone()));
+            let data = FileSelector::new(store_kind, directory, Some(any.clone()));
             let mut files = store.list(directory, ListOptions::default());
             while let Some(FileEntry { path, version }) = files.try_next().await? {
                 if is_selected(&path)

@@ -1,11 +1,11 @@
 //! Stages, LIST, REMOVE, PRESIGN, PUT, GET, and locations inside queries.
 
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
     AlterStage, CopyOptions, CreateStage, GetFiles, ListFiles, LocationRef, PresignFile, PutFiles, Statement,
 };
-use crate::connection::StorageType;
 use crate::lexer::{Tok, Token};
 use crate::syntax::Parser;
 use crate::syntax::options::storage_type_of;
@@ -25,8 +25,8 @@ impl<'a> Parser<'a> {
             _ => return Err(self.expected("a URL in quotes, as in 's3://bucket/path/'")),
         };
         let wrong = |error: Error| Err(self.at_token(error, token));
-        let storage_type = match storage_type_of(&url) {
-            Ok(storage_type) => storage_type,
+        let store_kind = match storage_type_of(&url) {
+            Ok(store_kind) => store_kind,
             Err(error) => return wrong(error),
         };
         if url.split('/').any(|segment| segment == "..") {
@@ -34,10 +34,10 @@ impl<'a> Parser<'a> {
         }
         let is_bucket =
             url.split_once("://").is_some_and(|(_, rest)| !rest.is_empty() && !rest.contains(['/', '?']));
-        if is_bucket && !matches!(storage_type, StorageType::Https | StorageType::Fs) {
+        if is_bucket && !matches!(store_kind, StoreKind::Https | StoreKind::Fs) {
             url.push('/');
         }
-        if storage_type != StorageType::Https && !url.ends_with('/') {
+        if store_kind != StoreKind::Https && !url.ends_with('/') {
             return wrong(
                 Error::invalid(format!("the stage URL '{url}' must refer to a directory"))
                     .hint(format!("write {}", crate::quote::literal(&format!("{url}/")))),

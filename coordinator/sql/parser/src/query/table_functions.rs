@@ -3,10 +3,10 @@
 //! Takes a call with constant arguments and returns an error if they are invalid. The code that evaluates the call can then
 //! rely on them.
 
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use crate::ast::FunctionArg;
-use crate::connection::StorageType;
 
 type Arguments = [(Option<String>, FunctionArg)];
 
@@ -272,7 +272,7 @@ fn check_value(
             .hint("a pipe has no database; put a name with special characters in double quotes")),
         Holds::Pattern => crate::pattern::check(text),
         Holds::Stage | Holds::Location if crate::lexer::at_of_string(text).is_some() => Ok(()),
-        Holds::Location if text.contains("://") => StorageType::of_uri(text).map(|_| ()),
+        Holds::Location if text.contains("://") => StoreKind::of_uri(text).map(|_| ()),
         Holds::Stage | Holds::Location => {
             Err(Error::invalid(format!("{function} needs location => '@stage/path', not '{text}'"))
                 .hint(format!("write {}", signature.example)))

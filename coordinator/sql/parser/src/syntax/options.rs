@@ -2,11 +2,12 @@
 
 use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
 use stevedore_types::secret::{MASK, Secret};
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
-use crate::connection::{ConnectionOptions, StorageType};
+use crate::connection::ConnectionOptions;
 use crate::lexer::{AtPath, Tok, Token, at_of_string};
 
 /// One `NAME = value`.
@@ -21,11 +22,11 @@ pub(crate) struct OptionPair<'a> {
 }
 
 /// The storage type of a URL in a statement. A URL that was copied from masked output is refused.
-pub(crate) fn storage_type_of(url: &str) -> Result<StorageType> {
+pub(crate) fn storage_type_of(url: &str) -> Result<StoreKind> {
     if url.split_once('?').is_some_and(|(_, query)| query.contains(MASK)) {
         return Err(masked_secret());
     }
-    StorageType::of_uri(url)
+    StoreKind::of_uri(url)
 }
 
 pub(crate) fn masked_secret() -> Error {
@@ -255,9 +256,11 @@ impl<'a> Parser<'a> {
         url: &str,
         token: Option<&Token>,
     ) -> Result<ConnectionRef> {
-        let storage_type = StorageType::of_uri(url).map_err(|e| self.at_token(e, token))?;
+        let storage_type = StoreKind::of_uri(url).map_err(|e| self.at_token(e, token))?;
         match spec {
-            ConnectionSpec::Named(name) => Ok(ConnectionRef::Named { name, storage_type }),
+            ConnectionSpec::Named(name) => {
+                Ok(ConnectionRef::Named { name, storage_type: storage_type.into() })
+            }
             ConnectionSpec::Inline(pairs) => ConnectionOptions::for_url(url, pairs)
                 .map(ConnectionRef::Inline)
                 .map_err(|e| self.at_token(e, token)),
@@ -377,13 +380,13 @@ impl Parser<'_> {
         }
         let mut storage_type = None;
         for pair in pairs.iter().filter(|pair| pair.name == "STORAGE_TYPE") {
-            let parsed = pair.value.as_text("STORAGE_TYPE").and_then(StorageType::parse);
+            let parsed = pair.value.as_text("STORAGE_TYPE").and_then(StoreKind::parse);
             let parsed = parsed.map_err(|e| self.at_token(e, Some(pair.token)))?;
             self.once(&mut storage_type, parsed, "STORAGE_TYPE", Some(pair.token))?;
         }
         let Some(storage_type) = storage_type else {
             let error = Error::invalid("a connection needs STORAGE_TYPE = '…'")
-                .hint(format!("allowed: {}", StorageType::storage_types()));
+                .hint(format!("allowed: {}", StoreKind::storage_types()));
             return Err(self.at_token(error, name_token));
         };
         let mut keys = Vec::new();

@@ -4,7 +4,7 @@ use stevedore_types::Result;
 use stevedore_types::connection_options::wants_machine_identity;
 use stevedore_types::ids::DatabaseId;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::storage_type::StorageType;
+use stevedore_types::store_kind::StoreKind;
 
 use super::LEVEL;
 use crate::accounts::rights::grantee_may;
@@ -32,9 +32,9 @@ impl Access {
         match source {
             StageSource::Named(connection) => Some(Self::Connection(connection.clone())),
             StageSource::Inline { params, secrets, .. } => {
-                let storage_type = StorageType::of_uri(url).ok()?;
+                let storage_type = StoreKind::of_uri(url).ok()?;
                 let value = |key: &str| params.get(key).cloned().or(secrets.get(key).map(|_| String::new()));
-                (storage_type == StorageType::Fs
+                (storage_type == StoreKind::Fs
                     || allows_ambient && wants_machine_identity(storage_type, &value))
                 .then(|| Self::Server(privileges.to_vec()))
             }
