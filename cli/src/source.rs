@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
 /// Characters that begin a glob.
@@ -87,7 +88,7 @@ fn exists(path: &str) -> bool {
 
 /// Like [`split`], but treats all characters literally.
 fn split_name(path: &str) -> (String, String, Option<String>) {
-    let (folder, name) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
+    let (folder, name) = split_directory(path);
     // The empty pattern matches only this file, not others with the same prefix.
     (folder.to_owned(), name.to_owned(), (!name.is_empty()).then(String::new))
 }
@@ -96,7 +97,7 @@ fn split_name(path: &str) -> (String, String, Option<String>) {
 pub(crate) fn split(path: &str) -> Result<(String, String, Option<String>)> {
     let Some(glob) = path.find(GLOB) else { return Ok(split_name(path)) };
     let (literal, rest) = path.split_at(glob);
-    let (folder, name) = literal.split_at(literal.rfind('/').map_or(0, |slash| slash + 1));
+    let (folder, name) = split_directory(literal);
     Ok((folder.to_owned(), name.to_owned(), Some(expression(rest)?)))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Paths are sorted, and relative to the table's directory.
 
-use stevedore_sql::load::plan::split_path;
+use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
 use super::Kind;
@@ -130,7 +130,7 @@ pub(super) fn idle_hours(order: Option<&FileOrder>, paths: &[&str]) -> Option<u6
 }
 
 fn partition_column<'p>(file: &DatedPath<'p>) -> Option<&'p str> {
-    split_path(file.before).1.strip_suffix('=').filter(|_| file.after.starts_with('/'))
+    split_directory(file.before).1.strip_suffix('=').filter(|_| file.after.starts_with('/'))
 }
 
 fn check_names(paths: &[&str], kind: Kind) -> Result<()> {
@@ -152,7 +152,7 @@ fn check_names(paths: &[&str], kind: Kind) -> Result<()> {
         .hint(hint));
     }
     let is_part = |path: &&&str| {
-        ["part-", "part_", "data_0."].iter().any(|start| split_path(path).1.starts_with(start))
+        ["part-", "part_", "data_0."].iter().any(|start| split_directory(path).1.starts_with(start))
     };
     match paths.iter().find(is_part) {
         Some(path) if kind == Kind::Snapshots => Err(Error::invalid(format!(

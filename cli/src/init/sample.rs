@@ -2,11 +2,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use stevedore_sql::load::plan::{Files, LoadRequest, MAX_FILES, recognize_envelope, split_path};
+use stevedore_sql::load::plan::{Files, LoadRequest, MAX_FILES, recognize_envelope};
 use stevedore_sql::load::{Column, FormatOptions, join_options};
 use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::ChangeFormat;
+use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
 use super::source::data_paths;
@@ -188,7 +189,7 @@ fn recognize_producer(fields: &[String], paths: &[&str]) -> Option<&'static str>
 
 /// Whether this is the first file of a full load.
 pub(super) fn is_dms_full_load(path: &str) -> bool {
-    split_path(path).1.starts_with("LOAD00000001.")
+    split_directory(path).1.starts_with("LOAD00000001.")
 }
 
 #[cfg(test)]

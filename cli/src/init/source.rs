@@ -3,9 +3,10 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use stevedore_sql::load::plan::{Choice, Files, split_path};
+use stevedore_sql::load::plan::{Choice, Files};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_selector::StagePattern;
+use stevedore_types::location::split_directory;
 use stevedore_types::location::{is_hidden, is_temporary};
 use stevedore_types::quote::identifier;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -64,7 +65,7 @@ pub(super) fn split_argument(init: &Init) -> Result<(String, Selection)> {
         return Ok((text.to_owned(), Selection::default()));
     }
     let (directory, prefix, rest) = if path.is_file() {
-        let (directory, name) = split_path(text);
+        let (directory, name) = split_directory(text);
         (directory.to_owned(), name.to_owned(), Some(String::new()))
     } else {
         split(text)?
@@ -94,7 +95,7 @@ impl Source {
                 (format!("@{name}/{directory}"), stage_url(client, name).await?, None)
             }
             ExportRoot::Url(url) => {
-                let last_directory = split_path(url.trim_end_matches('/')).1;
+                let last_directory = split_directory(url.trim_end_matches('/')).1;
                 let stage = NewStage {
                     name: format!("{}_{}", target.prefix(), normalize_name(last_directory)),
                     url: url.clone(),
@@ -131,7 +132,7 @@ impl Source {
             None => vec![single_table(init, target, selection, &listing.files)?],
         };
         let markers =
-            listing.files.iter().map(|file| split_path(&file.path)).filter(|(_, name)| *name == MARKER);
+            listing.files.iter().map(|file| split_directory(&file.path)).filter(|(_, name)| *name == MARKER);
         Ok(Self {
             marked_directories: markers.map(|(directory, _)| directory.to_owned()).collect(),
             unlisted: listing.errors.len(),

@@ -11,6 +11,7 @@ use stevedore_proto::v1;
 use stevedore_proto::v1::download_stage_file_response::Part;
 use stevedore_sql::ast::GetFiles;
 use stevedore_status::error_of_status;
+use stevedore_types::location::directory_of;
 use stevedore_types::{Error, Result};
 use tokio::io::{AsyncSeekExt, AsyncWriteExt};
 
@@ -26,7 +27,7 @@ pub(super) async fn run(client: &Client, get: &GetFiles, bar: &Progress) -> Resu
         return Err(Error::not_found(format!("no file in the stage matches {}", get.location))
             .hint("LIST shows the files of a stage"));
     }
-    let above = from.path.rfind('/').map_or("", |slash| from.path.get(..=slash).unwrap_or_default());
+    let above = directory_of(&from.path);
     let mut downloads = Vec::with_capacity(files.len());
     for file in files {
         let local = local_path(&folder, file.path.strip_prefix(above).unwrap_or(&file.path))?;

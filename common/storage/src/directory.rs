@@ -6,6 +6,7 @@ use futures::TryStreamExt;
 use futures::stream::BoxStream;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::location::split_directory;
 
 use super::Store;
 use super::list::is_listed;
@@ -33,7 +34,7 @@ pub(crate) struct PageRequest {
 impl PageRequest {
     /// The directory, and the prefix of the names in it.
     pub(crate) fn split_prefix(&self) -> (&str, &str) {
-        self.prefix.split_at(self.prefix.rfind('/').map_or(0, |slash| slash + 1))
+        split_directory(&self.prefix)
     }
 }
 

@@ -10,6 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::location::Location;
+use stevedore_types::location::directory_of;
 use stevedore_types::manifest::{self, ManifestEntry};
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -140,7 +141,7 @@ impl Manifests {
                     && urls.iter().all(|url| url.store_root() == first.store_root()) =>
             {
                 self.relocated.add(&file.path);
-                relocate(&self.store, folder_of(&file.path), first.path(), &urls).await?
+                relocate(&self.store, directory_of(&file.path), first.path(), &urls).await?
             }
             _ => urls
                 .iter()
@@ -193,10 +194,6 @@ impl Manifests {
         ];
         notes.into_iter().flatten()
     }
-}
-
-fn folder_of(path: &str) -> &str {
-    &path[..path.rfind('/').map_or(0, |slash| slash + 1)]
 }
 
 /// The paths of a copied export in `folder`. The folder corresponds to a directory that all URLs share: the highest one for which

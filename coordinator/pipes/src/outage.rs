@@ -8,9 +8,8 @@ use stevedore_state::pipes::{ALERT_AT_ATTEMPT, FileState, FileUpdate};
 use stevedore_storage::Store;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::FileVersion;
+use stevedore_types::location::directory_of;
 use stevedore_types::{Error, ErrorKind};
-
-use crate::selection::directory_of;
 
 /// Ends the retries of the store's client.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(4);

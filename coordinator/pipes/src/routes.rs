@@ -8,8 +8,9 @@ use stevedore_state::pipes::{self, Pipe};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::file_identity::StoreIdentity;
+use stevedore_types::location::directory_of;
 
-use crate::selection::{MAX_PATH_BYTES, Selection, directory_of};
+use crate::selection::{MAX_PATH_BYTES, Selection};
 
 struct Route {
     pipe: Pipe,

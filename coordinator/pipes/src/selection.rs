@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use stevedore_state::pipes::Scope;
 use stevedore_types::Result;
 use stevedore_types::file_selector::{FileSelector, StagePattern};
+use stevedore_types::location::directory_of;
 use stevedore_types::location::{can_be_named, check_store_path};
 use stevedore_types::store_kind::StoreKind;
 
@@ -97,10 +98,6 @@ impl Selection {
             format!("{}/{name}", prefix.trim_end_matches('/'))
         }
     }
-}
-
-pub(crate) fn directory_of(path: &str) -> &str {
-    path.rfind('/').map_or("", |slash| &path[..=slash])
 }
 
 #[cfg(test)]

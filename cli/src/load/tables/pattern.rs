@@ -1,8 +1,9 @@
 //! The glob of `--tables`, which finds a table's name in a path, and selects the files of one table.
 
 use regex::Regex;
-use stevedore_sql::load::plan::{escaped, split_path};
+use stevedore_sql::load::plan::escaped;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
 use crate::source::{GLOB, expression};
@@ -81,7 +82,7 @@ impl TablePattern {
         } else {
             (self.display_with(name), (!self.is_directory()).then(String::new))
         };
-        let (directory, prefix) = split_path(&literal);
+        let (directory, prefix) = split_directory(&literal);
         Ok(Selection { directory: directory.to_owned(), prefix: prefix.to_owned(), rest })
     }
 

@@ -8,6 +8,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::location::directory_of;
 use tokio::sync::mpsc;
 
 use super::{FsBackend, explain, protected, version_of};
@@ -122,7 +123,7 @@ fn stat(entry: &DirEntry, path: String) -> Option<FileEntry> {
 
 impl Walk<'_> {
     fn run(&self) -> Result<()> {
-        let folder = &self.prefix[..self.prefix.rfind('/').map_or(0, |slash| slash + 1)];
+        let folder = directory_of(self.prefix);
         let real = match self.backend.resolve(folder.trim_end_matches('/')) {
             Ok(real) => real,
             Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => return Ok(()),

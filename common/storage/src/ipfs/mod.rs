@@ -19,6 +19,7 @@ use reqwest::header::ACCEPT;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::location::directory_of;
 use unixfs::Node;
 use url::Url;
 
@@ -168,10 +169,6 @@ fn file(found: &IpfsEntry) -> Option<FileEntry> {
     })
 }
 
-fn folder_of(path: &str) -> &str {
-    &path[..path.rfind('/').map_or(0, |slash| slash + 1)]
-}
-
 #[async_trait]
 impl Backend for IpfsBackend {
     fn read_only(&self) -> Error {
@@ -181,7 +178,7 @@ impl Backend for IpfsBackend {
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
         let this = self.clone();
         let listed = futures::stream::once(async move {
-            let start = this.folder(folder_of(&prefix)).await?;
+            let start = this.folder(directory_of(&prefix)).await?;
             let stack: Vec<IpfsEntry> = start.into_iter().collect();
             let walk = futures::stream::try_unfold(stack, move |mut stack| {
                 let (this, prefix) = (this.clone(), prefix.clone());
@@ -205,7 +202,7 @@ impl Backend for IpfsBackend {
     }
 
     async fn head(&self, path: &str) -> Result<FileEntry> {
-        let folder = self.folder(folder_of(path)).await?;
+        let folder = self.folder(directory_of(path)).await?;
         let children = match &folder {
             Some(folder) => self.children(folder).await?,
             None => Vec::new(),

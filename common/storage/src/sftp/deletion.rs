@@ -6,6 +6,7 @@
 use sha2::{Digest, Sha256};
 use stevedore_types::Result;
 use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::location::split_directory;
 use uuid::Uuid;
 
 use super::session::{Session, if_exists};
@@ -40,12 +41,8 @@ pub(super) async fn resume(session: &Session, file: &FileEntry) -> Result<()> {
     }
 }
 
-fn split_path(path: &str) -> (&str, &str) {
-    path.split_at(path.rfind('/').map_or(0, |slash| slash + 1))
-}
-
 fn hidden_path(file: &FileEntry) -> String {
-    let (directory, name) = split_path(&file.path);
+    let (directory, name) = split_directory(&file.path);
     let digest = Sha256::digest(format!("{name}/{}/{}", file.version.size, file.version.last_modified_ms));
     format!("{directory}{UNFINISHED}purge-{}", hex::encode(&digest[..16]))
 }
@@ -68,7 +65,7 @@ async fn delete_or_move_back(session: &Session, file: &FileEntry) -> Result<bool
     if if_exists(session.attributes(&file.path).await)?.is_none() {
         session.rename(&hidden, &file.path).await?;
     } else if deleted.is_ok() {
-        let (directory, name) = split_path(&file.path);
+        let (directory, name) = split_directory(&file.path);
         let (stem, extensions) = name.split_at(name.find('.').unwrap_or(name.len()));
         let kept = format!("{directory}{stem}-{:08x}{extensions}", Uuid::new_v4().as_fields().0);
         tracing::warn!(

@@ -6,6 +6,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use russh_sftp::protocol::{FileAttributes, FileType};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
 use super::dispatcher::Dispatcher;
@@ -70,7 +71,7 @@ pub(super) async fn list_page(dispatcher: &Arc<Dispatcher>, request: &PageReques
 
 /// The sorted entries of one directory. `prefix` is the directory, optionally followed by the start of a name.
 async fn read_entries(session: Arc<Session>, prefix: String) -> Result<Vec<Entry>> {
-    let (directory, start) = prefix.split_at(prefix.rfind('/').map_or(0, |slash| slash + 1));
+    let (directory, start) = split_directory(&prefix);
     let mut found = Vec::new();
     let visited = session.visit_directory(directory, |file| {
         let name = file.filename.as_str();

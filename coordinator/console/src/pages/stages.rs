@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use stevedore_coordinator::engine::monitor::directory::{Directory, DirectoryFilter};
+use stevedore_types::location::directory_of;
 
 use super::{ActionResult, PageResult};
 use crate::html::format::bytes;
@@ -72,11 +73,6 @@ fn cells(row: &Row<Option<Stage>>) -> Markup {
 
 pub(super) async fn create(user: User, Form(stage): Form<NewStage>) -> ActionResult {
     Ok(url(&["stages", &stages::create(&user, &stage).await?]).redirect())
-}
-
-/// A path up to and including its last `/`.
-fn directory_of(path: &str) -> &str {
-    path.rfind('/').map_or("", |slash| &path[..=slash])
 }
 
 /// A page whose breadcrumb leads through the directories of `path`.

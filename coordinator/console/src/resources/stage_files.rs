@@ -1,8 +1,9 @@
 //! The files in a stage that a path and a pattern select.
 
 use stevedore_coordinator::engine::monitor::selection::{SelectedFiles, StageSettings};
-use stevedore_sql::load::plan::{Choice, Files, split_path};
+use stevedore_sql::load::plan::{Choice, Files};
 use stevedore_sql::quote::stage_path;
+use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
 use crate::user::User;
@@ -19,7 +20,7 @@ impl StageFiles {
     pub(super) async fn select(user: &User, stage: &str, path: &str, pattern: Option<&str>) -> Result<Self> {
         let (monitor, who) = (user.monitor(), user.who());
         let settings = monitor.stage_settings(user.name(), &who, stage).await?;
-        let (_, name) = split_path(path);
+        let (_, name) = split_directory(path);
         if let Some(pattern) = pattern
             && !stevedore_sql::pattern::compile(pattern)?.is_match(name)
             && !name.is_empty()
@@ -42,7 +43,7 @@ impl StageFiles {
             return Err(Error::not_found(format!("file not found or empty: '{}'", stage_path(stage, path)))
                 .hint("the path of a directory ends in /"));
         }
-        let (directory, name) = split_path(prefix);
+        let (directory, name) = split_directory(prefix);
         let choice = match name {
             "" => pattern.map_or(Choice::All, Choice::Pattern),
             name => Choice::Named(vec![name.to_owned()]),

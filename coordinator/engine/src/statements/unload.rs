@@ -22,6 +22,7 @@ use stevedore_tables::stores::{LocationPlan, ResolvedSource};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_types::ids::JobId;
+use stevedore_types::location::directory_of;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::unloaded_file::UnloadedFile;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -180,11 +181,6 @@ impl Engine {
     pub(crate) fn parts_of(&self, metadata: &TableMetadata, snapshot: Option<i64>) -> u32 {
         TableSize::at(metadata, snapshot).parts(self.scheduling.slice_bytes)
     }
-}
-
-/// Includes the trailing slash.
-fn directory_of(path: &str) -> &str {
-    path.trim_end_matches(|character| character != '/')
 }
 
 /// A location is a directory even without a trailing slash.

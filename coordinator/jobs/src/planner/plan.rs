@@ -21,6 +21,7 @@ use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, StreamId, TableId};
 use stevedore_types::load_rules::LoadRules;
+use stevedore_types::location::directory_of;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -269,7 +270,7 @@ pub struct UnloadPlan {
 impl UnloadPlan {
     /// The output directory, given the target's prefix in its store.
     pub fn folder<'a>(&self, prefix: &'a str) -> &'a str {
-        prefix.rfind('/').and_then(|slash| prefix.get(..=slash)).unwrap_or_default()
+        directory_of(prefix)
     }
 }
 

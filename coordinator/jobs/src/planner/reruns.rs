@@ -13,6 +13,7 @@ use stevedore_state::ledger::StoreLedger;
 use stevedore_storage::{ListOptions, MarkerFiles};
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::location::directory_of;
 use stevedore_types::{Error, Result};
 
 use super::spec::written_table;
@@ -132,9 +133,6 @@ async fn loaded_times(
 }
 
 fn superseded_paths(mut gone: Vec<String>, untouched: &[String], new: &[String]) -> Vec<String> {
-    fn directory_of(path: &str) -> &str {
-        path.rsplit_once('/').map_or("", |(directory, _)| directory)
-    }
     let new: HashSet<&String> = new.iter().collect();
     let kept: HashSet<&str> =
         untouched.iter().filter(|path| !new.contains(path)).map(|path| directory_of(path)).collect();

@@ -1,10 +1,11 @@
 //! The files and the name of a proposed pipe.
 
 use stevedore_sql::load::name_patterns;
-use stevedore_sql::load::plan::{Files, Server, escaped, extension, split_path};
+use stevedore_sql::load::plan::{Files, Server, escaped, extension};
 use stevedore_sql::quote::{identifier, literal};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_selector::{Exclusion, FileSelector};
+use stevedore_types::location::split_directory;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -23,7 +24,7 @@ pub(super) async fn watched_files(
     if selected.settings.is_http {
         return Err(Error::not_supported("a pipe on an HTTP location").hint("load it once, or in a task"));
     }
-    let (directory, name) = split_path(path);
+    let (directory, name) = split_directory(path);
     if name.is_empty() {
         return Ok(selected.files);
     }
@@ -50,13 +51,13 @@ pub(super) async fn watched_files(
 
 /// If the neighbors of the chosen file do not fit it, suggests a pattern for names like its own.
 pub(super) fn with_pattern_hint(error: Error, path: &str) -> Error {
-    let (_, name) = split_path(path);
+    let (_, name) = split_directory(path);
     let other = error
         .diagnostic()
         .filter(|found| found.code == Code::FILES_DIFFER)
         .and_then(|found| found.value.as_deref());
     let mut named = error.file().into_iter().chain(other).filter_map(|file| file.split("!/").next());
-    let odd = Vec::from_iter(named.find(|file| *file != path).map(|file| split_path(file).1));
+    let odd = Vec::from_iter(named.find(|file| *file != path).map(|file| split_directory(file).1));
     match name_patterns(&odd, &[name]) {
         Some(pattern) if error.kind() == ErrorKind::BadData && !name.is_empty() && !odd.is_empty() => error
             .hint(format!(

@@ -2,6 +2,7 @@
 
 use stevedore_parser::quote::{literal, split_quoted_stage};
 use stevedore_types::file_format::Compression;
+use stevedore_types::location::split_directory;
 
 /// Maximum total size of the file names in one statement, in bytes.
 pub const MAX_NAMES: usize = 900 << 10;
@@ -101,14 +102,9 @@ impl Files {
     }
 }
 
-/// The directory with its slash, and the file name. Either can be empty.
-pub fn split_path(path: &str) -> (&str, &str) {
-    path.split_at(path.rfind('/').map_or(0, |slash| slash + 1))
-}
-
 /// `.csv`, `.csv.gz`, or nothing.
 pub fn extension(path: &str) -> &str {
-    let (_, name) = split_path(path);
+    let (_, name) = split_directory(path);
     let last = name.rfind('.').unwrap_or(name.len());
     let is_word = |dot: &usize| name[dot + 1..last].chars().all(|c| c.is_ascii_alphabetic());
     let inner =

@@ -22,7 +22,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use change_files::{recognize_envelope, stored_envelope};
 pub use column_types::{ColumnTypes, modify_statement};
 pub use exclusion::shell_quoted;
-pub use files::{Choice, Files, MAX_NAMES, MAX_PATTERN, escaped, extension, is_manifest_name, split_path};
+pub use files::{Choice, Files, MAX_NAMES, MAX_PATTERN, escaped, extension, is_manifest_name};
 use futures::future::BoxFuture;
 pub use request::{Audience, LoadRequest};
 pub use sampling::{Depth, infer_columns};
