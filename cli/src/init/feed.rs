@@ -5,17 +5,28 @@ use stevedore_sql::load::plan::Files;
 use stevedore_sql::quote::{self, literal};
 use stevedore_types::{Error, Result};
 
-use super::choices::Decision;
+use super::choices::{Choices, Decision};
+use super::deletes;
 use super::file_order::{OrderedFiles, Sequence, idle_hours};
+use super::flags::{FileOrder, Kind};
 use super::keys::{self, Uniqueness};
-use super::sample::{is_dms_full_load, query};
+use super::names::Names;
+use super::sample::{Sample, is_dms_full_load, query};
 use super::source::{MARKER, Source, data_paths};
-use super::{FileOrder, Kind, NewTable, deletes};
 use crate::client::Client;
+use crate::load::tables::grouping::TableFiles;
 use crate::load::{KeyOptions, counted};
 
 const DATE_COLUMN: &str = "_file_date";
 pub(super) const EMPTY_COLUMN: &str = "_empty";
+
+/// A sampled table that has no script yet.
+pub(super) struct NewTable<'a> {
+    pub(super) files: &'a TableFiles,
+    pub(super) names: Names,
+    pub(super) sample: Sample,
+    pub(super) choices: Choices,
+}
 
 /// The content of a table's script.
 pub(super) struct Feed {

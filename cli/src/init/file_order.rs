@@ -5,20 +5,13 @@
 use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
-use super::Kind;
 use super::choices::{Answer, Proposal};
 use super::file_dates::{DatePattern, DatedPath};
+use super::flags::{FileOrder, Kind};
 
 /// Of daily deliveries, enough to include a weekend.
 const RECENT_GAPS: usize = 30;
 const MAX_IDLE_HOURS: u64 = 366 * 24;
-
-/// The value of `--file-order`.
-#[derive(Debug, Clone)]
-pub(crate) enum FileOrder {
-    Name,
-    Date(DatePattern),
-}
 
 /// How a keyed table follows a [`FileOrder`].
 #[derive(Debug)]
@@ -39,15 +32,6 @@ pub(super) struct OrderedFiles<'p> {
 }
 
 impl FileOrder {
-    pub(crate) fn parse(text: &str) -> std::result::Result<Self, &'static str> {
-        if text == "name" {
-            return Ok(Self::Name);
-        }
-        DatePattern::parse(text)
-            .map(Self::Date)
-            .ok_or("expected 'name', or a date pattern such as YYYY-MM-DD or YYYYMMDD_HH24MISS")
-    }
-
     pub(super) fn propose(paths: &[&str], kind: Kind) -> Result<Proposal> {
         let (order, reason) = match DatePattern::detect(paths).as_slice() {
             [] if kind == Kind::Snapshots => {

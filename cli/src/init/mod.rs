@@ -8,6 +8,7 @@ mod deletes;
 mod feed;
 mod file_dates;
 mod file_order;
+mod flags;
 mod keys;
 mod names;
 mod output;
@@ -16,20 +17,15 @@ mod render;
 mod sample;
 mod source;
 
-use std::path::PathBuf;
-
 use choices::{Choices, Decision, Proposal};
-pub(crate) use choices::{ColumnsFlag, Kind};
-use feed::{EMPTY_COLUMN, Feed};
-pub(crate) use file_order::FileOrder;
+use feed::{EMPTY_COLUMN, Feed, NewTable};
+pub(crate) use flags::{ColumnsFlag, FileOrder, Init, Kind};
 use futures::{StreamExt, stream};
 use names::{Names, Target};
 use output::Output;
 use sample::Sample;
 use source::Source;
-use stevedore_sql::load::Header;
 use stevedore_types::diagnostic::Code;
-use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::client::Client;
@@ -40,28 +36,6 @@ use crate::load::{counted, print_diagnosed, print_note};
 use crate::shell::print_message;
 
 const CONCURRENT_TABLES: usize = 4;
-
-/// The arguments of the command.
-#[derive(Debug, Default)]
-pub(crate) struct Init {
-    pub(crate) source: String,
-    pub(crate) tables: Option<String>,
-    pub(crate) max_tables: Option<usize>,
-    pub(crate) exclude: Vec<String>,
-    pub(crate) connection: Option<String>,
-    pub(crate) into: String,
-    pub(crate) output: PathBuf,
-    pub(crate) kind: Option<Kind>,
-    pub(crate) key: Vec<ColumnsFlag>,
-    pub(crate) sequence_by: Vec<ColumnsFlag>,
-    pub(crate) file_order: Option<FileOrder>,
-    pub(crate) delete_when: Option<String>,
-    pub(crate) allow_empty: bool,
-    pub(crate) format: Option<FormatKind>,
-    pub(crate) format_options: String,
-    pub(crate) header: Header,
-    pub(crate) types: Vec<String>,
-}
 
 pub(crate) async fn run(client: &Client, init: &Init) -> Result<()> {
     let target = Target::parse(&init.into, init.tables.is_some())?;
@@ -90,14 +64,6 @@ struct Generator<'a> {
     output: Output,
 }
 
-/// A sampled table that has no script yet.
-struct NewTable<'a> {
-    files: &'a TableFiles,
-    names: Names,
-    sample: Sample,
-    choices: Choices,
-}
-
 /// Numbers of tables.
 #[derive(Default)]
 struct Tally {
@@ -117,7 +83,7 @@ impl Tally {
 impl<'a> Generator<'a> {
     async fn run(&self) -> Result<()> {
         let source = self.source;
-        choices::check_table_names(self.init, &source.tables)?;
+        flags::check_table_names(self.init, &source.tables)?;
         self.check_stage().await?;
         let mut new = Vec::new();
         let mut kept_scripts = Vec::new();
@@ -130,7 +96,7 @@ impl<'a> Generator<'a> {
         let mut tally = Tally { failed: source.unlisted, ..Tally::default() };
         if !new.is_empty() {
             let kind = self.choose_kind(&new).await?;
-            choices::check_flags(self.init, kind)?;
+            flags::check_flags(self.init, kind)?;
             let sampled = self.sample_tables(&new, kind, &mut tally).await;
             self.write_tables(sampled, kind, &mut tally).await?;
         }
@@ -284,7 +250,9 @@ impl<'a> Generator<'a> {
 
     /// An inferred definition would remove an existing table's constraints, and a pipe could load its rows again.
     async fn refuse_taken_names(&self, table: &TableFiles, names: &Names, kind: Kind) -> Result<()> {
-        self.target.refuse_collision(&table.name, kind, &self.source.tables, &self.output)?;
+        self.target.refuse_collision(&table.name, kind, &self.source.tables, &|table| {
+            self.output.table_path(table).exists()
+        })?;
         for name in names.change_table.iter().chain([&names.table]) {
             match show_create(self.client, name).await {
                 Ok(_) => {

@@ -4,8 +4,7 @@ use stevedore_sql::parse_table_name;
 use stevedore_types::quote::{identifier, qualified};
 use stevedore_types::{Error, Result};
 
-use super::Kind;
-use super::output::Output;
+use super::flags::Kind;
 use crate::client::Client;
 use crate::load::table_name;
 use crate::load::tables::grouping::{TableFiles, normalize_name};
@@ -112,7 +111,7 @@ impl Target {
         group: &str,
         kind: Kind,
         groups: &[TableFiles],
-        output: &Output,
+        has_script: &dyn Fn(&str) -> bool,
     ) -> Result<()> {
         let Some(suffix) = change_table_suffix(kind).filter(|_| self.catalog().is_none()) else {
             return Ok(());
@@ -122,7 +121,7 @@ impl Target {
         let keyed = if has_files && self.table(&format!("{group}{suffix}"))? == format!("{table}{suffix}") {
             Some(table.as_str())
         } else {
-            table.strip_suffix(suffix).filter(|keyed| output.table_path(keyed).exists())
+            table.strip_suffix(suffix).filter(|keyed| has_script(keyed))
         };
         let Some(keyed) = keyed else { return Ok(()) };
         Err(Error::invalid(format!(

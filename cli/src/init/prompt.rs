@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use bytesize::ByteSize;
 use stevedore_types::{Error, Result};
 
-use super::Kind;
+use super::flags::Kind;
 use crate::load::counted;
 use crate::load::tables::grouping::TableFiles;
 use crate::shell::print_message;

@@ -10,8 +10,8 @@ use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
+use super::flags::{Init, Kind};
 use super::source::data_paths;
-use super::{Init, Kind};
 use crate::client::Client;
 use crate::load::hints::{error_with_flags, with_flags};
 use crate::load::rows_of;

@@ -11,7 +11,7 @@ use stevedore_types::location::{is_hidden, is_temporary};
 use stevedore_types::quote::identifier;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::Init;
+use super::flags::Init;
 use super::names::Target;
 use crate::client::{Client, single_value};
 use crate::load::environment::{ConnectionOption, connection_options};

@@ -27,11 +27,12 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use stevedore_types::backoff::Backoff;
 use stevedore_types::error::{Error, Result};
 
-use super::failure::carried;
-use super::object::listing;
+pub use super::error_chain::root_cause;
+use super::error_chain::{carried, find_source};
+use super::listing_response;
 use super::retry::{Attempts, Failure};
-use super::service::reply::{MAX_BODY_BYTES, read_body, read_error};
 use super::service::{Service, ServiceError};
+use crate::reply::{MAX_BODY_BYTES, read_body, read_error};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -389,7 +390,7 @@ impl PolicyService {
 /// Rewrites the names in a listing response so that `object_store` accepts them.
 async fn listed(answer: HttpResponse) -> Result<HttpResponse, HttpError> {
     let (mut head, body) = answer.into_parts();
-    let body = listing::checked(read_body(body, MAX_BODY_BYTES).await?);
+    let body = listing_response::checked(read_body(body, MAX_BODY_BYTES).await?);
     let body = body.map_err(|cut| HttpError::new(HttpErrorKind::Unknown, cut))?;
     head.headers.remove(CONTENT_LENGTH);
     Ok(HttpResponse::from_parts(head, body.into()))
@@ -412,7 +413,7 @@ impl HttpService for PolicyService {
             .check_destination(host, port)
             .await
             .map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
-        let is_listing = listing::is_asked_for(request.method(), request.uri().query());
+        let is_listing = listing_response::is_asked_for(request.method(), request.uri().query());
         request.headers_mut().entry(ACCEPT_ENCODING).or_insert_with(|| self.accept_encoding.clone());
         let (started, mut busy_attempts) = (std::time::Instant::now(), Attempts::default());
         let mut attempt = 1;
@@ -458,27 +459,6 @@ pub(crate) fn backoff(attempt: u32) -> Duration {
 
 fn is_connect_timeout(e: &HttpError) -> bool {
     find_source::<reqwest::Error>(e).is_some_and(reqwest::Error::is_connect)
-}
-
-/// The first error of type `T` in a chain of sources.
-pub(crate) fn find_source<'a, T: StdError + 'static>(e: &'a (dyn StdError + 'static)) -> Option<&'a T> {
-    let mut at = Some(e);
-    while let Some(e) = at {
-        if let Some(found) = e.downcast_ref::<T>() {
-            return Some(found);
-        }
-        at = e.source();
-    }
-    None
-}
-
-/// Returns the message of the innermost error in a source chain.
-pub fn root_cause(e: &(dyn StdError + 'static)) -> String {
-    let mut at = e;
-    while let Some(source) = at.source() {
-        at = source;
-    }
-    at.to_string()
 }
 
 #[cfg(test)]

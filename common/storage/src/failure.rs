@@ -4,9 +4,11 @@
 use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::error::{Error, Result};
 
-use super::egress::{ConnectFailed, EgressRefused, StillBusy, connection_hint, find_source, root_cause};
-use super::object::listing::CutOff;
+use super::egress::{ConnectFailed, EgressRefused, StillBusy, connection_hint};
+use super::listing_response::CutOff;
 use super::service::{Class, Service, ServiceError};
+use crate::error_chain::{find_source, root_cause};
+use crate::xml::xml_text;
 
 /// Distinguishes a missing bucket or container from a missing file, which has the same error kind.
 pub const MISSING_BUCKET_HINT: &str = "check the name in the URL, and ENDPOINT_URL of the connection";
@@ -149,11 +151,6 @@ impl StoreLabel {
     }
 }
 
-/// Carries one of our errors through `object_store`.
-pub(crate) fn carried(error: Error) -> object_store::Error {
-    object_store::Error::Generic { store: "stevedore", source: Box::new(error) }
-}
-
 /// Returns an error that was raised by our own code while reaching `place`.
 pub(crate) fn known_failure(error: &object_store::Error, place: &str) -> Option<Error> {
     let reaching = |error: Error| error.context(format!("reaching {place}"));
@@ -235,12 +232,6 @@ fn without_markup(text: &str) -> String {
         Some(code) => format!("{plain} ({code})"),
         None => plain,
     }
-}
-
-/// Returns the raw text of the first element called `name`.
-pub(crate) fn xml_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
-    rest.split_once(&format!("</{name}>")).map(|(text, _)| text)
 }
 
 fn reason_of(text: &str) -> String {

@@ -12,6 +12,7 @@ mod cached;
 mod data_files;
 mod directory;
 pub mod egress;
+mod error_chain;
 mod failure;
 mod file_tally;
 mod fs;
@@ -20,12 +21,15 @@ mod hub;
 mod iceberg;
 mod ipfs;
 mod list;
+mod listing_response;
 pub mod manifests;
 mod markers;
 mod object;
 mod pinned;
 pub mod queue;
+mod reply;
 mod retry;
+mod retry_after;
 #[doc(hidden)]
 pub mod service;
 mod sftp;
@@ -38,6 +42,7 @@ mod table_uri;
 mod tests;
 mod warehouse;
 mod web;
+mod xml;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -77,7 +82,7 @@ use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 pub use pinned::{PinnedFile, ReadAhead};
-pub use retry::parse_retry_after;
+pub use retry_after::parse_retry_after;
 #[doc(hidden)]
 pub use sftp::LeaseArbiter;
 use sftp::SftpBackend;
@@ -183,8 +188,12 @@ impl StorageSpec {
     /// Storage, if the bucket does not respond.
     pub async fn detect_region(&self) -> Result<Option<String>> {
         object::region_of(self).await.map_err(|e| {
-            Error::storage(format!("cannot detect the region of '{}': {}", self.root, egress::root_cause(&e)))
-                .retryable(true)
+            Error::storage(format!(
+                "cannot detect the region of '{}': {}",
+                self.root,
+                error_chain::root_cause(&e)
+            ))
+            .retryable(true)
         })
     }
 
@@ -406,7 +415,7 @@ impl Store {
             scope.check(&directory, Access::Write)?;
             self.backend.check_writable(&directory)?;
         }
-        object::listing::path(&full).ok_or_else(|| Error::invalid(format!("invalid path '{path}'")))
+        listing_response::path(&full).ok_or_else(|| Error::invalid(format!("invalid path '{path}'")))
     }
 
     /// Returns the absolute URI of the root as written in Iceberg metadata, without a trailing slash: `s3://bucket/wh`,

@@ -10,6 +10,7 @@ use chrono::{DateTime, Utc};
 use http::{HeaderMap, Method, StatusCode};
 use stevedore_types::backoff::Backoff;
 
+use crate::retry_after::retry_after;
 use crate::service::{Class, Service, ServiceError};
 
 /// How long to keep retrying a busy store.
@@ -47,26 +48,6 @@ impl Failure {
             Class::Temporary => Some(Self::Broken),
             _ => None,
         }
-    }
-}
-
-/// Parses Retry-After (seconds or a date). Falls back to RateLimit, whose `t` is the number of seconds until the limit resets.
-pub(crate) fn retry_after(headers: &HeaderMap, now: DateTime<Utc>) -> Option<Duration> {
-    let text = |name: &str| headers.get(name)?.to_str().ok();
-    let Some(text) = text("retry-after") else {
-        let parts = text("ratelimit")?.split(';');
-        let seconds = parts.filter_map(|part| part.trim().strip_prefix("t=")).next()?;
-        return Some(Duration::from_secs(seconds.trim().parse().ok()?));
-    };
-    parse_retry_after(text, now)
-}
-
-/// Parses the value of a Retry-After header: seconds or a date. Returns `None` for a date before `now`.
-pub fn parse_retry_after(text: &str, now: DateTime<Utc>) -> Option<Duration> {
-    let text = text.trim();
-    match text.parse::<u64>() {
-        Ok(seconds) => Some(Duration::from_secs(seconds)),
-        Err(_) => (DateTime::parse_from_rfc2822(text).ok()?.to_utc() - now).to_std().ok(),
     }
 }
 

@@ -15,11 +15,11 @@ use stevedore_types::storage_type::StorageType;
 use stevedore_types::store_kind::StoreKind;
 use uuid::Uuid;
 
-use super::egress::root_cause;
 use super::object::identity::{self, Source};
 use super::object::region_of;
 use super::table_uri::AzureUri;
 use super::{StoragePolicy, StorageSpec, Store, file_io};
+use crate::error_chain::root_cause;
 
 const MAX_NAME: usize = 64;
 const REGION_TIMEOUT: Duration = Duration::from_secs(5);

@@ -20,9 +20,10 @@ use stevedore_types::error::{Error, ErrorKind, Result};
 use url::Url;
 
 use super::backend::BackendFile;
-use super::egress::{EgressPolicy, EgressRefused, connection_hint, find_source, root_cause};
+use super::egress::{EgressPolicy, EgressRefused, connection_hint};
 use super::failure::{StoreLabel, changed};
 use super::retry::{Attempts, Failure};
+use crate::error_chain::{find_source, root_cause};
 
 const MAX_REDIRECTS: usize = 5;
 

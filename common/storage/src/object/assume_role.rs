@@ -21,10 +21,12 @@ use tokio::sync::Mutex;
 use url::Url;
 use url::form_urlencoded::Serializer;
 
-use super::super::egress::{EgressPolicy, PolicyConnector, connection_hint, root_cause};
-use super::super::failure::{carried, known_failure, missing_permission, xml_text};
-use crate::service::reply::Reply;
+use super::super::egress::{EgressPolicy, PolicyConnector, connection_hint};
+use super::super::failure::{known_failure, missing_permission};
+use crate::error_chain::{carried, root_cause};
+use crate::reply::Reply;
 use crate::service::{Service, ServiceError};
+use crate::xml::xml_text;
 
 /// Credentials are refreshed when they have less than this left, because a request may be retried for a while.
 const MIN_LEFT: Duration = Duration::from_secs(300);

@@ -11,9 +11,10 @@ use quick_xml::escape::unescape;
 use stevedore_types::error::{Error, Result};
 
 use super::api::Api;
-use crate::failure::{StoreLabel, status_error, xml_text};
+use crate::failure::{StoreLabel, status_error};
+use crate::reply::Reply;
 use crate::service::Service;
-use crate::service::reply::Reply;
+use crate::xml::xml_text;
 
 /// The characters that AWS signatures require to be encoded, in a query and in a path.
 const QUERY: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use stevedore_types::{Error, ErrorKind};
 
 use super::bucket_client::BucketClient;
-use crate::failure::carried;
+use crate::error_chain::carried;
 
 const DELETES_IN_FLIGHT: usize = 8;
 

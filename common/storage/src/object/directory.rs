@@ -3,9 +3,10 @@
 use object_store::list::PaginatedListOptions;
 use stevedore_types::error::Result;
 
-use super::{ObjectBackend, listing};
+use super::ObjectBackend;
 use crate::backend::Backend;
 use crate::directory::{DirectoryPage, PageRequest, page_of_listing};
+use crate::listing_response;
 
 pub(super) async fn page(backend: &ObjectBackend, request: PageRequest) -> Result<DirectoryPage> {
     let Some(pages) = &backend.pages else {
@@ -26,8 +27,12 @@ pub(super) async fn page(backend: &ObjectBackend, request: PageRequest) -> Resul
         pages.list_paginated(Some(prefix.as_str()).filter(|prefix| !prefix.is_empty()), options).await;
     let listed = backend.label.ok(listed, "")?;
     // Escaping has preserved the trailing slashes.
-    let directories: Vec<String> =
-        listed.result.common_prefixes.iter().map(|path| listing::raw(path.as_ref()).into_owned()).collect();
+    let directories: Vec<String> = listed
+        .result
+        .common_prefixes
+        .iter()
+        .map(|path| listing_response::raw(path.as_ref()).into_owned())
+        .collect();
     files.extend(listed.result.objects.iter().map(|meta| backend.entry(meta)));
     // These objects represent directories.
     files.retain(|file| {

@@ -20,8 +20,9 @@ use url::Url;
 use super::token_client::TokenConnector;
 use super::{endpoint_url, retries};
 use crate::StorageSpec;
-use crate::egress::{EgressPolicy, StillBusy, connection_hint, find_source, root_cause};
-use crate::failure::{StoreLabel, carried, known_failure, response_of};
+use crate::egress::{EgressPolicy, StillBusy, connection_hint};
+use crate::error_chain::{carried, find_source, root_cause};
+use crate::failure::{StoreLabel, known_failure, response_of};
 use crate::service::Service;
 
 pub(super) const UNRESTRICTED: EgressPolicy = EgressPolicy { allow_private_network: true };

@@ -13,7 +13,6 @@ mod conditional_delete;
 mod directory;
 mod gcs;
 pub(crate) mod identity;
-pub(crate) mod listing;
 pub mod renewable;
 pub(crate) mod request_signer;
 mod s3;
@@ -58,6 +57,7 @@ use super::egress::backoff;
 use super::failure::{StoreLabel, changed, status_of};
 use super::pinned::{PinnedFile, ReadAhead};
 use crate::directory::{DirectoryPage, PageRequest};
+use crate::listing_response;
 
 /// How long to wait for an asynchronous server-side copy.
 const COPY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -134,7 +134,7 @@ impl ObjectBackend {
     }
 
     fn path(&self, path: &str) -> Result<Path> {
-        listing::path(path)
+        listing_response::path(path)
             .ok_or_else(|| Error::invalid(format!("the file name '{path}' cannot be used in a request")))
     }
 
@@ -152,7 +152,10 @@ impl ObjectBackend {
     }
 
     fn entry(&self, meta: &ObjectMeta) -> FileEntry {
-        FileEntry { path: listing::raw(meta.location.as_ref()).into_owned(), version: self.version(meta) }
+        FileEntry {
+            path: listing_response::raw(meta.location.as_ref()).into_owned(),
+            version: self.version(meta),
+        }
     }
 
     /// Whether a listing may omit a file whose name equals `prefix`.

@@ -11,7 +11,7 @@ use stevedore_types::store_kind::StoreKind;
 
 use super::api::Api;
 use crate::StorageSpec;
-use crate::egress::{find_source, root_cause};
+use crate::error_chain::{find_source, root_cause};
 
 pub struct RequestSigner(Scheme);
 

@@ -20,12 +20,13 @@ use url::{Host, Url};
 use super::super::StorageSpec;
 use super::super::backend::{Backend, BackendFile, BackendWriter, Presigned};
 use super::super::egress::PolicyConnector;
-use super::super::failure::{StoreLabel, carried};
+use super::super::failure::StoreLabel;
 use super::api::Api;
 use super::assume_role::{AssumedRole, Role};
 use super::bucket_client::BucketClient;
 use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, identity, renewable, retries};
 use crate::directory::{DirectoryPage, PageRequest};
+use crate::error_chain::carried;
 
 /// Used for buckets that do not report a region.
 pub(super) const DEFAULT_REGION: &str = "us-east-1";

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::identity::{GOOGLE_METADATA, variable};
 use crate::egress::{EgressPolicy, PolicyConnector};
-use crate::service::reply::read_body;
+use crate::reply::read_body;
 use crate::service::{AccessToken, MAX_SMALL_BODY_BYTES};
 
 /// Assumed for a token that states none. The library renews a token five minutes before it expires.

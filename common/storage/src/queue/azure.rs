@@ -7,7 +7,7 @@ use quick_xml::escape::unescape;
 use stevedore_types::Result;
 
 use super::{Message, Receipt, Transport};
-use crate::failure::xml_text;
+use crate::xml::xml_text;
 
 const MAX_MESSAGES: usize = 32;
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');

@@ -13,10 +13,11 @@ use url::Url;
 
 use super::address::aws_region;
 use crate::StorageSpec;
-use crate::egress::{EgressPolicy, EgressRefused, connection_hint, find_source, root_cause};
+use crate::egress::{EgressPolicy, EgressRefused, connection_hint};
+use crate::error_chain::{find_source, root_cause};
 use crate::failure::StoreLabel;
 use crate::object::api::Api;
-use crate::service::reply::Reply;
+use crate::reply::Reply;
 use crate::service::{Class, Service, ServiceError};
 
 /// How long a response may take, in addition to a long poll.

@@ -4,7 +4,6 @@
 //! or error code is temporary. The service's own message is quoted without the [`Secrets`] of the request.
 
 mod classify;
-pub(crate) mod reply;
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -20,8 +19,8 @@ pub use secrets::Secrets;
 use serde_json::Value;
 pub use token::AccessToken;
 
-use crate::failure::xml_text;
-use crate::retry::retry_after;
+use crate::retry_after::retry_after;
+use crate::xml::xml_text;
 
 /// The most that is read of an error or a token.
 pub const MAX_SMALL_BODY_BYTES: usize = 1 << 20;

@@ -55,7 +55,7 @@ impl Secrets {
     }
 
     /// JSON is encoded again first, because servers differ in what they escape.
-    pub(super) fn mask_body(&self, body: &str) -> String {
+    pub(crate) fn mask_body(&self, body: &str) -> String {
         serde_json::from_str::<Value>(body)
             .map_or_else(|_| self.mask(body), |json| self.mask(&json.to_string()))
     }

@@ -4,6 +4,7 @@ use Class::*;
 use Service::*;
 
 use super::*;
+use crate::reply;
 
 fn parsed(service: Service, status: u16, body: &str) -> ServiceError {
     ServiceError::of_body(service, StatusCode::from_u16(status).unwrap(), body)

@@ -11,9 +11,10 @@ use url::form_urlencoded::Serializer;
 
 use super::{Scope, VendedCredentials};
 use crate::StorageSpec;
-use crate::failure::{status_error, xml_text};
+use crate::failure::status_error;
 use crate::object::bucket_client::BucketClient;
 use crate::table_uri::{self, AzureUri};
+use crate::xml::xml_text;
 
 /// The string to sign depends on this version.
 const VERSION: &str = "2020-12-06";

@@ -13,7 +13,7 @@ use http::Method;
 use object_store::path::{Path, PathPart};
 use quick_xml::escape::{escape, unescape};
 
-use crate::failure::xml_text;
+use crate::xml::xml_text;
 
 /// Marks an escaped segment. It is a Unicode noncharacter, so no real name starts with it.
 const MARK: char = '\u{fdd0}';
@@ -112,7 +112,7 @@ fn rewritten(text: &str) -> Option<String> {
 }
 
 /// Returns the original name of an object that the library has listed.
-pub(super) fn raw(listed: &str) -> Cow<'_, str> {
+pub(crate) fn raw(listed: &str) -> Cow<'_, str> {
     if !listed.contains(MARK) {
         return listed.into();
     }

@@ -11,8 +11,8 @@ use object_store::client::{
 };
 use stevedore_types::{Error, Result};
 
-use super::{MAX_SMALL_BODY_BYTES, Secrets, Service, ServiceError};
 use crate::retry::{Attempts, BUSY_BUDGET, Failure};
+use crate::service::{MAX_SMALL_BODY_BYTES, Secrets, Service, ServiceError};
 
 /// Enough for a listing page of 5,000 long names, or for ten SQS messages of 1 MiB that are escaped as JSON.
 pub(crate) const MAX_BODY_BYTES: usize = 64 << 20;
