@@ -36,7 +36,7 @@ use stevedore_query::QueryEngine;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_status::{error_of_status, status_of};
 use stevedore_types::Error;
-use stevedore_types::parameter_types::{INFER_SETTING, decode_targets};
+use stevedore_types::plan_options::PlanOptions;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
@@ -74,10 +74,11 @@ impl WorkerFlight {
             return Ok((SliceRunner::check_schema(check).map_err(status_of)?, Schema::empty()));
         }
         let planned = self.engine.plan(&spec).await.map_err(status_of)?;
-        let parameters = match spec.settings.get(INFER_SETTING) {
-            Some(targets) => decode_targets(targets).and_then(|targets| planned.parameters_for(&targets)),
-            None => planned.parameters(),
-        };
+        let parameters =
+            match PlanOptions::from_settings(&spec.settings).map_err(status_of)?.parameter_targets {
+                Some(targets) => planned.parameters_for(&targets),
+                None => planned.parameters(),
+            };
         let parameters = parameters.map_err(status_of)?.into_iter().zip(1..);
         let parameters = parameters.map(|(ty, n)| Field::new(format!("${n}"), ty, true));
         Ok((Arc::clone(planned.schema()), Schema::new(parameters.collect::<Vec<_>>())))

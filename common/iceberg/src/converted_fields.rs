@@ -8,14 +8,6 @@ use std::collections::HashMap;
 
 use iceberg::spec::TableMetadata;
 
-/// The setting of a rewrite that has the file format in which it reads strings, as JSON.
-#[doc(hidden)]
-pub const FORMAT_SETTING: &str = "__text_format";
-
-/// The setting of a rewrite that names the columns whose values may change as in CAST, as a JSON array.
-#[doc(hidden)]
-pub const LOSSY_SETTING: &str = "__lossy_columns";
-
 /// The field whose values a later field took over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Predecessor<'a> {

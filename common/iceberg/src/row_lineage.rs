@@ -30,9 +30,6 @@ use crate::ancestry::Ancestry;
 pub const JOB_ID: &str = "stevedore.job-id";
 /// The summary key that marks a snapshot that replaced data files and recorded the lineage of every copied row.
 pub const ROW_LINEAGE: &str = "stevedore.row-lineage";
-/// A query setting that makes the rebuild of a keyed table keep the lineage of its rows. Older workers ignore it.
-#[doc(hidden)]
-pub const KEEP_SETTING: &str = "__keep_row_lineage";
 
 /// Field id of the origin file.
 pub const ORIGIN_FILE: i32 = 2_147_483_448;

@@ -30,9 +30,9 @@ pub mod location;
 pub mod manifest;
 pub mod merged_type;
 pub mod option_names;
-#[doc(hidden)]
-pub mod parameter_types;
 pub mod path_pattern;
+#[doc(hidden)]
+pub mod plan_options;
 pub mod printable;
 pub mod privilege;
 pub mod queue_kind;
@@ -50,8 +50,6 @@ pub mod sftp;
 pub mod spellings;
 pub mod splitting;
 pub mod sql_type;
-#[doc(hidden)]
-pub mod statement_start;
 pub mod storage_type;
 #[doc(hidden)]
 pub mod store_kind;

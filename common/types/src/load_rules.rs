@@ -1,17 +1,10 @@
-//! The options of a COPY from feature level 3 on.
-//!
-//! The released types of a plan cannot gain fields, so these options are stored in its settings, under a key that users cannot
-//! set. Every message to a worker includes the settings.
-
-use std::collections::BTreeMap;
+//! The options of a COPY from feature level 3 on, as its plan has them in its [`PlanOptions`](crate::plan_options::PlanOptions).
 
 use serde::{Deserialize, Serialize};
 
 pub use crate::diagnostic::warnings::{OnWarning, WarningAction};
 use crate::schema::aliases::Aliases;
-use crate::{Error, Result};
 
-pub const SETTING: &str = "__load_rules";
 pub const LEVEL: u32 = 3;
 /// The feature level of strict tables and IMPLICIT_DEFAULTS.
 pub const STRICT_LEVEL: u32 = 4;
@@ -52,7 +45,7 @@ impl LoadRules {
         self.on_warning.is_strict
     }
 
-    fn level(&self) -> u32 {
+    pub(crate) fn level(&self) -> u32 {
         if !self.refused_defaults.is_empty() {
             REFUSED_DEFAULTS_LEVEL
         } else if self.is_reload {
@@ -65,26 +58,4 @@ impl LoadRules {
             self.on_warning.level()
         }
     }
-
-    pub fn from_settings<'a>(settings: impl IntoIterator<Item = (&'a String, &'a String)>) -> Result<Self> {
-        let Some((_, json)) = settings.into_iter().find(|(name, _)| *name == SETTING) else {
-            return Ok(Self::default());
-        };
-        serde_json::from_str(json)
-            .map_err(|error| Error::internal(format!("the options of a COPY cannot be read: {error}")))
-    }
-
-    /// The defaults are omitted, so that older members can run the plan.
-    pub fn added_to(&self, mut settings: BTreeMap<String, String>) -> BTreeMap<String, String> {
-        settings.remove(SETTING);
-        if *self != Self::default() {
-            settings.insert(SETTING.to_owned(), serde_json::json!(self).to_string());
-        }
-        settings
-    }
-}
-
-/// The feature level that a value of [`SETTING`] requires.
-pub fn level(setting: Option<&String>) -> u32 {
-    setting.map_or(0, |json| serde_json::from_str(json).as_ref().map_or(LEVEL, LoadRules::level))
 }

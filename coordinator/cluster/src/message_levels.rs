@@ -18,7 +18,7 @@ use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::location::signatures;
 use stevedore_types::schema::{SOURCE_COLUMNS, checks};
 use stevedore_types::store_kind::StoreKind;
-use stevedore_types::{connection_options, load_rules, scan_optimizations};
+use stevedore_types::{connection_options, plan_options, scan_optimizations};
 
 use crate::null_order;
 
@@ -82,7 +82,7 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
     let of_target = highest(target.iter().map(of_target));
     of_source
         .max(of_target)
-        .max(load_rules::level(settings.get(load_rules::SETTING)))
+        .max(plan_options::level(settings))
         .max(scan_optimizations::level(settings.get(scan_optimizations::SETTING)))
 }
 
@@ -118,7 +118,7 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
             .chain(portion.iter().map(of_portion))
             .chain(keyed.iter().map(|_| if unchanged_value.is_empty() { 3 } else { 4 }))
             .chain([scan_optimizations::level(settings.get(scan_optimizations::SETTING))])
-            .chain([load_rules::level(settings.get(load_rules::SETTING))])
+            .chain([plan_options::level(settings)])
             .chain([null_order::level(settings.get(null_order::SETTING))]),
     )
 }

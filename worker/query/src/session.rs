@@ -43,6 +43,7 @@ use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::internal::QueryFacts;
 use stevedore_proto::v1::{QuerySpec, TableScan};
 use stevedore_storage::Stores;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
@@ -78,7 +79,6 @@ const METADATA_CACHE_BYTES: u64 = 256 << 20;
 const KEPT_SESSIONS: usize = 16;
 /// How the coordinator renders the AT TIME ZONE of SQL that 0.3.0 stored.
 const LEGACY_AT_TIME_ZONE: &str = "{fn arrow_cast(";
-const LEGACY_ZONES_SETTING: &str = "__legacy_zones";
 
 pub struct EngineConfig {
     /// The number of CPU threads and of plan partitions. Normally the number of cores.
@@ -290,7 +290,7 @@ impl QueryEngine {
     pub fn session_for(&self, sql: &str, settings: &HashMap<String, String>) -> Result<SessionState> {
         let mut settings = settings.clone();
         if sql.contains(LEGACY_AT_TIME_ZONE) {
-            settings.insert(LEGACY_ZONES_SETTING.to_owned(), String::new());
+            PlanOptions { has_legacy_zones: true, ..PlanOptions::default() }.add_to(&mut settings);
         }
         self.session(&settings)
     }
@@ -479,7 +479,7 @@ fn sessions(base: SessionState) -> Box<Sessions> {
         let options = (
             functions::cast_options(settings)?,
             optimizes_scans(settings),
-            settings.contains_key(LEGACY_ZONES_SETTING),
+            PlanOptions::from_settings(settings)?.has_legacy_zones,
         );
         let known =
             kept.lock().iter().find(|(known, _)| *known == options).map(|(_, state)| Arc::clone(state));
@@ -503,7 +503,8 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
         .ok_or_else(|| Error::internal("the VARIANT functions are not registered"))?;
     let scalars: Vec<_> =
         base.scalar_functions().values().cloned().chain(ours).map(functions::bounded).collect();
-    let coercion = Arc::new(Coercion::new(&scalars, options, settings.contains_key(LEGACY_ZONES_SETTING)));
+    let coercion =
+        Arc::new(Coercion::new(&scalars, options, PlanOptions::from_settings(settings)?.has_legacy_zones));
     let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::clone(&coercion) as _];
     rules.extend(Analyzer::new().rules);
     rules.extend(relational::rules());

@@ -16,6 +16,7 @@ use futures::stream::{self, BoxStream};
 use stevedore_compute::normalize::{natural_batch, natural_schema};
 use stevedore_decode::cast::check_field;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::plan_options::PlanOptions;
 
 use stevedore_decode::names::{NameIndex, are_of_old_hive};
 use stevedore_files::infer::evolution::EvolvingTable;
@@ -183,7 +184,7 @@ impl SliceRunner {
             infer_columns(&scan.files, &store, &format, scan.case_sensitive, records, &self.resources)
                 .await?;
         let targets = target_columns(table, &target.field_ids)?;
-        let rules = &LoadRules::from_settings(settings)?;
+        let rules = &PlanOptions::from_settings(settings)?.load_rules;
         let names = Names {
             rules,
             case_sensitive: scan.case_sensitive,
@@ -218,7 +219,7 @@ impl SliceRunner {
             Some(target) => Some(EvolvingTable {
                 schema: parse_target(target)?.table,
                 has_rows: EvolutionScope::of(&target.properties)?.is_some_and(|scope| scope.has_rows),
-                rules: LoadRules::from_settings(settings)?,
+                rules: PlanOptions::from_settings(settings)?.load_rules,
             }),
             None => None,
         };

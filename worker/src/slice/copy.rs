@@ -38,10 +38,11 @@ use stevedore_query::session::QueryEngine;
 use stevedore_storage::Store;
 use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::splitting::work_factor;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, ErrorKind, Result, load_rules};
+use stevedore_types::{Error, ErrorKind, Result};
 use stevedore_walk::value_facts::ValueFacts;
 
 use self::evolution::Evolving;
@@ -472,7 +473,7 @@ impl SliceRunner {
         let input = match self.prepare(source, target, table, settings, None).await? {
             Prepared::Input(input) => Input { checksums, ..*input },
             Prepared::Unreadable(errors) => {
-                let on_warning = load_rules::LoadRules::from_settings(settings)?.on_warning;
+                let on_warning = PlanOptions::from_settings(settings)?.load_rules.on_warning;
                 for (file, task) in states.iter_mut().zip(&scan.files) {
                     file.whole = true;
                     if let Some(note) = source.listing_notes.get(&task.file) {
@@ -539,7 +540,7 @@ impl SliceRunner {
         let evolving = Arc::new(Evolving::new(source, target, settings)?);
         let table = &evolving.extended(table);
         let positional = source.transform.is_empty() && format.is_positional();
-        let rules = load_rules::LoadRules::from_settings(settings)?;
+        let rules = PlanOptions::from_settings(settings)?.load_rules;
         let empty_file_column = empty_files::column_id(table, &rules)?;
         let mut targets = target_columns(table, &target.field_ids)?;
         // Under schema evolution, the slice names no columns.

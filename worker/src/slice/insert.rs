@@ -20,6 +20,7 @@ use stevedore_iceberg::converted_fields::lossy_property;
 use stevedore_proto::v1::{QuerySpec, TableTarget};
 use stevedore_query::QueryEngine;
 use stevedore_query::planning::values::cast_to_columns;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -143,7 +144,7 @@ impl Insert {
         }
         let positions: HashMap<i32, usize> = targets.iter().copied().zip(0..).collect();
         let mut session = None;
-        let now = stevedore_types::statement_start::of(settings);
+        let now = PlanOptions::from_settings(settings)?.statement_start();
         let mut columns = Vec::with_capacity(table.columns.len());
         for (index, column) in table.columns.iter().enumerate() {
             let source = match positions.get(&column.id).copied() {

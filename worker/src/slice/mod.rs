@@ -55,12 +55,12 @@ use stevedore_files::write::Encoders;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{FileReport, SliceRef, SliceSpec, SliceTotals, TableTarget, UnloadSource};
 use stevedore_query::QueryEngine;
-use stevedore_query::planning::MIXED_VERSIONS_SETTING;
 pub use stevedore_query::scans::stage_files::StageFiles;
 use stevedore_query::scans::stage_scan::StageReader;
 use stevedore_status::Dialer;
 use stevedore_storage::Stores;
 use stevedore_types::ids::{Attempt, AttemptKey, SliceIndex, SliceKey};
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
@@ -224,7 +224,8 @@ impl SliceRunner {
                             query.settings.entry(name.clone()).or_insert_with(|| value.clone());
                         }
                         if spec.feature_level < older_coordinators::CHANGED_AT_LEVEL {
-                            query.settings.insert(MIXED_VERSIONS_SETTING.to_owned(), String::new());
+                            PlanOptions { has_mixed_versions: true, ..PlanOptions::default() }
+                                .add_to(&mut query.settings);
                         }
                         self.insert(&query, target, &parsed.table, sink, counters).await?;
                         Vec::new()

@@ -52,11 +52,10 @@ pub(super) struct Mutated {
 }
 
 /// Whether the new files can have rows from old ones. A rebuilt keyed table without streams has only new rows.
-pub(super) fn needs_lineage(source: &MutationSource) -> bool {
-    source.changes.as_ref().is_none_or(|query| {
-        let is_rebuild = query.keyed.as_ref().is_some_and(|keyed| keyed.mode() == KeyedMode::Rebuild);
-        !is_rebuild || keyed::keeps_lineage(query)
-    })
+pub(super) fn needs_lineage(source: &MutationSource) -> Result<bool> {
+    let Some(query) = &source.changes else { return Ok(true) };
+    let is_rebuild = query.keyed.as_ref().is_some_and(|keyed| keyed.mode() == KeyedMode::Rebuild);
+    Ok(!is_rebuild || keyed::keeps_lineage(query)?)
 }
 
 /// The scan of the table being modified.

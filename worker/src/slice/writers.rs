@@ -45,7 +45,7 @@ impl SliceRunner {
         let (mut schema, mut rejects) = (parsed.schema.clone(), None);
         match &spec.source {
             // Rows carried over from other files keep their lineage columns.
-            Some(Source::Mutation(source)) if needs_lineage(source) => {
+            Some(Source::Mutation(source)) if needs_lineage(source)? => {
                 schema = row_lineage::with_lineage(&schema)?
             }
             Some(Source::Copy(CopySource { rejects: Some(table), scan: Some(scan), .. })) => {

@@ -32,6 +32,7 @@ use stevedore_query::scans::hive_partitions::HivePartitionColumn;
 use stevedore_query::scans::row_filter::{exact_row_filter, row_filter};
 use stevedore_query::session::QueryEngine;
 use stevedore_types::file_format::MissingFieldAs;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, TableSchema, checks};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -74,7 +75,7 @@ impl Transform {
         cast.lossless = request.lossless;
         cast.is_strict = contract.is_strict();
         cast.notation = Notation::of(request.format);
-        let now = stevedore_types::statement_start::of(request.settings);
+        let now = PlanOptions::from_settings(request.settings)?.statement_start();
         let mut targets = target_columns(request.table, request.field_ids)?;
         let (matched, rescued) = (targets.len(), rescued_column(request.table, request.settings)?);
         targets.extend(rescued);
@@ -209,11 +210,11 @@ pub(crate) fn target_columns<'a>(table: &'a TableSchema, field_ids: &[i32]) -> R
 }
 
 /// The RESCUED_DATA_COLUMN of a load. It is not among the target columns.
-pub(crate) fn rescued_column<'a>(
+fn rescued_column<'a>(
     table: &'a TableSchema,
     settings: &HashMap<String, String>,
 ) -> Result<Option<&'a Column>> {
-    let name = stevedore_types::load_rules::LoadRules::from_settings(settings)?.rescued_data_column;
+    let name = PlanOptions::from_settings(settings)?.load_rules.rescued_data_column;
     let missing =
         |name| Error::invalid(format!("the RESCUED_DATA_COLUMN '{name}' is no longer in the table"));
     name.map(|name| table.column(&name).ok_or_else(|| missing(name))).transpose()

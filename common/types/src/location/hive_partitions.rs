@@ -20,10 +20,6 @@ pub struct HivePartitionValue {
     pub value: Option<String>,
 }
 
-/// Set for a load into a table of 0.3.0 or earlier, which inferred an integer column from any digits, as in `part=0001`.
-#[doc(hidden)]
-pub const PADDED_INTEGERS_SETTING: &str = "__padded_integers";
-
 /// Returns the partition values in a file's path, outermost first. If a name occurs twice, ignoring case, the inner one wins.
 pub fn folder_values(path: &str) -> Vec<HivePartitionValue> {
     let path = path.split('?').next().unwrap_or(path);

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use stevedore_cluster::security::sign_in::Caller;
 use stevedore_engine::StatementHandle;
 use stevedore_status::status_of;
-use stevedore_types::parameter_types::INFER_SETTING;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
@@ -144,7 +144,8 @@ pub(super) fn for_description(
 ) -> Result<StatementHandle> {
     match text_header(metadata, PARAMETER_TYPES)?.as_deref().unwrap_or(DEFAULT_PARAMETER_TYPES) {
         "all" => {
-            handle.settings.insert(INFER_SETTING.to_owned(), String::new());
+            PlanOptions { parameter_targets: Some(Vec::new()), ..PlanOptions::default() }
+                .add_to(&mut handle.settings);
             Ok(handle)
         }
         "basic" => Ok(handle),

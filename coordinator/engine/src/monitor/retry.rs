@@ -15,7 +15,7 @@ use stevedore_state::pipes::{self, FileState, PipeId};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::OnChange;
-use stevedore_types::location::hive_partitions::PADDED_INTEGERS_SETTING;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::secret::MASK;
 
@@ -94,9 +94,8 @@ fn retry_copy(rights: &Rights, job: &Job, spec: &JobSpec, session: LoadSession) 
         return Ok(Err("with FORCE, a retry could load files twice; run the statement with FORCE = FALSE"));
     }
     let mut settings = plan.settings().clone();
-    settings.remove(PADDED_INTEGERS_SETTING);
+    PlanOptions::remove_from(&mut settings);
     settings.remove(IDEMPOTENCY_KEY);
-    settings.remove(stevedore_types::load_rules::SETTING);
     Ok(Ok(Statement { sql, database: Some(session.database), settings }))
 }
 

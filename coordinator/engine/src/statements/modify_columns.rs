@@ -11,7 +11,6 @@ use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_detect::remembered::stored_format;
-use stevedore_iceberg::converted_fields::{FORMAT_SETTING, LOSSY_SETTING};
 use stevedore_jobs::constraints::require_not_null_level;
 use stevedore_jobs::keyed::type_change::{check_followers, refresh_followers};
 use stevedore_jobs::planner::plan::{ColumnRewritePlan, JobPlan};
@@ -24,6 +23,7 @@ use stevedore_tables::committer::options::LOAD_FORMAT;
 use stevedore_tables::committer::{adds_not_null, converted_columns};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::{Column, ColumnChange, TableSchema};
@@ -186,18 +186,19 @@ pub(super) async fn plan_rewrite(
         .await
         .map_err(|error| error.context(REWRITE))?;
 
-    let mut settings = handle.settings.clone();
+    let mut options = PlanOptions { lossy_columns: request.lossy_columns.to_vec(), ..PlanOptions::default() };
     let schema = TableSchema::from_metadata(metadata)?;
     let is_string = |new: &Column| schema.column(&new.name).is_some_and(|old| old.ty == SqlType::String);
     let load_format = request.load_format(&table.options);
     if !load_format.is_empty() && columns.iter().any(is_string) && engine.replica.level()? >= FORMAT_LEVEL {
         let format = stored_format(load_format).map_err(|error| with_format_remedy(&error))?;
-        settings.insert(FORMAT_SETTING.to_owned(), serde_json::json!(format).to_string());
+        options.text_format = Some(serde_json::json!(format).to_string());
     }
     if !request.lossy_columns.is_empty() {
         engine.replica.require_level(FORMAT_LEVEL, "ALTER COLUMN with USING")?;
-        settings.insert(LOSSY_SETTING.to_owned(), serde_json::json!(request.lossy_columns).to_string());
     }
+    let mut settings = handle.settings.clone();
+    options.add_to(&mut settings);
     let plan = ColumnRewritePlan {
         table: table.id,
         changes: changes.to_vec(),

@@ -9,7 +9,7 @@ use stevedore_parser::ast::{
     AnalyzedQuery, Call, Change, Insert, InsertSource, ProcedureStatement, Statement,
 };
 use stevedore_state::procedures;
-use stevedore_types::parameter_types::{INFER_SETTING, encode_targets};
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -40,7 +40,8 @@ pub(crate) async fn refine(
     statement: &Statement,
     types: &mut [DataType],
 ) -> Result<()> {
-    if !handle.settings.contains_key(INFER_SETTING) || !types.contains(&DataType::Utf8) {
+    let is_requested = PlanOptions::from_settings(&handle.settings)?.parameter_targets.is_some();
+    if !is_requested || !types.contains(&DataType::Utf8) {
         return Ok(());
     }
     let inferred = match infer(engine, handle, statement).await {
@@ -63,8 +64,7 @@ async fn infer(engine: &Engine, handle: &StatementHandle, statement: &Statement)
         Statement::Mutation(mutation) | Statement::ExplainMutation { mutation, .. } => {
             let Changes { mut spec, schema, .. } = engine.changes(handle, mutation).await?;
             if !matches!(mutation.change, Change::Delete { .. }) {
-                spec.settings
-                    .insert(INFER_SETTING.to_owned(), encode_targets(&column_types(&schema.columns)));
+                request_types(column_types(&schema.columns)).add_to(&mut spec.settings);
             }
             Ok(engine.workers.describe_with_parameters(&handle.group()?, &spec).await?.1)
         }
@@ -79,6 +79,10 @@ async fn infer(engine: &Engine, handle: &StatementHandle, statement: &Statement)
     }
 }
 
+fn request_types(targets: Vec<SqlType>) -> PlanOptions {
+    PlanOptions { parameter_targets: Some(targets), ..PlanOptions::default() }
+}
+
 fn column_types<'a>(columns: impl IntoIterator<Item = &'a Column>) -> Vec<SqlType> {
     columns.into_iter().map(|column| column.ty.clone()).collect()
 }
@@ -90,7 +94,7 @@ async fn infer_query(
     targets: &[SqlType],
 ) -> Result<Vec<DataType>> {
     let mut handle = handle.clone();
-    handle.settings.insert(INFER_SETTING.to_owned(), encode_targets(targets));
+    request_types(targets.to_vec()).add_to(&mut handle.settings);
     Ok(Box::pin(engine.describe_query(&handle, query, None)).await?.parameters)
 }
 

@@ -6,15 +6,14 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::TableMetadata;
-use stevedore_iceberg::converted_fields::{
-    FORMAT_SETTING, LOSSY_SETTING, format_property, lossy_property, predecessors,
-};
+use stevedore_iceberg::converted_fields::{format_property, lossy_property, predecessors};
 use stevedore_state::Command;
 use stevedore_state::jobs::{self, JobKind, JobSpec};
 use stevedore_state::keyed::{self, KeyedTable};
 use stevedore_tables::committer::Following;
 use stevedore_tables::context::Context;
 use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::guards::check_owner;
@@ -33,19 +32,19 @@ pub(super) fn plan(
         return Ok(None);
     }
     let mut settings = BTreeMap::new();
-    let mut lossy_columns = Vec::new();
+    let mut options = PlanOptions::default();
     for (id, change) in &conversions {
         if let Some(old) = predecessors(changes.properties(), *id).next() {
             settings.insert("timezone".to_owned(), old.timezone.to_owned());
         }
         if let Some(format) = changes.properties().get(&format_property(*id)) {
-            settings.insert(FORMAT_SETTING.to_owned(), format.clone());
+            options.text_format = Some(format.clone());
         }
         if changes.properties().contains_key(&lossy_property(*id)) {
-            lossy_columns.push(change.name.clone());
+            options.lossy_columns.push(change.name.clone());
         }
     }
-    settings.insert(LOSSY_SETTING.to_owned(), serde_json::json!(lossy_columns).to_string());
+    options.add_to(&mut settings);
     let plan = ColumnRewritePlan {
         table,
         changes: conversions.into_iter().map(|(_, change)| change).collect(),

@@ -3,13 +3,13 @@
 use stevedore_cluster::null_order;
 use stevedore_tables::stores::SourcePlan;
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::{load_rules, scan_optimizations};
+use stevedore_types::{plan_options, scan_optimizations};
 
 use super::plan::{CopyPlan, JobPlan, MutationPlan, QueryPlan, RelationTarget, SchemaQuestion};
 
 pub fn of_plan(plan: &JobPlan) -> u32 {
     of_options(plan)
-        .max(load_rules::level(plan.settings().get(load_rules::SETTING)))
+        .max(plan_options::level(plan.settings()))
         .max(scan_optimizations::level(plan.settings().get(scan_optimizations::SETTING)))
         .max(null_order::level(plan.settings().get(null_order::SETTING)))
 }

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use iceberg::spec::TableMetadata;
 use serde::{Deserialize, Serialize};
-use stevedore_iceberg::converted_fields::{FORMAT_SETTING, LOSSY_SETTING};
 use stevedore_parser::ast::{Deliveries, RevertOptions};
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_state::jobs::{JobSpec, OnError, job_columns};
@@ -22,6 +21,7 @@ use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, StreamId, TableId};
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::location::directory_of;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -68,7 +68,7 @@ pub struct CopyPlan {
 impl CopyPlan {
     #[doc(hidden)]
     pub fn rules(&self) -> Result<LoadRules> {
-        LoadRules::from_settings(&self.settings)
+        Ok(PlanOptions::from_settings(&self.settings)?.load_rules)
     }
 }
 
@@ -316,12 +316,17 @@ pub struct ColumnRewritePlan {
 impl ColumnRewritePlan {
     /// `columns` are the converted columns of that schema, with their new field ids.
     #[doc(hidden)]
-    pub fn conversion(&self, schema_id: i32, columns: Vec<Column>) -> Conversion {
+    pub fn conversion(&self, schema_id: i32, columns: Vec<Column>) -> Result<Conversion> {
         let timezone = self.settings.get("timezone").map_or("UTC", String::as_str).to_owned();
-        let text_format = self.settings.get(FORMAT_SETTING).cloned();
-        let lossy_json = self.settings.get(LOSSY_SETTING);
-        let lossy_columns = lossy_json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
-        Conversion { changes: self.changes.clone(), schema_id, columns, timezone, text_format, lossy_columns }
+        let PlanOptions { text_format, lossy_columns, .. } = PlanOptions::from_settings(&self.settings)?;
+        Ok(Conversion {
+            changes: self.changes.clone(),
+            schema_id,
+            columns,
+            timezone,
+            text_format,
+            lossy_columns,
+        })
     }
 
     /// Checks the changes before a job is created, and returns the table's metadata with the new columns.
@@ -330,14 +335,14 @@ impl ColumnRewritePlan {
         check_no_branches(metadata)?;
         let mut columns = converted_columns(metadata, &self.changes)?;
         assign_ids(&mut columns, metadata.last_column_id());
-        self.conversion(metadata.current_schema_id(), columns).preview(metadata)
+        self.conversion(metadata.current_schema_id(), columns)?.preview(metadata)
     }
 
     /// The conversion with the field ids that the job has reserved.
     pub(crate) fn reserved(&self, view: &dyn ReadView, job: JobId) -> Result<Conversion> {
         let reserved = job_columns(view, job)?
             .ok_or_else(|| Error::internal(format!("job {job} has reserved no field ids")))?;
-        Ok(self.conversion(reserved.schema_id, reserved.columns))
+        self.conversion(reserved.schema_id, reserved.columns)
     }
 }
 

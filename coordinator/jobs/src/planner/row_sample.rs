@@ -9,6 +9,7 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::load_rules::WarningAction;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::worker_group::WorkerGroup;
 
 use super::copy_questions::{CopyQuestion, copy_check};
@@ -26,12 +27,14 @@ pub struct RowSampler<'a> {
 impl RowSampler<'_> {
     /// The rows have the table's current columns. A bad row among them is an error, and warnings are ignored.
     pub(crate) async fn first_rows(&self, file: &FileEntry, limit: u64) -> Result<Vec<RecordBatch>> {
-        let mut rules = self.plan.rules()?;
-        rules.on_warning.action = WarningAction::Continue;
+        let mut settings = self.plan.settings.clone();
+        PlanOptions::update(&mut settings, |options| {
+            options.load_rules.on_warning.action = WarningAction::Continue
+        })?;
         let plan = CopyPlan {
             evolution: None,
             on_error: OnError { mode: ErrorMode::Abort, limit: 0 },
-            settings: rules.added_to(self.plan.settings.clone()),
+            settings,
             ..self.plan.clone()
         };
         let files = std::slice::from_ref(file);

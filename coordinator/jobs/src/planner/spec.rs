@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
-use stevedore_iceberg::row_lineage;
 use stevedore_proto::v1;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{self, JobSpec, RejectsTable};
@@ -24,8 +23,9 @@ use stevedore_tables::stores::access_of;
 use stevedore_types::diagnostic;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, TableId};
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
-use stevedore_types::{Error, Result, statement_start};
+use stevedore_types::{Error, Result};
 
 use super::copy::record_of;
 use super::copy_files::{copy_source, format_json};
@@ -62,11 +62,12 @@ fn set_start(spec: &mut v1::SliceSpec, created_on_ms: i64) {
     };
     let planned = query.as_ref().map(|query| query.started_on_ms).filter(|ms| *ms != 0);
     let started_on_ms = planned.unwrap_or(created_on_ms);
+    let start = PlanOptions { started_on_ms: Some(started_on_ms), ..PlanOptions::default() };
     if let Some(query) = query {
         query.started_on_ms = started_on_ms;
-        statement_start::set(&mut query.settings, started_on_ms);
+        start.add_to(&mut query.settings);
     }
-    statement_start::set(&mut spec.settings, started_on_ms);
+    start.add_to(&mut spec.settings);
 }
 
 async fn slice_of_plan(
@@ -120,7 +121,7 @@ async fn slice_of_plan(
                 && keyed.is_some_and(|keyed| keyed.mode == KeyedMode::Rebuild)
                 && !streams_on(view, table)?.is_empty()
             {
-                query.settings.insert(row_lineage::KEEP_SETTING.to_owned(), String::new());
+                PlanOptions { keeps_row_lineage: true, ..PlanOptions::default() }.add_to(&mut query.settings);
             }
             if let Some(keyed) = keyed {
                 keyed.add_to(&mut query);

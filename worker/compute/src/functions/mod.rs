@@ -78,7 +78,7 @@ pub use map::MAP;
 #[doc(hidden)]
 pub use numbers::NUMBER;
 use stevedore_decode::spec::CastOptions;
-use stevedore_types::location::hive_partitions::PADDED_INTEGERS_SETTING;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::{Error, Result};
 #[doc(hidden)]
 pub use variant::VARIANT_GET;
@@ -90,7 +90,7 @@ pub use variant::{VARIANT_COMPARED_TEXT, VARIANT_TEXT};
 /// # Errors
 /// Returns an invalid-input error for an unknown value.
 pub fn cast_options(settings: &HashMap<String, String>) -> Result<CastOptions> {
-    let has_padded_directories = settings.contains_key(PADDED_INTEGERS_SETTING);
+    let has_padded_directories = PlanOptions::from_settings(settings)?.has_padded_directories;
     let mut options = CastOptions { has_padded_directories, ..CastOptions::default() };
     if let Some(timezone) = settings.get("timezone").filter(|text| !text.is_empty()) {
         options.timezone.clone_from(timezone);

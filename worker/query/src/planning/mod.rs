@@ -53,13 +53,13 @@ use stevedore_compute::functions::cast::FieldFormat;
 use stevedore_compute::normalize::natural_schema;
 use stevedore_proto::internal::QueryFacts;
 use stevedore_proto::v1::QuerySpec;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::{self, FlattenExec};
 use crate::planning::names::Relations;
 #[doc(hidden)]
-pub use crate::planning::names::key_position::MIXED_VERSIONS_SETTING;
 pub use crate::planning::parsing::parse;
 use crate::planning::spelling::Spelling;
 use crate::scans::extremes;
@@ -124,7 +124,7 @@ pub(crate) async fn analyze(
     }
     let mut state = with_tables(state, schema)?;
     spelling.aliases(&statement);
-    let has_mixed_versions = spec.settings.contains_key(MIXED_VERSIONS_SETTING);
+    let has_mixed_versions = PlanOptions::from_settings(&spec.settings)?.has_mixed_versions;
     let resolved = names::resolve(&mut statement, &relations, &state, has_mixed_versions)?;
     grouping::prepare(&mut statement, &mut state, &spec.settings)?;
     relational::prepare(&mut statement, &mut state)?;

@@ -7,7 +7,7 @@ use stevedore_decode::spec::SharedColumn;
 use stevedore_files::read::ReadOptions;
 use stevedore_proto::v1::{CopySource, FileReport, FileTask, TableTarget};
 use stevedore_types::diagnostic::{Code, Diagnostic};
-use stevedore_types::load_rules::LoadRules;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::evolution::EvolutionScope;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
@@ -32,7 +32,7 @@ impl Evolving {
         settings: &HashMap<String, String>,
     ) -> Result<Self> {
         let scope = EvolutionScope::of(&target.properties)?.filter(|_| source.evolves);
-        let rules = LoadRules::from_settings(settings)?;
+        let rules = PlanOptions::from_settings(settings)?.load_rules;
         let shared = match &scope {
             _ if rules.allows_unrelated_files => SharedColumn::Optional,
             Some(scope) if scope.has_rows => SharedColumn::Besides(scope.new.iter().cloned().collect()),

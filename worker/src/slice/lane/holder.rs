@@ -17,7 +17,7 @@ use stevedore_proto::v1::{
 };
 use stevedore_status::error_of;
 use stevedore_types::file_format::FileFormat;
-use stevedore_types::load_rules::LoadRules;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::evolution::EvolutionScope;
 use stevedore_types::splitting::{MAX_HELPERS, PORTION_FILES, SplitRule, counts_from_part, work_factor};
@@ -77,7 +77,11 @@ impl SliceRunner {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (_, format) = self.source_of(scan)?;
         let portion_bytes = spec.portion_bytes.max(1);
-        let rules = FileRules::new(source, &format, LoadRules::from_settings(&spec.settings)?.on_warning);
+        let rules = FileRules::new(
+            source,
+            &format,
+            PlanOptions::from_settings(&spec.settings)?.load_rules.on_warning,
+        );
         let files = self.lane_files(pass, scan, &rules, &rework.unsplit).await?;
         let portions = Portions::new(files, portion_bytes / PORTION_FILES);
         let is_shared = spec.lane.is_some()

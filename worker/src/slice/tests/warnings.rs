@@ -3,13 +3,14 @@
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::load_rules::{LoadRules, OnWarning, WarningAction};
+use stevedore_types::plan_options::PlanOptions;
 
 use super::*;
 use crate::slice::warnings::code_of;
 
 pub(super) fn with_rule(mut spec: SliceSpec, action: WarningAction, codes: &[&str]) -> SliceSpec {
     let rules = LoadRules { on_warning: OnWarning::new(action, codes).unwrap(), ..LoadRules::default() };
-    spec.settings.extend(rules.added_to(Default::default()));
+    PlanOptions { load_rules: rules, ..PlanOptions::default() }.add_to(&mut spec.settings);
     spec
 }
 

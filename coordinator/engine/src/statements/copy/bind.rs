@@ -19,9 +19,8 @@ use stevedore_tables::committer::{Evolution, assign_ids};
 use stevedore_tables::stores::SourcePlan;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
-use stevedore_types::load_rules::LoadRules;
-use stevedore_types::location::hive_partitions::PADDED_INTEGERS_SETTING;
 use stevedore_types::manifest::ManifestScope;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::{Column, TableSchema};
@@ -127,7 +126,7 @@ impl Engine {
         let mut plan =
             CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
         if plan.lossless && legacy::is_legacy_table(&*view, table.id)? {
-            plan.settings.insert(PADDED_INTEGERS_SETTING.to_owned(), String::new());
+            PlanOptions { has_padded_directories: true, ..PlanOptions::default() }.add_to(&mut plan.settings);
         }
         self.bind_aliases(&mut plan, &table, &schema).await?;
         bind_rescued_column(&mut plan, copy, &schema)?;
@@ -155,9 +154,7 @@ impl Engine {
         schema: &TableSchema,
     ) -> Result<()> {
         let aliases = Aliases::from_properties(self.tables.metadata_of(table).await?.properties(), schema);
-        let rules = LoadRules { aliases, ..plan.rules()? };
-        plan.settings = rules.added_to(std::mem::take(&mut plan.settings));
-        Ok(())
+        PlanOptions::update(&mut plan.settings, |options| options.load_rules.aliases = aliases)
     }
 
     /// The columns that a COPY of these files would add or widen, with field ids that the table does not use.
@@ -202,6 +199,8 @@ pub(crate) fn copy_plan(
     columns: &[&Column],
     options: &CopyOptions,
 ) -> CopyPlan {
+    let mut settings = handle.settings.clone();
+    PlanOptions { load_rules: options.rules(), ..PlanOptions::default() }.add_to(&mut settings);
     CopyPlan {
         source,
         format,
@@ -212,7 +211,7 @@ pub(crate) fn copy_plan(
         lossless: options.lossless(),
         on_error: on_error_of(options.on_error()),
         return_failed_only: options.return_failed_only(),
-        settings: options.rules().added_to(handle.settings.clone()),
+        settings,
         traceparent: stevedore_server::telemetry::current_traceparent(),
         evolution: None,
     }

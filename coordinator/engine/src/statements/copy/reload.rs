@@ -19,7 +19,8 @@ use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::pipes::{self, Pipe};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
-use stevedore_types::load_rules::{LoadRules, RELOAD_LEVEL};
+use stevedore_types::load_rules::RELOAD_LEVEL;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
@@ -127,14 +128,12 @@ impl BoundReload {
         let Self { owner, mut copy, order } = self;
         let id = JobId(handle.id);
         let may_purge = plan.store(&engine.context(), id).await?.may_purge;
-        // A file that fails keeps its rows, so its delivery stays complete.
-        let rules = LoadRules {
-            is_reload: true,
-            skips_deliveries: false,
-            refused_defaults: order.refused_defaults,
-            ..copy.plan.rules()?
-        };
-        copy.plan.settings = rules.added_to(std::mem::take(&mut copy.plan.settings));
+        PlanOptions::update(&mut copy.plan.settings, |options| {
+            options.load_rules.is_reload = true;
+            // A file that fails keeps its rows, so its delivery stays complete.
+            options.load_rules.skips_deliveries = false;
+            options.load_rules.refused_defaults = order.refused_defaults;
+        })?;
         if let Some(timeout) = handle.settings.get(statement_timeout::SETTING) {
             copy.plan.settings.insert(statement_timeout::SETTING.to_owned(), timeout.clone());
         }

@@ -5,9 +5,6 @@ use stevedore_types::{Error, Result};
 
 use super::scope::{Column, Role};
 
-/// Set for a query that a coordinator of 0.3.0 or earlier may have sent.
-pub const MIXED_VERSIONS_SETTING: &str = "__mixed_versions";
-
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum KeyPosition {
     Left,

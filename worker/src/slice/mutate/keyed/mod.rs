@@ -35,9 +35,9 @@ use std::sync::Arc;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::BoxFuture;
 use stevedore_files::range_cache::CachedRanges;
-use stevedore_iceberg::row_lineage;
 use stevedore_proto::v1::{KeyedMode, KeyedWork, QuerySpec};
 use stevedore_types::Result;
+use stevedore_types::plan_options::PlanOptions;
 
 use self::all_winners::{OwnRows, Tombstones};
 use self::columns::Rules;
@@ -83,8 +83,8 @@ struct Keyed<'a> {
     result_memory: MemoryReservation,
 }
 
-pub(super) fn keeps_lineage(query: &QuerySpec) -> bool {
-    query.settings.contains_key(row_lineage::KEEP_SETTING)
+pub(super) fn keeps_lineage(query: &QuerySpec) -> Result<bool> {
+    Ok(PlanOptions::from_settings(&query.settings)?.keeps_row_lineage)
 }
 
 impl SliceRunner {
@@ -146,7 +146,7 @@ impl<'a> Keyed<'a> {
     async fn rebuild(&self, mut changes: RowChanges, mut output: Output<'_>) -> Result<RowChanges> {
         changes.done.removed = changes.files.iter().map(|file| file.location.clone()).collect();
         changes.done.deleted = changes.files.iter().map(|file| file.live_rows().unwrap_or(file.rows)).sum();
-        if keeps_lineage(self.query) {
+        if keeps_lineage(self.query)? {
             let own = self.rows_to_rebuild(output.counters).await?;
             let rows = self.new_rows(changes, output.target, output.table).await?;
             return Ok(self.write_with_lineage(rows, own, &mut output).await?.changes);

@@ -1,0 +1,197 @@
+//! The options of a plan or query that its released types have no field for.
+//!
+//! They are stored and sent in its settings, under keys that users cannot set. Only this module knows those keys and the
+//! encoding of their values. Stored jobs and older workers read them, so neither may change. Defaults are omitted.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, Utc};
+
+use crate::load_rules::{self, LoadRules};
+use crate::sql_type::SqlType;
+use crate::{Error, Result};
+
+const LOAD_RULES: &str = "__load_rules";
+const PADDED_DIRECTORIES: &str = "__padded_integers";
+const TEXT_FORMAT: &str = "__text_format";
+const LOSSY_COLUMNS: &str = "__lossy_columns";
+const ROW_LINEAGE: &str = "__keep_row_lineage";
+const PARAMETER_TARGETS: &str = "__infer_parameter_types";
+const STARTED_ON_MS: &str = "__started_on_ms";
+const MIXED_VERSIONS: &str = "__mixed_versions";
+const LEGACY_ZONES: &str = "__legacy_zones";
+
+const KEY_PREFIX: &str = "__";
+const TYPE_TERMINATOR: char = '\0';
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct PlanOptions {
+    pub load_rules: LoadRules,
+    /// The load goes into a table of 0.3.0 or earlier, which inferred an integer column from any digits, as in `part=0001`.
+    pub has_padded_directories: bool,
+    /// In a rewrite of columns: the file format in which it reads strings, as the table's property stores it.
+    pub text_format: Option<String>,
+    /// In a rewrite of columns: those whose values may change as in CAST.
+    pub lossy_columns: Vec<String>,
+    /// The rebuild of a keyed table keeps the lineage of its rows. Older workers ignore it.
+    pub keeps_row_lineage: bool,
+    /// Asks for the types of all parameters of a query that is described. Has the types in which the query's last columns will
+    /// be stored, and may be empty.
+    pub parameter_targets: Option<Vec<SqlType>>,
+    /// What `now()` and `today()` return in every slice and attempt of a job. Older workers ignore it.
+    pub started_on_ms: Option<i64>,
+    /// A coordinator of 0.3.0 or earlier may have sent the query.
+    pub has_mixed_versions: bool,
+    /// The query has an AT TIME ZONE that 0.3.0 stored.
+    pub has_legacy_zones: bool,
+}
+
+impl PlanOptions {
+    pub fn from_settings<'a>(settings: impl IntoIterator<Item = (&'a String, &'a String)>) -> Result<Self> {
+        let mut options = Self::default();
+        for (key, value) in settings {
+            options.decode(key, value).map_err(|error| {
+                Error::internal(format!("the option {key} of a plan cannot be read: {error}"))
+            })?;
+        }
+        Ok(options)
+    }
+
+    fn decode(&mut self, key: &str, value: &str) -> Result<(), Box<dyn std::error::Error>> {
+        match key {
+            LOAD_RULES => self.load_rules = serde_json::from_str(value)?,
+            PADDED_DIRECTORIES => self.has_padded_directories = true,
+            TEXT_FORMAT => self.text_format = Some(value.to_owned()),
+            LOSSY_COLUMNS => self.lossy_columns = serde_json::from_str(value)?,
+            ROW_LINEAGE => self.keeps_row_lineage = true,
+            PARAMETER_TARGETS => {
+                let types = value.split_terminator(TYPE_TERMINATOR).map(SqlType::parse);
+                self.parameter_targets = Some(types.collect::<Result<_>>()?);
+            }
+            STARTED_ON_MS => self.started_on_ms = Some(value.parse()?),
+            MIXED_VERSIONS => self.has_mixed_versions = true,
+            LEGACY_ZONES => self.has_legacy_zones = true,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn encode(&self) -> Vec<(&'static str, String)> {
+        let mut settings = Vec::new();
+        if self.load_rules != LoadRules::default() {
+            settings.push((LOAD_RULES, serde_json::json!(self.load_rules).to_string()));
+        }
+        if let Some(format) = &self.text_format {
+            settings.push((TEXT_FORMAT, format.clone()));
+        }
+        if !self.lossy_columns.is_empty() {
+            settings.push((LOSSY_COLUMNS, serde_json::json!(self.lossy_columns).to_string()));
+        }
+        if let Some(types) = &self.parameter_targets {
+            settings
+                .push((PARAMETER_TARGETS, types.iter().map(|ty| format!("{ty}{TYPE_TERMINATOR}")).collect()));
+        }
+        if let Some(ms) = self.started_on_ms {
+            settings.push((STARTED_ON_MS, ms.to_string()));
+        }
+        for (key, is_set) in [
+            (PADDED_DIRECTORIES, self.has_padded_directories),
+            (ROW_LINEAGE, self.keeps_row_lineage),
+            (MIXED_VERSIONS, self.has_mixed_versions),
+            (LEGACY_ZONES, self.has_legacy_zones),
+        ] {
+            if is_set {
+                settings.push((key, String::new()));
+            }
+        }
+        settings
+    }
+
+    /// Writes the options that differ from their defaults, and keeps any others that the settings have.
+    pub fn add_to(&self, settings: &mut impl Extend<(String, String)>) {
+        settings.extend(self.encode().into_iter().map(|(key, value)| (key.to_owned(), value)));
+    }
+
+    /// Leaves only the settings of the user.
+    pub fn remove_from(settings: &mut BTreeMap<String, String>) {
+        settings.retain(|key, _| !key.starts_with(KEY_PREFIX));
+    }
+
+    /// Changes the options in `settings`.
+    pub fn update(settings: &mut BTreeMap<String, String>, change: impl FnOnce(&mut Self)) -> Result<()> {
+        let mut options = Self::from_settings(&*settings)?;
+        change(&mut options);
+        Self::remove_from(settings);
+        options.add_to(settings);
+        Ok(())
+    }
+
+    /// The recorded start of the statement, or else the current time.
+    pub fn statement_start(&self) -> DateTime<Utc> {
+        self.started_on_ms.and_then(DateTime::from_timestamp_millis).unwrap_or_else(Utc::now)
+    }
+}
+
+/// The feature level that the options in `settings` require.
+pub fn level<'a>(settings: impl IntoIterator<Item = (&'a String, &'a String)>) -> u32 {
+    match PlanOptions::from_settings(settings) {
+        Ok(options) if options.load_rules == LoadRules::default() => 0,
+        Ok(options) => options.load_rules.level(),
+        // Whoever runs the plan reports the error.
+        Err(_) => load_rules::LEVEL,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn settings(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn options_keep_their_released_keys_and_values() {
+        let released = settings(&[
+            ("__padded_integers", ""),
+            ("__text_format", "{}"),
+            ("__lossy_columns", r#"["a","b"]"#),
+            ("__keep_row_lineage", ""),
+            ("__infer_parameter_types", "BOOLEAN\0DATE\0"),
+            ("__started_on_ms", "1700000000000"),
+            ("__mixed_versions", ""),
+            ("__legacy_zones", ""),
+        ]);
+        let options = PlanOptions {
+            load_rules: LoadRules::default(),
+            has_padded_directories: true,
+            text_format: Some("{}".to_owned()),
+            lossy_columns: vec!["a".to_owned(), "b".to_owned()],
+            keeps_row_lineage: true,
+            parameter_targets: Some(vec![SqlType::Boolean, SqlType::Date]),
+            started_on_ms: Some(1_700_000_000_000),
+            has_mixed_versions: true,
+            has_legacy_zones: true,
+        };
+        assert_eq!(PlanOptions::from_settings(&released).unwrap(), options);
+        let mut written = BTreeMap::new();
+        options.add_to(&mut written);
+        assert_eq!(written, released);
+    }
+
+    #[test]
+    fn rules_that_return_to_their_defaults_need_no_level() {
+        let mut stored = settings(&[("timezone", "UTC"), ("__load_rules", r#"{"empty_file_column":"e"}"#)]);
+        assert_eq!(level(&stored), 4);
+        PlanOptions::update(&mut stored, |options| options.load_rules.empty_file_column = None).unwrap();
+        assert_eq!(stored, settings(&[("timezone", "UTC")]));
+        assert_eq!(level(&stored), 0);
+    }
+
+    #[test]
+    fn a_damaged_option_is_an_error_that_names_it() {
+        let error = PlanOptions::from_settings(&settings(&[("__lossy_columns", "[")])).unwrap_err();
+        assert!(error.message().contains("__lossy_columns"), "{error}");
+    }
+}
