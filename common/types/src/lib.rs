@@ -30,6 +30,8 @@ pub mod location;
 pub mod manifest;
 pub mod merged_type;
 pub mod option_names;
+#[doc(hidden)]
+pub mod options;
 pub mod path_pattern;
 #[doc(hidden)]
 pub mod plan_options;

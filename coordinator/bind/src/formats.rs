@@ -55,24 +55,7 @@ pub fn declared_format(
 
 /// Rejects options that some coordinator does not support yet, because it would ignore them.
 pub fn require_known_options(replica: &Replica, options: &CopyOptions) -> Result<()> {
-    let new = [
-        ("LOSSLESS", 1, options.lossless()),
-        ("HIVE_PARTITIONING", 1, options.hive_partitioning == Some(true)),
-        ("MANIFEST", 2, options.manifest()),
-        ("MATCH_BY_COLUMN_NAME", 2, options.match_by_column_name.is_some()),
-        ("ON_CHANGE", 2, options.on_change.is_some()),
-        ("SETTLE_TIME", 2, options.settle_time_ms.is_some()),
-        ("MARKER_FILE", 2, options.marker_file.is_some()),
-        ("REJECTS", 2, options.rejects.is_some() || options.rejects_limit.is_some()),
-        ("ON_ERROR = SKIP_DELIVERY", 3, options.skips_deliveries),
-        ("EMPTY_FILE_COLUMN", 4, options.empty_file_column.is_some()),
-        ("IMPLICIT_DEFAULTS", 4, options.implicit_defaults.is_some()),
-        ("this form of ON_WARNING", 4, options.on_warning.as_ref().is_some_and(|rule| rule.level() == 4)),
-    ];
-    options.rule_pairs().try_for_each(|(name, _)| replica.require_level(3, name))?;
-    new.iter()
-        .filter(|(.., is_set)| *is_set)
-        .try_for_each(|(name, level, _)| replica.require_level(*level, name))
+    options.required_levels().into_iter().try_for_each(|(what, level)| replica.require_level(level, what))
 }
 
 /// Applies MATCH_BY_COLUMN_NAME to the format of a COPY.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_bind::formats::copy_options_of;
 use stevedore_parser::stored_text::normalized;
 use stevedore_state::accounts::AccountCommand;
 use stevedore_state::alerts::{self, AlertOptions};
@@ -67,7 +68,8 @@ impl InPlace<'_> {
                 let mut changes = self.location_changes(old, kind)?;
                 changes.push(file_format.map_or(StageChange::UnsetFileFormat, StageChange::SetFileFormat));
                 changes.push(StageChange::SetComment(comment));
-                if copy_options != old.copy_options {
+                // Releases store equal options in different orders.
+                if copy_options_of(&copy_options)? != copy_options_of(&old.copy_options)? {
                     changes.push(StageChange::SetCopyOptions(copy_options));
                 }
                 Command::AlterStage { name, if_exists: false, changes }

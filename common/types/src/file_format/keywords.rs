@@ -69,6 +69,8 @@ macro_rules! keyword_enums {
             /// Every keyword, in the order in which messages list them.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
+            pub(super) const NAMES: &[&str] = &[$($text),*];
+
             /// The keyword as printed.
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text),* }
@@ -83,7 +85,7 @@ macro_rules! keyword_enums {
                 match upper.as_str() {
                     $($text $(| $alias)* => Ok(Self::$variant),)*
                     _ => Err(Error::invalid(format!(
-                        "option {option} is '{text}'; allowed: {}", [$($text),*].join(", ")
+                        "option {option} is '{text}'; allowed: {}", Self::NAMES.join(", ")
                     ))),
                 }
             }

@@ -10,12 +10,13 @@ mod display;
 mod keywords;
 mod options;
 mod snowflake;
+mod table;
 #[cfg(test)]
 mod tests;
 mod traits;
+mod values;
 
 pub use cell_range::CellRange;
-pub use display::quoted;
 #[doc(hidden)]
 pub use keywords::ChangeFormat;
 pub use keywords::{
@@ -24,6 +25,10 @@ pub use keywords::{
 };
 use serde::{Deserialize, Serialize};
 pub use traits::{FormatTraits, Parts, Records};
+pub use values::quoted;
+
+/// An option of this or a later feature level needs that level even if it is set to its default.
+const NAMED_DEFAULTS_LEVEL: u32 = 3;
 
 /// A file format with every option set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,93 +182,23 @@ impl FileFormat {
 
     /// The feature level that a member needs to read files in this format. Older members would ignore some options.
     pub fn level(&self) -> u32 {
-        let Self {
-            kind,
-            compression: _,
-            record_delimiter: _,
-            field_delimiter,
-            quote: _,
-            escape: _,
-            skip_header: _,
-            trim_space: _,
-            null_display: _,
-            allow_quoted_nulls: _,
-            nan_display: _,
-            empty_field_as: _,
-            quoted_empty_field_as: _,
-            error_on_column_count_mismatch: _,
-            binary_format: _,
-            encoding: _,
-            encoding_error_mode: _,
-            output_header: _,
-            quote_style: _,
-            null_field_as: _,
-            missing_field_as,
-            null_if,
-            use_logic_type: _,
-            parse_header,
-            comment_prefix,
-            decimal_separator,
-            date_order,
-            epoch_unit,
-            error_on_unknown_field,
-            escape_formulas: _,
-            // `load_only_option` covers these.
-            member_pattern: _,
-            record_path: _,
-            row_tag: _,
-            sheet: _,
-            range: _,
-            field_widths: _,
-            skip_footer: _,
-            footer_pattern: _,
-            skip_rule_lines: _,
-            bracket_quotes: _,
-            field_gap: _,
-            skip_repeated_headers: _,
-            quoting_disabled: _,
-            header_prefix: _,
-            date_format: _,
-            timestamp_format: _,
-            thousands_separator: _,
-            currency_symbol: _,
-            skip_null_records,
-            field_count,
-            error_on_ambiguous_number,
-            header_pattern,
-            change_format,
-            explicit: _,
-            warnings: _,
-        } = self;
-        if change_format.is_some() {
-            return 4;
+        let defaults = Self::defaults(self.kind);
+        let mut level = self.kind.traits().level.max(self.unload_level());
+        for row in table::all_rows().filter(|row| row.spec.level > 0) {
+            // Older members cannot print an option that they do not know, even at its default.
+            let is_named = row.spec.level >= NAMED_DEFAULTS_LEVEL && self.is_explicit(row.spec.name);
+            if is_named || (row.differs)(self, &defaults) {
+                level = level.max(row.spec.level);
+            }
         }
-        // Older members cannot print an option that they do not know, even at its default.
-        let is_named = ["SKIP_NULL_RECORDS", "HEADER_PATTERN", "ERROR_ON_AMBIGUOUS_NUMBER"]
-            .iter()
-            .any(|option| self.is_explicit(option));
-        if *error_on_ambiguous_number
-            || *skip_null_records
-            || *field_count > 0
-            || !header_pattern.is_empty()
-            || is_named
-        {
-            return 3;
+        // The rest are values that older options have gained.
+        if self.load_only_value().is_some() {
+            level = level.max(2);
         }
-        if *epoch_unit != EpochUnit::Auto
-            || *error_on_unknown_field
-            || self.unload_level() == 2
-            || self.load_only_option().is_some()
-        {
-            return 2;
-        }
-        let is_new_for_text =
-            field_delimiter.is_empty() || !null_if.is_empty() || *missing_field_as != MissingFieldAs::Error;
-        let is_new = *parse_header
-            || !comment_prefix.is_empty()
-            || *decimal_separator != DecimalSeparator::Point
-            || *date_order != DateOrder::Ymd;
-        u32::from(is_new || (kind.is_delimited() && is_new_for_text)).max(kind.traits().level)
+        let is_new_for_text = self.field_delimiter.is_empty()
+            || !self.null_if.is_empty()
+            || self.missing_field_as != MissingFieldAs::Error;
+        level.max(u32::from(self.kind.is_delimited() && is_new_for_text))
     }
 
     /// The feature level that a member needs to write files in this format.
@@ -274,33 +209,20 @@ impl FileFormat {
 
     /// An option of this format that unloading cannot honor. All of them need at least feature level 2.
     pub fn load_only_option(&self) -> Option<&'static str> {
-        let options = [
-            ("CHANGE_FORMAT", self.change_format.is_some()),
-            ("MEMBER_PATTERN", !self.member_pattern.is_empty()),
-            ("RECORD_PATH", !self.record_path.is_empty()),
-            ("ROW_TAG", !self.row_tag.is_empty()),
-            ("SHEET", !self.sheet.is_empty()),
-            ("RANGE", self.range.is_some()),
-            ("FIELD_WIDTHS", !self.field_widths.is_empty()),
-            ("SKIP_FOOTER", self.skip_footer > 0),
-            ("FOOTER_PATTERN", !self.footer_pattern.is_empty()),
-            ("SKIP_RULE_LINES", self.skip_rule_lines),
-            ("BRACKET_QUOTES", self.bracket_quotes),
-            ("FIELD_GAP", self.field_gap > 0),
-            ("SKIP_REPEATED_HEADERS", self.skip_repeated_headers),
-            ("QUOTE = NONE", self.quoting_disabled),
-            ("HEADER_PREFIX", !self.header_prefix.is_empty()),
-            ("DATE_ORDER", self.kind.is_json() && self.date_order != DateOrder::Ymd),
-            ("DATE_FORMAT", !self.date_format.is_empty()),
-            ("TIMESTAMP_FORMAT", !self.timestamp_format.is_empty()),
-            ("THOUSANDS_SEPARATOR", !self.thousands_separator.is_empty()),
-            ("CURRENCY_SYMBOL", !self.currency_symbol.is_empty()),
-            ("SKIP_NULL_RECORDS", self.skip_null_records),
-            ("FIELD_COUNT", self.field_count > 0),
-            ("ERROR_ON_AMBIGUOUS_NUMBER", self.error_on_ambiguous_number),
-            ("HEADER_PATTERN", !self.header_pattern.is_empty()),
-        ];
-        options.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
+        let defaults = Self::defaults(self.kind);
+        let row = table::LOAD_ONLY.iter().find(|row| (row.differs)(self, &defaults));
+        row.map(|row| row.spec.name).or_else(|| self.load_only_value())
+    }
+
+    /// A value that only loading supports, of an option that unloading has too.
+    fn load_only_value(&self) -> Option<&'static str> {
+        if self.quoting_disabled {
+            Some("QUOTE = NONE")
+        } else if self.kind.is_json() && self.date_order != DateOrder::Ymd {
+            Some("DATE_ORDER")
+        } else {
+            None
+        }
     }
 
     /// Whether an option makes the meaning of a line depend on distant lines.

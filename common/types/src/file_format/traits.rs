@@ -1,6 +1,6 @@
 //! The fixed properties of each file format, in one table.
 //!
-//! To add a format, describe it here, then set and check its options in [`super`]. Compiler errors then point to the worker
+//! To add a format, describe it here, and declare its new options in `table.rs`. Compiler errors then point to the worker
 //! code that must read its files (`worker/files/src/read`) and infer their columns.
 
 use super::{Compression, FormatKind};

@@ -105,7 +105,7 @@ pub struct PipeDefinition {
 }
 
 impl PipeDefinition {
-    pub const MAX_BATCH_SIZE: u32 = 50_000;
+    pub const MAX_BATCH_SIZE: u32 = stevedore_types::options::pipe::MAX_BATCH_SIZE;
 
     pub fn max_delay_ms(&self) -> u64 {
         self.max_delay_ms.unwrap_or(5_000)

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use stevedore_cluster::config::Scheduling;
 use stevedore_proto::v1::DeleteFiles;
 use stevedore_state::jobs::JobKind;
+use stevedore_types::options::{OptionSpec, ValueType, find_option, names_of, table};
 use stevedore_types::{Error, Result};
 
 use super::Retention;
@@ -54,7 +55,7 @@ pub const STRICT: &str = "strict";
 pub const ALLOW_EXTERNAL_REWRITES: &str = "allow_external_rewrites";
 /// The file format options that `stevedore load` remembers for later loads. A COPY uses them only if the table is strict.
 pub const LOAD_FORMAT: &str = "load_format";
-const MAX_LOAD_FORMAT_BYTES: usize = 4096;
+const MAX_TEXT_BYTES: usize = 4096;
 
 pub(super) const HOUR_MS: i64 = 3_600_000;
 const DEFAULT_HOURS: i64 = 5 * 24;
@@ -96,13 +97,7 @@ fn is_mode(name: &str) -> bool {
 /// The feature level that introduced an option.
 #[doc(hidden)]
 pub fn level(name: &str) -> u32 {
-    match name {
-        STRICT | ALLOW_EXTERNAL_REWRITES => stevedore_types::load_rules::STRICT_LEVEL,
-        LOAD_FORMAT => 2,
-        COMPRESS_METADATA | DEFER_REWRITES => 3,
-        _ if is_mode(name) => 3,
-        _ => 0,
-    }
+    find_option(table::OPTIONS, name).map_or(0, |spec| spec.level)
 }
 
 /// Whether a job writes delete files. The properties decide, because other engines set only those.
@@ -178,71 +173,44 @@ fn number<T: std::str::FromStr>(options: &BTreeMap<String, String>, name: &str) 
 pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>> {
     let mut checked = BTreeMap::new();
     for (name, value) in options {
-        match name.as_str() {
-            TARGET_FILE_SIZE => {
-                let bytes: u64 = value.parse().map_err(|_| {
-                    Error::invalid(format!("option {name} is '{value}'; a number of bytes is expected"))
-                })?;
-                if !(1 << 20..=8 << 30).contains(&bytes) {
-                    return Err(Error::invalid(format!("option {name} is {bytes}; allowed: 1 MiB to 8 GiB")));
-                }
-            }
-            SERIALIZATION_POLICY if value == COMPATIBLE || value == "optimized" => {}
-            SERIALIZATION_POLICY => {
-                return Err(Error::invalid(format!(
-                    "option {name} is '{value}'; allowed: OPTIMIZED, COMPATIBLE"
-                )));
-            }
-            STRICT
-            | SCHEMA_EVOLUTION
-            | RECOMPRESS
-            | COMPRESS_METADATA
-            | DEFER_REWRITES
-            | ALLOW_EXTERNAL_REWRITES => {
-                if value != "true" && value != "false" {
-                    return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false")));
-                }
-            }
-            LOAD_FORMAT if value.len() <= MAX_LOAD_FORMAT_BYTES => {}
-            LOAD_FORMAT => {
-                return Err(Error::invalid(format!(
-                    "option {name} is longer than {MAX_LOAD_FORMAT_BYTES} bytes"
-                )));
-            }
-            AUTO_OPTIMIZE | RETENTION_HOURS | MAX_SNAPSHOTS => check(name, value)?,
-            _ if is_mode(name) => {
-                if value != MERGE_ON_READ && value != COPY_ON_WRITE {
-                    return Err(Error::invalid(format!(
-                        "option {name} is '{value}'; allowed: COPY_ON_WRITE, MERGE_ON_READ"
-                    )));
-                }
-            }
-            _ => {
-                return Err(Error::invalid(format!("unknown table option '{name}'")).hint(format!(
-                    "options are {AUTO_OPTIMIZE}, {MAX_SNAPSHOTS}, {RETENTION_HOURS}, {SCHEMA_EVOLUTION}, \
-                     {RECOMPRESS}, {SERIALIZATION_POLICY}, {TARGET_FILE_SIZE}, {LOAD_FORMAT}, {COMPRESS_METADATA}, \
-                     {WRITE_MODE}, {DEFER_REWRITES}, {STRICT}, {ALLOW_EXTERNAL_REWRITES}"
-                )));
-            }
-        }
+        check(name, value)?;
         checked.insert(name.clone(), value.clone());
     }
     Ok(checked)
 }
 
-/// Validates the value of a maintenance option.
 fn check(name: &str, value: &str) -> Result<()> {
-    let allowed = match name {
-        RETENTION_HOURS => 0..=87_600,
-        MAX_SNAPSHOTS => 1..=10_000,
-        _ if value == "true" || value == "false" => return Ok(()),
-        _ => return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false"))),
+    let Some(spec) = stored_options().find(|spec| spec.name.to_ascii_lowercase() == name) else {
+        let names = names_of(stored_options()).join(", ").to_ascii_lowercase();
+        return Err(
+            Error::invalid(format!("unknown table option '{name}'")).hint(format!("options are {names}"))
+        );
     };
-    if value.parse::<i64>().is_ok_and(|number| allowed.contains(&number)) {
-        return Ok(());
-    }
-    let (from, to) = allowed.into_inner();
-    Err(Error::invalid(format!("option {name} is '{value}'; allowed: {from} to {to}")))
+    let problem = match spec.value_type {
+        ValueType::Bool if value != "true" && value != "false" => {
+            format!("is '{value}'; allowed: true, false")
+        }
+        ValueType::Keyword(words) if !words.iter().any(|word| word.to_ascii_lowercase() == value) => {
+            format!("is '{value}'; allowed: {}", words.join(", "))
+        }
+        ValueType::Number { min, max }
+            if !value.parse().is_ok_and(|number| (min..=max).contains(&number)) =>
+        {
+            format!("is '{value}'; allowed: {min} to {max}")
+        }
+        ValueType::Size { min, max } => match value.parse::<u64>() {
+            Ok(bytes) if (min..=max).contains(&bytes) => return Ok(()),
+            Ok(bytes) => format!("is {bytes}; allowed: {} MiB to {} GiB", min >> 20, max >> 30),
+            Err(_) => format!("is '{value}'; a number of bytes is expected"),
+        },
+        ValueType::Text if value.len() > MAX_TEXT_BYTES => format!("is longer than {MAX_TEXT_BYTES} bytes"),
+        _ => return Ok(()),
+    };
+    Err(Error::invalid(format!("option {name} {problem}")))
+}
+
+fn stored_options() -> impl Iterator<Item = &'static OptionSpec> {
+    table::OPTIONS.iter().filter(|spec| spec.name != table::CHANGE_TRACKING)
 }
 
 #[cfg(test)]
@@ -265,6 +233,24 @@ mod tests {
         assert!(!is_automatic(&few));
         for (name, value) in [(MAX_SNAPSHOTS, "0"), (RETENTION_HOURS, "-1"), (AUTO_OPTIMIZE, "yes")] {
             assert!(check(name, value).unwrap_err().to_string().contains("allowed"), "{name}");
+        }
+    }
+
+    #[test]
+    fn stating_a_default_changes_nothing() {
+        let effect = |options: &BTreeMap<String, String>| {
+            let flags = [is_automatic, takes_new_columns, is_strict, allows_external_rewrites];
+            (retention(options), flags.map(|flag| flag(options)))
+        };
+        for spec in stored_options() {
+            let name = spec.name.to_ascii_lowercase();
+            for (table, default) in
+                [(vec![], spec.default), (vec![(STRICT.into(), "true".into())], spec.strict_default)]
+            {
+                let Some(default) = default else { continue };
+                let stated = [table.clone(), vec![(name.clone(), default.to_ascii_lowercase())]].concat();
+                assert_eq!(effect(&checked(&stated).unwrap()), effect(&checked(&table).unwrap()), "{name}");
+            }
         }
     }
 

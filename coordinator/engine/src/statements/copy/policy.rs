@@ -12,7 +12,6 @@ use stevedore_tables::committer::options::{LOAD_FORMAT, is_strict};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
 
 /// The feature level from which a job can withhold a delivery.
@@ -98,11 +97,12 @@ impl Policy {
             options.on_error = Some(OnError::SkipFile);
             options.skips_deliveries = true;
         }
-        options.lossless.get_or_insert(true);
-        options.implicit_defaults.get_or_insert(false);
-        if !options.force() && !copy.is_insert {
-            options.on_change.get_or_insert(OnChange::Error);
+        let mut defaults = CopyOptions::strict_defaults();
+        if options.force() || copy.is_insert {
+            // These load every file, so a change is no question.
+            defaults.on_change = None;
         }
+        options = options.or(&defaults);
         options.on_warning = Some(self.strict_on_warning(&options, format));
         options
     }
@@ -171,6 +171,7 @@ fn accepted_warnings(options: &CopyOptions, format: Option<&FileFormat>) -> Vec<
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use stevedore_parser::ast::{FileFormatRef, Statement};
+    use stevedore_types::file_identity::OnChange;
 
     use super::*;
 

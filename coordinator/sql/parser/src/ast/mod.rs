@@ -7,6 +7,8 @@
 mod account;
 mod catalog;
 mod copy;
+mod copy_options;
+mod copy_values;
 mod definition;
 mod keyed;
 mod layout;
@@ -33,10 +35,11 @@ pub use account::{
 #[doc(hidden)]
 pub use account::{IntegrationAccess, IntegrationGrant};
 pub use catalog::CatalogStatement;
-pub(crate) use copy::DURATION_UNITS;
-pub use copy::{
-    ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError, SchemaSample, ValidationMode, duration_text,
-};
+pub use copy::{CopyInto, CopySource, ValidationMode};
+pub use copy_options::CopyOptions;
+pub(crate) use copy_options::Field;
+pub(crate) use copy_values::DURATION_UNITS;
+pub use copy_values::{ColumnMatchMode, OnError, SchemaSample, duration_text};
 #[doc(hidden)]
 pub use definition::ObjectKind;
 #[doc(hidden)]

@@ -82,22 +82,6 @@ pub enum PipeOption {
     Comment(String),
 }
 
-impl PipeOption {
-    pub(crate) const NAMES: &[&str] = &[
-        "AUTO_INGEST",
-        "BATCH_SIZE",
-        "COMMENT",
-        "ERROR_INTEGRATION",
-        "IDLE_ALERT_AFTER",
-        "INTEGRATION",
-        "LIST_INTERVAL",
-        "MAX_DELAY",
-        "PIPE_EXECUTION_PAUSED",
-        "START_WITH",
-        "WAREHOUSE",
-    ];
-}
-
 /// The files that ALTER PIPE queues.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PipeFiles {

@@ -8,7 +8,9 @@ mod words;
 
 pub use words::keywords;
 
-use crate::ast::{ObjectRef, PipeOption};
+use stevedore_types::options::{names_of, pipe};
+
+use crate::ast::{CopyOptions, ObjectRef};
 use crate::lexer::{Tok, Token, is_name_part, tokenize};
 use crate::statement_text::split;
 
@@ -226,7 +228,7 @@ impl CursorContext {
             outside.iter().any(|token| token.is_word(intro)) && !outside.iter().any(|token| token.is_sym(")"))
         };
         match (words.first().map_or("", String::as_str), last) {
-            (_, "FILE_FORMAT") => options(inside, words::FORMAT),
+            (_, "FILE_FORMAT") => options(inside, &words::format_options()),
             (_, "CONNECTION" | "COPY_OPTIONS" | "CREDENTIALS" | "ENCRYPTION" | "FILES") => {
                 Expected::default()
             }
@@ -302,7 +304,7 @@ impl CursorContext {
             "UNION" => Expected::words(&[&["ALL", "SELECT"]]),
             "ALL" if previous == "UNION" => Expected::words(&[&["SELECT"]]),
             _ if is_listing => Expected::names(Names::Relations),
-            _ if first == "COPY" && clause == "FROM" => Expected::words(&[words::COPY]),
+            _ if first == "COPY" && clause == "FROM" => Expected::words(&[&names_of(CopyOptions::specs())]),
             _ if first == "COPY" && clause == "INTO" => Expected::words(&[&["FROM"]]),
             _ if first == "CREATE" && !words.contains(&"SELECT") => created(&words),
             _ if awaits_operand(flat) => {
@@ -387,15 +389,15 @@ fn after_beginning(words: &[&str]) -> Option<Expected> {
 /// Returns the suggestions after the name in CREATE PIPE or ALTER PIPE.
 fn in_pipe(words: &[&str]) -> Option<Expected> {
     let has = |word| words.contains(&word);
+    let options = names_of(pipe::OPTIONS);
     Some(Expected::words(match words {
         ["CREATE", "PIPE", ..] | ["CREATE", "OR", _, "PIPE", ..] => {
-            if has("AS") {
-                &[&["COPY INTO"]]
-            } else {
-                &[PipeOption::NAMES, &["AS"]]
+            if !has("AS") {
+                return Some(Expected::words(&[&options, &["AS"]]));
             }
+            &[&["COPY INTO"]]
         }
-        ["ALTER", "PIPE", ..] if has("SET") || has("UNSET") => &[PipeOption::NAMES],
+        ["ALTER", "PIPE", ..] if has("SET") || has("UNSET") => return Some(Expected::words(&[&options])),
         ["ALTER", "PIPE", ..] if has("REFRESH") => &[&["MODIFIED_AFTER", "PREFIX"]],
         ["ALTER", "PIPE", ..] if has("RETRY") || has("DISMISS") => &[&["FILES"]],
         ["ALTER", "PIPE", ..] if has("RELOAD") => &[&["DRY RUN", "PATTERN"]],
@@ -412,7 +414,7 @@ fn created(words: &[&str]) -> Expected {
         Some(&"STREAM") if words.last() == Some(&"ON") => Expected::words(&[&["TABLE"]]),
         Some(&"STREAM") => Expected::words(&[&["ON TABLE", "APPEND_ONLY", "COMMENT"]]),
         Some(&("STAGE" | "CONNECTION")) => Expected::words(&[words::STORAGE_OPTIONS]),
-        Some(&"FILE") => Expected::words(&[words::FORMAT]),
+        Some(&"FILE") => Expected::words(&[&words::format_options()]),
         _ => Expected::default(),
     }
 }

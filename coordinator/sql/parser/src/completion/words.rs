@@ -2,6 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::options::{find_option, names_of, pipe, table};
+
+use crate::ast::CopyOptions;
+
 /// Keywords that start a statement.
 pub(super) const STATEMENTS: &[&str] = &[
     "ALTER",
@@ -171,62 +176,28 @@ pub(super) const AWAIT_OPERAND: &[&str] = &[
 pub(super) const CLAUSES: &[&str] =
     &["BY", "FROM", "HAVING", "INTO", "JOIN", "LIMIT", "ON", "SELECT", "SET", "UPDATE", "USING", "WHERE"];
 
-/// Options of COPY INTO.
-pub(super) const COPY: &[&str] = &[
-    "FILES",
-    "FILE_FORMAT",
-    "FORCE",
-    "LOSSLESS",
-    "MAX_FILES",
-    "SETTLE_TIME",
-    "MARKER_FILE",
-    "ON_ERROR",
-    "ON_WARNING",
-    "RESCUED_DATA_COLUMN",
-    "ALLOW_UNRELATED_FILES",
-    "PATTERN",
-    "PURGE",
-    "RETURN_FAILED_ONLY",
-    "SCHEMA_EVOLUTION",
-    "MANIFEST",
-    "MATCH_BY_COLUMN_NAME",
-    "VALIDATION_MODE",
-];
+/// The options that count as keywords. SHOW CREATE quotes a name that is one, so adding an option here would change its output.
+const OPTION_KEYWORDS: &str = "ALLOW_UNRELATED_FILES COMPRESSION ESCAPE FIELD_DELIMITER FILES FILE_FORMAT FORCE FORMAT_NAME \
+    LOSSLESS MANIFEST MARKER_FILE MATCH_BY_COLUMN_NAME MAX_FILES NULL_DISPLAY ON_ERROR ON_WARNING \
+    PARSE_HEADER PATTERN PURGE QUOTE RECORD_DELIMITER RESCUED_DATA_COLUMN RETURN_FAILED_ONLY \
+    SCHEMA_EVOLUTION SETTLE_TIME SKIP_HEADER TYPE VALIDATION_MODE";
 
 /// Options of CREATE STAGE and CREATE CONNECTION.
 pub(super) const STORAGE_OPTIONS: &[&str] =
     &["COMMENT", "CONNECTION", "COPY_OPTIONS", "ENCRYPTION", "FILE_FORMAT", "STORAGE_TYPE", "URL"];
 
 /// Options within FILE_FORMAT = (…), and of CREATE FILE FORMAT.
-pub(super) const FORMAT: &[&str] = &[
-    "COMPRESSION",
-    "ESCAPE",
-    "FIELD_DELIMITER",
-    "FORMAT_NAME",
-    "NULL_DISPLAY",
-    "PARSE_HEADER",
-    "QUOTE",
-    "RECORD_DELIMITER",
-    "SKIP_HEADER",
-    "TYPE",
-];
+pub(super) fn format_options() -> Vec<&'static str> {
+    let mut names = names_of(FileFormat::option_specs());
+    names.push("FORMAT_NAME");
+    names
+}
 
 /// Values of an option.
 pub(super) fn values(option: &str) -> &'static [&'static str] {
-    match option {
-        "TYPE" => &["ARROW", "AVRO", "CSV", "JSON", "NDJSON", "ORC", "PARQUET", "TSV"],
-        "ON_ERROR" => &["ABORT", "CONTINUE", "SKIP_FILE"],
-        "COMPRESSION" => &["AUTO", "GZIP", "NONE", "ZSTD"],
-        "FORCE"
-        | "LOSSLESS"
-        | "PURGE"
-        | "RETURN_FAILED_ONLY"
-        | "AUTO_INGEST"
-        | "PIPE_EXECUTION_PAUSED"
-        | "PARSE_HEADER" => &["FALSE", "TRUE"],
-        "START_WITH" => &["EXISTING", "NEW"],
-        _ => &[],
-    }
+    let options =
+        CopyOptions::specs().chain(FileFormat::option_specs()).chain(pipe::OPTIONS).chain(table::OPTIONS);
+    find_option(options, option).map_or(&[], |spec| spec.value_type.keywords())
 }
 
 /// Column types.
@@ -255,7 +226,8 @@ pub(super) const COLUMN: &[&str] = &["CHECK", "COMMENT", "DEFAULT", "NOT NULL", 
 
 /// The keywords of the dialect, in alphabetical order.
 pub fn keywords() -> BTreeSet<&'static str> {
-    let lists = [STATEMENTS, OPERANDS, AWAIT_OPERAND, CLAUSES, COPY, STORAGE_OPTIONS, FORMAT, TYPES, COLUMN];
+    let lists =
+        [STATEMENTS, OPERANDS, AWAIT_OPERAND, CLAUSES, &[OPTION_KEYWORDS], STORAGE_OPTIONS, TYPES, COLUMN];
     let after_words = AFTER.iter().map(|(_, words)| *words);
     let after_operands = CLAUSES.iter().flat_map(|clause| <[_; 2]>::from(after_operand(clause)));
     let phrases = lists.into_iter().chain(after_words).chain(after_operands).flatten();

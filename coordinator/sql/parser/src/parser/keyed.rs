@@ -2,11 +2,11 @@
 
 use std::mem::discriminant;
 
+use stevedore_types::options::{names_of, table};
 use stevedore_types::schema::checks::Check;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
-use super::table::TABLE_OPTIONS;
 use crate::ast::{CreateKeyed, CreateTable, KeyedAction, KeyedOption, KeyedStatement, ObjectRef, Statement};
 use crate::lexer::{Tok, Token};
 use crate::query;
@@ -115,7 +115,7 @@ impl Parser<'_> {
 
     fn is_at_keyed_clause(&self) -> bool {
         let mut words =
-            TABLE_OPTIONS.split(", ").chain(KeyedOption::NAMES).chain(["ON", "COMMENT", "ENGINE"]);
+            names_of(table::OPTIONS).into_iter().chain(KeyedOption::NAMES).chain(["ON", "COMMENT", "ENGINE"]);
         let pairs = [
             ("SEQUENCE", "BY"),
             ("PARTITION", "BY"),

@@ -3,12 +3,13 @@
 use std::mem::discriminant;
 
 use stevedore_types::file_format::OptionValue;
+use stevedore_types::options::{find_option, names_of, pipe};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
-    AdoptFiles, Adopted, CopyInto, CreatePipe, DismissFiles, GivenName, OnError, PipeFiles, PipeOption,
-    PipeStatement, ReloadFiles, Statement, duration_text,
+    AdoptFiles, Adopted, CopyInto, CopyOptions, CreatePipe, DismissFiles, GivenName, OnError, PipeFiles,
+    PipeOption, PipeStatement, ReloadFiles, Statement, duration_text,
 };
 use crate::statement_text::text_of;
 use crate::syntax::Parser;
@@ -63,7 +64,7 @@ impl Parser<'_> {
     fn pipe_copy(&mut self) -> Result<Box<CopyInto>> {
         let first = self.peek();
         while !self.at_end() {
-            if let Some(name) = self.option_name().filter(|name| PipeOption::NAMES.contains(&name.as_str())) {
+            if let Some(name) = self.option_name().filter(|name| find_option(pipe::OPTIONS, name).is_some()) {
                 let error = Error::invalid(format!("{name} is an option of the pipe, not of its COPY"));
                 return Err(self.at_token(error.hint("write it before AS"), self.peek()));
             }
@@ -81,7 +82,9 @@ impl Parser<'_> {
             let error = Error::invalid("a pipe's COPY must load a table");
             return Err(self.at_token(error.hint("a task can unload on a schedule"), first));
         };
-        let Some((what, hint)) = refused_option(&copy) else { return Ok(copy) };
+        let Some(&Refused { what, hint, .. }) = REFUSED.iter().find(|refused| (refused.is_set)(&copy)) else {
+            return Ok(copy);
+        };
         let name = what.split(' ').next().unwrap_or(what);
         let error = Error::invalid(format!("a pipe's COPY cannot have {what}")).hint(hint);
         Err(self.at_token(error, self.tokens.iter().rfind(|token| token.is_word(name))))
@@ -259,44 +262,58 @@ fn default_of(name: &str) -> Result<PipeOption> {
 }
 
 fn unknown_option(name: &str) -> Error {
+    let is_of_copy = find_option(CopyOptions::specs(), name).is_some();
+    let is_refused = REFUSED.iter().any(|refused| refused.what == name);
     match name {
         "AWS_SNS_TOPIC" => Error::not_supported(name).hint(
             "subscribe an SQS queue to the topic, create a notification integration of TYPE = SQS for it, \
              and name that in INTEGRATION",
         ),
-        "SETTLE_TIME"
-        | "MARKER_FILE"
-        | "PATTERN"
-        | "FILE_FORMAT"
-        | "ON_ERROR"
-        | "ON_CHANGE"
-        | "REJECTS"
-        | "ON_WARNING"
-        | "RESCUED_DATA_COLUMN"
-        | "EMPTY_FILE_COLUMN"
-        | "ALLOW_UNRELATED_FILES"
-        | "PURGE" => Error::invalid(format!("{name} is an option of the COPY, not of the pipe"))
-            .hint(format!("write CREATE [OR REPLACE] PIPE … AS COPY INTO … {name} = …")),
+        _ if is_of_copy && !is_refused => {
+            Error::invalid(format!("{name} is an option of the COPY, not of the pipe"))
+                .hint(format!("write CREATE [OR REPLACE] PIPE … AS COPY INTO … {name} = …"))
+        }
         _ => Error::invalid(format!("a pipe has no option {name}"))
-            .hint(format!("allowed: {}", PipeOption::NAMES.join(", "))),
+            .hint(format!("allowed: {}", names_of(pipe::OPTIONS).join(", "))),
     }
 }
 
-/// The first option that makes no sense for continuous loading, and what to do instead.
-fn refused_option(copy: &CopyInto) -> Option<(&'static str, &'static str)> {
-    let aborts = matches!(copy.options.on_error, Some(OnError::Abort | OnError::AbortAfter(_)));
-    [
-        (copy.files.is_some(), "FILES", "select files with a path or PATTERN"),
-        (copy.options.manifest(), "MANIFEST", "run the COPY in a task, or use MARKER_FILE"),
-        (
-            copy.options.force(),
-            "FORCE",
-            "ON_CHANGE loads files again when they change, and ALTER PIPE … RELOAD when the pipe does",
-        ),
-        (copy.options.max_files.is_some(), "MAX_FILES", "the pipe's BATCH_SIZE limits each batch"),
-        (copy.validation.is_some(), "VALIDATION_MODE", "run the COPY on its own to validate files"),
-        (aborts, "ON_ERROR = ABORT", "one bad file would block the others; use SKIP_FILE or CONTINUE"),
-    ]
-    .into_iter()
-    .find_map(|(is_set, what, hint)| is_set.then_some((what, hint)))
+/// Something that a COPY can have, but that makes no sense for continuous loading.
+struct Refused {
+    what: &'static str,
+    is_set: fn(&CopyInto) -> bool,
+    hint: &'static str,
 }
+
+const REFUSED: &[Refused] = &[
+    Refused {
+        what: "FILES",
+        is_set: |copy| copy.files.is_some(),
+        hint: "select files with a path or PATTERN",
+    },
+    Refused {
+        what: "MANIFEST",
+        is_set: |copy| copy.options.manifest(),
+        hint: "run the COPY in a task, or use MARKER_FILE",
+    },
+    Refused {
+        what: "FORCE",
+        is_set: |copy| copy.options.force(),
+        hint: "ON_CHANGE loads files again when they change, and ALTER PIPE … RELOAD when the pipe does",
+    },
+    Refused {
+        what: "MAX_FILES",
+        is_set: |copy| copy.options.max_files.is_some(),
+        hint: "the pipe's BATCH_SIZE limits each batch",
+    },
+    Refused {
+        what: "VALIDATION_MODE",
+        is_set: |copy| copy.validation.is_some(),
+        hint: "run the COPY on its own to validate files",
+    },
+    Refused {
+        what: "ON_ERROR = ABORT",
+        is_set: |copy| matches!(copy.options.on_error, Some(OnError::Abort | OnError::AbortAfter(_))),
+        hint: "one bad file would block the others; use SKIP_FILE or CONTINUE",
+    },
+];

@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 
+use stevedore_types::file_format::OptionValue;
+use stevedore_types::options::{OptionSpec, ValueType, find_option, names_of, table};
 use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::schema::{Column, ColumnChange};
@@ -15,11 +17,6 @@ use crate::ast::{
 use crate::lexer::{Tok, Token};
 use crate::query;
 use crate::syntax::{Parser, read_type, type_extent};
-
-pub(super) const TABLE_OPTIONS: &str = "AUTO_OPTIMIZE, DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP, DATA_RETENTION_PERIOD_IN_HOURS, \
-                             ENABLE_SCHEMA_EVOLUTION, RECOMPRESS, STORAGE_SERIALIZATION_POLICY, TARGET_FILE_SIZE, \
-                             CHANGE_TRACKING, LOAD_FORMAT, COMPRESS_METADATA, WRITE_MODE, DELETE_MODE, UPDATE_MODE, \
-                             MERGE_MODE, DEFER_REWRITES, STRICT, ALLOW_EXTERNAL_REWRITES";
 
 const OTHER_CONSTRAINTS: &str = "constraints other than [CONSTRAINT name] CHECK (…)";
 
@@ -390,49 +387,21 @@ impl<'a> Parser<'a> {
         if known.iter().any(|(other, _)| other.eq_ignore_ascii_case(&name)) {
             return Err(self.at_token(Error::invalid(format!("option {name} is given twice")), token));
         }
-        match name.as_str() {
-            "AUTO_OPTIMIZE"
-            | "ENABLE_SCHEMA_EVOLUTION"
-            | "RECOMPRESS"
-            | "COMPRESS_METADATA"
-            | "STRICT"
-            | "ALLOW_EXTERNAL_REWRITES"
-            | "DEFER_REWRITES" => {
-                let on = value.as_bool(&name).map_err(|e| self.at_token(e, value_token))?;
-                Ok(Some((name.to_ascii_lowercase(), on.to_string())))
-            }
-            "LOAD_FORMAT" => {
-                let format = value.as_text(&name).map_err(|e| self.at_token(e, value_token))?;
-                Ok(Some((name.to_ascii_lowercase(), format.to_owned())))
-            }
-            "WRITE_MODE" | "DELETE_MODE" | "UPDATE_MODE" | "MERGE_MODE" => {
-                let mode = value.as_text(&name).map_err(|e| self.at_token(e, value_token))?;
-                Ok(Some((name.to_ascii_lowercase(), mode.to_ascii_lowercase().replace('-', "_"))))
-            }
-            "STORAGE_SERIALIZATION_POLICY" => {
-                let policy = value.as_text(&name).map_err(|e| self.at_token(e, value_token))?;
-                Ok(Some((name.to_ascii_lowercase(), policy.to_ascii_lowercase())))
-            }
-            "DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP"
-            | "DATA_RETENTION_PERIOD_IN_HOURS"
-            | "TARGET_FILE_SIZE" => {
-                let number = value.as_u64(&name).map_err(|e| self.at_token(e, value_token))?;
-                Ok(Some((name.to_ascii_lowercase(), number.to_string())))
-            }
-            "CHANGE_TRACKING" => {
-                if value.as_bool(&name).map_err(|e| self.at_token(e, value_token))? {
-                    return Ok(None);
-                }
-                let error = Error::not_supported("CHANGE_TRACKING = FALSE")
-                    .hint("every table tracks its changes; omit the option");
-                Err(self.at_token(error, value_token))
-            }
-            _ => {
-                let error = Error::invalid(format!("tables have no option {name}"))
-                    .hint(format!("allowed: {TABLE_OPTIONS}"));
-                Err(self.at_token(Kind::OptionName.explain(&name, error), token))
-            }
+        let Some(spec) = find_option(table::OPTIONS, &name) else {
+            let error = Error::invalid(format!("tables have no option {name}"))
+                .hint(format!("allowed: {}", names_of(table::OPTIONS).join(", ")));
+            return Err(self.at_token(Kind::OptionName.explain(&name, error), token));
+        };
+        let stored = stored_value(spec, &value).map_err(|error| self.at_token(error, value_token))?;
+        if name != table::CHANGE_TRACKING {
+            return Ok(Some((name.to_ascii_lowercase(), stored)));
         }
+        if stored == "true" {
+            return Ok(None);
+        }
+        let error = Error::not_supported("CHANGE_TRACKING = FALSE")
+            .hint("every table tracks its changes; omit the option");
+        Err(self.at_token(error, value_token))
     }
 
     /// After ALTER TABLE.
@@ -689,4 +658,14 @@ fn default_extent(tokens: &[Token]) -> usize {
         }
     }
     tokens.len()
+}
+
+/// The value of a table option as it is stored. The coordinator checks its range.
+fn stored_value(spec: &OptionSpec, value: &OptionValue) -> Result<String> {
+    Ok(match spec.value_type {
+        ValueType::Bool => value.as_bool(spec.name)?.to_string(),
+        ValueType::Number { .. } | ValueType::Size { .. } => value.as_u64(spec.name)?.to_string(),
+        ValueType::Keyword(_) => value.as_text(spec.name)?.to_ascii_lowercase().replace('-', "_"),
+        _ => value.as_text(spec.name)?.to_owned(),
+    })
 }

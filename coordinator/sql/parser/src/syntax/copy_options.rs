@@ -1,31 +1,23 @@
 //! Parses the options of COPY INTO a table, including those of Databend and Snowflake.
 
-use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_format::{FileFormat, OptionValue};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY, WarningAction};
 use stevedore_types::location::is_marker_name;
 use stevedore_types::option_names::{self, no_effect};
+use stevedore_types::options::{OptionSpec, ValueType, names_of};
 use stevedore_types::spellings::Kind;
 use stevedore_types::{Error, Result};
 
 use super::Parser;
 use super::options::OptionPair;
-use crate::ast::{ColumnMatchMode, CopyOptions, OnError, SchemaSample};
+use crate::ast::{ColumnMatchMode, CopyOptions, Field, OnError, SchemaSample};
 use crate::lexer::Token;
 
-/// The maximum value of MAX_FILES.
-const MAX_MAX_FILES: u64 = 15_000;
 /// The maximum number of files that SCHEMA_EVOLUTION may sample.
 const MAX_SAMPLE_FILES: u64 = 10_000;
 /// The maximum number of records that SCHEMA_EVOLUTION may sample.
 const MAX_SAMPLE_RECORDS: u64 = 10_000_000;
-
-/// The names of the options of COPY INTO a table.
-const COPY_OPTIONS: &str = "FILES, PATTERN, FILE_FORMAT, CONNECTION, VALIDATION_MODE, ON_ERROR, FORCE, PURGE, MAX_FILES, \
-                            RETURN_FAILED_ONLY, COLUMN_MATCH_MODE, MATCH_BY_COLUMN_NAME, DISABLE_VARIANT_CHECK, LOSSLESS, \
-                            SCHEMA_EVOLUTION, HIVE_PARTITIONING, ON_CHANGE, REJECTS, REJECTS_LIMIT, SETTLE_TIME, MARKER_FILE, \
-                            MANIFEST, ON_WARNING, RESCUED_DATA_COLUMN, ALLOW_UNRELATED_FILES, IMPLICIT_DEFAULTS, \
-                            EMPTY_FILE_COLUMN";
 
 /// Options of Databend and Snowflake, and the values with which they describe what always happens here.
 const IMPLIED: &[(&str, &str)] = &[
@@ -68,128 +60,71 @@ impl<'a> Parser<'a> {
         name: &str,
         token: Option<&'a Token>,
     ) -> Result<()> {
-        match name {
-            "SCHEMA_EVOLUTION" => {
-                let sample = self.schema_sample()?;
-                return self.once(&mut options.schema_evolution, sample, name, token);
+        let Some((spec, field)) = options.field(name) else {
+            let warning = self.foreign_copy_option(name).map_err(|error| self.at_token(error, token))?;
+            options.warnings.extend(warning);
+            return Ok(());
+        };
+        match field {
+            Field::Bool(field) => {
+                let value = self.checked_value(|value| value.as_bool(name))?;
+                self.once(field, value, name, token)
             }
-            "ON_CHANGE" => {
-                let mode = self.choice(name, &OnChange::ALL.map(|mode| (mode.as_str(), mode)))?;
-                return self.once(&mut options.on_change, mode, name, token);
+            Field::U32(field) => {
+                let number = self.checked_value(|value| number_in_range(spec, value))?;
+                self.once(field, u32::try_from(number).unwrap_or(u32::MAX), name, token)
             }
-            "MATCH_BY_COLUMN_NAME" => {
-                let modes = [
-                    ("CASE_SENSITIVE", Some(ColumnMatchMode::CaseSensitive)),
-                    ("CASE_INSENSITIVE", Some(ColumnMatchMode::CaseInsensitive)),
-                    ("NONE", None),
-                ];
-                let Some(mode) = self.choice(name, &modes)? else { return Ok(()) };
-                return self.once(&mut options.match_by_column_name, mode, name, token);
-            }
-            "SETTLE_TIME" => {
-                let ms = self.duration_ms(name)?;
-                return self.once(&mut options.settle_time_ms, ms, name, token);
-            }
-            "MARKER_FILE" => {
-                let marker = self.marker_file()?;
-                return self.once(&mut options.marker_file, marker, name, token);
-            }
-            "REJECTS" => {
-                let table = self.object_ref("the name of a table")?;
-                return self.once(&mut options.rejects, table, name, token);
-            }
-            "ON_WARNING" => {
-                let rule = self.on_warning()?;
-                return self.once(&mut options.on_warning, rule, name, token);
-            }
-            "EMPTY_FILE_COLUMN" => {
-                let column = self.name_or_string("the name of a column")?;
-                return self.once(&mut options.empty_file_column, column, name, token);
-            }
-            "RESCUED_DATA_COLUMN" => {
-                let column = self.name_or_string("the name of a column")?;
-                return self.once(&mut options.rescued_data_column, column, name, token);
-            }
-            "ON_ERROR"
-            | "ALLOW_UNRELATED_FILES"
-            | "IMPLICIT_DEFAULTS"
-            | "FORCE"
-            | "PURGE"
-            | "MAX_FILES"
-            | "REJECTS_LIMIT"
-            | "RETURN_FAILED_ONLY"
-            | "COLUMN_MATCH_MODE"
-            | "DISABLE_VARIANT_CHECK"
-            | "LOSSLESS"
-            | "MANIFEST"
-            | "HIVE_PARTITIONING" => {}
-            _ => {
-                let warning = self.foreign_copy_option(name).map_err(|error| self.at_token(error, token))?;
-                options.warnings.extend(warning);
-                return Ok(());
-            }
-        }
-        let value_token = self.peek();
-        let (value, _) = self.option_value()?;
-        let wrong = |error: Error| self.at_token(error, value_token);
-        match name {
-            "ON_ERROR" => {
-                let text = value.as_text(name).map_err(wrong)?;
-                options.skips_deliveries = text.eq_ignore_ascii_case(SKIP_DELIVERY);
-                self.once(&mut options.on_error, on_error(text).map_err(wrong)?, name, token)
-            }
-            "IMPLICIT_DEFAULTS" => {
-                self.once(&mut options.implicit_defaults, value.as_bool(name).map_err(wrong)?, name, token)
-            }
-            "ALLOW_UNRELATED_FILES" => self.once(
-                &mut options.allow_unrelated_files,
-                value.as_bool(name).map_err(wrong)?,
-                name,
-                token,
-            ),
-            "FORCE" => self.once(&mut options.force, value.as_bool(name).map_err(wrong)?, name, token),
-            "PURGE" => self.once(&mut options.purge, value.as_bool(name).map_err(wrong)?, name, token),
-            "RETURN_FAILED_ONLY" => {
-                self.once(&mut options.return_failed_only, value.as_bool(name).map_err(wrong)?, name, token)
-            }
-            "DISABLE_VARIANT_CHECK" => self.once(
-                &mut options.disable_variant_check,
-                value.as_bool(name).map_err(wrong)?,
-                name,
-                token,
-            ),
-            "HIVE_PARTITIONING" => {
-                self.once(&mut options.hive_partitioning, value.as_bool(name).map_err(wrong)?, name, token)
-            }
-            "LOSSLESS" => self.once(&mut options.lossless, value.as_bool(name).map_err(wrong)?, name, token),
-            "MANIFEST" => self.once(&mut options.manifest, value.as_bool(name).map_err(wrong)?, name, token),
-            "REJECTS_LIMIT" => match value.as_u64(name).map_err(wrong)? {
-                0 => Err(wrong(Error::invalid("option REJECTS_LIMIT must be at least 1"))),
-                limit => self.once(&mut options.rejects_limit, limit, name, token),
-            },
-            "MAX_FILES" => {
-                let n = value.as_u64(name).map_err(wrong)?;
-                if n == 0 || n > MAX_MAX_FILES {
-                    return Err(wrong(Error::invalid(format!(
-                        "option MAX_FILES is {n}; allowed: 1 to {MAX_MAX_FILES}"
-                    ))));
-                }
-                self.once(&mut options.max_files, n as u32, name, token)
-            }
-            _ => {
-                let text = value.as_text(name).map_err(wrong)?.to_ascii_uppercase().replace('-', "_");
-                let mode = match text.as_str() {
-                    "CASE_SENSITIVE" => ColumnMatchMode::CaseSensitive,
-                    "CASE_INSENSITIVE" => ColumnMatchMode::CaseInsensitive,
-                    other => {
-                        return Err(wrong(Error::invalid(format!(
-                            "option COLUMN_MATCH_MODE is '{other}'; allowed: CASE_SENSITIVE, CASE_INSENSITIVE"
-                        ))));
-                    }
+            Field::U64(field) => {
+                let number = match spec.value_type {
+                    ValueType::Duration => self.duration_ms(name)?,
+                    _ => self.checked_value(|value| number_in_range(spec, value))?,
                 };
-                self.once(&mut options.column_match_mode, mode, name, token)
+                self.once(field, number, name, token)
+            }
+            Field::String(field) => {
+                let text = match spec.value_type {
+                    ValueType::Column => self.name_or_string("the name of a column")?,
+                    ValueType::FileName => self.file_name(name)?,
+                    _ => self.string("a string in quotes")?,
+                };
+                self.once(field, text, name, token)
+            }
+            Field::Table(field) => {
+                let table = self.object_ref("the name of a table")?;
+                self.once(field, table, name, token)
+            }
+            Field::OnError(field) => {
+                let (mode, skips_deliveries) = self.checked_value(|value| {
+                    Ok((on_error(value.as_text(name)?)?, value.is_word(SKIP_DELIVERY)))
+                })?;
+                self.once(field, mode, name, token)?;
+                options.skips_deliveries = skips_deliveries;
+                Ok(())
+            }
+            Field::OnChange(field) => {
+                let mode = self.choice(name, &OnChange::ALL.map(|mode| (mode.as_str(), mode)))?;
+                self.once(field, mode, name, token)
+            }
+            Field::OnWarning(field) => {
+                let rule = self.on_warning()?;
+                self.once(field, rule, name, token)
+            }
+            Field::MatchMode(field) => match self.checked_value(|value| match_mode(spec, value))? {
+                Some(mode) => self.once(field, mode, name, token),
+                None => Ok(()),
+            },
+            Field::Sample(field) => {
+                let sample = self.schema_sample()?;
+                self.once(field, sample, name, token)
             }
         }
+    }
+
+    /// Parses a value and converts it. An error of the conversion points at the value.
+    pub(crate) fn checked_value<T>(&mut self, convert: impl FnOnce(&OptionValue) -> Result<T>) -> Result<T> {
+        let token = self.peek();
+        let (value, _) = self.option_value()?;
+        convert(&value).map_err(|error| self.at_token(error, token))
     }
 
     /// `CONTINUE | SKIP_FILE | ABORT [[EXCEPT] (code, …)]`.
@@ -219,13 +154,14 @@ impl<'a> Parser<'a> {
         self.name(what).map(|name| name.text).or_else(|_| self.string(what))
     }
 
-    fn marker_file(&mut self) -> Result<String> {
+    fn file_name(&mut self, option: &str) -> Result<String> {
         let token = self.peek();
-        let name = self.string("a file name in quotes, as in MARKER_FILE = '_SUCCESS'")?;
+        let name = self.string(&format!("a file name in quotes, as in {option} = '_SUCCESS'"))?;
         if name.is_empty() || is_marker_name(&name) {
             return Ok(name);
         }
-        let error = Error::invalid("option MARKER_FILE must be a file name without a directory or wildcards");
+        let error =
+            Error::invalid(format!("option {option} must be a file name without a directory or wildcards"));
         Err(self.at_token(error, token))
     }
 
@@ -303,7 +239,35 @@ impl<'a> Parser<'a> {
         match (find(IGNORED), Kind::OptionName.hint_for(name)) {
             (Some(reason), _) => value.map(|_| Some(no_effect(name, reason))),
             (_, Some(hint)) => Err(Error::not_supported(format!("the option {name}")).hint(hint)),
-            _ => Err(unknown_option("COPY INTO a table", name, COPY_OPTIONS)),
+            _ => Err(unknown_option("COPY INTO a table", name, &names_of(CopyOptions::specs()).join(", "))),
+        }
+    }
+}
+
+fn number_in_range(spec: &OptionSpec, value: &OptionValue) -> Result<u64> {
+    let name = spec.name;
+    let number = value.as_u64(name)?;
+    match spec.value_type {
+        ValueType::Number { min, max: u64::MAX } if number < min => {
+            Err(Error::invalid(format!("option {name} must be at least {min}")))
+        }
+        ValueType::Number { min, max } if !(min..=max).contains(&number) => {
+            Err(Error::invalid(format!("option {name} is {number}; allowed: {min} to {max}")))
+        }
+        _ => Ok(number),
+    }
+}
+
+/// Returns `None` for NONE, if the option allows that.
+fn match_mode(spec: &OptionSpec, value: &OptionValue) -> Result<Option<ColumnMatchMode>> {
+    let text = value.as_text(spec.name)?;
+    let allowed = spec.value_type.keywords();
+    match text.to_ascii_uppercase().replace('-', "_").as_str() {
+        "CASE_SENSITIVE" => Ok(Some(ColumnMatchMode::CaseSensitive)),
+        "CASE_INSENSITIVE" => Ok(Some(ColumnMatchMode::CaseInsensitive)),
+        "NONE" if allowed.contains(&"NONE") => Ok(None),
+        _ => {
+            Err(Error::invalid(format!("option {} is '{text}'; allowed: {}", spec.name, allowed.join(", "))))
         }
     }
 }

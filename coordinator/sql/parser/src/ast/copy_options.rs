@@ -1,0 +1,421 @@
+//! The options of COPY INTO a table. One row declares an option; see `docs/internals/how-to-add.md`.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::load_rules::{self, LoadRules, OnWarning, SKIP_DELIVERY};
+use stevedore_types::options::ValueType::{
+    self, Bool, Column, Duration, FileName, Keyword, List, Number, Object, Text,
+};
+use stevedore_types::options::{OptionSpec, option};
+use stevedore_types::quote;
+
+use super::{ColumnMatchMode, ObjectRef, OnError, SchemaSample, duration_text};
+
+/// Defines [`CopyOptions`] and [`ROWS`]. A row has the option's name, its field, its type in SQL, the properties of its
+/// [`OptionSpec`], and its description.
+macro_rules! copy_options {
+    ($(
+        $(#[$attribute:meta])* $name:literal => $field:ident: $type:ty, $value_type:expr,
+        $($property:ident($value:literal),)* $description:literal;
+    )*) => {
+        /// The options of COPY INTO a table, as set by a statement or a stage. `None` means not set; the methods with the same
+        /// names apply the defaults.
+        #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default)]
+        pub struct CopyOptions {
+            $(
+                #[doc = concat!($name, ". ", $description)]
+                $(#[$attribute])*
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub $field: Option<$type>,
+            )*
+            /// ON_ERROR = SKIP_DELIVERY, for which `on_error` is `SkipFile`.
+            #[doc(hidden)]
+            #[serde(skip_serializing_if = "std::ops::Not::not")]
+            pub skips_deliveries: bool,
+            /// Set when the statement of a pipe is bound.
+            #[doc(hidden)]
+            #[serde(skip)]
+            pub is_of_pipe: bool,
+            /// Notes about options of other systems that the statement set and that have no effect. Not stored.
+            #[serde(skip)]
+            pub warnings: Vec<String>,
+        }
+
+        const ROWS: &[Row] = &[$(Row {
+            spec: option($name, $value_type, $description)$(.$property($value))*,
+            field: |options| Field::from(&mut options.$field),
+            inherit: |options, fallback| {
+                if options.$field.is_none() {
+                    options.$field.clone_from(&fallback.$field);
+                }
+            },
+        }),*];
+    };
+}
+
+// SHOW CREATE and the stored digests of pipes follow this order, so new rows go at the end.
+copy_options! {
+    "ON_ERROR" => on_error: OnError, Keyword(&["ABORT", "CONTINUE", "SKIP_FILE", "SKIP_DELIVERY"]), default("ABORT"),
+        "What a bad row does to its file and to the statement.";
+    "FORCE" => force: bool, Bool, default("FALSE"), "Also loads files that are already loaded.";
+    "PURGE" => purge: bool, Bool, default("FALSE"), "Deletes the loaded files after the commit.";
+    "MAX_FILES" => max_files: u32, Number { min: 1, max: 15_000 }, "Loads at most this many new files.";
+    "RETURN_FAILED_ONLY" => return_failed_only: bool, Bool, default("FALSE"), "Returns only files with errors.";
+    "COLUMN_MATCH_MODE" => column_match_mode: ColumnMatchMode, Keyword(&["CASE_SENSITIVE", "CASE_INSENSITIVE"]), default("CASE_INSENSITIVE"),
+        "Whether the case of column names matters.";
+    "DISABLE_VARIANT_CHECK" => disable_variant_check: bool, Bool, default("FALSE"), "Loads invalid JSON into a VARIANT as NULL.";
+    "LOSSLESS" => lossless: bool, Bool, default("FALSE"), strict_default("TRUE"), level_if_true(1),
+        "Rejects values that the column's type would change.";
+    "SCHEMA_EVOLUTION" => schema_evolution: SchemaSample, List, "How much of the files is sampled for new columns.";
+    "HIVE_PARTITIONING" => hive_partitioning: bool, Bool, default("TRUE"), level_if_true(1),
+        "Reads name=value directories as columns.";
+    "ON_CHANGE" => on_change: OnChange, Keyword(&["SKIP", "REPLACE", "APPEND", "ERROR"]), default("SKIP"), strict_default("ERROR"), level(2),
+        "What to do with a file that has changed since it was loaded.";
+    "REJECTS" => rejects: ObjectRef, Object, level(2), "The table that keeps the bad rows.";
+    "REJECTS_LIMIT" => rejects_limit: u64, Number { min: 1, max: u64::MAX }, default("100000"), level(2),
+        "The number of bad rows to keep for each file.";
+    "MATCH_BY_COLUMN_NAME" => match_by_column_name: ColumnMatchMode, Keyword(&["CASE_SENSITIVE", "CASE_INSENSITIVE", "NONE"]), default("NONE"), level(2),
+        "Like COLUMN_MATCH_MODE, but files must have column names, and columns that they lack are NULL.";
+    "MANIFEST" => manifest: bool, Bool, default("FALSE"), level_if_true(2), "Loads the files that the selected files list.";
+    "SETTLE_TIME" => settle_time_ms: u64, Duration, level(2), "Leaves a file for later if it was modified within this time.";
+    "MARKER_FILE" => marker_file: String, FileName, default("''"), level(2),
+        "Loads a directory only if it has a file of this name.";
+    #[doc(hidden)] "ON_WARNING" => on_warning: OnWarning, Keyword(&["CONTINUE", "SKIP_FILE", "ABORT"]), default("CONTINUE"), strict_default("ABORT"), level(3),
+        "What to do with a file that has a warning.";
+    #[doc(hidden)] "RESCUED_DATA_COLUMN" => rescued_data_column: String, Column, default("''"), level(3),
+        "A VARIANT column that keeps the fields that no other column takes.";
+    #[doc(hidden)] "EMPTY_FILE_COLUMN" => empty_file_column: String, Column, default("''"), level(4),
+        "A BOOLEAN column that is TRUE in the one row of a file without records.";
+    #[doc(hidden)] "ALLOW_UNRELATED_FILES" => allow_unrelated_files: bool, Bool, default("FALSE"), level(3),
+        "Lets schema evolution load a file that has none of the table's columns.";
+    #[doc(hidden)] "IMPLICIT_DEFAULTS" => implicit_defaults: bool, Bool, default("TRUE"), strict_default("FALSE"), level(4),
+        "Lets FIELD_DEFAULT give a NOT NULL column without a DEFAULT the zero of its type.";
+}
+
+/// These are written like options, but are fields of the statement itself, so a stage cannot set them.
+#[rustfmt::skip]
+const CLAUSES: &[OptionSpec] = &[
+    option("FILES", List, "The names of the files, relative to the location."),
+    option("PATTERN", Text, "A regular expression that must match the whole path after the location."),
+    option("FILE_FORMAT", List, "The format of the files; by default that of the stage."),
+    option("CONNECTION", List, "The credentials for a URL."),
+    option("VALIDATION_MODE", Keyword(&["RETURN_ERRORS", "RETURN_ALL_ERRORS", "RETURN_REJECTS", "RETURN_ROWS"]),
+        "Checks the files without loading them."),
+];
+
+struct Row {
+    spec: OptionSpec,
+    field: fn(&mut CopyOptions) -> Field<'_>,
+    /// Takes the value of the second argument, if the first has none.
+    inherit: fn(&mut CopyOptions, &CopyOptions),
+}
+
+macro_rules! field_types {
+    ($($variant:ident($type:ty)),* $(,)?) => {
+        /// The field that holds the value of an option.
+        pub(crate) enum Field<'a> {
+            $($variant(&'a mut Option<$type>)),*
+        }
+
+        $(impl<'a> From<&'a mut Option<$type>> for Field<'a> {
+            fn from(field: &'a mut Option<$type>) -> Self {
+                Self::$variant(field)
+            }
+        })*
+    };
+}
+
+field_types! {
+    Bool(bool),
+    U32(u32),
+    U64(u64),
+    String(String),
+    Table(ObjectRef),
+    OnError(OnError),
+    OnChange(OnChange),
+    OnWarning(OnWarning),
+    MatchMode(ColumnMatchMode),
+    Sample(SchemaSample),
+}
+
+impl Field<'_> {
+    /// `None` if the option is not set.
+    fn to_sql(&self, value_type: ValueType) -> Option<String> {
+        match self {
+            Self::Bool(value) => value.map(|value| value.to_string()),
+            Self::U32(number) => number.map(|number| number.to_string()),
+            Self::U64(ms) if value_type == Duration => ms.map(duration_text),
+            Self::U64(number) => number.map(|number| number.to_string()),
+            Self::String(Some(name)) if value_type == Column && !name.is_empty() => {
+                Some(quote::identifier(name))
+            }
+            Self::String(text) => text.as_deref().map(crate::quote::literal),
+            Self::Table(name) => name.as_ref().map(crate::catalog_names::quoted),
+            Self::OnError(mode) => mode.map(|mode| mode.to_string()),
+            Self::OnChange(mode) => mode.map(|mode| mode.as_str().to_owned()),
+            Self::OnWarning(rule) => rule.as_ref().map(OnWarning::to_string),
+            Self::MatchMode(mode) => mode.map(|mode| mode.to_string()),
+            Self::Sample(sample) => sample.map(|sample| sample.to_string()),
+        }
+    }
+}
+
+impl CopyOptions {
+    /// Everything that COPY INTO a table accepts as `NAME = value`.
+    #[doc(hidden)]
+    pub fn specs() -> impl Iterator<Item = &'static OptionSpec> {
+        CLAUSES.iter().chain(ROWS.iter().map(|row| &row.spec))
+    }
+
+    /// `name` is in upper case.
+    pub(crate) fn field(&mut self, name: &str) -> Option<(&'static OptionSpec, Field<'_>)> {
+        let row = ROWS.iter().find(|row| row.spec.name == name)?;
+        Some((&row.spec, (row.field)(self)))
+    }
+
+    /// The defaults of a strict table, except that of ON_WARNING, which depends on the other options.
+    #[doc(hidden)]
+    pub fn strict_defaults() -> Self {
+        let mut defaults = Self::default();
+        for row in ROWS {
+            let Some(text) = row.spec.strict_default else { continue };
+            match (row.field)(&mut defaults) {
+                Field::Bool(value) => *value = Some(text == "TRUE"),
+                Field::OnChange(mode) => {
+                    *mode = OnChange::ALL.into_iter().find(|mode| mode.as_str().eq_ignore_ascii_case(text));
+                }
+                _ => {}
+            }
+        }
+        defaults
+    }
+
+    /// Returns these options, with unset ones taken from `fallback` (a stage's options).
+    #[must_use]
+    pub fn or(&self, fallback: &Self) -> Self {
+        let mut merged = self.clone();
+        for row in ROWS {
+            (row.inherit)(&mut merged, fallback);
+        }
+        if self.match_by_column_name.is_some() {
+            // It has a mode of its own, which an inherited one would override.
+            merged.column_match_mode = self.column_match_mode;
+        }
+        if self.on_error.is_none() {
+            merged.skips_deliveries = fallback.skips_deliveries;
+        }
+        merged.warnings.extend_from_slice(&fallback.warnings);
+        merged
+    }
+
+    /// The options that are set, each with its value in SQL.
+    fn stated(&self) -> Vec<(&'static OptionSpec, String)> {
+        // A field is reached through a mutable reference, which the parser needs.
+        let mut options = self.clone();
+        let mut stated = Vec::new();
+        for row in ROWS {
+            let text = match (row.field)(&mut options) {
+                Field::OnError(Some(_)) => Some(self.on_error_text()),
+                field => field.to_sql(row.spec.value_type),
+            };
+            if let Some(text) = text {
+                stated.push((&row.spec, text));
+            }
+        }
+        stated
+    }
+
+    /// What these options use, each with the feature level that it needs.
+    #[doc(hidden)]
+    pub fn required_levels(&self) -> Vec<(&'static str, u32)> {
+        let mut levels = Vec::new();
+        for (spec, text) in self.stated() {
+            if spec.level > 0 && (!spec.needs_level_only_if_true || text == "true") {
+                levels.push((spec.name, spec.level));
+            }
+        }
+        // The rest are values that older options have gained.
+        if self.skips_deliveries {
+            levels.push(("ON_ERROR = SKIP_DELIVERY", load_rules::LEVEL));
+        }
+        if let Some(rule) = &self.on_warning {
+            levels.push(("this form of ON_WARNING", rule.level()));
+        }
+        levels
+    }
+
+    /// Defaults to abort.
+    pub fn on_error(&self) -> OnError {
+        self.on_error.unwrap_or_default()
+    }
+
+    /// The value of ON_ERROR in SQL.
+    #[doc(hidden)]
+    pub fn on_error_text(&self) -> String {
+        match self.on_error() {
+            OnError::SkipFile if self.skips_deliveries => SKIP_DELIVERY.to_owned(),
+            other => other.to_string(),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn rules(&self) -> LoadRules {
+        LoadRules {
+            on_warning: self.on_warning.clone().unwrap_or_default(),
+            rescued_data_column: self.rescued_data_column.clone().filter(|name| !name.is_empty()),
+            empty_file_column: self.empty_file_column.clone().filter(|name| !name.is_empty()),
+            allows_unrelated_files: self.allow_unrelated_files.unwrap_or(false),
+            skips_deliveries: self.skips_deliveries,
+            only_declared_defaults: self.implicit_defaults == Some(false),
+            ..LoadRules::default()
+        }
+    }
+
+    /// Those of [`Self::to_pairs`] that set [`Self::rules`], except for ON_ERROR.
+    #[doc(hidden)]
+    pub fn rule_pairs(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let rules = self.stated().into_iter().filter(|(spec, _)| spec.level >= load_rules::LEVEL);
+        rules.map(|(spec, text)| (spec.name, text))
+    }
+
+    /// Defaults to false.
+    pub fn force(&self) -> bool {
+        self.force.unwrap_or(false)
+    }
+
+    /// Defaults to false.
+    pub fn purge(&self) -> bool {
+        self.purge.unwrap_or(false)
+    }
+
+    /// Defaults to false.
+    pub fn return_failed_only(&self) -> bool {
+        self.return_failed_only.unwrap_or(false)
+    }
+
+    /// Defaults to case-insensitive.
+    pub fn column_match_mode(&self) -> ColumnMatchMode {
+        self.column_match_mode.or(self.match_by_column_name).unwrap_or_default()
+    }
+
+    /// Defaults to false.
+    pub fn disable_variant_check(&self) -> bool {
+        self.disable_variant_check.unwrap_or(false)
+    }
+
+    /// Defaults to false.
+    pub fn lossless(&self) -> bool {
+        self.lossless.unwrap_or(false)
+    }
+
+    /// Defaults to false.
+    pub fn manifest(&self) -> bool {
+        self.manifest.unwrap_or(false)
+    }
+
+    /// Each sample size defaults to AUTO.
+    pub fn schema_evolution(&self) -> SchemaSample {
+        self.schema_evolution.unwrap_or_default()
+    }
+
+    /// Whether `name=value` directories become columns. Defaults to true.
+    pub fn hive_partitioning(&self) -> bool {
+        self.hive_partitioning.unwrap_or(true)
+    }
+
+    /// The number of rejected rows to keep for each file. Defaults to 100,000.
+    pub fn rejects_limit(&self) -> u64 {
+        self.rejects_limit.unwrap_or(100_000)
+    }
+
+    /// The options that are set, as `NAME = value` in a fixed order, for `DESC STAGE`.
+    pub fn to_pairs(&self) -> Vec<(&'static str, String)> {
+        self.stated().into_iter().map(|(spec, text)| (spec.name, text)).collect()
+    }
+}
+
+impl fmt::Display for CopyOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (i, (name, value)) in self.to_pairs().into_iter().enumerate() {
+            if i > 0 {
+                f.write_str(" ")?;
+            }
+            write!(f, "{name} = {value}")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+    use super::*;
+    use crate::ast::Statement;
+
+    fn parsed(options: &str) -> CopyOptions {
+        let Statement::CopyIntoTable(copy) = crate::parse(&format!("COPY INTO t FROM @s {options}")).unwrap()
+        else {
+            panic!("{options}")
+        };
+        copy.options
+    }
+
+    fn example(value_type: ValueType) -> &'static str {
+        match value_type {
+            Bool => "TRUE",
+            Keyword(words) => words[0],
+            Duration => "3 SECOND",
+            FileName => "'_SUCCESS'",
+            Column | Object => "bad_rows",
+            List => "(SAMPLE_FILES = 2)",
+            _ => "7",
+        }
+    }
+
+    #[test]
+    fn a_row_makes_an_option_parse_print_and_inherit() {
+        for Row { spec, .. } in ROWS {
+            let options = parsed(&format!("{} = {}", spec.name, example(spec.value_type)));
+            assert_eq!(options.to_pairs().iter().map(|(name, _)| *name).collect::<Vec<_>>(), [spec.name]);
+            assert_eq!(parsed(&options.to_string()), options);
+            assert_eq!(CopyOptions::default().or(&options), options);
+            assert_eq!(
+                options.required_levels().iter().map(|(_, level)| *level).max().unwrap_or(0),
+                spec.level
+            );
+            for word in spec.value_type.keywords() {
+                parsed(&format!("{} = {word}", spec.name));
+            }
+        }
+    }
+
+    #[test]
+    fn stating_a_default_changes_nothing() {
+        let effect = |options: &CopyOptions| {
+            let flags = [
+                options.force(),
+                options.purge(),
+                options.return_failed_only(),
+                options.disable_variant_check(),
+                options.lossless(),
+                options.manifest(),
+                options.hive_partitioning(),
+            ];
+            (flags, options.on_error(), options.column_match_mode(), options.rejects_limit(), options.rules())
+        };
+        for Row { spec, .. } in ROWS {
+            let Some(default) = spec.default else { continue };
+            let options = parsed(&format!("{} = {default}", spec.name));
+            assert_eq!(effect(&options), effect(&CopyOptions::default()), "{}", spec.name);
+        }
+    }
+
+    #[test]
+    fn false_needs_a_level_only_where_older_members_would_ignore_it() {
+        assert_eq!(parsed("LOSSLESS = FALSE MANIFEST = FALSE").required_levels(), []);
+        assert_eq!(parsed("IMPLICIT_DEFAULTS = FALSE").required_levels(), [("IMPLICIT_DEFAULTS", 4)]);
+    }
+}
