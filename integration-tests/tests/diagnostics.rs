@@ -7,7 +7,11 @@ use stevedore::client::Client;
 use stevedore_integration_tests::files;
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_proto::v1::GetJobRequest;
+use stevedore_sql::ast::CopyOptions;
+use stevedore_types::diagnostic::codes::CODES;
 use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::options::{pipe, table};
 
 const LONG_NAME: &str = "orders-of-the-thirtieth-of-december-000001.csv";
 
@@ -71,10 +75,19 @@ fn root() -> &'static Path {
 
 #[test]
 fn every_code_is_documented() {
-    let read = |path| std::fs::read_to_string(root().join(path)).unwrap();
-    let (codes, guide) = (read("common/types/src/diagnostic/codes.rs"), read("docs/guide/errors.md"));
-    for code in codes.split('"').skip(1).step_by(2) {
-        assert!(guide.contains(&format!("`{code}`")), "{code}");
+    let guide = std::fs::read_to_string(root().join("docs/guide/errors.md")).unwrap();
+    for code in CODES {
+        assert!(guide.contains(&format!("`{}`", code.name)), "{}", code.name);
+    }
+}
+
+#[test]
+fn every_option_is_documented() {
+    let pages = root().join("docs/guide").read_dir().unwrap();
+    let guide: String = pages.map(|page| std::fs::read_to_string(page.unwrap().path()).unwrap()).collect();
+    let options = CopyOptions::specs().chain(FileFormat::option_specs());
+    for option in options.chain(table::OPTIONS).chain(pipe::OPTIONS) {
+        assert!(guide.contains(option.name), "{}", option.name);
     }
 }
 

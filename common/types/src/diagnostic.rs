@@ -1,6 +1,6 @@
 //! The typed part of errors and notes. Programs decide by the code and the fields, never by the text.
 
-mod codes;
+pub mod codes;
 pub mod older_releases;
 pub mod warnings;
 

@@ -1,156 +1,234 @@
-//! All codes. `docs/guide/errors.md` gives their meanings.
+//! All codes, each in one row: its constant, its name, its severity and its meaning.
 
 use super::Code;
 
-impl Code {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Severity {
+    /// A row, a file or a statement has failed.
+    Error,
+    /// The table may lack data or have wrong data. This arises too late for ON_WARNING.
+    Warning,
+    /// Arises while files are listed or read, in time for ON_WARNING.
+    LoadWarning,
+    /// A load warning since feature level 4. So that older loads keep running, it stops a load only if its table is strict or
+    /// ON_WARNING names it.
+    StrictWarning,
+    /// Only format detection finds it. `stevedore load` applies ON_WARNING to it.
+    DetectionWarning,
+    /// Information that arises while files are listed or read. ON_WARNING applies to it only if it names the code.
+    LoadInformation,
+    /// About a statement as a whole. This includes guesses of format detection whose losses the readers report.
+    Information,
+}
+
+#[derive(Debug)]
+pub struct CodeSpec {
+    pub name: &'static str,
+    pub severity: Severity,
+    /// For a warning that file after file has, because it follows from the layout of a feed or the definition of its load: the
+    /// feature level from which equal ones are stored once. The state machine depends on it, so it never changes.
+    pub lasting_level: Option<u32>,
+    pub meaning: &'static str,
+}
+
+macro_rules! codes {
+    (@level) => { None };
+    (@level $level:literal) => { Some($level) };
+    ($($constant:ident = $name:literal, $severity:ident, $(lasting($level:literal),)? $meaning:literal;)*) => {
+        impl Code {
+            $(#[doc = $meaning] pub const $constant: Self = Self::new($name);)*
+        }
+
+        pub const CODES: &[CodeSpec] = &[$(CodeSpec {
+            name: $name,
+            severity: Severity::$severity,
+            lasting_level: codes!(@level $($level)?),
+            meaning: $meaning,
+        }),*];
+    };
+}
+
+codes! {
     // Rejected rows.
-    pub const INVALID_VALUE: Self = Self::new("invalid_value");
-    pub const NULL_VALUE: Self = Self::new("null_value");
-    pub const COLUMN_COUNT: Self = Self::new("column_count");
-    pub const MISSING_FIELD: Self = Self::new("missing_field");
-    pub const UNKNOWN_FIELD: Self = Self::new("unknown_field");
-    pub const MALFORMED_RECORD: Self = Self::new("malformed_record");
-    pub const INVALID_ENCODING: Self = Self::new("invalid_encoding");
-    pub const EXPRESSION_ERROR: Self = Self::new("expression_error");
-    pub const CHECK_VIOLATION: Self = Self::new("check_violation");
+    INVALID_VALUE = "invalid_value", Error, "A value cannot be converted to its column's type.";
+    NULL_VALUE = "null_value", Error, "A NOT NULL column has no value.";
+    COLUMN_COUNT = "column_count", Error, "A record has too many or too few fields.";
+    MISSING_FIELD = "missing_field", Error, "A required field is absent.";
+    UNKNOWN_FIELD = "unknown_field", Error, "A field matches no column.";
+    MALFORMED_RECORD = "malformed_record", Error, "A record violates the syntax of its format.";
+    INVALID_ENCODING = "invalid_encoding", Error, "A value is invalid in the file's encoding.";
+    EXPRESSION_ERROR = "expression_error", Error, "An expression of the COPY failed.";
+    CHECK_VIOLATION = "check_violation", Error, "The row violates a CHECK constraint.";
 
     // Files.
-    pub const FAILED_DELIVERY: Self = Self::new("failed_delivery");
-    pub const FILE_ERROR: Self = Self::new("file_error");
-    pub const CONTAINER_ERROR: Self = Self::new("container_error");
-    pub const UNREADABLE_FILE: Self = Self::new("unreadable_file");
-    pub const STORE_UNAVAILABLE: Self = Self::new("store_unavailable");
-    pub const INCOMPLETE_FILE: Self = Self::new("incomplete_file");
-    pub const CHANGED_FILE: Self = Self::new("changed_file");
-    pub const SEALED_FILE: Self = Self::new("sealed_file");
-    pub const UNRELATED_FILE: Self = Self::new("unrelated_file");
-    pub const TOO_MANY_COLUMNS: Self = Self::new("too_many_columns");
-    pub const MISSING_FILE: Self = Self::new("missing_file");
-    pub const NO_MATCHING_FILE: Self = Self::new("no_matching_file");
+    FAILED_DELIVERY = "failed_delivery", Error, "Another file of the same delivery is bad or missing.";
+    FILE_ERROR = "file_error", Error, "The file cannot be loaded, and no other code applies.";
+    CONTAINER_ERROR = "container_error", Error, "The compression, archive or workbook needs other options.";
+    UNREADABLE_FILE = "unreadable_file", Error, "The file vanished or changed during the load, or may not be read.";
+    STORE_UNAVAILABLE = "store_unavailable", Error, "Requests for the file keep failing or get no response.";
+    INCOMPLETE_FILE = "incomplete_file", LoadWarning, "Some rows of the file could not be read.";
+    CHANGED_FILE = "changed_file", LoadWarning, "The file has changed since it was loaded.";
+    SEALED_FILE = "sealed_file", Error, "The file's load is frozen, and cannot be reverted or replaced.";
+    UNRELATED_FILE = "unrelated_file", Error, "The file has none of the table's columns.";
+    TOO_MANY_COLUMNS = "too_many_columns", Error, "Schema evolution would add too many columns.";
+    MISSING_FILE = "missing_file", Error, "The file does not exist.";
+    NO_MATCHING_FILE = "no_matching_file", LoadInformation, "The location has no matching file.";
 
     // Other errors.
-    pub const DATA_DIRECTORY_IN_USE: Self = Self::new("data_directory_in_use");
-    pub const MISSING_BUCKET: Self = Self::new("missing_bucket");
-    pub const MISSING_CATALOG: Self = Self::new("missing_catalog");
-    pub const MISSING_DATABASE: Self = Self::new("missing_database");
-    pub const MISSING_TABLE: Self = Self::new("missing_table");
-    pub const MISSING_STAGE: Self = Self::new("missing_stage");
-    pub const MISSING_FILE_FORMAT: Self = Self::new("missing_file_format");
-    pub const MISSING_TRANSACTION: Self = Self::new("missing_transaction");
-    pub const STATEMENT_TIMEOUT: Self = Self::new("statement_timeout");
-    pub const INCOMPLETE_ROLLBACK: Self = Self::new("incomplete_rollback");
-    pub const EXISTING_DATABASE: Self = Self::new("existing_database");
-    pub const EXISTING_TABLE: Self = Self::new("existing_table");
-    pub const MISSING_OBJECT: Self = Self::new("missing_object");
-    pub const EXISTING_OBJECT: Self = Self::new("existing_object");
-    pub const UNSAFE_CHANGE: Self = Self::new("unsafe_change");
-    pub const CONSTRAINT_ADDED: Self = Self::new("constraint_added");
-    pub const STORE_FAILURE: Self = Self::new("store_failure");
-    pub const UPLOAD_FAILURE: Self = Self::new("upload_failure");
-    pub const REJECTED_CREDENTIALS: Self = Self::new("rejected_credentials");
-    pub const FEATURE_LEVEL: Self = Self::new("feature_level");
-    pub const WARNING_ABORT: Self = Self::new("warning_abort");
+    DATA_DIRECTORY_IN_USE = "data_directory_in_use", Error, "Another process has the data directory open.";
+    MISSING_BUCKET = "missing_bucket", Error, "The bucket does not exist.";
+    MISSING_CATALOG = "missing_catalog", Error, "The catalog does not exist.";
+    MISSING_DATABASE = "missing_database", Error, "The database does not exist.";
+    MISSING_TABLE = "missing_table", Error, "The table or view does not exist.";
+    MISSING_STAGE = "missing_stage", Error, "The stage does not exist.";
+    MISSING_FILE_FORMAT = "missing_file_format", Error, "The file format does not exist.";
+    MISSING_TRANSACTION = "missing_transaction", Error, "The transaction does not exist.";
+    STATEMENT_TIMEOUT = "statement_timeout", Error, "The statement has reached its time limit.";
+    INCOMPLETE_ROLLBACK = "incomplete_rollback", Error, "A rollback could not undo a write.";
+    EXISTING_DATABASE = "existing_database", Error, "The database already exists.";
+    EXISTING_TABLE = "existing_table", Error, "The table or view already exists.";
+    MISSING_OBJECT = "missing_object", Error, "An object of another kind does not exist.";
+    EXISTING_OBJECT = "existing_object", Error, "An object of another kind already exists.";
+    UNSAFE_CHANGE = "unsafe_change", Error, "CREATE OR ALTER or a strict table refused a change.";
+    CONSTRAINT_ADDED = "constraint_added", Error, "A CHECK constraint was added while the rows were written.";
+    STORE_FAILURE = "store_failure", Error, "The store of a bucket failed temporarily.";
+    UPLOAD_FAILURE = "upload_failure", Error, "A data file could not be written.";
+    REJECTED_CREDENTIALS = "rejected_credentials", Error, "An external catalog rejected the credentials.";
+    FEATURE_LEVEL = "feature_level", Error, "The feature needs all coordinators to be upgraded.";
+    WARNING_ABORT = "warning_abort", Error, "ON_WARNING = ABORT stopped a load.";
 
     // Notes of loads.
-    pub const REJECTED_ROWS: Self = Self::new("rejected_rows");
-    pub const SKIPPED_FILE: Self = Self::new("skipped_file");
-    pub const SCHEMA_CHANGED: Self = Self::new("schema_changed");
-    pub const WARNINGS_OMITTED: Self = Self::new("warnings_omitted");
-    pub const SKIPPED_PARTIAL: Self = Self::new("skipped_partial");
-    pub const SKIPPED_REJECTED: Self = Self::new("skipped_rejected");
-    pub const SKIPPED_REVERTED: Self = Self::new("skipped_reverted");
-    pub const SKIPPED_LINK: Self = Self::new("skipped_link");
-    pub const SKIPPED_NAME: Self = Self::new("skipped_name");
-    pub const NOT_READY: Self = Self::new("not_ready");
-    pub const POSSIBLE_DUPLICATE: Self = Self::new("possible_duplicate");
-    pub const COPIED_ROWS: Self = Self::new("copied_rows");
-    pub const NOW_EMPTY: Self = Self::new("now_empty");
-    pub const PREFIX_MATCH: Self = Self::new("prefix_match");
-    pub const MANIFEST: Self = Self::new("manifest");
-    pub const REPLACED_ROWS: Self = Self::new("replaced_rows");
-    pub const EARLIER_DEFINITION: Self = Self::new("earlier_definition");
-    pub const APPEND_ONLY_STREAM: Self = Self::new("append_only_stream");
-    pub const ROLLED_BACK: Self = Self::new("rolled_back");
-    pub const OUTSIDE_TRANSACTION: Self = Self::new("outside_transaction");
-    pub const KEPT_REJECTS: Self = Self::new("kept_rejects");
-    pub const PURGE_REFUSED: Self = Self::new("purge_refused");
-    pub const LOST_REJECTS: Self = Self::new("lost_rejects");
-    pub const REJECTS_LIMIT: Self = Self::new("rejects_limit");
-    pub const RELOADED_FILE: Self = Self::new("reloaded_file");
-    pub const REUSED_NAME: Self = Self::new("reused_name");
-    pub const OVERWRITTEN_FILE: Self = Self::new("overwritten_file");
-    pub const ABANDONED_FILE: Self = Self::new("abandoned_file");
-    pub const TEMPORARY_NAME: Self = Self::new("temporary_name");
-    pub const UNREAD_PARTS: Self = Self::new("unread_parts");
-    pub const UNMATCHED_FIELDS: Self = Self::new("unmatched_fields");
-    pub const SKIPPED_CHANGE: Self = Self::new("skipped_change");
-    pub const MISSING_COLUMNS: Self = Self::new("missing_columns");
-    pub const EXTRA_FIELDS: Self = Self::new("extra_fields");
-    pub const FIELDS_BY_POSITION: Self = Self::new("fields_by_position");
-    pub const UNREAD_RECORDS: Self = Self::new("unread_records");
-    pub const PARENT_ATTRIBUTES: Self = Self::new("parent_attributes");
-    pub const SKIPPED_ROWS: Self = Self::new("skipped_rows");
-    pub const JOINED_ROWS: Self = Self::new("joined_rows");
-    pub const LOST_PRECISION: Self = Self::new("lost_precision");
-    pub const ROUNDED_FLOATS: Self = Self::new("rounded_floats");
-    pub const ROUNDED_NUMBERS: Self = Self::new("rounded_numbers");
-    pub const GARBLED_TEXT: Self = Self::new("garbled_text");
-    pub const CELL_VALUES: Self = Self::new("cell_values");
-    pub const EMPTY_FILE: Self = Self::new("empty_file");
-    pub const DUPLICATE_CONTENT: Self = Self::new("duplicate_content");
-    pub const UNREADABLE_NAME: Self = Self::new("unreadable_name");
-    pub const UNSELECTED_FILES: Self = Self::new("unselected_files");
-    pub const UNSELECTED_PARTS: Self = Self::new("unselected_parts");
-    pub const SKIPPED_LINES: Self = Self::new("skipped_lines");
-    pub const SKIPPED_METADATA: Self = Self::new("skipped_metadata");
-    pub const WHOLE_RECORDS: Self = Self::new("whole_records");
-    pub const EPOCH_UNIT: Self = Self::new("epoch_unit");
-    pub const EMPTY_EXPANSION: Self = Self::new("empty_expansion");
-    pub const PROBABLE_RENAME: Self = Self::new("probable_rename");
-    pub const MISSING_SELECTED_FIELDS: Self = Self::new("missing_selected_fields");
-    pub const MISPLACED_FIELDS: Self = Self::new("misplaced_fields");
-    pub const INVENTED_VALUES: Self = Self::new("invented_values");
-    pub const SHORT_ROWS: Self = Self::new("short_rows");
-    pub const TEXT_COMPARISON: Self = Self::new("text_comparison");
-    pub const REWRITTEN_DELIVERY: Self = Self::new("rewritten_delivery");
-    pub const UNCALCULATED_FORMULAS: Self = Self::new("uncalculated_formulas");
-    pub const UNFINISHED_FILE: Self = Self::new("unfinished_file");
-    pub const UNDONE_DELETE: Self = Self::new("undone_delete");
-    pub const UNRELATED_CORRECTION: Self = Self::new("unrelated_correction");
-    pub const OUTDATED_CHANGES: Self = Self::new("outdated_changes");
-    pub const LOST_SOURCES: Self = Self::new("lost_sources");
-    pub const CHANGE_TABLE: Self = Self::new("change_table");
-    pub const STALE_KEYED_TABLE: Self = Self::new("stale_keyed_table");
-    pub const UNAVAILABLE_VALUE: Self = Self::new("unavailable_value");
-    pub const SIMILAR_TABLE: Self = Self::new("similar_table");
+    REJECTED_ROWS = "rejected_rows", Warning, "A file was loaded without its bad rows.";
+    SKIPPED_FILE = "skipped_file", Warning, "A file failed and was not loaded.";
+    SCHEMA_CHANGED = "schema_changed", Warning, "A file added a column or changed its type.";
+    WARNINGS_OMITTED = "warnings_omitted", Warning, "A limit has cut warnings.";
+    SKIPPED_PARTIAL = "skipped_partial", LoadInformation, "Partially loaded files were skipped.";
+    SKIPPED_REJECTED = "skipped_rejected", LoadInformation, "Files that were rejected before were skipped.";
+    SKIPPED_REVERTED = "skipped_reverted", LoadInformation, "Reverted files were skipped.";
+    SKIPPED_LINK = "skipped_link", LoadInformation, "Paths were skipped because they link to the same file.";
+    SKIPPED_NAME = "skipped_name", LoadInformation, "Files were skipped because of their names.";
+    NOT_READY = "not_ready", LoadInformation, "Files wait for MARKER_FILE or SETTLE_TIME.";
+    POSSIBLE_DUPLICATE = "possible_duplicate", LoadWarning, "The table may already have the rows of these files.";
+    COPIED_ROWS = "copied_rows", StrictWarning, "A query may have copied the rows of a file into the table.";
+    NOW_EMPTY = "now_empty", LoadWarning, "A new version has no rows and replaces nothing.";
+    PREFIX_MATCH = "prefix_match", LoadWarning, "The path names a file and is also a prefix of others.";
+    MANIFEST = "manifest", LoadWarning, "A manifest is missing, or some of its files are.";
+    REPLACED_ROWS = "replaced_rows", Information, "Rows of earlier versions were replaced.";
+    EARLIER_DEFINITION = "earlier_definition", Information, "A pipe was changed, and loaded files keep their rows until a reload.";
+    APPEND_ONLY_STREAM = "append_only_stream", Warning, "Rows were removed, which a stream on the table does not report.";
+    ROLLED_BACK = "rolled_back", LoadWarning, "Files count as loaded, but another engine has rolled their load back.";
+    OUTSIDE_TRANSACTION = "outside_transaction", Warning, "A write commits outside its transaction.";
+    KEPT_REJECTS = "kept_rejects", Warning, "Earlier rejected rows could not be removed.";
+    PURGE_REFUSED = "purge_refused", Warning, "PURGE could not delete files.";
+    LOST_REJECTS = "lost_rejects", Warning, "The rejects table was dropped or altered while an external catalog committed the load.";
+    REJECTS_LIMIT = "rejects_limit", Warning, "Rejected rows exceeded REJECTS_LIMIT.";
+    RELOADED_FILE = "reloaded_file", LoadInformation, "Loaded files were loaded again.";
+    REUSED_NAME = "reused_name", LoadWarning, "Several files were loaded under one name.";
+    OVERWRITTEN_FILE = "overwritten_file", Warning, "A file was overwritten before a pipe loaded it.";
+    ABANDONED_FILE = "abandoned_file", Warning, "A change to a pipe's location or table left files behind.";
+    TEMPORARY_NAME = "temporary_name", Warning, "Files have names such as *.part.";
+    UNREAD_PARTS = "unread_parts", LoadWarning, "Archive members or sheets with data were not loaded.";
+    UNMATCHED_FIELDS = "unmatched_fields", LoadWarning, lasting(4),
+        "Fields that match no column, including nested ones, were not loaded.";
+    SKIPPED_CHANGE = "skipped_change", LoadInformation, "ON_CHANGE = SKIP was given, and skipped a changed file.";
+    MISSING_COLUMNS = "missing_columns", LoadWarning, lasting(4), "A file that loads by name lacks a column.";
+    EXTRA_FIELDS = "extra_fields", LoadWarning, lasting(5), "Values beyond the header or the last column were dropped.";
+    FIELDS_BY_POSITION = "fields_by_position", LoadWarning,
+        "The fields of a TUPLE were loaded by position, because no name matched.";
+    UNREAD_RECORDS = "unread_records", LoadWarning, lasting(4), "Records outside RECORD_PATH or ROW_TAG were not loaded.";
+    PARENT_ATTRIBUTES = "parent_attributes", LoadWarning, lasting(4),
+        "Values of parent elements, or of directories in an archive, were not loaded.";
+    SKIPPED_ROWS = "skipped_rows", LoadWarning, "COMMENT_PREFIX or SKIP_FOOTER skipped lines that look like rows.";
+    JOINED_ROWS = "joined_rows", LoadWarning, "Quotes joined tab-separated lines that look like rows.";
+    LOST_PRECISION = "lost_precision", LoadWarning, lasting(5), "Nanoseconds or large integers were rounded.";
+    ROUNDED_FLOATS = "rounded_floats", StrictWarning, lasting(4), "A FLOAT column has too few digits for a field.";
+    ROUNDED_NUMBERS = "rounded_numbers", StrictWarning, lasting(5),
+        "An integer or DECIMAL column has too few decimal places for a field.";
+    GARBLED_TEXT = "garbled_text", LoadWarning, "A UTF-8 file was read with another ENCODING.";
+    CELL_VALUES = "cell_values", LoadWarning, "A sheet has merged cells, formulas without results, or values that do not fit.";
+    EMPTY_FILE = "empty_file", LoadWarning, "A file has no bytes or no rows.";
+    DUPLICATE_CONTENT = "duplicate_content", LoadWarning, "A file is a copy of another.";
+    UNREADABLE_NAME = "unreadable_name", LoadWarning, "Files have names that cannot be read.";
+    UNSELECTED_FILES = "unselected_files", LoadInformation, "A directory has files that the load did not select.";
+    UNSELECTED_PARTS = "unselected_parts", LoadInformation, "A file has sheets or members that the load did not select.";
+    SKIPPED_LINES = "skipped_lines", LoadInformation, "Footers, rules or repeated headers were skipped, as the format says.";
+    SKIPPED_METADATA = "skipped_metadata", LoadInformation, "Side files, or values in the envelope of records, were skipped.";
+    WHOLE_RECORDS = "whole_records", LoadInformation, "A VARIANT column got whole records.";
+    EPOCH_UNIT = "epoch_unit", Information, "The unit of epoch numbers was inferred.";
+    EMPTY_EXPANSION = "empty_expansion", Information, "FLATTEN produced no rows for some values.";
+    PROBABLE_RENAME = "probable_rename", StrictWarning, lasting(4), "A file lacks a column and has a new field.";
+    MISSING_SELECTED_FIELDS = "missing_selected_fields", StrictWarning, lasting(4),
+        "A file lacks a field or path that the SELECT reads.";
+    MISPLACED_FIELDS = "misplaced_fields", StrictWarning, lasting(4),
+        "A column takes a field by position, although another field has its name.";
+    INVENTED_VALUES = "invented_values", StrictWarning, lasting(5), "A NOT NULL column without a DEFAULT got the zero of its type.";
+    SHORT_ROWS = "short_rows", StrictWarning, lasting(5), "Rows have too few fields, so values may be in the wrong columns.";
+    TEXT_COMPARISON = "text_comparison", StrictWarning, lasting(4),
+        "A SELECT compares two untyped fields, and as text 9 is greater than 10.";
+    REWRITTEN_DELIVERY = "rewritten_delivery", StrictWarning, "A loaded delivery was written again under new file names.";
+    UNCALCULATED_FORMULAS = "uncalculated_formulas", StrictWarning,
+        "A workbook was never calculated, and all formulas of the sheet store 0.";
+    UNFINISHED_FILE = "unfinished_file", StrictWarning, "A file with a temporary name is selected without being named.";
+    UNDONE_DELETE = "undone_delete", StrictWarning, "A replacement may bring back rows that were deleted from the earlier version.";
+    UNRELATED_CORRECTION = "unrelated_correction", StrictWarning, "A replacement shares almost no keys with the earlier version.";
+    OUTDATED_CHANGES = "outdated_changes", StrictWarning,
+        "New changes of a keyed table lose to earlier ones, or nothing orders them.";
+    LOST_SOURCES = "lost_sources", Warning, "A rewrite dropped the sources of rows, which ends REVERT for their files.";
+    CHANGE_TABLE = "change_table", Information, "A statement on a keyed table applied to its change table, or could not reach it.";
+    STALE_KEYED_TABLE = "stale_keyed_table", Warning, "A keyed table could not be refreshed.";
+    UNAVAILABLE_VALUE = "unavailable_value", Warning, "A keyed table has no earlier value for a placeholder.";
+    SIMILAR_TABLE = "similar_table", Warning, "Bulk ingestion created a table whose name differs from another only in case.";
 
     // Notes of CREATE OR REPLACE and DROP.
-    pub const DISCARDED_STATE: Self = Self::new("discarded_state");
-    pub const OUTDATED_COPY: Self = Self::new("outdated_copy");
-    pub const OTHER_DATABASE: Self = Self::new("other_database");
-    pub const OBJECT_IN_USE: Self = Self::new("object_in_use");
+    DISCARDED_STATE = "discarded_state", Warning, "OR REPLACE or SWAP WITH discarded rows, options or other state.";
+    OUTDATED_COPY = "outdated_copy", Warning, "After SWAP WITH, a table may lack the latest changes of the one whose name it took.";
+    OTHER_DATABASE = "other_database", Warning, "A statement affects an object of another database.";
+    OBJECT_IN_USE = "object_in_use", Warning, "A dropped stage or file format has users.";
 
     // Notes of tasks, procedures and deployments.
-    pub const MISSING_COLON: Self = Self::new("missing_colon");
-    pub const STREAM_NOT_CONSUMED: Self = Self::new("stream_not_consumed");
-    pub const STREAM_CONSUMED_TWICE: Self = Self::new("stream_consumed_twice");
-    pub const OTHER_OVERLOAD: Self = Self::new("other_overload");
-    pub const BROKEN_DEPENDENT: Self = Self::new("broken_dependent");
-    pub const SHIFTED_COLUMNS: Self = Self::new("shifted_columns");
-    pub const PARTIAL_HISTORY: Self = Self::new("partial_history");
+    MISSING_COLON = "missing_colon", Warning, "A script names a column where it probably means a variable.";
+    STREAM_NOT_CONSUMED = "stream_not_consumed", Warning, "A task reads a stream without consuming it.";
+    STREAM_CONSUMED_TWICE = "stream_consumed_twice", Warning, "A task consumes a stream twice, and may miss rows.";
+    OTHER_OVERLOAD = "other_overload", Warning, "apply creates a procedure beside an overload that the script does not mention.";
+    BROKEN_DEPENDENT = "broken_dependent", Warning, "A change makes another object fail, or leaves it behind.";
+    SHIFTED_COLUMNS = "shifted_columns", Warning, "After a change of columns, a pipe or task puts values into another column.";
+    PARTIAL_HISTORY = "partial_history", Warning, "A query read only the newest rows of a history.";
 
     // Notes of format detection.
-    pub const HEADER_GUESS: Self = Self::new("header_guess");
-    pub const RECORD_PATH: Self = Self::new("record_path");
-    pub const NULL_MARKER: Self = Self::new("null_marker");
-    pub const AMBIGUOUS_DATES: Self = Self::new("ambiguous_dates");
-    pub const AMBIGUOUS_NUMBERS: Self = Self::new("ambiguous_numbers");
-    pub const POSSIBLE_TOTAL: Self = Self::new("possible_total");
-    pub const OTHER_SHEETS: Self = Self::new("other_sheets");
-    pub const TEXT_BECAUSE_OF_VALUE: Self = Self::new("text_because_of_value");
-    pub const REQUIRED_OPTION: Self = Self::new("required_option");
-    pub const NOT_TABULAR: Self = Self::new("not_tabular");
-    pub const FILES_DIFFER: Self = Self::new("files_differ");
-    pub const LOAD_PLAN: Self = Self::new("load_plan");
-    pub const FORMAT_GUESS: Self = Self::new("format_guess");
+    HEADER_GUESS = "header_guess", DetectionWarning, "It is uncertain whether the first line is a header.";
+    RECORD_PATH = "record_path", Information, "It is uncertain which array or element holds the records.";
+    NULL_MARKER = "null_marker", Information, "A value is read as NULL.";
+    AMBIGUOUS_DATES = "ambiguous_dates", DetectionWarning, "The order or century of dates is uncertain.";
+    AMBIGUOUS_NUMBERS = "ambiguous_numbers", DetectionWarning, "The separator of numbers is uncertain.";
+    POSSIBLE_TOTAL = "possible_total", LoadWarning, "The last line of a file may be a total.";
+    OTHER_SHEETS = "other_sheets", Information, "The workbook has other sheets.";
+    TEXT_BECAUSE_OF_VALUE = "text_because_of_value", Information, "A field is text only because of one value.";
+    REQUIRED_OPTION = "required_option", Warning, "The values can be read only with a certain option.";
+    NOT_TABULAR = "not_tabular", DetectionWarning, "The file is not a table.";
+    FILES_DIFFER = "files_differ", DetectionWarning, "Two files do not fit each other.";
+    LOAD_PLAN = "load_plan", Information, "Another note of plan_load.";
+    FORMAT_GUESS = "format_guess", Information, "Another guess of format detection.";
+}
+
+impl Code {
+    /// `None` for the empty code, and for one of a newer release.
+    fn spec(&self) -> Option<&'static CodeSpec> {
+        CODES.iter().find(|spec| spec.name == self.as_str())
+    }
+
+    /// An unknown code counts as a warning, so that it is never hidden.
+    pub(super) fn severity(&self) -> Severity {
+        self.spec().map_or(Severity::Warning, |spec| spec.severity)
+    }
+
+    /// Whether a note with this code may mean that the table lacks data or has wrong data. The others are information: good loads
+    /// have them too, or they confirm what the user asked for, or they recall an earlier load. They raise no alert.
+    pub fn is_warning(&self) -> bool {
+        !matches!(self.severity(), Severity::LoadInformation | Severity::Information)
+    }
+
+    /// Whether equal warnings about several files are stored once at this feature level.
+    pub fn is_lasting(&self, level: u32) -> bool {
+        self.spec().and_then(|spec| spec.lasting_level).is_some_and(|first| level >= first)
+    }
 }

@@ -1,135 +1,12 @@
-//! Which notes are warnings, and what ON_WARNING does about them.
+//! What ON_WARNING does about notes.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::codes::{CODES, Severity};
 use super::{Code, Diagnostic, Note};
 use crate::{Error, Result};
-
-/// The warnings that arise while files are listed or read, in time for ON_WARNING.
-const WARNINGS: &[Code] = &[
-    Code::CELL_VALUES,
-    Code::CHANGED_FILE,
-    Code::DUPLICATE_CONTENT,
-    Code::EMPTY_FILE,
-    Code::EXTRA_FIELDS,
-    Code::FIELDS_BY_POSITION,
-    Code::GARBLED_TEXT,
-    Code::INCOMPLETE_FILE,
-    Code::JOINED_ROWS,
-    Code::LOST_PRECISION,
-    Code::MANIFEST,
-    Code::MISSING_COLUMNS,
-    Code::NOW_EMPTY,
-    Code::PARENT_ATTRIBUTES,
-    Code::POSSIBLE_DUPLICATE,
-    Code::POSSIBLE_TOTAL,
-    Code::PREFIX_MATCH,
-    Code::REUSED_NAME,
-    Code::ROLLED_BACK,
-    Code::SKIPPED_ROWS,
-    Code::UNMATCHED_FIELDS,
-    Code::UNREAD_PARTS,
-    Code::UNREAD_RECORDS,
-    Code::UNREADABLE_NAME,
-];
-
-/// So that the loads of earlier releases keep running, these stop a load only if its table is strict or ON_WARNING names them.
-const OF_LEVEL_4: &[Code] = &[
-    Code::COPIED_ROWS,
-    Code::INVENTED_VALUES,
-    Code::MISPLACED_FIELDS,
-    Code::MISSING_SELECTED_FIELDS,
-    Code::OUTDATED_CHANGES,
-    Code::PROBABLE_RENAME,
-    Code::REWRITTEN_DELIVERY,
-    Code::ROUNDED_FLOATS,
-    Code::ROUNDED_NUMBERS,
-    Code::SHORT_ROWS,
-    Code::TEXT_COMPARISON,
-    Code::UNCALCULATED_FORMULAS,
-    Code::UNDONE_DELETE,
-    Code::UNFINISHED_FILE,
-    Code::UNRELATED_CORRECTION,
-];
-
-/// The warnings that follow from the layout of a feed, so that file after file has them.
-const OF_LAYOUT: &[Code] = &[
-    Code::MISPLACED_FIELDS,
-    Code::MISSING_COLUMNS,
-    Code::MISSING_SELECTED_FIELDS,
-    Code::PARENT_ATTRIBUTES,
-    Code::PROBABLE_RENAME,
-    Code::ROUNDED_FLOATS,
-    Code::TEXT_COMPARISON,
-    Code::UNMATCHED_FIELDS,
-    Code::UNREAD_RECORDS,
-];
-
-/// Like [`OF_LAYOUT`], from feature level 5 on. They follow from the options of a load and the types of its table.
-const OF_DEFINITION: &[Code] = &[
-    Code::EXTRA_FIELDS,
-    Code::INVENTED_VALUES,
-    Code::LOST_PRECISION,
-    Code::ROUNDED_NUMBERS,
-    Code::SHORT_ROWS,
-];
-
-/// The warnings that only format detection finds. `stevedore load` applies ON_WARNING to them.
-const OF_DETECTION: &[Code] = &[
-    Code::AMBIGUOUS_DATES,
-    Code::AMBIGUOUS_NUMBERS,
-    Code::FILES_DIFFER,
-    Code::HEADER_GUESS,
-    Code::NOT_TABULAR,
-];
-
-/// Information that arises while files are listed or read. ON_WARNING applies to it only if it names the code.
-const INFORMATION: &[Code] = &[
-    Code::NO_MATCHING_FILE,
-    Code::NOT_READY,
-    Code::RELOADED_FILE,
-    Code::SKIPPED_CHANGE,
-    Code::SKIPPED_LINES,
-    Code::SKIPPED_LINK,
-    Code::SKIPPED_METADATA,
-    Code::SKIPPED_NAME,
-    Code::SKIPPED_PARTIAL,
-    Code::SKIPPED_REJECTED,
-    Code::SKIPPED_REVERTED,
-    Code::UNSELECTED_FILES,
-    Code::UNSELECTED_PARTS,
-    Code::WHOLE_RECORDS,
-];
-
-/// Information about a statement as a whole. It includes guesses of format detection whose losses the readers report.
-const OTHER_INFORMATION: &[Code] = &[
-    Code::CHANGE_TABLE,
-    Code::EARLIER_DEFINITION,
-    Code::EMPTY_EXPANSION,
-    Code::EPOCH_UNIT,
-    Code::FORMAT_GUESS,
-    Code::LOAD_PLAN,
-    Code::NULL_MARKER,
-    Code::OTHER_SHEETS,
-    Code::RECORD_PATH,
-    Code::REPLACED_ROWS,
-    Code::TEXT_BECAUSE_OF_VALUE,
-];
-
-impl Code {
-    /// Whether a note with this code may mean that the table lacks data or has wrong data. The others are information: good loads
-    /// have them too, or they confirm what the user asked for, or they recall an earlier load. They raise no alert.
-    pub fn is_warning(&self) -> bool {
-        !INFORMATION.contains(self) && !OTHER_INFORMATION.contains(self)
-    }
-
-    /// Whether equal warnings about several files are stored once at this feature level. The state machine depends on it.
-    pub fn is_lasting(&self, level: u32) -> bool {
-        (level >= 4 && OF_LAYOUT.contains(self)) || (level >= 5 && OF_DEFINITION.contains(self))
-    }
-}
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -180,7 +57,7 @@ impl OnWarning {
 
     /// The feature level of the members that can apply it.
     pub fn level(&self) -> u32 {
-        let has_new_code = self.codes.iter().any(|code| OF_LEVEL_4.contains(code));
+        let has_new_code = self.codes.iter().any(|code| code.severity() == Severity::StrictWarning);
         if self.is_strict || has_new_code || !self.except.is_empty() { 4 } else { 3 }
     }
 
@@ -200,7 +77,7 @@ impl OnWarning {
             // A skipped temporary file is harmless, and a selected one is held as an unfinished file.
             return code.is_warning() && *code != Code::TEMPORARY_NAME;
         }
-        code.is_warning() && !OF_LEVEL_4.contains(code)
+        code.is_warning() && code.severity() != Severity::StrictWarning
     }
 
     pub fn skips_files(&self) -> bool {
@@ -248,11 +125,23 @@ impl OnWarning {
 }
 
 fn code_named(name: &str) -> Result<Code> {
-    let known = || WARNINGS.iter().chain(OF_LEVEL_4).chain(OF_DETECTION).chain(INFORMATION);
-    known().find(|code| code.as_str().eq_ignore_ascii_case(name)).cloned().ok_or_else(|| {
+    let known = codes_for_on_warning();
+    known.iter().find(|code| code.as_str().eq_ignore_ascii_case(name)).cloned().ok_or_else(|| {
         Error::invalid(format!("unknown code '{name}' in ON_WARNING"))
-            .hint(format!("the codes are {}", list(known())))
+            .hint(format!("the codes are {}", list(&known)))
     })
+}
+
+/// The codes that arise in time for ON_WARNING, in alphabetical order.
+fn codes_for_on_warning() -> Vec<Code> {
+    let mut codes = Vec::new();
+    for spec in CODES {
+        if !matches!(spec.severity, Severity::Error | Severity::Warning | Severity::Information) {
+            codes.push(Code::new(spec.name));
+        }
+    }
+    codes.sort_by(|a, b| a.as_str().cmp(b.as_str()));
+    codes
 }
 
 fn list<'a>(codes: impl IntoIterator<Item = &'a Code>) -> String {
