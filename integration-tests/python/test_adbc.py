@@ -7,6 +7,7 @@ import pyarrow as pa
 import pytest
 
 from stevedore_server import arrow, error_of, run
+from support.coordinator_cluster import wait_for
 
 COPY_COLUMNS = ["File", "Rows_loaded", "Errors_seen", "First_error", "First_error_line"]
 
@@ -257,6 +258,19 @@ def test_health_readiness_and_metrics_answer_over_http(server, connection):
     assert server.http("/health") == "ok\n"
     assert server.http("/ready") == "ready\n"
     assert "stevedore_statements_total" in server.http("/metrics")
+
+
+def test_ended_jobs_are_counted_by_outcome(server, connection, database):
+    def count(outcome):
+        series = f'stevedore_jobs_ended_total{{outcome="{outcome}"}} '
+        return int(server.http("/metrics").split(series)[1].split()[0])
+
+    run(connection, "CREATE TABLE counted (id INT NOT NULL)")
+    committed = count("committed")
+    aborted = count("aborted")
+    run(connection, "INSERT INTO counted VALUES (1)")
+    error_of(connection, "INSERT INTO counted SELECT nullif(id, 1) FROM counted")
+    wait_for(lambda: count("committed") > committed and count("aborted") > aborted)
 
 
 def test_the_command_line_client_speaks_to_the_same_server(server, connection, database):

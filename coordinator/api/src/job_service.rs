@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
+use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::sign_in::Caller;
 use stevedore_engine::client_writes::ClientWrites;
 use stevedore_engine::job_keys::{display_key, stored_key};
@@ -18,13 +19,12 @@ use stevedore_proto::v1::diagnostic_service_server::DiagnosticService;
 use stevedore_proto::v1::job_service_server::JobService;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::{Identity, Rights};
-use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, FileStatus, Job, JobPhase, JobSpec, SkippedFiles};
 use stevedore_state::tasks::TaskCommand;
 use stevedore_status::{error_diagnostic, error_info, note_message, note_of, status_of};
 use stevedore_types::ids::{FileIndex, JobId, TransactionId};
 use stevedore_types::{Error, Result};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Response, Status};
 use tracing::Instrument;
@@ -305,6 +305,22 @@ fn skipped_messages(skipped: SkippedFiles) -> Vec<v1::JobFile> {
         .collect()
 }
 
+/// Whether the job's rows are in the version of the table that this transaction sees.
+fn is_visible_in(job: &Job, transaction: Option<TransactionId>) -> bool {
+    job.prepared && job.phase == JobPhase::Committing && job.transaction == transaction
+}
+
+/// Never returns for a script, which has no job of its own.
+async fn wait_for_end(replica: &Replica, id: JobId, transaction: Option<TransactionId>) -> Result<()> {
+    loop {
+        let (job, reads) = replica.watch(|view| jobs::job(view, id))?;
+        if job.is_some_and(|job| job.phase.is_ended() || is_visible_in(&job, transaction)) {
+            return Ok(());
+        }
+        reads.changed_within(WATCH_EVERY).await;
+    }
+}
+
 #[tonic::async_trait]
 impl JobService for Jobs {
     type WatchJobStream = BoxStream<'static, std::result::Result<v1::Job, Status>>;
@@ -344,7 +360,6 @@ impl JobService for Jobs {
         drop(rights);
         let service = self.clone();
         let stream = async_stream::try_stream! {
-            let mut events = service.engine.replica().events();
             let mut last: Option<v1::Job> = None;
             loop {
                 // Release the view before yielding, since the client may take a long time to receive the message.
@@ -354,7 +369,7 @@ impl JobService for Jobs {
                     let job = jobs::job(&**rights.view(), id).map_err(status_of)?;
                     (job, message)
                 };
-                let visible = job.as_ref().filter(|job| job.prepared && job.phase == JobPhase::Committing && job.transaction == transaction);
+                let visible = job.as_ref().filter(|job| is_visible_in(job, transaction));
                 if let Some(job) = visible {
                     message.set_phase(v1::JobPhase::Committed);
                     message.rows_loaded = job.rows;
@@ -368,16 +383,10 @@ impl JobService for Jobs {
                 if ended {
                     break;
                 }
-                let changed = async {
-                    loop {
-                        match events.recv().await {
-                            Ok(Event::JobChanged { job, phase }) if job == id && (phase.is_ended() || transaction.is_some()) => return,
-                            Ok(_) => {}
-                            Err(_) => return sleep(WATCH_EVERY).await,
-                        }
-                    }
-                };
-                let _ = timeout(WATCH_EVERY, changed).await;
+                // The end is reported at once, and progress only at this interval.
+                if let Ok(waited) = timeout(WATCH_EVERY, wait_for_end(service.engine.replica(), id, transaction)).await {
+                    waited.map_err(status_of)?;
+                }
             }
         };
         Ok(Response::new(Box::pin(stream)))

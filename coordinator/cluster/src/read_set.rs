@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::select_all;
@@ -118,15 +119,29 @@ pub(crate) struct ReadSets {
 
 impl ReadSets {
     pub(crate) async fn track<T>(self: &Arc<Self>, work: impl Future<Output = T>) -> (T, ReadSet) {
-        let reader = Arc::new(Reader {
+        let reader = self.new_reader();
+        let output = READER.scope(Some(reader.clone()), work).await;
+        (output, ReadSet(reader))
+    }
+
+    /// Records the reads from one view.
+    pub(crate) fn watch(
+        self: &Arc<Self>,
+        view: impl ReadView + 'static,
+        log_index: u64,
+    ) -> (Arc<dyn ReadView>, ReadSet) {
+        let reader = self.new_reader();
+        (Arc::new(TrackedView { view, log_index, reader: reader.clone() }), ReadSet(reader))
+    }
+
+    fn new_reader(self: &Arc<Self>) -> Arc<Reader> {
+        Arc::new(Reader {
             id: self.next_reader.fetch_add(1, Ordering::Relaxed),
             sets: self.clone(),
             topics: Mutex::default(),
             changed: CancellationToken::new(),
             included: Mutex::default(),
-        });
-        let output = READER.scope(Some(reader.clone()), work).await;
-        (output, ReadSet(reader))
+        })
     }
 
     pub(crate) fn note_writes(&self, log_index: u64, written: Written) {
@@ -227,6 +242,15 @@ impl ReadSet {
         let waits: Vec<_> =
             self.signals().into_iter().map(|signal| Box::pin(signal.cancelled_owned())).collect();
         select_all(waits).await;
+    }
+
+    /// Waits for a change, but at most `limit` of real time.
+    pub async fn changed_within(&self, limit: Duration) {
+        tokio::select! {
+            // A caller that keeps finding changes must not monopolize the thread.
+            () = self.changed() => tokio::task::yield_now().await,
+            () = tokio::time::sleep(limit) => {}
+        }
     }
 
     /// For a cached result: the step that uses it wakes when this set changes or is dropped.

@@ -37,8 +37,6 @@ use crate::read_set::{ReadSet, ReadSets, Written, with_tracking};
 
 /// How long a proposal is retried.
 const PROPOSAL_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-/// While a job runs, the state is polled at this interval regardless of events.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a new job may take to appear in this node's state.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -95,12 +93,14 @@ impl Replica {
                     RaftEvent::Applied { index, event } => {
                         if let Some(written) = Written::from_event(&event) {
                             read_sets.note_writes(index, written);
-                        } else if let Ok(event) = serde_json::from_slice::<Event>(&event) {
-                            // It is fine if there is no listener: the state is the source of truth.
+                        } else if events.receiver_count() > 0
+                            && let Ok(event) = serde_json::from_slice::<Event>(&event)
+                        {
+                            // The last listener may just have left.
                             let _ = events.send(event);
                         }
                     }
-                    // Not relayed as an event, because those listeners also poll the state.
+                    // Not relayed, because the released events have no variant for it.
                     RaftEvent::ReadStateAgain => {
                         if let Some(replica) = replica.upgrade() {
                             read_sets.note_gap(replica.handle.state_view().applied());
@@ -280,7 +280,23 @@ impl Replica {
         self.inner.read_sets.track(work).await
     }
 
-    /// Subscribes to future events. A lagging receiver must read the state.
+    /// Like [`Self::local`], with the log index of the view and a read set of its own.
+    #[doc(hidden)]
+    pub fn watched_view(&self) -> (Arc<dyn ReadView>, u64, ReadSet) {
+        let view = self.inner.handle.state_view();
+        let log_index = view.applied();
+        let (view, reads) = self.inner.read_sets.watch(view, log_index);
+        (view, log_index, reads)
+    }
+
+    /// Reads the local state, and returns what signals that the result may have changed.
+    #[doc(hidden)]
+    pub fn watch<T>(&self, read: impl FnOnce(&dyn ReadView) -> Result<T>) -> Result<(T, ReadSet)> {
+        let (view, _, reads) = self.watched_view();
+        Ok((read(&*view)?, reads))
+    }
+
+    /// Subscribes to future events. A lagging receiver must read the state. Our own code waits on read sets instead.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.inner.events.subscribe()
     }
@@ -290,10 +306,9 @@ impl Replica {
     /// # Errors
     /// Unavailable if the job does not appear in this node's state.
     pub async fn wait_for_job(&self, id: JobId) -> Result<Job> {
-        let mut events = self.events();
         let created = Instant::now();
         loop {
-            let job = jobs::job(&*self.local(), id)?;
+            let (job, reads) = self.watch(|view| jobs::job(view, id))?;
             match job {
                 Some(job) if job.phase.is_ended() || job.prepared || job.doubt().is_some() => {
                     let spec = jobs::job_spec(&*self.local(), id)?;
@@ -309,16 +324,7 @@ impl Replica {
                 }
                 _ => {}
             }
-            let of_this_job = async {
-                loop {
-                    match events.recv().await {
-                        Ok(Event::JobChanged { job, .. }) if job == id => return,
-                        Ok(_) => {}
-                        Err(_) => return,
-                    }
-                }
-            };
-            let _ = timeout(POLL_INTERVAL, of_this_job).await;
+            reads.changed_within(CATCH_UP_TIMEOUT).await;
         }
     }
 

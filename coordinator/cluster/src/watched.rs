@@ -6,11 +6,13 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use stevedore_records::keys::{self, Key};
 use stevedore_state::catalog::Table;
+use stevedore_state::jobs::{self, Job};
 use stevedore_state::keyed::KeyedTable;
 use stevedore_state::pipes::Pipe;
 use stevedore_state::tasks::Task;
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
+use stevedore_types::ids::JobId;
 
 /// The part of a key or prefix by which reads are matched with writes. Records whose number grows with files share the topic of
 /// their ledger, job or pipe.
@@ -64,4 +66,24 @@ pub fn pipes() -> Collection<Pipe> {
 
 pub fn tasks() -> Collection<Task> {
     Collection::new(keys::tasks())
+}
+
+/// Each key ends with the job's number, and is deleted when the job ends.
+pub(crate) fn live_jobs() -> Collection<JobId> {
+    Collection::new(keys::live_jobs())
+}
+
+/// The job that a key of [`live_jobs`] was written for, unless its record is gone.
+pub(crate) fn job_of_live_key(view: &dyn ReadView, key: &[u8]) -> Result<Option<Job>> {
+    let number = keys::last_u64(key)?;
+    let newest_up_to_number = jobs::jobs(view, Some(number + 1), 1)?.pop();
+    Ok(newest_up_to_number.filter(|job| job.number == number))
+}
+
+/// Makes the view's read set cover the records and the slices of all jobs, without reading them.
+pub fn cover_all_jobs(view: &dyn ReadView) -> Result<()> {
+    for prefix in [keys::all_jobs(), keys::all_job_details()] {
+        view.scan(&prefix, None, 1)?;
+    }
+    Ok(())
 }

@@ -256,8 +256,11 @@ pub fn sent_job(job: JobId) -> Key {
 }
 
 // Jobs: records and indexes.
+pub fn all_jobs() -> Key {
+    Key::new(b"Ji")
+}
 pub fn job(job: JobId) -> Key {
-    Key::new(b"Ji").job(job)
+    all_jobs().job(job)
 }
 pub fn job_spec(job: JobId) -> Key {
     Key::new(b"Js").job(job)
@@ -328,8 +331,11 @@ pub fn trimmed_job(job: JobId) -> Key {
 }
 
 // Jobs: the details, all under one prefix.
+pub fn all_job_details() -> Key {
+    Key::new(b"j")
+}
 pub fn job_details(job: JobId) -> Key {
-    Key::new(b"j").job(job)
+    all_job_details().job(job)
 }
 pub fn job_files(job: JobId) -> Key {
     job_details(job).u8(b'f')

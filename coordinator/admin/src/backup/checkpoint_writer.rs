@@ -7,14 +7,13 @@
 
 use std::time::Duration;
 
+use futures::future::OptionFuture;
+use stevedore_cluster::background::{EndedJobs, ReadSet};
 use stevedore_cluster::members::cluster_marker;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::replica::Replica;
-use stevedore_state::event::Event;
-use stevedore_state::jobs::JobPhase;
 use stevedore_storage::Store;
 use stevedore_types::{Error, Result};
-use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -44,6 +43,7 @@ pub async fn keep(replica: Replica, warehouse: Store, shutdown: CancellationToke
         warehouse: warehouse.clone(),
         founder: None,
         written: None,
+        reads: None,
         wrote_for,
         next_write: Instant::now().checked_sub(BURST).unwrap_or_else(Instant::now),
         is_failing: false,
@@ -69,6 +69,8 @@ struct Writer {
     founder: Option<String>,
     /// The last checkpoint written. `None` forces the next one, even if nothing has changed.
     written: Option<Checkpoint>,
+    /// What the last checkpoint was taken from, even if it did not need to be written.
+    reads: Option<ReadSet>,
     /// Notified with the founder after each write.
     wrote_for: watch::Sender<String>,
     next_write: Instant,
@@ -82,7 +84,7 @@ struct Writer {
 impl Writer {
     async fn run(mut self) {
         let mut requests = self.replica.checkpoint_requests();
-        let mut events = self.replica.events();
+        let mut ended_jobs = EndedJobs::new(&self.replica);
         let timer = self.replica.timer().clone();
         let mut ticks = timer.interval(RETRY_INTERVAL);
         let (mut is_due, mut refresh_at, mut retry_at) = (false, timer.now(), Instant::now());
@@ -92,8 +94,16 @@ impl Writer {
             tokio::select! {
                 Some(request) = requests.recv() => waiting.push(request),
                 () = sleep_until(self.next_write.max(retry_at)), if is_due && leads => {}
-                event = events.recv() => {
-                    is_due |= self.note(event);
+                Some(()) = OptionFuture::from(self.reads.as_ref().map(ReadSet::changed)), if !is_due => {
+                    is_due = true;
+                    continue;
+                }
+                ended = ended_jobs.next() => {
+                    // Such a job may have left a metadata file behind, and a restore must know that it was not committed.
+                    if ended.is_none_or(|jobs| jobs.iter().any(|job| !job.phase.is_committed())) {
+                        self.written = None;
+                        is_due = true;
+                    }
                     continue;
                 }
                 () = ticks.tick() => {
@@ -116,20 +126,6 @@ impl Writer {
             for request in waiting {
                 let _ = request.send(());
             }
-        }
-    }
-
-    /// Returns whether the event requires a checkpoint.
-    fn note(&mut self, event: std::result::Result<Event, RecvError>) -> bool {
-        match event {
-            Ok(Event::TableChanged { .. } | Event::CatalogChanged) => true,
-            // The job may have left a metadata file behind, and a restore must know that it was not committed.
-            Ok(Event::JobChanged { phase: JobPhase::Aborted | JobPhase::Cancelled, .. })
-            | Err(RecvError::Lagged(_)) => {
-                self.written = None;
-                true
-            }
-            Ok(_) | Err(RecvError::Closed) => false,
         }
     }
 
@@ -168,11 +164,11 @@ impl Writer {
         let Some(founder) = self.founder.clone() else { return Ok(false) };
         let taken_on_ms = self.replica.now_ms() - if self.replica.is_leader() { 0 } else { CLOCK_SKEW_MS };
         self.replica.handle().read_index().await?;
-        let view = self.replica.handle().state_view();
-        let applied = view.applied();
+        let (view, applied, reads) = self.replica.watched_view();
+        self.reads = Some(reads);
         let read = tokio::task::spawn_blocking(move || {
             let started = Instant::now();
-            let checkpoint = Checkpoint::of(&view, taken_on_ms)?;
+            let checkpoint = Checkpoint::of(&*view, taken_on_ms)?;
             let bytes = checkpoint.encode()?;
             Ok::<_, Error>((checkpoint, bytes, started.elapsed()))
         });

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::key_ring::KeyRing;
-use stevedore_state::event::Event;
 use stevedore_state::sealing::{SealingKeys, sealing_keys};
 use stevedore_types::Result;
 use tokio_util::sync::CancellationToken;
@@ -24,7 +23,7 @@ pub use self::agreement::{agree, agrees};
 pub use self::rotation::Sealing;
 pub use self::source::{existing_keys, key_file, keys, store_keys};
 
-/// Polling catches changes whose events were missed.
+/// Other coordinators and the secrets can change without a change of the keys.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Updates the key ring with the keys that the replicated state records as in use.
@@ -41,8 +40,8 @@ pub fn take_over(replica: &Replica, keys: &KeyRing) -> Result<Option<SealingKeys
 /// # Errors
 /// Invalid input if the others need a key that this coordinator lacks; storage.
 pub async fn follow(replica: Replica, keys: Arc<KeyRing>, shutdown: CancellationToken) -> Result<()> {
-    let mut events = replica.events();
     loop {
+        let (_, reads) = replica.watch(sealing_keys)?;
         let known = take_over(&replica, &keys)?;
         if known.is_some_and(|known| known.all().any(|key| keys.get(key).is_none())) {
             // Either the key is lost, or this coordinator was started without it just as it came into use.
@@ -50,16 +49,7 @@ pub async fn follow(replica: Replica, keys: Arc<KeyRing>, shutdown: Cancellation
         }
         tokio::select! {
             () = shutdown.cancelled() => return Ok(()),
-            () = changed(&mut events, POLL_INTERVAL) => {}
+            () = reads.changed_within(POLL_INTERVAL) => {}
         }
     }
-}
-
-/// Waits until the keys have changed, or may have.
-async fn changed(events: &mut tokio::sync::broadcast::Receiver<Event>, longest: Duration) {
-    let changed = async {
-        // A lagging receiver has missed events, which is also a reason to check the keys.
-        while events.recv().await.is_ok_and(|event| event != Event::SealingKeysChanged) {}
-    };
-    let _ = tokio::time::timeout(longest, changed).await;
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stevedore_cluster::background::untracked;
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::key_ring::{KeyRing, MISSING_KEY};
@@ -22,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::agreement::agrees;
 use super::source::add_key;
-use super::{POLL_INTERVAL, changed, take_over};
+use super::{POLL_INTERVAL, take_over};
 
 /// The feature level from which the state records the active key.
 const LEVEL: u32 = 1;
@@ -150,10 +151,10 @@ impl Sealing {
     }
 
     async fn lead(&self) {
-        let mut events = self.replica.events();
         let mut reported = BTreeSet::new();
         loop {
-            let pause = match self.reseal().await {
+            let (result, reads) = self.replica.track(self.take_step()).await;
+            let pause = match result {
                 Ok(PendingRotation { jobs: false, settling: false, lost }) => {
                     if !lost.is_empty() && lost != reported {
                         let objects = Vec::from_iter(lost.iter().map(String::as_str)).join(", ");
@@ -171,8 +172,14 @@ impl Sealing {
                     NEXT_ROUND_DELAY
                 }
             };
-            changed(&mut events, pause).await;
+            reads.changed_within(pause).await;
         }
+    }
+
+    /// Only a change of the keys wakes the next step early, because the secrets are spread over the whole state.
+    async fn take_step(&self) -> Result<PendingRotation> {
+        sealing_keys(&*self.replica.local())?;
+        untracked(self.reseal()).await
     }
 
     /// Re-encrypts what it can now, and returns what remains.

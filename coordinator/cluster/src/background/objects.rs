@@ -1,17 +1,19 @@
-//! Keeps one task running for each record of a collection.
+//! Follows the records of a collection: keeps one task running for each, or reports the jobs that end.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use stevedore_raft::Event;
+use stevedore_raft::{Event, Events};
+use stevedore_state::jobs::Job;
+use stevedore_types::ids::JobId;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::read_set::Written;
 use crate::replica::Replica;
 use crate::supervisor::propagate_panic;
-use crate::watched::Collection;
+use crate::watched::{self, Collection};
 
 /// All records are read at this interval, so that one that could not be read is not forgotten.
 const RESCAN_INTERVAL: Duration = Duration::from_secs(300);
@@ -40,14 +42,7 @@ pub async fn for_each<T, P, F>(
                 propagate_panic(ended);
                 continue;
             }
-            event = events.next() => match event {
-                Some(Event::Applied { event, .. }) => {
-                    let Some(written) = Written::from_event(&event) else { continue };
-                    Some(written.topics().filter(|key| collection.contains(key)).map(Bytes::copy_from_slice).collect())
-                }
-                Some(Event::ReadStateAgain) => None,
-                None => return,
-            },
+            changed = next_changed_keys(&mut events, &collection) => changed,
         };
         let changed = changed.unwrap_or_else(|| {
             let stored = collection.keys(&*replica.local()).unwrap_or_else(|error| {
@@ -75,5 +70,57 @@ pub async fn for_each<T, P, F>(
                 running.insert(key, (part, task));
             }
         }
+    }
+}
+
+/// Waits for a command that writes records of the collection, and returns their keys. Returns `None` if writes were missed.
+async fn next_changed_keys<T: DeserializeOwned>(
+    events: &mut Events,
+    collection: &Collection<T>,
+) -> Option<BTreeSet<Bytes>> {
+    loop {
+        match events.next().await {
+            Some(Event::Applied { event, .. }) => {
+                let Some(written) = Written::from_event(&event) else { continue };
+                let keys = written.topics().filter(|key| collection.contains(key));
+                let keys: BTreeSet<Bytes> = keys.map(Bytes::copy_from_slice).collect();
+                if !keys.is_empty() {
+                    return Some(keys);
+                }
+            }
+            Some(Event::ReadStateAgain) => return None,
+            // The node has stopped, so the term or the process is about to end the caller.
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// Reports every job that ends. A read set could miss one that starts and ends between two reads.
+pub struct EndedJobs {
+    replica: Replica,
+    events: Events,
+    live_jobs: Collection<JobId>,
+}
+
+impl EndedJobs {
+    pub fn new(replica: &Replica) -> Self {
+        Self { replica: replica.clone(), events: replica.handle().events(), live_jobs: watched::live_jobs() }
+    }
+
+    /// The same job may be reported again later. Returns `None` if some may have been missed. Cancel safe.
+    pub async fn next(&mut self) -> Option<Vec<Job>> {
+        let keys = next_changed_keys(&mut self.events, &self.live_jobs).await?;
+        let view = self.replica.local();
+        let mut ended = Vec::new();
+        for key in keys {
+            match watched::job_of_live_key(&*view, &key) {
+                Ok(job) => ended.extend(job.filter(|job| job.phase.is_ended())),
+                Err(error) => {
+                    tracing::error!(%error, "could not read a job that may have ended");
+                    return None;
+                }
+            }
+        }
+        Some(ended)
     }
 }

@@ -1,4 +1,5 @@
-//! Limits how many pipes or tasks work at once. A turn expires, so that a slow load or a store that hangs does not block the others.
+//! Limits how many pipes, tasks or keyed tables work at once. A turn expires, so that a slow load or a store that hangs does not
+//! block the others.
 
 use std::sync::Arc;
 use std::time::Duration;

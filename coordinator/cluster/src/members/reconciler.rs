@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use stevedore_raft::{Membership, MembershipChange};
-use stevedore_state::event::Event;
 use stevedore_state::members::{self, Member};
 use stevedore_types::Result;
 use stevedore_types::ids::NodeId;
@@ -18,7 +17,7 @@ use crate::replica::Replica;
 
 /// Used while changes are pending.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Used otherwise; most changes are signalled by an event.
+/// Used otherwise; a change of the members ends it early.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// More voters would slow down commits without making the group safer.
 const MAX_VOTERS: usize = 5;
@@ -40,10 +39,10 @@ pub async fn reconcile_while_leader(replica: Replica, shutdown: CancellationToke
 }
 
 async fn reconcile_group(replica: Replica, term: CancellationToken) {
-    let mut events = replica.events();
     let work = async {
         loop {
-            let pause = match take_step(&replica).await {
+            let (result, reads) = replica.track(take_step(&replica)).await;
+            let pause = match result {
                 Ok(true) => IDLE_POLL_INTERVAL,
                 Ok(false) => POLL_INTERVAL,
                 Err(error) => {
@@ -51,15 +50,7 @@ async fn reconcile_group(replica: Replica, term: CancellationToken) {
                     POLL_INTERVAL
                 }
             };
-            let changed = async {
-                // A lagging receiver has missed events, which is also a reason to check the group.
-                while let Ok(event) = events.recv().await {
-                    if event == Event::MembersChanged {
-                        return;
-                    }
-                }
-            };
-            let _ = tokio::time::timeout(pause, changed).await;
+            reads.changed_within(pause).await;
         }
     };
     tokio::select! {

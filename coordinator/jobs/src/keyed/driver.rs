@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use stevedore_cluster::background::{self, NEVER, Pacer, untracked};
+use stevedore_cluster::background::{self, NEVER, Pacer, Turns, untracked};
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::watched;
 use stevedore_state::keyed::{self, KeyedOptions, KeyedStatus};
@@ -31,7 +31,9 @@ pub fn run(context: Context, shutdown: CancellationToken) -> BoxFuture<'static, 
 }
 
 async fn lead(context: Context) {
-    let refresh = |table: TableId| keep_refreshed(context.clone(), table);
+    // After an outage, all tables are due at once.
+    let turns = Turns::for_statements();
+    let refresh = |table: TableId| keep_refreshed(context.clone(), table, turns.clone());
     tokio::join!(
         background::for_each(&context.replica, watched::keyed_tables(), |keyed| Some(keyed.table), refresh),
         super::retention::run(&context),
@@ -45,14 +47,14 @@ fn due_ms(options: &KeyedOptions, status: &KeyedStatus) -> Option<UnixMillis> {
     batch.max(status.failure.as_ref().map(|failure| failure.last_ms + delay_ms(failure.count)))
 }
 
-async fn keep_refreshed(context: Context, table: TableId) {
+async fn keep_refreshed(context: Context, table: TableId, turns: Turns) {
     let mut pacer = Pacer::new(&context.replica, format!("refreshing keyed table {table}"));
     loop {
-        pacer.run(refresh_if_due(&context, table)).await;
+        pacer.run(refresh_if_due(&context, table, &turns)).await;
     }
 }
 
-async fn refresh_if_due(context: &Context, table: TableId) -> Result<UnixMillis> {
+async fn refresh_if_due(context: &Context, table: TableId, turns: &Turns) -> Result<UnixMillis> {
     let replica = &context.replica;
     let view = replica.local();
     let Some(keyed) = keyed::keyed_table(&*view, table)? else { return Ok(NEVER) };
@@ -64,7 +66,10 @@ async fn refresh_if_due(context: &Context, table: TableId) -> Result<UnixMillis>
     if due_ms > replica.now_ms() {
         return Ok(due_ms);
     }
-    match untracked(refresh_automatically(context, table)).await {
+    let turn = turns.take().await;
+    let result = untracked(refresh_automatically(context, table)).await;
+    drop(turn);
+    match result {
         Ok(_) => {}
         Err(error) if is_postponed(&error) => replica.timer().sleep(POSTPONEMENT).await,
         Err(error) => {

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use stevedore_cluster::background::EndedJobs;
 use stevedore_cluster::config::DAY_MS;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::workers::Workers;
 use stevedore_state::catalog::external::table_directory;
 use stevedore_state::command::Command;
-use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job, JobKind};
 use stevedore_state::statements::{self, StatementCommand};
 use stevedore_state::view::ReadView;
@@ -25,7 +25,6 @@ use stevedore_tables::context::Context;
 use stevedore_types::ids::JobId;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{ErrorKind, Result};
-use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
 use super::job_change::rejects_tables;
@@ -91,12 +90,13 @@ impl JobCleanup {
 
     /// Runs until the term ends.
     pub(super) async fn run(mut self, term: CancellationToken) {
-        let mut events = self.context.replica.events();
+        let mut ended_jobs = EndedJobs::new(&self.context.replica);
         let mut rounds = self.context.replica.timer().interval(EVERY);
         loop {
             tokio::select! {
                 () = term.cancelled() => return,
-                event = events.recv() => self.note(event),
+                // Missed jobs are swept before they are trimmed.
+                ended = ended_jobs.next() => ended.iter().flatten().for_each(|job| self.note_end(job)),
                 _ = rounds.tick() => if let Err(error) = self.round().await {
                     tracing::debug!(%error, "job cleanup was postponed");
                 },
@@ -104,31 +104,22 @@ impl JobCleanup {
         }
     }
 
-    fn note(&mut self, event: std::result::Result<Event, broadcast::error::RecvError>) {
-        if let Ok(Event::JobChanged { job, phase }) = &event
-            && phase.is_ended()
-            && self.is_new_end(*job)
-        {
-            metrics::counter!("stevedore_jobs_ended_total", "outcome" => phase.as_str()).increment(1);
-        }
-        if let Ok(Event::JobChanged { job, phase }) = event
-            && phase.is_ended()
-            && self.waiting.len() < MAX_WAITING
-        {
-            // Workers that still run one of its slices are asked to stop. Give them one lease period to receive that.
-            let due = self.context.replica.now_ms() + self.context.scheduling.lease_ms;
-            self.waiting.push_back((due, job));
-        }
-    }
-
-    /// Whether a job has just ended. Its record also changes later, while its ledger entries are finalized.
-    fn is_new_end(&mut self, job: JobId) -> bool {
+    fn note_end(&mut self, job: &Job) {
         if self.counted.len() >= MAX_WAITING {
             self.counted.clear();
         }
-        let is_first = self.counted.insert(job);
-        let ended_on_ms = || jobs::job(&*self.context.replica.local(), job).ok()??.ended_on_ms;
-        is_first && ended_on_ms().is_some_and(|ended_on_ms| ended_on_ms >= self.led_since_ms)
+        // A job is reported again when its ledger entries are finalized, which may happen under a later leader.
+        if !self.counted.insert(job.id) {
+            return;
+        }
+        if job.ended_on_ms.is_some_and(|ended_on_ms| ended_on_ms >= self.led_since_ms) {
+            metrics::counter!("stevedore_jobs_ended_total", "outcome" => job.phase.as_str()).increment(1);
+        }
+        if self.waiting.len() < MAX_WAITING {
+            // Workers that still run one of its slices are asked to stop. Give them one lease period to receive that.
+            let due = self.context.replica.now_ms() + self.context.scheduling.lease_ms;
+            self.waiting.push_back((due, job.id));
+        }
     }
 
     async fn round(&mut self) -> Result<()> {

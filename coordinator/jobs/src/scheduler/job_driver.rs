@@ -14,20 +14,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
 use prost::Message as _;
+use stevedore_cluster::background::ReadSet;
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::message_levels;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::{Supervisor, propagate_panic};
 use stevedore_cluster::warehouse_health::WarehouseHealth;
+use stevedore_cluster::watched;
 use stevedore_cluster::worker_level;
 use stevedore_cluster::workers::Workers;
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::{CancelSlice, coordinator_message};
 use stevedore_state::command::{Command, JobEnding};
-use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, FileReport, Job, JobKind, JobPhase, SliceState};
 use stevedore_state::ledger::LedgerChange;
 use stevedore_state::result::CommandResult;
@@ -36,7 +37,7 @@ use stevedore_tables::context::Context;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::ids::{AttemptKey, JobId, SliceKey, WorkerId};
 use stevedore_types::{Error, ErrorKind, Result};
-use tokio::sync::{Notify, broadcast};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -142,7 +143,8 @@ impl Driver {
             self.leasing.lock().clear();
             *self.helpers.lock() = Helpers::default();
             let led_since = self.context.replica.real_now_ms();
-            let mut events = self.context.replica.events();
+            let mut live: Vec<JobId> = Vec::new();
+            let mut reads: Option<ReadSet> = None;
             let mut jobs: JoinSet<JobId> = JoinSet::new();
             let mut driven: HashSet<JobId> = HashSet::new();
             let mut policy = Policy::default();
@@ -157,10 +159,14 @@ impl Driver {
                 if is_due && next_look <= Instant::now() {
                     pause_point("scheduler").await;
                     let began = Instant::now();
-                    if let Err(error) = self.scheduling_pass(led_since, &mut jobs, &mut driven, &mut policy) {
-                        tracing::error!(%error, "the state could not be read");
-                    }
-                    // A pass costs more with more jobs, so limit passes to a fraction of the time, however many events arrive.
+                    let passed = self.follow_jobs(&mut live).and_then(|reads| {
+                        self.scheduling_pass(led_since, &live, &mut jobs, &mut driven, &mut policy)?;
+                        Ok(reads)
+                    });
+                    reads = passed
+                        .inspect_err(|error| tracing::error!(%error, "the state could not be read"))
+                        .ok();
+                    // A pass costs more with more jobs, so limit passes to a fraction of the time, however often jobs change.
                     next_look = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(POLL_INTERVAL);
                     is_due = false;
                 }
@@ -174,9 +180,7 @@ impl Driver {
                             driven.remove(&job);
                         }
                     }
-                    event = next_event(&mut events) => if let Some((job, phase)) = event && phase.is_ended() {
-                        self.stop_slices(job);
-                    },
+                    Some(()) = OptionFuture::from(reads.as_ref().map(ReadSet::changed)), if !is_due => {}
                 }
                 is_due = true;
             }
@@ -186,6 +190,20 @@ impl Driver {
             upkeep.abort();
             tracing::info!("no longer leading");
         })
+    }
+
+    /// Updates the list of `live` jobs, and stops the slices of those that have ended. Returns what signals a change of any job.
+    fn follow_jobs(&self, live: &mut Vec<JobId>) -> Result<ReadSet> {
+        let (now_live, reads) = self.context.replica.watch(|view| {
+            watched::cover_all_jobs(view)?;
+            jobs::live_jobs(view)
+        })?;
+        let still_live: HashSet<&JobId> = now_live.iter().collect();
+        for job in live.iter().filter(|job| !still_live.contains(job)) {
+            self.stop_slices(*job);
+        }
+        *live = now_live;
+        Ok(reads)
     }
 
     fn stop_slices(&self, job: JobId) {
@@ -205,6 +223,7 @@ impl Driver {
     fn scheduling_pass(
         self: &Arc<Self>,
         led_since: i64,
+        live: &[JobId],
         tasks: &mut JoinSet<JobId>,
         driven: &mut HashSet<JobId>,
         policy: &mut Policy,
@@ -221,18 +240,19 @@ impl Driver {
         }
         let mut running = Vec::new();
         let uptime = self.created.elapsed();
-        let live = jobs::live_jobs(view)?;
         self.outages.retain(|job| live.contains(job));
         let live_ids: HashSet<&JobId> = live.iter().collect();
         policy.retain(|job| live_ids.contains(job));
         self.plans.lock().retain(|job, _| live_ids.contains(job));
         self.levels.lock().retain(|job, _| live_ids.contains(job));
-        for id in live {
+        for &id in live {
             // With many writers, most jobs are already being handled, so skip reading their records.
             if driven.contains(&id) || (policy.class(id) == Class::Tiny && self.is_leased(id)) {
                 continue;
             }
-            let Some(job) = jobs::job(view, id)?.filter(|job| !job.prepared) else { continue };
+            let Some(job) = jobs::job(view, id)?.filter(|job| !job.prepared && !job.phase.is_ended()) else {
+                continue;
+            };
             if job.phase == JobPhase::Running && !job.all_accepted() && job.reopening.is_none() {
                 policy.admit(id, uptime, || sharing::profile(view, &job));
                 running.push(job);
@@ -568,18 +588,6 @@ impl Driver {
             }
             JobPhase::Purging => phases::purge(&self.context, &job, is_last_try).await,
             JobPhase::Committed | JobPhase::Aborted | JobPhase::Cancelled => Ok(()),
-        }
-    }
-}
-
-/// The next change of a job; `None` if events were missed, or the event is not about a job.
-async fn next_event(events: &mut broadcast::Receiver<Event>) -> Option<(JobId, JobPhase)> {
-    match events.recv().await {
-        Ok(Event::JobChanged { job, phase }) => Some((job, phase)),
-        Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => None,
-        Err(broadcast::error::RecvError::Closed) => {
-            // The node has stopped, and the term's token is about to be cancelled.
-            std::future::pending().await
         }
     }
 }

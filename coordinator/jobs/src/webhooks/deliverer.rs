@@ -4,25 +4,24 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use stevedore_cluster::background::{NEVER, ReadSet, sleep_until_due};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::{blocking, propagate_panic};
+use stevedore_state::Command;
 use stevedore_state::accounts::sponsors::{self, Access};
 use stevedore_state::alerts::Sender;
 use stevedore_state::pipes::PipeId;
 use stevedore_state::problems::{self, ProblemCommand};
-use stevedore_state::{Command, Event};
 use stevedore_tables::stores::Stores;
 use stevedore_types::Result;
-use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::task::JoinSet;
 
 use super::lane::{Lane, Step, is_news};
 use super::queues::{self, Backlog, Outgoing, Source, Waiting};
 use super::request::{Destination, count_outcome};
 
+/// While messages wait. They become due with time, when their group closes or their retry is allowed.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Between two reads of all pipes, only those that have changed or have alerts are read.
-const ALL_PIPES_INTERVAL: Duration = Duration::from_secs(30);
 /// The wait after reading a long backlog, as a multiple of the time that took.
 const REST_FACTOR: u32 = 10;
 const MAX_REST: Duration = Duration::from_secs(5);
@@ -34,7 +33,6 @@ const USAGE_REVOKED: &str = "an alert was discarded: USAGE on the integration wa
 pub async fn deliver(replica: Replica, stores: Arc<Stores>) {
     super::request::register_outcomes();
     let timer = replica.timer();
-    let mut events = replica.events();
     let mut couriers = Couriers {
         replica: replica.clone(),
         stores,
@@ -42,51 +40,41 @@ pub async fn deliver(replica: Replica, stores: Arc<Stores>) {
         busy: HashSet::new(),
         tasks: JoinSet::new(),
     };
-    // `None` means all pipes.
-    let mut pipes_to_read: Option<HashSet<PipeId>> = None;
-    let mut all_pipes_read_at = timer.now();
+    let mut alerting_pipes = None;
     loop {
-        if timer.elapsed(all_pipes_read_at) > ALL_PIPES_INTERVAL {
-            all_pipes_read_at = timer.now();
-            pipes_to_read = None;
-        }
         // Before the read, so that no courier is given a message that it has delivered since.
         couriers.collect_finished();
         let started = std::time::Instant::now();
-        match read_backlog(&replica, pipes_to_read.take()).await {
-            Ok(backlog) => {
-                pipes_to_read = Some(backlog.pipes_with_alerts);
-                couriers.dispatch(backlog.by_webhook);
-            }
+        let (backlog, reads) = replica.track(read_backlog(&replica, &mut alerting_pipes)).await;
+        let is_idle = backlog.as_ref().is_ok_and(Backlog::is_empty);
+        match backlog {
+            Ok(backlog) => couriers.dispatch(backlog.by_webhook),
             Err(error) => tracing::error!(%error, "notifications could not be read"),
         }
-        let rest = (started.elapsed() * REST_FACTOR).clamp(POLL_INTERVAL, MAX_REST);
-        tokio::select! {
-            () = timer.sleep(rest) => {}
-            () = collect_changed_pipes(&mut events, &mut pipes_to_read) => return,
+        timer.sleep((started.elapsed() * REST_FACTOR).clamp(POLL_INTERVAL, MAX_REST)).await;
+        if is_idle {
+            sleep_until_due(&replica, &reads, NEVER).await;
         }
     }
 }
 
-async fn read_backlog(replica: &Replica, pipes_to_read: Option<HashSet<PipeId>>) -> Result<Backlog> {
-    let replica = replica.clone();
-    blocking(move || Backlog::read(&*replica.local(), pipes_to_read, replica.now_ms())).await?
-}
-
-/// Returns when the node has stopped.
-async fn collect_changed_pipes(events: &mut broadcast::Receiver<Event>, pipes: &mut Option<HashSet<PipeId>>) {
-    loop {
-        match events.recv().await {
-            Ok(Event::PipeChanged { pipe }) => {
-                if let Some(changed) = pipes.as_mut() {
-                    changed.insert(pipe);
-                }
-            }
-            Ok(_) => {}
-            Err(RecvError::Lagged(_)) => *pipes = None,
-            Err(RecvError::Closed) => return,
+/// Finding the pipes with alerts costs a read for each pipe, so they are kept until an alert or a definition changes.
+async fn read_backlog(
+    replica: &Replica,
+    alerting_pipes: &mut Option<(Vec<PipeId>, ReadSet)>,
+) -> Result<Backlog> {
+    let (pipes, reads) = match alerting_pipes.take() {
+        Some((pipes, reads)) if !reads.has_changed() => (pipes, reads),
+        _ => {
+            let replica = replica.clone();
+            blocking(move || replica.watch(queues::pipes_with_alerts)).await??
         }
-    }
+    };
+    reads.include_in_step();
+    *alerting_pipes = Some((pipes.clone(), reads));
+    let view = replica.local();
+    let now_ms = replica.now_ms();
+    blocking(move || Backlog::read(&*view, &pipes, now_ms)).await?
 }
 
 /// At most one courier for each webhook.

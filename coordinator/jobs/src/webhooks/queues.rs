@@ -1,6 +1,6 @@
 //! The four queues of messages in the state: the ungrouped alerts of pipes, failed runs, groups of alerts, and announcements.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use stevedore_cluster::replica::Replica;
 use stevedore_state::alerts::{self, Group, Kind, Sender};
@@ -38,24 +38,36 @@ pub(super) struct Waiting {
 pub(super) struct Backlog {
     /// Oldest first. Has every webhook, and the names of missing ones that have messages.
     pub(super) by_webhook: HashMap<String, Vec<Waiting>>,
-    pub(super) pipes_with_alerts: HashSet<PipeId>,
+    /// Some sender has a group of alerts, which may not be due yet.
+    has_open_groups: bool,
+}
+
+/// The pipes that have ungrouped alerts. Must not run on an async thread.
+pub(super) fn pipes_with_alerts(view: &dyn ReadView) -> Result<Vec<PipeId>> {
+    let mut found = Vec::new();
+    for pipe in pipes::pipes(view)? {
+        if !pipes::alerts(view, pipe.id)?.is_empty() {
+            found.push(pipe.id);
+        }
+    }
+    Ok(found)
 }
 
 impl Backlog {
-    /// Looks for ungrouped alerts only in `pipes_to_read`, or in all pipes if that is `None`. Must not run on an async thread.
+    /// Whether only a change of the state can make a message due.
+    pub(super) fn is_empty(&self) -> bool {
+        !self.has_open_groups && self.by_webhook.values().all(Vec::is_empty)
+    }
+
+    /// Must not run on an async thread.
     pub(super) fn read(
         view: &dyn ReadView,
-        pipes_to_read: Option<HashSet<PipeId>>,
+        pipes_with_alerts: &[PipeId],
         now_ms: UnixMillis,
     ) -> Result<Self> {
         let mut backlog = Self::default();
-        let pipes_to_read = match pipes_to_read {
-            Some(ids) => ids,
-            None => pipes::pipes(view)?.iter().map(|pipe| pipe.id).collect(),
-        };
-        for pipe in pipes_to_read {
+        for &pipe in pipes_with_alerts {
             for alert in pipes::alerts(view, pipe)? {
-                backlog.pipes_with_alerts.insert(pipe);
                 let source = Source::PipeAlert { pipe, number: alert.number };
                 backlog.add(&alert.integration, source, alert.created_on_ms, Some(alert.created_on_ms));
             }
@@ -65,6 +77,7 @@ impl Backlog {
             backlog.add(&failure.integration, source, failure.created_on_ms, Some(failure.created_on_ms));
         }
         for sender in alerts::senders_with_alerts(view)? {
+            backlog.has_open_groups = true;
             let integration = sender.integration(view)?.unwrap_or_default();
             for group in alerts::due_groups(view, &sender, now_ms)? {
                 let source = Source::Group { sender: sender.clone(), number: group.number };
