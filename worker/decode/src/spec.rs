@@ -289,6 +289,15 @@ impl DecodeSpec {
         self.of_table && !self.evolves && !self.columns.is_empty()
     }
 
+    /// Whether the only column is a VARIANT, which takes whole records if a file has no field for it.
+    #[doc(hidden)]
+    pub fn may_take_whole_records(&self) -> bool {
+        self.format.kind.is_json()
+            && self.must_share()
+            && self.said_elsewhere.is_empty()
+            && matches!(self.columns[..], [OutputColumn { ty: Some(SqlType::Variant), .. }])
+    }
+
     /// The error for a file that has none of the table's columns. `names` are the file's columns.
     pub fn nothing_shared<'a>(&self, names: impl ExactSizeIterator<Item = &'a str>) -> Error {
         let relating = Some(self.relating_columns()).filter(|columns| !columns.is_empty());

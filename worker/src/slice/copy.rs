@@ -71,7 +71,7 @@ pub(super) struct Input {
     files: Arc<[FileTask]>,
     names: Arc<[Arc<StageFile>]>,
     store: Store,
-    transform: Arc<Transform>,
+    pub(super) transform: Arc<Transform>,
     /// Compiles transforms for files whose columns differ from those that `transform` expects.
     transforms: Option<Arc<Transforms>>,
     checksums: Checksums,

@@ -10,6 +10,7 @@
 
 mod advice;
 mod check;
+mod column_report;
 mod constraints;
 mod conversion_error;
 mod copy;

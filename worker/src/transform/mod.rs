@@ -34,7 +34,7 @@ use std::sync::{Arc, OnceLock};
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 pub(crate) use checks::Checks;
-pub(crate) use compile::{rescued_column, target_columns};
+pub(crate) use compile::target_columns;
 use datafusion::physical_expr::PhysicalExpr;
 pub use defaults::DefaultValue;
 pub(crate) use defaults::zero_text;

@@ -4,11 +4,11 @@
 //! no columns, so there it expands to the fields that a COPY without a SELECT would load into those target columns.
 //! Beside other expressions, it also matches by name if the file has exactly those target columns. For a strict table, it always does.
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, SetExpr, Statement};
 use stevedore_decode::binding::Contract;
+use stevedore_decode::names::NameIndex;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec};
 use stevedore_query::planning::names::mentioned;
 use stevedore_types::schema::{Column, TableSchema};
@@ -48,31 +48,31 @@ pub(super) fn expand(
         )
         .hint("the target needs a column for each field of the files and for each expression"));
     }
-    let key = |name: &str| if request.case_sensitive { name.to_owned() } else { name.to_lowercase() };
-    let supplied: HashSet<_> = targets
-        .iter()
-        .skip(start)
-        .take(width)
-        .flat_map(|column| contract.names_of(&column.name))
-        .map(key)
-        .collect();
-    let spellings: HashMap<_, _> = mentioned.iter().rev().map(|name| (key(name), name)).collect();
-    let is_target = |(name, _): &(String, _)| supplied.contains(&key(name));
-    let has_targets = request.source_columns.len() + request.folders.names.len() >= width
-        && request.source_columns.iter().all(is_target);
+    let supplied: Vec<&str> =
+        targets.iter().skip(start).take(width).map(|column| column.name.as_str()).collect();
+    let fields: Vec<&str> = request.source_columns.iter().map(|(name, _)| name.as_str()).collect();
+    let has_targets = fields.len() + request.folders.names.len() >= width
+        && contract.fields_besides(&supplied, &fields, request.case_sensitive).is_empty();
     let is_expanded =
         contract.is_strict() || request.format.kind.is_text() || (select.projection.len() > 1 && has_targets);
     if is_expanded {
-        let field = |(number, column): (usize, &&Column)| {
-            // A JSON field is decoded under only one spelling of its name.
-            let name = match request.format.is_positional() {
-                true => format!("${number}"),
-                false => spellings.get(&key(&column.name)).copied().unwrap_or(&column.name).clone(),
+        let mentioned: Vec<&str> = mentioned.iter().map(String::as_str).collect();
+        let spellings = NameIndex::new(mentioned.iter().copied());
+        let mut items = Vec::new();
+        for (number, column) in (1..).zip(supplied) {
+            let name = match spellings.in_any_case(column).first() {
+                _ if request.format.is_positional() => format!("${number}"),
+                // A JSON field is decoded under only one spelling of its name.
+                Some(spelling) if !request.case_sensitive => mentioned[*spelling].to_owned(),
+                _ => column.to_owned(),
             };
             let alias = Ident::with_quote('"', format!("__star_{number}"));
-            SelectItem::ExprWithAlias { expr: Expr::Identifier(Ident::with_quote('"', name)), alias }
-        };
-        select.projection.splice(start..=start, (1..=width).zip(targets.iter().skip(start)).map(field));
+            items.push(SelectItem::ExprWithAlias {
+                expr: Expr::Identifier(Ident::with_quote('"', name)),
+                alias,
+            });
+        }
+        select.projection.splice(start..=start, items);
     }
     Ok(Some(Star { start, width, is_expanded }))
 }

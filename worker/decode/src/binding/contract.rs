@@ -6,6 +6,8 @@ use stevedore_types::load_rules::LoadRules;
 use stevedore_types::quote;
 use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
 
+use crate::names::NameIndex;
+
 /// Whether a file must supply a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
@@ -69,6 +71,19 @@ impl Contract {
     /// The names that the field of a column may have, in order of precedence.
     pub fn names_of<'a>(&'a self, column: &'a str) -> impl Iterator<Item = &'a str> {
         self.rules.aliases.names_of(column)
+    }
+
+    /// The positions of the fields that none of the columns can take, under any of its names or spellings.
+    pub fn fields_besides(&self, columns: &[&str], fields: &[&str], case_sensitive: bool) -> Vec<usize> {
+        let index = NameIndex::new(fields.iter().copied());
+        let mut is_taken = vec![false; fields.len()];
+        for name in columns.iter().flat_map(|column| self.names_of(column)) {
+            let positions = if case_sensitive { index.find(name, true) } else { index.in_any_case(name) };
+            for position in positions {
+                is_taken[*position] = true;
+            }
+        }
+        (0..fields.len()).filter(|position| !is_taken[*position]).collect()
     }
 
     pub fn column(&self, name: &str) -> Option<&Column> {

@@ -64,6 +64,31 @@ impl Unbound {
     /// The warnings of a load. Tables that are not strict get those about missing columns and unknown fields from
     /// [`crate::findings`], in the released wording, and need no third one about the same names.
     pub(crate) fn notes(&self, spec: &DecodeSpec) -> Vec<Note> {
+        self.reported(spec).iter().map(|mismatch| mismatch.note(spec)).collect()
+    }
+
+    /// The mismatches for which ON_WARNING stops the file, including those that [`crate::findings`] would report.
+    pub(super) fn stopping(&self, spec: &DecodeSpec) -> Vec<Mismatch> {
+        let mut found = self.reported(spec);
+        if spec.of_table && !spec.contract.is_strict() {
+            let unknown = self.unknown_fields(spec);
+            let expected = self.columns.iter().filter(|column| spec.is_expected(**column));
+            let missing: Vec<String> = expected.map(|column| spec.field_name(*column).to_owned()).collect();
+            let may_omit = spec.format.kind.is_json() && !spec.expects_all_fields() && unknown.is_empty();
+            if !missing.is_empty() && !may_omit {
+                found.push(Mismatch::MissingColumns(missing));
+            }
+            if !unknown.is_empty() && !spec.rescues {
+                found.push(Mismatch::UnknownFields(unknown));
+            }
+        }
+        found.retain(|mismatch| {
+            spec.contract.rules.on_warning.applies_to(&mismatch.note(spec).diagnostic.code)
+        });
+        found
+    }
+
+    fn reported(&self, spec: &DecodeSpec) -> Vec<Mismatch> {
         let stops_rename = spec.contract.rules.on_warning.applies_to(&Code::PROBABLE_RENAME);
         let mut found = self.mismatches(spec);
         if !spec.contract.is_strict() {
@@ -80,7 +105,7 @@ impl Unbound {
             // It explains the others. In JSON, another part of the file may disprove it.
             found.truncate(1);
         }
-        found.iter().map(|mismatch| mismatch.note(spec)).collect()
+        found
     }
 
     /// The cause and remedy for a missing NOT NULL column, if the load never invents a value.

@@ -8,6 +8,7 @@ mod contract;
 mod edges;
 mod mismatch;
 mod paths;
+mod preview;
 mod selection;
 #[cfg(test)]
 mod tests;
@@ -20,10 +21,11 @@ pub(crate) use self::contract::Need;
 pub(crate) use self::edges::{EDGE_RECORDS, Edges};
 pub(crate) use self::mismatch::{Unbound, newly_repeated_name};
 pub(crate) use self::paths::{PathSearch, Sighting, sightings_in_schema};
+pub use self::preview::{Preview, Source, check_file};
 pub use self::selection::{Read, Selection, Step};
 pub(crate) use self::whole_rows::report_renamed_column;
 use crate::errors::some_names;
-use crate::names::NameIndex;
+use crate::names::{NameIndex, are_of_old_hive};
 use crate::spec::{ColumnSource, DecodeSpec};
 
 /// Where the requested columns are among the fields of a header or schema.
@@ -55,11 +57,37 @@ impl Binding {
         }
         let unread = (0..fields.len()).filter(|position| !is_read[*position]).collect();
         let binding = Self { positions, unread };
-        if !fields.is_empty() && spec.is_unrelated(|column| !binding.lacks(column, spec)) {
+        binding.check(fields, spec)?;
+        Ok(binding)
+    }
+
+    /// For the fields of several records or files together, in which a column may have several spellings.
+    fn of_merged_fields(fields: &[&str], spec: &DecodeSpec) -> Self {
+        let index = NameIndex::new(fields.iter().copied());
+        let mut positions = Vec::new();
+        let mut names = Vec::new();
+        for column in spec.matched_columns() {
+            positions.push(match &column.source {
+                ColumnSource::Name(name) => {
+                    names.push(name.as_str());
+                    matching_fields(name, &index, spec).first().copied()
+                }
+                ColumnSource::Position(position) => {
+                    Some(*position).filter(|position| *position < fields.len())
+                }
+                ColumnSource::WholeRow => None,
+            });
+        }
+        let mut unread = spec.contract.fields_besides(&names, fields, spec.case_sensitive);
+        unread.retain(|field| !positions.contains(&Some(*field)));
+        Self { positions, unread }
+    }
+
+    fn check(&self, fields: &[&str], spec: &DecodeSpec) -> Result<()> {
+        if !fields.is_empty() && spec.is_unrelated(|column| !self.lacks(column, spec)) {
             return Err(spec.nothing_shared(fields.iter().copied()));
         }
-        binding.check_required(fields, spec)?;
-        Ok(binding)
+        self.check_required(fields, spec)
     }
 
     fn lacks(&self, column: usize, spec: &DecodeSpec) -> bool {
@@ -107,8 +135,7 @@ fn find_field(
     index: &NameIndex<'_>,
     spec: &DecodeSpec,
 ) -> Result<Option<usize>> {
-    let mut matches = spec.contract.names_of(name).map(|name| index.find(name, spec.case_sensitive));
-    match matches.find(|positions| !positions.is_empty()).unwrap_or_default() {
+    match matching_fields(name, index, spec) {
         [] => Ok(None),
         [position] => Ok(Some(*position)),
         several => {
@@ -117,4 +144,28 @@ fn find_field(
                 .hint("use COLUMN_MATCH_MODE = CASE_SENSITIVE to distinguish names by case"))
         }
     }
+}
+
+/// The fields that have a column's name or, if there are none, its first alias that some field has.
+fn matching_fields<'a>(column: &str, index: &'a NameIndex<'_>, spec: &DecodeSpec) -> &'a [usize] {
+    let mut matches = spec.contract.names_of(column).map(|name| index.find(name, spec.case_sensitive));
+    matches.find(|positions| !positions.is_empty()).unwrap_or_default()
+}
+
+/// Old Hive versions wrote ORC files with placeholder names, which load by position. Returns the column for each of the first
+/// fields of such a file, and nothing for any other file.
+pub(crate) fn columns_for_old_hive<'a>(fields: &[&str], spec: &'a DecodeSpec) -> Vec<&'a str> {
+    if !spec.must_share() || spec.contract.is_strict() || !are_of_old_hive(fields.iter().copied()) {
+        return Vec::new();
+    }
+    let binding = Binding::of_merged_fields(fields, spec);
+    if (0..binding.positions.len()).any(|column| !binding.lacks(column, spec)) {
+        return Vec::new();
+    }
+    let mut columns: Vec<usize> = (0..spec.matched_columns().len()).collect();
+    if fields.len() < columns.len() {
+        // Hive stores partition columns only in the path.
+        columns.retain(|column| !spec.said_elsewhere.contains(&spec.columns[*column].name));
+    }
+    columns.into_iter().map(|column| spec.field_name(column)).collect()
 }

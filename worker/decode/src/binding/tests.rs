@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::load_rules::LoadRules;
+use stevedore_types::load_rules::{LoadRules, WarningAction};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 
@@ -100,5 +100,32 @@ fn no_alias_is_proposed_for_a_misread_name() {
     for (header, remedy) in [("id,n\u{fffd}t", "ENCODING"), ("id,<HTML>", "error page")] {
         let text = mismatches(header, &spec).unwrap()[0].note(&spec).text;
         assert!(text.contains(remedy) && !text.contains("ALTER TABLE"), "{text}");
+    }
+}
+
+#[test]
+fn a_preview_agrees_with_the_binding_of_a_load() {
+    use Source::{Default, Field, Held, Missing, Null};
+    for (kind, header, expected, cause) in [
+        (FormatKind::Csv, "Net EUR,ID", [Field(1), Field(0), Default, Default], ""),
+        (FormatKind::Csv, "id", [Field(0), Held, Default, Default], "held for missing_columns"),
+        (FormatKind::Ndjson, "id", [Field(0), Null, Default, Default], ""),
+        (FormatKind::Ndjson, "id,ID,net,unit", [Field(0), Field(2), Field(3), Default], ""),
+        (FormatKind::Csv, "net", [Missing, Field(0), Default, Default], "column 'id'"),
+        (
+            FormatKind::Csv,
+            "id,net,unit,x",
+            [Field(0), Field(1), Field(2), Default],
+            "held for unmatched_fields",
+        ),
+        (FormatKind::Parquet, "Id,ID,net", [Field(0), Field(2), Default, Default], "is ambiguous"),
+    ] {
+        let mut spec = spec(kind, &[]);
+        spec.format.parse_header = kind == FormatKind::Csv;
+        Arc::make_mut(&mut spec.contract).rules.on_warning.action = WarningAction::SkipFile;
+        let fields: Vec<&str> = header.split(',').collect();
+        assert_eq!(Preview::new(&fields, &spec).sources, expected, "{kind} {header}");
+        let error = check_file(&fields, &spec).err().map(|error| error.to_string()).unwrap_or_default();
+        assert!(error.contains(cause) && error.is_empty() == cause.is_empty(), "{kind} {header}: {error}");
     }
 }

@@ -24,7 +24,7 @@ pub(crate) use columns::{columns_in_sql, map_fields};
 pub(crate) use held::HeldRows;
 pub(crate) use layout::{NANOSECONDS_AS, normalized_field, settle};
 pub(crate) use part_rows::PartRows;
-pub(crate) use plan::{ColumnOrigin, ColumnPlan, Output, is_text, shares_any};
+pub(crate) use plan::{ColumnOrigin, ColumnPlan, Output, is_text};
 use stevedore_types::error::{Error, Result};
 
 /// Runs library code that may panic on damaged input. `what` names the part of the file that it reads.

@@ -172,16 +172,6 @@ fn keep_declared_encoding(column: &mut FileColumn, spec: &DecodeSpec) {
     }
 }
 
-/// Whether the file has a column that is requested by name, or any column is requested in another way.
-pub(crate) fn shares_any(columns: &[FileColumn], spec: &DecodeSpec) -> bool {
-    let key = |name: &str| if spec.case_sensitive { name.to_owned() } else { name.to_lowercase() };
-    let there: HashSet<String> = columns.iter().map(|column| key(&column.name)).collect();
-    spec.matched_columns().iter().any(|column| match &column.source {
-        ColumnSource::Name(name) => spec.contract.names_of(name).any(|name| there.contains(&key(name))),
-        ColumnSource::Position(_) | ColumnSource::WholeRow => true,
-    })
-}
-
 /// Checks that a file's columns match the expected ones.
 fn check_columns(columns: &[FileColumn], expected: &ExpectedColumns, case_sensitive: bool) -> Result<()> {
     match expected {

@@ -17,11 +17,9 @@ use super::ranges::{Fetched, Noted, WithFooter};
 use super::stripe::StripeDecoder;
 use super::tail::OrcMetadata;
 use super::timezone;
-use crate::columnar::{
-    ColumnPlan, FileColumn, NANOSECONDS_AS, columns_in_sql, guarded, map_fields, shares_any,
-};
-use crate::names::are_of_old_hive;
-use crate::spec::{ColumnSource, DecodeSpec, OutputColumn};
+use crate::binding::columns_for_old_hive;
+use crate::columnar::{ColumnPlan, FileColumn, NANOSECONDS_AS, columns_in_sql, guarded, map_fields};
+use crate::spec::DecodeSpec;
 
 /// Stripes up to this size are fetched whole, because a second request would cost more.
 const SMALL_STRIPE: u64 = 512 * 1024;
@@ -69,20 +67,10 @@ impl OrcFile {
     pub fn open(metadata: OrcMetadata, spec: &DecodeSpec) -> Result<Self> {
         let whole = metadata.file.root_data_type();
         let mut columns = columns(&metadata)?;
-        if spec.must_share()
-            && are_of_old_hive(columns.iter().map(|column| column.name.as_str()))
-            && !shares_any(&columns, spec)
-            && !spec.contract.is_strict()
-        {
-            // Hive stores partition columns only in the path.
-            let lacks_some = columns.len() < spec.matched_columns().len();
-            let in_path = |wanted: &OutputColumn| lacks_some && spec.said_elsewhere.contains(&wanted.name);
-            let wanted = spec.matched_columns().iter().filter(|wanted| !in_path(wanted));
-            for (column, wanted) in columns.iter_mut().zip(wanted) {
-                if let ColumnSource::Name(name) = &wanted.source {
-                    column.name.clone_from(name);
-                }
-            }
+        let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
+        let renamed = columns_for_old_hive(&names, spec);
+        for (column, name) in columns.iter_mut().zip(renamed) {
+            name.clone_into(&mut column.name);
         }
         let columns = ColumnPlan::new(columns, spec)?;
         let children = whole.children();

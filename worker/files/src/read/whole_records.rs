@@ -9,7 +9,6 @@ use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColum
 use stevedore_proto::v1::FileTask;
 use stevedore_types::Result;
 use stevedore_types::file_format::{MissingFieldAs, NullFieldAs};
-use stevedore_types::sql_type::SqlType;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -20,7 +19,9 @@ const REQUIRED_SAMPLE: u64 = 1000;
 
 /// Reads a file, or a group of small files.
 pub(super) async fn read(jobs: Vec<FileJob>) {
-    let Some(spec) = jobs.first().map(|job| Arc::clone(&job.spec)).filter(|spec| is_one_variant(spec)) else {
+    let Some(spec) =
+        jobs.first().map(|job| Arc::clone(&job.spec)).filter(|spec| spec.may_take_whole_records())
+    else {
         return read_jobs(jobs).await;
     };
     let whole = OutputColumn { source: ColumnSource::WholeRow, ..spec.columns[0].clone() };
@@ -47,13 +48,6 @@ pub(super) async fn read(jobs: Vec<FileJob>) {
         }
     }
     read_jobs(group).await;
-}
-
-fn is_one_variant(spec: &DecodeSpec) -> bool {
-    spec.format.kind.is_json()
-        && spec.must_share()
-        && spec.said_elsewhere.is_empty()
-        && matches!(spec.columns[..], [OutputColumn { ty: Some(SqlType::Variant), .. }])
 }
 
 /// Returns for each file whether one of its first records has the column's field, or there are no records. A fault of the

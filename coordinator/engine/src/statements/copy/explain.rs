@@ -420,8 +420,12 @@ impl Engine {
                 let [column, ty, source, source_type, status, problem] =
                     std::array::from_fn(|n| text(n, row));
                 let status = status.unwrap_or_default();
+                let Some(name) = column.as_deref().or(source.as_deref()) else {
+                    // The problem is of one file, and names it.
+                    report.problem("columns", &Error::invalid(problem.unwrap_or_default()));
+                    continue;
+                };
                 if let Some(problem) = problem {
-                    let name = column.as_deref().or(source.as_deref()).unwrap_or_default();
                     report.problem("columns", &Error::invalid(format!("column '{name}': {problem}")));
                 }
                 let from = [source.clone(), source_type].into_iter().flatten().collect::<Vec<_>>().join(" ");
