@@ -1,19 +1,20 @@
 //! Loads the files of one pipe, a batch at a time, and records why it cannot.
 
 mod aborting;
+mod next_action;
 mod reloading;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_cluster::background::{NEVER, Turn, Turns};
+use stevedore_cluster::background::{Turn, Turns};
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_jobs::scheduler::job_driver::Driver as Scheduler;
 use stevedore_state::jobs;
 use stevedore_state::pipes::{
-    self, BatchFile, BatchTotals, FileState, Pipe, PipeChange, PipeStep, Stall, StallCause,
+    self, BatchFile, BatchTotals, FileState, Pipe, PipeChange, PipeStep, Progress, Stall, StallCause,
 };
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
@@ -23,6 +24,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use self::aborting::Abort;
+use self::next_action::{Action, BoundAction, Change, State, bound_action, load_time, next_action};
 use crate::baseline::ExistingFiles;
 use crate::batch_result::BatchResult;
 use crate::batching::Batching;
@@ -36,6 +38,8 @@ use crate::transitions::clipped;
 use crate::warnings::{show_in_status, warn};
 use crate::{labels, outage};
 
+/// A time that has passed.
+const AT_ONCE: UnixMillis = 0;
 /// The minimum time between two checks of a pipe that has no batch to load. Other writers may change its table far more often.
 const CHECK_INTERVAL_MS: i64 = 3_000;
 /// The pause before a stalled pipe tries again.
@@ -103,7 +107,7 @@ impl Loader {
             existing: None,
             batching,
             trusts_listing: true,
-            next_check_ms: 0,
+            next_check_ms: AT_ONCE,
             scheduler,
             tables: TableDirectories::default(),
             started: None,
@@ -125,90 +129,159 @@ impl Loader {
 
     async fn do_due_work(&mut self) -> Result<UnixMillis> {
         let progress = pipes::progress(&*self.replica.local(), self.pipe.id)?;
-        if let Some(job) = progress.batch {
-            self.finish_batch(job).await?;
-            return Ok(0);
+        let mut next_batch = None;
+        if progress.batch.is_none() {
+            self.forget_settled(&progress);
+            next_batch = self.batching.next(&*self.replica.local(), &progress)?;
         }
+        let state = self.state(&progress);
+        match next_action(state, next_batch, self.next_check_ms, self.replica.now_ms()) {
+            Action::FinishBatch(job) => {
+                self.finish_batch(job).await?;
+                Ok(AT_ONCE)
+            }
+            Action::SleepUntil(wake_ms) => Ok(wake_ms),
+            Action::Bind { due_files } => {
+                self.bind_and_act(state, &progress, due_files, load_time(state, next_batch)).await
+            }
+        }
+    }
+
+    /// Drops what the loader remembers about files that no longer wait.
+    fn forget_settled(&mut self, progress: &Progress) {
         if progress.backlog() + progress.count(FileState::Waiting) == 0 {
             self.trusts_listing = true;
             self.batching.reset();
         }
-        self.stopped_by.take_if(|_| !progress.would_reload);
-        let may_load = !self.pipe.definition.is_paused
-            && !progress.needs_baseline(&self.pipe)
-            && self.stopped_by.is_none()
-            && self.abort.is_none();
-        let next = self.batching.next(&*self.replica.local(), &progress)?.filter(|_| may_load);
-        let mut now_ms = self.replica.now_ms();
-        let batch_ms = next.map_or(NEVER, |(at_ms, _)| at_ms);
-        let next_ms = batch_ms.min(self.next_check_ms);
-        if next_ms > now_ms {
-            return Ok(next_ms);
+        if !progress.would_reload {
+            self.stopped_by = None;
         }
-        let due = next.filter(|(at_ms, _)| *at_ms <= now_ms);
-        if due.is_some() {
+    }
+
+    fn state(&self, progress: &Progress) -> State {
+        if let Some(job) = progress.batch {
+            State::Loading(job)
+        } else if self.stopped_by.is_some() {
+            State::Stopped
+        } else if self.abort.is_some() {
+            State::Aborted
+        } else if self.pipe.definition.is_paused || progress.needs_baseline(&self.pipe) {
+            State::Suspended
+        } else {
+            State::Ready
+        }
+    }
+
+    fn change_in(&self, bound: &BoundPipe) -> Change {
+        if bound.scope != self.pipe.scope {
+            Change::Scope
+        } else if bound.strict_digest != self.strict_digest {
+            Change::StrictRules
+        } else {
+            Change::Nothing
+        }
+    }
+
+    async fn bind_and_act(
+        &mut self,
+        state: State,
+        progress: &Progress,
+        due_files: Option<FileState>,
+        load_ms: UnixMillis,
+    ) -> Result<UnixMillis> {
+        if due_files.is_some() {
             self.turn = Some(self.turns.take().await);
-            now_ms = self.replica.now_ms();
         }
-        let Outcome { bound, expires_on_ms } = match due {
+        let now_ms = self.replica.now_ms();
+        let Outcome { bound, expires_on_ms } = match due_files {
             Some(_) => self.binding.renewed(&self.pipe).await,
             None => self.binding.current(&self.pipe).await,
         };
         let bound = match bound {
             Ok(bound) => bound,
             Err(error) => {
-                self.next_check_ms = 0;
-                let cause = self.binder.stall_cause(&self.pipe).await;
-                let may_be_hidden = cause == StallCause::Statement && error.kind() == ErrorKind::NotFound;
-                let error = if may_be_hidden {
-                    error.hint("if it exists, the pipe's owner has no privilege on it")
-                } else {
-                    error
-                };
-                self.stall(cause, &error).await?;
+                self.stall_unbound(error).await?;
                 return Ok(expires_on_ms);
             }
         };
-        if bound.scope != self.pipe.scope {
-            let missing = self.missing_purged_rows(&bound, &progress)?;
-            warn(&self.replica, &self.pipe, &bound, missing).await?;
-            // The driver restarts the loader with the new scope.
-            self.propose(PipeChange::SetScope { version: self.pipe.version, scope: bound.scope }).await?;
-            return std::future::pending().await;
+        let action = bound_action(state, self.change_in(&bound));
+        // If the new scope cannot be recorded, the next step tries again at once.
+        if action != BoundAction::AdoptScope {
+            self.next_check_ms = now_ms + CHECK_INTERVAL_MS;
         }
-        self.next_check_ms = now_ms + CHECK_INTERVAL_MS;
-        if bound.strict_digest != self.strict_digest {
-            intake::retry(&self.replica, &self.pipe, None).await?;
-            self.strict_digest = bound.strict_digest;
-            self.abort = None;
-            return Ok(0);
-        }
-        if let Some((file, since_ms)) = self.stopped_by.take() {
-            let reload = self.find_reload(&bound, vec![file.clone()]).await?;
-            if now_ms - since_ms < STOPPED_INSPECTION_MS && reload.is_some_and(|reload| !reload.is_safe) {
-                self.stopped_by = Some((file, since_ms));
+        match action {
+            BoundAction::AdoptScope => self.adopt_scope(bound, progress).await?,
+            BoundAction::RetryHeldFiles => {
+                intake::retry(&self.replica, &self.pipe, None).await?;
+                self.strict_digest = bound.strict_digest;
+                self.abort = None;
             }
-            return Ok(0);
+            BoundAction::RecheckStop => self.recheck_stop(&bound, now_ms).await?,
+            BoundAction::RecheckAbort => self.recheck_abort(&bound).await?,
+            BoundAction::Proceed => {
+                self.proceed(bound, progress, due_files, now_ms).await?;
+                return Ok(load_ms.min(expires_on_ms));
+            }
         }
-        if let Some(abort) = self.abort.take() {
-            self.abort = self.would_abort_again(&bound, &abort).await?.then_some(abort);
-            return Ok(0);
+        Ok(AT_ONCE)
+    }
+
+    async fn stall_unbound(&mut self, mut error: Error) -> Result<()> {
+        self.next_check_ms = AT_ONCE;
+        let cause = self.binder.stall_cause(&self.pipe).await;
+        if cause == StallCause::Statement && error.kind() == ErrorKind::NotFound {
+            error = error.hint("if it exists, the pipe's owner has no privilege on it");
         }
+        self.stall(cause, &error).await
+    }
+
+    /// Returns only with an error, because the driver restarts the loader with the new scope.
+    async fn adopt_scope(&self, bound: BoundPipe, progress: &Progress) -> Result<()> {
+        let missing = self.missing_purged_rows(&bound, progress)?;
+        warn(&self.replica, &self.pipe, &bound, missing).await?;
+        self.propose(PipeChange::SetScope { version: self.pipe.version, scope: bound.scope }).await?;
+        std::future::pending().await
+    }
+
+    async fn recheck_stop(&mut self, bound: &BoundPipe, now_ms: UnixMillis) -> Result<()> {
+        let Some((file, since_ms)) = self.stopped_by.take() else { return Ok(()) };
+        let reload = self.find_reload(bound, vec![file.clone()]).await?;
+        if now_ms - since_ms < STOPPED_INSPECTION_MS && reload.is_some_and(|reload| !reload.is_safe) {
+            self.stopped_by = Some((file, since_ms));
+        }
+        Ok(())
+    }
+
+    async fn recheck_abort(&mut self, bound: &BoundPipe) -> Result<()> {
+        if let Some(abort) = self.abort.take()
+            && self.would_abort_again(bound, &abort).await?
+        {
+            self.abort = Some(abort);
+        }
+        Ok(())
+    }
+
+    async fn proceed(
+        &mut self,
+        bound: BoundPipe,
+        progress: &Progress,
+        due_files: Option<FileState>,
+        now_ms: UnixMillis,
+    ) -> Result<()> {
+        // The pipe is bound, so only a failure to load can still be the cause of a stall.
         let has_work = progress.backlog() + progress.count(FileState::Retrying) > 0
-            || (progress.would_reload && due.is_some());
+            || (progress.would_reload && due_files.is_some());
         if progress.stall.as_ref().is_some_and(|stall| stall.cause != StallCause::Execution || !has_work) {
             self.set_stall(None).await?;
         }
-        if self.has_reloaded_all(&bound, &progress)? {
+        if self.has_reloaded_all(&bound, progress)? {
             self.allow_reload().await?;
         }
-        if let Some((_, state)) = due {
-            match self.load_due_files(bound, state, now_ms).await {
-                Err(error) if !error.is_lost_race() => self.stall(StallCause::Execution, &error).await?,
-                result => result?,
-            }
+        let Some(files) = due_files else { return Ok(()) };
+        match self.load_due_files(bound, files, now_ms).await {
+            Err(error) if !error.is_lost_race() => self.stall(StallCause::Execution, &error).await,
+            result => result,
         }
-        Ok(batch_ms.min(expires_on_ms))
     }
 
     async fn load_due_files(&mut self, bound: BoundPipe, state: FileState, now_ms: UnixMillis) -> Result<()> {
