@@ -239,7 +239,7 @@ impl Coordinator {
         let mut is_known_key = sealing::agrees(&peers, &keys).await?;
         let replica = Self::start_raft(&config, options.raft_tick, &place, &peers, clock.clone()).await?;
         stevedore_cluster::data_folder::restrict_state(&config.data_dir);
-        members::bootstrap::is_founded(&config.data_dir)?;
+        members::bootstrap::finish_bootstrap(&config.data_dir)?;
         if config.join.is_some() {
             // Only this node's own state knows the other members.
             members::presence::follow(&replica);

@@ -19,15 +19,15 @@ pub(crate) const HOUR_MS: i64 = 3_600_000;
 /// How long a problem must last before it is sent to webhooks. The list has it at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Delay {
-    /// Something has failed, and stays so.
+    /// For a failure that does not go away without help.
     None,
-    /// A deployment passes through such a state.
+    /// Ten seconds, so that the intermediate states of a deployment send no alert.
     Short,
-    /// A restart does.
+    /// One minute, so that a restart sends no alert.
     Long,
-    /// An autoscaler may have to start a machine, or the backlog of an outage be worked off.
+    /// Ten minutes, so that an autoscaler can start a machine, or the backlog of an outage can be worked off.
     Extended,
-    /// The problem holds up nothing yet.
+    /// Never sent, because the problem holds up nothing yet.
     Indefinite,
 }
 

@@ -71,7 +71,7 @@ pub async fn find_placement(
 }
 
 /// Call this once the store exists. From then on, only the store identifies this coordinator.
-pub fn is_founded(data_dir: &Path) -> Result<()> {
+pub fn finish_bootstrap(data_dir: &Path) -> Result<()> {
     match std::fs::remove_file(data_dir.join(BOOTSTRAP_FILE)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
         _ => Ok(()),

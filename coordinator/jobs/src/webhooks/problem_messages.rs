@@ -1,4 +1,7 @@
 //! The messages that announce a problem and its resolution.
+//!
+//! A webhook that watches problems gets PROBLEM_OPENED, PROBLEM_UPDATED and PROBLEM_RESOLVED. The ERROR_INTEGRATION of a pipe, task
+//! or keyed table gets the same news as one of that object's alerts, because its receiver may know only their types and fields.
 
 use serde_json::{Value, json};
 use stevedore_state::alerts::{Detail, Kind, Sender};
@@ -10,48 +13,66 @@ use uuid::Uuid;
 use super::alert_messages::{detail_json, name_field, type_name};
 use super::message::{Message, timestamp};
 
+/// The part of a message that depends on who receives it.
+struct Body {
+    type_name: &'static str,
+    fields: Vec<(&'static str, Value)>,
+    item: Value,
+}
+
 /// `is_grouped` is whether the webhook's alerts have the field `count`.
 pub(super) fn problem_message(announcement: &Announcement, phase: Phase, is_grouped: bool) -> Message {
     let notice = &announcement.notice;
-    let since_ms = announcement.since_ms;
-    let incident = derived_id(Uuid::from_u64_pair(u64::MAX, announcement.problem), &since_ms.to_be_bytes());
-    let is_resolution = phase == Phase::Resolved;
-    let type_name = match phase {
+    let body = match &notice.sender {
+        Some(sender) => alert_body(announcement, phase, sender, is_grouped),
+        None => problem_body(announcement, phase),
+    };
+    let incident = incident_id(announcement);
+    // Receivers drop a message whose id they have seen. An update differs from the last one by its number of files.
+    let name_in_incident = format!("{}/{}", problem_type(announcement, phase), notice.failed_files);
+    Message {
+        id: derived_id(incident, name_in_incident.as_bytes()),
+        incident,
+        type_name: body.type_name,
+        time_ms: match (phase, announcement.resolved_on_ms) {
+            (Phase::Resolved, Some(resolved_on_ms)) => resolved_on_ms,
+            _ => announcement.announced_on_ms,
+        },
+        is_resolution: phase == Phase::Resolved,
+        is_warning: notice.severity.eq_ignore_ascii_case("warning"),
+        fields: body.fields,
+        items: vec![body.item],
+        headline: headline(notice, phase),
+        lines: detail_lines(notice, phase),
+    }
+}
+
+/// The same for all messages about one problem, whichever leader sends them.
+fn incident_id(announcement: &Announcement) -> Uuid {
+    derived_id(Uuid::from_u64_pair(u64::MAX, announcement.problem), &announcement.since_ms.to_be_bytes())
+}
+
+fn problem_type(announcement: &Announcement, phase: Phase) -> &'static str {
+    match phase {
         Phase::Opened if announcement.is_update => "PROBLEM_UPDATED",
         Phase::Opened => "PROBLEM_OPENED",
         Phase::Resolved => "PROBLEM_RESOLVED",
-    };
-    let mut message = Message {
-        id: derived_id(incident, format!("{type_name}/{}", notice.failed_files).as_bytes()),
-        incident,
-        type_name,
-        time_ms: announcement
-            .resolved_on_ms
-            .filter(|_| is_resolution)
-            .unwrap_or(announcement.announced_on_ms),
-        is_resolution,
-        is_warning: notice.severity.eq_ignore_ascii_case("warning"),
-        fields: Vec::new(),
-        items: vec![json!({
-            "objectType": notice.object_type,
-            "database": notice.database,
-            "name": notice.name,
-            "code": notice.code,
-            "severity": notice.severity,
-            "since": timestamp(since_ms),
-            "cause": notice.cause,
-            "remedy": notice.remedy,
-        })],
-        headline: headline(notice, phase),
-        lines: lines(notice, phase),
-    };
-    if let Some(sender) = &notice.sender {
-        reshape_as_alert(&mut message, announcement, sender);
-        if is_grouped || matches!(sender, Sender::KeyedTable(_)) {
-            message.fields.push(("count", json!(1)));
-        }
     }
-    message
+}
+
+fn problem_body(announcement: &Announcement, phase: Phase) -> Body {
+    let notice = &announcement.notice;
+    let item = json!({
+        "objectType": notice.object_type,
+        "database": notice.database,
+        "name": notice.name,
+        "code": notice.code,
+        "severity": notice.severity,
+        "since": timestamp(announcement.since_ms),
+        "cause": notice.cause,
+        "remedy": notice.remedy,
+    });
+    Body { type_name: problem_type(announcement, phase), fields: Vec::new(), item }
 }
 
 fn qualified_name(notice: &Notice) -> String {
@@ -62,20 +83,26 @@ fn qualified_name(notice: &Notice) -> String {
 }
 
 fn headline(notice: &Notice, phase: Phase) -> String {
+    let object = describe_object(notice);
+    let problem = notice.code.replace('_', " ");
+    match phase {
+        Phase::Opened => format!("{object} has a problem: {problem}"),
+        Phase::Resolved => format!("{object} no longer has an open problem: {problem}"),
+    }
+}
+
+/// As at the start of a sentence: `Keyed table 'sales.orders'`.
+fn describe_object(notice: &Notice) -> String {
     let mut noun = notice.object_type.to_ascii_lowercase().replace('_', " ");
     // The names of pipes and tasks are unique in the cluster.
     let name = if noun == "pipe" || noun == "task" { notice.name.clone() } else { qualified_name(notice) };
     if let Some(initial) = noun.get_mut(..1) {
         initial.make_ascii_uppercase();
     }
-    let what = notice.code.replace('_', " ");
-    match phase {
-        Phase::Opened => format!("{noun} '{name}' has a problem: {what}"),
-        Phase::Resolved => format!("{noun} '{name}' no longer has an open problem: {what}"),
-    }
+    format!("{noun} '{name}'")
 }
 
-fn lines(notice: &Notice, phase: Phase) -> Vec<String> {
+fn detail_lines(notice: &Notice, phase: Phase) -> Vec<String> {
     match (phase, &notice.remedy) {
         (Phase::Opened, Some(remedy)) => vec![notice.cause.clone(), format!("remedy: {remedy}")],
         (Phase::Opened, None) => vec![notice.cause.clone()],
@@ -83,29 +110,40 @@ fn lines(notice: &Notice, phase: Phase) -> Vec<String> {
     }
 }
 
-/// The receiver of an ERROR_INTEGRATION may know only the types and fields of that object's alerts.
-fn reshape_as_alert(message: &mut Message, announcement: &Announcement, sender: &Sender) {
-    let kind = match (announcement.notice.kind, sender) {
+fn alert_body(announcement: &Announcement, phase: Phase, sender: &Sender, is_grouped: bool) -> Body {
+    let Announcement { notice, since_ms, .. } = announcement;
+    let kind = alert_kind(notice.kind, sender);
+    let sender_name = match sender {
+        Sender::Pipe(name) | Sender::Task(name) => name.clone(),
+        Sender::KeyedTable(_) => qualified_name(notice),
+    };
+    let mut fields = vec![(name_field(sender), json!(sender_name))];
+    if phase == Phase::Opened && kind == Kind::FailedRuns {
+        // No run has caused the problem, but receivers expect these fields.
+        fields.extend(["taskId", "rootTaskName", "rootTaskId"].map(|field| (field, json!(""))));
+    }
+    // Keyed tables have only grouped alerts.
+    if is_grouped || matches!(sender, Sender::KeyedTable(_)) {
+        fields.push(("count", json!(1)));
+    }
+    match phase {
+        Phase::Opened => {
+            Body { type_name: type_name(kind, sender), fields, item: alert_item(kind, notice, *since_ms) }
+        }
+        Phase::Resolved => {
+            let item = detail_json(&Detail::Recovered { from: kind, since_ms: *since_ms }, sender);
+            Body { type_name: type_name(Kind::Recoveries, sender), fields, item }
+        }
+    }
+}
+
+/// Only tasks have failed runs, and only other objects stall, so each uses its own kind for both.
+fn alert_kind(kind: Kind, sender: &Sender) -> Kind {
+    match (kind, sender) {
         (Kind::Stalled | Kind::FailedRuns, Sender::Task(_)) => Kind::FailedRuns,
         (Kind::FailedRuns, _) => Kind::Stalled,
         (kind, _) => kind,
-    };
-    let sender_name = match sender {
-        Sender::Pipe(name) | Sender::Task(name) => name.clone(),
-        Sender::KeyedTable(_) => qualified_name(&announcement.notice),
-    };
-    message.fields.push((name_field(sender), json!(sender_name)));
-    if message.is_resolution {
-        let recovered = Detail::Recovered { from: kind, since_ms: announcement.since_ms };
-        message.type_name = type_name(Kind::Recoveries, sender);
-        message.items = vec![detail_json(&recovered, sender)];
-        return;
     }
-    if kind == Kind::FailedRuns {
-        message.fields.extend(["taskId", "rootTaskName", "rootTaskId"].map(|field| (field, json!(""))));
-    }
-    message.type_name = type_name(kind, sender);
-    message.items = vec![alert_item(kind, &announcement.notice, announcement.since_ms)];
 }
 
 /// The fields of [`detail_json`], without a run, file or job.

@@ -1,48 +1,65 @@
 //! The relations of a query: Iceberg tables, streams and staged files.
+//!
+//! `relations` turns each relation of a query into a provider for DataFusion, and each provider plans its reads through the trait
+//! in `scan`. A table scan finds its files in the manifests, skips those that cannot match, maps each file's fields to the table's
+//! columns by id, and removes deleted rows. A stage scan decodes files with the readers of COPY.
+//!
+//! Scans only read. Statistics and filters may save work, but never change a result.
+//!
+//! This module is released as `stevedore_worker::query::scans`. What is public only for the worker is therefore hidden.
 
-pub(crate) mod compared_scan;
-mod converted;
-pub(crate) mod deletes;
-mod deletion_vectors;
+// From a relation to its scan.
+#[doc(hidden)]
+pub mod plain_scan;
+pub(crate) mod relations;
+pub(crate) mod scan;
+
+// Tables: which files and rows to read.
 pub(crate) mod extremes;
-pub(crate) mod field_ids;
-#[doc(hidden)]
-pub mod file_columns;
-mod header_guesses;
-#[doc(hidden)]
-pub mod hive_partitions;
 pub(crate) mod literals;
 mod manifest_bounds;
 pub(crate) mod manifests;
+pub(crate) mod pruning;
+pub(crate) mod readers;
+mod source_filter;
+pub mod table_scan;
+
+// Tables: reading data files.
+mod converted;
+pub(crate) mod deletes;
+mod deletion_vectors;
+pub(crate) mod field_ids;
+mod row_group_readers;
+#[doc(hidden)]
+pub mod row_set;
+mod selected_rows;
+mod small_files;
+pub(crate) mod stored_fields;
+#[doc(hidden)]
+pub mod table_files;
+
+// The identity and history of rows, for DML and streams.
+pub(crate) mod compared_scan;
 #[doc(hidden)]
 pub mod numbered_scan;
 #[doc(hidden)]
 pub mod origins;
 #[doc(hidden)]
-pub mod plain_scan;
-#[doc(hidden)]
 pub mod positions;
-pub(crate) mod pruning;
-pub(crate) mod readers;
-pub(crate) mod relations;
+pub mod source_columns;
+pub(crate) mod stream_scan;
+
+// Staged files.
+#[doc(hidden)]
+pub mod file_columns;
+mod header_guesses;
+#[doc(hidden)]
+pub mod hive_partitions;
 #[doc(hidden)]
 pub mod row_filter;
-mod row_group_readers;
-#[doc(hidden)]
-pub mod row_set;
-pub(crate) mod scan;
 pub(crate) mod schema_scan;
-mod selected_rows;
-mod small_files;
-pub mod source_columns;
-mod source_filter;
 #[doc(hidden)]
 pub mod stage_files;
 mod stage_notes;
 pub mod stage_scan;
-pub(crate) mod stored_fields;
-pub(crate) mod stream_scan;
-#[doc(hidden)]
-pub mod table_files;
-pub mod table_scan;
 mod titles;

@@ -1,9 +1,12 @@
-//! The columns that a select list returns. `*` has those of each table in the order of FROM, without the right keys of USING.
+//! The columns that a select list returns, and the rewriting of `*` that makes DataFusion return the same.
+//!
+//! `*` has the columns of each table in the order of FROM. It omits hidden columns such as `source$file`, which DataFusion does
+//! not know of, and the right keys of USING and NATURAL joins, which are rewritten to ON before DataFusion sees them.
 
 use std::collections::{BTreeSet, HashSet};
 
 use datafusion::sql::sqlparser::ast::{
-    ExcludeSelectItem, Expr, ReplaceSelectElement, ReplaceSelectItem, SelectItem,
+    ExcludeSelectItem, Expr, Ident, ReplaceSelectElement, ReplaceSelectItem, SelectItem,
     SelectItemQualifiedWildcardKind as Kind, WildcardAdditionalOptions as Options,
 };
 use stevedore_types::schema::SOURCE_COLUMNS;
@@ -17,19 +20,9 @@ use crate::planning::relational::syntax::{alias_of, column_name, excluded, item_
 const COUNT: &str = "count(*)";
 
 pub(super) fn output_columns(item: &SelectItem, scope: &[Column]) -> Vec<Column> {
-    let computed = |name: &str| Column::new(name, Origin::Unqualified);
     match item {
-        SelectItem::ExprWithAlias { alias, .. } => vec![computed(&alias.value)],
-        SelectItem::UnnamedExpr(Expr::Function(call)) if call.to_string().eq_ignore_ascii_case(COUNT) => {
-            vec![computed(COUNT)]
-        }
-        SelectItem::UnnamedExpr(expr) => {
-            // The last part of a name can also be the field of a TUPLE.
-            match column_name(expr).and_then(|name| find_columns(scope, None, name).pop()) {
-                Some(index) => vec![scope[index].selected()],
-                None => vec![Column { visibility: Visibility::Unnamed, ..computed(&expr.to_string()) }],
-            }
-        }
+        SelectItem::ExprWithAlias { alias, .. } => vec![computed_column(&alias.value)],
+        SelectItem::UnnamedExpr(expr) => vec![unnamed_output(expr, scope)],
         SelectItem::Wildcard(options) => {
             let selected = scope.iter().filter(|column| is_selected(column, options));
             selected.map(|column| wildcard_output(column, options)).collect()
@@ -44,10 +37,27 @@ pub(super) fn output_columns(item: &SelectItem, scope: &[Column]) -> Vec<Column>
     }
 }
 
+fn computed_column(name: &str) -> Column {
+    Column::new(name, Origin::Unqualified)
+}
+
+fn unnamed_output(expr: &Expr, scope: &[Column]) -> Column {
+    if let Expr::Function(call) = expr
+        && call.to_string().eq_ignore_ascii_case(COUNT)
+    {
+        return computed_column(COUNT);
+    }
+    // The last part of a name can also be the field of a TUPLE, which is not in the scope.
+    match column_name(expr).and_then(|name| find_columns(scope, None, name).pop()) {
+        Some(index) => scope[index].selected(),
+        None => Column { visibility: Visibility::Unnamed, ..computed_column(&expr.to_string()) },
+    }
+}
+
 /// A column as `*` returns it. One that REPLACE computes no longer belongs to its table.
 fn wildcard_output(column: &Column, options: &Options) -> Column {
     match replacement(column, options) {
-        Some(_) => Column::new(&column.name, Origin::Unqualified),
+        Some(_) => computed_column(&column.name),
         None => column.selected(),
     }
 }
@@ -57,52 +67,78 @@ pub(super) fn number_source_columns(items: &mut [SelectItem], scope: &[Column], 
     let wildcards = items.iter().filter(|item| item_expr(item).is_none());
     let in_wildcards: HashSet<_> =
         wildcards.flat_map(|item| output_columns(item, scope)).map(|column| column.name).collect();
-    let is_join = scope.iter().any(|column| column.table != scope[0].table);
-    let numbers_all =
-        has_natural_join || is_join && items.iter().any(|item| matches!(item, SelectItem::Wildcard(_)));
+    let numbers_repetitions = has_natural_join || has_wildcard_over_join(items, scope);
     let mut taken: HashSet<_> = items.iter().filter_map(alias_of).map(str::to_owned).collect();
     for item in items {
         let SelectItem::UnnamedExpr(expr) = item else { continue };
         let Some(name) = column_name(expr).filter(|name| SOURCE_COLUMNS.contains(name)) else { continue };
-        if in_wildcards.contains(name) || numbers_all && !taken.insert(name.to_owned()) {
-            let alias = (2..usize::MAX)
-                .map(|number| format!("{name}_{number}"))
-                .find(|alias| taken.insert(alias.clone()));
-            *item =
-                SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&alias.unwrap_or_default()) };
+        let is_repeated =
+            in_wildcards.contains(name) || (numbers_repetitions && !taken.insert(name.to_owned()));
+        if is_repeated {
+            let alias = quoted(&take_numbered_name(name, &mut taken));
+            *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
         }
+    }
+}
+
+fn has_wildcard_over_join(items: &[SelectItem], scope: &[Column]) -> bool {
+    let is_join = scope.iter().any(|column| column.table != scope[0].table);
+    is_join && items.iter().any(|item| matches!(item, SelectItem::Wildcard(_)))
+}
+
+/// Returns the first of `name_2`, `name_3`, … that is not taken, and takes it.
+fn take_numbered_name(name: &str, taken: &mut HashSet<String>) -> String {
+    let mut number = 2;
+    loop {
+        let numbered = format!("{name}_{number}");
+        if taken.insert(numbered.clone()) {
+            return numbered;
+        }
+        number += 1;
     }
 }
 
 /// Whether another table has the name of a hidden column, so that an unqualified EXCLUDE would be ambiguous.
 pub(super) fn repeats_hidden_name(scope: &[Column]) -> bool {
-    let mut hidden = HashSet::new();
-    scope.iter().any(|column| column.is_hidden() && !hidden.insert(&column.name))
-        || scope.iter().any(|column| !column.is_hidden() && hidden.contains(&column.name))
+    let mut hidden_names = HashSet::new();
+    for column in scope.iter().filter(|column| column.is_hidden()) {
+        if !hidden_names.insert(&column.name) {
+            return true;
+        }
+    }
+    scope.iter().any(|column| !column.is_hidden() && hidden_names.contains(&column.name))
 }
 
+/// Adds the hidden columns to the EXCLUDE of every wildcard.
 pub(super) fn exclude_hidden(items: &mut [SelectItem], scope: &[Column]) {
     for item in items {
-        let (table, options) = match item {
-            SelectItem::Wildcard(options) => (None, options),
+        match item {
+            SelectItem::Wildcard(options) => exclude_hidden_among(scope.iter(), options),
             SelectItem::QualifiedWildcard(Kind::ObjectName(name), options) => {
                 let written = last_part(name).unwrap_or_default();
-                let Some(column) = scope.iter().find(|column| is_same_name(&column.table, &written)) else {
+                // The planner reports an unknown table.
+                let Some(first) = scope.iter().find(|column| is_same_name(&column.table, &written)) else {
                     continue;
                 };
-                *name = vec![quoted(&column.table)].into();
-                (Some(&column.table), options)
+                *name = vec![quoted(&first.table)].into();
+                exclude_hidden_among(scope.iter().filter(|column| column.table == first.table), options);
             }
-            _ => continue,
-        };
-        let hidden = scope
-            .iter()
-            .filter(|column| column.is_hidden() && table.is_none_or(|table| *table == column.table));
-        let written = excluded(options).iter().map(|name| &name.value);
-        let names: BTreeSet<_> = hidden.map(|column| &column.name).chain(written).collect();
-        let names: Vec<_> = names.into_iter().map(|name| quoted(name)).collect();
-        options.opt_exclude = (!names.is_empty()).then_some(ExcludeSelectItem::Multiple(names));
+            _ => {}
+        }
     }
+}
+
+fn exclude_hidden_among<'a>(columns: impl Iterator<Item = &'a Column>, options: &mut Options) {
+    let mut names: BTreeSet<&String> = excluded(options).iter().map(|name| &name.value).collect();
+    for column in columns.filter(|column| column.is_hidden()) {
+        names.insert(&column.name);
+    }
+    options.opt_exclude = exclude_clause(names.into_iter().map(|name| quoted(name)).collect());
+}
+
+/// SQL has no empty EXCLUDE.
+fn exclude_clause(names: Vec<Ident>) -> Option<ExcludeSelectItem> {
+    if names.is_empty() { None } else { Some(ExcludeSelectItem::Multiple(names)) }
 }
 
 /// Replaces `*` with items for each table.
@@ -119,8 +155,8 @@ pub(super) fn expand(items: Vec<SelectItem>, scope: &[Column]) -> Result<Vec<Sel
             );
         }
         for table in scope.chunk_by(|a, b| a.table == b.table) {
-            let has_other_source = table.iter().any(|column| column.source() != column.table);
-            if has_other_source && table.iter().all(Column::has_name) {
+            // A column without a name can be selected only by `table.*`.
+            if table.iter().any(|column| merged_key(column).is_some()) && table.iter().all(Column::has_name) {
                 let selected = table.iter().filter(|column| is_selected(column, options));
                 expanded.extend(selected.map(|column| column_item(column, options)));
             } else {
@@ -141,24 +177,29 @@ fn column_item(column: &Column, options: &Options) -> SelectItem {
 
 /// `t.* EXCLUDE (…) REPLACE (…)`.
 fn table_item(table: &[Column], options: &Options) -> SelectItem {
-    let (mut omitted, mut items) = (Vec::new(), Vec::new());
+    let mut omitted = Vec::new();
+    let mut items = Vec::new();
     for column in table.iter().filter(|column| column.has_name()) {
         let column_name = quoted(&column.name);
-        let key = || (column.source() != column.table).then(|| column.value());
         if !is_selected(column, options) {
             omitted.push(column_name);
-        } else if let Some(expr) = replacement(column, options).or_else(key) {
+        } else if let Some(expr) = replacement(column, options).or_else(|| merged_key(column)) {
             items.push(Box::new(ReplaceSelectElement { expr, column_name, as_keyword: true }));
         }
     }
-    let options = Options {
-        opt_exclude: (!omitted.is_empty()).then_some(ExcludeSelectItem::Multiple(omitted)),
-        opt_replace: (!items.is_empty()).then_some(ReplaceSelectItem { items }),
-        ..Options::default()
-    };
+    let mut options = Options { opt_exclude: exclude_clause(omitted), ..Options::default() };
+    if !items.is_empty() {
+        options.opt_replace = Some(ReplaceSelectItem { items });
+    }
     SelectItem::QualifiedWildcard(Kind::ObjectName(vec![quoted(&table[0].table)].into()), options)
 }
 
+/// The value of a join key that another table provides, as in a RIGHT JOIN.
+fn merged_key(column: &Column) -> Option<Expr> {
+    if column.source() == column.table { None } else { Some(column.value()) }
+}
+
+/// The expression that REPLACE gives the column.
 fn replacement(column: &Column, options: &Options) -> Option<Expr> {
     let mut items = options.opt_replace.iter().flat_map(|replace| &replace.items);
     items
@@ -171,5 +212,5 @@ fn is_selected(column: &Column, options: &Options) -> bool {
 }
 
 fn is_excluded(column: &Column, options: &Options) -> bool {
-    column.is_hidden() || column.has_name() && omitted(options).any(|name| column.name == name.value)
+    column.is_hidden() || (column.has_name() && omitted(options).any(|name| column.name == name.value))
 }
