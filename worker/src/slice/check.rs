@@ -17,14 +17,14 @@ use stevedore_compute::normalize::{natural_batch, natural_schema};
 use stevedore_files::infer::evolution::EvolvingTable;
 use stevedore_files::infer::{Sample, columns_for_table};
 use stevedore_files::read::{FileEvent, ReadOptions, is_fault_of_file};
-use stevedore_proto::v1::{CopyCheck, CopyCheckKind, CopySource, TableTarget};
+use stevedore_proto::v1::{CopyCheck, CopyCheckKind, CopySource};
 use stevedore_types::plan_options::PlanOptions;
-use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::evolution::EvolutionScope;
 use stevedore_types::{Error, Result, rejects};
 
 use super::column_report::COLUMNS;
 use super::copy::{Input, Prepared, Ready};
+use super::dry_run::{row_error, warning_error};
 use super::unreadable::for_load;
 use super::{SliceRunner, missing, parse_target};
 use crate::transform::RejectedRow;
@@ -137,17 +137,6 @@ impl SliceRunner {
         Ok((schema, stream))
     }
 
-    pub(super) async fn prepared(
-        &self,
-        source: &CopySource,
-        target: &TableTarget,
-        table: &TableSchema,
-        settings: &HashMap<String, String>,
-        batch_rows: Option<usize>,
-    ) -> Result<Prepared> {
-        self.prepare(source, target, table, settings, batch_rows).await.map_err(|failure| failure.error)
-    }
-
     /// The columns of the readable files.
     async fn file_columns(
         &self,
@@ -196,12 +185,6 @@ fn name(source: &CopySource, file: usize) -> &str {
     source.scan.as_ref().and_then(|scan| scan.files.get(file)).map_or("", |file| file.name.as_str())
 }
 
-/// Why ON_WARNING would stop a file that has ended.
-fn warning_error(input: &Input, index: usize, records: u64) -> Option<Error> {
-    let note = input.stopping_note(index, records == 0)?;
-    Some(Error::bad_data(input.on_warning.cause(&note)).diagnosed(note.diagnostic))
-}
-
 /// The rows that would be rejected, and the files that cannot be read or that ON_WARNING stops.
 fn errors_of(input: Input, as_rejects: bool) -> BoxStream<'static, Result<RecordBatch>> {
     let ready = input.read_all(ReadOptions::default());
@@ -240,15 +223,7 @@ fn rows_of(input: Input, most: usize, schema: SchemaRef) -> BoxStream<'static, R
             match event {
                 Ok(Ready::Rows(loaded)) => {
                     if let Some(error) = loaded.errors.first() {
-                        let place = match input.has_lines() {
-                            true => format!("file '{file}', line {}", error.line),
-                            false => format!("file '{file}', row {}", error.row + 1),
-                        };
-                        let diagnostic = error.diagnostic().with_file(file).with_line(error.line);
-                        return Some((
-                            Err(Error::bad_data(error.message()).diagnosed(diagnostic).context(place)),
-                            None,
-                        ));
+                        return Some((Err(row_error(&input, index, error)), None));
                     }
                     let rows = loaded.batch.num_rows().min(left);
                     if rows > 0 {

@@ -1,25 +1,32 @@
 //! The columns section of EXPLAIN COPY INTO: the source of each table column, and the fields that none takes.
 //!
-//! The load's own binder decides. This module only words its verdicts.
+//! The load's own code decides: its binder about the columns, and its readers about each small file. This module only words
+//! their verdicts.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use futures::StreamExt;
 use stevedore_decode::binding::{Preview, Source, check_file};
 use stevedore_decode::cast::check_field;
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_files::infer::{InferredColumn, infer_columns};
-use stevedore_proto::v1::{CopyCheck, CopySource, TableTarget};
+use stevedore_files::read::{FileEvent, ReadOptions};
+use stevedore_proto::v1::{CopyCheck, CopySource, ErrorMode, TableTarget};
 use stevedore_query::scans::hive_partitions::add_inferred;
-use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
-use super::copy::Prepared;
+use super::copy::{Input, Prepared, Ready};
+use super::dry_run::{row_error, warning_error};
 use super::{SliceRunner, missing};
 use crate::transform::{target_columns, zero_text};
+
+/// EXPLAIN must stay quick, so only the names of the fields of a larger file are checked.
+const MAX_TRIED_FILE_BYTES: u64 = 1 << 20;
 
 /// The result schema for the column mapping.
 pub(super) static COLUMNS: LazyLock<SchemaRef> = LazyLock::new(|| {
@@ -56,35 +63,75 @@ impl SliceRunner {
         settings: &HashMap<String, String>,
     ) -> Result<RecordBatch> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
+        let input = match self.prepared(source, target, table, settings, None).await? {
+            Prepared::Input(input) => input,
+            Prepared::Unreadable(errors) => {
+                let rows = errors
+                    .into_iter()
+                    .map(|(index, error)| Row::of_file(error.in_file(&scan.files[index].name)));
+                return to_batch(&rows.collect::<Vec<_>>());
+            }
+        };
+        let spec = input.transform.spec();
         let (store, format) = self.source_of(scan)?;
         let records = usize::try_from(check.max_records_per_file).unwrap_or(usize::MAX).max(1);
         let infer =
             |files| infer_columns(files, &store, &format, scan.case_sensitive, records, &self.resources);
-        let mut inferred = infer(&scan.files).await?;
-        let in_files = inferred.len();
-        add_inferred(scan, &mut inferred);
-        let (fields, directories) = inferred.split_at(in_files);
-        // Only a SELECT makes the plan depend on files that may be unreadable.
-        let Prepared::Input(input) = self.prepared(source, target, table, settings, None).await? else {
-            return Err(missing("a readable file"));
-        };
-        let spec = input.transform.spec();
-        let targets = target_columns(table, &target.field_ids)?;
-        let mut rows = Report { spec, targets: &targets, fields, directories }.rows(table);
-        // A file's outcome does not depend on the other files, so each is also judged alone.
-        if !format.is_positional() && rows.iter().all(|row| row.problem.is_none()) {
-            for file in &scan.files {
+        // The coordinator describes the columns of a SELECT.
+        let has_select = !source.transform.is_empty();
+        let mut rows = Vec::new();
+        if !has_select {
+            let mut inferred = infer(&scan.files).await?;
+            let in_files = inferred.len();
+            add_inferred(scan, &mut inferred);
+            let (fields, directories) = inferred.split_at(in_files);
+            let targets = target_columns(table, &target.field_ids)?;
+            rows = Report { spec, targets: &targets, fields, directories }.rows(table);
+        }
+        if rows.iter().any(|row| row.problem.is_some()) {
+            // Every file would repeat it.
+            return to_batch(&rows);
+        }
+        for (index, file) in scan.files.iter().enumerate() {
+            if file.size <= MAX_TRIED_FILE_BYTES {
+                rows.extend(first_stop(&input, source, index).await?.map(Row::of_file));
+            } else if !has_select && !format.is_positional() {
                 let fields = infer(std::slice::from_ref(file)).await?;
-                if !fields.is_empty()
-                    && let Err(error) = check_file(&names_of(&fields), spec)
-                {
-                    let problem = Some(error.in_file(&file.name).to_string());
-                    rows.push(Row { problem, ..Row::default() });
+                if let Err(error) = check_file(&names_of(&fields), spec) {
+                    rows.push(Row::of_file(error.in_file(&file.name)));
                 }
             }
         }
         to_batch(&rows)
     }
+}
+
+impl Row {
+    fn of_file(error: Error) -> Self {
+        Self { problem: Some(error.to_string()), ..Self::default() }
+    }
+}
+
+/// Reads a file as its load would, and returns the first error or warning that would keep it out of the table.
+async fn first_stop(input: &Input, source: &CopySource, index: usize) -> Result<Option<Error>> {
+    let error_mode = source.on_error.as_ref().map_or(ErrorMode::Abort, |on_error| on_error.mode());
+    // Under schema evolution, the load widens a column instead of rejecting its value.
+    let stops_at_bad_row = matches!(error_mode, ErrorMode::Abort | ErrorMode::SkipFile) && !source.evolves;
+    let name = input.name(index);
+    let mut events = input.read(index..index + 1, ReadOptions::default());
+    while let Some((_, event)) = events.next().await {
+        match event? {
+            Ready::Rows(loaded) if stops_at_bad_row && !loaded.errors.is_empty() => {
+                return Ok(Some(row_error(input, index, &loaded.errors[0])));
+            }
+            Ready::Other(FileEvent::Failed(error)) => return Ok(Some(error.in_file(name))),
+            Ready::Other(FileEvent::Finished(totals)) => {
+                return Ok(warning_error(input, index, totals.rows).map(|error| error.in_file(name)));
+            }
+            _ => {}
+        }
+    }
+    Ok(None)
 }
 
 fn names_of(fields: &[InferredColumn]) -> Vec<&str> {

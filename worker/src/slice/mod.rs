@@ -14,6 +14,7 @@ mod column_report;
 mod constraints;
 mod conversion_error;
 mod copy;
+mod dry_run;
 mod errors;
 mod filtered_files;
 mod ingest;

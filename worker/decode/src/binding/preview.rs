@@ -40,7 +40,8 @@ impl Preview {
         if takes_whole_records(&binding, spec) {
             return Self { sources: vec![Source::WholeRecord], unread: Vec::new() };
         }
-        let stopping = unbound(&binding, &fields, spec).stopping(spec);
+        // An unknown field may be in only one of the files, and is then no reason to hold the others.
+        let stopping = Unbound { fields: Vec::new(), ..binding.unbound(&fields, spec) }.stopping(spec);
         let mut sources = Vec::new();
         for (index, position) in binding.positions.iter().enumerate() {
             sources.push(match position {

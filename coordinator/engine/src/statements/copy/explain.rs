@@ -239,7 +239,7 @@ impl Engine {
         let Some(metadata) = report.check("table", metadata) else { return report.finish() };
         let for_load = |fleet| slots::for_table(fleet, &metadata);
         self.files_section(&mut report, &found, &group, for_load).await;
-        self.columns_section(handle, &mut report, &bound, copy, (schema, &columns), &found.first).await;
+        self.columns_section(handle, &mut report, &bound, copy, (schema, &columns), &found).await;
         report.finish()
     }
 
@@ -297,6 +297,9 @@ impl Engine {
                 let splittable = options.lets_files_span_slices() && can_split_under(rule, &file);
                 found.packed.push(PackFile { file: FileIndex(taken), size: file.version.size, splittable });
                 taken += 1;
+            }
+            if is_new && taken == 1 {
+                found.first.clear();
             }
             // If no file is new, previously loaded files still show what the columns are.
             let was_loaded = matches!(outcome, ClaimOutcome::AlreadyLoaded | ClaimOutcome::Changed);
@@ -367,6 +370,18 @@ impl Engine {
         }
     }
 
+    async fn ask_worker(
+        &self,
+        bound: &BoundCopy,
+        files: &[FileEntry],
+        new_columns: &[Column],
+        question: CopyQuestion,
+    ) -> Result<Vec<RecordBatch>> {
+        let spec = self.check_of(bound, files, new_columns, question).await?;
+        let (_, batches) = self.workers.run(&group_of(&bound.plan.settings)?, &spec).await?;
+        batches.try_collect().await
+    }
+
     async fn columns_section(
         &self,
         handle: &StatementHandle,
@@ -374,8 +389,9 @@ impl Engine {
         bound: &BoundCopy,
         copy: &CopyInto,
         (schema, targets): (&TableSchema, &[&Column]),
-        files: &[FileEntry],
+        found: &ListingSummary,
     ) {
+        let files = found.first.as_slice();
         if let CopySource::Transform(transform) = &copy.source {
             for (place, column) in (1..).zip(&schema.columns) {
                 let item = targets.iter().position(|target| target.id == column.id);
@@ -391,22 +407,17 @@ impl Engine {
         if files.is_empty() {
             return;
         }
-        // A transform is compiled and tried on a row, because its types depend on the files.
-        let question = match &copy.source {
-            CopySource::Transform(_) => CopyQuestion::Rows(Some(1)),
-            CopySource::Location(_) => CopyQuestion::Columns,
-        };
         let new = report.check("columns", self.new_columns(handle, bound, files).await).unwrap_or_default();
         let files = files.get(..SAMPLED_FILES).unwrap_or(files);
-        let asked = async {
-            let spec = self.check_of(bound, files, &new, question).await?;
-            let (_, batches) = self.workers.run(&group_of(&bound.plan.settings)?, &spec).await?;
-            batches.try_collect::<Vec<RecordBatch>>().await
-        };
-        let Some(batches) = report.check("columns", asked.await) else { return };
-        if question != CopyQuestion::Columns {
-            return;
+        // A transform is compiled and tried on a row, because its types depend on the files.
+        if matches!(copy.source, CopySource::Transform(_)) {
+            let tried = self.ask_worker(bound, files, &new, CopyQuestion::Rows(Some(1))).await;
+            if report.check("columns", tried).is_none() {
+                return;
+            }
         }
+        let described = self.ask_worker(bound, files, &new, CopyQuestion::Columns).await;
+        let Some(batches) = report.check("columns", described) else { return };
         let Some(metadata) = report.check("columns", self.tables.metadata_of(&bound.table).await) else {
             return;
         };
@@ -421,10 +432,16 @@ impl Engine {
                     std::array::from_fn(|n| text(n, row));
                 let status = status.unwrap_or_default();
                 let Some(name) = column.as_deref().or(source.as_deref()) else {
-                    // The problem is of one file, and names it.
-                    report.problem("columns", &Error::invalid(problem.unwrap_or_default()));
+                    // The problem is of one file, and names it. It does not matter for a file that is already loaded.
+                    if found.counts.contains_key("new") {
+                        report.problem("columns", &Error::invalid(problem.unwrap_or_default()));
+                    }
                     continue;
                 };
+                if matches!(copy.source, CopySource::Transform(_)) {
+                    // Workers of 0.5.0 and earlier describe the columns as if there were no SELECT.
+                    continue;
+                }
                 if let Some(problem) = problem {
                     report.problem("columns", &Error::invalid(format!("column '{name}': {problem}")));
                 }
