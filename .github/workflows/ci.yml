@@ -30,7 +30,7 @@ jobs:
       # The runner's image has Chrome, and Ubuntu packages Chromium only as a snap.
       STEVEDORE_CHROMIUM: /usr/bin/google-chrome
     steps:
-      # GitHub guarantees 14 GB. The build needs about 17 GB, the clients 7 GB, and the extended suites have builds of their own.
+      # GitHub guarantees 14 GB. The build needs about 18 GB, the clients 7 GB, and the extended suites have builds of their own.
       - name: Free disk space
         run: |
           sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet /usr/share/swift "$RUNNER_TOOL_CACHE/CodeQL"
