@@ -99,7 +99,7 @@ impl Policy {
         }
         let mut defaults = CopyOptions::strict_defaults();
         if options.force() || copy.is_insert {
-            // These load every file, so a change is no question.
+            // FORCE and INSERT load every file, whether or not it has changed.
             defaults.on_change = None;
         }
         options = options.or(&defaults);

@@ -260,9 +260,13 @@ fn number_in_range(spec: &OptionSpec, value: &OptionValue) -> Result<u64> {
 
 /// Returns `None` for NONE, if the option allows that.
 fn match_mode(spec: &OptionSpec, value: &OptionValue) -> Result<Option<ColumnMatchMode>> {
-    let text = value.as_text(spec.name)?;
+    let mut text = value.as_text(spec.name)?.to_owned();
+    // Only this option accepts a hyphen, and its error shows the normalized value.
+    if spec.name == "COLUMN_MATCH_MODE" {
+        text = text.to_ascii_uppercase().replace('-', "_");
+    }
     let allowed = spec.value_type.keywords();
-    match text.to_ascii_uppercase().replace('-', "_").as_str() {
+    match text.to_ascii_uppercase().as_str() {
         "CASE_SENSITIVE" => Ok(Some(ColumnMatchMode::CaseSensitive)),
         "CASE_INSENSITIVE" => Ok(Some(ColumnMatchMode::CaseInsensitive)),
         "NONE" if allowed.contains(&"NONE") => Ok(None),
