@@ -151,6 +151,7 @@ nav:
           - guide/load.md
           - guide/init.md
           - guide/apply.md
+          - guide/fixes.md
           - Python and drivers: guide/clients.md
           - guide/jobs-and-flight-sql.md
           - guide/json-api.md

@@ -16,7 +16,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
-use stevedore_coordinator::api::flight_sql::{DEFERRED, GET_PROBLEMS, GET_QUERY_PROGRESS};
+use serde::de::DeserializeOwned;
+use stevedore_coordinator::api::flight_sql::{DEFERRED, FIXES, FixRequest, GET_PROBLEMS, GET_QUERY_PROGRESS};
 use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter};
 use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
@@ -338,6 +339,33 @@ impl Client {
             _ => error_of_status(&status),
         })?;
         serde_json::from_slice(&answer.unwrap_or_default().body).map_err(invalid)
+    }
+
+    /// `None` if the coordinator is too old to know the request.
+    #[doc(hidden)]
+    pub async fn fix_request<T: DeserializeOwned>(&self, request: &FixRequest) -> Result<Option<T>> {
+        let action = Action::new(FIXES, serde_json::json!(request).to_string().into_bytes());
+        let answer = async { self.flight().do_action(action).await?.into_inner().message().await };
+        let body = match answer.await {
+            Ok(answer) => answer.unwrap_or_default().body,
+            Err(_) if self.lacks_action(FIXES).await => return Ok(None),
+            Err(status) => return Err(error_of_status(&status)),
+        };
+        serde_json::from_slice(&body)
+            .map(Some)
+            .map_err(|e| Error::internal(format!("invalid JSON in {FIXES}: {e}")))
+    }
+
+    async fn lacks_action(&self, name: &str) -> bool {
+        let listed = async {
+            self.flight()
+                .list_actions(arrow_flight::Empty {})
+                .await?
+                .into_inner()
+                .try_collect::<Vec<_>>()
+                .await
+        };
+        listed.await.is_ok_and(|actions| actions.iter().all(|action| action.r#type != name))
     }
 
     /// Returns the progress of a running query.

@@ -9,6 +9,7 @@ mod compat;
 pub mod config;
 #[doc(hidden)]
 pub mod events;
+mod fix;
 mod init;
 pub mod instance;
 #[doc(hidden)]
@@ -21,4 +22,5 @@ pub mod session;
 pub mod shell;
 mod size;
 mod source;
+mod terminal;
 pub mod transfer;

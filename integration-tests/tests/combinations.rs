@@ -7,6 +7,7 @@ mod column_changes;
 mod constraints;
 mod corrections;
 mod dismissal;
+mod fixes;
 mod idle;
 mod keyed;
 mod layout;

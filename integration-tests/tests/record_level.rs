@@ -18,6 +18,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use stevedore::client::Client;
 use stevedore::load::{self, Load};
+use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, TIMEOUT};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::objectstore::listen;
@@ -255,6 +256,12 @@ COPY INTO piped FROM @raw/lossless/ SETTLE_TIME = 1 SECOND MARKER_FILE = '_SUCCE
 ALTER NOTIFICATION INTEGRATION alerts SET EVENTS = ALL GROUP_INTERVAL = 1 SECOND
 CREATE PIPE rejecting AUTO_INGEST = TRUE MAX_DELAY = 0 ERROR_INTEGRATION = alerts AS COPY INTO checked FROM @raw/bad/ ON_ERROR = CONTINUE SETTLE_TIME = 0
 until name = 'rejecting' AND loaded_files = 1
+CREATE TABLE drifting (id INT NULL_IF ('NA'), gone INT NOT NULL) STRICT = TRUE EVOLUTION_REWRITE_LIMIT = 1000
+CREATE PIPE holding AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO drifting FROM @raw/nd/ FILE_FORMAT = (TYPE = NDJSON) SETTLE_TIME = 0
+until name = 'holding' AND failed_files = 1
+ALTER PIPE holding MODIFY COPY ON_CHANGE = REPLACE
+CREATE TABLE unexamined (id INT) STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE
+COPY INTO unexamined FROM @raw/nd/ FILE_FORMAT = (TYPE = NDJSON)
 ";
 
 /// Enough files that later listing pages are not sent once the first is known to be loaded.
@@ -508,6 +515,9 @@ async fn record() {
     record_procedures(&client).await;
     record_external_catalog(&client, &folder).await;
     record_pipes(&client, &folder).await;
+    let sql = "CREATE OR ALTER TABLE unexamined (id INT)".to_owned();
+    let definition = FixRequest::RecordDefinition { sql, database: "default".to_owned() };
+    client.fix_request::<()>(&definition).await.unwrap();
     record_problems(&client).await;
     // Its worker never returns.
     cluster.kill_worker(1);

@@ -10,6 +10,8 @@ mod objects;
 mod plan;
 mod rehearsal;
 mod script;
+mod script_updates;
+mod server_changes;
 mod template;
 
 use std::io::Write;
@@ -17,9 +19,10 @@ use std::io::Write;
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
 use inventory::Inventory;
-use plan::{Action, Change, Planner};
-pub(crate) use script::read;
-use script::{Effect, Step};
+use plan::{Action, Change, Plan, Planner};
+use script::Effect;
+pub(crate) use script::{KEEP_DIRECTIVE, Step, read};
+pub(crate) use script_updates::{ScriptUpdate, find_updates};
 use serde_json::json;
 use stevedore_sql::Statement;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
@@ -40,31 +43,41 @@ struct Warning<'s> {
 /// The caller must pass an error through [`redacted`].
 pub(crate) async fn run(
     client: &Client,
-    steps: &[Step],
+    steps: &mut [Step],
     variables: &Variables,
     is_dry_run: bool,
 ) -> Result<()> {
     // Otherwise a wrong address or missing credentials would be attributed to the first statement.
     client.query("SHOW DATABASES").await?;
+    server_changes::merge(client, steps).await?;
+    let steps = &*steps;
     let mut planner = Planner::new(client);
-    let mut changes = planner.plan(steps).await?;
+    let Plan { mut changes, conflicts } = planner.plan(steps).await?;
     let warnings = check_consequences(client, &changes).await?;
     for change in shown(&changes) {
         let (kind, name) = subject(change);
         print_line(&format!("{:9}  {kind} {name}", change.action.as_str()));
         change.details.iter().for_each(|detail| print_line(&format!("{:13}{detail}", "")));
+        for kept in server_changes::kept(change.step) {
+            print_line(&format!("{:13}kept from the server: {kept}", ""));
+        }
+        server_changes::warn_about_undone(change);
     }
     for Warning { step, code, text } in warnings {
         warn(step, code, &variables.redact(&text));
     }
     warn_about_bodies(&planner, steps, is_dry_run).await?;
     let result = if is_dry_run { Ok(()) } else { execute(client, &mut changes, variables).await };
+    let result = result.and(first_conflict(conflicts, variables));
     for change in shown(&changes) {
         let (kind, name) = subject(change);
-        let entry = json!({
+        let mut entry = json!({
             "file": change.step.file, "line": change.step.line, "kind": kind, "name": name,
             "action": change.action.as_str(), "details": change.details, "applied": change.is_applied,
         });
+        if let kept @ [_, ..] = server_changes::kept(change.step).as_slice() {
+            entry["kept"] = json!(kept);
+        }
         json_output::push("changes", entry);
     }
     let [created, altered, dropped, unchanged] =
@@ -82,6 +95,27 @@ pub(crate) async fn run(
         (false, Err(_)) => format!("stopped: {done}; fix the error and apply again"),
     });
     result
+}
+
+/// Prints the other conflicts, and returns the first.
+fn first_conflict(conflicts: Vec<Error>, variables: &Variables) -> Result<()> {
+    let mut conflicts = conflicts.into_iter();
+    let first = conflicts.next();
+    for error in conflicts {
+        print_message(&format!("error: {}", variables.redact(&error.to_string())));
+        json_output::warn(&Note::new(
+            error.diagnostic().cloned().unwrap_or_default(),
+            variables.redact(error.message()),
+        ));
+    }
+    first.map_or(Ok(()), Err)
+}
+
+/// Makes the steps define their objects exactly, whatever their scripts say.
+pub(crate) fn undo_server_changes(steps: &mut [Step]) {
+    for step in steps {
+        step.keeps_server_changes = false;
+    }
 }
 
 /// Checks what the dry run of a single statement cannot show.
@@ -134,6 +168,7 @@ async fn execute(client: &Client, changes: &mut [Change<'_>], variables: &Variab
             }
             result => result.map_err(|error| step.locate(error))?,
         }
+        server_changes::record(client, step).await;
         let Effect::Define { object, .. } = &step.effect else { continue };
         // A keyed table gets new columns only with its next refresh, and later steps may use them.
         let is_stale = matches!(step.statement, Statement::Keyed(_))
@@ -206,7 +241,7 @@ fn subject(change: &Change<'_>) -> (&'static str, String) {
 }
 
 /// A closed pipe must not interrupt a deployment.
-fn print_line(text: &str) {
+pub(crate) fn print_line(text: &str) {
     if !json_output::is_enabled() {
         let _ = writeln!(std::io::stdout(), "{}", printable(text, &[]));
     }

@@ -58,6 +58,12 @@ impl Change<'_> {
     }
 }
 
+pub(super) struct Plan<'s> {
+    pub(super) changes: Vec<Change<'s>>,
+    /// The refused changes of scripts that keep server changes. Each ends its own script, but no other.
+    pub(super) conflicts: Vec<Error>,
+}
+
 pub(super) struct Planner<'a> {
     client: &'a Client,
     /// What the earlier steps will do.
@@ -70,10 +76,22 @@ impl<'a> Planner<'a> {
     }
 
     /// Leaves the session as it was.
-    pub(super) async fn plan<'s>(&mut self, steps: &'s [Step]) -> Result<Vec<Change<'s>>> {
+    pub(super) async fn plan<'s>(&mut self, steps: &'s [Step]) -> Result<Plan<'s>> {
         let mut changes = Vec::new();
+        let mut conflicts = Vec::new();
+        let mut ended_file = None;
         for step in steps {
-            changes.push(self.check(step).await.map_err(|error| step.locate(error))?);
+            if ended_file == Some(&step.file) && !matches!(step.effect, Effect::Session) {
+                continue;
+            }
+            match self.check(step).await {
+                Ok(change) => changes.push(change),
+                Err(error) if step.keeps_server_changes && error.has_code(&Code::UNSAFE_CHANGE) => {
+                    conflicts.push(step.locate(error));
+                    ended_file = Some(&step.file);
+                }
+                Err(error) => return Err(step.locate(error)),
+            }
         }
         for step in steps {
             if let Statement::Set { settings, .. } = &step.statement {
@@ -89,7 +107,7 @@ impl<'a> Planner<'a> {
         if changes.iter().take(first_use.unwrap_or(0)).any(|change| change.uses.contains(&default)) {
             reset?;
         }
-        Ok(changes)
+        Ok(Plan { changes, conflicts })
     }
 
     /// The objects that a task or procedure names, and that will not exist unless a task or load creates them.

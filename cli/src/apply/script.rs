@@ -7,6 +7,7 @@ use stevedore_sql::ast::{
     AlterTaskAction, CreateMode, ObjectKind as Kind, PipeStatement, ProcedureRef, ProcedureStatement,
     Statement,
 };
+use stevedore_sql::definition_text::Edit;
 use stevedore_sql::script::{split_script, split_script_with_positions, token_ranges};
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
@@ -15,6 +16,8 @@ use super::objects::Object;
 use super::template::{SECRET_MARKER, Variables};
 
 pub(super) const DEFAULT_DATABASE: &str = "default";
+/// The line with which a script asks to keep what was changed on the server.
+pub(crate) const KEEP_DIRECTIVE: &str = "-- stevedore: keep server changes";
 
 pub(super) enum Effect {
     /// CREATE OR ALTER, or CREATE IF NOT EXISTS.
@@ -47,6 +50,12 @@ pub(crate) struct Step {
     /// The current database.
     pub(super) database: String,
     pub(super) effect: Effect,
+    /// Its file has the [`KEEP_DIRECTIVE`].
+    pub(super) keeps_server_changes: bool,
+    /// How its table or pipe was changed on the server since a script last defined it.
+    pub(super) server_changes: Vec<Edit>,
+    /// The statement as written, if `sql` includes those changes.
+    pub(super) written_sql: Option<String>,
 }
 
 impl Step {
@@ -129,6 +138,7 @@ fn append_steps(file: &str, text: &str, variables: &Variables, steps: &mut Vec<S
         variables.expand(text).and_then(|text| split_script_with_positions(&text)).map_err(in_file)?;
     let marked =
         variables.with_marked_secrets().expand(text).and_then(|text| split_script(&text)).map_err(in_file)?;
+    let keeps_server_changes = text.lines().any(|line| line.trim() == KEEP_DIRECTIVE);
     for ((position, sql), marked) in statements.into_iter().zip(marked) {
         let here = |error: Error| located(error, file, position.line);
         let database = match steps.last() {
@@ -153,7 +163,17 @@ fn append_steps(file: &str, text: &str, variables: &Variables, steps: &mut Vec<S
             return Err(here(visible_secret()));
         }
         let statement = statement.without_or_alter().clone();
-        steps.push(Step { file: file.to_owned(), line: position.line, sql, statement, database, effect });
+        steps.push(Step {
+            file: file.to_owned(),
+            line: position.line,
+            sql,
+            statement,
+            database,
+            effect,
+            keeps_server_changes,
+            server_changes: Vec::new(),
+            written_sql: None,
+        });
     }
     Ok(())
 }

@@ -17,12 +17,11 @@ pub(super) struct ApplyArgs {
     /// SQL files, or directories whose *.sql files run in name order.
     #[arg(required = true, value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
-    /// The value of ${NAME} in names and strings. May be repeated.
-    #[arg(long, value_name = "NAME=VALUE")]
-    var: Vec<String>,
-    /// A variable that is never printed: NAME=env:VARIABLE or NAME=file:PATH. May be repeated.
-    #[arg(long, value_name = "NAME=SOURCE")]
-    secret: Vec<String>,
+    #[command(flatten)]
+    variables: VariableArgs,
+    /// Undo the changes that were made on the server, also where a script keeps them.
+    #[arg(long)]
+    restore: bool,
     /// Check the statements and print the plan, but change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -33,24 +32,37 @@ pub(super) struct ApplyArgs {
     server: ServerArgs,
 }
 
+#[derive(Debug, Args)]
+pub(super) struct VariableArgs {
+    /// The value of ${NAME} in names and strings. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    var: Vec<String>,
+    /// A variable that is never printed: NAME=env:VARIABLE or NAME=file:PATH. May be repeated.
+    #[arg(long, value_name = "NAME=SOURCE")]
+    secret: Vec<String>,
+}
+
 pub(super) async fn run(args: ApplyArgs) -> Result<()> {
     if args.json {
         json_output::begin(serde_json::json!({ "dry_run": args.dry_run, "changes": [] }));
     }
-    let mut variables = args.variables()?;
+    let mut variables = args.variables.read()?;
     let steps = apply::read(&args.paths, &mut variables);
     let redacted = |error: Error| apply::redacted(error, &variables);
-    let steps = steps.map_err(redacted)?;
+    let mut steps = steps.map_err(redacted)?;
+    if args.restore {
+        apply::undo_server_changes(&mut steps);
+    }
     let deploy = async |client: Client| {
-        let result = Box::pin(apply::run(&client, &steps, &variables, args.dry_run)).await;
+        let result = Box::pin(apply::run(&client, &mut steps, &variables, args.dry_run)).await;
         client.close().await;
         result
     };
     args.server.run(Vec::new(), deploy).await.map_err(redacted)
 }
 
-impl ApplyArgs {
-    fn variables(&self) -> Result<Variables> {
+impl VariableArgs {
+    pub(super) fn read(&self) -> Result<Variables> {
         let mut variables = Variables::default();
         for given in &self.var {
             let (name, value) = given

@@ -10,7 +10,7 @@ const TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usag
 
 /// The order of the program's help. Other subcommands follow the last group.
 const COMMAND_GROUPS: &[(&str, &[&str])] = &[
-    ("Commands", &["load", "sql", "quickstart", "init", "apply", "verify", "put", "get"]),
+    ("Commands", &["load", "sql", "quickstart", "init", "apply", "fix", "verify", "put", "get"]),
     ("Set up this client", &["login", "logout", "completion"]),
     ("Run a server", &["local", "coordinator", "worker"]),
     ("Operate a cluster", &["status"]),
@@ -76,6 +76,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "apply pipeline/ --var env=prod --secret key=env:VENDOR_KEY",
         ],
     ),
+    ("fix", &["fix pipeline/", "fix --json", "fix pipeline/ --answer 3fa2c41e=1,2"]),
     ("put", &["put 'orders/*.csv' @landing/2024/"]),
     ("get", &["get @landing/2024/ copies/ --pattern '.*[.]csv'"]),
     ("login", &["login --addr grpc+tls://db.example.com:8900 --user ada"]),
@@ -130,7 +131,7 @@ pub(super) fn arrange(program: Command) -> Command {
     with_examples(program, "").help_template(template).mut_subcommands(|command| {
         let name = command.get_name().to_owned();
         let headings = match name.as_str() {
-            "sql" | "load" | "init" | "apply" | "verify" | "put" | "get" => CLIENT_HEADINGS,
+            "sql" | "load" | "init" | "apply" | "fix" | "verify" | "put" | "get" => CLIENT_HEADINGS,
             "local" | "coordinator" | "worker" | "doctor" => SERVER_HEADINGS,
             _ => &[],
         };

@@ -7,6 +7,7 @@ mod backup;
 mod certs;
 mod coordinator;
 mod doctor;
+mod fix;
 mod flag_hints;
 mod help;
 mod init;
@@ -81,6 +82,8 @@ enum Command {
     Init(init::InitArgs),
     /// Deploy SQL files that define a pipeline, changing only what differs.
     Apply(apply::ApplyArgs),
+    /// Answer the questions about held files, and copy the changes into the scripts.
+    Fix(fix::FixArgs),
     /// Compare a table with the files at a location, and exit with 1 on a discrepancy.
     Verify(verify::VerifyArgs),
     /// Upload local files to a stage.
@@ -169,6 +172,7 @@ impl Cli {
             | Command::Load(_)
             | Command::Init(_)
             | Command::Apply(_)
+            | Command::Fix(_)
             | Command::Verify(_)
             | Command::Put(_)
             | Command::Get(_)
@@ -195,6 +199,7 @@ impl Cli {
                 Command::Load(args) => load::run(args).await,
                 Command::Init(args) => init::run(args).await,
                 Command::Apply(args) => apply::run(args).await,
+                Command::Fix(args) => fix::run(args).await,
                 Command::Verify(args) => verify::run(args).await,
                 Command::Put(args) => transfer::put(args).await,
                 Command::Get(args) => transfer::get(args).await,

@@ -20,7 +20,7 @@ pub(super) enum Sequence {
     Path,
     /// The column of `name=date` directories.
     Partition(String),
-    /// A column that the pipe computes. Its SELECT rules out schema evolution, so this is the last choice.
+    /// A column that the pipe computes. Its SELECT makes loads slower, so this is the last choice.
     Computed(DatePattern),
 }
 

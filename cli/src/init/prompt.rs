@@ -1,7 +1,5 @@
 //! Questions on a terminal. Elsewhere, nothing is asked and nothing is confirmed.
 
-use std::io::IsTerminal;
-
 use bytesize::ByteSize;
 use stevedore_types::{Error, Result};
 
@@ -9,14 +7,11 @@ use super::flags::Kind;
 use crate::load::counted;
 use crate::load::tables::grouping::TableFiles;
 use crate::shell::print_message;
+use crate::terminal::{is_interactive, read_answer};
 
 const KINDS: &str = "  append     each file adds rows
   changes    each file inserts, updates or deletes rows by key
   snapshots  each delivery has all rows, and replaces the one before";
-
-fn is_interactive() -> bool {
-    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
-}
 
 pub(super) fn describe_table(table: &TableFiles, producer: Option<&str>) -> String {
     let size = ByteSize(table.files.iter().map(|file| file.size).sum());
@@ -64,14 +59,4 @@ impl Confirmation {
         self.accepts_all = matches!(answer.as_str(), "a" | "all");
         Ok(self.accepts_all || matches!(answer.as_str(), "y" | "yes"))
     }
-}
-
-async fn read_answer(question: &str) -> Result<String> {
-    print_message(question);
-    let (sender, receiver) = tokio::sync::oneshot::channel();
-    // After Ctrl-C, the runtime would wait for one of its own blocking threads.
-    std::thread::spawn(move || drop(sender.send(std::io::stdin().lines().next())));
-    let line =
-        receiver.await.ok().flatten().ok_or_else(|| Error::cancelled("the question was not answered"))?;
-    Ok(line?.trim().to_lowercase())
 }

@@ -9,12 +9,13 @@ use stevedore_types::quote::{self, identifier, is_plain, literal};
 use super::feed::Feed;
 use super::names::{Names, Target};
 use super::source::NewStage;
-use crate::apply::{WEBHOOK_VARIABLE, escape_placeholders};
+use crate::apply::{KEEP_DIRECTIVE, WEBHOOK_VARIABLE, escape_placeholders};
 
 /// Spark with Iceberg before 1.10 cannot read the default encodings.
 const EXTERNAL_ENCODING: &str = "STORAGE_SERIALIZATION_POLICY = COMPATIBLE";
 /// Stevedore does not compact external tables, so they get fewer commits.
 const EXTERNAL_DELAY: &str = "MAX_DELAY = 1 MINUTE";
+const REWRITE_LIMIT: &str = "EVOLUTION_REWRITE_LIMIT = 10000000000";
 
 fn comment(text: &str) -> String {
     format!("-- {}\n", printable(text, &[]))
@@ -119,6 +120,7 @@ fn pattern_clause(files: &Files) -> Option<String> {
 
 pub(super) fn table(names: &Names, feed: &Feed) -> Result<String> {
     let mut script = source_comment(&describe_files(&feed.files));
+    script += &format!("{KEEP_DIRECTIVE}\n");
     script.extend(feed.notes.iter().map(|note| comment(&format!("Check: {note}"))));
     script += &loaded_table(names, feed)?;
     if let Some(change_table) = &names.change_table {
@@ -193,14 +195,12 @@ fn loaded_table(names: &Names, feed: &Feed) -> Result<String> {
         columns.push(line);
     }
     let mut comments = Vec::new();
-    let mut options = vec!["STRICT = TRUE"];
-    if feed.computed.is_some() {
-        comments.push(
-            "A file with a new field is held until you add its column at the end, with DEFAULT NULL."
-                .to_owned(),
-        );
-    } else {
-        options.push("ENABLE_SCHEMA_EVOLUTION = TRUE");
+    let mut options = vec!["STRICT = TRUE", "ENABLE_SCHEMA_EVOLUTION = TRUE"];
+    // A table of an external catalog cannot be rewritten, nor a change table that one follows.
+    if !names.is_external {
+        comments
+            .push("Up to 10 GB, the table is rewritten if a number or date needs a wider type.".to_owned());
+        options.push(REWRITE_LIMIT);
     }
     if names.is_external && names.change_table.is_none() {
         options.push(EXTERNAL_ENCODING);

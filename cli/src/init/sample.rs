@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use stevedore_sql::load::plan::{Files, LoadRequest, MAX_FILES, recognize_envelope};
 use stevedore_sql::load::{Column, FormatOptions, join_options};
-use stevedore_sql::quote::literal;
+use stevedore_sql::quote::{literal, name};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::location::split_directory;
@@ -21,6 +21,9 @@ use crate::load::tables::grouping::TableFiles;
 
 /// The fields that CHANGE_FORMAT adds.
 pub(super) const CHANGE_FIELDS: [&str; 3] = ["_sequence", "_deleted", "_resync"];
+
+const FILES_FOR_EMPTY_COLUMNS: usize = 8;
+const ROWS_FOR_EMPTY_COLUMNS: usize = 10_000;
 
 pub(super) struct Sample {
     /// In the stage that exists while the command runs.
@@ -98,6 +101,7 @@ impl Sample {
         if paths.len() > 1 && (sample.producer.is_some() || !sample.format.kind.is_json()) {
             sample.find_optional_columns(client).await?;
         }
+        sample.note_empty_columns(client, &paths).await;
         let fields: Vec<String> = sample.columns.iter().map(|column| column.name.clone()).collect();
         if kind != Kind::Changes
             && let Some(producer) = recognize_producer(&fields, &paths)
@@ -107,6 +111,34 @@ impl Sample {
             ));
         }
         Ok(Some(sample))
+    }
+
+    /// Inference makes them VARCHAR, in which later numbers would load without a warning, and sort as text.
+    async fn note_empty_columns(&mut self, client: &Client, paths: &[&str]) {
+        let is_text = |column: &&Column| column.ty == "VARCHAR" && !self.optional.contains(&column.name);
+        let names: Vec<&str> =
+            self.columns.iter().filter(is_text).map(|column| column.name.as_str()).collect();
+        if names.is_empty() || self.producer.is_some() || !self.format.kind.is_text() {
+            return;
+        }
+        let selected: Vec<String> = names.iter().map(|column| name(column)).collect();
+        let counts: Vec<String> = selected.iter().map(|column| format!("count({column})")).collect();
+        let sql = format!(
+            "SELECT {} FROM (SELECT {} FROM {} LIMIT {ROWS_FOR_EMPTY_COLUMNS})",
+            counts.join(", "),
+            selected.join(", "),
+            self.relation(&paths[..paths.len().min(FILES_FOR_EMPTY_COLUMNS)])
+        );
+        // The pipe reports files that cannot be read.
+        let counts = query(client, &sql).await.unwrap_or_default().concat();
+        let empty: Vec<&str> =
+            names.iter().zip(&counts).filter(|(_, count)| *count == "0").map(|(name, _)| *name).collect();
+        if !empty.is_empty() {
+            let empty = empty.join("', '");
+            self.notes.push(format!(
+                "the first rows have no value for '{empty}'; replace VARCHAR if numbers or dates will arrive"
+            ));
+        }
     }
 
     /// A strict table would hold the files from before a column was added.

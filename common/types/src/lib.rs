@@ -15,6 +15,8 @@ pub mod connection_options;
 pub mod datetime_pattern;
 #[doc(hidden)]
 pub mod diagnostic;
+#[doc(hidden)]
+pub mod drift;
 pub mod error;
 #[doc(hidden)]
 pub mod extra_slots;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::diagnostic::warnings::{OnWarning, WarningAction};
 use crate::schema::aliases::Aliases;
+use crate::schema::field_options::{NULL_IF_LEVEL, NullMarkers};
 
 pub const LEVEL: u32 = 3;
 /// The feature level of strict tables and IMPLICIT_DEFAULTS.
@@ -32,6 +33,8 @@ pub struct LoadRules {
     pub only_declared_defaults: bool,
     #[serde(skip_serializing_if = "Aliases::is_empty")]
     pub aliases: Aliases,
+    #[serde(skip_serializing_if = "NullMarkers::is_empty")]
+    pub null_markers: NullMarkers,
     /// ALTER PIPE … RELOAD: the job loads the files that the statement has selected, instead of those of a listing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_reload: bool,
@@ -46,7 +49,9 @@ impl LoadRules {
     }
 
     pub(crate) fn level(&self) -> u32 {
-        if !self.refused_defaults.is_empty() {
+        if !self.null_markers.is_empty() {
+            NULL_IF_LEVEL
+        } else if !self.refused_defaults.is_empty() {
             REFUSED_DEFAULTS_LEVEL
         } else if self.is_reload {
             RELOAD_LEVEL

@@ -20,6 +20,7 @@ const PARAMETER_TARGETS: &str = "__infer_parameter_types";
 const STARTED_ON_MS: &str = "__started_on_ms";
 const MIXED_VERSIONS: &str = "__mixed_versions";
 const LEGACY_ZONES: &str = "__legacy_zones";
+const PROFILE: &str = "__profile";
 
 const KEY_PREFIX: &str = "__";
 const TYPE_TERMINATOR: char = '\0';
@@ -44,6 +45,8 @@ pub struct PlanOptions {
     pub has_mixed_versions: bool,
     /// The query has an AT TIME ZONE that 0.3.0 stored.
     pub has_legacy_zones: bool,
+    /// Makes the check of a COPY return the [profile](crate::drift::Profile) of its only file.
+    pub wants_profile: bool,
 }
 
 impl PlanOptions {
@@ -71,6 +74,7 @@ impl PlanOptions {
             STARTED_ON_MS => self.started_on_ms = Some(value.parse()?),
             MIXED_VERSIONS => self.has_mixed_versions = true,
             LEGACY_ZONES => self.has_legacy_zones = true,
+            PROFILE => self.wants_profile = true,
             _ => {}
         }
         Ok(())
@@ -99,6 +103,7 @@ impl PlanOptions {
             (ROW_LINEAGE, self.keeps_row_lineage),
             (MIXED_VERSIONS, self.has_mixed_versions),
             (LEGACY_ZONES, self.has_legacy_zones),
+            (PROFILE, self.wants_profile),
         ] {
             if is_set {
                 settings.push((key, String::new()));
@@ -135,9 +140,10 @@ impl PlanOptions {
 /// The feature level that the options in `settings` require.
 pub fn level<'a>(settings: impl IntoIterator<Item = (&'a String, &'a String)>) -> u32 {
     match PlanOptions::from_settings(settings) {
+        Ok(options) if options.wants_profile => crate::drift::LEVEL,
         Ok(options) if options.load_rules == LoadRules::default() => 0,
         Ok(options) => options.load_rules.level(),
-        // Whoever runs the plan reports the error.
+        // The error is reported when the plan runs.
         Err(_) => load_rules::LEVEL,
     }
 }
@@ -173,6 +179,7 @@ mod tests {
             started_on_ms: Some(1_700_000_000_000),
             has_mixed_versions: true,
             has_legacy_zones: true,
+            wants_profile: false,
         };
         assert_eq!(PlanOptions::from_settings(&released).unwrap(), options);
         let mut written = BTreeMap::new();

@@ -9,6 +9,8 @@ pub mod aliases;
 pub mod checks;
 #[doc(hidden)]
 pub mod evolution;
+#[doc(hidden)]
+pub mod field_options;
 #[cfg(feature = "iceberg")]
 mod iceberg;
 

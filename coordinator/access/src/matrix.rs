@@ -330,6 +330,7 @@ fn number(statement: &Statement) -> usize {
         Statement::Pipe(_)
         | Statement::AdoptFiles(_)
         | Statement::DismissFiles(_)
+        | Statement::ModifyCopy(_)
         | Statement::ReloadFiles(_) => 100,
         Statement::Keyed(_) => 101,
         Statement::CreateOrAlter { .. } => 102,

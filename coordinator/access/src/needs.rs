@@ -358,6 +358,9 @@ pub fn needs(statement: &Statement) -> Needs {
         Statement::ReloadFiles(reload) => {
             needs.existing(P::Ownership, On::Pipe(reload.pipe.clone()), reload.if_exists)
         }
+        Statement::ModifyCopy(modify) => {
+            needs.existing(P::Ownership, On::Pipe(modify.pipe.clone()), modify.if_exists)
+        }
         Statement::DismissFiles(dismiss) => {
             needs.existing(P::Operate, On::Pipe(dismiss.pipe.clone()), dismiss.if_exists)
         }

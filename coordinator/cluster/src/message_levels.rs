@@ -13,9 +13,11 @@ use stevedore_proto::v1::{
 use stevedore_state::worker_level::UNLISTED_COLUMNS;
 use stevedore_storage::SSE_TYPE;
 use stevedore_storage::renewable::RENEWAL_ID;
+use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::location::signatures;
+use stevedore_types::schema::evolution::EvolutionScope;
 use stevedore_types::schema::{SOURCE_COLUMNS, checks};
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{connection_options, plan_options, scan_optimizations};
@@ -135,6 +137,9 @@ pub(crate) fn of_data_files(query: &QuerySpec, unlisted_columns: bool) -> u32 {
 }
 
 fn of_target(target: &TableTarget) -> u32 {
+    if matches!(EvolutionScope::of(&target.properties), Ok(Some(scope)) if scope.is_unexamined) {
+        return drift::LEVEL;
+    }
     highest(target.warehouse.iter().map(of_warehouse)).max(checks::level(&target.properties))
 }
 

@@ -17,6 +17,8 @@ use stevedore_coordinator::engine::{
 use stevedore_coordinator::security::sign_in::{Caller, SessionToken};
 use stevedore_sql::ColumnValues;
 use stevedore_state::accounts::Identity;
+use stevedore_types::drift::LoadFix;
+use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use crate::failure::Failure;
@@ -140,6 +142,11 @@ impl User {
             wanted = wanted.and(ColumnValues::one_of("database", [database.to_owned()]));
         }
         Ok(records(&self.monitor().system_rows(&self.who(), table, &wanted).await?)?.pop())
+    }
+
+    /// `statement` is the COPY of the failed job.
+    pub(crate) async fn fix_failed_job(&self, statement: &Statement, job: JobId) -> Result<LoadFix> {
+        self.engine().fix_failed_job(&self.handle(statement).await?, job).await
     }
 
     /// Starts a job without waiting for it, under the request's idempotency key if it has one.

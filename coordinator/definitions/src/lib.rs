@@ -7,6 +7,7 @@
 #![doc(hidden)]
 
 mod definition;
+pub mod fixes;
 pub mod guards;
 pub mod in_place;
 pub mod positions;

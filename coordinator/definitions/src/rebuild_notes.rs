@@ -13,7 +13,7 @@ use stevedore_tables::committer::options::LOAD_FORMAT;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::quote::identifier;
-use stevedore_types::schema::aliases::Aliases;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{TableSchema, checks};
 
 /// A table with its current metadata.
@@ -85,10 +85,13 @@ fn lost_column_rules(old: &TableMetadata, new: &TableMetadata) -> Result<Vec<Str
             lost.push(format!("CHECK {}", identifier(&check.name)));
         }
     }
-    if !Aliases::from_properties(old.properties(), &old_schema).is_empty()
-        && Aliases::from_properties(new.properties(), &new_schema).is_empty()
-    {
+    let old_options = FieldOptions::from_properties(old.properties(), &old_schema);
+    let new_options = FieldOptions::from_properties(new.properties(), &new_schema);
+    if !old_options.aliases.is_empty() && new_options.aliases.is_empty() {
         lost.push("ALIASES".to_owned());
+    }
+    if !old_options.null_markers.is_empty() && new_options.null_markers.is_empty() {
+        lost.push("NULL_IF".to_owned());
     }
     Ok(lost)
 }

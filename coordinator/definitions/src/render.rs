@@ -14,6 +14,7 @@ use stevedore_state::catalog::{Stage, StageFormat, StageKind, StageSource, quote
 use stevedore_state::event_sources::{Channel, QueueKind};
 use stevedore_state::external_catalogs::CONNECTION_NAME;
 use stevedore_state::keyed;
+use stevedore_state::pipes::Pipe;
 use stevedore_state::pipes::PipeDefinition;
 use stevedore_state::procedures::ProcedureDefinition;
 use stevedore_state::tasks::{Schedule, TaskDefinition, Webhook};
@@ -93,6 +94,16 @@ impl Definition {
             }
         }
         Ok(sql)
+    }
+
+    /// The CREATE OR ALTER that gives a pipe this definition, in a session with its database and settings.
+    pub fn pipe_statement(view: &dyn ReadView, pipe: &Pipe) -> Result<String> {
+        let definition = legacy::pipe_definition(view, pipe)?;
+        let mut sql = Self::default();
+        sql.clause("CREATE", format!("CREATE OR ALTER PIPE {}", quoted_name(&pipe.name)));
+        // Its text is shown with masked signatures.
+        sql.pipe(&PipeDefinition { statement: String::new(), ..definition.clone() });
+        Ok(format!("{sql}{}", definition.statement))
     }
 
     fn parameters(&mut self, params: &BTreeMap<String, String>, secrets: &BTreeMap<String, Sealed>) {

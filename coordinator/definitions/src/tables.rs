@@ -14,9 +14,9 @@ use stevedore_tables::committer::layout::cluster_key;
 use stevedore_tables::committer::options::{self, LOAD_FORMAT, as_properties};
 use stevedore_tables::committer::redefine::TableEdits;
 use stevedore_types::quote::{identifier, literal};
-use stevedore_types::schema::aliases::{self, Aliases};
 use stevedore_types::schema::checks::{self, Check};
 use stevedore_types::schema::evolution::extends_to;
+use stevedore_types::schema::field_options::{FieldOptions, aliases_clause, null_if_clause};
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, converts_to, default_property, inferred_type_property,
 };
@@ -52,7 +52,10 @@ impl Declared<'_> {
         }
         if !self.is_keyed {
             self.compare_columns(metadata, &schema, &mut difference)?;
-            self.compare_aliases(&Aliases::from_properties(metadata.properties(), &schema), &mut difference)?;
+            self.compare_field_options(
+                &FieldOptions::from_properties(metadata.properties(), &schema),
+                &mut difference,
+            )?;
             self.compare_checks(metadata, &schema, &mut difference)?;
         }
         difference.changes.extend(describe_layout(&self.layout_change(metadata)?));
@@ -208,17 +211,27 @@ impl Declared<'_> {
         Ok(())
     }
 
-    fn compare_aliases(&self, current: &Aliases, difference: &mut Difference) -> Result<()> {
-        let declared = self.create.aliases()?;
+    fn compare_field_options(&self, current: &FieldOptions, difference: &mut Difference) -> Result<()> {
+        let declared = self.create.field_options()?;
+        let edits = &mut difference.edits.field_options;
         for Column { name, .. } in &self.create.columns {
-            let names = declared.of_column(name);
-            if names != current.of_column(name) {
+            let names = declared.aliases.of_column(name);
+            if names != current.aliases.of_column(name) {
                 difference.changes.push(format!(
                     "modify column {} {}",
                     identifier(name),
-                    aliases::clause(names)
+                    aliases_clause(names)
                 ));
-                difference.edits.aliases.set(name, names.to_vec());
+                edits.aliases.set(name, names.to_vec());
+            }
+            let markers = declared.null_markers.of_column(name);
+            if markers != current.null_markers.of_column(name) {
+                difference.changes.push(format!(
+                    "modify column {} {}",
+                    identifier(name),
+                    null_if_clause(markers)
+                ));
+                edits.null_markers.set(name, markers.to_vec());
             }
         }
         Ok(())

@@ -258,6 +258,7 @@ impl Engine {
             Statement::DescTask { name } => self.listings.desc_task(handle, &name).await,
             Statement::Procedure(statement) => on_heap(|| crate::scripts::run(self, handle, statement)).await,
             Statement::AdoptFiles(adopt) => on_heap(|| self.adopt_files(handle, &adopt)).await,
+            Statement::ModifyCopy(modify) => on_heap(|| self.modify_copy(handle, &modify)).await,
             Statement::DismissFiles(dismiss) => on_heap(|| self.dismiss_files(handle, &dismiss)).await,
             Statement::ReloadFiles(reload) => {
                 on_heap(|| crate::statements::copy::reload::run(self, handle, &reload)).await

@@ -7,7 +7,8 @@ use stevedore_state::pipes::{Pipe, Scope, StallCause};
 use stevedore_storage::MarkerFiles;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
-use stevedore_types::file_identity::OnChange;
+use stevedore_types::drift::LoadFix;
+use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
 use stevedore_types::load_rules::LoadRules;
 
@@ -22,8 +23,23 @@ pub trait Binder: Send + Sync {
     /// The job for a batch of files in the pipe's recorded scope.
     async fn bind_job(&self, pipe: &Pipe, job: JobId, is_retry: bool) -> Result<(JobSpec, LoadOptions)>;
 
+    /// Reads a held file again. If its fix has no question, changes the table.
+    async fn find_fix(&self, pipe: &Pipe, file: &FileEntry, hold: &Hold) -> Result<LoadFix>;
+
+    /// Whether the named file is a snapshot, and a newer one has loaded.
+    async fn is_superseded(&self, pipe: &Pipe, name: &str) -> Result<bool>;
+
     /// Why [`Binder::bind`] has failed.
     async fn stall_cause(&self, pipe: &Pipe) -> StallCause;
+}
+
+/// Why a file is held.
+#[derive(Debug)]
+pub enum Hold {
+    /// Its load has failed, with this error.
+    Failed(String),
+    /// It has changed since it was loaded.
+    Changed,
 }
 
 #[derive(Clone)]

@@ -17,6 +17,7 @@ pub mod dismissal;
 pub mod driver;
 mod event_access;
 pub mod events;
+pub mod fixes;
 mod inspection;
 pub mod intake;
 mod keyed_metrics;

@@ -1,9 +1,11 @@
 //! Loads the files of one pipe, a batch at a time, and records why it cannot.
 
 mod aborting;
+mod fixing;
 mod next_action;
 mod reloading;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +26,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use self::aborting::Abort;
+use self::fixing::Fixing;
 use self::next_action::{Action, BoundAction, Change, State, bound_action, load_time, next_action};
 use crate::baseline::ExistingFiles;
 use crate::batch_result::BatchResult;
@@ -72,6 +75,10 @@ pub(crate) struct Loader {
     is_one_delivery: bool,
     /// The last [`BoundPipe::strict_digest`]. A new loader cannot know what has changed, so it retries held files once.
     strict_digest: Option<String>,
+    /// The paths and revisions of the held files whose fix was sought, so that a failed search is not repeated at once.
+    examined: HashSet<(String, u64)>,
+    /// The numbers of loaded and failed files when superseded snapshots were last sought.
+    counts_at_last_dismissal: (u64, u64),
 }
 
 fn measure(pipe: &Pipe, result: &BatchResult, rows: u64, ended_ms: UnixMillis) {
@@ -115,6 +122,8 @@ impl Loader {
             abort: None,
             is_one_delivery: false,
             strict_digest: None,
+            examined: HashSet::new(),
+            counts_at_last_dismissal: (0, 0),
         }
     }
 
@@ -219,8 +228,14 @@ impl Loader {
             BoundAction::RecheckStop => self.recheck_stop(&bound, now_ms).await?,
             BoundAction::RecheckAbort => self.recheck_abort(&bound).await?,
             BoundAction::Proceed => {
-                self.proceed(bound, progress, due_files, now_ms).await?;
-                return Ok(load_ms.min(expires_on_ms));
+                let fixing = self.find_fixes(&bound, progress).await?;
+                if fixing != Fixing::TableChanged {
+                    self.proceed(bound, progress, due_files, now_ms).await?;
+                }
+                if fixing == Fixing::Done {
+                    return Ok(load_ms.min(expires_on_ms));
+                }
+                self.next_check_ms = AT_ONCE;
             }
         }
         Ok(AT_ONCE)

@@ -81,6 +81,8 @@ pub(crate) struct Finding {
     pub(crate) kind: ProblemKind,
     pub(crate) cause: Cause,
     pub(crate) remedy: Option<String>,
+    /// The remedy is that of a fix. It quotes files, and needs the same privilege as a guarded cause.
+    pub(crate) has_fix: bool,
     /// `None` if the state does not show it.
     pub(crate) since_ms: Option<UnixMillis>,
     pub(crate) latest_ms: Option<UnixMillis>,
@@ -102,6 +104,7 @@ impl Finding {
             kind,
             cause: Cause::Plain(cause.into()),
             remedy: None,
+            has_fix: false,
             since_ms: None,
             latest_ms: None,
             occurrence: None,
@@ -122,6 +125,10 @@ impl Finding {
 
     pub(crate) fn with_remedy(self, remedy: impl Into<Option<String>>) -> Self {
         Self { remedy: remedy.into(), ..self }
+    }
+
+    pub(crate) fn with_fix(self, remedy: String) -> Self {
+        Self { remedy: Some(remedy), has_fix: true, ..self }
     }
 
     pub(crate) fn since(self, since_ms: impl Into<Option<UnixMillis>>) -> Self {
@@ -187,6 +194,13 @@ impl Finding {
             Cause::Warnings(summary) => summary.last.job.map(|job| job.to_string()),
             _ => None,
         };
+        let mut remedy = self.remedy.clone();
+        if let (Cause::Guarded { privilege, object, .. }, Some(rights)) = (&self.cause, rights)
+            && self.has_fix
+            && !rights.may(*privilege, object)?
+        {
+            remedy = None;
+        }
         Ok(Problem {
             kind: self.kind,
             object_type: self.target.object_type(),
@@ -196,10 +210,8 @@ impl Finding {
             severity: self.severity(),
             since: since_ms.and_then(DateTime::from_timestamp_millis),
             cause: self.cause_text(rights)?,
-            remedy: self
-                .remedy
-                .clone()
-                .or_else(|| acknowledge.clone().filter(|_| self.kind == ProblemKind::Warning)),
+            has_fix: self.has_fix && remedy.is_some(),
+            remedy: remedy.or_else(|| acknowledge.clone().filter(|_| self.kind == ProblemKind::Warning)),
             acknowledge,
             load,
             time: self.latest_ms.and_then(DateTime::from_timestamp_millis),

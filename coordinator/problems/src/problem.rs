@@ -95,8 +95,12 @@ pub struct Problem {
     /// When the problem began.
     pub since: Option<DateTime<Utc>>,
     pub cause: String,
-    /// The statement that resolves the problem, once whatever `cause` names is fixed.
+    /// The SQL that resolves the problem, once whatever `cause` names is fixed. For held files, it is the likeliest answer to the
+    /// question in `cause`, and may have several statements.
     pub remedy: Option<String>,
+    /// `system.fixes` has the other answers to the question in `cause`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_fix: bool,
     /// The statement that hides the problem until it occurs again.
     pub acknowledge: Option<String>,
     /// The id of the load that has the warning.

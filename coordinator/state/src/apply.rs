@@ -157,6 +157,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::Transaction(command) => transactions::command::run(writes, command),
         Command::Session(command) => crate::sessions::run(writes, command),
         Command::Rebuild(command) => crate::rebuilds::run(writes, command),
+        Command::RecordDefinition { object, sql } => crate::applied_definitions::record(writes, object, sql),
         Command::Problem(command) => crate::problems::run(writes, command),
         Command::AdmitTable { transaction, table } => {
             transactions::outside::admit_table(writes, *transaction, *table)

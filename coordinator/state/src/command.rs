@@ -463,6 +463,12 @@ pub enum Command {
     /// Open problems, and their announcements to webhooks.
     #[doc(hidden)]
     Problem(ProblemCommand),
+    /// The statement with which a script has last defined an object.
+    #[doc(hidden)]
+    RecordDefinition {
+        object: crate::applied_definitions::DefinedObject,
+        sql: String,
+    },
     /// Where the rows of rebuilt tables are from, and swaps.
     #[doc(hidden)]
     Rebuild(RebuildCommand),
@@ -589,6 +595,7 @@ impl Command {
             Self::Transaction(command) => command.name(),
             Self::Session(command) => command.name(),
             Self::Problem(command) => command.name(),
+            Self::RecordDefinition { .. } => "record_definition",
             Self::Rebuild(command) => command.name(),
             Self::AdmitTable { .. } => "admit_table",
             Self::NoteOutsideJob { .. } => "note_outside_job",

@@ -12,6 +12,8 @@ pub mod accounts;
 pub mod activity;
 #[doc(hidden)]
 pub mod alerts;
+#[doc(hidden)]
+pub mod applied_definitions;
 mod apply;
 pub mod catalog;
 mod changes;

@@ -156,10 +156,7 @@ def test_a_column_can_be_added_beside_a_computed_date(project: Project) -> None:
     project.init("--kind", "snapshots", "--file-order", "YYYY-MM-DD")
     project.write({"t/2026-03-02/b.parquet": parquet(id=[3], zip=[9], age=[40])})
     project.apply()
-    project.expect_held("t/2026-03-02/b.parquet")
-    script = project.scripts()["t"]
-    script.write_text(script.read_text().replace(") STRICT", ", zip BIGINT DEFAULT NULL) STRICT"))
-    project.apply()
+    project.expect("SELECT id FROM shop.t", (2,), (3,))
     project.expect("SELECT id, age, zip FROM shop.t", (2, 30, None), (3, 40, 9))
     project.expect("SELECT count(*) FROM shop.t_snapshots", (3,))
 

@@ -16,15 +16,15 @@ async fn a_keyed_table_follows_the_wider_type_that_a_held_file_needs() {
     site.run("CREATE STREAM changes ON TABLE k APPEND_ONLY = FALSE").await;
     site.put("2.csv", "id,v\n2,10.5\n");
     site.settle().await;
-    let remedy = "ALTER TABLE default.t MODIFY COLUMN v DECIMAL(38, 2)";
-    assert_contains(&site.run("SELECT reason FROM system.pipe_files").await[0]["reason"], remedy);
+    let remedy = "ALTER TABLE default.t MODIFY COLUMN v DECIMAL(38, 4)";
+    assert_contains(&site.run("SELECT statements FROM system.fixes").await[0]["statements"], remedy);
 
     site.run(remedy).await;
     site.restart().await;
     site.settle().await;
     assert_eq!(site.pipe_files().await, NONE);
     site.run("ALTER TABLE k REFRESH").await;
-    assert_eq!(site.run("SELECT sum(v)::VARCHAR AS total FROM k").await[0]["total"], "20.50");
+    assert_eq!(site.run("SELECT sum(v)::VARCHAR AS total FROM k").await[0]["total"], "20.5000");
     assert_eq!(site.run("SELECT count(*) AS n FROM changes").await[0]["n"], "1");
 }
 

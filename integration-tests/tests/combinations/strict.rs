@@ -60,13 +60,13 @@ async fn the_problem_of_a_changed_file_names_the_choices_instead_of_a_retry() {
     site.pipe("").await;
     site.put("a.csv", "id,v\n1,x\n2,x\n");
     site.settle().await;
-    let query = "SELECT cause FROM system.problems WHERE code = 'files_failed' AND remedy IS NULL";
-    site.advance_until("the problem is listed", async || !site.run(query).await.is_empty()).await;
+    let query = "SELECT statements FROM system.fixes ORDER BY answer_number";
+    site.advance_until("the fix is listed", async || !site.run(query).await.is_empty()).await;
 
-    let problem = site.run(query).await.remove(0);
+    let choices: Vec<String> = site.run(query).await.iter().map(|row| row["statements"].clone()).collect();
     let dismiss = "ALTER PIPE p DISMISS FILES = ('a.csv')";
-    assert_contains(&problem["cause"], "set ON_CHANGE");
-    assert_contains(&problem["cause"], dismiss);
+    let set = |rule| format!("ALTER PIPE p MODIFY COPY ON_CHANGE = {rule}");
+    assert_eq!(choices, [set("REPLACE"), set("APPEND"), dismiss.to_owned()]);
     site.run(dismiss).await;
     assert_eq!(site.pipe_files().await, ["a.csv: dismissed"]);
     assert_eq!(site.ids().await, [1]);

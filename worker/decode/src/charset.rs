@@ -96,6 +96,12 @@ impl Transcoder {
         Ok(Self { prolog, ..Self::new(&format.encoding, format.encoding_error_mode)? })
     }
 
+    /// Passes the remaining bytes through. All earlier ones must have been ASCII.
+    pub(crate) fn switch_to_utf8(&mut self) {
+        "UTF-8".clone_into(&mut self.label);
+        self.decoder = (!self.strict).then(|| UTF_8.new_decoder_without_bom_handling());
+    }
+
     /// Switches to the declared encoding, and converts the buffered bytes.
     fn end_prolog(&mut self, each: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
         let Some(mut prolog) = self.prolog.take() else { return Ok(()) };

@@ -167,6 +167,9 @@ pub struct DecodeSpec {
     /// If set, the whole row is returned as a struct of the values at these paths. See [`DecodeSpec::has_row_paths`].
     #[doc(hidden)]
     pub row_paths: Option<Arc<PathSet>>,
+    /// Whether a file that turns out to be UTF-8 is read as such, although ENCODING names a legacy encoding.
+    #[doc(hidden)]
+    pub detects_utf8: bool,
     /// COLUMN_MATCH_MODE = CASE_SENSITIVE.
     pub case_sensitive: bool,
     /// Whether the columns are a table's columns, matched by name. If so, a file that has none of them is an error regardless
@@ -236,6 +239,7 @@ impl DecodeSpec {
             omits_messages: false,
             rescues: false,
             row_paths: None,
+            detects_utf8: false,
             case_sensitive: false,
             of_table: false,
             evolves: false,
@@ -381,6 +385,24 @@ impl DecodeSpec {
         match &self.columns[index] {
             OutputColumn { source: ColumnSource::Name(name), .. } | OutputColumn { name, .. } => name,
         }
+    }
+
+    /// The NULL_IF of the table column that the n-th column is decoded for.
+    pub(crate) fn null_markers_of(&self, index: usize) -> &[String] {
+        self.contract.null_markers_of_field(&self.columns[index].name)
+    }
+
+    /// The strings that mean NULL in a field of a columnar file.
+    pub(crate) fn null_if_of_field<'a>(&'a self, field: &'a str) -> impl Iterator<Item = &'a String> {
+        let reads_field = |column: &&OutputColumn| match &column.source {
+            ColumnSource::Name(name) => {
+                !self.contract.rules.null_markers.is_empty() && name.eq_ignore_ascii_case(field)
+            }
+            ColumnSource::Position(_) | ColumnSource::WholeRow => false,
+        };
+        // A SELECT may load the field into a column of another name.
+        let column = self.columns.iter().find(reads_field).map_or(field, |column| column.name.as_str());
+        self.format.null_if.iter().chain(self.contract.null_markers_of_field(column))
     }
 
     /// Whether rows that lack the column are marked as defaulted instead of NULL.

@@ -104,6 +104,10 @@ impl SliceRunner {
         }
         let target = check.target.as_ref().ok_or_else(|| missing("the target table"))?;
         let table = parse_target(target)?.table;
+        if PlanOptions::from_settings(settings)?.wants_profile {
+            let batch = self.profile(check, source, target, &table, settings).await?;
+            return Ok((batch.schema(), stream::iter([Ok(batch)]).boxed()));
+        }
         let rows = usize::try_from(check.rows).unwrap_or(usize::MAX);
         let stream = match check.kind() {
             CopyCheckKind::CheckErrors => {

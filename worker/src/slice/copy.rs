@@ -12,7 +12,7 @@ mod evolution;
 mod expansion;
 mod notes;
 mod partition_fields;
-mod wider_type;
+mod unexamined;
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -260,9 +260,13 @@ impl Input {
         let (tasks, has_lines) = (Arc::clone(&self.files), self.has_lines());
         let evolving = self.transforms.as_ref().map(|transforms| Arc::clone(&transforms.evolving));
         let consumer = evolving.iter().fold(consumer, |options, evolving| evolving.read_options(options));
-        let contract = Arc::clone(&self.transform.spec().contract);
+        let unexamined =
+            evolving.as_ref().is_some_and(|evolving| evolving.is_unexamined).then(|| self.clone());
         empty_files::add_rows(self, epoch_units::read(self, files, consumer))
-            .map(move |(index, event)| (index, event.map(|event| wider_type::propose(&contract, event))))
+            .map(move |(index, event)| match &unexamined {
+                Some(input) => (index, unexamined::stop_at_drift(input, index, event)),
+                None => (index, event),
+            })
             .map(move |(index, event)| match &evolving {
                 Some(evolving) => (index, event.map(|event| evolving.written(index, event))),
                 None => (index, event),

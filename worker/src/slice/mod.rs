@@ -25,6 +25,7 @@ mod load_sink;
 mod mutate;
 mod older_coordinators;
 mod pass_through;
+mod profile;
 mod reject_buffer;
 mod rejects;
 mod report;

@@ -87,6 +87,7 @@ impl Transform {
         };
         compiled.spec.case_sensitive = request.case_sensitive;
         compiled.spec.evolves = request.evolves;
+        compiled.spec.detects_utf8 = contract.is_strict() && request.lossless;
         compiled.spec.cast = cast.clone();
         let cast_of =
             |target: &Option<usize>| target.and_then(|target| casts.get(target)).unwrap_or(&cast).clone();
@@ -357,7 +358,7 @@ async fn by_select(
         coercion::fit_to_target(expr, &target.ty);
     }
     let mut selection = reads::selection_of(&select, &sources, targets);
-    selection.has_fixed_columns = star_width != Some(targets.len());
+    selection.has_fixed_columns = star.as_ref().is_none_or(|star| star.start + star.width < targets.len());
     selection.notes.extend(comparison_note);
     if let Some(star) = star.filter(|star| !star.is_expanded) {
         let supplied = targets.iter().skip(star.start).take(star.width);

@@ -4,6 +4,7 @@
 //! This module also decides what to undo. A table that was created for the load is dropped only if the server reports that the
 //! job ended without committing and nothing else has written to the table.
 
+mod fixes;
 mod staging;
 mod stored_notes;
 
@@ -366,12 +367,16 @@ impl<'a> Work<'a> {
             }
             ended => ended,
         };
+        let ended = if plan.is_strict {
+            self.fix_and_load_again(ended, &plan, files, ready, out).await
+        } else {
+            ended
+        };
         // Saving it is a commit, with which the transaction could conflict.
         if self.load.transaction.is_none() && self.committed.get().is_some_and(|job| job.rows_loaded > 0) {
             plan::save_format(self.client, &plan).await;
         }
         match (ended, known) {
-            // The server has already proposed a type.
             (ended, _) if plan.is_strict => ended,
             (Err(error), Some(known)) if error.kind() == ErrorKind::BadData && !is_external => {
                 let widening = Widening {

@@ -95,6 +95,7 @@ codes! {
     UPLOAD_FAILURE = "upload_failure", Error, "A data file could not be written.";
     REJECTED_CREDENTIALS = "rejected_credentials", Error, "An external catalog rejected the credentials.";
     FEATURE_LEVEL = "feature_level", Error, "The feature needs all coordinators to be upgraded.";
+    UNEXAMINED_DRIFT = "unexamined_drift", Error, "Internal: a load starts again, because a file may need other columns.";
     WARNING_ABORT = "warning_abort", Error, "ON_WARNING = ABORT stopped a load.";
 
     // Notes of loads.

@@ -32,4 +32,6 @@ pub const OPTIONS: &[OptionSpec] = &[
     option("STRICT", Bool, "Holds a file whose values would be changed, lost or misplaced.").default("FALSE").level(4),
     option("ALLOW_EXTERNAL_REWRITES", Bool, "Lets other engines rewrite loaded rows, which ends REVERT for their files.")
         .default("TRUE").strict_default("FALSE").level(4),
+    option("EVOLUTION_REWRITE_LIMIT", Size { min: 0, max: 1 << 50 }, "The largest strict table that schema evolution rewrites to widen a column.")
+        .default("0").level(5),
 ];

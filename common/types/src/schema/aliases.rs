@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use serde::{Deserialize, Serialize};
 
 use super::TableSchema;
-use crate::{Error, Result, quote};
+use crate::{Error, Result};
 
 pub const PREFIX: &str = "stevedore.aliases.";
 pub const LEVEL: u32 = 4;
@@ -14,12 +14,6 @@ const MAX_TOTAL_BYTES: usize = 256 << 10;
 
 pub fn property(field_id: i32) -> String {
     format!("{PREFIX}{field_id}")
-}
-
-/// The clause that declares these names.
-pub fn clause(names: &[String]) -> String {
-    let literals: Vec<String> = names.iter().map(|name| quote::literal(name)).collect();
-    format!("ALIASES ({})", literals.join(", "))
 }
 
 /// The aliases of columns, by their names in lower case.

@@ -21,6 +21,9 @@ pub struct EvolutionScope {
     pub new: Vec<String>,
     /// The columns that only files without loaded rows have. They are decoded, so that those files fail as before, but not written.
     pub unwritten: Vec<Column>,
+    /// The files were not inspected for new columns. The slice fails with `unexamined_drift` if they may need any.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unexamined: bool,
 }
 
 impl EvolutionScope {

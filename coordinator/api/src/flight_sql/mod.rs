@@ -10,6 +10,7 @@ mod autocommit;
 mod driver;
 mod extensions;
 mod finished;
+mod fixes;
 mod ingest;
 mod metadata;
 mod new_sessions;
@@ -299,6 +300,13 @@ pub const GET_QUERY_PROGRESS: &str = "GetQueryProgress";
 /// The action behind `stevedore status`. Its request and its result are JSON.
 #[doc(hidden)]
 pub const GET_PROBLEMS: &str = "GetProblems";
+
+#[doc(hidden)]
+pub use self::fixes::FixRequest;
+
+/// The action behind `stevedore fix` and the fixes of `load` and `apply`. Its request is a [`FixRequest`] in JSON, as is its result.
+#[doc(hidden)]
+pub const FIXES: &str = "Fixes";
 
 /// The schema to advertise when the statement is prepared, if it returns rows.
 fn advertised_schema(description: &Description) -> Option<&SchemaRef> {

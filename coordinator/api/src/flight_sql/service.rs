@@ -44,9 +44,9 @@ use super::metadata::TypeCase;
 use super::new_sessions::{ASSIGNED_SESSION, assign_session};
 use super::prepared::{for_description, parameter_schema, read_parameters, row_ipc, rows_ipc, schema_bytes};
 use super::{
-    DEFERRED, DoGetStream, FlightSql, GET_PROBLEMS, GET_QUERY_PROGRESS, advertised_schema, autocommit,
-    check_begin, command_of, encode, info_of, metadata, named_transaction, one_batch, statement_info,
-    unsupported, with_key,
+    DEFERRED, DoGetStream, FIXES, FixRequest, FlightSql, GET_PROBLEMS, GET_QUERY_PROGRESS, advertised_schema,
+    autocommit, check_begin, command_of, encode, info_of, metadata, named_transaction, one_batch,
+    statement_info, unsupported, with_key,
 };
 use crate::auth::caller_of;
 use crate::session_store::{DriverTransaction, SessionKey};
@@ -579,6 +579,7 @@ impl FlightSqlService for FlightSql {
             action(GET_SESSION_OPTIONS, "Reads the options of the session."),
             action(CLOSE_SESSION, "Closes the session."),
             action(GET_PROBLEMS, "Returns the pipes, tasks and loads that need attention, as JSON."),
+            action(FIXES, "Finds and lists the fixes of held files, for the command line."),
             action(GET_QUERY_PROGRESS, "Returns the progress of a query by its FlightInfo."),
         ])
     }
@@ -611,6 +612,13 @@ impl FlightSqlService for FlightSql {
                 let (session, _) = self.session(&metadata, &caller).await?;
                 let problems = Monitor::new(&self.engine).problems(&session.who(), &filter).await;
                 serde_json::to_vec(&ok_or_status(problems)?).map_err(invalid)?
+            }
+            FIXES => {
+                let invalid = |e| status_of(Error::invalid(format!("invalid JSON in {FIXES}: {e}")));
+                let request: FixRequest = serde_json::from_slice(&action.body).map_err(invalid)?;
+                let (session, _) = self.session(&metadata, &caller).await?;
+                let handle = session.statement(String::new(), None);
+                ok_or_status(request.run(&self.engine, handle).await)?.to_string().into_bytes()
             }
             SET_SESSION_OPTIONS => {
                 ok_or_status(self.set_options(&metadata, &caller, unpack(&action.body)?).await)?

@@ -60,6 +60,18 @@ pub const PIPE_FILES: Columns = &[
     ("next_attempt_on", Timestamp),
 ];
 
+pub const FIXES: Columns = &[
+    ("pipe", Text),
+    ("fix", Text),
+    ("file", Text),
+    ("files", UnsignedBigInt),
+    ("question_number", UnsignedBigInt),
+    ("question", Text),
+    ("answer_number", UnsignedBigInt),
+    ("answer", Text),
+    ("statements", Text),
+];
+
 pub const PIPE_STATUS: Columns = &[("status", Text)];
 pub const FILES_ADOPTED: Columns = &[("files_marked", UnsignedBigInt)];
 pub const FILES_DISMISSED: Columns = &[("files_dismissed", UnsignedBigInt), ("withheld_files", Text)];

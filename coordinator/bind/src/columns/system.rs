@@ -4,7 +4,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::spellings::Kind;
 use stevedore_types::{Error, Result};
 
-use super::pipes::{PIPE_FILES, PIPES};
+use super::pipes::{FIXES, PIPE_FILES, PIPES};
 use super::statements::{CONNECTIONS, FILE_FORMATS, JOBS, SETTINGS, STAGES, TASKS, VIEWS, WAREHOUSES};
 use crate::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
 use crate::results::{ColumnKind, Columns};
@@ -288,6 +288,7 @@ pub const VIRTUAL_TABLES: &[(&str, &str, Columns)] = &[
     ("system", "connections", CONNECTIONS),
     ("system", "databases", DATABASES),
     ("system", "file_formats", FILE_FORMATS),
+    ("system", "fixes", FIXES),
     ("system", "functions", &[("name", Text), ("is_aggregate", Boolean)]),
     ("system", "jobs", JOBS),
     ("system", "keyed_tables", KEYED_TABLES),

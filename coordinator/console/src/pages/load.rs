@@ -7,6 +7,8 @@ use stevedore_coordinator::engine::monitor::load_details::{LoadDetails, RevertSt
 use stevedore_coordinator::engine::monitor::load_files::{LoadFileFilter, LoadFilePage, SkipReason};
 use stevedore_coordinator::engine::monitor::loads::LoadKind;
 use stevedore_sql::quote::{identifier, literal, table_name};
+use stevedore_types::drift::LoadFix;
+use stevedore_types::{Error, ErrorKind};
 
 use super::loads::{cancel_button, has_errors, load_status, progress};
 use super::{ActionResult, PAGE_SIZE, PageResult};
@@ -104,6 +106,30 @@ pub(super) async fn retry(user: User, Path(id): Path<String>) -> ActionResult {
     })
 }
 
+/// Retries the load if schema evolution can change the table for it, and otherwise opens its fix in the editor.
+pub(super) async fn fix(user: User, Path(id): Path<String>) -> ActionResult {
+    let job = id.parse()?;
+    let details = user.monitor().load(&user.who(), job).await?;
+    let statement =
+        fixable_copy(&details).ok_or_else(|| Error::conflict(format!("load {id} has no bad file")))?;
+    let outcome = user.fix_failed_job(statement, job).await?;
+    if matches!(outcome, LoadFix::Applied(_)) {
+        return retry(user, Path(id)).await;
+    }
+    let fix = outcome.script().ok_or_else(|| {
+        Error::conflict("no change of the table or its format loads this file")
+            .hint("only files for strict tables get fixes")
+    })?;
+    let sql = format!("{fix}{}", statement.sql);
+    Ok(url(&["sql"]).with("sql", &script_of(&Statement { sql, ..statement.clone() })).redirect())
+}
+
+/// A pipe has its own page of fixes.
+fn fixable_copy(LoadDetails { load, retry, .. }: &LoadDetails) -> Option<&Statement> {
+    let has_bad_file = load.error.as_ref().is_some_and(|error| error.kind == ErrorKind::BadData.as_str());
+    retry.as_ref().filter(|_| has_bad_file && load.kind == LoadKind::Copy && load.pipe.is_none())
+}
+
 fn actions(details: &LoadDetails) -> Markup {
     let load = &details.load;
     html! {
@@ -111,6 +137,7 @@ fn actions(details: &LoadDetails) -> Markup {
         @if let Some(statement) = details.retry.as_ref().filter(|_| load.pipe.is_none()) {
             a.button href=(url(&["sql"]).with("sql", &script_of(statement))) { "Edit statement" }
         }
+        @if fixable_copy(details).is_some() { (post_button(url(&["loads", &load.id, "fix"]), "Fix…")) }
         @if details.retry.is_some() { (post_button(url(&["loads", &load.id, "retry"]), "Retry")) }
         @if let (true, Some(database), Some(name)) = (details.revert.is_possible(), &load.database, &load.table) {
             a.button href=(url(&["tables", database, name, "revert"]).with("load", &load.id)) { "Revert…" }

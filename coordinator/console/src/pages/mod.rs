@@ -3,6 +3,7 @@
 mod cluster;
 mod connect;
 mod files;
+mod fixes;
 mod keyed_tables;
 mod load;
 mod loads;
@@ -45,12 +46,14 @@ pub(crate) fn routes() -> Routes {
     Routes::new()
         .route("/", get(overview::show))
         .route("/problems", get(problems::list))
+        .route("/problems/fixes", get(fixes::page).post(fixes::apply))
         .route("/problems/acknowledge", post(problems::acknowledge))
         .route("/pipeline", get(pipeline::show))
         .route("/files", get(files::search))
         .route("/loads", get(loads::list))
         .route("/loads/{id}", get(load::show))
         .route("/loads/{id}/cancel", post(load::cancel))
+        .route("/loads/{id}/fix", post(load::fix))
         .route("/loads/{id}/retry", post(load::retry))
         .route("/stages", get(stages::list).post(stages::create))
         .route("/stages/{stage}", get(stages::browse))

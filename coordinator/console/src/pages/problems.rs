@@ -95,7 +95,10 @@ fn detail_cells(problem: &Problem) -> Markup {
                 }
             }
         }
-        td.number { @if problem.acknowledge.is_some() { (acknowledge_button(problem)) } }
+        td.number {
+            @if problem.acknowledge.is_some() { (acknowledge_button(problem)) }
+            @if problem.has_fix { a.button href=(url(&["problems", "fixes"]).with("pipe", &problem.name)) { "Fix" } }
+        }
     }
 }
 

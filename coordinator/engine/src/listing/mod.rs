@@ -20,6 +20,7 @@ mod damage;
 mod definitions;
 pub(crate) mod external_catalogs;
 pub(crate) mod files;
+pub(crate) mod fixes;
 mod functions;
 mod health;
 mod integrations;

@@ -22,6 +22,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use super::fixes::fix_rows;
 use super::keyed_tables::keyed_row;
 use super::like::Like;
 use super::load_history::load_history_rows;
@@ -293,6 +294,7 @@ impl Listings {
             ("system", "load_warnings") => {
                 warning_rows(rights.clone(), Lookup::new(wanted, "database", "table").load_targets(&rights)?)
             }
+            ("system", "fixes") => stream_of(fix_rows(&rights)?),
             ("system", "pipe_files") => pipe_file_rows(replica, &rights, wanted.get("pipe"))?,
             ("system", "pipes") => {
                 let found = by_name(view, names, pipes::pipe, pipes::pipes)?;

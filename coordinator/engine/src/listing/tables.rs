@@ -19,7 +19,7 @@ use stevedore_tables::context::Context;
 use stevedore_types::Result;
 use stevedore_types::ids::TableId;
 use stevedore_types::schema::TableSchema;
-use stevedore_types::schema::aliases::{self, Aliases};
+use stevedore_types::schema::field_options::FieldOptions;
 
 use super::Listings;
 use super::lookup::Lookup;
@@ -44,7 +44,7 @@ pub struct TableListing {
 }
 
 fn column_list(metadata: &TableMetadata, schema: &TableSchema) -> Result<String> {
-    let aliases = Aliases::from_properties(metadata.properties(), schema);
+    let field_options = FieldOptions::from_properties(metadata.properties(), schema);
     let mut text = "(\n".to_owned();
     for (index, column) in schema.columns.iter().enumerate() {
         let name =
@@ -54,9 +54,7 @@ fn column_list(metadata: &TableMetadata, schema: &TableSchema) -> Result<String>
         if let Some(default) = &column.default {
             text.push_str(&format!(" DEFAULT {}", stored_default::in_dialect(default)));
         }
-        if let names @ [_, ..] = aliases.of_column(&column.name) {
-            text.push_str(&format!(" {}", aliases::clause(names)));
-        }
+        text.push_str(&field_options.clauses(&column.name));
         if let Some(comment) = &column.comment {
             text.push_str(&format!(" COMMENT {}", text_literal(comment)));
         }

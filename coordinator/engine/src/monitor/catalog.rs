@@ -14,10 +14,12 @@ use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::accounts::{Identity, Seen};
 use stevedore_state::{catalog, external_catalogs, keyed};
 use stevedore_types::Result;
+use stevedore_types::drift::PipeFix;
 use tokio_util::sync::CancellationToken;
 
 use super::{Monitor, Problem, ProblemFilter};
 use crate::history::stream_summaries::SummaryDetail;
+use crate::listing::fixes::visible_fixes;
 use crate::listing::lookup::Lookup;
 use crate::listing::tasks;
 
@@ -99,6 +101,12 @@ impl Monitor {
     /// What needs attention, the most urgent first.
     pub async fn problems(&self, who: &Identity, filter: &ProblemFilter) -> Result<Vec<Problem>> {
         self.listings.surveyor.list(self.access.rights(who).await?, filter).await
+    }
+
+    /// The fixes for the held files of the pipes that the user may monitor.
+    #[doc(hidden)]
+    pub async fn fixes(&self, who: &Identity) -> Result<Vec<PipeFix>> {
+        visible_fixes(&self.access.rights(who).await?)
     }
 
     /// A part of [`Self::problems`] that has all those of one object, and of the keyed tables that follow it.

@@ -1,4 +1,4 @@
-//! CHECK constraints and aliases in CREATE TABLE and ALTER TABLE.
+//! CHECK constraints and the options of fields in CREATE TABLE and ALTER TABLE.
 
 use async_trait::async_trait;
 use futures::{FutureExt, TryStreamExt};
@@ -10,8 +10,9 @@ use stevedore_parser::ast::{ConstraintChange, CreateTable, ObjectRef};
 use stevedore_proto::v1::QuerySpec;
 use stevedore_tables::committer::{NewTable, constraints};
 use stevedore_types::Result;
+use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::checks::LEVEL;
-use stevedore_types::schema::{TableSchema, aliases};
+use stevedore_types::schema::field_options::FieldOptions;
 
 use super::modify_columns::authorize_null_check;
 use crate::core::Engine;
@@ -25,8 +26,8 @@ impl Engine {
         if_exists: bool,
         change: &ConstraintChange,
     ) -> Result<Execution> {
-        if change.has_aliases() {
-            self.replica.require_level(aliases::LEVEL, "ALIASES")?;
+        if let Some((level, attribute)) = change.field_options().and_then(FieldOptions::required_level) {
+            self.replica.require_level(level, attribute)?;
             self.wait_for_column_rewrite(handle, table).await?;
         }
         self.replica.require_level(LEVEL, "a CHECK constraint")?;
@@ -59,12 +60,13 @@ impl Engine {
         create: &CreateTable,
         new: &mut NewTable,
     ) -> Result<()> {
-        let aliases = create.aliases()?;
-        if !aliases.is_empty() {
-            self.replica.require_level(aliases::LEVEL, "ALIASES")?;
+        let field_options = create.field_options()?;
+        if let Some((level, attribute)) = field_options.required_level() {
+            self.replica.require_level(level, attribute)?;
             let metadata = constraints::add_to_new(new, &create.table.name, Vec::new())?;
             new.properties.extend(
-                aliases.to_properties(metadata.properties(), &TableSchema::from_metadata(&metadata)?)?,
+                field_options
+                    .to_properties(metadata.properties(), &TableSchema::from_metadata(&metadata)?)?,
             );
         }
         if !create.has_checks() {

@@ -23,7 +23,7 @@ use stevedore_tables::staging::table_location;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::aliases::Aliases;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -182,7 +182,10 @@ impl Engine {
             ..create.clone()
         };
         create.add_checks(&constraints::for_copy_of(&metadata)?);
-        create.add_aliases(&Aliases::from_properties(metadata.properties(), &TableSchema { columns }));
+        create.add_field_options(&FieldOptions::from_properties(
+            metadata.properties(),
+            &TableSchema { columns },
+        ));
         Ok(create)
     }
 

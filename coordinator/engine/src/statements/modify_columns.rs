@@ -25,7 +25,7 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::aliases::Aliases;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, ColumnChange, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result, quote};
@@ -82,7 +82,7 @@ impl Engine {
                 if adds_not_null(&metadata, &changes)? {
                     let change = ConstraintChange::ModifyColumns {
                         changes,
-                        aliases: Aliases::default(),
+                        field_options: FieldOptions::default(),
                         lossy_columns: Vec::new(),
                     };
                     return self.alter_constraints(handle, name, if_exists, &change).boxed().await;

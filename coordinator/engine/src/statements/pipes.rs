@@ -8,7 +8,11 @@ use stevedore_bind::columns::pipes::{FILES_DISMISSED, FILES_QUEUED};
 use stevedore_bind::execution::Execution;
 use stevedore_bind::names::mode_flags;
 use stevedore_bind::session::handle::{NO_SESSION, StatementHandle};
-use stevedore_parser::ast::{CreatePipe, DismissFiles, GivenName, PipeFiles, PipeOption, PipeStatement};
+use stevedore_definitions::Definition;
+use stevedore_parser::ast::{
+    CreatePipe, DismissFiles, GivenName, ModifyCopy, PipeFiles, PipeOption, PipeStatement,
+};
+use stevedore_parser::definition_text::with_copy_options;
 use stevedore_pipes::dismissal::{self, Dismissed};
 use stevedore_pipes::intake;
 use stevedore_state::accounts::{Identity, Principal, Seen};
@@ -17,6 +21,7 @@ use stevedore_state::pipes::{self, Pipe, PipeCommand, PipeDefinition, Scope, req
 use stevedore_state::result::CommandResult;
 use stevedore_state::view::ReadView;
 use stevedore_state::{event_sources, tasks};
+use stevedore_types::ids::derived_id;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -209,6 +214,30 @@ impl Engine {
             Command::Pipe(PipeCommand::Alter { name, id, version, definition: Box::new(definition) })
         };
         self.read_and_propose(handle, |view| Ok(altered(view)?.map(command))).await
+    }
+
+    /// Runs as the CREATE OR ALTER PIPE that it abbreviates, so the same checks apply.
+    pub(crate) async fn modify_copy(
+        &self,
+        handle: &StatementHandle,
+        modify: &ModifyCopy,
+    ) -> Result<Execution> {
+        let view = handle.state(&self.replica).await?;
+        let Some(mut pipe) = find_pipe(&*view, &modify.pipe, modify.if_exists)? else {
+            return Ok(Execution::nothing());
+        };
+        pipe.definition.statement = with_copy_options(&pipe.definition.statement, &modify.clauses)?;
+        let redefinition = StatementHandle {
+            id: derived_id(handle.id, b"MODIFY COPY"),
+            key: String::new(),
+            sql: Definition::pipe_statement(&*view, &pipe)?,
+            database: pipe.definition.database,
+            settings: pipe.definition.settings,
+            ..handle.clone()
+        };
+        drop(view);
+        self.execute(&redefinition).await.map_err(Error::without_position)?;
+        Ok(Execution::nothing())
     }
 
     async fn queue_files(&self, handle: &StatementHandle, pipe: &Pipe, files: &PipeFiles) -> Result<u64> {

@@ -5,6 +5,7 @@ use stevedore_proto::v1;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::Column;
 
 use super::copy_files::{copy_files, file_task};
@@ -55,6 +56,29 @@ pub fn copy_check(
         max_records: 0,
     };
     Ok(check_spec(plan, check))
+}
+
+/// Builds the request for the [profile](stevedore_types::drift::Profile) of a file. Its other arguments are those of [`copy_check`].
+#[doc(hidden)]
+pub fn file_profile(
+    source: &ResolvedSource,
+    metadata: &TableMetadata,
+    table_name: &str,
+    plan: &CopyPlan,
+    file: &FileEntry,
+    columns: &[Column],
+    with_fields: bool,
+) -> Result<v1::QuerySpec> {
+    // Only then is every bad row described.
+    let question = CopyQuestion::Rejects;
+    let mut spec =
+        copy_check(source, metadata, table_name, plan, std::slice::from_ref(file), columns, question)?;
+    PlanOptions { wants_profile: true, ..PlanOptions::default() }.add_to(&mut spec.settings);
+    if let Some(check) = &mut spec.check {
+        check.max_records_per_file = if with_fields { u64::MAX } else { 0 };
+        check.copy.iter_mut().for_each(|copy| copy.skips_unreadable = true);
+    }
+    Ok(spec)
 }
 
 /// Builds the request for the columns of some files.

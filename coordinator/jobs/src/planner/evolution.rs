@@ -13,6 +13,8 @@ use futures::stream::{FuturesOrdered, Stream, StreamExt, TryStreamExt};
 use iceberg::spec::{Schema, TableMetadata};
 use stevedore_cluster::worker_directory::WorkerDirectory;
 use stevedore_proto::v1::{QuerySpec, TableTarget};
+use stevedore_state::jobs;
+use stevedore_state::view::ReadView;
 use stevedore_state::worker_level::worker_level;
 use stevedore_tables::committer::{Evolution, check_column_name};
 use stevedore_tables::context::Context;
@@ -20,7 +22,9 @@ use stevedore_tables::file_versions::display_name;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::case_variants::number_case_variants;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::drift;
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::ids::JobId;
 use stevedore_types::merged_type::merged;
 use stevedore_types::schema::evolution::{EvolutionScope, differences, widen};
 use stevedore_types::schema::{Column, TableSchema};
@@ -202,7 +206,26 @@ pub(super) fn scope(metadata: &TableMetadata, written: &Schema, columns: &[Colum
         has_rows: summary.is_some_and(|summary| summary.get("total-records").is_none_or(|rows| rows != "0")),
         new: missing_from(metadata.current_schema()).map(|column| column.name.clone()).collect(),
         unwritten: unwritten.map(|(column, id)| Column { id, ..column.clone() }).collect(),
+        is_unexamined: false,
     }
+}
+
+/// Whether a load starts with the table's columns, and has its files inspected only if one does not fit. Other files have a header or
+/// a schema, which is cheap to read in advance, or only a sample of them is inspected.
+pub(crate) fn inspects_on_demand(view: &dyn ReadView, plan: &CopyPlan) -> Result<bool> {
+    Ok(plan.evolution == Some(EvolutionPlan::ALL_RECORDS)
+        && plan.format.kind.is_json()
+        // Change events declare types, which may be wider than any of their values.
+        && plan.format.change_format.is_none()
+        && plan.rules()?.is_strict()
+        && worker_level(view)? >= drift::LEVEL)
+}
+
+/// Whether the slices of a job run although its files have not been inspected.
+pub(crate) fn is_unexamined(view: &dyn ReadView, job: JobId, plan: &CopyPlan) -> Result<bool> {
+    let known = jobs::job_columns(view, job)?;
+    Ok(known.is_some_and(|known| known.rounds == 0 && known.columns.is_empty())
+        && inspects_on_demand(view, plan)?)
 }
 
 /// Describes how `columns` change a table. `file_of` takes the arguments of [`FileColumns::file_of`].

@@ -24,11 +24,13 @@ use stevedore_types::diagnostic;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, TableId};
 use stevedore_types::plan_options::PlanOptions;
+use stevedore_types::schema::evolution::EvolutionScope;
 use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
 use stevedore_types::{Error, Result};
 
 use super::copy::record_of;
 use super::copy_files::{copy_source, format_json};
+use super::evolution::is_unexamined;
 use super::evolution::scope;
 use super::keyed::KeyedMode;
 use super::plan::{ColumnRewritePlan, JobPlan, UnloadPlan};
@@ -323,7 +325,15 @@ async fn target(
         None => (Vec::new(), field_ids),
     };
     let destination = destination(view, context, id, job, plan, schema_id).await?;
-    destination.target(&job.table_name, (schema_id, job.spec_id), &columns, field_ids)
+    let (mut target, options) =
+        destination.target(&job.table_name, (schema_id, job.spec_id), &columns, field_ids)?;
+    if let JobPlan::Copy(plan) = plan
+        && is_unexamined(view, id, plan)?
+    {
+        let scope = EvolutionScope::of(&target.properties)?.unwrap_or_default();
+        target.properties.extend([EvolutionScope { is_unexamined: true, ..scope }.property()?]);
+    }
+    Ok((target, options))
 }
 
 async fn rejects(

@@ -14,7 +14,7 @@ const MAX_KEYED_SLICE_ROWS: u64 = 250_000_000;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TableSize {
     pub(crate) rows: u64,
-    bytes: u64,
+    pub bytes: u64,
     files: u64,
 }
 

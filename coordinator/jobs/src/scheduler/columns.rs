@@ -28,7 +28,9 @@ use stevedore_types::{Error, Result};
 
 pub(super) use self::settle::{external_schema_id, is_unsettled, settle};
 use super::worker_requests;
-use crate::planner::evolution::{FileColumns, Inspection, inspect_files, widened_column};
+use crate::planner::evolution::{
+    FileColumns, Inspection, inspect_files, inspects_on_demand, is_unexamined, widened_column,
+};
 use crate::planner::plan::{CopyPlan, EvolutionPlan, JobPlan};
 use crate::planner::spec::skips_unreadable;
 
@@ -39,11 +41,40 @@ const SLICE_BATCH_SIZE: u32 = 200;
 /// A load gives up after running its slices this many times, because the table's columns keep changing.
 const MAX_ROUNDS: u32 = 10;
 
-/// Finds the columns that the claimed files have and the table lacks, and reserves field ids for them.
+/// Decides the columns with which the slices of a load start.
 ///
 /// # Errors
 /// Invalid columns; rejected commands.
 pub(super) async fn reserve(
+    context: &Context,
+    job: JobId,
+    source: &ResolvedSource,
+    plan: &CopyPlan,
+    evolution: &EvolutionPlan,
+) -> Result<()> {
+    if !inspects_on_demand(&*context.replica.local(), plan)? {
+        return inspect_and_reserve(context, job, source, plan, evolution).await;
+    }
+    while propose(context, job, &metadata_of(context, job).await?, Vec::new()).await?.is_none() {}
+    Ok(())
+}
+
+/// Starts a load again with the columns of its files, after a slice has found that they may differ from the table's.
+/// Returns whether it has done so. A late report of another slice changes nothing.
+pub(super) async fn examine(context: &Context, job: JobId) -> Result<bool> {
+    let JobPlan::Copy(plan) = JobPlan::of(context, &context.spec(job)?).await? else { return Ok(false) };
+    let view = context.replica.local();
+    let (Some(evolution), true) = (&plan.evolution, is_unexamined(&*view, job, &plan)?) else {
+        return Ok(false);
+    };
+    let source = context.stores.resolve(&*view, &plan.source)?;
+    drop(view);
+    inspect_and_reserve(context, job, &source, &plan, evolution).await?;
+    reopen(context, job).await.map(|()| true)
+}
+
+/// Finds the columns that the claimed files have and the table lacks, and reserves field ids for them.
+async fn inspect_and_reserve(
     context: &Context,
     job: JobId,
     source: &ResolvedSource,
@@ -268,7 +299,7 @@ async fn run_again(context: &Context, job: JobId, known: &JobColumns, changes: &
     }
 }
 
-/// Makes the accepted slices of a job pending again.
+/// Makes the accepted and the running slices of a job pending again.
 pub(super) async fn reopen(context: &Context, job: JobId) -> Result<()> {
     let command = Command::ReopenSlices { job, limit: SLICE_BATCH_SIZE };
     while context.replica.propose(command.clone()).await? == (CommandResult::Progress { done: false }) {}

@@ -35,6 +35,7 @@ use stevedore_state::result::CommandResult;
 use stevedore_state::view::ReadView;
 use stevedore_tables::context::Context;
 use stevedore_types::backoff::Backoff;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, SliceKey, WorkerId};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
@@ -42,6 +43,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::cleanup::JobCleanup;
+use super::columns;
 use super::decide::{Assignment, JobView};
 use super::helpers::{Helpers, LaneView};
 use super::outages::{Outages, Verdict};
@@ -78,6 +80,8 @@ pub struct Driver {
     levels: Mutex<HashMap<JobId, u32>>,
     /// Failed attempts for which it is still being decided whether the failure counts.
     failing: Mutex<HashSet<AttemptKey>>,
+    /// The jobs whose files must be inspected before their slices run again. A new leader learns it from the next attempt.
+    drifted: Mutex<HashSet<JobId>>,
     helpers: Mutex<Helpers>,
     outages: Outages,
     waits: Waits,
@@ -105,6 +109,7 @@ impl Driver {
             plans: Mutex::default(),
             levels: Mutex::default(),
             failing: Mutex::default(),
+            drifted: Mutex::default(),
             helpers: Mutex::default(),
             outages,
             waits: Waits::default(),
@@ -245,6 +250,7 @@ impl Driver {
         policy.retain(|job| live_ids.contains(job));
         self.plans.lock().retain(|job, _| live_ids.contains(job));
         self.levels.lock().retain(|job, _| live_ids.contains(job));
+        self.drifted.lock().retain(|job| live_ids.contains(job));
         for &id in live {
             // With many writers, most jobs are already being handled, so skip reading their records.
             if driven.contains(&id) || (policy.class(id) == Class::Tiny && self.is_leased(id)) {
@@ -253,7 +259,9 @@ impl Driver {
             let Some(job) = jobs::job(view, id)?.filter(|job| !job.prepared && !job.phase.is_ended()) else {
                 continue;
             };
-            if job.phase == JobPhase::Running && !job.all_accepted() && job.reopening.is_none() {
+            let has_slices_to_run =
+                job.phase == JobPhase::Running && !job.all_accepted() && job.reopening.is_none();
+            if has_slices_to_run && !self.drifted.lock().contains(&id) {
                 policy.admit(id, uptime, || sharing::profile(view, &job));
                 running.push(job);
             } else {
@@ -465,6 +473,12 @@ impl Driver {
         file: Option<FileReport>,
     ) {
         self.failing.lock().insert(attempt);
+        if error.has_code(&Code::UNEXAMINED_DRIFT) {
+            self.drifted.lock().insert(attempt.slice.job);
+            self.workers.ended(attempt);
+            let release = Command::ReleaseSlice { attempt, reason: error.to_string(), failure: false };
+            return self.end_failed_attempt(attempt, release).await;
+        }
         // A failure that another attempt may avoid is specific to this worker (its disk, its connection to the store), so name
         // it.
         let error = match self.workers.failed(attempt) {
@@ -481,6 +495,10 @@ impl Driver {
                     .is_some_and(|plan| !matches!(**plan, JobPlan::Ingest(_))));
         let for_outage = if is_repeatable { self.command_for_outage(attempt, &error).await } else { None };
         let command = for_outage.unwrap_or(Command::FailSlice { attempt, error, permanent, file });
+        self.end_failed_attempt(attempt, command).await;
+    }
+
+    async fn end_failed_attempt(&self, attempt: AttemptKey, command: Command) {
         if let Err(error) = self.context.replica.propose(command).await {
             // If the command was rejected, another attempt is current or the job has ended. Otherwise the lease will expire.
             tracing::debug!(%attempt, %error, "a failure was not recorded");
@@ -577,7 +595,19 @@ impl Driver {
         pause_point("job-step").await;
         // No view of the state is held during a phase, because it would pin overwritten data in memory.
         let Some(job) = jobs::job(&*self.context.replica.local(), id)? else { return Ok(()) };
+        let has_drifted = self.drifted.lock().contains(&id);
         match job.phase {
+            JobPhase::Running if has_drifted => {
+                if columns::examine(&self.context, id).await? {
+                    for attempt in self.workers.attempts_of(id) {
+                        self.cancel(attempt, "the load starts again with other columns");
+                    }
+                }
+                self.drifted.lock().remove(&id);
+                Ok(())
+            }
+            // A late report of drift has only interrupted the scheduling.
+            JobPhase::Running if !job.all_accepted() && job.reopening.is_none() => Ok(()),
             JobPhase::Claiming => phases::claim(&self.context, id, self.workers.fleet(&job.group)).await,
             JobPhase::Running | JobPhase::Committing => {
                 let started = Instant::now();

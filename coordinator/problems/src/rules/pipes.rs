@@ -1,5 +1,6 @@
 //! The problems of pipes.
 
+use stevedore_pipes::fixes::{fixes_of, is_held_for_change};
 use stevedore_pipes::lister::max_listing_interval_ms;
 use stevedore_pipes::pipe_status::{PipeState, WITHHELD, blockers, current_warehouse};
 use stevedore_state::alerts::Sender;
@@ -71,6 +72,19 @@ impl PipeCheck {
 
     fn alter(&self, action: &str) -> String {
         format!("ALTER PIPE {} {action}", self.target.sql_name)
+    }
+
+    /// `files` introduces the name of the `example`.
+    fn without_fix(&self, files: &str, example: &PipeFile) -> Finding {
+        let mut cause = format!("{files} '{}': {}", self.name_of(example), example.reason);
+        let is_held = is_held_for_change(example);
+        if is_held {
+            cause = format!("{cause}; {}", self.choices_for_changed(example));
+        }
+        // Retrying does not load a changed file, and only its owner knows which version is right.
+        let can_retry = !is_held && example.state != FileState::Skipped;
+        self.failure(FILES_FAILED, ProblemKind::FailedFiles, cause)
+            .with_remedy(can_retry.then(|| self.alter("RETRY")))
     }
 
     fn choices_for_changed(&self, file: &PipeFile) -> String {
@@ -196,16 +210,15 @@ impl Check<'_> {
             } else {
                 format!("{count} files cannot be loaded, such as")
             };
-            let mut cause = format!("{files} '{}': {}", check.name_of(file), file.reason);
-            let is_held = is_held_for_change(file);
-            if is_held {
-                cause = format!("{cause}; {}", check.choices_for_changed(file));
-            }
-            // Retrying does not load a changed file, and only its owner knows which version is right.
-            let can_retry = !is_held && file.state != FileState::Skipped;
-            let remedy = can_retry.then(|| check.alter("RETRY"));
-            let finding = check.failure(FILES_FAILED, ProblemKind::FailedFiles, cause);
-            let finding = finding.with_remedy(remedy).delayed(Delay::None);
+            let finding = match fixes_of(self.view, &check.pipe)?.first() {
+                Some(shared) => {
+                    let cause = format!("{files} '{}': {}", shared.files[0], shared.fix.summary());
+                    let remedy = shared.statements(&[])?.join("; ");
+                    check.failure(FILES_FAILED, ProblemKind::FailedFiles, cause).with_fix(remedy)
+                }
+                None => check.without_fix(&files, file),
+            };
+            let finding = finding.delayed(Delay::None);
             self.report(Finding { failed_files: count, ..finding });
             self.leave_undecided(&check.target, &[DELIVERY_HELD]);
         } else if let Some(file) = check.pending.iter().find(is_withheld) {
@@ -285,11 +298,6 @@ impl Check<'_> {
             self.report(finding);
         }
     }
-}
-
-/// Under ON_CHANGE = ERROR, the default of strict tables, a changed file fails without an attempt to load it. No other file does.
-fn is_held_for_change(file: &PipeFile) -> bool {
-    file.state == FileState::Failed && file.attempts == 0
 }
 
 /// Whether a file has waited much longer than the pipe's settings explain. IDLE_ALERT_AFTER states how long its producer may take.

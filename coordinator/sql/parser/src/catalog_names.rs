@@ -278,6 +278,7 @@ impl Resolver<'_> {
             | S::Pipe(_)
             | S::AdoptFiles(_)
             | S::DismissFiles(_)
+            | S::ModifyCopy(_)
             | S::ReloadFiles(_)
             | S::IntegrationGrant(_)
             | S::CreateNotification { .. }

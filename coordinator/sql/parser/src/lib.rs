@@ -16,6 +16,8 @@ mod compat;
 pub mod completion;
 pub mod connection;
 #[doc(hidden)]
+pub mod definition_text;
+#[doc(hidden)]
 pub mod legacy;
 mod lexer;
 mod mask;

@@ -3,6 +3,7 @@
 //! Everything is destructured exhaustively, so a new command, field or variant does not compile until it is given a level here.
 
 use stevedore_types::diagnostic;
+use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 
 use super::Command;
@@ -99,6 +100,9 @@ impl Command {
             Self::Pipe(_) | Self::EventSource(_) | Self::ForgetJobs { jobs: _ } => NEW_IN_2,
             Self::ChangeLedger { job: _, change: _ } | Self::RemoveLoads { job: _, round: _, step: _ } => {
                 NEW_IN_2
+            }
+            Self::PipeStep { step: PipeStep::RecordFix { .. }, .. } | Self::RecordDefinition { .. } => {
+                drift::LEVEL
             }
             Self::PipeStep { step: PipeStep::Dismiss(_) | PipeStep::RetryDismissed(_), .. } => {
                 DISMISSAL_LEVEL

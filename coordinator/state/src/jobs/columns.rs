@@ -11,6 +11,7 @@
 
 use stevedore_types::Error;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::drift;
 use stevedore_types::ids::{JobId, SliceIndex, SliceKey, TableId};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
@@ -38,9 +39,13 @@ pub(crate) fn reserve(
 ) -> Outcome<CommandResult> {
     let mut job = require(writes, id)?;
     let known = jobs::job_columns(writes.view(), id)?;
+    let is_unexamined = writes.level()? >= drift::LEVEL
+        && job.reopening.is_none()
+        && known.as_ref().is_some_and(|known| known.rounds == 0 && known.columns.is_empty());
     let ran = match job.phase {
         JobPhase::Claiming => false,
         JobPhase::Running if job.all_accepted() && known.is_some() => true,
+        JobPhase::Running if is_unexamined => true,
         _ => return refuse(wrong_phase(&job, "it brings no other columns")),
     };
     let Some(mut table) = target(writes, &job)? else {
@@ -180,10 +185,12 @@ pub(crate) fn reopen(writes: &mut WriteSet<'_>, id: JobId, limit: u32) -> Outcom
     for index in first.0..end {
         let key = SliceKey { job: id, slice: SliceIndex(index) };
         let Some(mut slice) = jobs::slice(writes.view(), id, key.slice)? else { continue };
-        if slice.state != SliceState::Accepted {
-            continue;
+        match slice.state {
+            SliceState::Accepted => job.uncount_accepted(&slice),
+            // It writes the earlier columns.
+            SliceState::Leased { .. } if writes.level()? >= drift::LEVEL => {}
+            _ => continue,
         }
-        job.uncount_accepted(&slice);
         discard(writes, key, &mut slice);
         slice.state = SliceState::Pending;
         put_slice(writes, key, &slice)?;

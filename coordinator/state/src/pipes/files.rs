@@ -298,6 +298,7 @@ impl Changes<'_, '_> {
         self.remove(&known)?;
         self.end_upload(path)?;
         self.end_dismissal(path)?;
+        self.forget_fix(path)?;
         self.insert(PipeFile { reason: known.reason, ..self.pending(path, Origin::Retry) })
     }
 
@@ -312,9 +313,16 @@ impl Changes<'_, '_> {
             let FileUpdate::Put(new) = update else {
                 self.end_upload(path)?;
                 self.end_dismissal(path)?;
+                // A file that has never failed has none.
+                if known.attempts > 0 || known.state.is_final() {
+                    self.forget_fix(path)?;
+                }
                 continue;
             };
             let is_news = known.state != new.state || known.version() != new.version();
+            if (known.attempts > 0 || known.state.is_final()) && known.version() != new.version() {
+                self.forget_fix(path)?;
+            }
             if is_news {
                 self.end_dismissal(path)?;
             }

@@ -59,6 +59,10 @@ pub(super) fn file(pipe: PipeId, path: &str) -> Key {
     details(pipe).u8(b'f').text(path)
 }
 
+pub(super) fn fix(pipe: PipeId, path: &str) -> Key {
+    details(pipe).u8(b'h').text(path)
+}
+
 /// Ended jobs that have not expired, oldest first.
 pub(super) fn jobs(pipe: PipeId) -> Key {
     details(pipe).u8(b'j')

@@ -11,6 +11,7 @@ mod days;
 mod define;
 mod dismissal;
 mod files;
+mod fixes;
 mod keys;
 mod progress;
 mod reload;
@@ -45,6 +46,8 @@ pub use self::files::{ALERT_AT_ATTEMPT, is_uploading};
 pub use self::files::{
     FileState, FileUpdate, MAX_BACKLOG, NewFile, Origin, PipeFile, file, files, files_in_state, oldest_wait,
 };
+#[doc(hidden)]
+pub use self::fixes::{FileFix, file_fix};
 #[doc(hidden)]
 pub use self::keys::pipes as definitions_prefix;
 pub(crate) use self::progress::list_all_again;

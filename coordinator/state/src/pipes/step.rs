@@ -7,7 +7,7 @@ use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
 use super::progress::Changes;
-use super::{Dismissal, Pipe, PipeId, Scope, Stall, StallCause, define, keys};
+use super::{Dismissal, FileFix, Pipe, PipeId, Scope, Stall, StallCause, define, keys};
 use crate::command::Command;
 use crate::keys::read;
 use crate::result::CommandResult;
@@ -40,6 +40,8 @@ pub enum PipeStep {
     Dismiss(Vec<Dismissal>),
     /// Like [`PipeChange::Retry`](super::PipeChange::Retry), but also for dismissed files.
     RetryDismissed(Vec<String>),
+    /// Feature level 5.
+    RecordFix { path: String, fix: Box<FileFix> },
 }
 
 #[doc(hidden)]
@@ -94,6 +96,7 @@ pub(crate) fn run_step(
         PipeStep::BeginUploads(paths) => changes.begin_uploads(paths)?,
         PipeStep::Dismiss(dismissals) => changes.dismiss(dismissals)?,
         PipeStep::RetryDismissed(paths) => paths.iter().try_for_each(|path| changes.retry_file(path))?,
+        PipeStep::RecordFix { path, fix } => changes.record_fix(path, fix)?,
         PipeStep::Stop { .. } if changes.progress.may_reload => {}
         PipeStep::Stop { reason } => {
             // Only a user can end this stall, so it raises an alert even if it follows another one.

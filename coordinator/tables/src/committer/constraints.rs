@@ -179,26 +179,29 @@ impl Committer {
             ConstraintChange::Add(check) => {
                 self.plan_set_properties(base, bind(base, table, vec![check.clone()])?, &[]).await?
             }
-            ConstraintChange::AddColumn { column, if_not_exists, checks, aliases } => {
+            ConstraintChange::AddColumn { column, if_not_exists, checks, field_options } => {
                 if *if_not_exists && TableSchema::from_metadata(base)?.column(&column.name).is_some() {
                     return Ok(None);
                 }
                 let edits = TableEdits {
                     added: vec![column.clone()],
                     checks: checks.clone(),
-                    aliases: aliases.clone(),
+                    field_options: field_options.clone(),
                     ..TableEdits::default()
                 };
                 self.plan_edits(base, table, edits, last_reserved_id).await?
             }
-            ConstraintChange::ModifyColumns { changes, aliases, .. } => {
+            ConstraintChange::ModifyColumns { changes, field_options, .. } => {
                 if !super::converted_columns(base, changes)?.is_empty() {
-                    return Err(Error::not_supported("ALIASES in a statement that rewrites a column")
-                        .hint("change the type in a separate statement"));
+                    let attribute = if field_options.aliases.is_empty() { "NULL_IF" } else { "ALIASES" };
+                    return Err(Error::not_supported(format!(
+                        "{attribute} in a statement that rewrites a column"
+                    ))
+                    .hint("change the type in a separate statement"));
                 }
                 let edits = TableEdits {
                     modified: changes.clone(),
-                    aliases: aliases.clone(),
+                    field_options: field_options.clone(),
                     ..TableEdits::default()
                 };
                 self.plan_edits(base, table, edits, last_reserved_id).await?

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use iceberg::spec::{MAIN_BRANCH, NestedField, PrimitiveType, Schema, TableMetadata, TableMetadataRef, Type};
 use stevedore_iceberg::converted_fields::{Predecessor, format_property, lossy_property, predecessors};
 use stevedore_iceberg::partitioning::stored_specs;
+use stevedore_types::schema::field_options::null_if_property;
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, aliases, checks, converts_to, default_property, type_property,
 };
@@ -76,8 +77,10 @@ impl Conversion {
         for field in &mut fields {
             let Some(column) = self.columns.iter().find(|column| column.name == field.name) else { continue };
             check_unreferenced(metadata, field)?;
-            if let Some(names) = metadata.properties().get(&aliases::property(field.id)) {
-                properties.insert(aliases::property(column.id), names.clone());
+            for key in [aliases::property, null_if_property] {
+                if let Some(list) = metadata.properties().get(&key(field.id)) {
+                    properties.insert(key(column.id), list.clone());
+                }
             }
             let default = default_property(field.id);
             let default =

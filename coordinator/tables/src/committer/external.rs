@@ -16,6 +16,8 @@ use stevedore_iceberg::{encryption, partitioning, row_lineage};
 use stevedore_storage::Store;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::aliases;
+use stevedore_types::schema::field_options::NULL_IF_PREFIX;
 use stevedore_types::schema::{TableSchema, checks};
 use stevedore_types::{Error, Result};
 
@@ -312,7 +314,7 @@ pub(super) fn check_properties(
             .hint("set the warehouse option sse_kms_key_id, or the bucket's default encryption"));
     }
     let is_writable = |key: &str| {
-        [EXTERNAL_PREFIX, OPTION_PREFIX, CREATED_BY, checks::PREFIX, stevedore_types::schema::aliases::PREFIX]
+        [EXTERNAL_PREFIX, OPTION_PREFIX, CREATED_BY, checks::PREFIX, aliases::PREFIX, NULL_IF_PREFIX]
             .iter()
             .any(|prefix| key.starts_with(prefix))
             || (has_schema && key.starts_with("stevedore.field."))

@@ -47,6 +47,8 @@ pub const STATEMENT_MODES: [(&str, &str); 3] = [
 const DEFER_REWRITES: &str = "defer_rewrites";
 /// Whether loads add columns that the table lacks.
 pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
+/// The largest table, in bytes, that schema evolution rewrites to widen a column. Feature level 5.
+const EVOLUTION_REWRITE_LIMIT: &str = "evolution_rewrite_limit";
 /// Whether loads hold the files that they cannot store faithfully.
 #[doc(hidden)]
 pub const STRICT: &str = "strict";
@@ -147,6 +149,18 @@ pub fn takes_new_columns(options: &BTreeMap<String, String>) -> bool {
     options.get(SCHEMA_EVOLUTION).is_some_and(|value| value == "true")
 }
 
+/// Whether schema evolution may rewrite a table of this size.
+#[doc(hidden)]
+pub fn evolution_may_rewrite(options: &BTreeMap<String, String>, table_bytes: u64) -> bool {
+    let limit = evolution_rewrite_limit(options);
+    limit > 0 && table_bytes <= limit
+}
+
+#[doc(hidden)]
+pub fn evolution_rewrite_limit(options: &BTreeMap<String, String>) -> u64 {
+    number(options, EVOLUTION_REWRITE_LIMIT).unwrap_or_default()
+}
+
 #[doc(hidden)]
 pub fn is_strict(options: &BTreeMap<String, String>) -> bool {
     options.get(STRICT).is_some_and(|value| value == "true")
@@ -159,7 +173,7 @@ pub(super) fn allows_external_rewrites(options: &BTreeMap<String, String>) -> bo
 /// Whether an option affects only the loading of files, which a keyed table leaves to its change table.
 #[doc(hidden)]
 pub fn is_load_option(name: &str) -> bool {
-    [SCHEMA_EVOLUTION, STRICT, LOAD_FORMAT, RECOMPRESS].contains(&name)
+    [SCHEMA_EVOLUTION, EVOLUTION_REWRITE_LIMIT, STRICT, LOAD_FORMAT, RECOMPRESS].contains(&name)
 }
 
 fn number<T: std::str::FromStr>(options: &BTreeMap<String, String>, name: &str) -> Option<T> {

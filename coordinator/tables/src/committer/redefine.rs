@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use iceberg::TableUpdate;
 use iceberg::spec::TableMetadata;
 use stevedore_types::Result;
-use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::checks::Check;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, ColumnChange, TableSchema};
 
 use super::alter::{plan_new_columns, rebuilt, with_changes};
@@ -22,7 +22,7 @@ pub struct TableEdits {
     pub added: Vec<Column>,
     pub checks: Vec<Check>,
     /// Only those that change.
-    pub aliases: Aliases,
+    pub field_options: FieldOptions,
 }
 
 impl Committer {
@@ -35,8 +35,14 @@ impl Committer {
         edits: TableEdits,
         last_reserved_id: i32,
     ) -> Result<PendingCommit> {
-        let TableEdits { removed_properties: mut removed, mut properties, modified, added, checks, aliases } =
-            edits;
+        let TableEdits {
+            removed_properties: mut removed,
+            mut properties,
+            modified,
+            added,
+            checks,
+            field_options,
+        } = edits;
         let removal = TableUpdate::RemoveProperties { removals: removed.clone() };
         let mut edited = apply_updates(base, None, &[removal])?.metadata;
         if !modified.is_empty() {
@@ -50,7 +56,8 @@ impl Committer {
             properties.extend(set);
         }
         properties.extend(constraints::bind(&edited, table, checks)?);
-        properties.extend(aliases.to_properties(edited.properties(), &TableSchema::from_metadata(&edited)?)?);
+        properties
+            .extend(field_options.to_properties(edited.properties(), &TableSchema::from_metadata(&edited)?)?);
         removed.retain(|key| !properties.contains_key(key));
         if modified.is_empty() && added.is_empty() {
             return self.plan_set_properties(base, properties, &removed).await;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use iceberg::TableUpdate;
 use iceberg::spec::TableMetadata;
 use stevedore_iceberg::table_updates;
+use stevedore_types::schema::field_options::null_if_property;
 use stevedore_types::schema::{aliases, checks, default_property, inferred_type_property, type_property};
 
 /// The property of an external table with the id of the statement that created it.
@@ -22,7 +23,9 @@ pub(crate) fn moves(metadata: &TableMetadata, ids: impl Iterator<Item = (i32, i3
     let (mut updates, mut removals) =
         (checks::renumbered(metadata.properties(), |id| ids.get(&id).copied()), Vec::new());
     for (planned, assigned) in ids {
-        for key in [type_property, default_property, inferred_type_property, aliases::property] {
+        for key in
+            [type_property, default_property, inferred_type_property, aliases::property, null_if_property]
+        {
             if let Some(value) = metadata.properties().get(&key(planned)) {
                 updates.insert(key(assigned), value.clone());
                 removals.push(key(planned));

@@ -1,10 +1,12 @@
-//! Delivers the producer's files by one route, follows the remedies, and compares the table with the true rows.
+//! Delivers the producer's files by one route, follows their fixes, and compares the table with the true rows.
 
 use stevedore::load::{self, Load};
 use stevedore::shell;
+use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_integration_tests::site::{Site, create_pipe};
 use stevedore_integration_tests::{files, wait};
 use stevedore_types::diagnostic::Code;
+use stevedore_types::drift::{Answer, LoadFix, PipeFix, copy_clauses};
 
 use super::producer::{Drift, Format, Producer, TrueRow};
 
@@ -32,6 +34,8 @@ pub struct Setup {
     pub route: Route,
     pub select: Select,
     pub evolves: bool,
+    /// Evolution may rewrite the table.
+    pub rewrites: bool,
     pub has_markers: bool,
     /// The format options for a table that is not strict.
     pub lenient_options: Option<&'static str>,
@@ -68,8 +72,8 @@ impl Feed {
         let site = Site::start().await;
         site.run(&format!(
             "CREATE OR REPLACE TABLE t (id BIGINT NOT NULL, net DECIMAL(10, 2), tax DECIMAL(10, 2), note VARCHAR) \
-             STRICT = {} ENABLE_SCHEMA_EVOLUTION = {}",
-            setup.lenient_options.is_none(), setup.evolves
+             STRICT = {} ENABLE_SCHEMA_EVOLUTION = {} EVOLUTION_REWRITE_LIMIT = {}",
+            setup.lenient_options.is_none(), setup.evolves, if setup.rewrites { 1 << 30 } else { 0 }
         )).await;
         let feed = Self {
             site,
@@ -127,7 +131,7 @@ impl Feed {
             Some(cause) if is_harmless => return Err(Violation::FalseAlarm(cause)),
             Some(cause) => {
                 self.check_rows().await?;
-                self.resolve(drift, &name, &cause)
+                self.resolve(drift, &name)
                     .await
                     .map_err(|error| Violation::BadRemedy(format!("{cause} => {error}")))?;
             }
@@ -139,7 +143,11 @@ impl Feed {
         }
         self.truth.extend(rows);
         self.check_rows().await?;
-        match self.warnings().await.get(earlier_warnings) {
+        let warnings = self.warnings().await;
+        // A pipe logs the attempt after which it widens the column.
+        let is_expected =
+            |warning: &&String| drift == Drift::MoreDigits && warning.starts_with("skipped_file");
+        match warnings.iter().skip(earlier_warnings).find(|warning| !is_expected(warning)) {
             Some(warning) if is_harmless => Err(Violation::FalseAlarm(warning.clone())),
             _ => Ok(()),
         }
@@ -150,6 +158,7 @@ impl Feed {
         let has_all_columns = self.truth.last().is_some_and(|row| row.contains_key("note"));
         match drift {
             AddField => has_all_columns && (self.setup.evolves || self.setup.select == Select::Listed),
+            MoreDigits => self.setup.evolves && self.setup.rewrites,
             DropField => self.setup.format == Format::Ndjson && self.setup.select != Select::Listed,
             _ => {
                 matches!(
@@ -160,40 +169,64 @@ impl Feed {
         }
     }
 
-    /// Does what the message proposes.
-    async fn resolve(&self, drift: Drift, name: &str, cause: &str) -> Result<(), String> {
-        let keyword = match drift {
-            Drift::Rename(_) => "ALIASES",
-            Drift::AddField | Drift::DropField => "DEFAULT NULL",
-            Drift::MoreDigits => "DECIMAL",
-            Drift::DecimalComma => "DECIMAL_SEPARATOR = ','",
-            Drift::Semicolons => "FIELD_DELIMITER = ';'",
-            _ => {
-                self.remove(name).await;
-                return Ok(());
-            }
-        };
-        let proposals = cause
-            .split("run ")
-            .skip(1)
-            .filter_map(|rest| rest.split([';', '\n']).next()?.split(" (or ").next());
-        let statement = match proposals.into_iter().find(|statement| statement.contains(keyword)) {
-            Some(statement) => statement.to_owned(),
-            None if keyword.contains('=') && cause.contains(keyword) => {
-                if self.setup.route == Route::Upload {
-                    return self.upload(name, Some(keyword)).await;
-                }
-                self.copy(keyword).replace("@s", &format!("@s/{name}"))
-            }
-            None => return Err(format!("it does not propose {keyword}")),
-        };
-        self.site.try_run(&statement).await.map_err(|error| format!("{statement}: {error}"))?;
-        if self.setup.route == Route::Pipe && statement.starts_with("COPY") {
-            // A listing only makes the failed record due, and `settle` does not wait until the pipe has examined it.
-            self.site.settle().await;
-            wait::until("the pipe removes the record", async || self.pipe_reason(name).await.is_none()).await;
+    /// Follows the typed fix, once.
+    async fn resolve(&self, drift: Drift, name: &str) -> Result<(), String> {
+        let is_pipe = self.setup.route == Route::Pipe;
+        let is_wrong =
+            matches!(drift, Drift::ShortenedId | Drift::RepeatName | Drift::ErrorPage | Drift::Copy);
+        if is_wrong && !is_pipe {
+            self.remove(name).await;
+            return Ok(());
         }
-        self.load(name).await
+        let shared = self.fix_of(name).await?;
+        if is_wrong {
+            let answers = &shared.fix.questions[0].answers;
+            self.run_all(shared.statements(&[answers.iter().position(Answer::dismisses).unwrap()])).await?;
+            self.remove(name).await;
+            return Ok(());
+        }
+        let changes = shared.fix.changes_for(&[]).unwrap();
+        let Some(clauses) = copy_clauses(&changes) else {
+            self.run_all(shared.statements(&[])).await?;
+            return self.load(name).await;
+        };
+        // The producer returns to its usual format with the next file.
+        let option = clauses.strip_prefix("FILE_FORMAT = (").and_then(|rest| rest.strip_suffix(')')).unwrap();
+        match self.setup.route {
+            Route::Upload => self.upload(name, Some(option)).await,
+            Route::Pipe => {
+                self.run_all(shared.statements(&[])).await?;
+                self.load(name).await?;
+                self.run_all(Ok(vec![create_pipe("", &self.copy(""))])).await
+            }
+            Route::Copy | Route::Task => {
+                self.run_all(Ok(vec![self.copy(option).replace("@s", &format!("@s/{name}"))])).await
+            }
+        }
+    }
+
+    async fn fix_of(&self, name: &str) -> Result<PipeFix, String> {
+        let client = self.site.client();
+        if self.setup.route == Route::Pipe {
+            let listed =
+                async || client.fix_request::<Vec<PipeFix>>(&FixRequest::List).await.unwrap().unwrap();
+            self.site.advance_until("the file has a fix", async || !listed().await.is_empty()).await;
+            return Ok(listed().await.remove(0));
+        }
+        let request = FixRequest::FixCopy { sql: self.copy(""), file: name.to_owned() };
+        match client.fix_request(&request).await {
+            Ok(Some(LoadFix::Held { table, fix })) => {
+                Ok(PipeFix { pipe: String::new(), table, files: vec![name.to_owned()], fix })
+            }
+            other => Err(format!("no fix: {other:?}")),
+        }
+    }
+
+    async fn run_all(&self, statements: stevedore_types::Result<Vec<String>>) -> Result<(), String> {
+        for sql in statements.unwrap() {
+            self.site.try_run(&sql).await.map_err(|error| format!("{sql}: {error}"))?;
+        }
+        Ok(())
     }
 
     /// Why the pipe has not loaded the file, or `None` if it has no record of it.

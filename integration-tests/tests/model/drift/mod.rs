@@ -1,7 +1,7 @@
 //! A model test of strict tables, whose producer drifts.
 //!
-//! Every loaded value must be what its file said, in the column that the file meant. Any other file must be held, with a remedy that
-//! then loads it. A harmless variation must load without a warning.
+//! Every loaded value must be what its file said, in the column that the file meant. Any other file must be held, with a fix whose
+//! likeliest answers then load it. A harmless variation must load without a warning.
 
 mod feed;
 mod producer;
@@ -35,7 +35,8 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
         format: FORMATS[(seed as usize + seed as usize / WAYS.len()) % FORMATS.len()],
         route,
         select,
-        evolves: select == Select::None && random.random(),
+        evolves: select != Select::Listed && random.random(),
+        rewrites: random.random(),
         has_markers: route != Route::Upload && random.random(),
         lenient_options: None,
     };
@@ -54,7 +55,7 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
     ];
     drifts.extend(["id", "net", "net"].map(Rename));
     if setup.format == Format::Csv {
-        drifts.extend([DecimalComma, Semicolons]);
+        drifts.extend([DecimalComma, Semicolons, Marker]);
     }
     if matches!(setup.format, Format::Csv | Format::Xlsx) && select != Select::Listed {
         drifts.push(RepeatName);
@@ -109,6 +110,7 @@ async fn the_model_finds_the_swap_the_null_and_the_zero_of_other_tables() {
             route: Route::Copy,
             select,
             evolves: false,
+            rewrites: false,
             has_markers: false,
             lenient_options: Some(options),
         };

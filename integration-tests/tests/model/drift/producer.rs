@@ -34,6 +34,8 @@ pub enum Drift {
     ShortenedId,
     /// For one file, a new field has the name of the one that follows it.
     RepeatName,
+    /// `NA` is a missing number, and also the text of a note.
+    Marker,
     DecimalComma,
     Semicolons,
     ErrorPage,
@@ -84,7 +86,7 @@ impl Producer {
             _ => {}
         }
         let count = if drift == Drift::EmptyDay { 0 } else { 3 };
-        let rows: Vec<TrueRow> = (0..count).map(|_| self.next_row(drift)).collect();
+        let mut rows: Vec<TrueRow> = (0..count).map(|_| self.next_row(drift)).collect();
         let content = match self.format {
             Format::Csv => text(self.csv_lines(&rows, drift), drift),
             Format::Ndjson => text(rows.iter().map(|row| self.json_line(row)).collect(), drift),
@@ -92,6 +94,9 @@ impl Producer {
             Format::Xlsx => self.workbook(&rows),
         };
         self.fields.retain(|field| field.column != "other");
+        if drift == Drift::Marker {
+            rows.iter_mut().for_each(|row| drop(row.remove("net")));
+        }
         if matches!(drift, Drift::ShortenedId | Drift::RepeatName) {
             return (content, Vec::new());
         }
@@ -103,6 +108,7 @@ impl Producer {
         self.next_id += 1;
         let value = |column| match column {
             "id" if drift == Drift::ShortenedId => "9.91214E+15".to_owned(),
+            "net" | "note" if drift == Drift::Marker => "NA".to_owned(),
             "net" if drift == Drift::MoreDigits => format!("{id}.0625"),
             "net" => format!("{}.25", id * 100),
             "tax" => format!("{id}.5"),

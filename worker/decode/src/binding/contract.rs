@@ -73,6 +73,18 @@ impl Contract {
         self.rules.aliases.names_of(column)
     }
 
+    /// The NULL_IF of the column that takes a field.
+    pub(crate) fn null_markers_of_field(&self, field: &str) -> &[String] {
+        let markers = &self.rules.null_markers;
+        if markers.is_empty() || self.entry(field).is_some() {
+            return markers.of_column(field);
+        }
+        let folded = field.to_lowercase();
+        let mut columns = self.columns.keys();
+        let owner = columns.find(|column| self.names_of(column).any(|name| name.to_lowercase() == folded));
+        owner.map_or(&[], |column| markers.of_column(column))
+    }
+
     /// The positions of the fields that none of the columns can take, under any of its names or spellings.
     pub fn fields_besides(&self, columns: &[&str], fields: &[&str], case_sensitive: bool) -> Vec<usize> {
         let index = NameIndex::new(fields.iter().copied());
@@ -104,7 +116,7 @@ impl Contract {
     }
 
     /// The statement that gives a column these attributes.
-    pub fn modify_column(&self, name: &str, attributes: &str) -> String {
+    pub(super) fn modify_column(&self, name: &str, attributes: &str) -> String {
         let table = &self.table;
         match self.entry(name) {
             Some((column, Need::New(_))) => {

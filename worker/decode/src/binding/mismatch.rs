@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::quote;
-use stevedore_types::schema::aliases;
+use stevedore_types::schema::field_options::aliases_clause;
 use stevedore_types::sql_type::SqlType;
 
 use super::{Need, Read, Sighting};
@@ -116,7 +116,7 @@ impl Unbound {
     }
 
     /// The missing columns that no directory supplies.
-    fn lacking(&self, spec: &DecodeSpec) -> impl Iterator<Item = usize> {
+    pub(super) fn lacking(&self, spec: &DecodeSpec) -> impl Iterator<Item = usize> {
         self.columns
             .iter()
             .copied()
@@ -336,7 +336,7 @@ fn list(names: &[String]) -> String {
 fn add_alias(column: &str, field: &str, spec: &DecodeSpec) -> String {
     let mut names = spec.contract.rules.aliases.of_column(column).to_vec();
     names.push(field.to_owned());
-    spec.contract.modify_column(column, &aliases::clause(&names))
+    spec.contract.modify_column(column, &aliases_clause(&names))
 }
 
 /// With the DEFAULT, earlier files still load.

@@ -6,6 +6,7 @@
 
 mod contract;
 mod edges;
+mod misfits;
 mod mismatch;
 mod paths;
 mod preview;
@@ -19,9 +20,10 @@ use stevedore_types::{Error, Result};
 pub use self::contract::Contract;
 pub(crate) use self::contract::Need;
 pub(crate) use self::edges::{EDGE_RECORDS, Edges};
+pub use self::misfits::add_fault;
 pub(crate) use self::mismatch::{Unbound, newly_repeated_name};
 pub(crate) use self::paths::{PathSearch, Sighting, sightings_in_schema};
-pub use self::preview::{Preview, Source, check_file};
+pub use self::preview::{Preview, Source, check_file, unmatched_names};
 pub use self::selection::{Read, Selection, Step};
 pub(crate) use self::whole_rows::report_renamed_column;
 use crate::errors::some_names;

@@ -1,5 +1,6 @@
-//! What a load would do with the fields of its files, for EXPLAIN. Reads no rows.
+//! What a load would do with the fields of its files, for EXPLAIN and for fixes. Reads no rows.
 
+use stevedore_types::drift::UnmatchedNames;
 use stevedore_types::file_format::{ChangeFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
@@ -103,6 +104,47 @@ pub fn check_file(fields: &[&str], spec: &DecodeSpec) -> Result<()> {
     };
     let note = mismatch.note(spec);
     Err(Error::bad_data(spec.contract.rules.on_warning.cause(&note)).diagnosed(note.diagnostic))
+}
+
+/// The names of one file for which it would fail or be held.
+pub fn unmatched_names(fields: &[&str], spec: &DecodeSpec) -> UnmatchedNames {
+    let fields = effective_names(fields, spec);
+    let binding = Binding::of_merged_fields(&fields, spec);
+    let mut names = UnmatchedNames::default();
+    if fields.is_empty() || spec.format.is_positional() || takes_whole_records(&binding, spec) {
+        return names;
+    }
+    let unbound = unbound(&binding, &fields, spec);
+    let mut mismatches = unbound.mismatches(spec);
+    mismatches
+        .retain(|mismatch| spec.contract.rules.on_warning.applies_to(&mismatch.note(spec).diagnostic.code));
+    let mut lacks_read = false;
+    let mut needed = Vec::new();
+    for mismatch in mismatches {
+        match mismatch {
+            Mismatch::ProbableRename { missing, new } => {
+                names.optional = missing;
+                names.new = new;
+            }
+            Mismatch::MissingColumns(missing) => needed = missing,
+            Mismatch::UnknownFields(unknown) if names.new.is_empty() => names.new = unknown,
+            Mismatch::MissingRead { .. } => lacks_read = !spec.of_table,
+            Mismatch::UnknownFields(_) | Mismatch::OtherShape(_) => {}
+        }
+    }
+    for index in unbound.lacking(spec) {
+        let name = spec.field_name(index);
+        let is_needed =
+            lacks_read || spec.is_required(&spec.columns[index]) || needed.iter().any(|other| other == name);
+        if is_needed && let Some(column) = spec.contract.column(name) {
+            names.needed.push(column.name.clone());
+        }
+    }
+    names.optional.retain(|column| names.needed.iter().all(|needed| !needed.eq_ignore_ascii_case(column)));
+    if !spec.of_table && !names.needed.is_empty() {
+        names.new = unbound.fields;
+    }
+    names
 }
 
 fn takes_whole_records(binding: &Binding, spec: &DecodeSpec) -> bool {

@@ -217,9 +217,9 @@ impl ColumnPlan {
     fn prepare_for_cast(&self, array: &ArrayRef, column: usize) -> Result<(ArrayRef, Field)> {
         let column = &self.columns[column];
         let (mut array, mut field) = (self.normalize(array, column)?, column.source.clone());
-        let null_if = &self.spec.format.null_if;
+        let null_if: Vec<String> = self.spec.null_if_of_field(&column.name).cloned().collect();
         if !null_if.is_empty() && is_text(field.data_type()) {
-            array = nulls_for(&array, null_if)?;
+            array = nulls_for(&array, &null_if)?;
             field = Field::new(field.name(), DataType::Utf8, true);
         }
         Ok((array, field))
@@ -228,8 +228,9 @@ impl ColumnPlan {
     /// Whether a column's strings can be used unchanged for an output, whatever their content.
     pub(crate) fn takes_as_it_is(&self, texts: &ArrayRef, column: usize, output: usize) -> bool {
         let (column, output) = (&self.columns[column], &self.outputs[output]);
-        let is_settled =
-            column.physical.is_none() && column.raw.is_none() && self.spec.format.null_if.is_empty();
+        let is_settled = column.physical.is_none()
+            && column.raw.is_none()
+            && self.spec.null_if_of_field(&column.name).next().is_none();
         let is_text = output.ty == SqlType::String
             && cast::natural_type(&column.source).is_ok_and(|ty| ty == output.ty);
         is_settled && is_text && (output.column.nullable || texts.null_count() == 0)

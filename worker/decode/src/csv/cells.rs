@@ -18,6 +18,8 @@ pub(crate) struct FieldRules {
     /// Bit n is set if a NULL_IF string has n bytes. Bit 63 also covers longer strings.
     null_if_lengths: u64,
     allow_quoted_nulls: bool,
+    /// The NULL_IF of a column, which also applies in quotes. `null_if` includes it.
+    column_null_if: Vec<Vec<u8>>,
     empty: EmptyFieldAs,
     quoted_empty: EmptyFieldAs,
     /// For each byte, whether a string that means NULL, or a field in brackets, starts with it.
@@ -39,9 +41,17 @@ impl FieldRules {
             null_if: format.null_if.iter().map(|text| text.as_bytes().to_vec()).collect(),
             null_if_lengths: format.null_if.iter().fold(0, |bits, text| bits | 1 << text.len().min(63)),
             allow_quoted_nulls: format.allow_quoted_nulls,
+            column_null_if: Vec::new(),
             empty: format.empty_field_as,
             quoted_empty: format.quoted_empty_field_as,
         }
+    }
+
+    /// The rules for a column that has its own NULL_IF.
+    pub(crate) fn with_markers(format: &FileFormat, markers: &[String]) -> Self {
+        let format = FileFormat { null_if: [&format.null_if[..], markers].concat(), ..format.clone() };
+        let column_null_if = markers.iter().map(|text| text.as_bytes().to_vec()).collect();
+        Self { column_null_if, ..Self::new(&format) }
     }
 
     /// Whether `text` is listed in NULL_IF.
@@ -57,6 +67,7 @@ impl FieldRules {
             null_if: Vec::new(),
             null_if_lengths: 0,
             allow_quoted_nulls: false,
+            column_null_if: Vec::new(),
             empty: EmptyFieldAs::Null,
             quoted_empty: EmptyFieldAs::Null,
             begins_special: [false; 256],
@@ -143,7 +154,9 @@ impl CsvCells<'_> {
         if self.dialect.trim {
             content = content.trim_ascii();
         }
-        if self.rules.allow_quoted_nulls && self.is_null(content) {
+        if self.rules.allow_quoted_nulls && self.is_null(content)
+            || self.rules.column_null_if.iter().any(|null| null == content)
+        {
             Cell::Null
         } else if content.is_empty() {
             self.empty(self.rules.quoted_empty)

@@ -116,7 +116,7 @@ impl Header {
                     is_string: true,
                 };
                 match cells.text(0, &mut scratch) {
-                    Cell::Text(text) | Cell::Bad(text, _) => String::from_utf8_lossy(text).trim().to_owned(),
+                    Cell::Text(text) | Cell::Bad(text, _) => trimmed_name(&String::from_utf8_lossy(text)),
                     Cell::Null | Cell::Default => String::new(),
                 }
             })
@@ -152,6 +152,11 @@ impl Header {
     fn has_open_end(&self) -> bool {
         self.fields.len() > 1 && self.fields.last().is_some_and(String::is_empty)
     }
+}
+
+/// A program that joins the columns of several files may leave their byte order marks before later names.
+fn trimmed_name(name: &str) -> String {
+    name.trim_start_matches('\u{feff}').trim().to_owned()
 }
 
 /// Returns `columns` non-empty, unique names based on those in a header: `id`, `c2`, `ID_2`.

@@ -78,7 +78,8 @@ impl<'a> Comparable<'a> {
 
     /// Whether NULL_IF can produce more NULLs than the file's statistics count.
     fn has_null_if(&self) -> bool {
-        !self.file.columns.spec.format.null_if.is_empty() && is_text(self.column.source.data_type())
+        self.file.columns.spec.null_if_of_field(&self.column.name).next().is_some()
+            && is_text(self.column.source.data_type())
     }
 
     /// Casts stored bounds the same way as values.

@@ -1,6 +1,7 @@
 //! Determines which types can hold a string's value unchanged. Inference applies the LOSSLESS checks, so a load accepts every
 //! value that the type was inferred from.
 
+use stevedore_types::drift;
 use stevedore_types::file_format::DecimalSeparator;
 use stevedore_types::merged_type::MAX_DIGITS;
 use stevedore_types::sql_type::SqlType;
@@ -72,12 +73,15 @@ impl Numbers {
     /// Summarizes a JSON number, which is never a code. Returns `None` if it is not a number.
     pub fn of_json(text: &[u8]) -> Option<Self> {
         let (whole, scale) = Digits::parse(text).ok()?.width();
-        let is_decimal = decimal_keeps(text, scale);
+        // A number column accepts `+0.75`, but the sign is no reason to infer one.
+        let has_plus = text.trim_ascii_start().starts_with(b"+");
+        let is_decimal = !has_plus && decimal_keeps(text, scale);
         let are_integers = is_decimal && is_integer(text);
         Some(Self {
             are_integers,
             fit_bigint: are_integers && plain_integer(text).is_some(),
-            fit_double: parse_float::<f64>(text, b"NaN").is_ok_and(|value| float_keeps(text, value, true)),
+            fit_double: !has_plus
+                && parse_float::<f64>(text, b"NaN").is_ok_and(|value| float_keeps(text, value, true)),
             width: is_decimal.then_some((whole, scale)),
             has_code: false,
             has_float: !are_integers,
@@ -94,6 +98,12 @@ impl Numbers {
         let written = fraction.take_while(|byte| byte.is_ascii_digit()).count() as u32;
         let width = number.width.map(|(whole, scale)| (whole, scale.max(written)));
         Some(Self { fit_bigint: false, fit_double: false, width, ..number })
+    }
+
+    /// `None` if some value fits no DECIMAL, such as a code with leading zeros.
+    pub(crate) fn digits(self) -> Option<drift::Digits> {
+        let (whole, scale) = self.width?;
+        Some(drift::Digits { whole, scale, are_integers: self.are_integers })
     }
 
     /// Combines two summaries.

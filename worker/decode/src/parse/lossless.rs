@@ -56,8 +56,24 @@ pub(crate) fn is_code(text: &[u8]) -> bool {
 /// Whether a numeric string is written as an ordinary number and not as a code.
 #[inline(always)]
 pub(super) fn is_plain(text: &[u8]) -> bool {
-    let digits = text.strip_prefix(b"-").unwrap_or(text);
-    !text.starts_with(b"+") && !matches!(digits, [b'0', b'0'..=b'9', ..]) && text != b"-0"
+    match text {
+        // A phone number has no fraction.
+        [b'+', digits @ ..] => is_signed_fraction(digits),
+        [b'-', b'0'] | [b'-', b'0', b'0'..=b'9', ..] | [b'0', b'0'..=b'9', ..] => false,
+        _ => true,
+    }
+}
+
+/// Whether the digits after a plus sign are a fraction, and not a phone number as registrars write it: `+49.301234567`.
+#[cold]
+fn is_signed_fraction(digits: &[u8]) -> bool {
+    const MIN_PHONE_DIGITS: usize = 7;
+    let Some(point) = digits.iter().position(|byte| *byte == b'.') else { return false };
+    match digits {
+        [b'0', b'0'..=b'9', ..] => false,
+        [b'0', ..] => true,
+        _ => digits.len() - point - 1 < MIN_PHONE_DIGITS,
+    }
 }
 
 /// Whether a DECIMAL with this scale, or an integer for scale 0, preserves `text`, which must be a valid number.
@@ -305,7 +321,9 @@ mod tests {
             ("-0.0", true, true),
             ("0.5", true, true),
             ("00.5", false, false),
-            ("+0.5", false, false),
+            ("+0.5", true, true),
+            ("+49", false, false),
+            ("+49.3012345", false, false),
             ("NaN", true, true),
             ("-inf", true, true),
         ] {

@@ -31,6 +31,8 @@ pub(crate) struct CsvDecoder {
     plan: BatchPlan,
     dialect: Dialect,
     fields: FieldRules,
+    /// For each column, the rules that replace `fields` if it has its own NULL_IF.
+    column_fields: Vec<Option<Box<FieldRules>>>,
     /// The layout for files without a header.
     places: Option<Arc<Layout>>,
     /// The most recent header and its layout. The files of a load usually have the same header.
@@ -48,7 +50,14 @@ impl CsvDecoder {
             return Err(Error::invalid("FIXED_WIDTH files need the option FIELD_WIDTHS")
                 .hint("list the width of each field, or let infer_format detect the widths"));
         }
+        let mut column_fields = Vec::new();
+        for column in 0..spec.columns.len() {
+            let markers = spec.null_markers_of(column);
+            column_fields
+                .push((!markers.is_empty()).then(|| Box::new(FieldRules::with_markers(format, markers))));
+        }
         Ok(Self {
+            column_fields,
             dialect: Dialect::new(format),
             fields: FieldRules::new(format),
             places: if format.parse_header { None } else { Some(Arc::new(Layout::by_position(&spec)?)) },
@@ -268,7 +277,8 @@ impl BlockDecoder for CsvDecoder {
                 match (layout.positions.get(i), &layout.rescued) {
                     (Some(Some(position)), _) => {
                         let is_string = matches!(marks.column.ty, SqlType::String | SqlType::Binary);
-                        builder.append_csv(&cells(*position, is_string), marks);
+                        let rules = self.column_fields[i].as_deref().unwrap_or(&self.fields);
+                        builder.append_csv(&CsvCells { rules, ..cells(*position, is_string) }, marks);
                     }
                     (None, Some(rescued)) => rescued.append(&self.plan.spec, &cells(0, true), builder, marks),
                     _ => self.append_missing(i, tokens.rows(), builder, marks),

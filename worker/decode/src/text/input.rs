@@ -88,7 +88,9 @@ impl Text {
         }
         let each = &mut |block| self.output.emit(block, each);
         if !bytes.is_empty() {
-            self.utf8.push(bytes)?;
+            if self.utf8.push(bytes)? {
+                self.transcoder.switch_to_utf8();
+            }
             self.transcoder.push(bytes, &mut |text| self.splitter.push(text, each))?;
         }
         if is_last {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_format::{EncodingErrorMode, NullFieldAs};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -39,6 +40,8 @@ pub(crate) struct NdjsonDecoder {
     omitted: OmittedColumns,
     /// The columns whose absence from a whole file is judged.
     watched: Vec<usize>,
+    /// For each column, the format with its own NULL_IF, if it has one.
+    column_formats: Vec<Option<Box<FileFormat>>>,
 }
 
 impl NdjsonDecoder {
@@ -71,7 +74,16 @@ impl NdjsonDecoder {
             slots.push(slot);
         }
         let names = Names::new(names, spec.case_sensitive).with_aliases(&spec);
+        let mut column_formats = Vec::new();
+        for column in 0..spec.columns.len() {
+            let markers = spec.null_markers_of(column);
+            column_formats.push((!markers.is_empty()).then(|| {
+                let null_if = [&spec.format.null_if[..], markers].concat();
+                Box::new(FileFormat { null_if, ..spec.format.clone() })
+            }));
+        }
         Ok(Self {
+            column_formats,
             names: if spec.of_table { names.of_table() } else { names },
             slots,
             required,
@@ -287,7 +299,7 @@ impl NdjsonDecoder {
                 records: &records,
                 slot: self.slots[i],
                 ty: self.plan.column_type(i).unwrap_or(&SqlType::Variant),
-                format: &spec.format,
+                format: self.column_formats[i].as_deref().unwrap_or(&spec.format),
                 day_numbers: spec.cast_of(i).day_numbers(),
                 missing_is_default: missing_is_default[i],
                 null_is_default: spec.format.null_field_as == NullFieldAs::FieldDefault,

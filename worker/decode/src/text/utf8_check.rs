@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use encoding_rs::Encoding;
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::{Error, Result};
 
 use crate::findings::Finding;
@@ -26,6 +27,8 @@ struct Open {
     /// An incomplete character at the end of the previous piece.
     partial: Vec<u8>,
     is_at_start: bool,
+    /// Whether all earlier pieces read the same in both encodings.
+    was_ascii: bool,
 }
 
 impl Utf8Check {
@@ -33,48 +36,54 @@ impl Utf8Check {
     pub(super) fn new(spec: &Arc<DecodeSpec>, file: &str) -> Self {
         let encoding = Encoding::for_label(spec.format.encoding.as_bytes())
             .filter(|encoding| encoding.is_ascii_compatible() && *encoding != encoding_rs::UTF_8)
-            .filter(|_| spec.findings.is_some());
+            .filter(|_| spec.findings.is_some() || spec.detects_utf8);
         Self(encoding.map(|encoding| Open {
             spec: Arc::clone(spec),
             file: file.to_owned(),
             needed: if encoding.is_single_byte() { 1 } else { MULTI_BYTE_EVIDENCE },
             partial: Vec::new(),
             is_at_start: true,
+            was_ascii: true,
         }))
     }
 
-    /// Consumes the next bytes of the file.
+    /// Consumes the next bytes of the file. Returns whether the file is to be read as UTF-8, starting with these bytes.
     ///
     /// # Errors
     /// Bad data if the text is UTF-8 and LOSSLESS is set. Without LOSSLESS, this is reported as a finding.
-    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {
-        let Some(mut open) = self.0.take() else { return Ok(()) };
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<bool> {
+        let Some(mut open) = self.0.take() else { return Ok(false) };
         // A byte order mark overrides the encoding.
         if std::mem::take(&mut open.is_at_start) && Encoding::for_bom(bytes).is_some() {
-            return Ok(());
+            return Ok(false);
         }
+        let can_switch = open.spec.detects_utf8 && open.was_ascii;
         if !(bytes.is_ascii() && open.partial.is_empty()) {
+            open.was_ascii = false;
             open.partial.extend_from_slice(bytes);
             let valid = match std::str::from_utf8(&open.partial) {
                 Ok(text) => text.len(),
                 Err(error) if error.error_len().is_none() => error.valid_up_to(),
-                Err(_) => return Ok(()),
+                Err(_) => return Ok(false),
             };
             let characters = open.partial.drain(..valid).filter(|byte| *byte >= 0xc0).count();
             open.needed = open.needed.saturating_sub(characters);
         }
         if open.needed > 0 {
             self.0 = Some(open);
+        } else if can_switch {
+            return Ok(true);
         } else if open.spec.cast.lossless {
             let encoding = &open.spec.format.encoding;
             return Err(Error::bad_data(format!(
                 "the text is UTF-8, and reading it as {encoding} would garble it"
             ))
-            .hint("load the files of each encoding separately"));
+            .diagnosed(Diagnostic::from(Code::FILE_ERROR).with_option("ENCODING = 'UTF-8'"))
+            .hint("load this file with ENCODING = 'UTF-8'"));
         } else {
             open.spec.report(Finding::GarbledUtf8, &open.file);
         }
-        Ok(())
+        Ok(false)
     }
 }
 

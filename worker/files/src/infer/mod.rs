@@ -42,6 +42,7 @@ use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 use stevedore_types::case_variants::number_case_variants;
+use stevedore_types::drift;
 
 use evolution::{Collector, EvolvingTable, FoundColumn};
 use stevedore_types::file_format::{FileFormat, FormatKind};
@@ -209,6 +210,24 @@ pub async fn columns_for_table(
     collector.finish()
 }
 
+/// The fields of a whole file, with the types that a strict table would give them.
+#[doc(hidden)]
+pub async fn profile_fields(
+    task: &FileTask,
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    resources: &WorkerResources,
+) -> Result<Vec<drift::Field>> {
+    let table = WiderTypes::of_empty_strict_table();
+    let depth = Depth { records: usize::MAX, finds_times: true, table: Some(&table) };
+    let mut merge = Merge::new(format.is_positional(), case_sensitive);
+    for sample in columns_of(task, store, format, case_sensitive, depth, resources).await? {
+        merge.add(&task.name, sample.columns);
+    }
+    Ok(merge.found().map(|column| drift::Field { name: column.name, ty: column.ty, example: None }).collect())
+}
+
 /// How closely one text file is examined.
 #[derive(Debug, Clone, Copy)]
 struct Depth<'a> {
@@ -288,8 +307,10 @@ async fn header_columns(
 ) -> Result<Vec<FileSample>> {
     let column = |name: String| FileColumn { ty: header_type(&name, format).into(), name, nullable: true };
     let table = depth.table;
+    let is_strict = table.is_some_and(|table| table.is_strict);
     if table.is_none_or(|table| table.is_empty() || table.is_strict) {
-        let (names, is_archive) = first_header(task, store, format, case_sensitive, resources).await?;
+        let (names, is_archive) =
+            first_header(task, store, format, case_sensitive, is_strict, resources).await?;
         if table.is_some_and(|table| {
             (table.is_strict && is_archive) || names.iter().any(|name| table.needs_type(name))
         }) {
@@ -328,7 +349,7 @@ pub async fn header_names(
     case_sensitive: bool,
     resources: &WorkerResources,
 ) -> Result<Vec<String>> {
-    Ok(first_header(task, store, format, case_sensitive, resources).await?.0)
+    Ok(first_header(task, store, format, case_sensitive, false, resources).await?.0)
 }
 
 /// The flag is true for an archive, whose other members may have other headers.
@@ -337,9 +358,11 @@ async fn first_header(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
+    detects_utf8: bool,
     resources: &WorkerResources,
 ) -> Result<(Vec<String>, bool)> {
     let mut spec = DecodeSpec::new(format.clone(), Vec::new());
+    spec.detects_utf8 = detects_utf8;
     (spec.raw_records, spec.batch_rows) = (true, 1);
     // Dropping the stream stops the read.
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());

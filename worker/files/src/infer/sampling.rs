@@ -168,6 +168,7 @@ pub(super) async fn text_columns(
         (spec.format.skip_header, spec.format.parse_header) = (0, true);
     }
     (spec.raw_records, spec.records_per_member) = (true, Some(depth.records));
+    spec.detects_utf8 = depth.table.is_some_and(|table| table.is_strict);
     spec.batch_rows = depth.records.saturating_add(1).min(BATCH_RECORDS);
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());
     let (mut samples, mut sampler) = (Vec::new(), Sampler::new(format, case_sensitive, depth, None));

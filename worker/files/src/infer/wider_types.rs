@@ -53,6 +53,10 @@ impl WiderTypes {
         }
     }
 
+    pub(super) fn of_empty_strict_table() -> Self {
+        Self { is_strict: true, ..Self::default() }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.columns.is_empty()
     }

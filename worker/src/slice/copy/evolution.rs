@@ -18,6 +18,8 @@ pub(super) struct Evolving {
     pub(super) shared: SharedColumn,
     /// See [`EvolutionScope::new`].
     pub(super) new_columns: Vec<String>,
+    /// See [`EvolutionScope::is_unexamined`].
+    pub(super) is_unexamined: bool,
     is_strict: bool,
     /// See [`EvolutionScope::unwritten`].
     unwritten: Vec<Column>,
@@ -39,8 +41,15 @@ impl Evolving {
             Some(_) => SharedColumn::Besides(Default::default()),
             None => SharedColumn::UnlessEvolving,
         };
-        let EvolutionScope { new: new_columns, unwritten, .. } = scope.unwrap_or_default();
-        Ok(Self { shared, new_columns, is_strict: rules.is_strict(), unwritten, dropped: Mutex::default() })
+        let EvolutionScope { new: new_columns, unwritten, is_unexamined, .. } = scope.unwrap_or_default();
+        Ok(Self {
+            shared,
+            new_columns,
+            is_unexamined,
+            is_strict: rules.is_strict(),
+            unwritten,
+            dropped: Mutex::default(),
+        })
     }
 
     /// The columns that are decoded.

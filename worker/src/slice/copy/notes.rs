@@ -26,6 +26,10 @@ impl Input {
         found
     }
 
+    pub(super) fn has_finding(&self, index: usize, code: &Code) -> bool {
+        self.findings_of(index, false).notes.iter().any(|note| note.diagnostic.code == *code)
+    }
+
     fn empty_file_text(&self) -> &'static str {
         // Only a strict table of snapshots takes copies for harmless.
         if self.on_warning.reports(&Code::DUPLICATE_CONTENT) {

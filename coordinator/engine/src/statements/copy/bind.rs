@@ -1,6 +1,7 @@
 //! Binds a COPY statement to the objects that it names.
 
 use futures::{StreamExt, stream};
+use iceberg::spec::TableMetadata;
 use stevedore_access::Needs;
 use stevedore_bind::external::ResolvedTable;
 use stevedore_bind::formats::{copy_options_of, declared_format, require_known_options, with_name_matching};
@@ -15,19 +16,21 @@ use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
 use stevedore_parser::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
 use stevedore_state::jobs::{ErrorMode, OnError as StateOnError};
 use stevedore_state::streams;
+use stevedore_tables::committer::options::takes_new_columns;
 use stevedore_tables::committer::{Evolution, assign_ids};
 use stevedore_tables::stores::SourcePlan;
+use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::aliases::Aliases;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::empty_files::bind_empty_file_column;
-use super::evolution::evolution_plan;
+use super::evolution::{evolution_plan, has_open_select};
 use super::load_options::{apply_store_defaults, manifest_scope};
 use super::policy::Policy;
 use super::rescue::bind_rescued_column;
@@ -122,19 +125,18 @@ impl Engine {
                 Some(TransformPlan { sql: transform.sql.clone(), relation: transform.relation.clone() })
             }
         };
-        let evolution = evolution_plan(&table, copy, &format, &options)?;
+        let evolves_select = self.evolves_select(handle, copy, &table, &schema, &options).await?;
+        let evolution = evolution_plan(&table, copy, &format, &options, evolves_select)?;
         let mut plan =
             CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
         if plan.lossless && legacy::is_legacy_table(&*view, table.id)? {
             PlanOptions { has_padded_directories: true, ..PlanOptions::default() }.add_to(&mut plan.settings);
         }
-        self.bind_aliases(&mut plan, &table, &schema).await?;
+        self.bind_field_options(&mut plan, &table, &schema).await?;
         bind_rescued_column(&mut plan, copy, &schema)?;
         if plan.evolution.is_some() {
             // Its files may add columns.
-            let mut needs = Needs::default();
-            needs.relation(Privilege::Alter, &copy.table);
-            self.access.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
+            self.require_alter(handle, copy).await.map_err(|error| {
                 error.context("every load with schema evolution needs ALTER, even if its files add no column")
             })?;
         }
@@ -147,14 +149,34 @@ impl Engine {
         })
     }
 
-    pub(super) async fn bind_aliases(
+    /// Whether a COPY with a SELECT adds columns. It did not in 0.5.0, so it must keep working without ALTER.
+    pub(super) async fn evolves_select(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+        table: &ResolvedTable,
+        schema: &TableSchema,
+        options: &CopyOptions,
+    ) -> Result<bool> {
+        Ok(takes_new_columns(&table.options)
+            && has_open_select(copy, schema, options)
+            && self.replica.level()? >= drift::LEVEL
+            && self.require_alter(handle, copy).await.is_ok())
+    }
+
+    async fn require_alter(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<()> {
+        let mut needs = Needs::default();
+        needs.relation(Privilege::Alter, &copy.table);
+        self.access.require(handle, &needs, &mut Entry::default()).await.map(drop)
+    }
+
+    pub(super) async fn bind_field_options(
         &self,
         plan: &mut CopyPlan,
         table: &ResolvedTable,
         schema: &TableSchema,
     ) -> Result<()> {
-        let aliases = Aliases::from_properties(self.tables.metadata_of(table).await?.properties(), schema);
-        PlanOptions::update(&mut plan.settings, |options| options.load_rules.aliases = aliases)
+        set_field_options(plan, &*self.tables.metadata_of(table).await?, schema)
     }
 
     /// The columns that a COPY of these files would add or widen, with field ids that the table does not use.
@@ -188,6 +210,18 @@ impl Engine {
         new.check_names(&metadata)?;
         Ok(new.columns)
     }
+}
+
+pub(super) fn set_field_options(
+    plan: &mut CopyPlan,
+    metadata: &TableMetadata,
+    schema: &TableSchema,
+) -> Result<()> {
+    let FieldOptions { aliases, null_markers } = FieldOptions::from_properties(metadata.properties(), schema);
+    PlanOptions::update(&mut plan.settings, |options| {
+        options.load_rules.aliases = aliases;
+        options.load_rules.null_markers = null_markers;
+    })
 }
 
 /// The plan of a bound COPY that does not change the table's schema.

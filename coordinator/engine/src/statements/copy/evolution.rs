@@ -1,11 +1,37 @@
 //! Schema evolution for statements: whether a COPY adds columns, and which ones, before it runs.
 
 use stevedore_jobs::planner::plan::EvolutionPlan;
-use stevedore_parser::ast::{CopyInto, CopyOptions, CopySource};
+use stevedore_parser::ast::{CopyInto, CopyOptions, CopySource, TransformItem};
 use stevedore_state::catalog::Table;
 use stevedore_tables::committer::options::takes_new_columns;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
+
+/// Whether a column that is appended to the table is loaded from the field of its name.
+pub(super) fn takes_appended_columns(copy: &CopyInto) -> bool {
+    let ends_with_star = match &copy.source {
+        CopySource::Location(_) => true,
+        CopySource::Transform(transform) => {
+            transform.items.as_ref().is_none_or(|items| items.last().is_some_and(TransformItem::is_star))
+        }
+    };
+    ends_with_star && copy.columns.is_none()
+}
+
+/// Whether a COPY has a SELECT that holds a file for a new field, and would load that field into a new column.
+pub(super) fn has_open_select(copy: &CopyInto, schema: &TableSchema, options: &CopyOptions) -> bool {
+    let CopySource::Transform(transform) = &copy.source else { return false };
+    let on_warning = options.rules().on_warning;
+    // A field that only an expression reads is not meant to become a column.
+    let is_known = |name: &String| name.starts_with("metadata$") || schema.column(name).is_some();
+    on_warning.is_strict
+        && on_warning.applies_to(&Code::UNMATCHED_FIELDS)
+        && takes_appended_columns(copy)
+        && transform.positions.is_empty()
+        && transform.columns.iter().all(is_known)
+}
 
 /// How a COPY finds the columns to add; `None` if it does not change the table's schema.
 ///
@@ -16,9 +42,10 @@ pub(crate) fn evolution_plan(
     copy: &CopyInto,
     format: &FileFormat,
     options: &CopyOptions,
+    has_open_select: bool,
 ) -> Result<Option<EvolutionPlan>> {
     let by_place = format.kind.is_delimited() && !format.parse_header;
-    let obstacle = if matches!(copy.source, CopySource::Transform(_)) {
+    let obstacle = if matches!(copy.source, CopySource::Transform(_)) && !has_open_select {
         Some((
             "a transform already determines which columns are loaded".to_owned(),
             "load the files without a SELECT",

@@ -210,10 +210,13 @@ impl Engine {
         };
         let folder_columns = source.folder_columns.filter(|_| options.hive_partitioning());
         let source = SourcePlan { folder_columns, ..source };
-        let evolution = report.check("options", evolution_plan(&table, copy, &format, &options)).flatten();
+        let evolves_select = self.evolves_select(handle, copy, &table, schema, &options).await;
+        let evolution =
+            evolves_select.and_then(|evolves| evolution_plan(&table, copy, &format, &options, evolves));
+        let evolution = report.check("options", evolution).flatten();
         let mut plan =
             CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
-        report.check("table", self.bind_aliases(&mut plan, &table, schema).await);
+        report.check("table", self.bind_field_options(&mut plan, &table, schema).await);
         report.check("table", check_placeholders(&*self.replica.local(), table.id, &plan.format));
         report.check("options", bind_rescued_column(&mut plan, copy, schema));
         report.check("options", self.check_load_options(handle, copy, &table, &options).await);

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use stevedore_bind::formats::declared_format;
 use stevedore_bind::legacy;
 use stevedore_bind::session::handle::StatementHandle;
@@ -13,16 +14,18 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::plan::EvolutionPlan;
 use stevedore_jobs::planner::screening::{fingerprint, selection_digest};
 use stevedore_parser::ast::{CopyInto, LocationRef, Statement};
-use stevedore_pipes::bound::{Binder, BoundPipe};
+use stevedore_pipes::bound::{Binder, BoundPipe, Hold};
 use stevedore_pipes::settling::Settling;
 use stevedore_pipes::{intake, listing};
 use stevedore_state::accounts::{self, Identity, Object};
 use stevedore_state::catalog::{self, Stage, Table};
 use stevedore_state::jobs::{JobSpec, LoadOptions};
 use stevedore_state::pipes::{self, Pipe, PipeDefinition, Scope, StallCause};
+use stevedore_tables::committer::options::evolution_rewrite_limit;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::drift::LoadFix;
 use stevedore_types::file_format::FileFormat;
-use stevedore_types::file_identity::OnChange;
+use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -96,6 +99,14 @@ impl<E: Deref<Target = Engine> + Send + Sync> Binder for PipeBinder<E> {
         Ok((JobSpec { max_files: None, ..spec }, options))
     }
 
+    async fn find_fix(&self, pipe: &Pipe, file: &FileEntry, hold: &Hold) -> Result<LoadFix> {
+        fix_for_pipe(&self.engine, pipe, file, hold).await
+    }
+
+    async fn is_superseded(&self, pipe: &Pipe, name: &str) -> Result<bool> {
+        is_superseded_in_pipe(&self.engine, pipe, name).await
+    }
+
     async fn stall_cause(&self, pipe: &Pipe) -> StallCause {
         let engine = &*self.engine;
         let Ok(handle) = owners_handle(&engine.replica, pipe) else { return StallCause::Statement };
@@ -116,6 +127,35 @@ impl<E: Deref<Target = Engine> + Send + Sync> Binder for PipeBinder<E> {
             StallCause::Statement
         }
     }
+}
+
+/// Boxed, so that it is compiled in this crate and not in that of the binder's type.
+fn fix_for_pipe<'a>(
+    engine: &'a Engine,
+    pipe: &'a Pipe,
+    file: &'a FileEntry,
+    hold: &'a Hold,
+) -> BoxFuture<'a, Result<LoadFix>> {
+    Box::pin(async move {
+        if !engine.can_find_fixes()? {
+            return Ok(LoadFix::Unknown);
+        }
+        let (copy, handle) = pipe_copy(engine, &owners_handle(&engine.replica, pipe)?).await?;
+        let bound = engine.bind_copy_plan(&handle, &copy).await?;
+        engine.fix_for_file(&handle, &copy, bound, file, hold).await
+    })
+}
+
+fn is_superseded_in_pipe<'a>(
+    engine: &'a Engine,
+    pipe: &'a Pipe,
+    name: &'a str,
+) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let (copy, handle) = pipe_copy(engine, &owners_handle(&engine.replica, pipe)?).await?;
+        let bound = engine.bind_copy_plan(&handle, &copy).await?;
+        engine.is_superseded(&handle, &copy, &bound, name).await
+    })
 }
 
 /// Checks that the user who creates a pipe can run its statement, and returns the files that it selects.
@@ -182,7 +222,7 @@ pub(super) fn owners_handle(replica: &Replica, pipe: &Pipe) -> Result<StatementH
     Ok(handle_for(&legacy::pipe_definition(view, pipe)?, user, Identity::of_owner(owner)))
 }
 
-fn stage_of_copy(replica: &Replica, copy: &CopyInto) -> Result<Option<Stage>> {
+pub(super) fn stage_of_copy(replica: &Replica, copy: &CopyInto) -> Result<Option<Stage>> {
     let LocationRef::Stage { name, .. } = copy.location() else { return Ok(None) };
     catalog::require_stage(&*replica.local(), name).map(Some)
 }
@@ -227,7 +267,8 @@ pub(crate) async fn bind_pipe_copy(
     let mut strict_digest = None;
     if rules.is_strict() {
         let of_rows = fingerprint(&bound.plan, &*engine.tables.metadata_of(&bound.table).await?)?;
-        strict_digest = Some(format!("{of_rows} {}", bound.options));
+        let rewrite_limit = evolution_rewrite_limit(&bound.table.options);
+        strict_digest = Some(format!("{of_rows} {} {rewrite_limit}", bound.options));
     }
     Ok(BoundPipe {
         strict_digest,

@@ -4,6 +4,7 @@ mod bind;
 mod empty_files;
 mod evolution;
 mod explain;
+mod fixes;
 pub(crate) mod for_pipe;
 mod load_options;
 mod local_files;
@@ -13,20 +14,23 @@ mod rescue;
 mod result;
 mod validate;
 
+use futures::FutureExt;
 use stevedore_bind::columns::statements::INSERT;
 use stevedore_bind::execution::Execution;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::JobPlan;
 use stevedore_parser::ast::{CopyInto, OnError};
-use stevedore_state::jobs::{JobKind, JobSpec, LoadOptions};
-use stevedore_types::diagnostic::Code;
+use stevedore_state::command::Command;
+use stevedore_state::jobs::{self, Job, JobKind, JobSpec, LoadOptions};
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::drift::LoadFix;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use self::bind::BoundCopy;
 use self::load_options::selection_options;
 use crate::core::Engine;
-use crate::jobs::{recorded_session, recorded_text};
+use crate::jobs::{MAX_RUNS, job_of_run, recorded_session, recorded_text};
 
 /// A bad file fails every later COPY too, so its error must show a way past it.
 fn with_bad_file_hint(error: Error, copy: &CopyInto) -> Error {
@@ -46,16 +50,12 @@ impl Engine {
         handle: &StatementHandle,
         copy: &CopyInto,
     ) -> Result<Execution> {
-        if !self.job_exists(handle).await? {
-            let (spec, options) = self.bind_copy(handle, copy).await?;
-            self.create_job_with(JobId(handle.id), spec, Some(options)).await?;
-        }
-        let job = self.job_result(JobId(handle.id)).await.map_err(|error| with_bad_file_hint(error, copy))?;
+        let job = self.run_copy(handle, copy).await.map_err(|error| with_bad_file_hint(error, copy))?;
         if !copy.is_insert {
             return self.copy_result(&job).await;
         }
         if job.files == 0 && job.skipped.is_empty() {
-            let notes = stevedore_state::jobs::job_notes(&*self.replica.local(), &job)?;
+            let notes = jobs::job_notes(&*self.replica.local(), &job)?;
             let held = notes.iter().find(|note| note.diagnostic.code == Code::NOT_READY);
             return Err(Error::not_found(format!(
                 "INSERT INTO {} found no file at '{}'",
@@ -65,6 +65,58 @@ impl Engine {
             .hint(held.map_or("LIST shows the files of a stage", |note| &note.text)));
         }
         Ok(Execution::rows(INSERT, &[vec![job.rows.into()]])?.with_affected(job.rows as i64))
+    }
+
+    /// Runs the job, and another one whenever schema evolution has changed the table for a file that failed it.
+    async fn run_copy(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<Job> {
+        let mut changes = Vec::new();
+        let mut exists = self.job_exists(handle).await?;
+        for run in 0..MAX_RUNS {
+            let id = job_of_run(handle.id, run);
+            if !exists {
+                let own_handle = StatementHandle {
+                    id: id.0,
+                    is_caught_up: handle.is_caught_up && run == 0,
+                    ..handle.clone()
+                };
+                let (spec, options) = self.bind_copy(&own_handle, copy).await?;
+                self.create_job_with(id, spec, Some(options)).await?;
+            }
+            let error = match self.job_result(id).await {
+                Ok(job) if run == 0 => return Ok(job),
+                Ok(job) => return self.report_later_run(handle, job, changes).await,
+                Err(error) if run + 1 == MAX_RUNS => return Err(error),
+                Err(error) => error,
+            };
+            // A repeated statement finds the runs of its first execution.
+            exists = jobs::job(&*self.replica.read().await?, job_of_run(handle.id, run + 1))?.is_some();
+            let Some(file) = error.file().filter(|_| !exists && error.kind() == ErrorKind::BadData) else {
+                if exists { continue } else { return Err(error) }
+            };
+            match self.fix_for_copy(handle, copy, file).boxed().await {
+                LoadFix::Applied(note) => changes.push(note),
+                outcome => return Err(outcome.hint().into_iter().fold(error, Error::hint)),
+            }
+        }
+        Err(Error::internal("a COPY has ended without a result"))
+    }
+
+    /// Clients look for notes only in the first job of a statement.
+    async fn report_later_run(
+        &self,
+        handle: &StatementHandle,
+        job: Job,
+        mut notes: Vec<Note>,
+    ) -> Result<Job> {
+        let of_job = jobs::job_notes(&*self.replica.local(), &job)?;
+        if !notes.is_empty()
+            && let Err(error) = self.replica.propose(Command::add_warnings(job.id, &notes)).await
+        {
+            tracing::warn!(job = %job.id, %error, "a change of the schema was not stored as a warning");
+        }
+        notes.extend(of_job);
+        self.workers.put_notes(handle.id, &handle.user, notes);
+        Ok(job)
     }
 
     pub(crate) async fn bind_copy(

@@ -20,7 +20,6 @@ use stevedore_state::keyed::{self, KeyedCommand, KeyedOptions, KeyedTarget};
 use stevedore_state::redefine::{LAYOUT_LEVEL, TableAttributes};
 use stevedore_tables::committer::{Committer, PendingCommit, constraints, layout};
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::aliases;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::{Error, Result};
 
@@ -125,8 +124,8 @@ impl CreateOrAlter<'_> {
             check_definition(create, &options)?;
         }
         engine.require_known_table_options(&options)?;
-        if !create.aliases()?.is_empty() {
-            engine.replica.require_level(aliases::LEVEL, "ALIASES")?;
+        if let Some((level, attribute)) = create.field_options()?.required_level() {
+            engine.replica.require_level(level, attribute)?;
         }
         let declared = Declared { target: &self.target, create, options, is_keyed: keyed.is_some() };
         let Difference { edits, mut changes } =

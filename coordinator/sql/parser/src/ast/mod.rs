@@ -52,7 +52,7 @@ pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
 pub use mutation::Replace;
 pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
 #[doc(hidden)]
-pub use pipe::{AdoptFiles, Adopted, DismissFiles, ReloadFiles};
+pub use pipe::{AdoptFiles, Adopted, DismissFiles, ModifyCopy, ReloadFiles};
 pub use pipe::{CreatePipe, PipeFiles, PipeOption, PipeStatement};
 #[doc(hidden)]
 pub use problem::Acknowledge;
@@ -420,6 +420,8 @@ pub enum Statement {
     #[doc(hidden)]
     DismissFiles(DismissFiles),
     #[doc(hidden)]
+    ModifyCopy(ModifyCopy),
+    #[doc(hidden)]
     ReloadFiles(ReloadFiles),
     /// Compares the files at a location with the ledger and the rows of a table.
     Verify {
@@ -658,7 +660,9 @@ impl Statement {
             Self::DropTable { .. } => "DROP TABLE",
             Self::OptimizeTable { .. } | Self::RewriteTable { .. } => "OPTIMIZE TABLE",
             Self::Revert(_) | Self::RevertDeliveries(..) => "REVERT",
-            Self::AdoptFiles(_) | Self::DismissFiles(_) | Self::ReloadFiles(_) => "ALTER PIPE",
+            Self::AdoptFiles(_) | Self::DismissFiles(_) | Self::ModifyCopy(_) | Self::ReloadFiles(_) => {
+                "ALTER PIPE"
+            }
             Self::Verify { .. } => "VERIFY",
             Self::TruncateTable { .. } => "TRUNCATE TABLE",
             Self::DescTable { .. } => "DESC TABLE",

@@ -93,6 +93,15 @@ pub enum PipeFiles {
     Retry(Option<Vec<String>>),
 }
 
+/// ALTER PIPE … MODIFY COPY.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ModifyCopy {
+    pub pipe: String,
+    pub if_exists: bool,
+    /// The options, as written.
+    pub clauses: String,
+}
+
 /// ALTER PIPE … DISMISS.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DismissFiles {

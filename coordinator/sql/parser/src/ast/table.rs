@@ -3,8 +3,8 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::checks::Check;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -42,8 +42,8 @@ pub struct CreateTable {
 
 /// The released [`CreateTable`] cannot gain a field, so each constraint is stored as JSON in an option of this name.
 const CHECK: &str = "check";
-/// Likewise, the aliases of all columns.
-const ALIASES: &str = "aliases";
+/// Likewise, ALIASES and NULL_IF of all columns.
+const FIELD_OPTIONS: &str = "aliases";
 
 #[doc(hidden)]
 impl CreateTable {
@@ -63,17 +63,18 @@ impl CreateTable {
             .map_err(|e| Error::internal(format!("a constraint cannot be read: {e}")))
     }
 
-    pub fn add_aliases(&mut self, aliases: &Aliases) {
-        if !aliases.is_empty() {
-            self.options.push((ALIASES.to_owned(), serde_json::json!(aliases).to_string()));
+    pub fn add_field_options(&mut self, field_options: &FieldOptions) {
+        if !field_options.is_empty() {
+            self.options.push((FIELD_OPTIONS.to_owned(), serde_json::json!(field_options).to_string()));
         }
     }
 
-    pub fn aliases(&self) -> Result<Aliases> {
-        let Some((_, json)) = self.options.iter().find(|(name, _)| name == ALIASES) else {
-            return Ok(Aliases::default());
+    pub fn field_options(&self) -> Result<FieldOptions> {
+        let Some((_, json)) = self.options.iter().find(|(name, _)| name == FIELD_OPTIONS) else {
+            return Ok(FieldOptions::default());
         };
-        serde_json::from_str(json).map_err(|e| Error::internal(format!("the aliases cannot be read: {e}")))
+        serde_json::from_str(json)
+            .map_err(|e| Error::internal(format!("the options of fields cannot be read: {e}")))
     }
 
     /// Whether a boolean option, named in lower case, is true.
@@ -81,13 +82,13 @@ impl CreateTable {
         self.options.iter().any(|(name, value)| name == option && value == "true")
     }
 
-    /// The options without the constraints and aliases.
+    /// The options without the constraints and those of fields.
     pub fn table_options(&self) -> Vec<(String, String)> {
-        self.options.iter().filter(|(name, _)| name != CHECK && name != ALIASES).cloned().collect()
+        self.options.iter().filter(|(name, _)| name != CHECK && name != FIELD_OPTIONS).cloned().collect()
     }
 }
 
-/// What ALTER TABLE does to CHECK constraints, to aliases and with USING, which the released statements cannot express.
+/// What ALTER TABLE does to CHECK constraints, to the options of fields and with USING, which the released statements cannot express.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConstraintChange {
     Add(Check),
@@ -95,12 +96,12 @@ pub enum ConstraintChange {
         column: Column,
         if_not_exists: bool,
         checks: Vec<Check>,
-        aliases: Aliases,
+        field_options: FieldOptions,
     },
     ModifyColumns {
         changes: Vec<ColumnChange>,
-        aliases: Aliases,
-        /// The columns with USING, whose values may change as in CAST. A statement has either these or aliases.
+        field_options: FieldOptions,
+        /// The columns with USING, whose values may change as in CAST. A statement has either these or options of fields.
         lossy_columns: Vec<String>,
     },
     Drop {
@@ -119,8 +120,13 @@ impl ConstraintChange {
         }
     }
 
-    pub fn has_aliases(&self) -> bool {
-        matches!(self, Self::AddColumn { aliases, .. } | Self::ModifyColumns { aliases, .. } if !aliases.is_empty())
+    pub fn field_options(&self) -> Option<&FieldOptions> {
+        match self {
+            Self::AddColumn { field_options, .. } | Self::ModifyColumns { field_options, .. } => {
+                Some(field_options)
+            }
+            Self::Add(_) | Self::Drop { .. } => None,
+        }
     }
 
     pub(super) fn statement_name(&self) -> &'static str {

@@ -1,7 +1,7 @@
 //! ALTER TABLE … ALTER COLUMN, the standard spelling of MODIFY COLUMN.
 
 use stevedore_types::schema::ColumnChange;
-use stevedore_types::schema::aliases::Aliases;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
@@ -32,7 +32,11 @@ impl Parser<'_> {
         if lossy_columns.is_empty() {
             return Ok(Statement::AlterTableModifyColumns { table, if_exists, changes });
         }
-        let change = ConstraintChange::ModifyColumns { changes, aliases: Aliases::default(), lossy_columns };
+        let change = ConstraintChange::ModifyColumns {
+            changes,
+            field_options: FieldOptions::default(),
+            lossy_columns,
+        };
         Ok(Statement::AlterTableConstraints { table, if_exists, change: Box::new(change) })
     }
 

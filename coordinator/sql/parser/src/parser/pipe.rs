@@ -8,8 +8,8 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
-    AdoptFiles, Adopted, CopyInto, CopyOptions, CreatePipe, DismissFiles, GivenName, OnError, PipeFiles,
-    PipeOption, PipeStatement, ReloadFiles, Statement, duration_text,
+    AdoptFiles, Adopted, CopyInto, CopyOptions, CreatePipe, DismissFiles, GivenName, ModifyCopy, OnError,
+    PipeFiles, PipeOption, PipeStatement, ReloadFiles, Statement, duration_text,
 };
 use crate::statement_text::text_of;
 use crate::syntax::Parser;
@@ -107,9 +107,17 @@ impl Parser<'_> {
         if self.eat_kw("RELOAD") {
             return self.reload(name, if_exists);
         }
+        if self.eat_kws(&["MODIFY", "COPY"]) {
+            let (Some(first), Some(last)) = (self.rest().first(), self.rest().last()) else {
+                return Err(self.expected("options of a COPY"));
+            };
+            let clauses = self.text[first.start..last.end].to_owned();
+            self.skip_rest();
+            return Ok(Statement::ModifyCopy(ModifyCopy { pipe: name, if_exists, clauses }));
+        }
         let is_set = self.eat_kw("SET");
         if !is_set && !self.eat_kw("UNSET") {
-            return Err(self.expected("ADOPT, DISMISS, RELOAD, SET, UNSET, REFRESH or RETRY").hint(
+            return Err(self.expected("ADOPT, DISMISS, MODIFY COPY, RELOAD, SET, UNSET, REFRESH or RETRY").hint(
                 "SET PIPE_EXECUTION_PAUSED pauses or resumes a pipe; CREATE OR ALTER PIPE changes its COPY",
             ));
         }

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use stevedore_types::file_format::OptionValue;
 use stevedore_types::options::{OptionSpec, ValueType, find_option, names_of, table};
-use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::checks::Check;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::spellings::Kind;
 use stevedore_types::{Error, Result};
@@ -124,7 +124,7 @@ impl<'a> Parser<'a> {
     fn column_definitions(&mut self, create: &mut CreateTable) -> Result<Option<String>> {
         self.expect_sym("(")?;
         let (mut unsupported, mut names, mut checks) = (None, HashSet::new(), Vec::new());
-        let mut aliases = Aliases::default();
+        let mut field_options = FieldOptions::default();
         loop {
             if let Some(check) = self.check_constraint()? {
                 checks.push(check);
@@ -133,7 +133,7 @@ impl<'a> Parser<'a> {
                 self.skip_to_comma()?;
             } else {
                 let token = self.peek();
-                let (column, missing) = self.column_definition(&mut checks, &mut aliases)?;
+                let (column, missing) = self.column_definition(&mut checks, &mut field_options)?;
                 unsupported = unsupported.or(missing);
                 if !names.insert(column.name.to_ascii_lowercase()) {
                     let error = Error::invalid(format!("duplicate column '{}'", column.name));
@@ -150,7 +150,7 @@ impl<'a> Parser<'a> {
         }
         self.pos += 1;
         create.add_checks(&checks);
-        create.add_aliases(&aliases);
+        create.add_field_options(&field_options);
         Ok(unsupported)
     }
 
@@ -197,13 +197,14 @@ impl<'a> Parser<'a> {
         Err(self.expected("')'"))
     }
 
-    /// `name TYPE [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'] [CHECK (…)] [ALIASES (…)]`, the attributes in any order.
+    /// `name TYPE [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'] [CHECK (…)] [ALIASES (…)] [NULL_IF (…)]`, the attributes in
+    /// any order.
     fn column_definition(
         &mut self,
         checks: &mut Vec<Check>,
-        aliases: &mut Aliases,
+        field_options: &mut FieldOptions,
     ) -> Result<(Column, Option<String>)> {
-        let (attributes, unsupported) = self.column_attributes(checks, aliases)?;
+        let (attributes, unsupported) = self.column_attributes(checks, field_options)?;
         let ColumnChange { name, ty, nullable, default, comment } = attributes;
         let Some(ty) = ty else {
             return Err(self.expected(&format!("the type of column '{name}'")));
@@ -216,10 +217,10 @@ impl<'a> Parser<'a> {
     fn column_attributes(
         &mut self,
         checks: &mut Vec<Check>,
-        aliases: &mut Aliases,
+        field_options: &mut FieldOptions,
     ) -> Result<(ColumnChange, Option<String>)> {
         let name = self.name("the name of a column")?.text;
-        let attributes = ["NULL", "NOT", "DEFAULT", "COMMENT", "CHECK", "ALIASES"];
+        let attributes = ["NULL", "NOT", "DEFAULT", "COMMENT", "CHECK", "ALIASES", "NULL_IF"];
         let has_type = !attributes.iter().any(|word| self.is_kw(word));
         let mut ty = None;
         if has_type {
@@ -232,6 +233,7 @@ impl<'a> Parser<'a> {
         }
         let (mut nullable, mut default, mut comment) = (None, None, None);
         let mut other_names = None;
+        let mut null_markers = None;
         let mut unsupported = None;
         loop {
             let token = self.peek();
@@ -254,6 +256,10 @@ impl<'a> Parser<'a> {
                     return Err(self.at_token(Error::invalid("an alias cannot be empty"), token));
                 }
                 self.once(&mut other_names, names, "ALIASES", token)?;
+            } else if self.eat_kw("NULL_IF") {
+                self.eat_sym("=");
+                let markers = self.list_of(|parser| parser.string("a string in single quotes"))?;
+                self.once(&mut null_markers, markers, "NULL_IF", token)?;
             } else if self.eat_kw("CHECK") {
                 return Err(self.expected("a condition in parentheses"));
             } else if ["AUTOINCREMENT", "AUTO_INCREMENT", "IDENTITY", "UNIQUE", "PRIMARY", "REFERENCES"]
@@ -270,7 +276,10 @@ impl<'a> Parser<'a> {
             }
         }
         if let Some(names) = other_names {
-            aliases.set(&name, names);
+            field_options.aliases.set(&name, names);
+        }
+        if let Some(markers) = null_markers {
+            field_options.null_markers.set(&name, markers);
         }
         Ok((ColumnChange { name, ty, nullable, default, comment }, unsupported))
     }
@@ -444,8 +453,8 @@ impl<'a> Parser<'a> {
                 return Ok(Statement::AlterTableAddField { table, if_exists, if_not_exists, field });
             }
             let mut checks = Vec::new();
-            let mut aliases = Aliases::default();
-            let (column, unsupported) = self.column_definition(&mut checks, &mut aliases)?;
+            let mut field_options = FieldOptions::default();
+            let (column, unsupported) = self.column_definition(&mut checks, &mut field_options)?;
             if let Some(what) = unsupported {
                 self.skip_rest();
                 return Ok(Statement::NotSupportedYet(what));
@@ -456,10 +465,10 @@ impl<'a> Parser<'a> {
             if !self.at_end() {
                 return Err(self.expected("NULL, NOT NULL, DEFAULT, COMMENT or the end of the statement"));
             }
-            if !checks.is_empty() || !aliases.is_empty() {
+            if !checks.is_empty() || !field_options.is_empty() {
                 return constraints(
                     table,
-                    ConstraintChange::AddColumn { column, if_not_exists, checks, aliases },
+                    ConstraintChange::AddColumn { column, if_not_exists, checks, field_options },
                 );
             }
             return Ok(Statement::AlterTableAddColumn { table, if_exists, if_not_exists, column });
@@ -549,10 +558,14 @@ impl<'a> Parser<'a> {
             return Ok(None);
         }
         let (token, mut checks) = (self.peek(), Vec::new());
-        let mut aliases = Aliases::default();
+        let mut field_options = FieldOptions::default();
         let (Column { name, ty, nullable, default, comment, .. }, other) =
-            self.column_definition(&mut checks, &mut aliases)?;
-        if !nullable || !checks.is_empty() || !aliases.is_empty() || default.or(comment).or(other).is_some() {
+            self.column_definition(&mut checks, &mut field_options)?;
+        if !nullable
+            || !checks.is_empty()
+            || !field_options.is_empty()
+            || default.or(comment).or(other).is_some()
+        {
             return Err(self.at_token(Error::invalid("a nested field takes only a type"), token));
         }
         Ok(Some(NewField { column: parents.remove(0), parents, name, ty }))
@@ -561,12 +574,12 @@ impl<'a> Parser<'a> {
     /// After MODIFY: `[COLUMN] name [TYPE] [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'], …`.
     fn modify_columns(&mut self, table: ObjectRef, if_exists: bool) -> Result<Statement> {
         let mut changes: Vec<ColumnChange> = Vec::new();
-        let mut aliases = Aliases::default();
+        let mut field_options = FieldOptions::default();
         loop {
             self.eat_kw("COLUMN");
             let token = self.peek();
             let mut checks = Vec::new();
-            let (change, unsupported) = self.column_attributes(&mut checks, &mut aliases)?;
+            let (change, unsupported) = self.column_attributes(&mut checks, &mut field_options)?;
             if !checks.is_empty() {
                 let error =
                     Error::not_supported("CHECK in MODIFY COLUMN").hint("use ALTER TABLE … ADD CHECK (…)");
@@ -585,11 +598,11 @@ impl<'a> Parser<'a> {
                 break;
             }
         }
-        if aliases.is_empty() {
+        if field_options.is_empty() {
             return Ok(Statement::AlterTableModifyColumns { table, if_exists, changes });
         }
         let change =
-            Box::new(ConstraintChange::ModifyColumns { changes, aliases, lossy_columns: Vec::new() });
+            Box::new(ConstraintChange::ModifyColumns { changes, field_options, lossy_columns: Vec::new() });
         Ok(Statement::AlterTableConstraints { table, if_exists, change })
     }
 
@@ -647,6 +660,7 @@ fn default_extent(tokens: &[Token]) -> usize {
                     || (word.eq_ignore_ascii_case("NOT") && next_is_null)
                     || word.eq_ignore_ascii_case("CHECK")
                     || word.eq_ignore_ascii_case("ALIASES")
+                    || word.eq_ignore_ascii_case("NULL_IF")
                     || word.eq_ignore_ascii_case("CONSTRAINT")
                     || word.eq_ignore_ascii_case("FIRST")
                     || word.eq_ignore_ascii_case("AFTER")

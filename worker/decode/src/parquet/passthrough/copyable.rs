@@ -55,7 +55,7 @@ pub(super) fn copyable_column(
     let column = source.column;
     let chunks = group.columns().get(source.leaves.clone())?;
     let adds_levels = lacks_levels(source, chunks, target);
-    let null_if = !spec.format.null_if.is_empty() && is_text(column.source.data_type());
+    let null_if = spec.null_if_of_field(&column.name).next().is_some() && is_text(column.source.data_type());
     if column.physical.is_some()
         || column.raw.is_some()
         || null_if

@@ -1,0 +1,215 @@
+//! Shows the questions about held files, runs the statements of the answers, and brings the scripts up to date.
+
+use std::collections::HashSet;
+
+use serde_json::{Value, json};
+use stevedore_coordinator::api::flight_sql::FixRequest;
+use stevedore_types::drift::{Change, PipeFix, Question};
+use stevedore_types::quote::{identifier, literal};
+use stevedore_types::{Error, Result};
+
+use crate::apply::{KEEP_DIRECTIVE, ScriptUpdate, Step, find_updates, print_line};
+use crate::client::Client;
+use crate::json_output;
+use crate::load::rows_of;
+use crate::terminal::{is_interactive, read_answer};
+
+pub(crate) struct Request<'a> {
+    pub(crate) pipe: Option<&'a str>,
+    /// The id of a fix, and the indexes of its answers.
+    pub(crate) answers: &'a [(String, Vec<usize>)],
+    pub(crate) copies_changes: bool,
+    pub(crate) keeps_server_changes: bool,
+}
+
+impl Request<'_> {
+    fn may_ask(&self) -> bool {
+        self.answers.is_empty() && is_interactive() && !json_output::is_enabled()
+    }
+
+    /// Checks all answers before any is applied.
+    fn check(&self, fixes: &[PipeFix]) -> Result<()> {
+        for (id, answers) in self.answers {
+            let shared = fixes.iter().find(|shared| shared.id() == *id).ok_or_else(|| {
+                Error::not_found(format!("fix '{id}' does not exist"))
+                    .hint("its files or its questions have changed; stevedore fix lists the current ones")
+            })?;
+            let questions = shared.fix.questions.len();
+            if answers.len() != questions.max(1) {
+                return Err(Error::invalid(format!(
+                    "fix '{id}' needs {} answers, one for each question",
+                    questions.max(1)
+                )));
+            }
+            shared
+                .fix
+                .changes_for(&answers[..questions])
+                .map_err(|error| error.context(format!("fix '{id}'")))?;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) async fn run(client: &Client, request: &Request<'_>, steps: &[Step]) -> Result<()> {
+    let listed: Option<Vec<PipeFix>> = client.fix_request(&FixRequest::List).await?;
+    let mut fixes = listed.ok_or_else(|| Error::invalid("the coordinator is older than this client"))?;
+    fixes.retain(|shared| request.pipe.is_none_or(|pipe| shared.pipe.eq_ignore_ascii_case(pipe)));
+    request.check(&fixes)?;
+    if fixes.is_empty() {
+        print_line(&describe_absence(client, request.pipe).await?);
+    }
+    let mut changed_pipes = HashSet::new();
+    for shared in &fixes {
+        if changed_pipes.contains(&shared.pipe) {
+            print_line(&format!(
+                "{}: '{}' is being tried again; if it stays held, run stevedore fix again",
+                shared.pipe, shared.files[0]
+            ));
+            continue;
+        }
+        let answers = choose(shared, request).await?;
+        if let Some(answers) = &answers {
+            for sql in shared.statements(answers)? {
+                print_line(&format!("  {sql};"));
+                client.query(&sql).await.map_err(Error::without_position)?;
+            }
+            if shared.fix.changes_for(answers)? != [Change::Dismiss] {
+                changed_pipes.insert(&shared.pipe);
+            }
+        }
+        json_output::push("fixes", to_json(shared, answers.is_some())?);
+    }
+    for update in find_updates(client, steps).await? {
+        update_script(&update, request, !changed_pipes.is_empty()).await?;
+    }
+    Ok(())
+}
+
+/// Fails for a pipe that does not exist, or that the user may not see.
+async fn describe_absence(client: &Client, pipe: Option<&str>) -> Result<String> {
+    let mut sql = "SELECT count(*) FROM system.pipe_files \
+                   WHERE state IN ('failed', 'retrying', 'pending', 'loading') AND reason <> ''"
+        .to_owned();
+    if let Some(pipe) = pipe {
+        let found = client
+            .query(&format!("DESC PIPE {}", identifier(pipe)))
+            .await
+            .map_err(Error::without_position)?;
+        sql += &format!(
+            " AND pipe = {}",
+            literal(&rows_of(&found)?.concat().into_iter().next().unwrap_or_default())
+        );
+    }
+    Ok(match rows_of(&client.query(&sql).await?)?.concat().first() {
+        Some(count) if count != "0" => format!(
+            "files that have failed, but have no fix yet: {count}; run this again shortly, or see their reasons in system.pipe_files"
+        ),
+        _ => "no file waits for an answer".to_owned(),
+    })
+}
+
+/// Prints the questions. Returns `None` unless all of them are answered.
+async fn choose(shared: &PipeFix, request: &Request<'_>) -> Result<Option<Vec<usize>>> {
+    let id = shared.id();
+    let questions = &shared.fix.questions;
+    let more =
+        if shared.files.len() > 1 { format!(" and {} more", shared.files.len() - 1) } else { String::new() };
+    print_line(&format!("fix {id}: pipe {} holds '{}'{more}", shared.pipe, shared.files[0]));
+    if let Some((_, answers)) = request.answers.iter().find(|(answered, _)| *answered == id) {
+        return Ok(Some(answers[..questions.len()].to_vec()));
+    }
+    if questions.is_empty() {
+        print_line(&format!("  {}", shared.fix.summary()));
+    }
+    let mut answers = Vec::new();
+    for question in questions {
+        print_line(&format!("  {}", question.text));
+        for (number, answer) in (1..).zip(&question.answers) {
+            print_line(&format!("    {number}. {}", answer.text));
+        }
+        if request.may_ask() {
+            let Some(index) = ask(question).await? else { return Ok(None) };
+            answers.push(index);
+            if question.answers[index].dismisses() {
+                break;
+            }
+        }
+    }
+    if !request.may_ask() {
+        let likeliest = vec!["1"; questions.len().max(1)].join(",");
+        print_line(&format!("  --answer {id}={likeliest} runs: {}", shared.statements(&[])?.join("; ")));
+        return Ok(None);
+    }
+    if questions.is_empty() && !confirm(&format!("Run {}?", shared.statements(&[])?.join("; "))).await? {
+        return Ok(None);
+    }
+    Ok(Some(answers))
+}
+
+async fn ask(question: &Question) -> Result<Option<usize>> {
+    loop {
+        let line = read_answer(&format!(
+            "Your answer [1 to {}, or nothing to skip this file]",
+            question.answers.len()
+        ))
+        .await?;
+        match line.parse::<usize>() {
+            _ if line.is_empty() => return Ok(None),
+            Ok(number) if (1..=question.answers.len()).contains(&number) => return Ok(Some(number - 1)),
+            _ => {}
+        }
+    }
+}
+
+async fn confirm(question: &str) -> Result<bool> {
+    Ok(matches!(read_answer(&format!("{question} [yes, No]")).await?.as_str(), "y" | "yes"))
+}
+
+async fn update_script(update: &ScriptUpdate, request: &Request<'_>, has_applied: bool) -> Result<()> {
+    let file = &update.file;
+    let changes = update.changes();
+    let mut is_copied = false;
+    if !changes.is_empty() {
+        print_line(&format!("{file} lacks changes that were made on the server:"));
+        changes.iter().for_each(|change| print_line(&format!("  {change}")));
+        is_copied = has_applied
+            || request.copies_changes
+            || (request.may_ask() && confirm("Copy them into the script?").await?);
+        if is_copied {
+            update.copy_changes()?;
+        }
+        print_line(if is_copied {
+            "  copied them into the script"
+        } else {
+            "  --copy-changes copies them into the script"
+        });
+    }
+    let mut keeps = update.keeps_server_changes;
+    if !keeps && (request.keeps_server_changes || !changes.is_empty()) {
+        let question = format!("Should {file} keep such changes when it is applied?");
+        keeps = request.keeps_server_changes || (request.may_ask() && confirm(&question).await?);
+        if keeps {
+            update.add_keep_directive()?;
+            print_line(&format!("{file}: added the line '{KEEP_DIRECTIVE}'"));
+        } else {
+            print_line("  apply undoes such changes; --keep-server-changes makes the script keep them");
+        }
+    }
+    json_output::push(
+        "scripts",
+        json!({ "file": file, "changes": changes, "copied": is_copied, "keeps_server_changes": keeps }),
+    );
+    Ok(())
+}
+
+fn to_json(shared: &PipeFix, is_applied: bool) -> Result<Value> {
+    let mut questions = Vec::new();
+    for question in &shared.fix.questions {
+        let answers: Vec<&str> = question.answers.iter().map(|answer| answer.text.as_str()).collect();
+        questions.push(json!({ "question": question.text, "answers": answers }));
+    }
+    Ok(json!({
+        "id": shared.id(), "pipe": shared.pipe, "table": shared.table, "files": shared.files, "questions": questions,
+        "likeliest_statements": shared.statements(&[])?, "applied": is_applied,
+    }))
+}

@@ -1,0 +1,51 @@
+//! Asks the server for the fix of a file that has failed a load into a strict table.
+
+use std::io::Write;
+
+use stevedore_coordinator::api::flight_sql::FixRequest;
+use stevedore_sql::load::plan::{Files, Layout, Plan};
+use stevedore_types::drift::LoadFix;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use super::Work;
+use crate::load::upload::Ready;
+use crate::load::{hints, print_diagnosed};
+
+/// Each round widens columns for one file.
+const MAX_ROUNDS: usize = 10;
+
+impl Work<'_> {
+    /// Loads again whenever schema evolution has changed the table, and otherwise adds the fix to the error.
+    pub(super) async fn fix_and_load_again(
+        &self,
+        mut ended: Result<()>,
+        plan: &Plan,
+        files: &Files,
+        ready: &Ready,
+        out: &mut (dyn Write + Send),
+    ) -> Result<()> {
+        for _ in 0..MAX_ROUNDS {
+            let Err(error) = &ended else { break };
+            let Some(file) = error.file().filter(|_| error.kind() == ErrorKind::BadData) else { break };
+            // The key would return the failed job, and the transaction would not see the new columns.
+            if self.load.idempotency_key.is_some() || self.load.transaction.is_some() {
+                break;
+            }
+            let search = async {
+                let files = self.scratch.reopen(files).await?;
+                let request =
+                    FixRequest::FixCopy { sql: plan.copy(&files, Layout::OneLine), file: file.to_owned() };
+                Ok((self.client.fix_request::<LoadFix>(&request).await?, files))
+            };
+            // If the search fails, the load still has its own error.
+            let Ok((Some(outcome), files)) = self.unless_interrupted(search).await else { break };
+            let LoadFix::Applied(note) = outcome else {
+                let hint = outcome.hint().as_deref().map(hints::with_flags);
+                return ended.map_err(|error| hint.into_iter().fold(error, Error::hint));
+            };
+            print_diagnosed(note.diagnostic.code, &note.text);
+            ended = self.run_job(plan, &files, ready, out).await;
+        }
+        ended
+    }
+}

@@ -1,0 +1,148 @@
+//! A worker's report on one file, after it has read all of it as a load would.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::diagnostic::Code;
+use crate::sql_type::SqlType;
+
+/// For each column.
+const MAX_EXAMPLES: usize = 3;
+/// A column with more of them holds text.
+const MAX_MARKERS: usize = 8;
+const MAX_NOTATIONS: usize = 4;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Profile {
+    /// In the file's order. Empty unless they were requested.
+    pub fields: Vec<Field>,
+    pub names: UnmatchedNames,
+    /// A row counts only for its first invalid value, so a changed table may reveal more.
+    pub misfits: Vec<Misfits>,
+    /// The first other reason why the file does not load.
+    pub stop: Option<Stop>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Field {
+    pub name: String,
+    /// The narrowest type that holds its values exactly. `None` if it has no values.
+    pub ty: Option<SqlType>,
+    /// The start of one of its first values, if the field is new.
+    pub example: Option<String>,
+}
+
+/// The columns and fields without a partner, as far as they stop the file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UnmatchedNames {
+    /// The columns that the file must have, and lacks.
+    pub needed: Vec<String>,
+    /// The columns that it may lack, unless one of the new fields has replaced them.
+    pub optional: Vec<String>,
+    pub new: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stop {
+    pub code: Code,
+    /// The format options that may resolve it, as written in SQL.
+    pub options: Option<String>,
+}
+
+/// The values that one column rejects.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Misfits {
+    pub column: String,
+    pub examples: Vec<Example>,
+    /// What other programs write for a missing value, such as `NA`.
+    pub markers: BTreeSet<String>,
+    /// The size of those that are numbers.
+    pub digits: Option<Digits>,
+    /// Some are dates with a time of day.
+    pub has_times: bool,
+    /// The column is NOT NULL, and some rows have no value.
+    pub has_nulls: bool,
+    /// Some are of none of these kinds.
+    pub has_text: bool,
+    /// Format options that read some of that text as numbers or dates, as written in SQL.
+    pub notations: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Example {
+    /// In a format without lines, the row.
+    pub line: u64,
+    pub value: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digits {
+    /// Before the point.
+    pub whole: u32,
+    /// After it.
+    pub scale: u32,
+    /// None of the numbers is written with a point or an exponent.
+    pub are_integers: bool,
+}
+
+impl Profile {
+    pub fn fits(&self) -> bool {
+        self.misfits.is_empty() && self.stop.is_none()
+    }
+
+    pub fn misfits_of(&mut self, column: &str) -> &mut Misfits {
+        let index = self.misfits.iter().position(|known| known.column == column).unwrap_or_else(|| {
+            self.misfits.push(Misfits { column: column.to_owned(), ..Misfits::default() });
+            self.misfits.len() - 1
+        });
+        &mut self.misfits[index]
+    }
+}
+
+impl Misfits {
+    pub fn add_example(&mut self, line: u64, value: &str) {
+        if self.examples.len() < MAX_EXAMPLES && self.examples.iter().all(|known| known.value != value) {
+            self.examples.push(Example { line, value: value.to_owned() });
+        }
+    }
+
+    pub fn add_marker(&mut self, marker: &str) {
+        if self.markers.contains(marker) {
+            return;
+        }
+        if self.markers.len() < MAX_MARKERS {
+            self.markers.insert(marker.to_owned());
+        } else {
+            self.has_text = true;
+        }
+    }
+
+    pub fn add_digits(&mut self, new: Digits) {
+        let known = self.digits.unwrap_or(new);
+        self.digits = Some(Digits {
+            whole: known.whole.max(new.whole),
+            scale: known.scale.max(new.scale),
+            are_integers: known.are_integers && new.are_integers,
+        });
+    }
+
+    pub fn add_notation(&mut self, options: &str) {
+        if self.notations.len() < MAX_NOTATIONS && self.notations.iter().all(|known| known != options) {
+            self.notations.push(options.to_owned());
+        }
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        other.examples.iter().for_each(|example| self.add_example(example.line, &example.value));
+        other.markers.iter().for_each(|marker| self.add_marker(marker));
+        other.digits.into_iter().for_each(|digits| self.add_digits(digits));
+        other.notations.iter().for_each(|options| self.add_notation(options));
+        self.has_times |= other.has_times;
+        self.has_nulls |= other.has_nulls;
+        self.has_text |= other.has_text;
+    }
+}

@@ -1,0 +1,46 @@
+//! The action with which the command line asks for fixes, and keeps track of what its scripts have defined.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use stevedore_engine::monitor::Monitor;
+use stevedore_engine::{Engine, StatementHandle};
+use stevedore_types::Result;
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FixRequest {
+    /// Returns the `PipeFix` of each group of held files.
+    List,
+    /// Returns the `LoadFix` for the file that has failed a COPY.
+    FixCopy {
+        sql: String,
+        file: String,
+    },
+    /// Returns the statement that was last recorded for the object of this CREATE OR ALTER, or null.
+    GetDefinition {
+        sql: String,
+        database: String,
+    },
+    RecordDefinition {
+        sql: String,
+        database: String,
+    },
+}
+
+impl FixRequest {
+    /// `handle` has the caller's session, and no statement.
+    pub(super) async fn run(self, engine: &Engine, handle: StatementHandle) -> Result<Value> {
+        Ok(match self {
+            Self::List => json!(Monitor::new(engine).fixes(&handle.who).await?),
+            Self::FixCopy { sql, file } => {
+                json!(engine.fix_failed_copy(&StatementHandle { sql, ..handle }, &file).await?)
+            }
+            Self::GetDefinition { sql, database } => {
+                json!(engine.applied_definition(&StatementHandle { sql, database, ..handle }).await?)
+            }
+            Self::RecordDefinition { sql, database } => {
+                json!(engine.record_definition(&StatementHandle { sql, database, ..handle }).await?)
+            }
+        })
+    }
+}

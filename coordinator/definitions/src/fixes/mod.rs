@@ -1,0 +1,129 @@
+//! Decides which changes load a file that does not fit its table, and which of them need a person. Pure logic.
+
+mod names;
+#[cfg(test)]
+mod tests;
+mod values;
+
+use stevedore_parser::script::token_ranges;
+use stevedore_types::diagnostic::Code;
+use stevedore_types::drift::{Answer, Change, Fix, Profile, Question};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_identity::OnChange;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::schema::field_options::FieldOptions;
+
+/// The names or values that a question quotes.
+const MAX_QUOTED: usize = 5;
+/// Options that say how a file is split into values. Unlike those that skip or tolerate something, they cannot lose a row of a
+/// later file without holding it.
+const LAYOUT_OPTIONS: [&str; 9] = [
+    "FIELD_DELIMITER",
+    "RECORD_DELIMITER",
+    "ENCODING",
+    "COMPRESSION",
+    "QUOTE",
+    "ESCAPE",
+    "TRIM_SPACE",
+    "SKIP_REPEATED_HEADERS",
+    "SHEET",
+];
+
+/// The table and the load that a file is judged for.
+#[derive(Debug, Clone, Copy)]
+pub struct Situation<'a> {
+    pub table: &'a TableSchema,
+    pub field_options: &'a FieldOptions,
+    pub format: &'a FileFormat,
+    /// The statement would load a column that is added to the table.
+    pub takes_new_columns: bool,
+    /// The table has schema evolution.
+    pub evolves: bool,
+    /// It lets evolution rewrite it, and is small enough.
+    pub may_rewrite: bool,
+    /// The columns by which a keyed table identifies or orders its changes.
+    pub key_columns: &'a [String],
+    /// The columns without a value in the file that loaded last.
+    pub retired_columns: &'a [String],
+    /// The columns whose values have not loaded under a milder change than to VARCHAR.
+    pub stubborn_columns: &'a [String],
+}
+
+/// `None` if the file seems to belong to no table like this one, or if no change is known for one of its faults.
+///
+/// Answers that change the format are only guesses from single values, and come first. The caller must try them.
+pub fn decide(profile: &Profile, situation: &Situation<'_>) -> Option<Fix> {
+    let mut fix = Fix::default();
+    names::decide(profile, situation, &mut fix)?;
+    values::decide(&profile.misfits, situation, &mut fix)?;
+    Some(fix)
+}
+
+/// The question for a file that may be written in another way than the format says. `reason` is the error of its load.
+pub fn layout_question(profile: &Profile, reason: &str) -> Option<Question> {
+    let stop = profile.stop.as_ref()?;
+    let options = stop.options.as_deref().unwrap_or_default();
+    let Some(changes) = format_changes(options, &LAYOUT_OPTIONS) else {
+        return (stop.code == Code::COLUMN_COUNT).then(|| uneven_rows_question(reason));
+    };
+    let answer = Answer::new(format!("read this and all later files with {options}"), changes);
+    Some(Question::new(format!("it can be read only with {options}. Has the format changed?"), vec![answer]))
+}
+
+/// A file that breaks off has a short row too, so the likeliest answer dismisses it.
+fn uneven_rows_question(reason: &str) -> Question {
+    let change =
+        Change::SetFormat { option: "ERROR_ON_COLUMN_COUNT_MISMATCH".to_owned(), value: "FALSE".to_owned() };
+    let text = "load such rows from all files, even from one that is cut off: missing values become NULL, and extra ones are dropped";
+    let answers = vec![Answer::new(text, vec![change])];
+    let mut question = Question::new(format!("{reason}. Is the file damaged?"), answers);
+    question.answers.reverse();
+    question
+}
+
+/// The question for new content under a name that is loaded. With `purges`, the earlier file was deleted, so its name is free.
+pub fn reused_name_question(purges: bool) -> Question {
+    let mut answers = vec![
+        Answer::new(
+            "it is a correction: from now on, a file's rows replace those that were loaded under its name",
+            vec![Change::SetOnChange(OnChange::Replace)],
+        ),
+        Answer::new(
+            "it has new rows: from now on, all rows of a changed file are added, so a row that both versions have is doubled",
+            vec![Change::SetOnChange(OnChange::Append)],
+        ),
+    ];
+    if purges {
+        answers.reverse();
+    }
+    Question::new(
+        "the file has changed since it was loaded. Does it correct the earlier rows, or add to them?",
+        answers,
+    )
+}
+
+/// `None` unless `options` is a list such as `A = 'x' B = TRUE`, of allowed names.
+pub fn format_changes(options: &str, allowed: &[&str]) -> Option<Vec<Change>> {
+    let tokens = token_ranges(options).ok()?;
+    let mut changes = Vec::new();
+    for assignment in tokens.chunks(3) {
+        let [name, equals, value] = assignment else { return None };
+        let option = options[name.clone()].to_ascii_uppercase();
+        if &options[equals.clone()] != "=" || !allowed.contains(&option.as_str()) {
+            return None;
+        }
+        changes.push(Change::SetFormat { option, value: options[value.clone()].to_owned() });
+    }
+    (!changes.is_empty()).then_some(changes)
+}
+
+/// The first of the descriptions, and their number if there are more.
+fn listed(descriptions: impl IntoIterator<Item = String>) -> String {
+    let all: Vec<String> = descriptions.into_iter().collect();
+    let text = all[..all.len().min(MAX_QUOTED)].join(", ");
+    if all.len() > MAX_QUOTED { format!("{text} ({} in all)", all.len()) } else { text }
+}
+
+fn quoted_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    listed(names.into_iter().map(|name| format!("'{name}'")))
+}

@@ -1,0 +1,193 @@
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+use stevedore_parser::ast::Statement;
+use stevedore_types::diagnostic::Code;
+use stevedore_types::drift::{Digits, Field, Misfits, Stop, UnmatchedNames, copy_clauses, table_statements};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::sql_type::SqlType;
+
+use super::*;
+
+/// The likeliest statements, after the number of questions. `traits` has the words for what is true of the table.
+fn outcome(columns: &str, traits: &str, profile: &Profile) -> String {
+    let Statement::CreateTable(create) =
+        stevedore_parser::parse(&format!("CREATE TABLE t ({columns})")).unwrap()
+    else {
+        panic!("{columns}")
+    };
+    let mut table = TableSchema { columns: create.columns.clone() };
+    table.columns.iter_mut().zip(1..).for_each(|(column, id)| column.id = id);
+    let named = |prefix: &str| {
+        Vec::from_iter(traits.split(' ').filter_map(|word| word.strip_prefix(prefix)).map(str::to_owned))
+    };
+    let situation = Situation {
+        table: &table,
+        field_options: &create.field_options().unwrap(),
+        format: &FileFormat::defaults(FormatKind::Csv),
+        takes_new_columns: true,
+        evolves: traits.contains("evolves"),
+        may_rewrite: traits.contains("rewrites"),
+        key_columns: &named("key="),
+        retired_columns: &named("retired="),
+        stubborn_columns: &[],
+    };
+    let Some(fix) = decide(profile, &situation) else { return "none".to_owned() };
+    let changes = fix.changes_for(&[]).unwrap();
+    let mut steps = Vec::from_iter(copy_clauses(&changes));
+    steps.extend(table_statements("t", &changes));
+    let steps = if fix.dismisses() { "dismiss".to_owned() } else { steps.join("; ") };
+    format!(
+        "{}: {}",
+        fix.questions.len(),
+        steps.replace("ALTER TABLE t ", "").replace("COLUMN ", "").replace("IF NOT EXISTS ", "")
+    )
+}
+
+fn words(text: &str) -> Vec<String> {
+    text.split_terminator(',').map(str::to_owned).collect()
+}
+
+#[test]
+fn missing_columns_and_new_fields() {
+    const COLUMNS: &str = "id INT, order_total DOUBLE, city VARCHAR, note VARCHAR";
+    for (traits, fields, needed, optional, new, expected) in [
+        (
+            "",
+            "id:INT,city:VARCHAR",
+            "order_total,note",
+            "",
+            "",
+            "1: MODIFY order_total NULL DEFAULT NULL, note NULL DEFAULT NULL",
+        ),
+        ("key=id", "city:VARCHAR", "id", "", "", "none"),
+        ("", "id:INT,tax:DOUBLE", "", "", "tax", "1: ADD tax DOUBLE DEFAULT NULL"),
+        (
+            "",
+            "id:INT,sum:DOUBLE,city:VARCHAR",
+            "order_total",
+            "",
+            "sum",
+            "1: MODIFY order_total ALIASES ('sum')",
+        ),
+        (
+            "",
+            "id:INT,paid:DATE,city:VARCHAR",
+            "order_total",
+            "",
+            "paid",
+            "1: MODIFY order_total NULL DEFAULT NULL; ADD paid DATE DEFAULT NULL",
+        ),
+        (
+            "evolves",
+            "total:DOUBLE,id:INT,town:VARCHAR,note:VARCHAR,tax:DOUBLE",
+            "order_total,city",
+            "",
+            "total,town,tax",
+            "2: MODIFY order_total ALIASES ('total'), city NULL DEFAULT NULL; ADD tax DOUBLE DEFAULT NULL; ADD town VARCHAR DEFAULT NULL",
+        ),
+        (
+            "",
+            "I D:INT,Order Total:DOUBLE",
+            "id,order_total",
+            "",
+            "I D,Order Total",
+            "1: MODIFY id ALIASES ('I D'), order_total ALIASES ('Order Total')",
+        ),
+        ("", "<html>:VARCHAR", "id,order_total,city,note", "", "<html>", "none"),
+        (
+            "evolves",
+            "id:INT,city:VARCHAR,remark:VARCHAR",
+            "",
+            "note",
+            "remark",
+            "1: MODIFY note ALIASES ('remark')",
+        ),
+        (
+            "evolves retired=note",
+            "id:INT,city:VARCHAR,remark:VARCHAR",
+            "",
+            "note",
+            "remark",
+            "0: ADD remark VARCHAR DEFAULT NULL",
+        ),
+    ] {
+        let field = |text: &str| {
+            let (name, ty) = text.split_once(':').unwrap();
+            Field { name: name.to_owned(), ty: Some(SqlType::parse(ty).unwrap()), example: None }
+        };
+        let names = UnmatchedNames { needed: words(needed), optional: words(optional), new: words(new) };
+        let profile = Profile { fields: fields.split(',').map(field).collect(), names, ..Profile::default() };
+        assert_eq!(outcome(COLUMNS, traits, &profile), expected, "{fields}");
+    }
+}
+
+#[test]
+fn names_outrank_places_and_guesses_share_a_question() {
+    let profile = |fields: &str, needed: &str, new: &str| {
+        let field = |name: String| Field { name, ty: Some(SqlType::Int32), example: None };
+        let names = UnmatchedNames { needed: words(needed), optional: Vec::new(), new: words(new) };
+        Profile { fields: words(fields).into_iter().map(field).collect(), names, ..Profile::default() }
+    };
+    let abbreviated = profile("id,size,lat", "latitude", "size,lat");
+    let expected = "1: MODIFY latitude ALIASES ('lat'); ADD size INT DEFAULT NULL";
+    assert_eq!(outcome("id INT, latitude INT", "evolves", &abbreviated), expected);
+
+    let replaced = profile("id,k,l,m,n", "a,b,c,d", "k,l,m,n");
+    let steps = outcome("id INT, a INT, b INT, c INT, d INT", "evolves", &replaced);
+    assert!(steps.starts_with("1: ") && !steps.contains("ALIASES"), "{steps}");
+
+    let stop = Some(Stop { code: Code::PROBABLE_RENAME, options: None });
+    let repeated = Profile { stop, ..profile("id,id_2", "", "id_2") };
+    assert_eq!(outcome("id INT", "evolves", &repeated), "1: ADD id_2 INT DEFAULT NULL");
+
+    let expected = "1: MODIFY code ALIASES (); ADD m49 INT DEFAULT NULL";
+    assert_eq!(outcome("code INT ALIASES ('m49')", "evolves", &profile("code,m49", "", "")), expected);
+}
+
+#[test]
+fn rejected_values() {
+    let base = Misfits { column: "a".to_owned(), ..Misfits::default() };
+    let number = |whole, scale, are_integers| Misfits {
+        digits: Some(Digits { whole, scale, are_integers }),
+        ..base.clone()
+    };
+    let notation =
+        |options: &str| Misfits { has_text: true, notations: vec![options.to_owned()], ..base.clone() };
+    let marker = Misfits { markers: ["NA".to_owned()].into(), ..base.clone() };
+    for (columns, traits, misfits, expected) in [
+        ("a BIGINT", "", number(1, 2, false), "1: MODIFY a DECIMAL(38, 4)"),
+        ("a BIGINT", "evolves", number(1, 5, false), "1: MODIFY a DECIMAL(38, 9)"),
+        ("a BIGINT", "evolves rewrites", number(1, 17, false), "0: MODIFY a DECIMAL(38, 18)"),
+        ("a BIGINT", "evolves rewrites key=a", number(1, 1, false), "1: MODIFY a DECIMAL(38, 4)"),
+        ("a BIGINT", "evolves rewrites", number(1, 30, false), "1: MODIFY a VARCHAR"),
+        ("a BIGINT", "evolves rewrites", number(16, 0, false), "1: dismiss"),
+        ("a BIGINT", "", number(22, 0, true), "1: MODIFY a DECIMAL(38, 0)"),
+        ("a INT", "evolves", number(11, 0, true), "0: MODIFY a BIGINT"),
+        ("a DECIMAL(5, 2)", "evolves", number(9, 1, false), "0: MODIFY a DECIMAL(38, 2)"),
+        ("a DOUBLE", "evolves rewrites", number(1, 25, false), "1: MODIFY a VARCHAR"),
+        ("a DATE", "evolves rewrites", Misfits { has_times: true, ..base.clone() }, "0: MODIFY a TIMESTAMP"),
+        ("a INT", "evolves rewrites", Misfits { has_text: true, ..marker.clone() }, "1: MODIFY a VARCHAR"),
+        ("a ARRAY(INT)", "", Misfits { has_text: true, ..base.clone() }, "none"),
+        ("a INT NULL_IF ('-')", "", marker.clone(), "1: MODIFY a NULL_IF ('-', 'NA')"),
+        (
+            "a INT NOT NULL",
+            "",
+            Misfits { has_nulls: true, ..marker.clone() },
+            "2: MODIFY a NULL NULL_IF ('NA')",
+        ),
+        ("a INT NOT NULL", "key=a", Misfits { has_nulls: true, ..base.clone() }, "none"),
+        ("a DOUBLE", "", notation("DECIMAL_SEPARATOR = ','"), "1: FILE_FORMAT = (DECIMAL_SEPARATOR = ',')"),
+        // The other column has points, so only the rival notation remains.
+        (
+            "a DOUBLE, b DOUBLE",
+            "",
+            notation("DECIMAL_SEPARATOR = ','"),
+            "1: FILE_FORMAT = (THOUSANDS_SEPARATOR = ',')",
+        ),
+        ("a DATE, b DATE", "", notation("DATE_ORDER = MDY"), "1: FILE_FORMAT = (DATE_ORDER = MDY)"),
+        ("a INT", "", notation("SKIP_FOOTER = 1"), "1: MODIFY a VARCHAR"),
+    ] {
+        let profile = Profile { misfits: vec![misfits], ..Profile::default() };
+        assert_eq!(outcome(columns, traits, &profile), expected, "{columns} {profile:?}");
+    }
+}

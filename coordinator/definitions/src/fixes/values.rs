@@ -1,0 +1,266 @@
+//! The changes for values that their columns reject. The columns with the same kind of values share one question.
+
+use stevedore_types::drift::{Answer, Change, Digits, Fix, Misfits, Question};
+use stevedore_types::merged_type::MAX_DIGITS;
+use stevedore_types::schema::{Column, converts_to, widens_to};
+use stevedore_types::sql_type::SqlType;
+
+use super::{Situation, format_changes, listed};
+
+/// A widened DECIMAL gets the first of these scales that leaves a place to spare, because each change rewrites the table.
+const SCALES: [u32; 3] = [4, 9, 18];
+/// BIGINT holds every integer of this many digits.
+const BIGINT_DIGITS: u32 = 18;
+const NUMBER_OPTIONS: [&str; 3] = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "CURRENCY_SYMBOL"];
+const DATE_OPTIONS: [&str; 3] = ["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
+/// Notations that read some of the same text differently. A hint names only one of them.
+const RIVALS: [(&str, &str); 4] = [
+    ("DATE_ORDER = DMY", "DATE_ORDER = MDY"),
+    ("THOUSANDS_SEPARATOR = ','", "DECIMAL_SEPARATOR = ','"),
+    ("DECIMAL_SEPARATOR = ','", "DECIMAL_SEPARATOR = '.'"),
+    ("DECIMAL_SEPARATOR = ','", "THOUSANDS_SEPARATOR = ','"),
+];
+const REWRITE: &str = ", which rewrites the table";
+
+type Case<'a> = (&'a Column, &'a Misfits);
+
+#[derive(Default)]
+struct Groups<'a> {
+    without_values: Vec<Case<'a>>,
+    with_markers: Vec<Case<'a>>,
+    /// With their new types.
+    too_narrow: Vec<(Case<'a>, SqlType)>,
+    /// Numbers that are neither too large nor too fine, such as `9.91214E+15`, which a spreadsheet has made of an id.
+    with_damaged_numbers: Vec<Case<'a>>,
+    with_number_notation: Vec<Case<'a>>,
+    with_date_notation: Vec<Case<'a>>,
+    with_text: Vec<Case<'a>>,
+}
+
+pub(super) fn decide(misfits: &[Misfits], situation: &Situation<'_>, fix: &mut Fix) -> Option<()> {
+    let mut groups = Groups::default();
+    for found in misfits {
+        let column = situation.table.column(&found.column)?;
+        if let Some(wider) = groups.add(column, found, situation) {
+            let is_free = widens_to(&column.ty, &wider)
+                || (situation.may_rewrite && !situation.key_columns.contains(&column.name));
+            if situation.evolves && is_free {
+                fix.changes.push(set_type(column, wider));
+            } else {
+                groups.too_narrow.push(((column, found), wider));
+            }
+        }
+    }
+    groups.ask(situation, &mut fix.questions)
+}
+
+impl<'a> Groups<'a> {
+    /// Returns the wider type that the column needs, if any.
+    fn add(&mut self, column: &'a Column, found: &'a Misfits, situation: &Situation<'_>) -> Option<SqlType> {
+        let case = (column, found);
+        if found.has_nulls {
+            self.without_values.push(case);
+        }
+        let wider = match found.digits {
+            Some(digits) => wider_number(&column.ty, digits),
+            None => found.has_times.then_some(SqlType::Timestamp),
+        };
+        let is_damaged =
+            found.digits.is_some_and(|digits| !digits.are_integers && digits.scale == 0) && wider.is_none();
+        if is_damaged && column.ty.is_integer() {
+            self.with_damaged_numbers.push(case);
+        } else if situation.stubborn_columns.contains(&column.name)
+            || (found.digits.is_some() && wider.is_none())
+        {
+            self.with_text.push(case);
+        } else if !found.has_text {
+            if !found.markers.is_empty() {
+                self.with_markers.push(case);
+            }
+            return wider;
+        } else if found.notations.is_empty() {
+            self.with_text.push(case);
+        } else if column.ty.is_numeric() {
+            self.with_number_notation.push(case);
+        } else {
+            self.with_date_notation.push(case);
+        }
+        None
+    }
+
+    fn ask(&self, situation: &Situation<'_>, questions: &mut Vec<Question>) -> Option<()> {
+        if let cases @ [_, ..] = self.without_values.as_slice() {
+            if cases.iter().any(|(column, _)| situation.key_columns.contains(&column.name)) {
+                return None;
+            }
+            let changes = cases.iter().map(|(column, _)| Change::AllowNull { column: column.name.clone() });
+            let text = format!("some rows have no value for {}. May it be NULL?", describe_nulls(cases));
+            questions.push(Question::new(text, vec![Answer::new("allow NULL", changes.collect())]));
+        }
+        if let cases @ [_, ..] = self.with_markers.as_slice() {
+            let changes = cases.iter().map(|case| set_null_if(case, situation)).collect();
+            let mut answers = vec![Answer::new("load it as NULL, in no other column", changes)];
+            // A column cannot get two types.
+            if cases.iter().all(|(_, found)| found.digits.is_none() && !found.has_times) {
+                answers.extend(as_text(cases));
+            }
+            let markers = cases.iter().map(|(column, found)| {
+                let markers: Vec<String> = found.markers.iter().map(|marker| format!("'{marker}'")).collect();
+                format!("{} in '{}' ({})", markers.join(" and "), column.name, column.ty)
+            });
+            questions.push(Question::new(
+                format!("it has {}. Is that a missing value?", listed(markers)),
+                answers,
+            ));
+        }
+        if !self.too_narrow.is_empty() {
+            questions.push(widening_question(&self.too_narrow));
+        }
+        if let cases @ [_, ..] = self.with_damaged_numbers.as_slice() {
+            let text = format!(
+                "it has {}, which seems to have lost digits. Will it be corrected?",
+                describe_values(cases)
+            );
+            // Whatever loads such a file makes different ids equal.
+            let mut question = Question::new(text, Vec::from_iter(as_text(cases)));
+            question.answers.reverse();
+            questions.push(question);
+        }
+        for (cases, options) in
+            [(&self.with_number_notation, &NUMBER_OPTIONS), (&self.with_date_notation, &DATE_OPTIONS)]
+        {
+            if !cases.is_empty() {
+                let mut answers = notation_answers(cases, options, situation);
+                answers.extend(as_text(cases));
+                let text = format!("it has {}. Is that another notation, or text?", describe_values(cases));
+                questions.push(Question::new(text, answers));
+            }
+        }
+        if let cases @ [_, ..] = self.with_text.as_slice() {
+            let text = format!("it has {}. Is that text, or is the file wrong?", describe_values(cases));
+            questions.push(Question::new(text, vec![as_text(cases)?]));
+        }
+        Some(())
+    }
+}
+
+/// A type for the values of `ty` and for numbers of this size. `None` if there is none, or if their size is not the fault.
+fn wider_number(ty: &SqlType, digits: Digits) -> Option<SqlType> {
+    let (whole, scale) = match ty {
+        SqlType::Float32 => return Some(SqlType::Float64),
+        SqlType::Decimal(_, scale) => (digits.whole, u32::from(*scale)),
+        _ if !ty.is_integer() || (digits.scale == 0 && !digits.are_integers) => return None,
+        _ if digits.scale == 0
+            && digits.whole <= BIGINT_DIGITS
+            && widens_to(ty, &SqlType::Int64)
+            && *ty != SqlType::Int64 =>
+        {
+            return Some(SqlType::Int64);
+        }
+        _ => (digits.whole.max(BIGINT_DIGITS + 2), 0),
+    };
+    let room = u32::from(MAX_DIGITS).checked_sub(whole)?;
+    let mut new_scale = scale;
+    if digits.scale > scale {
+        let spacious = SCALES.into_iter().find(|spacious| *spacious > digits.scale).unwrap_or(digits.scale);
+        new_scale = spacious.min(room).max(digits.scale);
+    }
+    let wider = SqlType::Decimal(MAX_DIGITS, u8::try_from(new_scale).ok()?);
+    (new_scale <= room && wider != *ty).then_some(wider)
+}
+
+fn widening_question(columns: &[(Case<'_>, SqlType)]) -> Question {
+    let cases: Vec<Case<'_>> = columns.iter().map(|(case, _)| *case).collect();
+    let changes = columns.iter().map(|((column, _), ty)| set_type(column, ty.clone())).collect();
+    let rewrites = columns.iter().any(|((column, _), ty)| !widens_to(&column.ty, ty));
+    let types = listed(columns.iter().map(|(_, ty)| ty.to_string()));
+    let answer = Answer::new(format!("widen it to {types}{}", if rewrites { REWRITE } else { "" }), changes);
+    Question::new(
+        format!("it has {}, which that type cannot hold. Is the value right?", describe_values(&cases)),
+        vec![answer],
+    )
+}
+
+/// A format applies to all columns, so a notation that reads valid values differently is offered only if every column that it
+/// could affect needs it.
+fn notation_answers(cases: &[Case<'_>], allowed: &[&str], situation: &Situation<'_>) -> Vec<Answer> {
+    let is_affected = |column: &&Column| match column.ty {
+        SqlType::Float32 | SqlType::Float64 | SqlType::Decimal(_, 1..) => allowed == NUMBER_OPTIONS,
+        SqlType::Date | SqlType::Timestamp | SqlType::TimestampTz => allowed == DATE_OPTIONS,
+        _ => false,
+    };
+    let mut affected = situation.table.columns.iter().filter(is_affected);
+    let is_unanimous = affected.all(|column| cases.iter().any(|(other, _)| other.id == column.id));
+    let mut candidates: Vec<&str> = Vec::new();
+    for options in cases.iter().flat_map(|(_, found)| &found.notations) {
+        let rivals = RIVALS.iter().filter(|(hinted, _)| hinted == options).map(|(_, rival)| *rival);
+        for candidate in [options.as_str()].into_iter().chain(rivals) {
+            if !candidates.contains(&candidate) {
+                candidates.push(candidate);
+            }
+        }
+    }
+    let mut answers = Vec::new();
+    for options in candidates {
+        let Some(mut changes) = format_changes(options, allowed) else { continue };
+        let reads_differently = changes.iter().any(|change| {
+            matches!(change, Change::SetFormat { option, .. } if option == "DECIMAL_SEPARATOR" || situation.format.is_explicit(option))
+        });
+        if is_unanimous || !reads_differently {
+            let with_markers = cases.iter().filter(|(_, found)| !found.markers.is_empty());
+            changes.extend(with_markers.map(|case| set_null_if(case, situation)));
+            answers.push(Answer::new(format!("read this and all later files with {options}"), changes));
+        }
+    }
+    answers
+}
+
+/// `None` if one of the columns cannot become VARCHAR.
+fn as_text(cases: &[Case<'_>]) -> Option<Answer> {
+    let mut changes = Vec::new();
+    for (column, _) in cases {
+        if !converts_to(&column.ty, &SqlType::String) {
+            return None;
+        }
+        changes.push(set_type(column, SqlType::String));
+    }
+    Some(Answer::new(format!("keep it as written: make the column VARCHAR{REWRITE}"), changes))
+}
+
+fn set_type(column: &Column, ty: SqlType) -> Change {
+    Change::SetType { column: column.name.clone(), ty }
+}
+
+fn set_null_if((column, found): &Case<'_>, situation: &Situation<'_>) -> Change {
+    let mut markers = situation.field_options.null_markers.of_column(&column.name).to_vec();
+    for marker in &found.markers {
+        if !markers.contains(marker) {
+            markers.push(marker.clone());
+        }
+    }
+    Change::SetNullIf { column: column.name.clone(), markers }
+}
+
+fn describe_values(cases: &[Case<'_>]) -> String {
+    listed(cases.iter().map(|(column, found)| {
+        let mut examples = found.examples.iter().filter(|example| !example.value.is_empty());
+        let example = examples
+            .clone()
+            .find(|example| !found.markers.contains(&example.value))
+            .or_else(|| examples.next());
+        let place = format!("in '{}' ({})", column.name, column.ty);
+        match example {
+            Some(example) => format!("'{}' {place} on line {}", example.value, example.line),
+            None => format!("invalid values {place}"),
+        }
+    }))
+}
+
+fn describe_nulls(cases: &[Case<'_>]) -> String {
+    listed(cases.iter().map(|(column, found)| {
+        match found.examples.iter().find(|example| example.value.is_empty()) {
+            Some(example) => format!("'{}' (line {})", column.name, example.line),
+            None => format!("'{}'", column.name),
+        }
+    }))
+}

@@ -1,0 +1,179 @@
+//! Finds the fix for a file that has failed a load into a strict table, and applies one that has no question.
+//!
+//! Pipes, COPY and `stevedore load` all come here, with the handle of their COPY. So the file is read, and the table changed, with
+//! the privileges of that statement.
+
+mod last_file;
+mod rehearsal;
+mod search;
+mod superseded;
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use stevedore_bind::names::qualified;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_cluster::security::audit::Entry;
+use stevedore_definitions::fixes::reused_name_question;
+use stevedore_parser::ast::{CopyInto, ObjectRef, Statement};
+use stevedore_pipes::bound::Hold;
+use stevedore_state::worker_level::worker_level;
+use stevedore_tables::committer::options::is_strict;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::drift::{self, Change, Fix, LoadFix, table_statements};
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
+use uuid::Uuid;
+
+use self::rehearsal::Rehearsal;
+use super::bind::BoundCopy;
+use crate::core::Engine;
+
+/// A statement waits this long for the fix that goes with its error.
+const COPY_TIMEOUT: Duration = Duration::from_secs(300);
+
+impl Engine {
+    /// For a client whose COPY, the statement of the handle, has failed as a job because of the named file.
+    ///
+    /// # Errors
+    /// The statement is invalid or not allowed.
+    #[doc(hidden)]
+    pub fn fix_failed_copy<'a>(
+        &'a self,
+        handle: &'a StatementHandle,
+        file: &'a str,
+    ) -> BoxFuture<'a, Result<LoadFix>> {
+        Box::pin(async move {
+            match self.parsed(handle, &mut Entry::default()).await? {
+                (Statement::CopyIntoTable(copy), handle) => Ok(self.fix_for_copy(&handle, &copy, file).await),
+                (other, _) => Err(Error::invalid(format!("{} loads no files", other.name()))),
+            }
+        })
+    }
+
+    /// As [`Self::fix_failed_copy`], for the file that the error of a job names. The caller must check that the user may see the job.
+    #[doc(hidden)]
+    pub fn fix_failed_job<'a>(
+        &'a self,
+        handle: &'a StatementHandle,
+        job: JobId,
+    ) -> BoxFuture<'a, Result<LoadFix>> {
+        Box::pin(async move {
+            match self.job_result(job).await.err().as_ref().and_then(Error::file) {
+                Some(file) => self.fix_failed_copy(handle, file).await,
+                None => Ok(LoadFix::Unknown),
+            }
+        })
+    }
+
+    /// Never fails, because the statement has its own error to report.
+    pub(super) async fn fix_for_copy(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+        name: &str,
+    ) -> LoadFix {
+        let search = async {
+            let bound = self.bind_copy_plan(handle, copy).await?;
+            if copy.is_insert || !is_strict(&bound.table.options) || !self.can_find_fixes()? {
+                return Ok(LoadFix::Unknown);
+            }
+            let Some(file) = self.listed_file(&bound, name).await? else { return Ok(LoadFix::Unknown) };
+            self.fix_for_file(handle, copy, bound, &file, &Hold::Failed(String::new())).await
+        };
+        let timed_out = || Err(Error::unavailable("the file is too large"));
+        let outcome =
+            tokio::time::timeout(COPY_TIMEOUT, search.boxed()).await.unwrap_or_else(|_| timed_out());
+        outcome.unwrap_or_else(|error| {
+            tracing::info!(file = name, %error, "no fix was found for a failed file");
+            LoadFix::Unknown
+        })
+    }
+
+    /// Whether all workers can profile a file.
+    pub(super) fn can_find_fixes(&self) -> Result<bool> {
+        Ok(worker_level(&*self.replica.local())? >= drift::LEVEL)
+    }
+
+    async fn listed_file(&self, bound: &BoundCopy, name: &str) -> Result<Option<FileEntry>> {
+        let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
+        let mut listing = source.files_to_load(bound.manifest)?;
+        while let Some(file) = listing.next().await? {
+            if source.name_of(&file.path) == name {
+                return Ok(Some(file));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) async fn fix_for_file(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+        bound: BoundCopy,
+        file: &FileEntry,
+        hold: &Hold,
+    ) -> Result<LoadFix> {
+        let purges = bound.options.purge();
+        let rehearsal = Rehearsal::new(self, handle, copy, bound, file).boxed().await?;
+        let fix = match hold {
+            Hold::Failed(reason) => {
+                search::find_fix(&rehearsal, reason).boxed().await?.unwrap_or_else(|| Fix::dismissal(reason))
+            }
+            Hold::Changed => {
+                let mut fix = Fix { changes: Vec::new(), questions: vec![reused_name_question(purges)] };
+                search::remove_refused_answers(&rehearsal, &mut fix).boxed().await?;
+                fix
+            }
+        };
+        let table = table_in_sql(handle, copy);
+        // A transaction would not see the change.
+        if fix.questions.is_empty() && handle.transaction.is_none() {
+            match self.run_all(handle, table_statements(&table, &fix.changes)).await {
+                Ok(()) => return Ok(LoadFix::Applied(change_note(&fix.changes, rehearsal.file_name()))),
+                Err(error) => tracing::warn!(table, %error, "schema evolution could not change a table"),
+            }
+        }
+        Ok(LoadFix::Held { table, fix })
+    }
+
+    async fn run_all(&self, handle: &StatementHandle, statements: Vec<String>) -> Result<()> {
+        for sql in statements {
+            self.execute(&other_statement(handle, sql)).await?;
+        }
+        Ok(())
+    }
+}
+
+fn table_in_sql(handle: &StatementHandle, copy: &CopyInto) -> String {
+    let (database, name) = qualified(handle, &copy.table);
+    ObjectRef { database: Some(database), name }.in_sql()
+}
+
+/// A statement of the same user, with the same settings.
+fn other_statement(handle: &StatementHandle, sql: String) -> StatementHandle {
+    let mut other = StatementHandle {
+        id: Uuid::now_v7(),
+        key: String::new(),
+        sql,
+        is_caught_up: false,
+        ..handle.clone()
+    };
+    other.settings.remove(stevedore_bind::session::settings::IDEMPOTENCY_KEY);
+    other
+}
+
+fn change_note(changes: &[Change], file: &str) -> Note {
+    let mut parts = Vec::new();
+    for change in changes {
+        match change {
+            Change::AddColumn { column, ty } => parts.push(format!("added '{column}' ({ty})")),
+            Change::SetType { column, ty } => parts.push(format!("widened '{column}' to {ty}")),
+            _ => {}
+        }
+    }
+    let diagnostic = Diagnostic::from(Code::SCHEMA_CHANGED).with_file(file);
+    Note::new(diagnostic, format!("the schema changed: {}", parts.join(", "))).naming_file(file)
+}

@@ -1,0 +1,100 @@
+"""`stevedore fix`, and scripts that keep the changes that were made on the server."""
+
+import json
+import os
+import pty
+import subprocess
+
+import pytest
+
+from support.coordinator_cluster import wait_for
+from support.init_fixture import TIMEOUT_SECONDS, start_project
+
+KEEP = "-- stevedore: keep server changes\n"
+ALIAS = "ALTER TABLE shop.orders MODIFY COLUMN amount ALIASES ('total')"
+
+
+@pytest.fixture
+def project(tmp_path):
+    with start_project(tmp_path) as project:
+        project.write({"orders/1.csv": "id,amount\n1,10\n", "refunds/1.csv": "id,reason\n1,late\n"})
+        project.init("--kind", "append", "--output", "feeds")
+        for script in project.scripts().values():
+            text = script.read_text().replace("AUTO_INGEST = TRUE", "AUTO_INGEST = TRUE MAX_DELAY = 0")
+            script.write_text(text.replace("ON_CHANGE", "SETTLE_TIME = 0 ON_CHANGE"))
+        project.apply()
+        project.expect("SELECT id FROM shop.orders", (1,))
+        yield project
+
+
+def edit(script, old, new):
+    assert old in script.read_text()
+    script.write_text(script.read_text().replace(old, new))
+
+
+def has_alias(project):
+    return "ALIASES" in str(project.sql("SHOW CREATE TABLE shop.orders"))
+
+
+def test_an_answer_loads_the_file_and_edits_the_script(project):
+    script = project.scripts()["orders"]
+    edit(script, "amount BIGINT", "amount BIGINT -- in cents")
+    before = script.read_text()
+    project.write({"orders/2.csv": "id,total\n2,20\n"})
+    wait_for(lambda: project.sql("SELECT * FROM system.fixes"))
+
+    [fix] = json.loads(project.stevedore("fix", "feeds", "--json"))["fixes"]
+    assert (fix["files"], fix["likeliest_statements"], fix["applied"]) == (["orders/2.csv"], [ALIAS], False)
+    assert "has 3 answers" in project.stevedore("fix", "feeds", "--answer", f"{fix['id']}=4", status=1)
+    assert "does not exist" in project.stevedore("fix", "feeds", "--answer", "00000000=1", status=1)
+    project.stevedore("fix", "--pipe", "misspelled", status=1)
+    assert "no file waits" in project.stevedore("fix", "--pipe", "shop_refunds")
+    assert script.read_text() == before
+    assert not has_alias(project)
+
+    keyboard, terminal = pty.openpty()
+    os.write(keyboard, b"1\n")
+    command = project.command("fix", "feeds")
+    subprocess.run(command, cwd=project.directory, stdin=terminal, stderr=terminal, timeout=TIMEOUT_SECONDS, check=True)
+    os.close(keyboard)
+    os.close(terminal)
+    project.expect("SELECT id, amount FROM shop.orders", (1, 10), (2, 20))
+    assert script.read_text() == before.replace("amount BIGINT", "amount BIGINT ALIASES ('total')")
+    assert "alter " not in project.apply()
+
+
+def test_apply_changes_only_what_the_script_has_changed(project):
+    scripts = project.scripts()
+    project.sql(ALIAS)
+    project.write({"orders/2.csv": "id,total\n2,20.5\n"})
+    project.expect("SELECT id, amount::DOUBLE FROM shop.orders", (1, 10), (2, 20.5))
+    edit(scripts["orders"], "id BIGINT", "id BIGINT COMMENT 'the order'")
+    assert "kept from the server" in project.apply()
+    assert "the order" in str(project.sql("SHOW CREATE TABLE shop.orders"))
+    assert has_alias(project)
+
+    # A conflict in one script does not stop the next.
+    edit(scripts["orders"], "amount BIGINT", "amount BOOLEAN")
+    edit(scripts["refunds"], "id BIGINT", "id BIGINT COMMENT 'the refund'")
+    project.stevedore("apply", "feeds", status=1)
+    assert "the refund" in str(project.sql("SHOW CREATE TABLE shop.refunds"))
+
+
+def test_other_scripts_and_restore_undo_changes_and_say_so(project):
+    project.sql(ALIAS)
+    assert "undoes changes" in project.stevedore("apply", "feeds", "--restore")
+    assert not has_alias(project)
+
+    script = project.scripts()["orders"]
+    edit(script, KEEP, "")
+    project.sql(ALIAS)
+    assert "undoes changes" in project.stevedore("apply", "feeds", "--dry-run")
+    project.stevedore("fix", "feeds", "--keep-server-changes")
+    assert KEEP in script.read_text()
+    project.apply()
+    assert has_alias(project)
+
+
+def test_init_names_the_columns_whose_type_no_value_shows(project):
+    project.write({"matches/1.csv": "id,winner,aces\n1,north,\n2,south,\n"})
+    assert "no value for 'aces';" in project.init("--kind", "append", "--output", "feeds")

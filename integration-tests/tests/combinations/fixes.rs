@@ -1,0 +1,195 @@
+//! The fixes of held files, with the features that they change or depend on.
+
+use stevedore_integration_tests::site::{Row, Site, create_pipe};
+
+use super::{NONE, assert_contains};
+
+const EVOLVES: &str = "ENABLE_SCHEMA_EVOLUTION = TRUE";
+const REWRITES: &str = "ENABLE_SCHEMA_EVOLUTION = TRUE EVOLUTION_REWRITE_LIMIT = 1000000";
+
+async fn site_with(columns: &str, options: &str) -> Site {
+    let site = Site::start().await;
+    site.run(&format!("CREATE OR REPLACE TABLE t ({columns}) STRICT = TRUE {options}")).await;
+    site
+}
+
+async fn problem(site: &Site) -> Row {
+    site.settle().await;
+    site.advance_until("the file has a fix", async || {
+        !site.run("SELECT * FROM system.fixes").await.is_empty()
+    })
+    .await;
+    site.run("SELECT cause, remedy FROM system.problems WHERE code = 'files_failed'").await.remove(0)
+}
+
+/// Returns the remedy.
+async fn follow_remedy(site: &Site) -> String {
+    let remedy = problem(site).await["remedy"].clone();
+    for sql in remedy.split("; ") {
+        site.run(sql).await;
+    }
+    site.settle().await;
+    remedy
+}
+
+async fn values(site: &Site, expression: &str) -> Vec<String> {
+    let rows = site.run(&format!("SELECT {expression} AS found FROM t ORDER BY id")).await;
+    rows.iter().map(|row| row["found"].clone()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_fix_covers_all_faults_of_two_files_and_survives_a_restart() {
+    let site = site_with("id INT, country VARCHAR, score INT, rate INT, stop INT, gone INT", "").await;
+    site.put("a.csv", "id,country,score,rate,stop,gone\n1,DE,4,5,427,0\n");
+    site.put("b.csv", "id,country,score,rate,stop\n2,NA,NA,1.5,S1\n3,ZA,3,2.125,428\n");
+    site.put("c.csv", "id,country,score,rate,stop\n4,FR,NA,0.25,S2\n");
+    site.pipe("").await;
+    problem(&site).await;
+    site.restart().await;
+    problem(&site).await;
+    let is_shared = async || !site.run("SELECT * FROM system.fixes WHERE files = 2").await.is_empty();
+    site.advance_until("both files have the fix", is_shared).await;
+
+    follow_remedy(&site).await;
+    assert_eq!(site.pipe_files().await, NONE);
+    assert_eq!(values(&site, "country").await, ["DE", "NA", "ZA", "FR"]);
+    assert_eq!(values(&site, "score").await, ["4", "NULL", "3", "NULL"]);
+    assert_eq!(values(&site, "rate").await, ["5.0000", "1.5000", "2.1250", "0.2500"]);
+    assert_eq!(values(&site, "stop").await, ["427", "S1", "428", "S2"]);
+    assert_eq!(site.run("SELECT * FROM system.fixes").await, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn evolution_rewrites_a_small_table_under_a_pipe_and_a_select() {
+    let site = site_with("name VARCHAR, id INT, rate INT, day DATE", REWRITES).await;
+    site.put("a.csv", "id,rate,day\n1,5,2026-03-01\n");
+    site.run(&create_pipe("", "COPY INTO t FROM (SELECT metadata$filename, * FROM @s)")).await;
+    site.settle().await;
+    site.put("b.csv", "id,rate,day,tests\n2,1.5,2026-03-02 10:30:00,900\n3,2,2026-03-02,12000\n");
+    site.advance_until("the file loads", async || site.ids().await.len() == 3).await;
+    site.settle().await;
+
+    assert_eq!(values(&site, "rate").await, ["5.0000", "1.5000", "2.0000"]);
+    assert_eq!(values(&site, "hour(day)").await, ["0", "10", "0"]);
+    assert_eq!(site.run("SELECT max(tests) AS n FROM t").await[0]["n"], "12000");
+    assert_eq!(site.verify().await.len(), 2);
+    assert!(!site.alerts().concat().contains("cannot be loaded"), "{:?}", site.alerts());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_above_its_limit_and_a_key_are_not_rewritten_unasked() {
+    let site =
+        site_with("id INT NOT NULL, rate INT", &format!("{EVOLVES} EVOLUTION_REWRITE_LIMIT = 1")).await;
+    site.put("a.csv", "id,rate\n1,5\n");
+    site.pipe("").await;
+    site.put("b.csv", "id,rate\n2,1.5\n");
+    assert_contains(&problem(&site).await["cause"], "'1.5' in 'rate' (INT) on line 2");
+    assert_eq!(site.ids().await, [1]);
+
+    site.run("CREATE TABLE latest FROM CHANGES t ON (id)").await;
+    site.run("ALTER TABLE t SET EVOLUTION_REWRITE_LIMIT = 1000000").await;
+    site.advance_until("the file loads", async || site.ids().await == [1, 2]).await;
+    site.put("c.csv", "id,rate\n3.5,1\n");
+    assert_contains(&problem(&site).await["cause"], "c.csv");
+    assert_eq!(site.ids().await, [1, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_widens_for_each_file_and_loads_it_once() {
+    let site = site_with("id INT, a INT, b INT", REWRITES).await;
+    site.put("1.csv", "id,a,b\n1,1,1\n");
+    site.put("2.csv", "id,a,b\n2,1.5,1\n");
+    site.put("3.csv", "id,a,b\n3,1,2.5\n");
+    assert_eq!(site.run("COPY INTO t FROM @s").await.len(), 3);
+    assert_eq!(values(&site, "a + b").await, ["2.0000", "2.5000", "3.5000"]);
+
+    site.put("4.csv", "id,a,b\n4,NA,1\n");
+    let error = site.try_run("COPY INTO t FROM @s").await.unwrap_err();
+    assert_contains(error, "run ALTER TABLE default.t MODIFY COLUMN a NULL_IF ('NA')");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_json_field_restarts_the_load_without_doubling_rows() {
+    let site = site_with("id INT", EVOLVES).await;
+    for file in 0..40 {
+        let lines = (file * 100..(file + 1) * 100).map(|id| match id {
+            3999 => format!("{{\"id\": {id}, \"late\": 7}}\n"),
+            _ => format!("{{\"id\": {id}}}\n"),
+        });
+        site.put(&format!("{file:02}.json"), String::from_iter(lines));
+    }
+    site.run("COPY INTO t FROM @s FILE_FORMAT = (TYPE = NDJSON)").await;
+    assert_eq!(site.ids().await, Vec::from_iter(0..4000));
+    assert_eq!(site.run("SELECT sum(late) AS n FROM t").await[0]["n"], "7");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_delimiter_changes_the_pipe_and_keeps_the_format_of_its_stage() {
+    let site = site_with("id INT, v VARCHAR", "").await;
+    site.run("ALTER STAGE s SET FILE_FORMAT = (TYPE = CSV NULL_DISPLAY = 'none')").await;
+    site.put("a.csv", "id,v\n1,x\n");
+    site.pipe("").await;
+    site.put("b.csv", "id;v\n2;none\n");
+    assert_contains(follow_remedy(&site).await, "FIELD_DELIMITER = ';'");
+    assert_eq!(values(&site, "v IS NULL").await, ["false", "true"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_error_page_is_dismissed_and_its_correction_loads() {
+    let site = site_with("id INT, v VARCHAR", REWRITES).await;
+    site.put("a.csv", "id,v\n1,x\n");
+    site.pipe("").await;
+    site.put("b.csv", "<html>\n<body>503 Service Unavailable</body>\n</html>\n");
+    assert_eq!(follow_remedy(&site).await, "ALTER PIPE p DISMISS FILES = ('b.csv')");
+    site.put("b.csv", "id,v\n2,x\n");
+    site.advance_until("the correction loads", async || site.ids().await == [1, 2]).await;
+    assert_eq!(site.run("DESC TABLE t").await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_snapshot_is_dismissed_only_after_a_newer_one_has_loaded() {
+    let site = site_with("day DATE NOT NULL, id INT, v VARCHAR", EVOLVES).await;
+    site.run("CREATE TABLE latest FROM CHANGES t SEQUENCE BY (day) WITH TIES").await;
+    site.put("2026-03-01/a.csv", "id,v\n1,x\n");
+    site.put("2026-03-02/a.csv", "id,v\n2,x\n3");
+    site.put("2026-03-02/b.csv", "id,v\n4,x\n");
+    site.run(&create_pipe("", "COPY INTO t FROM (SELECT left(metadata$filename, 10)::DATE, * FROM @s)"))
+        .await;
+    problem(&site).await;
+    site.settle().await;
+    assert_eq!(site.pipe_files().await, ["2026-03-02/a.csv: failed"]);
+
+    site.put("2026-03-03/a.csv", "id,v\n5,x\n");
+    site.advance_until("it is dismissed", async || {
+        site.pipe_files().await == ["2026-03-02/a.csv: dismissed"]
+    })
+    .await;
+    assert_eq!(site.ids().await, [1, 4, 5]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn abbreviations_are_paired_and_another_name_can_be_chosen() {
+    let site = site_with("id INT, latitude DOUBLE, size INT", EVOLVES).await;
+    site.put("a.csv", "id,latitude,size\n1,0.5,10\n");
+    site.pipe("").await;
+    site.put("b.csv", "lat,rank,area,id\n1.5,7,20,2\n");
+    assert_contains(&problem(&site).await["remedy"], "latitude ALIASES ('lat')");
+
+    let query = "SELECT statements FROM system.fixes WHERE question LIKE '%''size''%' AND answer LIKE 'renamed, but to ''rank''%'";
+    for sql in site.run(query).await[0]["statements"].split("; ") {
+        site.run(sql).await;
+    }
+    site.advance_until("the file loads", async || site.ids().await == [1, 2]).await;
+    assert_eq!(values(&site, "concat_ws(' ', latitude, size, area)").await, ["0.5 10", "1.5 7 20"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_rows_load_only_by_the_second_answer() {
+    let site = site_with("id INT, v VARCHAR", "").await;
+    site.put("a.csv", "id,v\n1\n2,x\n");
+    site.pipe("").await;
+    assert_eq!(problem(&site).await["remedy"], "ALTER PIPE p DISMISS FILES = ('a.csv')");
+    site.run(&site.run("SELECT statements FROM system.fixes WHERE answer_number = 2").await[0]["statements"])
+        .await;
+    site.advance_until("the file loads", async || site.ids().await == [1, 2]).await;
+}

@@ -1,0 +1,137 @@
+//! Reads a whole file as its load would, and reports everything that keeps it out of the table.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
+use futures::StreamExt;
+use stevedore_decode::binding::{add_fault, unmatched_names};
+use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
+use stevedore_files::infer::profile_fields;
+use stevedore_files::read::{FileEvent, ReadOptions, read_file};
+use stevedore_proto::v1::{CopyCheck, CopySource, ErrorMode, TableTarget};
+use stevedore_types::diagnostic::Diagnostic;
+use stevedore_types::drift::{Field, Profile, Stop};
+use stevedore_types::file_format::{FileFormat, MissingFieldAs};
+use stevedore_types::schema::TableSchema;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, ErrorKind, Result};
+
+use super::copy::{Input, Prepared, Ready};
+use super::unreadable::is_unreadable;
+use super::{SliceRunner, missing};
+
+/// Further bad rows rarely tell more, and the rehearsal of the fix finds those that do.
+const MAX_BAD_ROWS: usize = 50_000;
+const MAX_EXAMPLE_CHARS: usize = 40;
+
+impl SliceRunner {
+    /// Returns the [`Profile`] as JSON in a single cell. Its fields and names need another pass over the file, so the check must ask
+    /// for them with `max_records_per_file`.
+    ///
+    /// # Errors
+    /// The store does not deliver the file.
+    pub(super) async fn profile(
+        &self,
+        check: &CopyCheck,
+        source: &CopySource,
+        target: &TableTarget,
+        table: &TableSchema,
+        settings: &HashMap<String, String>,
+    ) -> Result<RecordBatch> {
+        let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
+        let task = scan.files.first().ok_or_else(|| missing("its file"))?;
+        let mut profile = Profile::default();
+        match self.prepared(source, target, table, settings, None).await {
+            Ok(Prepared::Input(input)) => {
+                add_faults(&input, source, &mut profile).await?;
+                if check.max_records_per_file > 0 && !profile.fits() {
+                    let (store, format) = self.source_of(scan)?;
+                    match profile_fields(task, &store, &format, scan.case_sensitive, &self.resources).await {
+                        Ok(fields) => profile.fields = fields,
+                        Err(error) => add_failure(&mut profile, error)?,
+                    }
+                    let names: Vec<&str> = profile.fields.iter().map(|field| field.name.as_str()).collect();
+                    profile.names = unmatched_names(&names, input.transform.spec());
+                    let spec = Arc::new(spec_of_new_fields(&profile, format));
+                    if !spec.columns.is_empty()
+                        && let Some(Ok(first)) =
+                            read_file(task.clone(), store, spec, self.resources.clone()).next().await
+                    {
+                        add_examples(&mut profile.fields, &first.batch);
+                    }
+                }
+            }
+            Ok(Prepared::Unreadable(errors)) => {
+                errors.into_iter().try_for_each(|(_, error)| add_failure(&mut profile, error))?;
+            }
+            Err(error) => add_failure(&mut profile, error)?,
+        }
+        let json: ArrayRef = Arc::new(StringArray::from(vec![serde_json::json!(profile).to_string()]));
+        Ok(RecordBatch::try_from_iter([("profile", json)])?)
+    }
+}
+
+async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -> Result<()> {
+    let skips_bad_rows =
+        source.on_error.as_ref().is_some_and(|on_error| on_error.mode() == ErrorMode::Continue);
+    let mut bad_rows = 0;
+    let mut events = input.read_all(ReadOptions::default());
+    while bad_rows < MAX_BAD_ROWS
+        && let Some((index, event)) = events.next().await
+    {
+        match event {
+            Ok(Ready::Rows(rows)) if !skips_bad_rows => {
+                bad_rows += rows.errors.len();
+                for row in &rows.errors {
+                    add_fault(profile, &row.fault, row.line, input.transform.spec());
+                }
+            }
+            Ok(Ready::Other(FileEvent::Failed(error))) | Err(error) => return add_failure(profile, error),
+            Ok(Ready::Other(FileEvent::Finished(totals))) => {
+                if let Some(note) = input.stopping_note(index, totals.rows == 0) {
+                    add_stop(profile, note.diagnostic);
+                }
+            }
+            Ok(_) => {}
+        }
+    }
+    Ok(())
+}
+
+fn spec_of_new_fields(profile: &Profile, mut format: FileFormat) -> DecodeSpec {
+    let column = |name: &String| OutputColumn {
+        name: name.clone(),
+        ty: Some(SqlType::String),
+        source: ColumnSource::Name(name.clone()),
+        nullable: true,
+        has_default: false,
+    };
+    format.missing_field_as = MissingFieldAs::Null;
+    let mut spec = DecodeSpec::new(format, profile.names.new.iter().map(column).collect());
+    spec.detects_utf8 = true;
+    spec
+}
+
+fn add_examples(fields: &mut [Field], batch: &RecordBatch) {
+    for field in fields {
+        let values = batch.column_by_name(&field.name).and_then(|column| column.as_string_opt::<i32>());
+        let value = values.and_then(|values| values.iter().flatten().find(|value| !value.is_empty()));
+        field.example = value.map(|value| value.chars().take(MAX_EXAMPLE_CHARS).collect());
+    }
+}
+
+/// Returns the error unless the file's content has caused it.
+fn add_failure(profile: &mut Profile, error: Error) -> Result<()> {
+    let is_of_content =
+        matches!(error.kind(), ErrorKind::BadData | ErrorKind::InvalidInput | ErrorKind::Unsupported);
+    if !is_of_content || is_unreadable(&error) {
+        return Err(error);
+    }
+    add_stop(profile, error.diagnostic().cloned().unwrap_or_default());
+    Ok(())
+}
+
+fn add_stop(profile: &mut Profile, diagnostic: Diagnostic) {
+    profile.stop.get_or_insert(Stop { code: diagnostic.code, options: diagnostic.option });
+}
