@@ -41,12 +41,12 @@ pub(super) enum Effect {
 }
 
 pub(crate) struct Step {
-    pub(super) file: String,
+    pub(crate) file: String,
     pub(super) line: u32,
     /// May contain secrets.
     pub(super) sql: String,
     /// Without OR ALTER.
-    pub(super) statement: Statement,
+    pub(crate) statement: Statement,
     /// The current database.
     pub(super) database: String,
     pub(super) effect: Effect,

@@ -13,7 +13,7 @@ use crate::{apply, json_output};
 
 #[derive(Debug, Args)]
 pub(super) struct FixArgs {
-    /// The scripts that get the changes.
+    /// The scripts that get the changes, and the scripts of new tables.
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
     /// Only the held files of this pipe.
@@ -58,6 +58,8 @@ pub(super) async fn run(args: FixArgs) -> Result<()> {
         answers: &args.answer,
         copies_changes: args.copy_changes,
         keeps_server_changes: args.keep_server_changes,
+        variables: &variables,
+        parse_init: super::init::parse,
     };
     let work = async |client: Client| {
         let result = Box::pin(fix::run(&client, &request, &steps)).await;

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
 use clap::builder::BoolishValueParser;
-use stevedore_types::Result;
+use clap::{Args, FromArgMatches};
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
 use crate::client::Client;
@@ -14,6 +14,14 @@ use crate::load::{self, Header};
 
 #[derive(Debug, Args)]
 pub(super) struct InitArgs {
+    #[command(flatten)]
+    feed: FeedArgs,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, Args)]
+struct FeedArgs {
     /// A directory, URL or stage that the server can read. For a single table, also a file or a quoted glob.
     source: String,
     /// The table, or with --tables the database.
@@ -66,13 +74,18 @@ pub(super) struct InitArgs {
     /// the scripts refer to them as variables.
     #[arg(long, value_name = "NAME")]
     connection: Option<String>,
-    #[command(flatten)]
-    server: ServerArgs,
 }
 
-pub(super) async fn run(args: InitArgs) -> Result<()> {
-    let folders = load::local_folders(std::slice::from_ref(&args.source), &std::env::current_dir()?)?;
-    let init = Init {
+/// Reads the arguments that follow `stevedore init`.
+pub(super) fn parse(arguments: &[String]) -> Result<Init> {
+    let command = FeedArgs::augment_args(clap::Command::new("stevedore init").no_binary_name(true));
+    let args =
+        command.try_get_matches_from(arguments).and_then(|matches| FeedArgs::from_arg_matches(&matches));
+    init_of(args.map_err(|error| Error::invalid(error.to_string().lines().next().unwrap_or_default()))?)
+}
+
+fn init_of(args: FeedArgs) -> Result<Init> {
+    Ok(Init {
         source: args.source,
         tables: args.tables,
         max_tables: args.max_tables,
@@ -98,7 +111,13 @@ pub(super) async fn run(args: InitArgs) -> Result<()> {
             Some(false) => Header::No,
         },
         types: args.types,
-    };
+        only_table: None,
+    })
+}
+
+pub(super) async fn run(args: InitArgs) -> Result<()> {
+    let folders = load::local_folders(std::slice::from_ref(&args.feed.source), &std::env::current_dir()?)?;
+    let init = init_of(args.feed)?;
     let generate = async |client: Client| {
         let result = Box::pin(init::run(&client, &init)).await;
         client.close().await;

@@ -140,6 +140,9 @@ fn problem_line(problem: &Problem) -> String {
         (ProblemKind::Stalled, _) => format!("Pipe '{name}' is stalled: {cause}"),
         (ProblemKind::Failing, _) => format!("Task '{name}' is failing: {cause}"),
         (ProblemKind::FailedFiles | ProblemKind::Idle, _) => format!("Pipe '{name}': {cause}"),
+        (ProblemKind::Warning, object @ (ObjectType::Stage | ObjectType::Pipe)) => {
+            format!("Warning for {} '{name}': {cause}", object.as_str())
+        }
         (ProblemKind::Warning, _) => format!("Warning for table {table}: {cause}"),
         (ProblemKind::RefreshFailing, _) => format!("Keyed table {table} cannot be refreshed: {cause}"),
         (ProblemKind::Behind, _) => format!("Keyed table {table} is behind: {cause}"),

@@ -59,15 +59,12 @@ impl Proposal {
                 format!("--key {}", shell_word(&format!("{table}={}", columns.join(","))))
             }
             Answer::DeleteWhen(condition) => format!("--delete-when {}", shell_word(condition)),
-            Answer::FileOrder(FileOrder::Name) => "--file-order name".to_owned(),
-            Answer::FileOrder(FileOrder::Date(pattern)) => {
-                format!("--file-order {}", shell_word(&pattern.text))
-            }
+            Answer::FileOrder(order) => format!("--file-order {}", shell_word(order.text())),
         }
     }
 }
 
-pub(super) fn shell_word(text: &str) -> String {
+pub(crate) fn shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_alphanumeric() || "_-=,./:".contains(c));
     if is_plain { text.to_owned() } else { shell_quoted(text) }
 }

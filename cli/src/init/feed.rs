@@ -3,11 +3,13 @@
 use stevedore_sql::load::Column;
 use stevedore_sql::load::plan::Files;
 use stevedore_sql::quote::{self, literal};
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
 
 use super::choices::{Choices, Decision};
 use super::deletes;
-use super::file_order::{OrderedFiles, Sequence, idle_hours};
+use super::file_dates::DatePattern;
+use super::file_order::{OrderedFiles, Sequence, idle_hours, is_part};
 use super::flags::{FileOrder, Kind};
 use super::keys::{self, Uniqueness};
 use super::names::Names;
@@ -18,6 +20,10 @@ use crate::load::tables::grouping::TableFiles;
 use crate::load::{KeyOptions, counted};
 
 const DATE_COLUMN: &str = "_file_date";
+/// The sequence of a directory that is overwritten. It is constant, because each run replaces the rows of the one before.
+const SNAPSHOT_COLUMN: &str = "_snapshot";
+/// The files whose sequences are compared.
+const MAX_COMPARED_FILES: usize = 8;
 pub(super) const EMPTY_COLUMN: &str = "_empty";
 
 /// A sampled table that has no script yet.
@@ -37,6 +43,7 @@ pub(super) struct Feed {
     pub(super) required: Vec<String>,
     /// The names of the columns that have DEFAULT NULL.
     pub(super) optional: Vec<String>,
+    pub(super) attributes: FieldOptions,
     /// What follows FROM CHANGES and its table.
     pub(super) keyed_clauses: String,
     /// The expression that the pipe selects before the fields.
@@ -60,6 +67,7 @@ impl Feed {
             columns,
             required: Vec::new(),
             optional: Vec::new(),
+            attributes: FieldOptions::default(),
             keyed_clauses: String::new(),
             computed: None,
             copy_options: Vec::new(),
@@ -75,6 +83,14 @@ impl Feed {
     fn add_rule(&mut self, option: &str, comment: &str) {
         self.copy_options.push(option.to_owned());
         self.pipe_comments.push(comment.to_owned());
+    }
+
+    /// As the first column, it keeps its place in the SELECT when columns are added.
+    fn add_computed_column(&mut self, name: &str, ty: &str, expression: String) -> Result<()> {
+        self.add_column(name, ty)?;
+        self.columns.rotate_right(1);
+        self.computed = Some(expression);
+        Ok(())
     }
 
     fn add_column(&mut self, name: &str, ty: &str) -> Result<()> {
@@ -96,10 +112,11 @@ pub(super) async fn design(
 ) -> Result<Decision<Feed>> {
     let sample = &table.sample;
     let feed = Feed {
-        optional: sample.optional.clone(),
+        optional: sample.columns.optional.clone(),
+        attributes: sample.columns.attributes.clone(),
         notes: sample.notes.clone(),
         list_seconds: source.list_seconds(table.files),
-        ..Feed::new(source.pipe_files(table.files), sample.format.shown(), sample.columns.clone())
+        ..Feed::new(source.pipe_files(table.files), sample.format.shown(), sample.columns.list.clone())
     };
     let mut designer = Designer { client, source, table, paths: data_paths(table.files), feed };
     let mut proposals = Vec::new();
@@ -111,13 +128,16 @@ pub(super) async fn design(
         );
     }
     let has_one_name = table.files.selection.rest.as_deref() == Some("");
-    let needs_file_order =
-        kind != Kind::Append && choices.sequence_by.is_empty() && sample.producer.is_none() && !has_one_name;
+    let needs_file_order = kind != Kind::Append
+        && choices.sequence_by.is_empty()
+        && sample.producer.is_none()
+        && !has_one_name
+        && !(kind == Kind::Snapshots && designer.is_overwritten_directory());
     if needs_file_order && choices.file_order.is_none() {
         proposals.push(FileOrder::propose(&designer.paths, kind)?);
     }
     if kind == Kind::Changes && sample.producer.is_none() && choices.delete_when.is_none() {
-        proposals.extend(deletes::propose(&sample.columns));
+        proposals.extend(deletes::propose(&sample.columns.list));
     }
     if !proposals.is_empty() {
         return Ok(Decision::Proposed(proposals));
@@ -155,6 +175,35 @@ impl<'a> Designer<'a> {
             .iter()
             .filter_map(|file| Some((file.size, file.path.strip_prefix(&table.selection.directory)?)));
         sizes.filter(|(_, path)| self.paths.binary_search(path).is_ok()).max().map_or("", |(_, path)| path)
+    }
+
+    /// Whether the parts have one marker, and no dates, as Spark writes them in the mode `overwrite`.
+    fn is_overwritten_directory(&self) -> bool {
+        let has_dates = match &self.table.choices.file_order {
+            Some(FileOrder::Date(pattern)) => self.paths.iter().all(|path| pattern.split(path).is_some()),
+            _ => !DatePattern::detect(&self.paths).is_empty(),
+        };
+        let is_marked_part =
+            |path: &&str| is_part(path) && self.source.delivery_of(self.table.files, path) == Some("");
+        self.table.choices.sequence_by.is_empty() && !has_dates && self.paths.iter().all(is_marked_part)
+    }
+
+    /// Whether the sample shows one file for each snapshot, and no marker says which files belong together.
+    async fn has_single_files(
+        &self,
+        ordered: Option<&OrderedFiles<'_>>,
+        sequence: &[String],
+    ) -> Result<bool> {
+        if sequence.is_empty()
+            || self.paths.iter().any(|path| self.source.delivery_of(self.table.files, path).is_some())
+        {
+            return Ok(false);
+        }
+        if let Some(ordered) = ordered {
+            return Ok(ordered.has_single_files());
+        }
+        let paths = &self.paths[self.paths.len().saturating_sub(MAX_COMPARED_FILES)..];
+        Ok(keys::count_sequences(self.client, &self.table.sample, sequence, paths).await? == paths.len())
     }
 
     async fn follow_changes(&mut self, ordered: Option<&OrderedFiles<'_>>) -> Result<()> {
@@ -221,7 +270,7 @@ impl<'a> Designer<'a> {
     }
 
     async fn check_deletes(&mut self) -> Result<()> {
-        let columns = &self.table.sample.columns;
+        let columns = &self.table.sample.columns.list;
         let Some(condition) = &self.table.choices.delete_when else {
             if let Some(Column { name, .. }) = deletes::possible_marker(columns) {
                 self.feed.notes.push(format!(
@@ -247,17 +296,38 @@ impl<'a> Designer<'a> {
             );
         }
         self.feed.keyed_comments.push("The rows of the newest snapshot.".to_owned());
-        let sequence_by = self.choose_sequence(ordered)?;
+        let is_overwritten = self.is_overwritten_directory();
+        let mut sequence_by = self.choose_sequence(ordered)?;
+        if is_overwritten {
+            self.feed.add_computed_column(SNAPSHOT_COLUMN, "INT", "0".to_owned())?;
+            self.feed.required.push(SNAPSHOT_COLUMN.to_owned());
+            self.feed
+                .keyed_comments
+                .push(format!("Each run overwrites the directory, and takes effect with its {MARKER}."));
+            sequence_by = vec![SNAPSHOT_COLUMN.to_owned()];
+        }
         if !choices.sequence_by.is_empty() {
             keys::require_one_sequence(self.client, sample, &sequence_by, self.largest_file()).await?;
         }
-        if let Some(ordered) = ordered {
+        let has_single_files = self.has_single_files(ordered, &sequence_by).await?;
+        if has_single_files {
+            self.feed.add_rule(
+                "SINGLE_FILE_SNAPSHOTS = TRUE",
+                "A second file for a snapshot is held, until you say whether it is a correction or another part.",
+            );
+        } else if let Some(ordered) = ordered {
             self.check_parts(ordered)?;
         }
         let key = self.resolve_columns("--key", &choices.key)?;
         if !key.is_empty() {
-            let newest = ordered.and_then(|ordered| ordered.deliveries.last().cloned());
-            let paths = newest.unwrap_or_else(|| vec![self.largest_file()]);
+            let mut paths = match ordered.and_then(|ordered| ordered.deliveries.last()) {
+                Some(newest) => newest.clone(),
+                None if is_overwritten => self.paths.clone(),
+                None => vec![self.largest_file()],
+            };
+            if has_single_files {
+                paths.truncate(1);
+            }
             self.check_key(&key, &paths, Uniqueness::Snapshot).await?;
             self.feed.checked_key.clone_from(&key);
         }
@@ -266,7 +336,8 @@ impl<'a> Designer<'a> {
             "New content under a loaded name replaces its rows. A copy of an earlier snapshot loads.",
         );
         let mut options = KeyOptions { sequence_by, with_ties: true, ..KeyOptions::default() };
-        if choices.allow_empty {
+        // Its present file would be held otherwise.
+        if choices.allow_empty || !sample.has_rows && choices.sequence_by.is_empty() {
             self.feed.add_column(EMPTY_COLUMN, "BOOLEAN")?;
             self.feed.add_rule(
                 &format!("EMPTY_FILE_COLUMN = {EMPTY_COLUMN}"),
@@ -319,10 +390,8 @@ impl<'a> Designer<'a> {
                 self.resolve_columns("--sequence-by", std::slice::from_ref(name))?
             }
             Some(Sequence::Computed(pattern)) => {
-                self.feed.add_column(DATE_COLUMN, pattern.sql_type())?;
-                // As the first column, it keeps its place in the SELECT when columns are added.
-                self.feed.columns.rotate_right(1);
-                self.feed.computed = Some(pattern.in_sql(self.feed.files.stage_and_prefix().1));
+                let expression = pattern.in_sql(self.feed.files.stage_and_prefix().1);
+                self.feed.add_computed_column(DATE_COLUMN, pattern.sql_type(), expression)?;
                 vec![DATE_COLUMN.to_owned()]
             }
         };
@@ -345,11 +414,11 @@ impl<'a> Designer<'a> {
                 Error::invalid(format!("{problem} '{name}'")).hint(format!(
                     "add {flag} {}=COLUMNS; the columns are {}",
                     self.table.files.name,
-                    Column::in_sql(&sample.columns)
+                    Column::in_sql(&sample.columns.list)
                 ))
             };
             let column = sample.column(name).ok_or_else(|| missing("the files have no column"))?;
-            if sample.optional.contains(&column.name) {
+            if sample.columns.optional.contains(&column.name) {
                 return Err(missing("some files lack the column"));
             }
             if !keys::is_comparable(column) {

@@ -2,6 +2,8 @@
 //!
 //! Paths are sorted, and relative to the table's directory.
 
+use std::collections::HashSet;
+
 use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
@@ -77,6 +79,15 @@ impl FileOrder {
 }
 
 impl OrderedFiles<'_> {
+    /// Whether a date has one file. Where it has more, their names differ in more than numbers, as if it was sent again.
+    pub(super) fn has_single_files(&self) -> bool {
+        let are_resent = |files: &Vec<&str>| {
+            let shapes: HashSet<String> = files.iter().map(|path| without_digits(path)).collect();
+            shapes.len() == files.len() && (files.len() == 1 || !files.iter().any(|path| is_part(path)))
+        };
+        self.deliveries.iter().any(|files| files.len() == 1) && self.deliveries.iter().all(are_resent)
+    }
+
     pub(super) fn describe(&self) -> String {
         match self.deliveries.concat().as_slice() {
             [oldest, .., newest] => format!("'{oldest}' is the oldest, and '{newest}' the newest"),
@@ -135,10 +146,7 @@ fn check_names(paths: &[&str], kind: Kind) -> Result<()> {
         ))
         .hint(hint));
     }
-    let is_part = |path: &&&str| {
-        ["part-", "part_", "data_0."].iter().any(|start| split_directory(path).1.starts_with(start))
-    };
-    match paths.iter().find(is_part) {
+    match paths.iter().find(|path| is_part(path)) {
         Some(path) if kind == Kind::Snapshots => Err(Error::invalid(format!(
             "'{path}' seems to be part of a snapshot, but would replace all other files"
         ))
@@ -147,9 +155,17 @@ fn check_names(paths: &[&str], kind: Kind) -> Result<()> {
     }
 }
 
+/// Whether a file is named as Spark, Hive and DuckDB name the parts of their output.
+pub(super) fn is_part(path: &str) -> bool {
+    ["part-", "part_", "data_0."].iter().any(|start| split_directory(path).1.starts_with(start))
+}
+
+fn without_digits(path: &str) -> String {
+    path.replace(|c: char| c.is_ascii_digit(), "")
+}
+
 /// Whether the paths differ only in a number, and the first has more digits.
 fn has_longer_number(first: &str, second: &str) -> bool {
-    let without_digits = |path: &str| path.replace(|c: char| c.is_ascii_digit(), "");
     let common = first.bytes().zip(second.bytes()).take_while(|(a, b)| a == b).count();
     let count_digits = |path: &str| path.bytes().skip(common).take_while(u8::is_ascii_digit).count();
     count_digits(first) > count_digits(second) && without_digits(first) == without_digits(second)
@@ -181,6 +197,21 @@ mod tests {
                 Err(error) => error.message().to_owned(),
             };
             assert!(found.starts_with(expected), "{paths:?}: {found}");
+        }
+    }
+
+    #[test]
+    fn a_file_that_was_sent_again_is_not_taken_for_a_part() {
+        for (paths, expected) in [
+            ("a_20260301.csv a_20260302.csv", true),
+            ("a_20260301.csv a_20260302.csv a_20260302_v2.csv", true),
+            ("a_20260301_1.csv a_20260302_1.csv a_20260302_2.csv", false),
+            ("20260301/east.csv 20260301/west.csv", false),
+            ("20260301/part-0-af.csv 20260302/part-0-be.csv 20260302/part-1-cd.csv", false),
+        ] {
+            let paths: Vec<&str> = paths.split(' ').collect();
+            let files = FileOrder::parse("YYYYMMDD").unwrap().apply(&paths, Kind::Snapshots).unwrap();
+            assert_eq!(files.has_single_files(), expected, "{paths:?}");
         }
     }
 

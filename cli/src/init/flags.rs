@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use clap::ValueEnum;
 use stevedore_sql::load::Header;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
@@ -9,7 +10,7 @@ use stevedore_types::{Error, Result};
 use super::file_dates::DatePattern;
 use crate::load::tables::grouping::{TableFiles, normalize_name};
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Init {
     pub(crate) source: String,
     pub(crate) tables: Option<String>,
@@ -28,6 +29,33 @@ pub(crate) struct Init {
     pub(crate) format_options: String,
     pub(crate) header: Header,
     pub(crate) types: Vec<String>,
+    /// For `stevedore fix`: no other script is written.
+    pub(crate) only_table: Option<String>,
+}
+
+impl Init {
+    /// The flags with which another table of the same export gets its script.
+    pub(super) fn shared_flags(&self, kind: Option<Kind>) -> Vec<String> {
+        let mut values = vec![
+            ("into", Some(self.into.clone())),
+            ("tables", self.tables.clone()),
+            ("max-tables", self.max_tables.map(|count| count.to_string())),
+            ("kind", kind.and_then(|kind| kind.to_possible_value()).map(|value| value.get_name().to_owned())),
+            ("file-order", self.file_order.as_ref().map(|order| order.text().to_owned())),
+            ("delete-when", self.delete_when.clone()),
+            ("format", self.format.map(|kind| kind.to_string().to_lowercase())),
+            ("format-options", Some(self.format_options.clone()).filter(|options| !options.is_empty())),
+            ("header", (self.header != Header::Auto).then(|| (self.header == Header::Yes).to_string())),
+        ];
+        for (flag, columns) in [("key", &self.key), ("sequence-by", &self.sequence_by)] {
+            let general = columns.iter().filter(|flag| flag.table.is_none());
+            values.extend(general.map(|columns| (flag, Some(columns.columns.join(",")))));
+        }
+        values.extend(self.types.iter().map(|types| ("types", Some(types.clone()))));
+        values.extend(self.exclude.iter().map(|glob| ("exclude", Some(glob.clone()))));
+        let flags = values.into_iter().filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
+        flags.chain(self.allow_empty.then(|| "--allow-empty".to_owned())).collect()
+    }
 }
 
 /// The value of `--file-order`.
@@ -38,6 +66,13 @@ pub(crate) enum FileOrder {
 }
 
 impl FileOrder {
+    pub(super) fn text(&self) -> &str {
+        match self {
+            Self::Name => "name",
+            Self::Date(pattern) => &pattern.text,
+        }
+    }
+
     pub(crate) fn parse(text: &str) -> std::result::Result<Self, &'static str> {
         if text == "name" {
             return Ok(Self::Name);

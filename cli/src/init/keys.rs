@@ -21,9 +21,9 @@ pub(super) fn is_comparable(column: &Column) -> bool {
 
 /// The source's comparable columns that every file has.
 fn stable_columns(sample: &Sample) -> impl Iterator<Item = &Column> {
-    sample.columns.iter().filter(|column| {
+    sample.columns.list.iter().filter(|column| {
         is_comparable(column)
-            && !sample.optional.contains(&column.name)
+            && sample.columns.is_stable(column)
             && !CHANGE_FIELDS.contains(&column.name.as_str())
     })
 }
@@ -58,8 +58,10 @@ pub(super) async fn propose(
         .map(|column| column.name.clone())
         .collect();
     let no_key = || {
-        Error::invalid(format!("no column of '{path}' looks like a key"))
-            .hint(format!("add --key {table}=COLUMNS; the columns are {}", Column::in_sql(&sample.columns)))
+        Error::invalid(format!("no column of '{path}' looks like a key")).hint(format!(
+            "add --key {table}=COLUMNS; the columns are {}",
+            Column::in_sql(&sample.columns.list)
+        ))
     };
     if names.is_empty() {
         return Err(no_key());
@@ -185,6 +187,22 @@ pub(super) async fn require_one_sequence(
         .hint("use --file-order in place of --sequence-by"));
     }
     Ok(())
+}
+
+/// The number of different sequences among the rows of the files.
+pub(super) async fn count_sequences(
+    client: &Client,
+    sample: &Sample,
+    sequence: &[String],
+    paths: &[&str],
+) -> Result<usize> {
+    let sql = format!(
+        "SELECT DISTINCT {} FROM {} LIMIT {}",
+        name_list(sequence),
+        sample.relation(paths),
+        paths.len()
+    );
+    Ok(query(client, &sql).await?.len())
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! edited, and never chooses a key or an order without confirmation. A table that fails does not stop the others.
 
 mod choices;
+mod columns;
 mod deletes;
 mod feed;
 mod file_dates;
@@ -17,27 +18,67 @@ mod render;
 mod sample;
 mod source;
 
+use std::path::PathBuf;
+
+pub(crate) use choices::shell_word;
 use choices::{Choices, Decision, Proposal};
+use columns::ExportValues;
 use feed::{EMPTY_COLUMN, Feed, NewTable};
 pub(crate) use flags::{ColumnsFlag, FileOrder, Init, Kind};
 use futures::{StreamExt, stream};
 use names::{Names, Target};
 use output::Output;
+pub(crate) use render::recorded_flags;
 use sample::Sample;
 use source::Source;
+use stevedore_sql::load::dialect::{Notation, Settled};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::client::Client;
 use crate::load::keyed::show_create;
+use crate::load::selection::Exclusions;
 use crate::load::tables::export::Export;
 use crate::load::tables::grouping::TableFiles;
+use crate::load::tables::survey::Survey;
 use crate::load::{counted, print_diagnosed, print_note};
 use crate::shell::print_message;
 
 const CONCURRENT_TABLES: usize = 4;
 
+/// A table of an export that has files, but no script.
+pub(crate) struct MissingTable {
+    pub(crate) name: String,
+    pub(crate) files: Vec<String>,
+    pub(crate) script: PathBuf,
+}
+
 pub(crate) async fn run(client: &Client, init: &Init) -> Result<()> {
+    with_generator(client, init, async |generator| generator.run().await).await
+}
+
+/// Writes nothing.
+pub(crate) async fn find_missing_tables(client: &Client, init: &Init) -> Result<Vec<MissingTable>> {
+    with_generator(client, init, async |generator| {
+        let mut missing = Vec::new();
+        for table in &generator.source.tables {
+            let script = generator.output.table_path(&generator.target.table(&table.name)?);
+            let files: Vec<String> =
+                table.files.iter().filter(|file| file.size > 0).map(|file| file.path.clone()).collect();
+            if !files.is_empty() && !script.exists() {
+                missing.push(MissingTable { name: table.name.clone(), files, script });
+            }
+        }
+        Ok(missing)
+    })
+    .await
+}
+
+async fn with_generator<T>(
+    client: &Client,
+    init: &Init,
+    work: impl AsyncFnOnce(Generator<'_>) -> Result<T>,
+) -> Result<T> {
     let target = Target::parse(&init.into, init.tables.is_some())?;
     target.require_catalog(client).await?;
     let (directory, selection) = source::split_argument(init)?;
@@ -45,7 +86,7 @@ pub(crate) async fn run(client: &Client, init: &Init) -> Result<()> {
     let work = async {
         let source = Source::list(client, &export, init, &target, selection).await?;
         let output = Output::new(&init.output, &target);
-        Generator { client, init, export: &export, target: &target, source: &source, output }.run().await
+        work(Generator { client, init, export: &export, target: &target, source: &source, output }).await
     };
     let result = tokio::select! {
         result = Box::pin(work) => result,
@@ -87,20 +128,23 @@ impl<'a> Generator<'a> {
         self.check_stage().await?;
         let mut new = Vec::new();
         let mut kept_scripts = Vec::new();
-        for table in &source.tables {
+        let only_table = self.init.only_table.as_ref();
+        for table in source.tables.iter().filter(|table| only_table.is_none_or(|name| *name == table.name)) {
             match self.kept_script(table)? {
                 Some(script) => kept_scripts.push((table.name.as_str(), script)),
                 None => new.push(table),
             }
         }
         let mut tally = Tally { failed: source.unlisted, ..Tally::default() };
+        let mut chosen_kind = self.init.kind;
         if !new.is_empty() {
             let kind = self.choose_kind(&new).await?;
+            chosen_kind = Some(kind);
             flags::check_flags(self.init, kind)?;
-            let sampled = self.sample_tables(&new, kind, &mut tally).await;
+            let sampled = self.sample_tables(&new, kind, &mut tally).await?;
             self.write_tables(sampled, kind, &mut tally).await?;
         }
-        if tally.without_idle_alert > 0 {
+        if tally.without_idle_alert > 0 && only_table.is_none() {
             print_note(&format!(
                 "the paths of {} show no schedule; unless you add IDLE_ALERT_AFTER to a pipe, nothing reports that its files have stopped or have other names",
                 counted(tally.without_idle_alert as u64, "table")
@@ -109,8 +153,8 @@ impl<'a> Generator<'a> {
         self.report_unapplied_flags(&kept_scripts);
         let kept = kept_scripts.len();
         let has_scripts = tally.written + kept > 0;
-        if has_scripts {
-            self.write_shared_scripts()?;
+        if has_scripts && only_table.is_none() {
+            self.write_shared_scripts(chosen_kind)?;
             self.output.print_summary(tally.written, kept);
         }
         if tally.failed > 0 {
@@ -218,32 +262,45 @@ impl<'a> Generator<'a> {
         tables: &[&'a TableFiles],
         kind: Kind,
         tally: &mut Tally,
-    ) -> Vec<NewTable<'a>> {
-        let mut results = stream::iter(tables)
-            .map(|table| async move { (table, self.sample_table(table, kind).await) })
-            .buffered(CONCURRENT_TABLES);
+    ) -> Result<Vec<NewTable<'a>>> {
+        let survey = Survey {
+            client: self.client,
+            export: self.export,
+            format: self.init.format,
+            format_options: &self.init.format_options,
+            notation: Notation::OfExport,
+        };
+        let dialects = &survey.run(&self.source.tables).await?;
+        let sample = |table: &'a TableFiles| async move {
+            let dialect = dialects.get(&table.name).cloned().unwrap_or_default();
+            (table, self.sample_table(table, kind, &dialect).await)
+        };
+        let mut results = stream::iter(tables.iter().copied()).map(sample).buffered(CONCURRENT_TABLES);
         let mut sampled = Vec::new();
         while let Some((table, result)) = results.next().await {
             match result {
                 Ok(Some(table)) => sampled.push(table),
-                Ok(None) => print_diagnosed(
-                    Code::EMPTY_FILE,
-                    &format!(
-                        "table {} is skipped, because files without rows show no types; run the command again when it has rows",
-                        table.name
-                    ),
-                ),
+                Ok(None) => skip_empty_table(table),
                 Err(error) => tally.fail(table, &error),
             }
         }
-        sampled
+        let export = ExportValues::from_profiles(sampled.iter().map(|table| &table.sample.profile));
+        for table in &mut sampled {
+            table.sample.refine(&export, table.names.is_external);
+        }
+        Ok(sampled)
     }
 
-    async fn sample_table(&self, table: &'a TableFiles, kind: Kind) -> Result<Option<NewTable<'a>>> {
+    async fn sample_table(
+        &self,
+        table: &'a TableFiles,
+        kind: Kind,
+        dialect: &Settled,
+    ) -> Result<Option<NewTable<'a>>> {
         self.source.refuse_excluded_files(table)?;
         let names = self.target.names(&table.name, kind)?;
         self.refuse_taken_names(table, &names, kind).await?;
-        let sample = Sample::read(self.client, self.export, self.init, table, kind).await?;
+        let sample = Sample::read(self.client, self.export, self.init, table, kind, dialect).await?;
         let choices = Choices::from_flags(self.init, &table.name);
         Ok(sample.map(|sample| NewTable { files: table, names, sample, choices }))
     }
@@ -286,6 +343,7 @@ impl<'a> Generator<'a> {
                         Err(error) => tally.fail(table.files, &error),
                     },
                     Ok(Decision::Proposed(proposals)) => undecided.push((table, proposals)),
+                    Err(_) if !table.sample.has_rows => skip_empty_table(table.files),
                     Err(error) => tally.fail(table.files, &error),
                 }
             }
@@ -303,10 +361,16 @@ impl<'a> Generator<'a> {
         Ok(())
     }
 
-    fn write_shared_scripts(&self) -> Result<()> {
+    fn write_shared_scripts(&self, kind: Option<Kind>) -> Result<()> {
         output::create(&self.output.database_path(), &render::database(self.target)?)?;
         if let Some(stage) = &self.source.new_stage {
-            output::create(&self.output.stage_path(&stage.name), &render::stage(stage)?)?;
+            // A single table is selected from among other files on purpose, or takes them all.
+            let monitoring = render::Monitoring {
+                flags: self.init.shared_flags(kind),
+                ignore_pattern: Exclusions::whole_pattern(&self.init.exclude)?,
+            };
+            let script = render::stage(stage, self.init.tables.as_ref().map(|_| &monitoring))?;
+            output::create(&self.output.stage_path(&stage.name), &script)?;
             if stage.connection.iter().any(|option| option.name == "SESSION_TOKEN") {
                 print_note(
                     "the credentials in the environment are temporary, and the pipes stall when they expire; use --connection with lasting ones",
@@ -315,6 +379,14 @@ impl<'a> Generator<'a> {
         }
         self.output.write_alert(self.target)
     }
+}
+
+fn skip_empty_table(table: &TableFiles) {
+    let text = format!(
+        "table {} is skipped, because its files have no rows; run the command again when it has rows",
+        table.name
+    );
+    print_diagnosed(Code::EMPTY_FILE, &text);
 }
 
 /// Returns the tables whose proposals the user has accepted, and reports the others.
@@ -332,6 +404,8 @@ async fn confirm<'a>(
         if confirmation.ask(&format!("{name}: {evidence}\nUse {flags}?")).await? {
             proposals.into_iter().for_each(|proposal| table.choices.accept(proposal));
             accepted.push(table);
+        } else if !table.sample.has_rows {
+            skip_empty_table(table.files);
         } else {
             tally.fail(table.files, &Error::invalid(evidence).hint(format!("if that is right, add {flags}")));
         }

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 
 use stevedore_types::Result;
 use stevedore_types::error::ResultExt;
-use stevedore_types::printable::printable;
 
 use super::choices::shell_word;
 use super::names::Target;
 use super::render;
-use crate::apply::WEBHOOK_VARIABLE;
+use crate::apply::{WEBHOOK_VARIABLE, print_line};
 use crate::load::tables::grouping::normalize_name;
 use crate::load::{counted, print_note};
 
@@ -90,9 +89,4 @@ pub(super) fn create(path: &Path, script: &str) -> Result<()> {
     file.write_all(script.as_bytes()).inspect_err(|_| drop(std::fs::remove_file(path))).context(writing)?;
     print_line(&format!("wrote {}", path.display()));
     Ok(())
-}
-
-/// A closed pipe must not leave the scripts incomplete.
-fn print_line(text: &str) {
-    let _ = writeln!(std::io::stdout(), "{}", printable(text, &[]));
 }

@@ -2,9 +2,9 @@
 
 use stevedore_sql::load::plan::{Choice, Files};
 use stevedore_sql::{Statement, parse};
-use stevedore_types::Result;
 use stevedore_types::printable::printable;
 use stevedore_types::quote::{self, identifier, is_plain, literal};
+use stevedore_types::{Error, Result};
 
 use super::feed::Feed;
 use super::names::{Names, Target};
@@ -16,6 +16,8 @@ const EXTERNAL_ENCODING: &str = "STORAGE_SERIALIZATION_POLICY = COMPATIBLE";
 /// Stevedore does not compact external tables, so they get fewer commits.
 const EXTERNAL_DELAY: &str = "MAX_DELAY = 1 MINUTE";
 const REWRITE_LIMIT: &str = "EVOLUTION_REWRITE_LIMIT = 10000000000";
+
+const FLAGS_DIRECTIVE: &str = "-- stevedore: init";
 
 fn comment(text: &str) -> String {
     format!("-- {}\n", printable(text, &[]))
@@ -60,8 +62,29 @@ fn alert_statement(target: &Target) -> Result<String> {
     ))
 }
 
-pub(super) fn stage(stage: &NewStage) -> Result<String> {
+/// What the stage of several tables needs to report new ones, and `stevedore fix` to write their scripts.
+pub(super) struct Monitoring {
+    pub(super) flags: Vec<String>,
+    pub(super) ignore_pattern: Option<String>,
+}
+
+/// The flags that the script of a stage has recorded.
+pub(crate) fn recorded_flags(script: &str) -> Option<Result<Vec<String>>> {
+    let json = script.lines().find_map(|line| line.strip_prefix(FLAGS_DIRECTIVE))?;
+    let invalid = |error| {
+        Error::invalid(format!("'{FLAGS_DIRECTIVE}' must be followed by a JSON array of flags: {error}"))
+    };
+    Some(serde_json::from_str(json).map_err(invalid))
+}
+
+pub(super) fn stage(stage: &NewStage, monitoring: Option<&Monitoring>) -> Result<String> {
     let mut script = source_comment(&stage.url);
+    if let Some(Monitoring { flags, .. }) = monitoring {
+        script += &comment(
+            "Files that no pipe loads are reported. For a new table, stevedore fix uses these flags:",
+        );
+        script += &format!("{FLAGS_DIRECTIVE} {}\n", serde_json::json!(flags));
+    }
     if stage.connection.iter().any(|option| option.variable.is_some()) {
         script += &comment(
             "stevedore apply reads the variables from its environment, unless --var or --secret sets them.",
@@ -82,6 +105,12 @@ pub(super) fn stage(stage: &NewStage) -> Result<String> {
             script += &format!("    {} = {value}\n", option.name);
         }
         script += ")";
+    }
+    if let Some(Monitoring { ignore_pattern, .. }) = monitoring {
+        script += "\n    MONITOR_FILES = TRUE";
+        if let Some(pattern) = ignore_pattern {
+            script += &escape_placeholders(&format!(" IGNORE_PATTERN = {}", literal(pattern)))?;
+        }
     }
     Ok(script + ";\n")
 }
@@ -192,7 +221,7 @@ fn loaded_table(names: &Names, feed: &Feed) -> Result<String> {
         } else if feed.optional.contains(&column.name) {
             line += " DEFAULT NULL";
         }
-        columns.push(line);
+        columns.push(line + &feed.attributes.clauses(&column.name));
     }
     let mut comments = Vec::new();
     let mut options = vec!["STRICT = TRUE", "ENABLE_SCHEMA_EVOLUTION = TRUE"];

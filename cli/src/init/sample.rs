@@ -1,15 +1,19 @@
-//! What the files of one table show: the planner's format and columns, the producer, and the columns that some files lack.
+//! What the files of one table show: the planner's format and columns, the producer, and the profile of their values.
 
-use std::collections::{HashMap, HashSet};
-
-use stevedore_sql::load::plan::{Files, LoadRequest, MAX_FILES, recognize_envelope};
-use stevedore_sql::load::{Column, FormatOptions, join_options};
-use stevedore_sql::quote::{literal, name};
-use stevedore_types::diagnostic::Code;
+use stevedore_coordinator::api::flight_sql::FixRequest;
+use stevedore_sql::load::dialect::Settled;
+use stevedore_sql::load::plan::{
+    Audience, ColumnTypes, Files, LoadRequest, MAX_FILES, Plan, recognize_envelope,
+};
+use stevedore_sql::load::{Column, FormatOptions, Header, join_options};
+use stevedore_sql::quote::literal;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
+use super::columns::{Columns, ExportValues, Refinement};
 use super::flags::{Init, Kind};
 use super::source::data_paths;
 use crate::client::Client;
@@ -22,161 +26,121 @@ use crate::load::tables::grouping::TableFiles;
 /// The fields that CHANGE_FORMAT adds.
 pub(super) const CHANGE_FIELDS: [&str; 3] = ["_sequence", "_deleted", "_resync"];
 
-const FILES_FOR_EMPTY_COLUMNS: usize = 8;
-const ROWS_FOR_EMPTY_COLUMNS: usize = 10_000;
+/// The records that are profiled if the planner has not read all of them, divided among the files.
+const SAMPLED_RECORDS: u64 = 1_000_000;
+/// A limit that is never reached.
+const ALL_RECORDS: u64 = 1 << 40;
 
 pub(super) struct Sample {
     /// In the stage that exists while the command runs.
     files: Files,
     pub(super) format: FormatOptions,
-    pub(super) columns: Vec<Column>,
-    /// The names of the columns that some files lack.
-    pub(super) optional: Vec<String>,
+    /// The planner's, until [`Self::refine`].
+    pub(super) columns: Columns,
+    pub(super) profile: SampleProfile,
+    /// The columns whose types the profile must not change.
+    fixed: Vec<String>,
+    pub(super) has_rows: bool,
     /// The CHANGE_FORMAT, in upper case.
     pub(super) producer: Option<String>,
     pub(super) notes: Vec<String>,
 }
 
 impl Sample {
-    /// `None` if the files have no rows from which to infer types.
+    /// `None` if the files have neither rows nor a header.
     pub(super) async fn read(
         client: &Client,
         export: &Export<'_>,
         init: &Init,
         table: &TableFiles,
         kind: Kind,
+        dialect: &Settled,
     ) -> Result<Option<Self>> {
         let paths = data_paths(table);
         if paths.is_empty() {
             return Ok(None);
         }
         let files = export.files(&table.selection).await?;
-        let mut format_options = init.format_options.clone();
-        if kind == Kind::Changes
-            && let Some(producer) = find_producer(client, &files, table).await
-        {
-            // Of two values for an option, the later one counts.
-            format_options = join_options(&format!("CHANGE_FORMAT = {producer}"), &format_options);
-        }
         let mut request = LoadRequest {
             format: init.format,
-            format_options,
+            format_options: init.format_options.clone(),
             header: init.header,
             types: (!init.types.is_empty()).then(|| init.types.join(",")),
             strict: true,
             new_table: true,
             ..LoadRequest::new(files.clone(), "sampled".to_owned())
         };
+        let mut notes = Vec::new();
+        if kind == Kind::Changes
+            && let Some(producer) = find_producer(client, &files, table).await
+        {
+            // Of two values for an option, the later one counts.
+            request.format_options =
+                join_options(&format!("CHANGE_FORMAT = {producer}"), &init.format_options);
+        } else {
+            dialect.apply(&mut request.format_options, &mut request.header);
+            notes.extend(dialect.notes.iter().filter(|_| init.header == Header::Auto).cloned());
+        }
         let plan = match export.plan(&request).await {
             Ok(plan) => plan,
             Err(error) => {
                 // A header without rows is a guess, which a strict table refuses.
                 request.strict = false;
-                if let Ok(plan) = export.plan(&request).await
-                    && lacks_rows(client, &files, &plan).await
-                {
-                    return Ok(None);
+                match export.plan(&request).await {
+                    Ok(plan) if lacks_rows(client, &files, &plan).await => plan,
+                    _ => {
+                        let shown =
+                            format!("{}/{}", init.source.trim_end_matches('/'), table.selection.directory);
+                        return Err(
+                            error_with_flags(error).reworded(|text| text.replace(&files.location, &shown))
+                        );
+                    }
                 }
-                let shown = format!("{}/{}", init.source.trim_end_matches('/'), table.selection.directory);
-                return Err(error_with_flags(error).reworded(|text| text.replace(&files.location, &shown)));
             }
         };
-        if lacks_rows(client, &files, &plan).await {
+        let has_rows = !lacks_rows(client, &files, &plan).await;
+        if !has_rows && !plan.format.has_header() {
             return Ok(None);
         }
+        let profile = read_profile(client, &files, &plan, paths.len()).await?;
         let producer = plan.format.get("CHANGE_FORMAT").map(|name| name.trim_matches('\'').to_uppercase());
-        let notes = plan.notes.iter().map(|note| match note.diagnostic.code == Code::LOAD_PLAN {
+        let producer = producer.filter(|name| name != "NONE");
+        let list = plan.new_columns.unwrap_or_default();
+        let fields: Vec<String> = list.iter().map(|column| column.name.clone()).collect();
+        // A producer's files declare their types, or encode values as its recipe expects.
+        let mut fixed = match producer {
+            Some(_) => fields.clone(),
+            None => ColumnTypes::parse(&init.types, Audience::Cli)?.names(),
+        };
+        notes.extend(plan.notes);
+        let kept_as_text = notes.iter().filter(|note| note.diagnostic.code == Code::TEXT_BECAUSE_OF_VALUE);
+        fixed.extend(kept_as_text.filter_map(|note| note.diagnostic.column.clone()));
+        notes.retain(|note| !is_left_to_profile(note, &profile));
+        let notes = notes.iter().map(|note| match note.diagnostic.code == Code::LOAD_PLAN {
             true => note.text.clone(),
             false => with_flags(&note.text),
         });
-        let mut sample = Self {
-            files,
-            notes: notes.collect(),
-            producer: producer.filter(|name| name != "NONE"),
-            format: plan.format,
-            columns: plan.new_columns.unwrap_or_default(),
-            optional: Vec::new(),
-        };
-        // Plain JSON may omit any field.
-        if paths.len() > 1 && (sample.producer.is_some() || !sample.format.kind.is_json()) {
-            sample.find_optional_columns(client).await?;
-        }
-        sample.note_empty_columns(client, &paths).await;
-        let fields: Vec<String> = sample.columns.iter().map(|column| column.name.clone()).collect();
+        let mut notes: Vec<String> = notes.collect();
         if kind != Kind::Changes
             && let Some(producer) = recognize_producer(&fields, &paths)
         {
-            sample.notes.push(format!(
+            notes.push(format!(
                 "the files look like changes from {producer}, which only --kind changes applies"
             ));
         }
-        Ok(Some(sample))
+        let columns = Columns { list, ..Columns::default() };
+        Ok(Some(Self { files, format: plan.format, columns, profile, fixed, has_rows, producer, notes }))
     }
 
-    /// Inference makes them VARCHAR, in which later numbers would load without a warning, and sort as text.
-    async fn note_empty_columns(&mut self, client: &Client, paths: &[&str]) {
-        let is_text = |column: &&Column| column.ty == "VARCHAR" && !self.optional.contains(&column.name);
-        let names: Vec<&str> =
-            self.columns.iter().filter(is_text).map(|column| column.name.as_str()).collect();
-        if names.is_empty() || self.producer.is_some() || !self.format.kind.is_text() {
-            return;
-        }
-        let selected: Vec<String> = names.iter().map(|column| name(column)).collect();
-        let counts: Vec<String> = selected.iter().map(|column| format!("count({column})")).collect();
-        let sql = format!(
-            "SELECT {} FROM (SELECT {} FROM {} LIMIT {ROWS_FOR_EMPTY_COLUMNS})",
-            counts.join(", "),
-            selected.join(", "),
-            self.relation(&paths[..paths.len().min(FILES_FOR_EMPTY_COLUMNS)])
-        );
-        // The pipe reports files that cannot be read.
-        let counts = query(client, &sql).await.unwrap_or_default().concat();
-        let empty: Vec<&str> =
-            names.iter().zip(&counts).filter(|(_, count)| *count == "0").map(|(name, _)| *name).collect();
-        if !empty.is_empty() {
-            let empty = empty.join("', '");
-            self.notes.push(format!(
-                "the first rows have no value for '{empty}'; replace VARCHAR if numbers or dates will arrive"
-            ));
-        }
-    }
-
-    /// A strict table would hold the files from before a column was added.
-    async fn find_optional_columns(&mut self, client: &Client) -> Result<()> {
-        let sql = format!(
-            "SELECT column_name, filenames FROM infer_schema({}, file_format => {}, max_records_per_file => 100, max_file_count => {MAX_FILES})",
-            self.files.in_function(),
-            literal(&self.format.in_sql())
-        );
-        let mut lists = HashMap::new();
-        for row in query(client, &sql).await? {
-            if let [name, files] = row.as_slice()
-                && !CHANGE_FIELDS.contains(&name.as_str())
-            {
-                lists.insert(name.to_lowercase(), files.clone());
-            }
-        }
-        let all_files = lists.values().max_by_key(|list| file_list_size(list));
-        let mut partial_lists = HashSet::new();
-        for column in self.columns.iter().filter(|column| !CHANGE_FIELDS.contains(&column.name.as_str())) {
-            let list = lists.get(&column.name.to_lowercase());
-            if list != all_files {
-                partial_lists.insert(list);
-                self.optional.push(column.name.clone());
-            }
-        }
-        if !self.optional.is_empty() {
-            let mut note = format!("some files lack '{}', and load NULL there", self.optional.join("', '"));
-            if partial_lists.len() > 1 {
-                note += "; if a column was renamed, declare it once, with ALIASES for its other name";
-            }
-            self.notes.push(note);
-        }
-        Ok(())
+    pub(super) fn refine(&mut self, export: &ExportValues, is_external: bool) {
+        let Self { profile, format, fixed, .. } = self;
+        profile.partial.retain(|name| !CHANGE_FIELDS.contains(&name.as_str()));
+        self.columns = Refinement { profile, format, export, fixed, is_external }.apply(&self.columns.list);
+        self.notes.append(&mut self.columns.notes);
     }
 
     pub(super) fn column(&self, name: &str) -> Option<&Column> {
-        self.columns.iter().find(|column| column.has_name(name))
+        self.columns.find(name)
     }
 
     /// What follows FROM in a query of some files. Their paths are relative to the table's directory.
@@ -195,10 +159,30 @@ pub(super) async fn query(client: &Client, sql: &str) -> Result<Vec<Vec<String>>
     rows_of(&client.query(sql).await.map_err(Error::without_position)?)
 }
 
-/// Orders the `filenames` of `infer_schema`, which ends with the number of files if it omits some.
-fn file_list_size(list: &str) -> (usize, usize) {
-    let count = list.strip_suffix(" files)").and_then(|rest| rest.rsplit_once('(')?.1.parse().ok());
-    (count.unwrap_or(0), list.len())
+async fn read_profile(
+    client: &Client,
+    files: &Files,
+    plan: &Plan,
+    file_count: usize,
+) -> Result<SampleProfile> {
+    let (location, pattern) = files.location_and_pattern();
+    let records_per_file =
+        if plan.is_sampled { SAMPLED_RECORDS / file_count.clamp(1, MAX_FILES) as u64 } else { ALL_RECORDS };
+    let request = FixRequest::Profile { location, pattern, format: plan.format.shown(), records_per_file };
+    let profile = client.fix_request(&request).await.map_err(Error::without_position)?;
+    profile.ok_or_else(|| {
+        Error::invalid("the coordinator is older than this client")
+            .diagnosed(Code::FEATURE_LEVEL)
+            .hint("upgrade it, or run the stevedore init of its own version")
+    })
+}
+
+/// Whether a note is about a word for missing values, which the profile has found in all rows and reports by column.
+fn is_left_to_profile(note: &Note, profile: &SampleProfile) -> bool {
+    let Diagnostic { option, value, .. } = &note.diagnostic;
+    let is_marker = |word: &String| profile.fields.iter().any(|field| field.values.markers.contains(word));
+    option.as_ref().is_some_and(|option| option.starts_with("NULL_IF"))
+        && value.as_ref().is_none_or(is_marker)
 }
 
 /// The CHANGE_FORMAT that the first records call for. The planner reports files that cannot be read.
@@ -241,10 +225,5 @@ mod tests {
             let fields: Vec<String> = fields.split(' ').map(str::to_owned).collect();
             assert_eq!(recognize_producer(&fields, &[path]), expected, "{fields:?}");
         }
-    }
-
-    #[test]
-    fn a_list_of_more_files_is_greater() {
-        assert!(["b", "a, b", "long, … (21 files)", "a, … (100 files)"].map(file_list_size).is_sorted());
     }
 }

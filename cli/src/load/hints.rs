@@ -23,22 +23,12 @@ static OPTIONS: LazyLock<Option<Regex>> = LazyLock::new(|| {
 
 /// Replaces the options in `text` with the flags that set them.
 pub(crate) fn with_flags(text: &str) -> String {
-    let text = &with_tables_flag(text);
     if text.contains(" = ")
         && let Some(pattern) = &*OPTIONS
     {
         return pattern.replace_all(text, |list: &Captures<'_>| flags(&list[0])).into_owned();
     }
     text.to_owned()
-}
-
-/// Adds `--tables` to the remedies for files whose columns differ.
-fn with_tables_flag(text: &str) -> String {
-    let text = text.replace("tables, load them separately", "tables, load them separately or with --tables");
-    text.replace(
-        "; parts of one file can",
-        "; different tables can be loaded with --tables; parts of one file can",
-    )
 }
 
 fn flags(list: &str) -> String {
@@ -92,10 +82,6 @@ mod tests {
     fn options_become_flags_that_a_shell_passes_unchanged() {
         for (note, expected) in [
             ("PARSE_HEADER = FALSE loads it", "--header=no loads it"),
-            (
-                "different tables, load them separately",
-                "different tables, load them separately or with --tables",
-            ),
             ("use SKIP_HEADER = 2", r#"use --format-options "SKIP_HEADER = 2""#),
             (r"FIELD_DELIMITER = '\t' or 'x'", r#"--format-options "FIELD_DELIMITER = '\t'" or 'x'"#),
             (r#"QUOTE = '"' keeps"#, r#"--format-options "QUOTE = '\"'" keeps"#),

@@ -32,7 +32,6 @@ mod table_options;
 pub(crate) mod tables;
 mod upload;
 pub(crate) mod watch;
-mod widen;
 mod work;
 
 use std::io::Write;

@@ -42,6 +42,13 @@ impl Exclusions {
             .map_err(|error| Error::invalid(format!("invalid --exclude: {error}")))
     }
 
+    /// A regular expression for whole paths. `None` if nothing is excluded.
+    pub(crate) fn whole_pattern(globs: &[String]) -> Result<Option<String>> {
+        let patterns =
+            globs.iter().map(|glob| expression(glob.trim_start_matches("./"))).collect::<Result<Vec<_>>>()?;
+        Ok((!patterns.is_empty()).then(|| format!("(.*/)?({})", patterns.join("|"))))
+    }
+
     pub(crate) fn matches(&self, path: &str) -> bool {
         self.0.is_match(path)
     }

@@ -1,8 +1,12 @@
 //! The options of a COPY from feature level 3 on, as its plan has them in its [`PlanOptions`](crate::plan_options::PlanOptions).
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
+use crate::diagnostic::Code;
 pub use crate::diagnostic::warnings::{OnWarning, WarningAction};
+use crate::drift;
 use crate::schema::aliases::Aliases;
 use crate::schema::field_options::{NULL_IF_LEVEL, NullMarkers};
 
@@ -35,6 +39,12 @@ pub struct LoadRules {
     pub aliases: Aliases,
     #[serde(skip_serializing_if = "NullMarkers::is_empty")]
     pub null_markers: NullMarkers,
+    /// The PROVISIONAL columns, in lower case.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub provisional: BTreeSet<String>,
+    /// SINGLE_FILE_SNAPSHOTS, if it is stated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub single_file_snapshots: Option<bool>,
     /// ALTER PIPE … RELOAD: the job loads the files that the statement has selected, instead of those of a listing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_reload: bool,
@@ -48,8 +58,20 @@ impl LoadRules {
         self.on_warning.is_strict
     }
 
+    /// Whether the second file of a snapshot is stopped. Released statements only get a warning, unless they name its code.
+    pub fn holds_repeated_snapshots(&self) -> bool {
+        let code = Code::REPEATED_SNAPSHOT;
+        self.on_warning.applies_to(&code)
+            && self.single_file_snapshots.unwrap_or(self.on_warning.codes.contains(&code))
+    }
+
     pub(crate) fn level(&self) -> u32 {
-        if !self.null_markers.is_empty() {
+        if !self.provisional.is_empty()
+            || self.single_file_snapshots.is_some()
+            || self.on_warning.level() == drift::LEVEL
+        {
+            drift::LEVEL
+        } else if !self.null_markers.is_empty() {
             NULL_IF_LEVEL
         } else if !self.refused_defaults.is_empty() {
             REFUSED_DEFAULTS_LEVEL

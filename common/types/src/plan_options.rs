@@ -21,6 +21,7 @@ const STARTED_ON_MS: &str = "__started_on_ms";
 const MIXED_VERSIONS: &str = "__mixed_versions";
 const LEGACY_ZONES: &str = "__legacy_zones";
 const PROFILE: &str = "__profile";
+const ONLY_NULLS: &str = "__only_nulls";
 
 const KEY_PREFIX: &str = "__";
 const TYPE_TERMINATOR: char = '\0';
@@ -45,8 +46,10 @@ pub struct PlanOptions {
     pub has_mixed_versions: bool,
     /// The query has an AT TIME ZONE that 0.3.0 stored.
     pub has_legacy_zones: bool,
-    /// Makes the check of a COPY return the [profile](crate::drift::Profile) of its only file.
+    /// Makes the check of a COPY return the [profile](crate::drift::Profile) of its only file, and `infer_schema` that of its sample.
     pub wants_profile: bool,
+    /// In a rewrite of columns: statistics show that they have no values, so no data file is rewritten.
+    pub converts_only_nulls: bool,
 }
 
 impl PlanOptions {
@@ -75,6 +78,7 @@ impl PlanOptions {
             MIXED_VERSIONS => self.has_mixed_versions = true,
             LEGACY_ZONES => self.has_legacy_zones = true,
             PROFILE => self.wants_profile = true,
+            ONLY_NULLS => self.converts_only_nulls = true,
             _ => {}
         }
         Ok(())
@@ -104,6 +108,7 @@ impl PlanOptions {
             (MIXED_VERSIONS, self.has_mixed_versions),
             (LEGACY_ZONES, self.has_legacy_zones),
             (PROFILE, self.wants_profile),
+            (ONLY_NULLS, self.converts_only_nulls),
         ] {
             if is_set {
                 settings.push((key, String::new()));
@@ -180,6 +185,7 @@ mod tests {
             has_mixed_versions: true,
             has_legacy_zones: true,
             wants_profile: false,
+            converts_only_nulls: false,
         };
         assert_eq!(PlanOptions::from_settings(&released).unwrap(), options);
         let mut written = BTreeMap::new();

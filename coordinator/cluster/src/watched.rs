@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use stevedore_records::keys::{self, Key};
-use stevedore_state::catalog::Table;
+use stevedore_state::catalog::{Stage, Table};
 use stevedore_state::jobs::{self, Job};
 use stevedore_state::keyed::KeyedTable;
 use stevedore_state::pipes::Pipe;
@@ -62,6 +62,10 @@ pub fn keyed_tables() -> Collection<KeyedTable> {
 
 pub fn pipes() -> Collection<Pipe> {
     Collection::new(stevedore_state::pipes::definitions_prefix())
+}
+
+pub fn stages() -> Collection<Stage> {
+    Collection::new(keys::stages())
 }
 
 pub fn tasks() -> Collection<Task> {

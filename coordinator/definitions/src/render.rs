@@ -143,8 +143,11 @@ impl Definition {
             }
             None => {}
         }
-        let options = copy_options_of(copy_options)?.to_string();
-        self.option("COPY_OPTIONS", (!options.is_empty()).then(|| format!("({options})")));
+        let options = copy_options_of(copy_options)?;
+        let listed = options.to_string();
+        self.option("COPY_OPTIONS", (!listed.is_empty()).then(|| format!("({listed})")));
+        self.option("MONITOR_FILES", options.monitoring.is_enabled.map(|_| "TRUE"));
+        self.option("IGNORE_PATTERN", options.monitoring.ignore_pattern.as_deref().map(literal));
         self.string("COMMENT", comment);
         Ok(())
     }

@@ -16,7 +16,7 @@ use stevedore_tables::committer::redefine::TableEdits;
 use stevedore_types::quote::{identifier, literal};
 use stevedore_types::schema::checks::{self, Check};
 use stevedore_types::schema::evolution::extends_to;
-use stevedore_types::schema::field_options::{FieldOptions, aliases_clause, null_if_clause};
+use stevedore_types::schema::field_options::{FieldOptions, aliases_clause, is_provisional, null_if_clause};
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, converts_to, default_property, inferred_type_property,
 };
@@ -117,17 +117,28 @@ impl Declared<'_> {
             .map(|(position, column)| (column.name.to_ascii_lowercase(), (position, column)))
             .collect();
         let (mut previous, mut misplaced) = (0, None);
+        let declared = self.create.field_options()?;
         for new in &self.create.columns {
             let position = match undeclared.remove(&new.name.to_ascii_lowercase()) {
                 Some((position, old)) => {
                     let is_inferred = is_inferred(metadata, old);
-                    self.compare_column(old, new, is_inferred, difference)?;
+                    let mut new = new.clone();
+                    // Its first values may have given it a type since.
+                    if declared.is_provisional(&new.name) {
+                        new.ty = old.ty.clone();
+                    }
+                    let ends_waiting =
+                        is_provisional(metadata.properties(), old.id) && !declared.is_provisional(&new.name);
+                    self.compare_column(old, &new, is_inferred, ends_waiting, difference)?;
                     // Files have decided the position of an inferred column.
                     if is_inferred { previous } else { position }
                 }
                 None => {
                     difference.changes.push(format!("add column {} {}", identifier(&new.name), new.ty));
                     difference.edits.added.push(new.clone());
+                    if declared.is_provisional(&new.name) {
+                        difference.edits.field_options.provisional.insert(new.name.to_lowercase());
+                    }
                     usize::MAX
                 }
             };
@@ -157,6 +168,7 @@ impl Declared<'_> {
         old: &Column,
         new: &Column,
         is_inferred: bool,
+        ends_waiting: bool,
         difference: &mut Difference,
     ) -> Result<()> {
         let name = identifier(&old.name);
@@ -176,6 +188,9 @@ impl Declared<'_> {
                 );
                 return Err(refusal.hint(hint));
             }
+            parts.push(new.ty.to_string());
+            change.ty = Some(new.ty.clone());
+        } else if ends_waiting {
             parts.push(new.ty.to_string());
             change.ty = Some(new.ty.clone());
         }
@@ -201,7 +216,7 @@ impl Declared<'_> {
             parts.push(format!("COMMENT {}", literal(comment)));
             change.comment = Some(comment.to_owned());
         }
-        if change.ty.is_some() && converts_to(&old.ty, &new.ty) {
+        if change.ty.is_some() && converts_to(&old.ty, &new.ty) && !ends_waiting {
             parts.push("(rewrites the table)".to_owned());
         }
         if !parts.is_empty() {

@@ -1,7 +1,8 @@
 //! A pipe's statement, bound to the objects that it names now.
 
 use async_trait::async_trait;
-use stevedore_state::catalog::Table;
+use stevedore_parser::ast::FileMonitoring;
+use stevedore_state::catalog::{Stage, Table};
 use stevedore_state::jobs::{JobSpec, LoadOptions};
 use stevedore_state::pipes::{Pipe, Scope, StallCause};
 use stevedore_storage::MarkerFiles;
@@ -28,6 +29,12 @@ pub trait Binder: Send + Sync {
 
     /// Whether the named file is a snapshot, and a newer one has loaded.
     async fn is_superseded(&self, pipe: &Pipe, name: &str) -> Result<bool>;
+
+    /// The files of a stage, as its owner may list them.
+    fn bind_stage(&self, stage: &Stage) -> Result<ResolvedSource>;
+
+    /// MONITOR_FILES and IGNORE_PATTERN.
+    fn monitoring_of(&self, stage: &Stage) -> Result<FileMonitoring>;
 
     /// Why [`Binder::bind`] has failed.
     async fn stall_cause(&self, pipe: &Pipe) -> StallCause;

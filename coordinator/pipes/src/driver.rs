@@ -22,6 +22,7 @@ use crate::binding::{Binding, CONCURRENT_BINDINGS};
 use crate::bound::Binder;
 use crate::lister::{CONCURRENT_LISTINGS, Lister};
 use crate::loader::Loader;
+use crate::stage_monitor::StageMonitor;
 use crate::{events, keyed_metrics, pipe_metrics, warning_metrics};
 
 const SWEEP_PAUSE: Duration = Duration::from_secs(1);
@@ -72,6 +73,9 @@ impl Driver {
         };
         tokio::join!(
             background::for_each(replica, watched::pipes(), Some, |pipe| self.clone().run_pipe(pipe)),
+            background::for_each(replica, watched::stages(), Some, |stage| {
+                StageMonitor::run(replica.clone(), self.binder.clone(), stage)
+            }),
             events::receive(replica.clone(), stores),
             warning_metrics::run(replica),
             keyed_metrics::run(replica, &self.scheduler),

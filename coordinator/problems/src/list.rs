@@ -109,7 +109,11 @@ fn select_by_code(open: Vec<Finding>, object: &ProblemObject, code: &str) -> Res
 fn visible_problems(survey: Survey, rights: &Rights, all_objects: bool) -> Result<Vec<Problem>> {
     let mut visible = Vec::new();
     for finding in survey.findings.open {
-        let is_wanted = all_objects || !matches!(finding.kind, ProblemKind::Cluster | ProblemKind::Stream);
+        let is_wanted = match finding.kind {
+            ProblemKind::Cluster | ProblemKind::Stream => all_objects,
+            ProblemKind::Warning => all_objects || finding.target.object_type() == ObjectType::Table,
+            _ => true,
+        };
         if is_wanted && finding.target.is_visible_to(rights)? {
             visible.push(finding);
         }

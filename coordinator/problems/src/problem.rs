@@ -10,7 +10,7 @@ pub const DEFAULT_WARNING_HOURS: u32 = 24;
 pub struct ProblemFilter {
     /// Includes the load warnings of this many hours. The default is 24.
     pub warning_hours: Option<u32>,
-    /// Also lists the problems of streams, warehouses, notification integrations and processes.
+    /// Also lists the problems of streams, stages, warehouses, notification integrations and processes, and the warnings of pipes.
     #[serde(default)]
     pub all_objects: bool,
 }
@@ -43,6 +43,7 @@ pub enum ObjectType {
     Stream,
     #[default]
     Table,
+    Stage,
 }
 
 impl ObjectType {
@@ -56,6 +57,7 @@ impl ObjectType {
             Self::Task => "task",
             Self::Stream => "stream",
             Self::Table => "table",
+            Self::Stage => "stage",
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use stevedore_scripts::definition::reachable_statements;
 use stevedore_state::accounts::{self, Identity, Object, Rights};
 use stevedore_state::alerts::{self, AlertOptions, Watch};
+use stevedore_state::pipes::PipeDefinition;
 use stevedore_state::problems::{self, Announcement, Notice, ProblemKey, Subject};
 use stevedore_state::view::ReadView;
 use stevedore_state::{pipes, tasks};
@@ -123,7 +124,7 @@ impl<'a> Recipients<'a> {
         let target = &finding.target;
         match target.subject {
             Subject::Table(_) | Subject::Stream(_) => Ok(target.database.as_deref() == Some(database)),
-            Subject::Pipe(_) | Subject::Task(_) => {
+            Subject::Pipe(_) | Subject::Task(_) | Subject::Stage(_) => {
                 if !self.databases.contains_key(&target.subject) {
                     let named = self.databases_of_statements(finding)?;
                     self.databases.insert(target.subject.clone(), named);
@@ -143,9 +144,18 @@ impl<'a> Recipients<'a> {
         }
     }
 
-    /// A pipe or task that names no table belongs to the database in which it runs.
+    /// A pipe or task that names no table belongs to the database in which it runs, and a stage to those of its pipes.
     fn databases_of_statements(&self, finding: &Finding) -> Result<BTreeSet<String>> {
         let (view, name) = (&**self.view, &finding.target.name);
+        if let Subject::Stage(id) = finding.target.subject {
+            let mut databases = BTreeSet::new();
+            for name in problems::stage_survey(view, id)?.unwrap_or_default().pipes {
+                let Some(pipe) = pipes::pipe(view, &name)? else { continue };
+                let PipeDefinition { database, statement, .. } = pipe.definition;
+                databases.extend(self.inspector.databases_of(view, &database, &[statement])?);
+            }
+            return Ok(databases);
+        }
         let (current, statements) = if let Subject::Pipe(_) = finding.target.subject {
             let definition = pipes::require_pipe(view, name)?.definition;
             (definition.database, vec![definition.statement])

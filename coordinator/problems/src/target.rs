@@ -71,6 +71,7 @@ impl Target {
             Subject::Task(_) => ObjectType::Task,
             Subject::Stream(_) => ObjectType::Stream,
             Subject::Table(_) => ObjectType::Table,
+            Subject::Stage(_) => ObjectType::Stage,
         }
     }
 

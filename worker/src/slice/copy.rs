@@ -12,6 +12,7 @@ mod evolution;
 mod expansion;
 mod notes;
 mod partition_fields;
+mod provisional;
 mod unexamined;
 
 use std::collections::HashMap;
@@ -46,6 +47,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use stevedore_walk::value_facts::ValueFacts;
 
 use self::evolution::Evolving;
+use self::provisional::FirstValues;
 use super::advice::FormatAdvisor;
 use super::errors::{ErrorPolicy, FileState, SkipRule};
 use super::load_sink::LoadSink;
@@ -104,6 +106,7 @@ struct Transforms {
     own_fields: Option<usize>,
     rules: Arc<LoadRules>,
     evolving: Arc<Evolving>,
+    first_values: Arc<FirstValues>,
     /// The paths of the load's sample files.
     sample_names: Arc<[Arc<StageFile>]>,
     compiled: Arc<Mutex<CompiledTransforms>>,
@@ -260,9 +263,16 @@ impl Input {
         let (tasks, has_lines) = (Arc::clone(&self.files), self.has_lines());
         let evolving = self.transforms.as_ref().map(|transforms| Arc::clone(&transforms.evolving));
         let consumer = evolving.iter().fold(consumer, |options, evolving| evolving.read_options(options));
+        let first_values = self.transforms.as_ref().map(|transforms| Arc::clone(&transforms.first_values));
+        let consumer = first_values.iter().fold(consumer, |options, values| values.read_options(options));
         let unexamined =
             evolving.as_ref().is_some_and(|evolving| evolving.is_unexamined).then(|| self.clone());
         empty_files::add_rows(self, epoch_units::read(self, files, consumer))
+            .inspect(move |(index, event)| {
+                if let (Some(first_values), Ok(event)) = (&first_values, event) {
+                    first_values.examine(*index, event);
+                }
+            })
             .map(move |(index, event)| match &unexamined {
                 Some(input) => (index, unexamined::stop_at_drift(input, index, event)),
                 None => (index, event),
@@ -553,6 +563,7 @@ impl SliceRunner {
             self.folders_of(scan, &store, &format, positional.then_some(targets.as_slice())).await;
         let aliases = aliased_fields::names(&self.engine, &source.transform, &format).await?;
         let on_warning = rules.on_warning.clone();
+        let first_values = Arc::new(FirstValues::new(table, &rules));
         let is_generated = |sql: &str| ValueFacts::of_expression(sql).is_generated();
         let contract = Contract::new(
             &target.name,
@@ -565,6 +576,7 @@ impl SliceRunner {
         let transforms = Transforms {
             aliases,
             evolving,
+            first_values,
             engine: self.engine.clone(),
             source: CopySource { scan: None, ..source.clone() },
             rules: Arc::new(LoadRules::new(table, &target.properties, &format, contract)),

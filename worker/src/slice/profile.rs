@@ -45,6 +45,7 @@ impl SliceRunner {
         match self.prepared(source, target, table, settings, None).await {
             Ok(Prepared::Input(input)) => {
                 add_faults(&input, source, &mut profile).await?;
+                profile.first_values = input.first_values(0);
                 if check.max_records_per_file > 0 && !profile.fits() {
                     let (store, format) = self.source_of(scan)?;
                     match profile_fields(task, &store, &format, scan.case_sensitive, &self.resources).await {

@@ -8,6 +8,7 @@ pub(crate) mod export;
 pub(crate) mod grouping;
 pub(crate) mod pattern;
 mod summary;
+pub(crate) mod survey;
 pub(crate) mod target;
 
 use std::collections::HashMap;
@@ -17,10 +18,12 @@ use std::path::PathBuf;
 use export::{Export, ExportListing, with_trailing_slash};
 use grouping::{Grouping, TableFiles};
 use pattern::TablePattern;
+use stevedore_sql::load::dialect::{Notation, Settled};
 use stevedore_sql::{parse_table_name, quote};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, ErrorKind, Result};
 use summary::Summary;
+use survey::Survey;
 use target::{fill_template, table_template, template_database};
 
 use super::changes::ChangeRule;
@@ -69,6 +72,7 @@ pub(crate) async fn run(
         export: Export::open(client, directory, load.connection.as_deref())?,
         interrupt: Interrupt::listen(),
         receivers: HashMap::new(),
+        dialects: None,
     };
     let listing = loader.list(&request.outputs).await?;
     for error in &listing.errors {
@@ -99,6 +103,8 @@ struct Loader<'a> {
     interrupt: Interrupt,
     /// The files that each table has received, by database and table. A keyed table passes its files to another table.
     receivers: HashMap<(String, String), String>,
+    /// By the names of the tables. Only a new table needs them.
+    dialects: Option<HashMap<String, Settled>>,
 }
 
 impl Loader<'_> {
@@ -170,7 +176,7 @@ impl Loader<'_> {
                     return Err(Error::unavailable("not started, because the server is unreachable"));
                 }
                 print_message(&format!("[{}/{}] {}", index + 1, tables.len(), load.table));
-                match self.load_table(&load, table).await {
+                match self.load_table(&load, table, tables).await {
                     Err(error) if empty::is_no_rows_error(&error) && !load.strict => {
                         self.report_notes(&[Note::new(Code::EMPTY_FILE, error.to_string())])?;
                         Ok(format!("skipped {}: its files have no rows", load.table))
@@ -189,24 +195,24 @@ impl Loader<'_> {
     }
 
     /// Returns the report, which is one line unless this is a dry run.
-    async fn load_table(&mut self, load: &Load, files: &TableFiles) -> Result<String> {
+    async fn load_table(&mut self, load: &Load, files: &TableFiles, all: &[TableFiles]) -> Result<String> {
         let client = self.client;
         let shown = load.display_sources();
         let (load, keyed) = &resolve_target(client, load, false).await?;
         let table = table_name(&load.table, load.database.as_deref())?;
         self.claim_receiver(&table, &shown)?;
-        if load.create
-            && files.files.iter().all(|file| file.size == 0)
-            && show_create(client, &table).await.is_err_and(|error| error.kind() == ErrorKind::NotFound)
-        {
+        let is_new = load.create
+            && show_create(client, &table).await.is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        if is_new && files.files.iter().all(|file| file.size == 0) {
             return Err(empty::no_rows_error(&shown));
         }
+        let dialect = if is_new { self.dialect_of(files, all).await? } else { Settled::default() };
         let sources = self.export.sources(&files.selection, &shown).await?;
         let scratch = Scratch::new(client);
         let uploads = Uploads::new(client, ChangeRule::of(load));
         let work = Work::new(client, load, &table, self.options, &scratch, &uploads, &self.interrupt)
             .feeding(keyed.as_ref())
-            .for_export(&sources);
+            .for_export(&sources, &dialect);
         let mut report: Vec<u8> = Vec::new();
         let result = work.run(&mut report).await;
         work.clean_up().await;
@@ -214,6 +220,28 @@ impl Loader<'_> {
         let report = String::from_utf8_lossy(&report);
         let lines: Vec<&str> = report.lines().collect();
         Ok(if load.dry_run { format!("-- {}\n{report}", load.table) } else { lines.join("; ") })
+    }
+
+    async fn dialect_of(&mut self, table: &TableFiles, all: &[TableFiles]) -> Result<Settled> {
+        if self.dialects.is_none() {
+            let Self { client, load, .. } = *self;
+            // The stage of the listing has been dropped.
+            let export = Export::open(client, &load.sources.concat(), load.connection.as_deref())?;
+            let survey = Survey {
+                client,
+                export: &export,
+                format: load.format,
+                format_options: load.format_options.as_deref().unwrap_or_default(),
+                notation: Notation::OfEachTable,
+            };
+            let dialects = tokio::select! {
+                dialects = survey.run(all) => dialects,
+                () = self.interrupt.asked() => Err(Error::cancelled("interrupted; nothing was loaded")),
+            };
+            export.close().await;
+            self.dialects = Some(dialects?);
+        }
+        Ok(self.dialects.as_mut().and_then(|dialects| dialects.remove(&table.name)).unwrap_or_default())
     }
 
     fn claim_receiver(&mut self, table: &str, shown: &str) -> Result<()> {

@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 
 use staging::{is_unseen, nothing_found};
 use stevedore_proto::v1;
+use stevedore_sql::load::Header;
+use stevedore_sql::load::dialect::{Settled, grade_doubt};
 use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan, table_columns};
 use stevedore_status::error_of_status;
 use stevedore_types::backoff::Backoff;
@@ -37,7 +39,6 @@ use super::selection::has_side_file;
 use super::sources::{LocalSources, Sources};
 use super::tables::empty;
 use super::upload::{Ready, Uploads};
-use super::widen::Widening;
 use super::{
     Column, Load, blocking, hints, is_external, job, manifest, older_servers, plan, print_diagnosed,
     print_message, print_note, rejects_file, rows_of,
@@ -77,6 +78,8 @@ pub(super) struct Work<'a> {
     settled: &'a [LocalFile],
     /// The files of one table of `--tables`. They replace [`Load::sources`], which then serves only for messages.
     export_sources: Option<&'a Sources>,
+    /// What the other tables of `--tables` settle for a new one.
+    dialect: Option<&'a Settled>,
     /// The job, once it has committed.
     pub(super) committed: OnceLock<v1::Job>,
 }
@@ -116,6 +119,7 @@ impl<'a> Work<'a> {
             has_joined: AtomicBool::new(false),
             settled: &[],
             export_sources: None,
+            dialect: None,
             committed: OnceLock::new(),
         }
     }
@@ -124,8 +128,8 @@ impl<'a> Work<'a> {
         Self { keyed, ..self }
     }
 
-    pub(super) fn for_export(self, sources: &'a Sources) -> Self {
-        Self { export_sources: Some(sources), ..self }
+    pub(super) fn for_export(self, sources: &'a Sources, dialect: &'a Settled) -> Self {
+        Self { export_sources: Some(sources), dialect: Some(dialect), ..self }
     }
 
     /// Whether this is one of many tables, whose details would hide the results.
@@ -306,11 +310,14 @@ impl<'a> Work<'a> {
             || self.load.transaction.is_some()
             || is_external
             || self.keyed.is_some_and(Keyed::is_external);
-        let request = LoadRequest {
+        let mut request = LoadRequest {
             new_table: known.is_none(),
             all_records: has_one_try && !self.load.dry_run,
             ..plan::request(self.load, files, self.table)
         };
+        if let Some(dialect) = self.dialect {
+            dialect.apply(&mut request.format_options, &mut request.header);
+        }
         let mut plan = self.plan(&request).await?;
         if plan.may_have_manifest && self.may_have_side_files(files) && self.finds_side_file(files).await {
             return Err(Error::bad_data("one of the files may be a manifest"));
@@ -367,7 +374,7 @@ impl<'a> Work<'a> {
             }
             ended => ended,
         };
-        let ended = if plan.is_strict {
+        let ended = if plan.is_strict || known.is_some() {
             self.fix_and_load_again(ended, &plan, files, ready, out).await
         } else {
             ended
@@ -376,21 +383,7 @@ impl<'a> Work<'a> {
         if self.load.transaction.is_none() && self.committed.get().is_some_and(|job| job.rows_loaded > 0) {
             plan::save_format(self.client, &plan).await;
         }
-        match (ended, known) {
-            (ended, _) if plan.is_strict => ended,
-            (Err(error), Some(known)) if error.kind() == ErrorKind::BadData && !is_external => {
-                let widening = Widening {
-                    server: &self.server(),
-                    table: self.table,
-                    known,
-                    files,
-                    format: &plan.format,
-                };
-                let hint = self.unless_interrupted(async { Ok(widening.hint(&error).await) }).await;
-                Err(hint.ok().flatten().into_iter().fold(error, Error::hint))
-            }
-            (ended, _) => ended,
-        }
+        ended
     }
 
     fn print_plan(&self, plan: &Plan, ready: &Ready) {
@@ -479,6 +472,18 @@ impl<'a> Work<'a> {
             })?;
         if let Some(keyed) = self.keyed {
             keyed.require_columns(&mut plan)?;
+        }
+        if let Some(dialect) = self.dialect.filter(|_| request.new_table) {
+            plan.notes.iter_mut().for_each(grade_doubt);
+            if self.load.header == Header::Auto {
+                plan.notes.extend_from_slice(&dialect.notes);
+            }
+            if let Some(on_warning) = &self.load.on_warning {
+                on_warning.check(&plan.notes)?;
+            }
+            if dialect.format.is_some() && !is_external(self.table)? {
+                plan.remember_dialect();
+            }
         }
         Ok(plan)
     }

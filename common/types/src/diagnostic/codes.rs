@@ -172,6 +172,10 @@ codes! {
     UNFINISHED_FILE = "unfinished_file", StrictWarning, "A file with a temporary name is selected without being named.";
     UNDONE_DELETE = "undone_delete", StrictWarning, "A replacement may bring back rows that were deleted from the earlier version.";
     UNRELATED_CORRECTION = "unrelated_correction", StrictWarning, "A replacement shares almost no keys with the earlier version.";
+    FIRST_VALUES = "first_values", StrictWarning, "A file has values for a PROVISIONAL column, which needs a type first.";
+    REPEATED_SNAPSHOT = "repeated_snapshot", StrictWarning, "A snapshot has a second file, although earlier ones had one each.";
+    REMOVED_PART = "removed_part", Warning, "A snapshot was written again, and keeps the rows of a file that is gone.";
+    DOUBTFUL_DIALECT = "doubtful_dialect", StrictWarning, "Values may keep escapes, line endings or words that mean NULL.";
     OUTDATED_CHANGES = "outdated_changes", StrictWarning,
         "New changes of a keyed table lose to earlier ones, or nothing orders them.";
     LOST_SOURCES = "lost_sources", Warning, "A rewrite dropped the sources of rows, which ends REVERT for their files.";

@@ -8,6 +8,8 @@ use super::codes::{CODES, Severity};
 use super::{Code, Diagnostic, Note};
 use crate::{Error, Result};
 
+const LEVEL_5_CODES: [Code; 3] = [Code::FIRST_VALUES, Code::REPEATED_SNAPSHOT, Code::DOUBTFUL_DIALECT];
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WarningAction {
@@ -57,6 +59,9 @@ impl OnWarning {
 
     /// The feature level of the members that can apply it.
     pub fn level(&self) -> u32 {
+        if self.codes.iter().chain(&self.except).any(|code| LEVEL_5_CODES.contains(code)) {
+            return 5;
+        }
         let has_new_code = self.codes.iter().any(|code| code.severity() == Severity::StrictWarning);
         if self.is_strict || has_new_code || !self.except.is_empty() { 4 } else { 3 }
     }

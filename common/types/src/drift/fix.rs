@@ -47,6 +47,10 @@ pub enum Change {
         value: String,
     },
     SetOnChange(OnChange),
+    /// Removes the rows of the files that the held one corrects.
+    RevertFiles(Vec<String>),
+    /// A snapshot may have several files.
+    AllowSnapshotParts,
     Dismiss,
 }
 
@@ -106,7 +110,7 @@ impl Fix {
     /// Invalid input for an answer or a question that does not exist.
     pub fn changes_for(&self, answers: &[usize]) -> Result<Vec<Change>> {
         if answers.len() > self.questions.len() {
-            return Err(Error::invalid(format!("there is no question {}", answers.len())));
+            return Err(Error::invalid(format!("question {} does not exist", answers.len())));
         }
         let mut changes = self.changes.clone();
         for (number, question) in self.questions.iter().enumerate() {
@@ -185,8 +189,8 @@ impl PipeFix {
     pub fn statements(&self, answers: &[usize]) -> Result<Vec<String>> {
         let changes = self.fix.changes_for(answers)?;
         let pipe = quote::identifier(&self.pipe);
+        let files: Vec<String> = self.files.iter().map(|file| quote::literal(file)).collect();
         if changes == [Change::Dismiss] {
-            let files: Vec<String> = self.files.iter().map(|file| quote::literal(file)).collect();
             return Ok(vec![format!("ALTER PIPE {pipe} DISMISS FILES = ({})", files.join(", "))]);
         }
         let mut statements = Vec::new();
@@ -194,6 +198,10 @@ impl PipeFix {
             statements.push(format!("ALTER PIPE {pipe} MODIFY COPY {clauses}"));
         }
         statements.extend(table_statements(&self.table, &changes));
+        // Only a change of definitions makes the pipe try its files again.
+        if changes.iter().any(|change| matches!(change, Change::RevertFiles(_))) {
+            statements.push(format!("ALTER PIPE {pipe} RETRY FILES = ({})", files.join(", ")));
+        }
         Ok(statements)
     }
 }

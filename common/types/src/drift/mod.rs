@@ -5,7 +5,9 @@ mod profile;
 mod statements;
 
 pub use self::fix::{Answer, Change, Fix, LoadFix, PipeFix, Question};
-pub use self::profile::{Digits, Example, Field, Misfits, Profile, Stop, UnmatchedNames};
+pub use self::profile::{
+    Digits, Example, Field, Misfits, Profile, Rename, SampleProfile, Stop, UnmatchedNames, Values,
+};
 pub use self::statements::{copy_clauses, table_statements};
 
 /// The feature level of workers that profile files, and of the state that stores fixes.

@@ -21,17 +21,69 @@ pub struct Profile {
     pub names: UnmatchedNames,
     /// A row counts only for its first invalid value, so a changed table may reveal more.
     pub misfits: Vec<Misfits>,
+    /// The PROVISIONAL columns for which the file has values.
+    pub first_values: BTreeSet<String>,
     /// The first other reason why the file does not load.
     pub stop: Option<Stop>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Field {
     pub name: String,
     /// The narrowest type that holds its values exactly. `None` if it has no values.
     pub ty: Option<SqlType>,
     /// The start of one of its first values, if the field is new.
     pub example: Option<String>,
+    #[serde(default)]
+    pub values: Values,
+}
+
+/// What the values of a field show besides their narrowest type.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Values {
+    /// The words among them that other programs write for a missing value.
+    pub markers: BTreeSet<String>,
+    /// A type for the others that will also hold later ones: amounts with a fixed scale are DECIMAL, with room to grow.
+    pub lasting_type: Option<SqlType>,
+    /// The others are all `t`, or all `f`.
+    pub is_one_letter: bool,
+    /// The others are `t` and `f`.
+    pub has_both_letters: bool,
+    /// Some of the others are longer than a code such as `NA` or `USD`.
+    pub has_long_text: bool,
+    pub has_empty_strings: bool,
+    /// Some have a backslash that looks like an escape.
+    pub has_escapes: bool,
+}
+
+/// The fields of several files, for the definition of their table.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SampleProfile {
+    /// In order of appearance.
+    pub fields: Vec<Field>,
+    /// The fields that some files lack.
+    pub partial: Vec<String>,
+    /// The names of the fields, whenever they change from one file to the next. Empty if they change too often.
+    pub layouts: Vec<Vec<String>>,
+    pub renames: Vec<Rename>,
+}
+
+/// Fields that have replaced each other.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rename {
+    /// From the first to appear.
+    pub names: Vec<String>,
+    /// Every file has one of them.
+    pub is_in_all_files: bool,
+}
+
+impl SampleProfile {
+    pub fn field(&self, name: &str) -> Option<&Field> {
+        let exact = self.fields.iter().find(|field| field.name == name);
+        exact.or_else(|| self.fields.iter().find(|field| field.name.to_lowercase() == name.to_lowercase()))
+    }
 }
 
 /// The columns and fields without a partner, as far as they stop the file.
@@ -91,7 +143,7 @@ pub struct Digits {
 
 impl Profile {
     pub fn fits(&self) -> bool {
-        self.misfits.is_empty() && self.stop.is_none()
+        self.misfits.is_empty() && self.first_values.is_empty() && self.stop.is_none()
     }
 
     pub fn misfits_of(&mut self, column: &str) -> &mut Misfits {
@@ -106,7 +158,7 @@ impl Profile {
 impl Misfits {
     pub fn add_example(&mut self, line: u64, value: &str) {
         if self.examples.len() < MAX_EXAMPLES && self.examples.iter().all(|known| known.value != value) {
-            self.examples.push(Example { line, value: value.to_owned() });
+            self.examples.push(Example { line, value: value.replace(char::is_control, " ") });
         }
     }
 

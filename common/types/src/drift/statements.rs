@@ -1,7 +1,7 @@
 //! Renders changes as SQL.
 
 use super::Change;
-use crate::quote::identifier;
+use crate::quote::{identifier, literal};
 use crate::schema::field_options::{aliases_clause, null_if_clause};
 
 /// The format options that the changes set, if any. Of several values for one option, the last applies.
@@ -23,8 +23,12 @@ pub fn copy_clauses(changes: &[Change]) -> Option<String> {
     let mut clauses =
         Vec::from_iter(format_options(changes).map(|options| format!("FILE_FORMAT = ({options})")));
     for change in changes {
-        if let Change::SetOnChange(rule) = change {
-            clauses.push(format!("ON_CHANGE = {}", rule.as_str().to_uppercase()));
+        match change {
+            Change::SetOnChange(rule) => {
+                clauses.push(format!("ON_CHANGE = {}", rule.as_str().to_uppercase()))
+            }
+            Change::AllowSnapshotParts => clauses.push("SINGLE_FILE_SNAPSHOTS = FALSE".to_owned()),
+            _ => {}
         }
     }
     (!clauses.is_empty()).then(|| clauses.join(" "))
@@ -38,6 +42,7 @@ pub fn table_statements(table: &str, changes: &[Change]) -> Vec<String> {
     let mut attributes: Vec<(&str, String)> = Vec::new();
     let mut additions = Vec::new();
     let mut types = Vec::new();
+    let mut reverts = Vec::new();
     for change in changes {
         let (column, attribute) = match change {
             Change::SetAliases { column, names } => (column, aliases_clause(names)),
@@ -54,7 +59,14 @@ pub fn table_statements(table: &str, changes: &[Change]) -> Vec<String> {
                 types.push(format!("{} {ty}", identifier(column)));
                 continue;
             }
-            Change::SetFormat { .. } | Change::SetOnChange(_) | Change::Dismiss => continue,
+            Change::RevertFiles(files) => {
+                reverts.extend(files.iter().map(|file| format!("REVERT FILE {} IN {table}", literal(file))));
+                continue;
+            }
+            Change::SetFormat { .. }
+            | Change::SetOnChange(_)
+            | Change::AllowSnapshotParts
+            | Change::Dismiss => continue,
         };
         let is_implied = matches!(change, Change::AllowNull { .. })
             && changes.contains(&Change::MakeOptional { column: column.clone() });
@@ -69,6 +81,7 @@ pub fn table_statements(table: &str, changes: &[Change]) -> Vec<String> {
     let mut statements = Vec::from_iter(modify_columns(table, &attributes));
     statements.extend(additions);
     statements.extend(modify_columns(table, &types));
+    statements.extend(reverts);
     statements
 }
 

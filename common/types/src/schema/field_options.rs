@@ -1,12 +1,12 @@
-//! The attributes of columns that tell a load how to read their fields: ALIASES and NULL_IF.
+//! The attributes of columns that tell a load how to read their fields: ALIASES, NULL_IF and PROVISIONAL.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
 use super::TableSchema;
 use super::aliases::{self, Aliases};
-use crate::{Error, Result, quote};
+use crate::{Error, Result, drift, quote};
 
 pub const NULL_IF_PREFIX: &str = "stevedore.null-if.";
 pub const NULL_IF_LEVEL: u32 = 5;
@@ -16,6 +16,15 @@ const MAX_NULL_IF_BYTES: usize = 1024;
 /// The table property that has a column's NULL_IF, as a JSON array.
 pub fn null_if_property(field_id: i32) -> String {
     format!("{NULL_IF_PREFIX}{field_id}")
+}
+
+/// The table property that is `true` while a column waits for the type of its first values.
+pub fn provisional_property(field_id: i32) -> String {
+    format!("stevedore.field.{field_id}.provisional")
+}
+
+pub fn is_provisional(properties: &HashMap<String, String>, field_id: i32) -> bool {
+    properties.get(&provisional_property(field_id)).is_some_and(|value| value == "true")
 }
 
 pub fn aliases_clause(names: &[String]) -> String {
@@ -57,6 +66,9 @@ impl NullMarkers {
 pub struct FieldOptions {
     pub aliases: Aliases,
     pub null_markers: NullMarkers,
+    /// The names of the PROVISIONAL columns, in lower case. Any statement that states another's type ends that.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub provisional: BTreeSet<String>,
 }
 
 impl FieldOptions {
@@ -72,15 +84,24 @@ impl FieldOptions {
                 }
             }
         }
-        Self { aliases: Aliases::from_properties(properties, table), null_markers }
+        let provisional = table.columns.iter().filter(|column| is_provisional(properties, column.id));
+        let provisional = provisional.map(|column| column.name.to_lowercase()).collect();
+        Self { aliases: Aliases::from_properties(properties, table), null_markers, provisional }
+    }
+
+    pub fn is_provisional(&self, column: &str) -> bool {
+        self.provisional.contains(&column.to_lowercase())
     }
 
     pub fn is_empty(&self) -> bool {
-        self.aliases.is_empty() && self.null_markers.is_empty()
+        self.aliases.is_empty() && self.null_markers.is_empty() && self.provisional.is_empty()
     }
 
     /// The feature level that the attributes need, and the name of the newest one.
     pub fn required_level(&self) -> Option<(u32, &'static str)> {
+        if !self.provisional.is_empty() {
+            return Some((drift::LEVEL, "PROVISIONAL"));
+        }
         if !self.null_markers.is_empty() {
             return Some((NULL_IF_LEVEL, "NULL_IF on a column"));
         }
@@ -96,6 +117,9 @@ impl FieldOptions {
         if let markers @ [_, ..] = self.null_markers.of_column(column) {
             text += &format!(" {}", null_if_clause(markers));
         }
+        if self.is_provisional(column) {
+            text += " PROVISIONAL";
+        }
         text
     }
 
@@ -110,6 +134,9 @@ impl FieldOptions {
     ) -> Result<HashMap<String, String>> {
         let mut properties = self.aliases.to_properties(current, table)?;
         for column in &table.columns {
+            if self.is_provisional(&column.name) {
+                properties.insert(provisional_property(column.id), true.to_string());
+            }
             let Some(markers) = self.null_markers.0.get(&column.name.to_lowercase()) else { continue };
             let json = serde_json::json!(markers).to_string();
             if json.len() > MAX_NULL_IF_BYTES {

@@ -16,6 +16,13 @@ pub enum FixRequest {
         sql: String,
         file: String,
     },
+    /// Returns the `SampleProfile` of files. `format` is a list of options with a TYPE.
+    Profile {
+        location: String,
+        pattern: Option<String>,
+        format: String,
+        records_per_file: u64,
+    },
     /// Returns the statement that was last recorded for the object of this CREATE OR ALTER, or null.
     GetDefinition {
         sql: String,
@@ -34,6 +41,9 @@ impl FixRequest {
             Self::List => json!(Monitor::new(engine).fixes(&handle.who).await?),
             Self::FixCopy { sql, file } => {
                 json!(engine.fix_failed_copy(&StatementHandle { sql, ..handle }, &file).await?)
+            }
+            Self::Profile { location, pattern, format, records_per_file } => {
+                json!(engine.profile_sample(&handle, location, pattern, &format, records_per_file).await?)
             }
             Self::GetDefinition { sql, database } => {
                 json!(engine.applied_definition(&StatementHandle { sql, database, ..handle }).await?)

@@ -109,6 +109,7 @@ fn object_address(problem: &Problem) -> Option<Url> {
     match problem.object_type {
         ObjectType::Coordinator | ObjectType::Worker | ObjectType::Warehouse => Some(url(&["cluster"])),
         ObjectType::Integration => None,
+        ObjectType::Stage => Some(url(&["stages", name])),
         ObjectType::Pipe => Some(url(&["pipes", name])),
         ObjectType::Task => Some(url(&["tasks", name])),
         ObjectType::Stream => Some(url(&["streams", database, name])),

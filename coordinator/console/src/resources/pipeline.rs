@@ -51,9 +51,11 @@ fn part_kind(object_type: ObjectType) -> Option<ObjectKind> {
         ObjectType::Task => Some(ObjectKind::Task),
         ObjectType::Stream => Some(ObjectKind::Stream),
         ObjectType::Table => Some(ObjectKind::Table),
-        ObjectType::Coordinator | ObjectType::Worker | ObjectType::Warehouse | ObjectType::Integration => {
-            None
-        }
+        ObjectType::Coordinator
+        | ObjectType::Worker
+        | ObjectType::Warehouse
+        | ObjectType::Integration
+        | ObjectType::Stage => None,
     }
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn problem_state(problem: &Problem) -> &'static str {
     match (problem.object_type, problem.code.as_str(), problem.severity) {
         (_, "pipe_paused", _) => "paused",
         (_, "files_failed" | "delivery_held", _) => "failed_files",
-        (_, "pipe_idle" | "listing_overdue" | "task_overdue", _) => "overdue",
+        (_, "pipe_idle" | "files_stopped" | "listing_overdue" | "task_overdue", _) => "overdue",
         (_, "files_waiting" | "stream_behind" | "refresh_behind", _) => "behind",
         (_, "unreachable", _) => "unreachable",
         (ObjectType::Pipe | ObjectType::Warehouse, _, _) => "stalled",

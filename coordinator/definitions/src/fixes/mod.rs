@@ -1,6 +1,8 @@
 //! Decides which changes load a file that does not fit its table, and which of them need a person. Pure logic.
 
+mod first_values;
 mod names;
+mod renames;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -12,6 +14,8 @@ use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::field_options::FieldOptions;
+
+pub use self::renames::find_renames;
 
 /// The names or values that a question quotes.
 const MAX_QUOTED: usize = 5;
@@ -55,7 +59,10 @@ pub struct Situation<'a> {
 pub fn decide(profile: &Profile, situation: &Situation<'_>) -> Option<Fix> {
     let mut fix = Fix::default();
     names::decide(profile, situation, &mut fix)?;
-    values::decide(&profile.misfits, situation, &mut fix)?;
+    first_values::decide(profile, situation, &mut fix);
+    let mut misfits = profile.misfits.clone();
+    misfits.retain(|misfits| !profile.first_values.contains(&misfits.column));
+    values::decide(&misfits, situation, &mut fix)?;
     Some(fix)
 }
 
@@ -100,6 +107,30 @@ pub fn reused_name_question(purges: bool) -> Question {
         "the file has changed since it was loaded. Does it correct the earlier rows, or add to them?",
         answers,
     )
+}
+
+/// The question for a file whose snapshot the `loaded` files have already delivered. If it `is_older`, it hardly corrects them.
+pub fn repeated_snapshot_question(loaded: Vec<String>, is_older: bool) -> Question {
+    let names = quoted_names(loaded.iter().map(String::as_str));
+    let answers = vec![
+        Answer::new(
+            format!("it is a correction: the rows of {names} are removed, and then it loads"),
+            vec![Change::RevertFiles(loaded)],
+        ),
+        Answer::new(
+            "it is another part: from now on, all files of a date form one snapshot, so a row that two of them have is doubled",
+            vec![Change::AllowSnapshotParts],
+        ),
+    ];
+    let age = if is_older { ", which was written later" } else { "" };
+    let text = format!(
+        "its snapshot has already been loaded from {names}{age}. Does it correct that, or is it another part?"
+    );
+    let mut question = Question::new(text, answers);
+    if is_older {
+        question.answers.rotate_right(1);
+    }
+    question
 }
 
 /// `None` unless `options` is a list such as `A = 'x' B = TRUE`, of allowed names.

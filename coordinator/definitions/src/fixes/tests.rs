@@ -113,7 +113,7 @@ fn missing_columns_and_new_fields() {
     ] {
         let field = |text: &str| {
             let (name, ty) = text.split_once(':').unwrap();
-            Field { name: name.to_owned(), ty: Some(SqlType::parse(ty).unwrap()), example: None }
+            Field { name: name.to_owned(), ty: Some(SqlType::parse(ty).unwrap()), ..Field::default() }
         };
         let names = UnmatchedNames { needed: words(needed), optional: words(optional), new: words(new) };
         let profile = Profile { fields: fields.split(',').map(field).collect(), names, ..Profile::default() };
@@ -124,7 +124,7 @@ fn missing_columns_and_new_fields() {
 #[test]
 fn names_outrank_places_and_guesses_share_a_question() {
     let profile = |fields: &str, needed: &str, new: &str| {
-        let field = |name: String| Field { name, ty: Some(SqlType::Int32), example: None };
+        let field = |name: String| Field { name, ty: Some(SqlType::Int32), ..Field::default() };
         let names = UnmatchedNames { needed: words(needed), optional: Vec::new(), new: words(new) };
         Profile { fields: words(fields).into_iter().map(field).collect(), names, ..Profile::default() }
     };

@@ -12,6 +12,7 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{Acknowledge, ObjectKind};
 use stevedore_problems::{Inspector, ObjectType, Problem, ProblemFilter, ProblemObject, StreamBacklog};
 use stevedore_state::accounts::Rights;
+use stevedore_state::catalog::require_stage;
 use stevedore_state::keyed::KeyedTable;
 use stevedore_state::streams::{self, Stream};
 use stevedore_state::view::ReadView;
@@ -66,6 +67,7 @@ impl Listings {
         let object_type = match statement.kind {
             ObjectKind::Pipe => ObjectType::Pipe,
             ObjectKind::Task => ObjectType::Task,
+            ObjectKind::Stage => require_stage(&*view, &name).map(|_| ObjectType::Stage)?,
             ObjectKind::Integration => require_integration(&*view, &name).map(|_| ObjectType::Integration)?,
             // Tables and streams share their names.
             _ if streams::stream(&*view, &database, &name)?.is_some() => ObjectType::Stream,

@@ -9,10 +9,10 @@ use stevedore_jobs::keyed::guards::check_alter;
 use stevedore_parser::ast::{ConstraintChange, CreateTable, ObjectRef};
 use stevedore_proto::v1::QuerySpec;
 use stevedore_tables::committer::{NewTable, constraints};
-use stevedore_types::Result;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::checks::LEVEL;
 use stevedore_types::schema::field_options::FieldOptions;
+use stevedore_types::{Error, Result};
 
 use super::modify_columns::authorize_null_check;
 use crate::core::Engine;
@@ -33,6 +33,9 @@ impl Engine {
         self.replica.require_level(LEVEL, "a CHECK constraint")?;
         if let Some(table) = self.table_to_alter(handle, table, if_exists).await? {
             stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
+            if let Some(field_options) = change.field_options().filter(|_| table.external.is_some()) {
+                refuse_provisional(field_options)?;
+            }
             if let ConstraintChange::AddColumn { column, .. } = change {
                 self.check_new_names(handle, &table, &[&column.name]).await?;
             }
@@ -61,6 +64,9 @@ impl Engine {
         new: &mut NewTable,
     ) -> Result<()> {
         let field_options = create.field_options()?;
+        if create.table.database.as_ref().is_some_and(|database| database.contains('.')) {
+            refuse_provisional(&field_options)?;
+        }
         if let Some((level, attribute)) = field_options.required_level() {
             self.replica.require_level(level, attribute)?;
             let metadata = constraints::add_to_new(new, &create.table.name, Vec::new())?;
@@ -89,4 +95,12 @@ impl RunOnWorker for Relay<'_> {
     async fn run(&self, spec: QuerySpec) -> Result<()> {
         self.0.relay(self.1, &spec).await?.batches.try_next().await.map(drop)
     }
+}
+
+/// The type of a column in an external catalog cannot be converted.
+fn refuse_provisional(field_options: &FieldOptions) -> Result<()> {
+    if field_options.provisional.is_empty() {
+        return Ok(());
+    }
+    Err(Error::not_supported("a PROVISIONAL column in an external catalog").hint("declare its type"))
 }

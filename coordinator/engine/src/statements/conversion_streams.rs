@@ -13,6 +13,7 @@ use stevedore_tables::committer::converted_columns;
 use stevedore_tables::committer::options::is_strict;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::TableId;
+use stevedore_types::schema::field_options::is_provisional;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -30,7 +31,10 @@ pub(super) async fn check_streams(
     changes: &[ColumnChange],
 ) -> Result<Vec<Note>> {
     let metadata = engine.tables.metadata_of(table).await?;
-    let holds_any_value = |column: &Column| matches!(column.ty, SqlType::String | SqlType::Binary);
+    let holds_any_value = |column: &Column| {
+        matches!(column.ty, SqlType::String | SqlType::Binary)
+            || is_provisional(metadata.properties(), column.id)
+    };
     // A keyed table has only values that its change table has had.
     if converted_columns(&metadata, changes)?.iter().all(holds_any_value) || !has_removed_rows(&metadata) {
         return Ok(Vec::new());

@@ -224,9 +224,10 @@ pub(super) async fn start_rewrite(
     handle: &StatementHandle,
     name: &ObjectRef,
     table: &ResolvedTable,
-    plan: ColumnRewritePlan,
+    mut plan: ColumnRewritePlan,
 ) -> Result<Vec<Note>> {
     refresh_followers(&engine.context(), table.id).await?;
+    plan.skip_empty_columns(&engine.context(), &engine.tables.metadata_of(table).await?).await?;
     let notes = check_streams(engine, handle, table, &plan.changes).boxed().await?;
     let plan = engine.store_plan(JobId(handle.id), JobPlan::ColumnRewrite(Box::new(plan))).await?;
     let spec = JobSpec {

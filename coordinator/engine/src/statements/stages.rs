@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use stevedore_access::Needs;
 use stevedore_bind::execution::Execution;
-use stevedore_bind::formats::{named_format, option_pairs, require_known_options};
+use stevedore_bind::formats::{copy_options_of, named_format, option_pairs, require_known_options};
 use stevedore_bind::names::mode_flags;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
@@ -185,7 +185,12 @@ impl Engine {
         }
         if let Some(options) = &alter.copy_options {
             require_known_options(&self.replica, options)?;
-            changes.push(StageChange::SetCopyOptions(option_pairs(options)));
+            let earlier = stage.as_ref().map(|stage| copy_options_of(&stage.copy_options));
+            let earlier = earlier.transpose()?.unwrap_or_default();
+            let monitoring = options.monitoring.or(&earlier.monitoring);
+            let mut options = if options.monitoring.is_alone { earlier } else { options.clone() };
+            options.monitoring = monitoring;
+            changes.push(StageChange::SetCopyOptions(option_pairs(&options)));
         }
         if let Some(comment) = &alter.comment {
             changes.push(StageChange::SetComment(comment.clone()));

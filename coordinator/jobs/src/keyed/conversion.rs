@@ -68,7 +68,8 @@ pub(super) async fn follow(context: &Context, keyed: &KeyedTable, changes: &Tabl
     let sql_name = keyed::sql_name(&*replica.local(), table.id)?;
     let rebuild_hint = format!("build it again with CREATE OR REPLACE TABLE {sql_name} FROM CHANGES …");
     let plan = plan(context, table.id, &metadata, changes).map_err(|error| error.hint(&rebuild_hint))?;
-    let Some(plan) = plan else { return Ok(()) };
+    let Some(mut plan) = plan else { return Ok(()) };
+    plan.skip_empty_columns(context, &metadata).await?;
     let job = JobId::generate();
     let plan = JobPlan::ColumnRewrite(Box::new(plan)).store(job, context.stores.warehouse().store()).await?;
     let owner = keyed.owner(&*replica.local())?;

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use arrow::array::{AsArray, Int64Array, RecordBatch};
 use arrow::compute::cast;
 use arrow::datatypes::DataType;
-use futures::TryStreamExt;
 use stevedore_proto::v1;
 use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{FileLoad, LoadId, TableLedger};
@@ -14,9 +13,9 @@ use stevedore_types::ids::FileIndex;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
-use crate::planner::plan::{RelationPlan, RelationTarget};
-use crate::planner::relations::relation;
+use crate::planner::plan::RelationTarget;
 use crate::planner::removal_slices::{RELATION, loaded_files};
+use crate::planner::table_query::{current_version, query_table};
 
 /// With more loads than this, a query reads the sources of all rows, so that its request stays small.
 const MAX_LISTED_LOADS: usize = 20_000;
@@ -42,13 +41,7 @@ pub struct RowCounter<'a> {
 impl<'a> RowCounter<'a> {
     /// Reads the version that the record of one of the cluster's own tables names.
     pub fn new(context: &'a Context, group: &'a WorkerGroup, table: &'a Table) -> Self {
-        let version = RelationTarget::Table {
-            table: table.id,
-            metadata_location: table.metadata_location.clone(),
-            empty: false,
-            snapshot_id: None,
-        };
-        Self { context, group, table, version }
+        Self { context, group, table, version: current_version(table) }
     }
 
     /// Loads without rows have no entry.
@@ -131,19 +124,9 @@ impl<'a> RowCounter<'a> {
         &self,
         sql: String,
         loads: Vec<v1::LoadedFiles>,
-        mut take: impl FnMut(&RecordBatch) -> Result<()>,
+        take: impl FnMut(&RecordBatch) -> Result<()>,
     ) -> Result<()> {
-        let plan = RelationPlan { name: RELATION.to_owned(), target: self.version.clone() };
-        let mut table = relation(&*self.context.replica.local(), &self.context.stores, &plan).await?;
-        if let Some(v1::relation::Relation::Table(scan)) = &mut table.relation {
-            scan.loads = loads;
-        }
-        let spec = v1::QuerySpec { sql, relations: vec![table], ..v1::QuerySpec::default() };
-        let (_, mut batches) = self.context.directory.run(self.group, &spec).await?;
-        while let Some(batch) = batches.try_next().await? {
-            take(&batch)?;
-        }
-        Ok(())
+        query_table(self.context, self.group, self.version.clone(), sql, loads, take).await
     }
 }
 

@@ -290,7 +290,12 @@ impl Findings {
     }
 
     /// Applies ON_WARNING to the notes on a file that is to be loaded. Returns whether it is skipped.
-    fn apply(&mut self, on_warning: &OnWarning, (path, name): (&str, &str), notes: &[Note]) -> Result<bool> {
+    pub(super) fn apply(
+        &mut self,
+        on_warning: &OnWarning,
+        (path, name): (&str, &str),
+        notes: &[Note],
+    ) -> Result<bool> {
         on_warning.check(notes).map_err(|error| error.in_file(name))?;
         let Some(note) = on_warning.first_of(notes) else { return Ok(false) };
         self.bytes += path.len() + note.text.len() + 100;

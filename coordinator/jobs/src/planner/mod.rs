@@ -38,12 +38,15 @@ pub mod slice_commands;
 pub mod slices;
 pub mod slots;
 #[doc(hidden)]
+pub mod snapshots;
+#[doc(hidden)]
 pub mod source_ledger;
 pub mod spec;
 pub mod splitting;
 #[doc(hidden)]
 pub mod spread;
 mod symlinks;
+pub(crate) mod table_query;
 #[doc(hidden)]
 pub mod table_size;
 mod ties;

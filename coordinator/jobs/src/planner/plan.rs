@@ -6,16 +6,19 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::TableMetadata;
+use iceberg::spec::TableMetadataRef;
 use serde::{Deserialize, Serialize};
 use stevedore_parser::ast::{Deliveries, RevertOptions};
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_state::jobs::{JobSpec, OnError, job_columns};
 use stevedore_state::view::ReadView;
 use stevedore_storage::Store;
+use stevedore_tables::committer::adds_not_null;
 use stevedore_tables::committer::{Conversion, assign_ids, check_no_branches, converted_columns};
 use stevedore_tables::context::Context;
 pub use stevedore_tables::new_table::NewTablePlan;
 use stevedore_tables::stores::SourcePlan;
+use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, StreamId, TableId};
@@ -318,7 +321,8 @@ impl ColumnRewritePlan {
     #[doc(hidden)]
     pub fn conversion(&self, schema_id: i32, columns: Vec<Column>) -> Result<Conversion> {
         let timezone = self.settings.get("timezone").map_or("UTC", String::as_str).to_owned();
-        let PlanOptions { text_format, lossy_columns, .. } = PlanOptions::from_settings(&self.settings)?;
+        let PlanOptions { text_format, lossy_columns, converts_only_nulls, .. } =
+            PlanOptions::from_settings(&self.settings)?;
         Ok(Conversion {
             changes: self.changes.clone(),
             schema_id,
@@ -326,7 +330,21 @@ impl ColumnRewritePlan {
             timezone,
             text_format,
             lossy_columns,
+            has_only_nulls: converts_only_nulls,
         })
+    }
+
+    /// Keeps the data files if the columns have no values.
+    #[doc(hidden)]
+    pub async fn skip_empty_columns(&mut self, context: &Context, metadata: &TableMetadataRef) -> Result<()> {
+        if context.replica.level()? >= drift::LEVEL
+            && !adds_not_null(metadata, &self.changes)?
+            && context.committer.has_only_nulls(metadata, &self.changes).await?
+        {
+            self.parts = 1;
+            PlanOptions::update(&mut self.settings, |options| options.converts_only_nulls = true)?;
+        }
+        Ok(())
     }
 
     /// Checks the changes before a job is created, and returns the table's metadata with the new columns.

@@ -176,6 +176,7 @@ async fn column_rewrite_slice(
         metadata_location: table.metadata_location,
         warehouse: target.warehouse.clone(),
         numbered: true,
+        empty: conversion.has_only_nulls,
         part: attempt.slice.slice.0,
         parts: rewrite.parts,
         ..Default::default()

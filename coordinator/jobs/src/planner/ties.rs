@@ -1,5 +1,6 @@
 //! Refuses options that would double a snapshot or load only part of it, if a keyed table WITH TIES follows the table.
 
+use stevedore_state::keyed::KeyedDefinition;
 use stevedore_state::view::ReadView;
 use stevedore_state::{jobs, keyed};
 use stevedore_types::file_identity::OnChange;
@@ -10,7 +11,21 @@ use stevedore_types::{Error, Result};
 /// Without SEQUENCE BY, a snapshot is a single file, and `name_order` refuses to load it twice.
 pub(super) fn check(view: &dyn ReadView, job: JobId, rules: &LoadRules) -> Result<()> {
     let Some(table) = jobs::job(view, job)?.and_then(|job| job.table) else { return Ok(()) };
-    let mut followers = keyed::keyed_tables_of(view, table)?.into_iter().map(|keyed| keyed.definition);
+    let followers = keyed::keyed_tables_of(view, table)?;
+    let mut followers = followers.iter().map(|keyed| &keyed.definition);
+    if rules.single_file_snapshots == Some(true) && !rules.is_strict() {
+        return Err(Error::invalid("SINGLE_FILE_SNAPSHOTS needs a strict table")
+            .hint("remove the option, or run ALTER TABLE … SET STRICT = TRUE"));
+    }
+    // The keyed table is absent while it is rebuilt, but another kind shows that the option is misplaced.
+    let shows_snapshots = |keyed: &KeyedDefinition| keyed.with_ties && keyed.key.is_empty();
+    if rules.single_file_snapshots == Some(true)
+        && followers.len() > 0
+        && !followers.clone().any(shows_snapshots)
+    {
+        return Err(Error::invalid("SINGLE_FILE_SNAPSHOTS needs a keyed table WITH TIES and without ON")
+            .hint("remove the option"));
+    }
     if !followers.any(|keyed| keyed.with_ties && !keyed.sequence.is_empty()) {
         return Ok(());
     }

@@ -2,7 +2,7 @@
 //!
 //! Each can be repeated from its start, because earlier progress is recorded in the state.
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_cluster::worker_level;
@@ -18,12 +18,13 @@ use stevedore_types::{Error, Result};
 use super::job_change::JobChange;
 use super::{
     column_rewrite, columns, deliveries, external_commits, external_rejects, rejected_files, removal,
-    table_commits, transaction_commits, unload, unread_files,
+    table_commits, transaction_commits, unload, unread_files, worker_requests,
 };
 use crate::loads::reload::ReloadPlan;
 use crate::loads::rollbacks;
 use crate::planner::plan::JobPlan;
 use crate::planner::row_sample::RowSampler;
+use crate::planner::snapshots::Snapshots;
 use crate::planner::{adoption, copy, planning, slice_commands, slots};
 
 /// Files deleted between two progress records.
@@ -82,6 +83,15 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 Err(error) => tracing::debug!(%job, %error, "the table was not checked for rollbacks"),
             }
             rules.on_warning.check(&claimed.notes)?;
+            if let (Some(sampler), Some(table), false) = (&sampler, spec.table, claimed.is_empty())
+                && let Some(snapshots) = Snapshots::of_table(sampler, table)?
+            {
+                let check = || snapshots.check_job(job, &rules).boxed();
+                let Some(notes) = worker_requests::retry(context, job, &spec.group, check).await? else {
+                    return Ok(());
+                };
+                claimed.notes.extend(notes);
+            }
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }
         plan @ (JobPlan::Query(_)

@@ -5,6 +5,7 @@
 mod keyed;
 mod pipes;
 pub(crate) mod processes;
+mod stages;
 mod streams;
 mod tasks;
 mod warnings;
@@ -92,6 +93,7 @@ pub(crate) fn apply(facts: &Facts) -> Result<Findings> {
     let all_tasks = if lacks_consumers { &stevedore_state::tasks::tasks(view)? } else { &facts.scope.tasks };
     // Later rules refer to the problems that earlier ones have found.
     check.pipes()?;
+    check.stages()?;
     check.tasks(all_tasks)?;
     check.streams(all_tasks)?;
     check.keyed_tables()?;

@@ -7,6 +7,7 @@ use stevedore_state::alerts::Sender;
 use stevedore_state::pipes::{
     self, ALERT_AT_ATTEMPT, FileState, Origin, Pipe, PipeDefinition, PipeFile, Progress,
 };
+use stevedore_state::{catalog, keyed};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Result, quote};
@@ -17,6 +18,7 @@ use crate::problem::ProblemKind;
 use crate::target::Target;
 
 pub(super) const STALLED: &str = "pipe_stalled";
+pub(super) const IDLE: &str = "pipe_idle";
 pub(super) const FILES_FAILED: &str = "files_failed";
 pub(super) const DELIVERY_HELD: &str = "delivery_held";
 
@@ -27,6 +29,8 @@ const SAMPLES: [(FileState, usize); 4] = [
     (FileState::Waiting, 2_000),
     (FileState::Retrying, 200),
 ];
+const RELATED_TABLES: &str =
+    " The other tables of this export advance meanwhile, so a join with this one can mix two dates.";
 const FAILED_SAMPLE: usize = 50;
 /// A backfill may take this long, if its batches keep committing.
 const BACKLOG_LIMIT_MS: i64 = 24 * HOUR_MS;
@@ -75,11 +79,14 @@ impl PipeCheck {
     }
 
     /// `files` introduces the name of the `example`.
-    fn without_fix(&self, files: &str, example: &PipeFile) -> Finding {
+    fn without_fix(&self, files: &str, example: &PipeFile, related: &str) -> Finding {
         let mut cause = format!("{files} '{}': {}", self.name_of(example), example.reason);
         let is_held = is_held_for_change(example);
         if is_held {
             cause = format!("{cause}; {}", self.choices_for_changed(example));
+        }
+        if !related.is_empty() {
+            cause = format!("{cause}.{related}");
         }
         // Retrying does not load a changed file, and only its owner knows which version is right.
         let can_retry = !is_held && example.state != FileState::Skipped;
@@ -210,13 +217,14 @@ impl Check<'_> {
             } else {
                 format!("{count} files cannot be loaded, such as")
             };
+            let related = if self.has_related_snapshots(&check.pipe)? { RELATED_TABLES } else { "" };
             let finding = match fixes_of(self.view, &check.pipe)?.first() {
                 Some(shared) => {
-                    let cause = format!("{files} '{}': {}", shared.files[0], shared.fix.summary());
+                    let cause = format!("{files} '{}': {}{related}", shared.files[0], shared.fix.summary());
                     let remedy = shared.statements(&[])?.join("; ");
                     check.failure(FILES_FAILED, ProblemKind::FailedFiles, cause).with_fix(remedy)
                 }
-                None => check.without_fix(&files, file),
+                None => check.without_fix(&files, file, related),
             };
             let finding = finding.delayed(Delay::None);
             self.report(Finding { failed_files: count, ..finding });
@@ -232,6 +240,19 @@ impl Check<'_> {
             self.leave_undecided(&check.target, &[FILES_FAILED, DELIVERY_HELD]);
         }
         Ok(())
+    }
+
+    /// Whether the pipe loads snapshots, and other pipes load other tables from its stage. Each commits alone.
+    fn has_related_snapshots(&self, pipe: &Pipe) -> Result<bool> {
+        let own = &pipe.scope;
+        let Some(table) = catalog::table_by_uuid(self.view, own.ledger.0)? else { return Ok(false) };
+        if !keyed::keyed_tables_of(self.view, table.id)?.iter().any(|keyed| keyed.definition.with_ties) {
+            return Ok(false);
+        }
+        let is_related = |Pipe { scope, .. }: &Pipe| {
+            scope.store == own.store && scope.folder == own.folder && scope.ledger != own.ledger
+        };
+        Ok(pipes::pipes(self.view)?.iter().any(is_related))
     }
 
     fn overdue_files(&mut self, check: &PipeCheck) {
@@ -289,7 +310,7 @@ impl Check<'_> {
             let since_ms = check.progress.idle_since(&check.pipe);
             let idle = format_duration(self.now_ms - since_ms);
             let cause = format!("no file has arrived within IDLE_ALERT_AFTER: none for {idle}");
-            let finding = Finding::new(&check.target, "pipe_idle", ProblemKind::Idle, cause)
+            let finding = Finding::new(&check.target, IDLE, ProblemKind::Idle, cause)
                 .since(since_ms)
                 .acknowledgeable(since_ms.unsigned_abs())
                 .delayed(Delay::Short)

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use stevedore_state::alerts::Kind;
-use stevedore_state::ledger::ledger_entry;
+use stevedore_state::ledger::{StoreLedger, ledger_entry};
 use stevedore_state::pipes::{self, FileState};
 use stevedore_state::problems::{self, ProblemKey, Subject};
 use stevedore_state::warnings::Warning;
@@ -53,6 +53,9 @@ impl Check<'_> {
         if let Some(name) = &warning.failed_task {
             return Ok(self.found(&Subject::Task(name.clone()), &[TASK_FAILED]).is_none());
         }
+        if warning.code == Code::REMOVED_PART {
+            return self.has_left_table(warning);
+        }
         if !is_about_unloaded_file(warning) {
             return Ok(false);
         }
@@ -78,6 +81,19 @@ impl Check<'_> {
         let loaded_by = ledger_entry(self.view, &table, &file.store, &file.path)?.loaded_by;
         Ok(loaded_by
             .is_some_and(|load| load.loaded_on_ms >= warning.time_ms && Some(load.job) != warning.job))
+    }
+
+    /// Whether the rows that the file of a pipe's warning had then have been reverted or replaced.
+    fn has_left_table(&self, warning: &Warning) -> Result<bool> {
+        let (Some((_, pipe)), Some(file)) = (&warning.pipe, &warning.file) else { return Ok(false) };
+        let (Some(pipe), Some(table)) =
+            (pipes::pipe(self.view, pipe)?, catalog::table_by_id(self.view, warning.table)?)
+        else {
+            return Ok(false);
+        };
+        let ledger = StoreLedger::open(self.view, &table, std::slice::from_ref(&pipe.scope.store))?;
+        let loads = ledger.loads(self.view, &format!("{}{file}", pipe.scope.folder))?;
+        Ok(!loads.iter().any(|load| load.is_live() && load.by.loaded_on_ms < warning.time_ms))
     }
 
     fn report_warnings(&mut self, summary: Summary) -> Result<()> {

@@ -396,9 +396,13 @@ fn check_headers(
         } else if expected.header == HeaderChoice::Guessed(true) {
             Remedy::Complete("if no file has a header, use PARSE_HEADER = FALSE; if only some have one, load the others separately with PARSE_HEADER = FALSE".to_owned())
         } else {
-            Remedy::Complete("if it has no header, load the other files first, then this one with PARSE_HEADER = FALSE; parts of one file can be \
-             joined: cat PARTS | stevedore load - --into TABLE"
-                .to_owned())
+            let tables =
+                messages.tables_flag().map(|flag| format!("different tables can be loaded with {flag}; "));
+            Remedy::Complete(format!(
+                "if it has no header, load the other files first, then this one with PARSE_HEADER = FALSE; {}\
+                 parts of one file can be joined: cat PARTS | stevedore load - --into TABLE",
+                tables.unwrap_or_default()
+            ))
         };
         (finding, remedy)
     })

@@ -14,10 +14,11 @@ use crate::format::{FormatOptions, Header};
 use crate::notes::{self, REGIONAL_OPTIONS};
 use crate::report::FileReport;
 use crate::source::Source;
-use crate::{ambiguous, remembered};
+use crate::{ambiguous, dialect, remembered};
 
 /// Number of files that the format is detected from.
-const FIRST_FILES: usize = 4;
+#[doc(hidden)]
+pub const FIRST_FILES: usize = 4;
 /// Number of files to check when COPY INTO itself rejects mismatched files. Reloading a large directory must not read every
 /// file.
 const MAX_FILES_WITH_TABLE: usize = 1_000;
@@ -106,7 +107,18 @@ impl<'a, S: Source> Detector<'a, S> {
     /// # Errors
     /// Invalid options; a file that is not a table, or that differs from the others.
     pub async fn format(&self) -> Result<Detected> {
-        let asked = self.requested_format().await?.map(with_implied_header);
+        let mut asked = self.requested_format().await?.map(with_implied_header);
+        let earlier = match self.table {
+            Some((table, _)) => remembered::read(&self.source.table_definition(table).await?),
+            None => Ok(None),
+        };
+        if let Ok(Some(earlier)) = &earlier
+            && dialect::is_dialect(earlier)
+            && asked.as_ref().is_none_or(|asked| asked.kind.is_delimited())
+            && let Ok(first) = self.first_with_records(asked.as_ref()).await
+        {
+            asked = dialect::of_later_load(earlier, &first, asked.as_ref()).or(asked);
+        }
         let Examined { mut format, first, checked, header } = self.examine(asked.as_ref()).await?;
         if !format.kind.is_text() {
             let (sample, guesses, notes) = Default::default();
@@ -114,8 +126,8 @@ impl<'a, S: Source> Detector<'a, S> {
         }
         let files = if checked.is_empty() { &first } else { &checked };
         let is_asked = |option| asked.as_ref().is_some_and(|asked| asked.has_option(option));
-        let mut earlier = None;
-        if let Some((table, known)) = self.table {
+        let earlier = earlier?;
+        if let Some((_, known)) = self.table {
             if format.has_option("BRACKET_QUOTES")
                 && !is_asked("BRACKET_QUOTES")
                 && has_split_times(files, known)
@@ -132,7 +144,6 @@ impl<'a, S: Source> Detector<'a, S> {
                 compare::reject_wider(self.source, files, known.len())?;
             }
             format = ambiguous::options_for(format, &first, known);
-            earlier = remembered::read(&self.source.table_definition(table).await?)?;
         }
         if let Some(earlier) = &earlier {
             format = remembered::apply(self.source, earlier, format, asked.as_ref(), files)?;
@@ -161,7 +172,7 @@ impl<'a, S: Source> Detector<'a, S> {
                 let for_table = |note| ambiguous::note_for(note, &format, known, earlier.as_ref());
                 notes = notes.into_iter().filter_map(for_table).collect();
             }
-            None => notes.extend(notes::few_shared_columns(&format, files)),
+            None => notes.extend(notes::few_shared_columns(self.source, &format, files)),
         }
         notes.extend(
             notes::other_widths(&format, &first, earlier.as_ref()).filter(|_| !is_asked("FIELD_WIDTHS")),

@@ -8,6 +8,8 @@ mod ambiguous;
 mod columns;
 mod compare;
 mod detector;
+#[doc(hidden)]
+pub mod dialect;
 mod format;
 mod notes;
 mod older_releases;
@@ -19,7 +21,7 @@ mod report;
 mod source;
 
 pub use columns::{Column, check_new_columns};
-pub use detector::{Detected, Detector, Request};
+pub use detector::{Detected, Detector, FIRST_FILES, Request};
 pub use format::{FormatOptions, Header, join_options, options};
 pub use report::{FileReport, member_pattern, name_patterns};
 pub use source::{Messages, Source};

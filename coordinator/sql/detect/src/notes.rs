@@ -6,6 +6,7 @@ use crate::compare::{HeaderChoice, mismatch};
 use crate::format::{FormatOptions, options};
 use crate::remembered::RECORDS;
 use crate::report::FileReport;
+use crate::source::Messages;
 
 /// Options under which the same text has different values.
 pub(crate) const REGIONAL_OPTIONS: [&str; 2] = ["DATE_ORDER", "DECIMAL_SEPARATOR"];
@@ -69,7 +70,11 @@ pub(crate) fn disagreement(files: &[FileReport], option: &str) -> Option<String>
 }
 
 /// The warning for files of a new table that each have at least as many columns of their own as in common.
-pub(crate) fn few_shared_columns(format: &FormatOptions, files: &[FileReport]) -> Option<Note> {
+pub(crate) fn few_shared_columns(
+    messages: &dyn Messages,
+    format: &FormatOptions,
+    files: &[FileReport],
+) -> Option<Note> {
     let has_names = format.has_header() || format.kind.is_json();
     let mut files = files
         .iter()
@@ -84,11 +89,12 @@ pub(crate) fn few_shared_columns(format: &FormatOptions, files: &[FileReport]) -
     Some(Note::new(
         mismatch(other, first),
         format!(
-            "the columns of '{}' ({}) and '{}' ({}) mostly differ; if they are different tables, load them separately",
+            "the columns of '{}' ({}) and '{}' ({}) mostly differ; if they are different tables, load them separately{}",
             first.name,
             first.display_record(),
             other.name,
-            other.display_record()
+            other.display_record(),
+            messages.tables_flag().map(|flag| format!(" or with {flag}")).unwrap_or_default()
         ),
     ))
 }

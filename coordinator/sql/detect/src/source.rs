@@ -19,6 +19,12 @@ pub trait Messages {
     /// Rewrites the SQL format options in `text` as the user would enter them.
     fn with_options(&self, text: &str) -> String;
 
+    /// The flag that loads the files of several tables, if the interface has one.
+    #[doc(hidden)]
+    fn tables_flag(&self) -> Option<&'static str> {
+        None
+    }
+
     /// How to select only the `kept` files. Completes "select them with …".
     fn selection(&self, odd: &[&FileReport], kept: &[&FileReport]) -> String;
 }

@@ -187,6 +187,7 @@ impl Command {
             Self::AdmitTable { transaction: _, table: _ }
             | Self::NoteOutsideJob { transaction: _, job: _, truncated: _ } => NEW_IN_3,
             Self::Session(_) => crate::sessions::LEVEL,
+            Self::Problem(crate::problems::ProblemCommand::RecordStageSurvey { .. }) => drift::LEVEL,
             Self::Problem(_) => crate::problems::LEVEL,
             Self::Rebuild(_) => crate::rebuilds::LEVEL,
             Self::Member(command) => of_member_command(command),

@@ -2,12 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::drift;
 use stevedore_types::file_identity::FileVersion;
 use stevedore_types::{Error, Result};
 
 use super::progress::Changes;
 use super::{AlertKind, PipeId, keys};
 use crate::keys::{Key, decode, read};
+use crate::level::feature_level;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, refuse};
 
@@ -189,6 +191,9 @@ pub fn oldest_wait(view: &dyn ReadView, pipe: PipeId) -> Result<Option<PipeFile>
 impl Changes<'_, '_> {
     pub(super) fn enqueue(&mut self, files: &[NewFile]) -> Outcome<()> {
         let now_ms = self.writes.now_ms;
+        if feature_level(self.writes.view())? >= drift::LEVEL {
+            self.progress.add_delivery(now_ms);
+        }
         (self.progress.last_arrival_ms, self.progress.is_idle_reported) = (now_ms, false);
         let last_event =
             files.iter().rfind(|file| matches!(file.origin, Origin::Event | Origin::AmbiguousEvent));

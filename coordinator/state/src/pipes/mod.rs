@@ -50,6 +50,8 @@ pub use self::files::{
 pub use self::fixes::{FileFix, file_fix};
 #[doc(hidden)]
 pub use self::keys::pipes as definitions_prefix;
+#[doc(hidden)]
+pub use self::progress::Rhythm;
 pub(crate) use self::progress::list_all_again;
 pub use self::progress::{Listing, Progress, Stall, StallCause, progress};
 pub(crate) use self::reload::after_commit;

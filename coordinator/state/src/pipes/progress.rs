@@ -59,7 +59,24 @@ pub struct Progress {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "is_zero")]
     pub dismissed_files: u64,
+    /// `None` until files have arrived twice. Feature level 5.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rhythm: Option<Rhythm>,
 }
+
+/// How often a pipe receives files. Those that arrive while it has others belong to the same delivery.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rhythm {
+    /// When the delivery before the last one ended.
+    pub previous_arrival_ms: UnixMillis,
+    /// The longest recent time between two deliveries.
+    pub longest_gap_ms: i64,
+}
+
+/// Each delivery shortens the longest gap by its own gap divided by this, so that one outage is forgotten.
+const GAP_DECAY_DIVISOR: i64 = 20;
 
 fn is_zero(count: &u64) -> bool {
     *count == 0
@@ -126,6 +143,19 @@ impl Progress {
         self.recent = self.recent.split_off(&(now_ms - RATE_WINDOW_MS));
         let step = self.recent.entry(now_ms - now_ms % RATE_STEP_MS).or_default();
         *step = (step.0 + files, step.1 + rows);
+    }
+
+    /// Must precede the update of `last_arrival_ms`.
+    pub(super) fn add_delivery(&mut self, now_ms: UnixMillis) {
+        if self.last_arrival_ms > 0 && self.backlog() == 0 {
+            let gap_ms = now_ms - self.last_arrival_ms;
+            let earlier_ms =
+                self.rhythm.map_or(0, |rhythm| rhythm.longest_gap_ms - gap_ms / GAP_DECAY_DIVISOR);
+            self.rhythm = Some(Rhythm {
+                previous_arrival_ms: self.last_arrival_ms,
+                longest_gap_ms: gap_ms.max(earlier_ms),
+            });
+        }
     }
 
     /// When a file last arrived, or else when the pipe was created.

@@ -3,8 +3,11 @@
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::StageId;
 
-use super::{Acknowledgement, Notice, OpenProblem, Phase, ProblemKey, announcements, keys};
+use super::{
+    Acknowledgement, Notice, OpenProblem, Phase, ProblemKey, StageSurvey, announcements, keys, stage_surveys,
+};
 use crate::command::Command;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
@@ -35,6 +38,11 @@ pub enum ProblemCommand {
     Acknowledge(Vec<Acknowledgement>),
     /// Deletes acknowledgements whose problems have ended, unless they were renewed meanwhile.
     Forget(Vec<Acknowledgement>),
+    /// `None` for a stage that is no longer monitored. Feature level 5.
+    RecordStageSurvey {
+        stage: StageId,
+        survey: Option<Box<StageSurvey>>,
+    },
 }
 
 impl From<ProblemCommand> for Command {
@@ -53,6 +61,7 @@ impl ProblemCommand {
             Self::RecordDelivery { .. } => "record_delivery",
             Self::Acknowledge(_) => "acknowledge_problems",
             Self::Forget(_) => "forget_acknowledgements",
+            Self::RecordStageSurvey { .. } => "record_stage_survey",
         }
     }
 }
@@ -85,6 +94,9 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &ProblemCommand) -> Outcom
             // Otherwise an occurrence that follows at once would continue the problem, and not be announced.
             let problems: Vec<ProblemKey> = all.iter().map(|known| known.key.clone()).collect();
             close(writes, &problems)?;
+        }
+        ProblemCommand::RecordStageSurvey { stage, survey } => {
+            stage_surveys::record(writes, *stage, survey.as_deref())?
         }
         ProblemCommand::Forget(all) => {
             for acknowledgement in all {

@@ -1,6 +1,6 @@
 //! The keys of problems, under the tag `Q`.
 
-use stevedore_types::ids::TableId;
+use stevedore_types::ids::{StageId, TableId};
 
 use super::{ProblemKey, Subject};
 use crate::keys::Key;
@@ -15,6 +15,7 @@ fn append(prefix: Key, key: &ProblemKey) -> Key {
         Subject::Task(name) => prefix.u8(b'k').text(name).end(),
         Subject::Stream(id) => prefix.u8(b's').u64(id.0),
         Subject::Table(id) => prefix.u8(b't').u64(id.0),
+        Subject::Stage(id) => prefix.u8(b'g').u64(id.0),
     };
     with_subject.text(&key.code)
 }
@@ -62,4 +63,12 @@ pub(super) fn delivery_failure(integration: &str) -> Key {
 
 pub(super) fn former_name(table: TableId) -> Key {
     Key::new(b"Qr").u64(table.0)
+}
+
+pub(super) fn stage_surveys() -> Key {
+    Key::new(b"Qg")
+}
+
+pub(super) fn stage_survey(stage: StageId) -> Key {
+    stage_surveys().u64(stage.0)
 }

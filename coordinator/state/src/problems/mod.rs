@@ -7,11 +7,12 @@ mod announcements;
 mod command;
 mod keys;
 mod renames;
+mod stage_surveys;
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::ids::{StreamId, TableId};
+use stevedore_types::ids::{StageId, StreamId, TableId};
 
 pub use self::announcements::{
     Announcement, DeliveryFailure, Notice, Phase, announcement, delivery_failure, unsent_announcements,
@@ -21,6 +22,7 @@ pub use self::command::ProblemCommand;
 pub(crate) use self::command::run;
 pub use self::renames::{FormerName, Takeover, change_table_takeover, former_name, takeover};
 pub(crate) use self::renames::{before_rename, before_swap};
+pub use self::stage_surveys::{StageSurvey, stage_survey, stage_surveys};
 use crate::keys::{read, read_all};
 use crate::pipes::PipeId;
 use crate::view::ReadView;
@@ -41,6 +43,8 @@ pub enum Subject {
     Task(String),
     Stream(StreamId),
     Table(TableId),
+    /// Feature level 5.
+    Stage(StageId),
 }
 
 /// An object has at most one open problem with each code.

@@ -10,6 +10,7 @@ use iceberg::spec::{NestedField, NestedFieldRef, PartitionField, Schema, TableMe
 use stevedore_iceberg::converted_fields::was_nullable_property;
 use stevedore_iceberg::name_mapping::{after_adding, after_rename};
 use stevedore_iceberg::partitioning::stored_specs;
+use stevedore_types::schema::field_options::{is_provisional, provisional_property};
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, default_property, new_iceberg_field, type_property,
 };
@@ -282,6 +283,9 @@ pub(super) fn with_changes(
             field = widened(&field, &column.ty, ty, &mut last_id)?;
             changed.push(field.clone().into());
             properties.insert(type_property(column.id), ty.to_string());
+        }
+        if change.ty.is_some() && is_provisional(metadata.properties(), column.id) {
+            properties.insert(provisional_property(column.id), false.to_string());
         }
         if change.nullable == Some(false) && column.nullable && metadata.current_snapshot().is_some() {
             properties.insert(was_nullable_property(column.id), true.to_string());

@@ -193,7 +193,7 @@ impl Committer {
             }
             ConstraintChange::ModifyColumns { changes, field_options, .. } => {
                 if !super::converted_columns(base, changes)?.is_empty() {
-                    let attribute = if field_options.aliases.is_empty() { "NULL_IF" } else { "ALIASES" };
+                    let attribute = field_options.required_level().map_or("ALIASES", |(_, name)| name);
                     return Err(Error::not_supported(format!(
                         "{attribute} in a statement that rewrites a column"
                     ))

@@ -1,7 +1,7 @@
 //! Plans ALTER TABLE MODIFY COLUMN for type changes that Iceberg cannot make in place.
 //!
 //! Each such column gets a new field id, and all data files are replaced in the same commit. To other engines, that is a dropped
-//! column, an added one and a compaction. Earlier snapshots keep their schema.
+//! column, an added one and a compaction. Earlier snapshots keep their schema. Columns without values need no new files.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -45,6 +45,8 @@ pub struct Conversion {
     pub text_format: Option<String>,
     /// The columns whose values may change as in CAST.
     pub lossy_columns: Vec<String>,
+    /// The columns had no values when the statement began, so the data files stay.
+    pub has_only_nulls: bool,
 }
 
 impl Conversion {
@@ -216,7 +218,14 @@ impl Committer {
     ) -> Result<PendingCommit> {
         check_no_branches(metadata)?;
         let (schema, properties) = conversion.apply(metadata)?;
-        let removed = self.all_data_files(metadata, removed, base).await?;
+        let removed = if !conversion.has_only_nulls {
+            self.all_data_files(metadata, removed, base).await?
+        } else if self.has_only_nulls(metadata, &conversion.changes).await? {
+            Vec::new()
+        } else {
+            return Err(Error::conflict("a column got its first values while its type was changed")
+                .hint("run the statement again"));
+        };
         let mut updates = schema_updates(schema, properties);
         let converted = Arc::new(apply_updates(metadata, None, &updates)?.metadata);
         let append = Append { schema_id: converted.current_schema_id(), ..append.clone() };

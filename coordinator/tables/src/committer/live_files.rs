@@ -6,9 +6,11 @@ use futures::TryStreamExt;
 use iceberg::spec::{ManifestContentType, Struct, TableMetadata, TableMetadataRef};
 use stevedore_iceberg::position_deletes::DeleteIndex;
 use stevedore_iceberg::table_file::TableFile;
+use stevedore_types::schema::ColumnChange;
 use stevedore_types::{Error, Result};
 
 use super::Committer;
+use super::converted_columns;
 use super::layout::{cluster_key, is_repartitioned};
 use super::manifests::with_content;
 
@@ -75,6 +77,21 @@ impl Committer {
             (moves_files && data.spec_id != spec_id) || (is_clustered && !is_sorted)
         });
         self.files_where(metadata, usize::MAX, is_misplaced).await
+    }
+
+    /// Whether the statistics of all data files show that these columns are NULL in every row.
+    #[doc(hidden)]
+    pub async fn has_only_nulls(
+        &self,
+        metadata: &TableMetadataRef,
+        changes: &[ColumnChange],
+    ) -> Result<bool> {
+        let ids: Vec<i32> = converted_columns(metadata, changes)?.iter().map(|column| column.id).collect();
+        let may_have_values: FileFilter = Arc::new(move |data: &TableFile, _: &LiveFile| {
+            let file = data.entry.data_file();
+            ids.iter().any(|id| file.null_value_counts().get(id) != Some(&file.record_count()))
+        });
+        Ok(self.files_where(metadata, 1, may_have_values).await?.is_empty())
     }
 
     async fn files_where(

@@ -1,6 +1,8 @@
 //! Determines which types can hold a string's value unchanged. Inference applies the LOSSLESS checks, so a load accepts every
 //! value that the type was inferred from.
 
+use std::ops::RangeInclusive;
+
 use stevedore_types::drift;
 use stevedore_types::file_format::DecimalSeparator;
 use stevedore_types::merged_type::MAX_DIGITS;
@@ -34,7 +36,16 @@ pub struct Numbers {
     has_amount: bool,
     /// All values could be tuples or points, such as `(1,2)`.
     are_tuples: bool,
+    /// The places after the point, including trailing zeros, if all values with a point have as many. 0 for integers.
+    written_scale: Option<u32>,
 }
+
+/// One place is as typical of measurements, and more than nine are the digits of a float.
+const AMOUNT_SCALES: RangeInclusive<u32> = 2..=9;
+/// A DECIMAL of this precision is stored in 64 bits.
+const SMALL_PRECISION: u32 = 18;
+/// The digits before the point by which amounts may grow.
+const SPARE_DIGITS: u32 = 6;
 
 impl Numbers {
     /// NaN or an infinity.
@@ -48,6 +59,7 @@ impl Numbers {
         has_accounting_sign: false,
         has_amount: false,
         are_tuples: false,
+        written_scale: None,
     };
 
     /// Summarizes a CSV or TSV field. Returns `None` if it is not a number.
@@ -88,15 +100,14 @@ impl Numbers {
             has_accounting_sign: false,
             has_amount: false,
             are_tuples: false,
+            written_scale: (!text.iter().any(u8::is_ascii_alphabetic)).then(|| written_scale(text)),
         })
     }
 
     /// Summarizes a number that its source declares to be a decimal. Trailing zeros count towards the scale.
     pub fn of_decimal(text: &[u8]) -> Option<Self> {
         let number = Self::of_json(text)?;
-        let fraction = text.iter().skip_while(|byte| **byte != b'.').skip(1);
-        let written = fraction.take_while(|byte| byte.is_ascii_digit()).count() as u32;
-        let width = number.width.map(|(whole, scale)| (whole, scale.max(written)));
+        let width = number.width.map(|(whole, scale)| (whole, scale.max(written_scale(text))));
         Some(Self { fit_bigint: false, fit_double: false, width, ..number })
     }
 
@@ -119,7 +130,21 @@ impl Numbers {
             has_accounting_sign: self.has_accounting_sign || other.has_accounting_sign,
             has_amount: self.has_amount || other.has_amount,
             are_tuples: self.are_tuples && other.are_tuples,
+            written_scale: match (self.written_scale, other.written_scale) {
+                (Some(0), scale) | (scale, Some(0)) => scale,
+                (scale, other) => scale.filter(|_| scale == other),
+            },
         }
+    }
+
+    /// A DECIMAL with room to grow, if the numbers are written with a fixed scale.
+    #[doc(hidden)]
+    pub fn amount_type(self) -> Option<SqlType> {
+        let scale = self.written_scale.filter(|scale| AMOUNT_SCALES.contains(scale))?;
+        let (whole, _) = self.width.filter(|_| self.sql_type().is_numeric())?;
+        let precision =
+            if whole + SPARE_DIGITS + scale <= SMALL_PRECISION { SMALL_PRECISION as u8 } else { MAX_DIGITS };
+        (whole + scale <= u32::from(MAX_DIGITS)).then_some(SqlType::Decimal(precision, scale as u8))
     }
 
     /// The first of BIGINT, DOUBLE (not for integers), DECIMAL and VARCHAR that holds them all.
@@ -135,6 +160,11 @@ impl Numbers {
             _ => SqlType::String,
         }
     }
+}
+
+fn written_scale(text: &[u8]) -> u32 {
+    let fraction = text.iter().skip_while(|byte| **byte != b'.').skip(1);
+    fraction.take_while(|byte| byte.is_ascii_digit()).count() as u32
 }
 
 fn is_integer(text: &[u8]) -> bool {

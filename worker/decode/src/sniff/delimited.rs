@@ -9,8 +9,8 @@ use super::records::{self, Record};
 use super::separators::{self, Separation};
 use super::table_top::{self, FirstRecord};
 use super::{
-    Confidence, Detection, FoundHeader, MAX_RECORDS, SniffResult, cells, escapes, fixed_width, footer,
-    guesses, logs, non_tabular, reports, set, spaces, stray_quotes, title, values,
+    Confidence, Detection, FoundHeader, MAX_RECORDS, SniffResult, cells, escapes, evidence, fixed_width,
+    footer, guesses, logs, long_delimiters, non_tabular, reports, set, spaces, stray_quotes, title, values,
 };
 use crate::csv::dialect::Dialect;
 use crate::csv::header::Header;
@@ -78,6 +78,11 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let is_delimiter_known = is_fixed || format.is_explicit("FIELD_DELIMITER");
     let body = if is_whole { footer::without_likely_footer(text) } else { text };
     let separation = separate(&mut format, body, is_whole);
+    if !is_delimiter_known {
+        long_delimiters::detect(&mut format, body, is_whole, &mut notes);
+    }
+    let is_delimiter_known =
+        is_delimiter_known || format.field_delimiter != separation.format.field_delimiter;
     let declared = declared_names(&format, text);
     comments(&mut format, text, is_whole);
     if !format.comment_prefix.is_empty() && !is_asked("COMMENT_PREFIX") && !is_log {
@@ -188,6 +193,9 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         notes.extend(escapes::prefer_tsv(&mut format, below));
     }
     notes.extend(escapes::note(&format, text));
+    if !is_log {
+        notes.extend(evidence::notes(&format, table.first().filter(|_| header != FoundHeader::No), below));
+    }
     let look = SniffResult {
         format,
         confidence,

@@ -8,6 +8,8 @@ use super::records::Record;
 use super::set;
 use crate::sniff::guesses::guess;
 
+const KEPT_BACKSLASHES: &str = "backslashes are loaded as data; use TYPE = TSV to read them as escapes";
+
 /// The character after each backslash that is not itself escaped.
 fn escaped(text: &str) -> impl Iterator<Item = char> {
     let mut rest = text;
@@ -41,7 +43,8 @@ pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) -> Opt
     let has_escapes = match format.escape {
         Some(_) => escapes().any(|c| "0bfnrt".contains(c)) || has_tabs && escapes().all(|c| c != '"'),
         None => {
-            has_tabs && cells().map(|cell| cell.text()).any(|text| text == "\\N" || text.contains("\\\\"))
+            let is_escaped = |text: &str| text == "\\N" || text.contains("\\\\");
+            has_tabs && (cells().any(|cell| is_escaped(&cell.text())) || has_escaped_apostrophes(records))
         }
     };
     // A writer that escapes unquoted text does not quote, so a value in quotes is data.
@@ -50,16 +53,23 @@ pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) -> Opt
         && cells().any(|cell| !cell.is_quoted() && escaped(&cell.text()).any(|c| c != 'N'));
     let has_quoting = !is_dump && cells().any(|cell| cell.is_quoted());
     let is_log = format.allow_quoted_nulls || !format.header_prefix.is_empty();
-    if !has_escapes || is_log || format.quote != '"' || has_quoting {
+    if is_log || format.quote != '"' || has_quoting {
         return None;
+    }
+    if !has_escapes {
+        let may_be_escapes = has_tabs
+            && format.escape.is_none()
+            && escapes().next().is_some()
+            && escapes().all(|c| "0nrt'".contains(c))
+            && !cells().any(|cell| has_unescaped_path(&cell.text()));
+        return may_be_escapes.then(|| guess("TYPE = TSV", KEPT_BACKSLASHES));
     }
     let has_nulls = cells().any(|cell| cell.text() == "\\N");
     let has_paths = cells().any(|cell| has_unescaped_path(&cell.text()));
     let has_unknown = escapes().any(|c| c.is_alphanumeric() && !"0NZabfnrtvx".contains(c));
     let is_open = format.escape.is_none();
     if is_open && if has_nulls { has_paths && has_unknown } else { has_paths || has_unknown } {
-        let text = "backslashes are loaded as data; use TYPE = TSV to read them as escapes";
-        return (!has_unknown).then(|| guess("TYPE = TSV", text));
+        return (!has_unknown).then(|| guess("TYPE = TSV", KEPT_BACKSLASHES));
     }
     set_tsv(format);
     let (code, option) = (
@@ -68,6 +78,21 @@ pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) -> Opt
     );
     let text = format!("backslashes are assumed to be escapes; use {option} to keep them");
     (is_open && (has_paths || !has_nulls)).then(|| Note::suggesting(code, option, text))
+}
+
+/// Whether there are apostrophes, and a backslash precedes each, as ClickHouse writes them.
+fn has_escaped_apostrophes(records: &[Record<'_>]) -> bool {
+    let escapes = records.iter().flat_map(|record| escaped(record.text)).filter(|c| *c == '\'').count();
+    escapes > 0 && escapes == records.iter().map(|record| record.text.matches('\'').count()).sum::<usize>()
+}
+
+/// Whether a backslash is followed by something that no writer escapes.
+pub(super) fn has_plain_backslashes(records: &[Record<'_>]) -> bool {
+    let is_unknown = |c: char| c == ' ' || c.is_alphanumeric() && !"0NZabfnrtvx".contains(c);
+    records.iter().any(|record| {
+        escaped(record.text).any(is_unknown)
+            || record.text.contains('\\') && record.cells.iter().any(|cell| has_unescaped_path(&cell.text()))
+    })
 }
 
 /// `C:\temp` or `\\server\share`. A writer of escapes would have doubled these backslashes.

@@ -114,3 +114,35 @@ fn errors_name_the_option_that_differs() {
     }
     assert_eq!(difference(&csv, &looked("a.csv", "1,Ada\n2,Bob\n")), None);
 }
+
+#[test]
+fn a_delimiter_may_have_several_characters() {
+    for (text, delimiter) in [
+        ("1+|Kind 1+|a&|\r\n2+|+|b&|\r\n", "+|"),
+        ("id~|~name\n1~|~Ada\n2~|~\n", "~|~"),
+        ("id|~|name|~|n\n1|~|Ada|~|5\n2|~||~|6\n", "|~|"),
+        ("A+|Ada\nB+|Bob\n", "|"),
+        ("type|name|n\nA+|C++|1\n", "|"),
+        ("1||x|\n2||y|\n", "|"),
+    ] {
+        assert_eq!(looked("a.csv", text).format.field_delimiter, delimiter, "{text}");
+    }
+    assert!(looked("a.csv", "1+|a+|b&|\n2+|c+|d&|\n").notes.join("\n").contains("ends with '&|'"));
+}
+
+#[test]
+fn escaped_apostrophes_are_resolved_only_if_all_are_escaped() {
+    assert_eq!(looked("a.tsv", "id\tname\n1\tAnn\\'s\n").format.kind, FormatKind::Tsv);
+    let mixed = looked("a.tsv", "id\tname\n1\tAnn's caf\\'e\n");
+    assert_eq!(mixed.format.kind, FormatKind::Csv);
+    assert!(mixed.notes.join("\n").contains("TYPE = TSV"));
+}
+
+#[test]
+fn a_word_for_null_in_text_is_noted_unless_it_may_be_a_code() {
+    let has_note = |text: &str| looked("a.csv", text).notes.join("\n").contains("NULL_IF");
+    assert!(has_note("id,name\n1,NULL\n2,Ada\n"));
+    assert!(has_note("id,name\n1,NA\n2,Grace\n"));
+    assert!(!has_note("id,name\n1,\"NULL\"\n2,Ada\n"));
+    assert!(!has_note("id,country\n1,NA\n2,DE\n"));
+}

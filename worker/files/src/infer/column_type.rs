@@ -1,6 +1,7 @@
 //! Infers a column's type incrementally from its values.
 
 use stevedore_decode::parse::inference::Numbers;
+use stevedore_types::drift;
 use stevedore_types::merged_type::merged;
 use stevedore_types::sql_type::SqlType;
 
@@ -15,9 +16,48 @@ pub(super) struct ColumnType {
     /// Whether `f` and `t` were seen. One of them alone is more likely a code than a boolean.
     letters: [bool; 2],
     arrays: Option<Box<Arrays>>,
+    /// Which of the [`MARKERS`] were seen. They make the column VARCHAR, but the other values keep their summary.
+    markers: [bool; MARKERS.len()],
+    has_long_text: bool,
+    has_empty_strings: bool,
+    has_escapes: bool,
 }
 
+/// What databases and statistical programs write for a missing value.
+const MARKERS: [&str; 3] = ["NA", "NULL", "null"];
+const MAX_CODE_BYTES: usize = 3;
+
 impl ColumnType {
+    /// Notes how a CSV field is written. Returns whether it has a type: it is neither empty nor a marker.
+    pub(super) fn add_text(&mut self, text: &str) -> bool {
+        if let Some(index) = MARKERS.iter().position(|marker| *marker == text) {
+            self.markers[index] = true;
+            return false;
+        }
+        self.has_empty_strings |= text.is_empty();
+        self.has_long_text |= text.len() > MAX_CODE_BYTES;
+        if !self.has_escapes && text.contains('\\') {
+            self.has_escapes = [r"\'", r"\n", r"\t", r"\\"].iter().any(|escape| text.contains(escape));
+        }
+        !text.is_empty()
+    }
+
+    pub(super) fn values(&self) -> drift::Values {
+        let ty = self.type_without_markers();
+        let has_only_numbers = self.others.is_none() && ty.as_ref().is_some_and(SqlType::is_numeric);
+        let has_only_letters = self.numbers.is_none() && self.others.is_none() && self.arrays.is_none();
+        let markers = MARKERS.iter().zip(self.markers).filter(|(_, is_seen)| *is_seen);
+        drift::Values {
+            markers: markers.map(|(marker, _)| (*marker).to_owned()).collect(),
+            lasting_type: self.numbers.filter(|_| has_only_numbers).and_then(Numbers::amount_type).or(ty),
+            is_one_letter: has_only_letters && self.letters[0] != self.letters[1],
+            has_both_letters: has_only_letters && self.letters == [true, true],
+            has_long_text: self.has_long_text,
+            has_empty_strings: self.has_empty_strings,
+            has_escapes: self.has_escapes,
+        }
+    }
+
     /// PostgreSQL's `t` or `f`.
     pub(super) fn boolean_letter(value: bool) -> Self {
         Self { letters: [!value, value], ..Self::default() }
@@ -27,6 +67,10 @@ impl ColumnType {
         self.numbers = self.numbers.into_iter().chain(other.numbers).reduce(Numbers::merge);
         self.others = merged(self.others.take(), other.others);
         self.letters = [self.letters[0] || other.letters[0], self.letters[1] || other.letters[1]];
+        self.markers = std::array::from_fn(|index| self.markers[index] || other.markers[index]);
+        self.has_long_text |= other.has_long_text;
+        self.has_empty_strings |= other.has_empty_strings;
+        self.has_escapes |= other.has_escapes;
         match (&mut self.arrays, other.arrays) {
             (Some(arrays), Some(other)) => arrays.add(*other),
             (arrays @ None, other) => *arrays = other,
@@ -41,6 +85,10 @@ impl ColumnType {
 
     /// `None` if only NULLs were seen.
     pub(super) fn sql_type(&self) -> Option<SqlType> {
+        if self.markers.contains(&true) { Some(SqlType::String) } else { self.type_without_markers() }
+    }
+
+    pub(super) fn type_without_markers(&self) -> Option<SqlType> {
         let letters = match self.letters {
             [false, false] => None,
             [true, true] => Some(SqlType::Boolean),

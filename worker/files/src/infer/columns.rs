@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use stevedore_types::drift::{Field, SampleProfile};
 use stevedore_types::sql_type::SqlType;
 
 use super::column_type::ColumnType;
@@ -9,6 +10,8 @@ use super::evolution::FoundColumn;
 
 /// The maximum number of file names listed per column. Further files are only counted.
 const MAX_NAMES: usize = 20;
+/// Fields that change more often than this are optional, and not renamed.
+const MAX_LAYOUTS: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FileColumn {
@@ -74,6 +77,8 @@ pub(super) struct Merge {
     /// The index of the first column with each lowercased name.
     folded: HashMap<String, usize>,
     files: usize,
+    /// The indexes of a file's columns, if they differ from those of the file before.
+    layouts: Vec<Vec<usize>>,
 }
 
 impl Merge {
@@ -85,6 +90,7 @@ impl Merge {
             index_by_name: HashMap::new(),
             folded: HashMap::new(),
             files: 0,
+            layouts: Vec::new(),
         }
     }
 
@@ -116,10 +122,12 @@ impl Merge {
         let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
         let of_file: HashSet<&str> = names.iter().map(String::as_str).collect();
         let mut used = HashSet::new();
+        let mut layout = Vec::new();
         for (index, column) in columns.into_iter().enumerate() {
             let known =
                 if self.by_position { index } else { self.column_index(&column.name, &of_file, &used) };
             used.insert(known);
+            layout.push(known);
             match self.columns.get_mut(known) {
                 Some(merged_column) => {
                     merged_column.column.ty.add(column.ty);
@@ -131,6 +139,27 @@ impl Merge {
                 }
                 None => self.columns.push(Merged { column, files: 1, names: vec![file.to_owned()] }),
             }
+        }
+        if self.layouts.len() <= MAX_LAYOUTS && self.layouts.last() != Some(&layout) {
+            self.layouts.push(layout);
+        }
+    }
+
+    pub(super) fn profile(self) -> SampleProfile {
+        let name = |index: &usize| self.columns[*index].column.name.clone();
+        let layouts = if self.layouts.len() > MAX_LAYOUTS { &[] } else { self.layouts.as_slice() };
+        let partial = self.columns.iter().filter(|merged| merged.files < self.files);
+        let field = |Merged { column, .. }: &Merged| Field {
+            name: column.name.clone(),
+            ty: column.ty.sql_type(),
+            example: None,
+            values: column.ty.values(),
+        };
+        SampleProfile {
+            fields: self.columns.iter().map(field).collect(),
+            partial: partial.map(|merged| merged.column.name.clone()).collect(),
+            layouts: layouts.iter().map(|layout| layout.iter().map(name).collect()).collect(),
+            renames: Vec::new(),
         }
     }
 

@@ -52,6 +52,26 @@ pub struct FileDetection {
     pub detection: Detection,
 }
 
+impl FileDetection {
+    /// The values of `infer_format`, in the order of its columns.
+    #[doc(hidden)]
+    pub fn row(&self) -> [String; 10] {
+        let Self { name, detection } = self;
+        [
+            name.clone(),
+            detection.look.format.to_string(),
+            detection.look.confidence.as_str().to_owned(),
+            detection.look.header.as_str().to_owned(),
+            detection.look.reasons.join("; "),
+            detection.look.notes.join("\n"),
+            serde_json::json!(detection.first_record).to_string(),
+            detection.fields.to_string(),
+            detection.unfit.map(|unfit| unfit.to_string()).unwrap_or_default(),
+            serde_json::json!(detection.diagnostics()).to_string(),
+        ]
+    }
+}
+
 impl From<FileDetection> for FormatDetection {
     fn from(file: FileDetection) -> Self {
         Self { name: file.name, look: file.detection.look }

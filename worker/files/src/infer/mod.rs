@@ -95,6 +95,35 @@ pub async fn infer_columns(
     max_records: usize,
     resources: &WorkerResources,
 ) -> Result<Vec<InferredColumn>> {
+    let mut columns =
+        merge_files(files, store, format, case_sensitive, max_records, resources).await?.finish();
+    if format.kind.is_json() && !case_sensitive {
+        number_case_variants(columns.iter_mut().map(|column| &mut column.name), &[]);
+    }
+    Ok(columns)
+}
+
+/// Like [`infer_columns`], with all that the values show.
+#[doc(hidden)]
+pub async fn profile_files(
+    files: &[FileTask],
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    max_records: usize,
+    resources: &WorkerResources,
+) -> Result<drift::SampleProfile> {
+    Ok(merge_files(files, store, format, case_sensitive, max_records, resources).await?.profile())
+}
+
+async fn merge_files(
+    files: &[FileTask],
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    max_records: usize,
+    resources: &WorkerResources,
+) -> Result<Merge> {
     let mut merge = Merge::new(format.is_positional(), case_sensitive);
     let jobs: Vec<_> = files
         .iter()
@@ -114,11 +143,7 @@ pub async fn infer_columns(
             merge.add(&sample.name(&name), sample.columns);
         }
     }
-    let mut columns = merge.finish();
-    if format.kind.is_json() && !case_sensitive {
-        number_case_variants(columns.iter_mut().map(|column| &mut column.name), &[]);
-    }
-    Ok(columns)
+    Ok(merge)
 }
 
 /// The sample size for text files.
@@ -225,7 +250,7 @@ pub async fn profile_fields(
     for sample in columns_of(task, store, format, case_sensitive, depth, resources).await? {
         merge.add(&task.name, sample.columns);
     }
-    Ok(merge.found().map(|column| drift::Field { name: column.name, ty: column.ty, example: None }).collect())
+    Ok(merge.profile().fields)
 }
 
 /// How closely one text file is examined.

@@ -112,7 +112,9 @@ impl<'a> Sampler<'a> {
                 self.fields.resize_with(texts.len(), FieldTypes::default);
             }
             for (field, text) in self.fields.iter_mut().zip(texts) {
-                field.add(text.unwrap_or_default(), &format.nan_display, notation);
+                if let Some(text) = text {
+                    field.add(text, &format.nan_display, notation);
+                }
             }
         }
     }

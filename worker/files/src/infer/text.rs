@@ -27,9 +27,12 @@ pub(super) struct FieldTypes {
 }
 
 impl FieldTypes {
-    /// Adds a value. Empty values are ignored.
+    /// Adds a value that is not NULL.
     pub(super) fn add(&mut self, text: &str, nan: &str, notation: Notation) {
-        if text.is_empty() {
+        if notation.has_patterns() {
+            self.dates.add_text(text);
+        }
+        if text != nan && !self.ty.add_text(text) || text.is_empty() {
             return;
         }
         if notation.has_patterns() && !self.dates.is_string() {
@@ -47,7 +50,7 @@ impl FieldTypes {
     }
 
     fn column_type(&self) -> ColumnType {
-        let are_dates = self.dates.sql_type().is_some_and(|ty| ty != SqlType::String);
+        let are_dates = self.dates.type_without_markers().is_some_and(|ty| ty != SqlType::String);
         if are_dates { self.dates.clone() } else { self.ty.clone() }
     }
 }
@@ -128,6 +131,25 @@ mod tests {
         assert_eq!(column(&["2024-05-01", "1999-12-31"]), "DATE");
         assert_eq!(column(&["2024-05-01 10:00:00", "2024-05-01T10:00:00.5Z", "2024-05-01"]), "TIMESTAMP");
         assert_eq!(column(&["", ""]), "-");
+    }
+
+    #[test]
+    fn only_numbers_with_a_fixed_scale_last_as_decimals() {
+        for (values, expected) in [
+            (&["10.50", "3", "-0.25", "NA"][..], "DECIMAL(18, 2)"),
+            (&["12345678901.0001"], "DECIMAL(38, 4)"),
+            (&["10.5", "0.25"], "DOUBLE"),
+            (&["10.5", "0.2"], "DOUBLE"),
+            (&["1.25e3", "0.25"], "DOUBLE"),
+            (&["0.25", "NaN"], "DOUBLE"),
+            (&["0.25", "free"], "VARCHAR"),
+            (&["7", "NULL"], "BIGINT"),
+        ] {
+            let mut field = FieldTypes::default();
+            values.iter().for_each(|value| field.add(value, "NaN", Notation::default()));
+            assert_eq!(field.ty.values().lasting_type.map(|ty| ty.to_string()).as_deref(), Some(expected));
+        }
+        assert_eq!(column(&["7", "NULL"]), "VARCHAR");
     }
 
     #[test]

@@ -18,6 +18,7 @@ use stevedore_files::storage_access::storage_spec;
 use stevedore_proto::v1::{Relation, StorageAccess, TableScan, relation};
 use stevedore_storage::{Stores, file_io};
 use stevedore_types::error::ResultExt;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
@@ -131,7 +132,9 @@ impl Sources {
                 Ok(Provided { columns, provider: Arc::new(table), name, spelling, is_small })
             }
             Some(relation::Relation::Schema(scan)) => {
-                let provider = schema_scan::provider(scan, Arc::clone(&self.stages), self.io.clone())?;
+                let wants_profile = PlanOptions::from_settings(settings)?.wants_profile;
+                let provider =
+                    schema_scan::provider(scan, wants_profile, Arc::clone(&self.stages), self.io.clone())?;
                 let columns = all_columns(&provider.schema());
                 let spelling = columns.columns.iter().map(|name| (name.clone(), name.clone())).collect();
                 Ok(Provided { columns, provider, name, spelling, is_small: true })

@@ -19,6 +19,7 @@ use futures::stream;
 use stevedore_compute::error::{from_datafusion, to_datafusion};
 use stevedore_files::infer::{FileDetection, InferredColumn, ParquetInfo};
 use stevedore_proto::v1::{SchemaQuestion, SchemaScan, StageScan};
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
@@ -67,12 +68,13 @@ static FACTS: LazyLock<SchemaRef> = LazyLock::new(|| {
     ]))
 });
 
-/// Builds the relation for a file inspection.
+/// Builds the relation for a file inspection. With `wants_profile`, `infer_schema` has one row, whose name is the profile as JSON.
 ///
 /// # Errors
 /// Returns an internal error for an unknown kind of inspection.
 pub(crate) fn provider(
     scan: SchemaScan,
+    wants_profile: bool,
     reader: Arc<dyn StageReader>,
     io: Handle,
 ) -> Result<Arc<dyn TableProvider>> {
@@ -87,8 +89,15 @@ pub(crate) fn provider(
     };
     let max_records = usize::try_from(scan.max_records_per_file).unwrap_or(usize::MAX).max(1);
     let files = scan.scan.ok_or_else(|| Error::internal("a file inspection request has no files"))?;
-    let answer =
-        LazyRows { files: Arc::new(files), question, max_records, schema: Arc::clone(&schema), reader, io };
+    let answer = LazyRows {
+        files: Arc::new(files),
+        question,
+        max_records,
+        wants_profile,
+        schema: Arc::clone(&schema),
+        reader,
+        io,
+    };
     let table = StreamingTable::try_new(schema, vec![Arc::new(answer)]).map_err(|e| from_datafusion(&e))?;
     Ok(Arc::new(table))
 }
@@ -98,6 +107,7 @@ struct LazyRows {
     files: Arc<StageScan>,
     question: SchemaQuestion,
     max_records: usize,
+    wants_profile: bool,
     schema: SchemaRef,
     reader: Arc<dyn StageReader>,
     io: Handle,
@@ -117,10 +127,15 @@ impl PartitionStream for LazyRows {
     fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
         let (files, reader) = (Arc::clone(&self.files), Arc::clone(&self.reader));
         let (question, max_records) = (self.question, self.max_records);
+        let wants_profile = self.wants_profile;
         let task = AbortOnDropHandle::new(self.io.spawn(async move {
             match question {
                 SchemaQuestion::InspectParquet => parquet_info_batch(&reader.inspect_parquet(&files).await?),
                 SchemaQuestion::InferFormat => formats_batch(&reader.detect(&files, usize::MAX).await?),
+                _ if wants_profile => {
+                    let json = serde_json::json!(reader.profile(&files, max_records).await?).to_string();
+                    columns_batch(&[InferredColumn::new(json, SqlType::Variant, std::iter::empty(), 0)])
+                }
                 _ => {
                     let (files, _) = with_format(&files, reader.as_ref()).await?;
                     columns_batch(&reader.describe(&files, max_records).await?)
@@ -153,21 +168,12 @@ fn columns_batch(columns: &[InferredColumn]) -> Result<RecordBatch> {
 }
 
 fn formats_batch(looks: &[FileDetection]) -> Result<RecordBatch> {
-    let texts = |text: &dyn Fn(&FileDetection) -> String| -> ArrayRef {
-        Arc::new(StringArray::from_iter_values(looks.iter().map(text)))
-    };
-    let arrays = vec![
-        texts(&|file| file.name.clone()),
-        texts(&|file| file.detection.look.format.to_string()),
-        texts(&|file| file.detection.look.confidence.as_str().to_owned()),
-        texts(&|file| file.detection.look.header.as_str().to_owned()),
-        texts(&|file| file.detection.look.reasons.join("; ")),
-        texts(&|file| file.detection.look.notes.join("\n")),
-        texts(&|file| serde_json::json!(file.detection.first_record).to_string()),
-        Arc::new(Int64Array::from_iter_values(looks.iter().map(|file| file.detection.fields as i64))),
-        texts(&|file| file.detection.unfit.map(|unfit| unfit.to_string()).unwrap_or_default()),
-        texts(&|file| serde_json::json!(file.detection.diagnostics()).to_string()),
-    ];
+    let rows: Vec<[String; 10]> = looks.iter().map(FileDetection::row).collect();
+    let mut arrays: Vec<ArrayRef> = Vec::new();
+    for (index, field) in FORMATS.fields().iter().enumerate() {
+        let texts = StringArray::from_iter_values(rows.iter().map(|row| &row[index]));
+        arrays.push(arrow::compute::cast(&texts, field.data_type())?);
+    }
     Ok(RecordBatch::try_new(Arc::clone(&FORMATS), arrays)?)
 }
 

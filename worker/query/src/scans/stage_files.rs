@@ -17,6 +17,7 @@ use stevedore_files::infer::json::Objects;
 use stevedore_files::infer::{
     FileDetection, FormatDetection, InferredColumn, ParquetInfo, Sample, columns_in_order, detect_all,
     first_record_fields, header_names, header_type, infer_columns, inspect_parquet, is_utf8_beyond_ascii,
+    profile_files,
 };
 use stevedore_files::read::{
     FileEvent, FileRead, ReadOptions, WorkerResources, file_columns, read_file, read_files_for,
@@ -24,6 +25,7 @@ use stevedore_files::read::{
 use stevedore_files::storage_access::storage_spec;
 use stevedore_proto::v1::{FileTask, StageScan};
 use stevedore_storage::{Store, Stores};
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::{ChangeFormat, FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -245,6 +247,12 @@ impl StageReader for StageFiles {
         }
         add_inferred(scan, &mut columns);
         Ok(columns)
+    }
+
+    async fn profile(&self, scan: &StageScan, max_records: usize) -> Result<SampleProfile> {
+        let (format, store) = (file_format(scan)?, self.store(scan)?);
+        let files: Vec<FileTask> = scan.files.iter().filter(|file| file.size > 0).cloned().collect();
+        profile_files(&files, &store, &format, scan.case_sensitive, max_records, &self.resources).await
     }
 
     async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FormatDetection>> {

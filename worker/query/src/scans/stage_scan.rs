@@ -49,6 +49,7 @@ use stevedore_decode::variant::PathStep;
 use stevedore_files::infer::{FileDetection, FormatDetection, InferredColumn, ParquetInfo};
 use stevedore_proto::v1::{FileTask, StageScan};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::location::hive_partitions::HivePartitionValue;
 use stevedore_types::sql_type::SqlType;
@@ -124,6 +125,12 @@ pub trait StageReader: Send + Sync + 'static {
     /// # Errors
     /// Fails if a file cannot be read.
     async fn describe(&self, scan: &StageScan, max_records: usize) -> Result<Vec<InferredColumn>>;
+
+    /// Like [`StageReader::describe`], with all that the values show.
+    #[doc(hidden)]
+    async fn profile(&self, _: &StageScan, _max_records: usize) -> Result<SampleProfile> {
+        Err(Error::not_supported("profiling files with this reader"))
+    }
 
     /// Detects the format from the first bytes of the first `files` files, as far as the scan's format leaves it unspecified.
     ///

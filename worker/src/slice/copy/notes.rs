@@ -1,5 +1,7 @@
 //! The notes of a load: those of each file, which are stored and subject to ON_WARNING, and a summary for the statement.
 
+use std::collections::BTreeSet;
+
 use stevedore_decode::changes::empty_full_load_note;
 use stevedore_decode::findings::{FileFindings, Findings};
 use stevedore_files::read::findings_key;
@@ -24,6 +26,14 @@ impl Input {
             found.notes.push(Note::new(Code::EMPTY_FILE, self.empty_file_text()));
         }
         found
+            .notes
+            .extend(self.transforms.iter().filter_map(|transforms| transforms.first_values.note(index)));
+        found
+    }
+
+    /// The PROVISIONAL columns for which a file has had values so far.
+    pub(in crate::slice) fn first_values(&self, index: usize) -> BTreeSet<String> {
+        self.transforms.iter().flat_map(|transforms| transforms.first_values.columns_of(index)).collect()
     }
 
     pub(super) fn has_finding(&self, index: usize, code: &Code) -> bool {

@@ -217,10 +217,12 @@ pub(super) fn set_field_options(
     metadata: &TableMetadata,
     schema: &TableSchema,
 ) -> Result<()> {
-    let FieldOptions { aliases, null_markers } = FieldOptions::from_properties(metadata.properties(), schema);
+    let FieldOptions { aliases, null_markers, provisional } =
+        FieldOptions::from_properties(metadata.properties(), schema);
     PlanOptions::update(&mut plan.settings, |options| {
         options.load_rules.aliases = aliases;
         options.load_rules.null_markers = null_markers;
+        options.load_rules.provisional = provisional;
     })
 }
 

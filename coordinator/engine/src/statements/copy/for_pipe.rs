@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use stevedore_bind::formats::declared_format;
+use stevedore_bind::formats::{copy_options_of, declared_format};
 use stevedore_bind::legacy;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_bind::session::settings::WAREHOUSE;
@@ -13,20 +13,23 @@ use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::planner::plan::EvolutionPlan;
 use stevedore_jobs::planner::screening::{fingerprint, selection_digest};
-use stevedore_parser::ast::{CopyInto, LocationRef, Statement};
+use stevedore_parser::ast::{CopyInto, FileMonitoring, LocationRef, Statement};
 use stevedore_pipes::bound::{Binder, BoundPipe, Hold};
 use stevedore_pipes::settling::Settling;
 use stevedore_pipes::{intake, listing};
-use stevedore_state::accounts::{self, Identity, Object};
+use stevedore_state::accounts::sponsors::require_for_stage;
+use stevedore_state::accounts::{self, Identity, Object, Rights};
 use stevedore_state::catalog::{self, Stage, Table};
 use stevedore_state::jobs::{JobSpec, LoadOptions};
 use stevedore_state::pipes::{self, Pipe, PipeDefinition, Scope, StallCause};
 use stevedore_tables::committer::options::evolution_rewrite_limit;
+use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::drift::LoadFix;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
+use stevedore_types::privilege::Privilege;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::Instant;
@@ -105,6 +108,20 @@ impl<E: Deref<Target = Engine> + Send + Sync> Binder for PipeBinder<E> {
 
     async fn is_superseded(&self, pipe: &Pipe, name: &str) -> Result<bool> {
         is_superseded_in_pipe(&self.engine, pipe, name).await
+    }
+
+    fn bind_stage(&self, stage: &Stage) -> Result<ResolvedSource> {
+        let Engine { replica, stores, .. } = &*self.engine;
+        let view = replica.local();
+        let owner = Identity::of_owner(accounts::owner(&*view, &Object::Stage(stage.id))?);
+        let rights = Rights::of(view.clone(), &owner)?;
+        require_for_stage(&rights, stage, Privilege::Read, stores.allows_ambient_credentials())?;
+        let location = LocationRef::Stage { name: stage.name.clone(), path: String::new() };
+        stores.resolve(&*view, &stores.plan(&*view, &stage.creator, &location, None, None)?.0)
+    }
+
+    fn monitoring_of(&self, stage: &Stage) -> Result<FileMonitoring> {
+        Ok(copy_options_of(&stage.copy_options)?.monitoring)
     }
 
     async fn stall_cause(&self, pipe: &Pipe) -> StallCause {

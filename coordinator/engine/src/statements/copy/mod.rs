@@ -93,7 +93,7 @@ impl Engine {
             let Some(file) = error.file().filter(|_| !exists && error.kind() == ErrorKind::BadData) else {
                 if exists { continue } else { return Err(error) }
             };
-            match self.fix_for_copy(handle, copy, file).boxed().await {
+            match self.fix_for_copy(handle, copy, file, fixes::Tables::Strict).boxed().await {
                 LoadFix::Applied(note) => changes.push(note),
                 outcome => return Err(outcome.hint().into_iter().fold(error, Error::hint)),
             }

@@ -58,6 +58,10 @@ impl ColumnTypes {
         Ok(columns)
     }
 
+    pub fn names(&self) -> Vec<String> {
+        self.columns.iter().map(|column| column.name.clone()).collect()
+    }
+
     pub(super) fn are_all_in(&self, columns: &[Column]) -> bool {
         self.columns.iter().all(|stated| columns.iter().any(|column| column.has_name(&stated.name)))
     }
@@ -86,6 +90,6 @@ fn type_end(text: &str) -> usize {
     end.unwrap_or(text.len())
 }
 
-pub fn modify_statement(table: &str, columns: &[Column]) -> String {
+fn modify_statement(table: &str, columns: &[Column]) -> String {
     format!("ALTER TABLE {table} MODIFY COLUMN {}", Column::in_sql(columns))
 }

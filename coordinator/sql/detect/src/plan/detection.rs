@@ -103,6 +103,10 @@ impl Messages for Planner<'_> {
         text.to_owned()
     }
 
+    fn tables_flag(&self) -> Option<&'static str> {
+        (self.request.audience == Audience::Cli).then_some("--tables")
+    }
+
     fn selection(&self, odd: &[&FileReport], kept: &[&FileReport]) -> String {
         self.findings().mismatch = odd.first().zip(kept.first()).map(|(odd, kept)| mismatch(odd, kept));
         match self.request.audience {

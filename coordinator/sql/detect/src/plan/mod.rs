@@ -20,7 +20,7 @@ use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use change_files::{recognize_envelope, stored_envelope};
-pub use column_types::{ColumnTypes, modify_statement};
+pub use column_types::ColumnTypes;
 pub use exclusion::shell_quoted;
 pub use files::{Choice, Files, MAX_NAMES, MAX_PATTERN, escaped, extension, is_manifest_name};
 use futures::future::BoxFuture;

@@ -9,7 +9,7 @@ use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::OnWarning;
 
 use super::Files;
-use crate::{Column, FormatOptions, options};
+use crate::{Column, FormatOptions, dialect, options, remembered};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Layout {
@@ -94,6 +94,26 @@ impl Plan {
             self.rejects_late_fields = false;
         }
         self
+    }
+
+    /// Makes a new table remember how its export writes values, because a later file may not show it.
+    #[doc(hidden)]
+    pub fn remember_dialect(&mut self) {
+        if !dialect::is_dialect(&self.format) {
+            return;
+        }
+        let notation = remembered::updated(None, &self.format, &[]);
+        let mut format =
+            self.format.only(&["FIELD_DELIMITER"]).or_all(&self.format.only(dialect::VALUE_OPTIONS));
+        if self.is_strict {
+            format = remembered::with_layout(Some(format), &self.format);
+        }
+        let format = notation.iter().fold(format, FormatOptions::or_all);
+        self.save_format = Some(format!(
+            "ALTER TABLE {} SET OPTIONS (LOAD_FORMAT = {})",
+            self.table,
+            literal(&format.shown())
+        ));
     }
 
     /// Applies ON_WARNING to the notes of detection. They are about the format of all files, so SKIP_FILE also stops the load.

@@ -35,6 +35,10 @@ macro_rules! copy_options {
             #[doc(hidden)]
             #[serde(skip_serializing_if = "std::ops::Not::not")]
             pub skips_deliveries: bool,
+            /// The options of a stage that are stored with its COPY_OPTIONS. No COPY inherits them.
+            #[doc(hidden)]
+            #[serde(skip_serializing_if = "FileMonitoring::is_unset")]
+            pub monitoring: FileMonitoring,
             /// Set when the statement of a pipe is bound.
             #[doc(hidden)]
             #[serde(skip)]
@@ -93,6 +97,37 @@ copy_options! {
         "Lets schema evolution load a file that has none of the table's columns.";
     #[doc(hidden)] "IMPLICIT_DEFAULTS" => implicit_defaults: bool, Bool, default("TRUE"), strict_default("FALSE"), level(4),
         "Lets FIELD_DEFAULT give a NOT NULL column without a DEFAULT the zero of its type.";
+    #[doc(hidden)] "SINGLE_FILE_SNAPSHOTS" => single_file_snapshots: bool, Bool, level(5),
+        "Whether each snapshot is one file, so that a second one with its date is held.";
+}
+
+/// MONITOR_FILES and IGNORE_PATTERN.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FileMonitoring {
+    pub is_enabled: Option<bool>,
+    pub ignore_pattern: Option<String>,
+    /// In ALTER STAGE: the statement sets no COPY_OPTIONS.
+    #[serde(skip)]
+    pub is_alone: bool,
+}
+
+impl FileMonitoring {
+    pub fn is_unset(&self) -> bool {
+        self.is_enabled.is_none() && self.ignore_pattern.is_none()
+    }
+
+    /// These options, with unset ones taken from `earlier`, and without those that have their defaults.
+    #[must_use]
+    pub fn or(&self, earlier: &Self) -> Self {
+        let pattern = self.ignore_pattern.as_ref().or(earlier.ignore_pattern.as_ref());
+        Self {
+            is_enabled: self.is_enabled.or(earlier.is_enabled).filter(|is_enabled| *is_enabled),
+            ignore_pattern: pattern.filter(|pattern| !pattern.is_empty()).cloned(),
+            is_alone: false,
+        }
+    }
 }
 
 /// These are written like options, but are fields of the statement itself, so a stage cannot set them.
@@ -241,6 +276,9 @@ impl CopyOptions {
         if self.skips_deliveries {
             levels.push(("ON_ERROR = SKIP_DELIVERY", load_rules::LEVEL));
         }
+        if !self.monitoring.is_unset() {
+            levels.push(("MONITOR_FILES", stevedore_types::drift::LEVEL));
+        }
         if let Some(rule) = &self.on_warning {
             levels.push(("this form of ON_WARNING", rule.level()));
         }
@@ -270,6 +308,7 @@ impl CopyOptions {
             allows_unrelated_files: self.allow_unrelated_files.unwrap_or(false),
             skips_deliveries: self.skips_deliveries,
             only_declared_defaults: self.implicit_defaults == Some(false),
+            single_file_snapshots: self.single_file_snapshots,
             ..LoadRules::default()
         }
     }

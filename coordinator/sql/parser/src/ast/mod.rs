@@ -38,6 +38,8 @@ pub use catalog::CatalogStatement;
 pub use copy::{CopyInto, CopySource, ValidationMode};
 pub use copy_options::CopyOptions;
 pub(crate) use copy_options::Field;
+#[doc(hidden)]
+pub use copy_options::FileMonitoring;
 pub(crate) use copy_values::DURATION_UNITS;
 pub use copy_values::{ColumnMatchMode, OnError, SchemaSample, duration_text};
 #[doc(hidden)]

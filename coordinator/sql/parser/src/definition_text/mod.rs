@@ -13,7 +13,7 @@ pub use self::edit::edited;
 use self::outline::Outline;
 use crate::ast::{PipeOption, PipeStatement, Statement};
 
-/// A part of a statement that can change by itself. Columns are named in lower case, and options in upper case.
+/// A part of a statement that can change independently. Columns are named in lower case, and options in upper case.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Key {
     Column(String),

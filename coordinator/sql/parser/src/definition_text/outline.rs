@@ -12,7 +12,7 @@ use crate::lexer::{Tok, Token, tokenize};
 /// Beside the table options. The conditions of a keyed table contain `name = value` too, so only known names count.
 const OTHER_OPTIONS: [&str; 5] =
     ["COMMENT", "MAX_DELAY", "CHANGE_RETENTION", "ERROR_INTEGRATION", "WAREHOUSE"];
-const ATTRIBUTES: [&str; 4] = ["DEFAULT", "COMMENT", "ALIASES", "NULL_IF"];
+const ATTRIBUTES: [&str; 5] = ["DEFAULT", "COMMENT", "ALIASES", "NULL_IF", "PROVISIONAL"];
 
 pub(super) struct Element {
     pub(super) key: Key,

@@ -5,8 +5,14 @@ use stevedore_types::Result;
 use crate::ast::{Acknowledge, ObjectKind, ObjectRef, Statement};
 use crate::syntax::Parser;
 
-const KINDS: [ObjectKind; 5] =
-    [ObjectKind::Table, ObjectKind::Stream, ObjectKind::Pipe, ObjectKind::Task, ObjectKind::Integration];
+const KINDS: [ObjectKind; 6] = [
+    ObjectKind::Table,
+    ObjectKind::Stream,
+    ObjectKind::Pipe,
+    ObjectKind::Task,
+    ObjectKind::Stage,
+    ObjectKind::Integration,
+];
 const SYNTAX: &str = "write ACKNOWLEDGE ALL ON TABLE t, or a code of SHOW PROBLEMS instead of ALL";
 
 impl Parser<'_> {
@@ -20,7 +26,7 @@ impl Parser<'_> {
             .find(is_named)
             .or_else(|| self.eat_kw("INTEGRATION").then_some(ObjectKind::Integration))
         else {
-            return Err(self.expected("TABLE, STREAM, PIPE, TASK or NOTIFICATION INTEGRATION"));
+            return Err(self.expected("TABLE, STREAM, PIPE, TASK, STAGE or NOTIFICATION INTEGRATION"));
         };
         let what = format!("the name of a {kind}");
         let object = match kind.is_in_database() {

@@ -1,16 +1,19 @@
 //! Stages, LIST, REMOVE, PRESIGN, PUT, GET, and locations inside queries.
 
+use stevedore_types::file_selector::StagePattern;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
-    AlterStage, CopyOptions, CreateStage, GetFiles, ListFiles, LocationRef, PresignFile, PutFiles, Statement,
+    AlterStage, CopyOptions, CreateStage, FileMonitoring, GetFiles, ListFiles, LocationRef, PresignFile,
+    PutFiles, Statement,
 };
 use crate::lexer::{Tok, Token};
 use crate::syntax::Parser;
 use crate::syntax::options::storage_type_of;
 
-const STAGE_OPTIONS: &str = "URL, CONNECTION, FILE_FORMAT, COPY_OPTIONS, COMMENT";
+const STAGE_OPTIONS: &str =
+    "URL, CONNECTION, FILE_FORMAT, COPY_OPTIONS, COMMENT, MONITOR_FILES, IGNORE_PATTERN";
 
 /// The default and the maximum EXPIRE of PRESIGN, in seconds.
 const DEFAULT_PRESIGN: u32 = 3600;
@@ -47,6 +50,23 @@ impl<'a> Parser<'a> {
         Ok(url)
     }
 
+    /// At the value of MONITOR_FILES or IGNORE_PATTERN.
+    fn monitoring_option(
+        &mut self,
+        option: &str,
+        monitoring: &mut FileMonitoring,
+        token: Option<&Token>,
+    ) -> Result<()> {
+        if option == "MONITOR_FILES" {
+            let is_enabled = self.checked_value(|value| value.as_bool(option))?;
+            return self.once(&mut monitoring.is_enabled, is_enabled, option, token);
+        }
+        let value = self.peek();
+        let pattern = self.string("a regular expression in quotes")?;
+        StagePattern::new(&pattern).map_err(|error| self.at_token(error.context(option), value))?;
+        self.once(&mut monitoring.ignore_pattern, pattern, option, token)
+    }
+
     pub(super) fn create_stage(&mut self, or_replace: bool) -> Result<Statement> {
         let mode = self.create_mode(or_replace)?;
         let name_token = self.peek();
@@ -57,6 +77,7 @@ impl<'a> Parser<'a> {
             );
         }
         let mut url = None;
+        let mut monitoring = FileMonitoring::default();
         let (mut connection, mut file_format, mut copy_options, mut comment) = (None, None, None, None);
         if matches!(self.peek().map(|token| &token.tok), Some(Tok::Str(_) | Tok::Uri(_))) {
             url = Some(self.stage_url()?);
@@ -87,6 +108,9 @@ impl<'a> Parser<'a> {
                     let text = self.string("a comment in quotes")?;
                     self.once(&mut comment, text, "COMMENT", token)?;
                 }
+                "MONITOR_FILES" | "IGNORE_PATTERN" => {
+                    self.monitoring_option(&option, &mut monitoring, token)?
+                }
                 "CREDENTIALS" | "ENCRYPTION" => {
                     let error = Error::invalid(format!("a stage has no option {option}"))
                         .hint(format!("put credentials in CONNECTION = (…); allowed: {STAGE_OPTIONS}"));
@@ -114,7 +138,10 @@ impl<'a> Parser<'a> {
             mode,
             location,
             file_format,
-            copy_options: copy_options.unwrap_or_else(CopyOptions::default),
+            copy_options: CopyOptions {
+                monitoring: monitoring.or(&FileMonitoring::default()),
+                ..copy_options.unwrap_or_default()
+            },
             comment,
         })))
     }
@@ -145,6 +172,7 @@ impl<'a> Parser<'a> {
         if !self.eat_kw("SET") {
             return Err(self.expected("SET or UNSET"));
         }
+        let mut monitoring = FileMonitoring::default();
         loop {
             let token = self.peek();
             let option = self.option_name().ok_or_else(|| self.expected(STAGE_OPTIONS))?;
@@ -171,6 +199,9 @@ impl<'a> Parser<'a> {
                     let text = self.string("a comment in quotes")?;
                     self.once(&mut alter.comment, text, "COMMENT", token)?;
                 }
+                "MONITOR_FILES" | "IGNORE_PATTERN" => {
+                    self.monitoring_option(&option, &mut monitoring, token)?
+                }
                 other => {
                     let error = crate::syntax::unknown_option("a stage", other, STAGE_OPTIONS);
                     return Err(self.at_token(error, token));
@@ -178,9 +209,14 @@ impl<'a> Parser<'a> {
             }
             self.eat_sym(",");
             if self.at_end() {
-                return Ok(Statement::AlterStage(Box::new(alter)));
+                break;
             }
         }
+        if !monitoring.is_unset() {
+            monitoring.is_alone = alter.copy_options.is_none();
+            alter.copy_options.get_or_insert_default().monitoring = monitoring;
+        }
+        Ok(Statement::AlterStage(Box::new(alter)))
     }
 
     /// Parses the trailing `NAME = value` options of a statement. `take` is called with the cursor at the value, and returns

@@ -8,6 +8,7 @@ use stevedore_types::schema::checks::Check;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::spellings::Kind;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
@@ -197,8 +198,8 @@ impl<'a> Parser<'a> {
         Err(self.expected("')'"))
     }
 
-    /// `name TYPE [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'] [CHECK (…)] [ALIASES (…)] [NULL_IF (…)]`, the attributes in
-    /// any order.
+    /// `name TYPE [NULL | NOT NULL] [DEFAULT expr] [COMMENT '…'] [CHECK (…)] [ALIASES (…)] [NULL_IF (…)] [PROVISIONAL]`, the
+    /// attributes in any order.
     fn column_definition(
         &mut self,
         checks: &mut Vec<Check>,
@@ -260,6 +261,12 @@ impl<'a> Parser<'a> {
                 self.eat_sym("=");
                 let markers = self.list_of(|parser| parser.string("a string in single quotes"))?;
                 self.once(&mut null_markers, markers, "NULL_IF", token)?;
+            } else if self.eat_kw("PROVISIONAL") {
+                if ty != Some(SqlType::String) {
+                    let error = Error::invalid(format!("the PROVISIONAL column '{name}' must be VARCHAR"));
+                    return Err(self.at_token(error, token));
+                }
+                field_options.provisional.insert(name.to_lowercase());
             } else if self.eat_kw("CHECK") {
                 return Err(self.expected("a condition in parentheses"));
             } else if ["AUTOINCREMENT", "AUTO_INCREMENT", "IDENTITY", "UNIQUE", "PRIMARY", "REFERENCES"]
@@ -661,6 +668,7 @@ fn default_extent(tokens: &[Token]) -> usize {
                     || word.eq_ignore_ascii_case("CHECK")
                     || word.eq_ignore_ascii_case("ALIASES")
                     || word.eq_ignore_ascii_case("NULL_IF")
+                    || word.eq_ignore_ascii_case("PROVISIONAL")
                     || word.eq_ignore_ascii_case("CONSTRAINT")
                     || word.eq_ignore_ascii_case("FIRST")
                     || word.eq_ignore_ascii_case("AFTER")

@@ -1,10 +1,11 @@
-//! Finds the fix for a file that has failed a load into a strict table, and applies one that has no question.
+//! Finds the fix for a file that has failed a load. In a strict table, it applies one that has no question.
 //!
 //! Pipes, COPY and `stevedore load` all come here, with the handle of their COPY. So the file is read, and the table changed, with
 //! the privileges of that statement.
 
 mod last_file;
 mod rehearsal;
+mod sample;
 mod search;
 mod superseded;
 
@@ -15,7 +16,8 @@ use futures::future::BoxFuture;
 use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_definitions::fixes::reused_name_question;
+use stevedore_definitions::fixes::{repeated_snapshot_question, reused_name_question};
+use stevedore_jobs::planner::snapshots::Repetition;
 use stevedore_parser::ast::{CopyInto, ObjectRef, Statement};
 use stevedore_pipes::bound::Hold;
 use stevedore_state::worker_level::worker_level;
@@ -24,6 +26,7 @@ use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::{self, Change, Fix, LoadFix, table_statements};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
@@ -33,6 +36,13 @@ use crate::core::Engine;
 
 /// A statement waits this long for the fix that goes with its error.
 const COPY_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// For which tables a fix is looked for. That reads the file again, which the released COPY into other tables does not.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tables {
+    Strict,
+    All,
+}
 
 impl Engine {
     /// For a client whose COPY, the statement of the handle, has failed as a job because of the named file.
@@ -45,12 +55,21 @@ impl Engine {
         handle: &'a StatementHandle,
         file: &'a str,
     ) -> BoxFuture<'a, Result<LoadFix>> {
-        Box::pin(async move {
-            match self.parsed(handle, &mut Entry::default()).await? {
-                (Statement::CopyIntoTable(copy), handle) => Ok(self.fix_for_copy(&handle, &copy, file).await),
-                (other, _) => Err(Error::invalid(format!("{} loads no files", other.name()))),
+        Box::pin(self.fix_for_statement(handle, file, Tables::All))
+    }
+
+    async fn fix_for_statement(
+        &self,
+        handle: &StatementHandle,
+        file: &str,
+        tables: Tables,
+    ) -> Result<LoadFix> {
+        match self.parsed(handle, &mut Entry::default()).await? {
+            (Statement::CopyIntoTable(copy), handle) => {
+                Ok(self.fix_for_copy(&handle, &copy, file, tables).await)
             }
-        })
+            (other, _) => Err(Error::invalid(format!("{} loads no files", other.name()))),
+        }
     }
 
     /// As [`Self::fix_failed_copy`], for the file that the error of a job names. The caller must check that the user may see the job.
@@ -62,7 +81,7 @@ impl Engine {
     ) -> BoxFuture<'a, Result<LoadFix>> {
         Box::pin(async move {
             match self.job_result(job).await.err().as_ref().and_then(Error::file) {
-                Some(file) => self.fix_failed_copy(handle, file).await,
+                Some(file) => self.fix_for_statement(handle, file, Tables::Strict).await,
                 None => Ok(LoadFix::Unknown),
             }
         })
@@ -74,10 +93,12 @@ impl Engine {
         handle: &StatementHandle,
         copy: &CopyInto,
         name: &str,
+        tables: Tables,
     ) -> LoadFix {
         let search = async {
             let bound = self.bind_copy_plan(handle, copy).await?;
-            if copy.is_insert || !is_strict(&bound.table.options) || !self.can_find_fixes()? {
+            let is_wanted = tables == Tables::All || is_strict(&bound.table.options);
+            if copy.is_insert || !is_wanted || !self.can_find_fixes()? {
                 return Ok(LoadFix::Unknown);
             }
             let Some(file) = self.listed_file(&bound, name).await? else { return Ok(LoadFix::Unknown) };
@@ -117,10 +138,21 @@ impl Engine {
         hold: &Hold,
     ) -> Result<LoadFix> {
         let purges = bound.options.purge();
+        // A transaction would not see the change.
+        let may_apply = is_strict(&bound.table.options) && handle.transaction.is_none();
         let rehearsal = Rehearsal::new(self, handle, copy, bound, file).boxed().await?;
         let fix = match hold {
             Hold::Failed(reason) => {
-                search::find_fix(&rehearsal, reason).boxed().await?.unwrap_or_else(|| Fix::dismissal(reason))
+                let mut fix = search::find_fix(&rehearsal, reason).boxed().await?;
+                if let Some(Repetition { loaded, is_older }) = rehearsal.repeated_snapshot().boxed().await? {
+                    if fix.is_none() && search::is_loadable(&rehearsal).boxed().await? {
+                        fix = Some(Fix::default());
+                    }
+                    if let Some(fix) = fix.as_mut().filter(|fix| !fix.dismisses()) {
+                        fix.questions.insert(0, repeated_snapshot_question(loaded, is_older));
+                    }
+                }
+                fix.unwrap_or_else(|| Fix::dismissal(reason))
             }
             Hold::Changed => {
                 let mut fix = Fix { changes: Vec::new(), questions: vec![reused_name_question(purges)] };
@@ -129,10 +161,9 @@ impl Engine {
             }
         };
         let table = table_in_sql(handle, copy);
-        // A transaction would not see the change.
-        if fix.questions.is_empty() && handle.transaction.is_none() {
+        if fix.questions.is_empty() && may_apply {
             match self.run_all(handle, table_statements(&table, &fix.changes)).await {
-                Ok(()) => return Ok(LoadFix::Applied(change_note(&fix.changes, rehearsal.file_name()))),
+                Ok(()) => return Ok(LoadFix::Applied(change_note(&fix.changes, &rehearsal))),
                 Err(error) => tracing::warn!(table, %error, "schema evolution could not change a table"),
             }
         }
@@ -165,11 +196,16 @@ fn other_statement(handle: &StatementHandle, sql: String) -> StatementHandle {
     other
 }
 
-fn change_note(changes: &[Change], file: &str) -> Note {
+fn change_note(changes: &[Change], rehearsal: &Rehearsal<'_>) -> Note {
+    let file = rehearsal.file_name();
+    let options = FieldOptions::from_properties(rehearsal.metadata.properties(), &rehearsal.schema);
     let mut parts = Vec::new();
     for change in changes {
         match change {
             Change::AddColumn { column, ty } => parts.push(format!("added '{column}' ({ty})")),
+            Change::SetType { column, ty } if options.is_provisional(column) => {
+                parts.push(format!("'{column}' became {ty}, the type of its first values"));
+            }
             Change::SetType { column, ty } => parts.push(format!("widened '{column}' to {ty}")),
             _ => {}
         }

@@ -16,6 +16,8 @@ use stevedore_jobs::keyed::type_change::check_followers;
 use stevedore_jobs::planner::copy_questions::file_profile;
 use stevedore_jobs::planner::evolution::{Inspection, inspect_files};
 use stevedore_jobs::planner::plan::{ColumnRewritePlan, CopyPlan};
+use stevedore_jobs::planner::row_sample::RowSampler;
+use stevedore_jobs::planner::snapshots::{Repetition, Snapshots};
 use stevedore_parser::ast::{CopyInto, FileFormatRef, Statement};
 use stevedore_parser::definition_text::with_copy_options;
 use stevedore_tables::committer::redefine::TableEdits;
@@ -62,6 +64,25 @@ impl<'a> Rehearsal<'a> {
 
     pub(super) fn file_name(&self) -> &str {
         self.source.name_of(&self.file.path)
+    }
+
+    /// The loaded files of this file's snapshot, if they hold it.
+    pub(super) async fn repeated_snapshot(&self) -> Result<Option<Repetition>> {
+        if !self.bound.plan.rules()?.holds_repeated_snapshots() {
+            return Ok(None);
+        }
+        let sampler = RowSampler {
+            context: &self.engine.context(),
+            group: &self.handle.group()?,
+            table_name: &self.bound.table_name,
+            plan: &self.bound.plan,
+            source: &self.source,
+            metadata: &self.metadata,
+        };
+        match Snapshots::of_table(&sampler, self.bound.table.id)? {
+            Some(snapshots) => snapshots.repetition_by(self.file).await,
+            None => Ok(None),
+        }
     }
 
     /// A format in the COPY replaces that of its stage, so options that are added to such a format must repeat it.
@@ -224,7 +245,11 @@ fn table_edits(changes: &[Change]) -> (TableEdits, Vec<ColumnChange>) {
             }
             Change::AllowNull { column } => change_of(&mut edits.modified, column).nullable = Some(true),
             Change::SetType { column, ty } => change_of(&mut retyped, column).ty = Some(ty.clone()),
-            Change::SetFormat { .. } | Change::SetOnChange(_) | Change::Dismiss => {}
+            Change::SetFormat { .. }
+            | Change::SetOnChange(_)
+            | Change::RevertFiles(_)
+            | Change::AllowSnapshotParts
+            | Change::Dismiss => {}
         }
     }
     (edits, retyped)

@@ -3,7 +3,7 @@
 use stevedore_definitions::fixes::{Situation, decide, layout_question};
 use stevedore_jobs::planner::table_size::TableSize;
 use stevedore_state::keyed::keyed_tables_of;
-use stevedore_tables::committer::options::{evolution_may_rewrite, takes_new_columns};
+use stevedore_tables::committer::options::{evolution_may_rewrite, is_strict, takes_new_columns};
 use stevedore_types::drift::{Answer, Change, Fix, Profile};
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -20,7 +20,7 @@ const MAX_ROUNDS: usize = 300;
 /// # Errors
 /// The file cannot be read, or no worker is available.
 pub(super) async fn find_fix(rehearsal: &Rehearsal<'_>, reason: &str) -> Result<Option<Fix>> {
-    let profile = match rehearsal.profile(&[], true).await {
+    let profile = match rehearsal.profile(&[], is_strict(&rehearsal.bound.table.options)).await {
         Err(error) if is_refusal(&error) => return Ok(None),
         profile => profile?,
     };
@@ -46,6 +46,14 @@ pub(super) async fn find_fix(rehearsal: &Rehearsal<'_>, reason: &str) -> Result<
     }
 }
 
+/// Whether nothing in the file's content keeps it out of the table.
+pub(super) async fn is_loadable(rehearsal: &Rehearsal<'_>) -> Result<bool> {
+    match rehearsal.profile(&[], false).await {
+        Err(error) if is_refusal(&error) => Ok(false),
+        profile => Ok(profile?.fits()),
+    }
+}
+
 /// Returns a fix under which the file loads with the `layout`, if each question gets its first answer that leaves the format alone.
 async fn fix_table(
     rehearsal: &Rehearsal<'_>,
@@ -64,7 +72,7 @@ async fn fix_table(
         field_options: &FieldOptions::from_properties(metadata.properties(), schema),
         format: &bound.plan.format,
         takes_new_columns: takes_appended_columns(rehearsal.copy),
-        evolves: takes_new_columns(options),
+        evolves: is_strict(options) && takes_new_columns(options),
         may_rewrite: evolution_may_rewrite(options, TableSize::at(metadata, None).bytes),
         key_columns: &key_columns.map(|column| column.name.clone()).collect::<Vec<_>>(),
         retired_columns: &columns_without_values(rehearsal, &profile.names.optional).await,
@@ -104,6 +112,7 @@ async fn fix_table(
         for misfits in &remaining.misfits {
             profile.misfits_of(&misfits.column).merge(misfits);
         }
+        profile.first_values.extend(remaining.first_values.iter().cloned());
         tried = changes;
     }
     Ok(None)

@@ -1,15 +1,18 @@
-//! Shows the questions about held files, runs the statements of the answers, and brings the scripts up to date.
+//! Shows the questions about held files and new tables, runs the statements of the answers, and brings the scripts up to date.
+
+mod new_tables;
 
 use std::collections::HashSet;
 
 use serde_json::{Value, json};
 use stevedore_coordinator::api::flight_sql::FixRequest;
-use stevedore_types::drift::{Change, PipeFix, Question};
+use stevedore_types::drift::{Change, Fix, PipeFix, Question};
 use stevedore_types::quote::{identifier, literal};
 use stevedore_types::{Error, Result};
 
-use crate::apply::{KEEP_DIRECTIVE, ScriptUpdate, Step, find_updates, print_line};
+use crate::apply::{KEEP_DIRECTIVE, ScriptUpdate, Step, Variables, find_updates, print_line};
 use crate::client::Client;
+use crate::init::Init;
 use crate::json_output;
 use crate::load::rows_of;
 use crate::terminal::{is_interactive, read_answer};
@@ -20,6 +23,18 @@ pub(crate) struct Request<'a> {
     pub(crate) answers: &'a [(String, Vec<usize>)],
     pub(crate) copies_changes: bool,
     pub(crate) keeps_server_changes: bool,
+    pub(crate) variables: &'a Variables,
+    /// Reads the arguments of `stevedore init`.
+    pub(crate) parse_init: fn(&[String]) -> Result<Init>,
+}
+
+/// The questions of one fix.
+struct Prompt {
+    id: String,
+    subject: String,
+    fix: Fix,
+    /// What the likeliest answers do.
+    likeliest: String,
 }
 
 impl Request<'_> {
@@ -28,9 +43,9 @@ impl Request<'_> {
     }
 
     /// Checks all answers before any is applied.
-    fn check(&self, fixes: &[PipeFix]) -> Result<()> {
+    fn check(&self, prompts: &[&Prompt]) -> Result<()> {
         for (id, answers) in self.answers {
-            let shared = fixes.iter().find(|shared| shared.id() == *id).ok_or_else(|| {
+            let shared = prompts.iter().find(|prompt| prompt.id == *id).ok_or_else(|| {
                 Error::not_found(format!("fix '{id}' does not exist"))
                     .hint("its files or its questions have changed; stevedore fix lists the current ones")
             })?;
@@ -54,12 +69,16 @@ pub(crate) async fn run(client: &Client, request: &Request<'_>, steps: &[Step]) 
     let listed: Option<Vec<PipeFix>> = client.fix_request(&FixRequest::List).await?;
     let mut fixes = listed.ok_or_else(|| Error::invalid("the coordinator is older than this client"))?;
     fixes.retain(|shared| request.pipe.is_none_or(|pipe| shared.pipe.eq_ignore_ascii_case(pipe)));
-    request.check(&fixes)?;
-    if fixes.is_empty() {
+    let prompts = fixes.iter().map(Prompt::for_held_files).collect::<Result<Vec<_>>>()?;
+    let stages =
+        if request.pipe.is_none() { new_tables::find(client, request, steps).await? } else { Vec::new() };
+    let of_stages = stages.iter().flat_map(|stage| &stage.prompts).map(|(prompt, _)| prompt);
+    request.check(&prompts.iter().chain(of_stages).collect::<Vec<_>>())?;
+    if fixes.is_empty() && stages.is_empty() {
         print_line(&describe_absence(client, request.pipe).await?);
     }
     let mut changed_pipes = HashSet::new();
-    for shared in &fixes {
+    for (shared, prompt) in fixes.iter().zip(&prompts) {
         if changed_pipes.contains(&shared.pipe) {
             print_line(&format!(
                 "{}: '{}' is being tried again; if it stays held, run stevedore fix again",
@@ -67,7 +86,7 @@ pub(crate) async fn run(client: &Client, request: &Request<'_>, steps: &[Step]) 
             ));
             continue;
         }
-        let answers = choose(shared, request).await?;
+        let answers = prompt.choose(request).await?;
         if let Some(answers) = &answers {
             for sql in shared.statements(answers)? {
                 print_line(&format!("  {sql};"));
@@ -77,12 +96,21 @@ pub(crate) async fn run(client: &Client, request: &Request<'_>, steps: &[Step]) 
                 changed_pipes.insert(&shared.pipe);
             }
         }
-        json_output::push("fixes", to_json(shared, answers.is_some())?);
+        let mut entry = prompt.to_json(answers.is_some());
+        entry["pipe"] = json!(shared.pipe);
+        entry["table"] = json!(shared.table);
+        entry["files"] = json!(shared.files);
+        entry["likeliest_statements"] = json!(shared.statements(&[])?);
+        json_output::push("fixes", entry);
     }
     for update in find_updates(client, steps).await? {
         update_script(&update, request, !changed_pipes.is_empty()).await?;
     }
-    Ok(())
+    let mut result = Ok(());
+    for stage in &stages {
+        result = result.and(stage.resolve(client, request).await);
+    }
+    result
 }
 
 /// Fails for a pipe that does not exist, or that the user may not see.
@@ -108,42 +136,65 @@ async fn describe_absence(client: &Client, pipe: Option<&str>) -> Result<String>
     })
 }
 
-/// Prints the questions. Returns `None` unless all of them are answered.
-async fn choose(shared: &PipeFix, request: &Request<'_>) -> Result<Option<Vec<usize>>> {
-    let id = shared.id();
-    let questions = &shared.fix.questions;
-    let more =
-        if shared.files.len() > 1 { format!(" and {} more", shared.files.len() - 1) } else { String::new() };
-    print_line(&format!("fix {id}: pipe {} holds '{}'{more}", shared.pipe, shared.files[0]));
-    if let Some((_, answers)) = request.answers.iter().find(|(answered, _)| *answered == id) {
-        return Ok(Some(answers[..questions.len()].to_vec()));
+impl Prompt {
+    fn for_held_files(shared: &PipeFix) -> Result<Self> {
+        let more = if shared.files.len() > 1 {
+            format!(" and {} more", shared.files.len() - 1)
+        } else {
+            String::new()
+        };
+        Ok(Self {
+            id: shared.id(),
+            subject: format!("pipe {} holds '{}'{more}", shared.pipe, shared.files[0]),
+            fix: shared.fix.clone(),
+            likeliest: shared.statements(&[])?.join("; "),
+        })
     }
-    if questions.is_empty() {
-        print_line(&format!("  {}", shared.fix.summary()));
-    }
-    let mut answers = Vec::new();
-    for question in questions {
-        print_line(&format!("  {}", question.text));
-        for (number, answer) in (1..).zip(&question.answers) {
-            print_line(&format!("    {number}. {}", answer.text));
+
+    fn to_json(&self, is_applied: bool) -> Value {
+        let mut questions = Vec::new();
+        for question in &self.fix.questions {
+            let answers: Vec<&str> = question.answers.iter().map(|answer| answer.text.as_str()).collect();
+            questions.push(json!({ "question": question.text, "answers": answers }));
         }
-        if request.may_ask() {
-            let Some(index) = ask(question).await? else { return Ok(None) };
-            answers.push(index);
-            if question.answers[index].dismisses() {
-                break;
+        json!({ "id": self.id, "questions": questions, "applied": is_applied })
+    }
+
+    /// Prints the questions. Returns `None` unless all of them are answered.
+    async fn choose(&self, request: &Request<'_>) -> Result<Option<Vec<usize>>> {
+        let Self { id, subject, fix, .. } = self;
+        let questions = &fix.questions;
+        print_line(&format!("fix {id}: {subject}"));
+        if let Some((_, answers)) = request.answers.iter().find(|(answered, _)| answered == id) {
+            return Ok(Some(answers[..questions.len()].to_vec()));
+        }
+        if questions.is_empty() {
+            print_line(&format!("  {}", fix.summary()));
+        }
+        let mut answers = Vec::new();
+        for question in questions {
+            print_line(&format!("  {}", question.text));
+            for (number, answer) in (1..).zip(&question.answers) {
+                print_line(&format!("    {number}. {}", answer.text));
+            }
+            if request.may_ask() {
+                let Some(index) = ask(question).await? else { return Ok(None) };
+                answers.push(index);
+                if question.answers[index].dismisses() {
+                    break;
+                }
             }
         }
+        if !request.may_ask() {
+            let likeliest = vec!["1"; questions.len().max(1)].join(",");
+            print_line(&format!("  --answer {id}={likeliest} runs: {}", self.likeliest));
+            return Ok(None);
+        }
+        if questions.is_empty() && !confirm(&format!("Run {}?", self.likeliest)).await? {
+            return Ok(None);
+        }
+        Ok(Some(answers))
     }
-    if !request.may_ask() {
-        let likeliest = vec!["1"; questions.len().max(1)].join(",");
-        print_line(&format!("  --answer {id}={likeliest} runs: {}", shared.statements(&[])?.join("; ")));
-        return Ok(None);
-    }
-    if questions.is_empty() && !confirm(&format!("Run {}?", shared.statements(&[])?.join("; "))).await? {
-        return Ok(None);
-    }
-    Ok(Some(answers))
 }
 
 async fn ask(question: &Question) -> Result<Option<usize>> {
@@ -200,16 +251,4 @@ async fn update_script(update: &ScriptUpdate, request: &Request<'_>, has_applied
         json!({ "file": file, "changes": changes, "copied": is_copied, "keeps_server_changes": keeps }),
     );
     Ok(())
-}
-
-fn to_json(shared: &PipeFix, is_applied: bool) -> Result<Value> {
-    let mut questions = Vec::new();
-    for question in &shared.fix.questions {
-        let answers: Vec<&str> = question.answers.iter().map(|answer| answer.text.as_str()).collect();
-        questions.push(json!({ "question": question.text, "answers": answers }));
-    }
-    Ok(json!({
-        "id": shared.id(), "pipe": shared.pipe, "table": shared.table, "files": shared.files, "questions": questions,
-        "likeliest_statements": shared.statements(&[])?, "applied": is_applied,
-    }))
 }

@@ -1,0 +1,141 @@
+//! Examines the first files of every table of an export, and settles their dialect.
+//!
+//! A table that cannot be examined proves nothing here. Its own load reports why.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+
+use futures::{StreamExt, stream};
+use stevedore_proto::v1::FileTask;
+use stevedore_sql::load::dialect::{Notation, Settled, TableReports, settle};
+use stevedore_sql::load::plan::extension;
+use stevedore_sql::load::remembered::complete_format;
+use stevedore_sql::load::{FIRST_FILES, FileReport, FormatOptions};
+use stevedore_sql::quote::literal;
+use stevedore_storage::{StoragePolicy, StorageSpec, Store, Stores};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::location::Location;
+use stevedore_types::{Error, Result};
+use stevedore_worker::infer::detect_all;
+use stevedore_worker::read::WorkerResources;
+
+use super::export::{Export, ExportRoot};
+use super::grouping::TableFiles;
+use crate::client::{Client, single_value};
+use crate::load::rows_of;
+
+const CONCURRENT_TABLES: usize = 4;
+/// Only the first bytes of a few files are read at a time.
+const LOCAL_MEMORY_BYTES: u64 = 64 << 20;
+
+/// What the user has stated for all tables.
+pub(crate) struct Survey<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) export: &'a Export<'a>,
+    pub(crate) format: Option<FormatKind>,
+    pub(crate) format_options: &'a str,
+    pub(crate) notation: Notation,
+}
+
+/// Files on this machine, which the server may not be able to read.
+struct LocalFiles {
+    store: Store,
+    resources: WorkerResources,
+}
+
+impl Survey<'_> {
+    /// By the names of the tables. Files with another extension come from another program.
+    pub(crate) async fn run(&self, tables: &[TableFiles]) -> Result<HashMap<String, Settled>> {
+        if self.stage_declares_format().await? {
+            return Ok(HashMap::new());
+        }
+        let local = self.export.local_directory().and_then(|directory| LocalFiles::open(directory).ok());
+        let mut groups: BTreeMap<&str, Vec<&TableFiles>> = BTreeMap::new();
+        for table in tables {
+            groups
+                .entry(table.files.first().map_or("", |file| extension(&file.path)))
+                .or_default()
+                .push(table);
+        }
+        let mut settled = HashMap::new();
+        for group in groups.into_values() {
+            let examinations: Vec<_> =
+                group.iter().map(|table| self.examine(table, local.as_ref())).collect();
+            let results = stream::iter(examinations).buffered(CONCURRENT_TABLES);
+            let reports: Vec<TableReports> = results.map(Result::unwrap_or_default).collect().await;
+            settled.extend(group.iter().map(|table| table.name.clone()).zip(settle(&reports, self.notation)));
+        }
+        Ok(settled)
+    }
+
+    async fn stage_declares_format(&self) -> Result<bool> {
+        let ExportRoot::Stage { name, .. } = &self.export.root else { return Ok(false) };
+        let rows = self.client.query(&format!("DESC STAGE {name}")).await.map_err(Error::without_position)?;
+        Ok(single_value(&rows, "file_format_options")?.contains('='))
+    }
+
+    async fn examine(&self, table: &TableFiles, local: Option<&LocalFiles>) -> Result<TableReports> {
+        let files = table.files.iter().filter(|file| file.size > 0).take(FIRST_FILES);
+        let paths: Vec<&str> = files.map(|file| file.path.as_str()).collect();
+        let by_name = paths.first().and_then(|path| FormatKind::of_path(path));
+        let mut stated = FormatOptions::parse(self.format_options, self.format)?;
+        if stated.is_none() && !self.format_options.trim().is_empty() {
+            // As in the planner, options take their type from the extension. Without one, the type is not known yet.
+            let Some(kind) = by_name else { return Ok(TableReports::default()) };
+            stated = FormatOptions::parse(self.format_options, Some(kind))?;
+        }
+        let kind = stated.as_ref().map(|stated| stated.kind).or(by_name);
+        if paths.is_empty() || kind.is_some_and(|kind| !matches!(kind, FormatKind::Csv | FormatKind::Tsv)) {
+            return Ok(TableReports::default());
+        }
+        let rows = match local {
+            Some(local) => local.infer_format(&paths, stated.as_ref()).await?,
+            None => self.infer_format(table, stated.as_ref()).await?,
+        };
+        Ok(TableReports { files: rows.into_iter().map(FileReport::parse).collect::<Result<_>>()?, stated })
+    }
+
+    async fn infer_format(
+        &self,
+        table: &TableFiles,
+        stated: Option<&FormatOptions>,
+    ) -> Result<Vec<Vec<String>>> {
+        let mut arguments = self.export.files(&table.selection).await?.in_function();
+        if let Some(stated) = stated {
+            arguments += &format!(", file_format => {}", literal(&stated.shown()));
+        }
+        let sql = format!("SELECT * FROM infer_format({arguments}, max_file_count => {FIRST_FILES})");
+        rows_of(&self.client.query(&sql).await?)
+    }
+}
+
+impl LocalFiles {
+    fn open(directory: &Path) -> Result<Self> {
+        let root = directory.canonicalize()?;
+        let location = Location::parse_root(&format!("fs://{}/", root.display()))?;
+        let policy = StoragePolicy { allowed_fs_roots: vec![root], ..StoragePolicy::default() };
+        Ok(Self {
+            store: Stores::default().get(&StorageSpec::new(location, policy))?,
+            resources: WorkerResources::new(1, LOCAL_MEMORY_BYTES)?,
+        })
+    }
+
+    async fn infer_format(&self, paths: &[&str], stated: Option<&FormatOptions>) -> Result<Vec<Vec<String>>> {
+        let mut tasks = Vec::new();
+        for path in paths {
+            let version = self.store.head(path).await?.version;
+            tasks.push(FileTask {
+                path: (*path).to_owned(),
+                name: (*path).to_owned(),
+                size: version.size,
+                etag: version.etag.unwrap_or_default(),
+                last_modified_ms: version.last_modified_ms,
+                parts: 1,
+                ..FileTask::default()
+            });
+        }
+        let asked = stated.map(|stated| complete_format(None, &stated.shown())).transpose()?;
+        let found = detect_all(tasks, self.store.clone(), asked, self.resources.clone()).await?;
+        Ok(found.iter().map(|file| file.row().to_vec()).collect())
+    }
+}

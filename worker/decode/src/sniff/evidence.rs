@@ -1,0 +1,120 @@
+//! What a file proves about the program that wrote it: how it writes NULL, and whether it quotes or escapes.
+//!
+//! Detection changes no option because of this. The files of one export are compared first.
+
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::file_format::{FileFormat, FormatKind};
+
+use super::cells::Class;
+use super::escapes;
+use super::guesses::guess;
+use super::records::{Cell, Record};
+use crate::parse::null_markers::null_if_option;
+
+/// What database clients print for NULL.
+const NULL_WORDS: [&str; 2] = ["NULL", "null"];
+/// What R writes. Among values of up to [`MAX_CODE_BYTES`] it is more likely a code, such as Namibia's.
+const NOT_AVAILABLE: &str = "NA";
+const MAX_CODE_BYTES: usize = 3;
+
+#[derive(Default)]
+struct Column {
+    has_values: bool,
+    has_text: bool,
+    has_long_text: bool,
+    has_empty_field: bool,
+    has_backslash_n: bool,
+    /// Unquoted ones.
+    word: Option<&'static str>,
+}
+
+impl Column {
+    fn add(&mut self, cell: Cell<'_>) {
+        let text = cell.text();
+        match cell.class() {
+            Class::Value | Class::Boolean => self.has_values = true,
+            Class::Text => {
+                self.has_text = true;
+                self.has_long_text |= text.len() > MAX_CODE_BYTES;
+            }
+            _ if cell.is_quoted() => {}
+            Class::Empty => self.has_empty_field = true,
+            Class::Missing => {
+                self.has_backslash_n |= text == r"\N";
+                let word = NULL_WORDS.into_iter().chain([NOT_AVAILABLE]).find(|word| *word == text);
+                self.word = self.word.or(word);
+            }
+        }
+    }
+
+    /// A word that can only mean NULL, because the column has no other text.
+    fn proven_word(&self) -> Option<&'static str> {
+        self.word.filter(|word| !self.has_text && *word != NOT_AVAILABLE)
+    }
+
+    fn doubtful_word(&self) -> Option<&'static str> {
+        self.word.filter(|word| self.has_text && (self.has_long_text || *word != NOT_AVAILABLE))
+    }
+}
+
+/// The proven options, and a note if a word that may mean NULL is loaded as text.
+pub(super) fn notes(format: &FileFormat, header: Option<&Record<'_>>, rows: &[Record<'_>]) -> Vec<Note> {
+    if !matches!(format.kind, FormatKind::Csv | FormatKind::Tsv) || !format.has_fields() {
+        return Vec::new();
+    }
+    let mut columns: Vec<Column> = Vec::new();
+    for row in rows {
+        if columns.len() < row.cells.len() {
+            columns.resize_with(row.cells.len(), Column::default);
+        }
+        columns.iter_mut().zip(&row.cells).for_each(|(column, cell)| column.add(*cell));
+    }
+    let mut proven = Vec::new();
+    if let Some(word) = columns.iter().find_map(Column::proven_word) {
+        proven.push(null_if_option([word], false));
+    }
+    if columns.iter().any(|column| column.has_backslash_n) {
+        proven.push(r"NULL_DISPLAY = '\\N'".to_owned());
+    }
+    if columns.iter().any(|column| column.has_empty_field && column.has_values && !column.has_text) {
+        proven.push("EMPTY_FIELD_AS = NULL".to_owned());
+    }
+    if format.has_quotes() && proves_quoting(format, header, rows) {
+        proven.push("QUOTE = '\"'".to_owned());
+    }
+    if format.kind == FormatKind::Csv && format.escape.is_none() && escapes::has_plain_backslashes(rows) {
+        proven.push("ESCAPE = ''".to_owned());
+    }
+    let mut notes: Vec<Note> = proven
+        .iter()
+        .map(|option| Note::suggesting(Code::REQUIRED_OPTION, option, format!("the values show {option}")))
+        .collect();
+    notes.extend(word_note(format, &columns));
+    notes
+}
+
+/// A writer that never quotes still has values in quotes, such as titles. But they contain nothing that needs them.
+fn proves_quoting(format: &FileFormat, header: Option<&Record<'_>>, rows: &[Record<'_>]) -> bool {
+    let needs_quotes = |cell: &Cell<'_>| {
+        let text = cell.text();
+        text.is_empty() || text.contains(['\n', format.quote]) || text.contains(&format.field_delimiter)
+    };
+    let is_all_quoted = |record: &Record<'_>| record.cells.iter().all(|cell| cell.is_quoted());
+    header.is_some_and(is_all_quoted)
+        || rows.iter().flat_map(|row| &row.cells).any(|cell| cell.is_quoted() && needs_quotes(cell))
+}
+
+fn word_note(format: &FileFormat, columns: &[Column]) -> Option<Note> {
+    if format.is_explicit("NULL_IF") || format.is_explicit("NULL_DISPLAY") {
+        return None;
+    }
+    let mut words = columns.iter().enumerate().filter_map(|(place, column)| {
+        let is_alone = !column.has_values && !column.has_text;
+        Some((place, column.doubtful_word().or(column.proven_word().filter(|_| is_alone))?))
+    });
+    let (place, word) = words.next()?;
+    let option = null_if_option([word], false);
+    let text =
+        format!("the word {word} in field {} is loaded as text; use {option} to read it as NULL", place + 1);
+    Some(guess(option, text))
+}
