@@ -1,0 +1,1 @@
+"""Exports of real databases, loaded without format options."""
