@@ -29,6 +29,18 @@ def dms_file(extension: str, hour: int, rows: list[Row], **parquet_options: int)
     return output.getvalue()
 
 
+def dms_full_load(*rows: tuple[str, int, str]) -> str:
+    """CSV, from a time of day, an id and a value for each row."""
+    lines = [f"2026-03-02 {time}.000000,{key},{value},\n" for time, key, value in rows]
+    return "dms_timestamp,id,value,change_seq\n" + "".join(lines)
+
+
+def dms_change(op: str, key: int, value: str, committed: str, counted: str) -> str:
+    """CSV with one change. `committed` is its time of day, and `counted` the one with which its counter begins."""
+    counter = f"20260302{counted.replace(':', '')}00{1:019}"
+    return f"Op,dms_timestamp,id,value,change_seq\n{op},2026-03-02 {committed}.000000,{key},{value},{counter}\n"
+
+
 def avro_record(record_name: str, **fields: object) -> Row:
     return {"type": "record", "name": record_name, "fields": [{"name": n, "type": t} for n, t in fields.items()]}
 

@@ -118,12 +118,13 @@ class OpenSsh(SftpServer):
 class AsyncSsh(SftpServer):
     """See asyncssh_driver.py."""
 
-    def __init__(self) -> None:
+    def __init__(self, *key_exchanges: str) -> None:
         super().__init__()
         self.url = f"{self.endpoint}/"
+        self.key = self.generate_key("client")
         self.set_password("secret")
         driver = Path(__file__).with_name("asyncssh_driver.py")
-        self.spawn([INSTALLED / "asyncssh/bin/python", driver, self.directory, str(self.port)], {})
+        self.spawn([INSTALLED / "asyncssh/bin/python", driver, self.directory, str(self.port), *key_exchanges], {})
 
     def set_password(self, password: str) -> None:
         (self.directory / "password").write_text(password)
