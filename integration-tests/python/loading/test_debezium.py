@@ -1,4 +1,7 @@
-"""Replicates ten tables from real PostgreSQL through Debezium. `run` selects it if STEVEDORE_TEST_DEBEZIUM is 1."""
+"""Replicates real PostgreSQL and MySQL through Debezium. `run` selects these tests if STEVEDORE_TEST_DEBEZIUM is 1.
+
+One run of the connector writes every format, and each format gets its own database from `stevedore init` and `apply`.
+"""
 
 import contextlib
 import json
@@ -6,10 +9,23 @@ import random
 from datetime import date, datetime
 from decimal import Decimal
 
+import pytest
+
 from loading.test_how_to import HOW_TO, wait_until
 from loading.test_replication import replicate
 from stevedore_server import run
-from support.programs.debezium import debezium, open_transaction, postgres, psql
+from support.load_fixture import Loads
+from support.programs.debezium import (
+    FORMATS,
+    debezium,
+    mysql_connector,
+    open_transaction,
+    postgres,
+    postgres_connector,
+    psql,
+    signal_blocking_snapshot,
+)
+from support.programs.mysql import mysql, mysql_server
 
 # The type of each column, and its value as a function of a number n.
 TABLES = {
@@ -31,6 +47,7 @@ TABLES = {
         "born": ("TIMESTAMP(3)", "TIMESTAMP '1969-12-25 00:00:01' + n * INTERVAL '1 day'"),
         "opens": ("TIME", "TIME '08:00:00.000001' + n * INTERVAL '1 minute'"),
     },
+    "flags": {"mask": ("BIT(10)", "(n * 29)::BIT(10)"), "wide": ("BIT(70)", "(-n)::BIT(70)")},
     "order": {"status": ("status", "(enum_range(NULL::status))[n % 2 + 1]"), "paid": ("BOOLEAN", "n % 3 = 0")},
     "products": {"tags": ("TEXT[]", "ARRAY['a', n::TEXT]"), "sizes": ("INT[]", "ARRAY[n, NULL]")},
     "readings": {"low": ("REAL", "n / 4.0"), "high": ("DOUBLE PRECISION", "n / 7.0")},
@@ -42,6 +59,29 @@ ALTER TABLE documents ALTER body SET STORAGE EXTERNAL, ALTER scan SET STORAGE EX
     ALTER outline SET STORAGE EXTERNAL;
 ALTER TABLE accounts REPLICA IDENTITY FULL;
 """
+# The type, the value, and the expression that formats a column as PostgreSQL's JSON would.
+MYSQL_COLUMNS = {
+    "name": ("VARCHAR(40) CHARACTER SET utf8mb4", "CONCAT('Zoë \"', n)", "name"),
+    "price": ("DECIMAL(12, 2)", "n * 1.01 - 20", "price"),
+    "ratio": ("DECIMAL(65, 30)", "n + 1.0 / 3 * 1.19", "CAST(ratio AS CHAR)"),
+    "mask": ("BIT(10)", "n * 29 % 1024", "LPAD(BIN(mask), 10, '0')"),
+    "paid": ("BIT(1)", "n % 2", "paid = 1"),
+    "units": ("INT UNSIGNED", "4294967295 - n", "units"),
+    "status": ("ENUM('open', 'closed')", "n % 2 + 1", "status"),
+    "signed": ("DATE", "DATE '1969-12-20' + INTERVAL n DAY", "signed"),
+    "seen": ("DATETIME(6)", "TIMESTAMP '2026-03-02 01:02:03.456789' + INTERVAL n HOUR", "REPLACE(seen, ' ', 'T')"),
+    "sent": ("TIMESTAMP", "TIMESTAMP '2026-03-02 01:02:03' + INTERVAL n HOUR", "REPLACE(sent, ' ', 'T')"),
+    "opens": ("TIME", "SEC_TO_TIME(n * 61)", "CAST(opens AS CHAR)"),
+    "scan": ("BLOB", "UNHEX(MD5(n))", r"CONCAT('\\x', LOWER(HEX(scan)))"),
+    "outline": ("JSON", "JSON_OBJECT('n', n)", "outline"),
+}
+# Sends the tables `sales_low` and `sales_high` to the topic of `sales`.
+ROUTE_SALES = {
+    "transforms": "route",
+    "transforms.route.type": "io.debezium.transforms.ByLogicalTableRouter",
+    "transforms.route.topic.regex": "(.*[.]sales)_.*",
+    "transforms.route.topic.replacement": "$1",
+}
 
 
 def insert(table, key, n):
@@ -74,14 +114,24 @@ def transaction(rng, table):
 
 
 def documented_settings():
-    section = (HOW_TO / "upsert.md").read_text().split("### Debezium")[1]
-    lines = section.split("```properties")[1].split("```")[0].split()
-    return dict(f"converter.{line}".split("=") for line in lines)
+    """The connector's settings in the manual: those for all sinks, and those for JSON."""
+    section = (HOW_TO / "upsert.md").read_text().split("### Debezium")[1].split("\n### ")[0]
+    blocks = [block.split("```")[0] for block in section.split("```properties")[1:]]
+    return dict(line.split("=", 1) for block in blocks for line in block.split())
 
 
-def source_rows(port, table):
-    lines = psql(port, f'SELECT to_json(t) FROM "{table}" AS t ORDER BY id').replace("+00:00", "").splitlines()
-    return [{name.lower(): value for name, value in json.loads(line, parse_float=Decimal).items()} for line in lines]
+def parse_rows(lines):
+    rows = [json.loads(line, parse_float=Decimal) for line in lines.splitlines()]
+    return [{name.lower(): value for name, value in row.items()} for row in rows]
+
+
+def postgres_rows(port, table):
+    return parse_rows(psql(port, f'SELECT to_json(t) FROM "{table}" AS t ORDER BY id').replace("+00:00", ""))
+
+
+def mysql_rows(port, relation, expressions):
+    pairs = ", ".join(f"'{name}', {expression}" for name, expression in expressions.items())
+    return parse_rows(mysql(port, f"SELECT JSON_OBJECT('id', id, {pairs}) FROM {relation} ORDER BY id"))
 
 
 def as_postgres_json(value, kind):
@@ -100,41 +150,109 @@ def as_postgres_json(value, kind):
 
 
 def replica_rows(loads, table):
-    rows = run(loads.connection, f'SELECT * EXCLUDE (_sequence, _deleted, _resync) FROM "{table}" ORDER BY id')
-    types = {name: kind for name, kind, *_ in loads.sql(f'DESCRIBE "{table}"')}
-    return [{name.lower(): as_postgres_json(value, types[name]) for name, value in row.items()} for row in rows]
+    rows = run(loads.connection, f'SELECT * FROM "{table}" ORDER BY id')
+    types = {name: kind for name, kind, *_ in loads.sql(f'DESCRIBE "{table}"') if not name.startswith("_")}
+    return [{name.lower(): as_postgres_json(row[name], kind) for name, kind in types.items()} for row in rows]
 
 
-def test_every_table_equals_its_source(loads, tmp_path):
+def after_avro_converter(customer):
+    """Avro has no spaces in names. And as with the S3 sinks, the file has the column's DEFAULT for a NULL."""
+    row = {name.replace(" ", "_"): value for name, value in customer.items()}
+    return row | {"zip": row["zip"] or "none"}
+
+
+class Pipeline:
+    """A connector, and a replica for each of the formats that it writes."""
+
+    def __init__(self, server, name, home, output, stack):
+        self.home, self.output, self.stack = home, output, stack
+        self.engine = None
+        self.replicas = {}
+        self.expectations = {}
+        output.mkdir()
+        for file_format in FORMATS:
+            database = f"{name}_{file_format}"
+            loads = Loads(server, stack.enter_context(server.connect()), database, output / file_format)
+            loads.sql(f"CREATE DATABASE {database}")
+            loads.sql(f"USE {database}")
+            self.replicas[file_format] = loads
+
+    @contextlib.contextmanager
+    def capture(self, connector):
+        with debezium(self.home, self.output, connector | documented_settings()) as self.engine:
+            yield
+
+    def wait_for_events(self, text, count=1):
+        def is_written():
+            assert self.engine.poll() is None
+            return sum(file.read_text().count(text) for file in self.output.glob("json/*/*.json")) >= count
+
+        wait_until(is_written)
+
+    def wait_for_snapshots(self, count):
+        self.wait_for_events('"snapshot":"last"', count)
+
+    def init_and_apply(self):
+        for file_format, loads in self.replicas.items():
+            self.expectations[file_format] = self.stack.enter_context(replicate(loads, self.home / file_format))
+
+    def expect(self, table, rows, formats=FORMATS):
+        for file_format in formats:
+            loads = self.replicas[file_format]
+            print(f"comparing {table} from {file_format}")
+            self.expectations[file_format](lambda loads=loads: replica_rows(loads, table), rows)
+
+    def wait_for_problem(self, file_format, table):
+        """Returns the cause and the remedy of the error of a table's pipe."""
+        loads = self.replicas[file_format]
+        pipe = f"{loads.table.split('.')[0]}_{table}"
+        loads.sql(f"ALTER PIPE {pipe} REFRESH")
+        query = f"SELECT cause, remedy FROM system.problems WHERE name = '{pipe}' AND severity = 'error'"
+        # The question appears once the pipe has found a fix.
+        wait_until(lambda: any("ALTER TABLE" in (remedy or "") for _, remedy in loads.sql(query)))
+        [problem] = loads.sql(query)
+        return problem
+
+    def verify(self, *tables):
+        for loads in self.replicas.values():
+            for table in tables:
+                assert loads.sql(f'VERIFY "{table}"')[0][1:] == (0, 0, 0)
+
+
+@pytest.fixture
+def pipeline(server, database, folder, tmp_path):
+    with contextlib.ExitStack() as stack:
+        yield Pipeline(server, database, tmp_path, folder / database, stack)
+
+
+def test_every_postgres_table_equals_its_source(pipeline):
     rng = random.Random(1)
-    settings = documented_settings()
 
     def change():
         psql(port, "".join(transaction(rng, table) for _ in range(10) for table in TABLES))
 
-    def wait_for_snapshots(engine, count):
-        def is_written():
-            assert engine.poll() is None
-            return sum('"snapshot":"last"' in file.read_text() for file in loads.folder.glob("*/*.json")) == count
-
-        wait_until(is_written)
-
     def expect_equal_tables():
         for table in TABLES:
-            expect(lambda table=table: replica_rows(loads, table), source_rows(port, table))
+            rows = postgres_rows(port, table)
+            pipeline.expect(table, rows, formats=["json"])
+            if table == "customers":
+                rows = [after_avro_converter(row) for row in rows]
+            pipeline.expect(table, rows, formats=FORMATS[1:])
 
-    with postgres() as port, contextlib.ExitStack() as stack:
+    with postgres() as port:
         create_tables(port)
-        with debezium(port, tmp_path, loads.folder, settings) as engine:
-            wait_for_snapshots(engine, 1)
+        connector = postgres_connector(port)
+        with pipeline.capture(connector):
+            pipeline.wait_for_snapshots(1)
             change()
-            expect = stack.enter_context(replicate(loads, tmp_path))
+            pipeline.init_and_apply()
             expect_equal_tables()
 
         # The connector catches up after a crash.
         psql(port, "ALTER TABLE customers ADD credit NUMERIC(8, 3); UPDATE customers SET credit = 1.125 WHERE id < 20;")
         change()
-        with debezium(port, tmp_path, loads.folder, settings):
+        with pipeline.capture(connector):
+            psql(port, f"BEGIN; {insert('flags', 60, 1)} TRUNCATE flags, products; {insert('flags', 61, 2)} COMMIT;")
             change()
             expect_equal_tables()
 
@@ -143,12 +261,129 @@ def test_every_table_equals_its_source(loads, tmp_path):
         psql(port, "TRUNCATE readings;" + insert("readings", 1, 1))
         with (
             open_transaction(port, "UPDATE stock SET revision = -1 WHERE id = 0;") as commit,
-            debezium(port, tmp_path, loads.folder, settings | {"snapshot.mode": "always"}) as engine,
+            pipeline.capture(connector | {"snapshot.mode": "always"}),
         ):
-            wait_for_snapshots(engine, 2)
+            pipeline.wait_for_snapshots(2)
             change()
             # This update precedes the snapshot in the log, but is not part of it.
             commit()
             expect_equal_tables()
-        for table in TABLES:
-            assert loads.sql(f'VERIFY "{table}"')[0][1:] == (0, 0, 0)
+        pipeline.verify(*TABLES)
+
+
+@pytest.mark.parametrize("filters", [{"table.exclude.list": "public.sales"}, {}], ids=["without_parent", "with_parent"])
+def test_postgres_partitions_in_one_topic(pipeline, filters):
+    """By default, a snapshot reads each row twice: from the parent table, and from its partition."""
+
+    def change(script):
+        psql(port, script)
+        pipeline.expect("sales", postgres_rows(port, "sales"))
+
+    with postgres() as port:
+        psql(
+            port,
+            """
+            CREATE TABLE sales (id BIGINT PRIMARY KEY, units INT) PARTITION BY RANGE (id);
+            CREATE TABLE sales_low PARTITION OF sales FOR VALUES FROM (0) TO (100);
+            CREATE TABLE sales_high PARTITION OF sales DEFAULT;
+            INSERT INTO sales SELECT n, n FROM generate_series(0, 199) AS n;
+            """,
+        )
+        with pipeline.capture(postgres_connector(port) | ROUTE_SALES | filters):
+            pipeline.wait_for_snapshots(1)
+            pipeline.init_and_apply()
+            change("UPDATE sales SET id = id + 200 WHERE id < 5; UPDATE sales SET units = 0 WHERE id % 7 = 0;")
+            change("TRUNCATE sales_low; INSERT INTO sales VALUES (1, -1);")
+            signal_blocking_snapshot(pipeline.home, "public.sales_high")
+            pipeline.wait_for_snapshots(2)
+            change("INSERT INTO sales VALUES (2, -2);")
+            change("TRUNCATE sales; INSERT INTO sales VALUES (300, 3);")
+        pipeline.verify("sales")
+
+
+def test_postgres_generated_column_is_held(pipeline):
+    with postgres() as port:
+        psql(port, "CREATE TABLE totals (id INT PRIMARY KEY, net INT, gross INT GENERATED ALWAYS AS (net * 2) STORED);")
+        psql(port, "INSERT INTO totals VALUES (1, 1), (2, 2);")
+        snapshot = postgres_rows(port, "totals")
+        with pipeline.capture(postgres_connector(port)):
+            pipeline.wait_for_snapshots(1)
+            pipeline.init_and_apply()
+            pipeline.expect("totals", snapshot)
+            psql(port, "UPDATE totals SET net = 5 WHERE id = 1;")
+            pipeline.wait_for_events('"op":"u"')
+        for file_format, loads in pipeline.replicas.items():
+            cause, _ = pipeline.wait_for_problem(file_format, "totals")
+            assert "'gross'" in cause, cause
+            assert replica_rows(loads, "totals") == snapshot
+
+
+def test_postgres_long_numeric(pipeline):
+    """The value has 22 decimal places. `init` sees it in one table, and it arrives later in the other."""
+    with postgres() as port:
+        for table, value in {"sampled": "1.0 / 3 * 1.19", "late": "1.19"}.items():
+            psql(port, f"CREATE TABLE {table} (id INT PRIMARY KEY, gross NUMERIC);")
+            psql(port, f"INSERT INTO {table} VALUES (1, 100), (2, {value});")
+        with pipeline.capture(postgres_connector(port)):
+            pipeline.wait_for_snapshots(1)
+            pipeline.init_and_apply()
+            pipeline.expect("sampled", postgres_rows(port, "sampled"))
+            psql(port, "INSERT INTO late VALUES (3, 1.0 / 3 * 1.19);")
+            pipeline.wait_for_events('"op":"c"')
+        pipeline.expect("late", postgres_rows(port, "late"))
+
+
+def test_every_mysql_table_equals_its_source(pipeline):
+    def insert_items(*keys):
+        values = ", ".join(value for _, value, _ in MYSQL_COLUMNS.values())
+        return "".join(f"INSERT INTO items SELECT n, {values} FROM (SELECT {key} AS n) AS seed;" for key in keys)
+
+    def change(script):
+        mysql(port, script)
+        columns = {name: expression for name, (_, _, expression) in MYSQL_COLUMNS.items()}
+        pipeline.expect("items", mysql_rows(port, "items", columns))
+        pipeline.expect("totals", mysql_rows(port, "totals", {"net": "net", "gross": "gross", "tax": "tax"}))
+        pipeline.expect("visits", mysql_rows(port, "visits", {"units": "units"}))
+        shards = "(TABLE sales_low UNION ALL TABLE sales_high) AS sales"
+        pipeline.expect("sales", mysql_rows(port, shards, {"units": "units"}))
+
+    with mysql_server() as port:
+        definitions = ", ".join(f"{name} {kind}" for name, (kind, _, _) in MYSQL_COLUMNS.items())
+        mysql(
+            port,
+            f"""
+            CREATE TABLE items (id BIGINT PRIMARY KEY, {definitions});
+            {insert_items(*range(35))}
+            CREATE TABLE totals (id INT PRIMARY KEY, net INT, gross INT AS (net * 2) STORED, tax INT AS (-net) VIRTUAL);
+            INSERT INTO totals (id, net) VALUES (1, 1), (2, 2);
+            CREATE TABLE sales_low (id INT PRIMARY KEY, units INT) SELECT id, 1 AS units FROM items;
+            CREATE TABLE sales_high (id INT PRIMARY KEY, units INT) SELECT id + 100 AS id, 2 AS units FROM items;
+            CREATE TABLE visits (id INT PRIMARY KEY, units INT) PARTITION BY HASH (id) PARTITIONS 2;
+            INSERT INTO visits TABLE sales_low;
+            """,
+        )
+        connector = mysql_connector(port) | ROUTE_SALES
+        with pipeline.capture(connector):
+            pipeline.wait_for_snapshots(1)
+            pipeline.init_and_apply()
+            change(f"""
+                BEGIN; DELETE FROM items WHERE id < 5; {insert_items(3)}
+                UPDATE items SET price = 1 WHERE id < 9; COMMIT;
+                UPDATE items SET id = id + 1000 WHERE id > 30;
+                INSERT INTO items (id) VALUES (99);
+                UPDATE totals SET net = 5 WHERE id = 1;
+                TRUNCATE sales_low; INSERT INTO sales_low VALUES (1, -1);
+            """)
+
+        # The connector catches up after a crash.
+        mysql(port, f"FLUSH BINARY LOGS; TRUNCATE items; {insert_items(7, 50)} TRUNCATE totals;")
+        with pipeline.capture(connector):
+            change("DELETE FROM sales_high WHERE id < 110;")
+            signal_blocking_snapshot(pipeline.home, "shop.sales_high")
+            pipeline.wait_for_snapshots(2)
+            # No event reports this, so it takes a snapshot.
+            mysql(port, "ALTER TABLE visits TRUNCATE PARTITION p0;")
+            signal_blocking_snapshot(pipeline.home, "shop.visits")
+            pipeline.wait_for_snapshots(3)
+            change("INSERT INTO sales_low VALUES (2, -2); INSERT INTO visits VALUES (2, -2);")
+        pipeline.verify("items", "totals", "visits", "sales")

@@ -1,15 +1,20 @@
 """PostgreSQL on loopback, and Debezium's embedded engine, which writes its changes to files."""
 
 import contextlib
+import json
 import os
 import shutil
 import subprocess
 import tempfile
+import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from stevedore_server import free_port
 from support.programs.java_catalog import JVM_OPTIONS
+
+# The directories that `DebeziumFiles.java` writes. The wrapped formats have each event in a field `value`.
+FORMATS = ("json", "avro", "parquet", "wrapped_avro", "wrapped_parquet")
 
 
 def program(name: str) -> str:
@@ -56,30 +61,68 @@ def open_transaction(port: int, script: str) -> Iterator[Callable[[], object]]:
         yield lambda: session.communicate("COMMIT;\n", timeout=120)
 
 
+def postgres_connector(port: int) -> dict[str, str]:
+    return {
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "plugin.name": "pgoutput",
+        "database.port": str(port),
+        "database.user": "postgres",
+        "database.dbname": "postgres",
+    }
+
+
+def mysql_connector(port: int) -> dict[str, str]:
+    return {
+        "connector.class": "io.debezium.connector.mysql.MySqlConnector",
+        "database.port": str(port),
+        "database.user": "root",
+        "database.server.id": "2",
+        "database.include.list": "shop",
+        "schema.history.internal": "io.debezium.storage.file.history.FileSchemaHistory",
+        "schema.history.internal.file.filename": "schema-history",
+        # They have a topic of their own, to which a sink of the tables does not subscribe.
+        "include.schema.changes": "false",
+    }
+
+
+def class_path() -> str:
+    """Debezium's package also has the converters, but no Parquet writer. Spark and Trino have one release of that."""
+    [engine] = Path(os.environ["STEVEDORE_DEBEZIUM"], "lib").rglob("debezium-embedded-*.jar")
+    [spark] = Path(os.environ["STEVEDORE_SPARK_VENV"]).glob("lib/*/site-packages/pyspark/jars")
+    [parquet_avro] = Path(os.environ["STEVEDORE_TRINO"]).glob("opt/trino-server/plugin/iceberg/parquet-avro-*.jar")
+    parquet = [parquet_avro, *spark.glob("parquet-*.jar"), *spark.glob("hadoop-client-*.jar")]
+    return os.pathsep.join(map(str, sorted(engine.parent.glob("*.jar")) + parquet))
+
+
+def signal_blocking_snapshot(home: Path, table: str) -> None:
+    """Asks the engine in `home` to read a table again. Its name includes the schema or database."""
+    request = {"type": "blocking", "data-collections": [table]}
+    signal = {"id": str(uuid.uuid4()), "type": "execute-snapshot", "data": request}
+    # The engine must not read half a line.
+    (home / "next-signal").write_text(json.dumps(signal) + "\n")
+    (home / "next-signal").replace(home / "signals")
+
+
 @contextlib.contextmanager
-def debezium(port: int, home: Path, output: Path, overrides: dict[str, str]) -> Iterator[subprocess.Popen[bytes]]:
+def debezium(home: Path, output: Path, connector: dict[str, str]) -> Iterator[subprocess.Popen[bytes]]:
     """Runs `DebeziumFiles.java`, and kills it at the end. The next run continues from the offsets in `home`."""
     settings = {
         "name": "files",
         "topic.prefix": "source",
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-        "plugin.name": "pgoutput",
         "database.hostname": "127.0.0.1",
-        "database.port": port,
-        "database.user": "postgres",
-        "database.dbname": "postgres",
         "offset.storage.file.filename": home / "offsets",
         "offset.flush.interval.ms": 0,
         "max.batch.size": 100,
-        **overrides,
+        "signal.enabled.channels": "file",
+        "signal.file": home / "signals",
+        "signal.poll.interval.ms": 500,
+        **connector,
     }
     properties = home / "debezium.properties"
     properties.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
-    [engine] = Path(os.environ["STEVEDORE_DEBEZIUM"], "lib").rglob("debezium-embedded-*.jar")
     java = Path(os.environ["STEVEDORE_SPARK_JAVA"], "lib/jvm/bin/java")
     source = Path(__file__).with_name("DebeziumFiles.java")
-    class_path = os.pathsep.join(map(str, sorted(engine.parent.glob("*.jar"))))
-    with subprocess.Popen([java, *JVM_OPTIONS, "-cp", class_path, source, properties, output], cwd=home) as process:
+    with subprocess.Popen([java, *JVM_OPTIONS, "-cp", class_path(), source, properties, output], cwd=home) as process:
         try:
             yield process
         finally:
