@@ -72,8 +72,8 @@ pub fn format(u: &mut Unstructured<'_>, kind: FormatKind) -> Result<FileFormat> 
     // Use only the options that affect decoding.
     let names = FileFormat::allowed_options(kind).iter();
     let names = names.filter(|name| {
-        !["COMPRESSION", "MEMBER_PATTERN", "OUTPUT_HEADER", "QUOTE_STYLE", "ESCAPE_FORMULAS", "CHANGE_FORMAT"]
-            .contains(*name)
+        !["COMPRESSION", "MEMBER_PATTERN", "OUTPUT_HEADER", "QUOTE_STYLE", "ESCAPE_FORMULAS"].contains(*name)
+            && !name.starts_with("CHANGE_")
     });
     let set: u64 = u.arbitrary()?;
     let mut options = vec![("TYPE".to_owned(), OptionValue::Word(kind.as_str().to_owned()))];
@@ -85,6 +85,7 @@ pub fn format(u: &mut Unstructured<'_>, kind: FormatKind) -> Result<FileFormat> 
     // Few inputs are change files, so this option takes a whole byte rather than a bit.
     if let Some(producer) = ChangeFormat::ALL.get(usize::from(set.to_le_bytes()[7]).wrapping_sub(1)) {
         options.push(("CHANGE_FORMAT".to_owned(), OptionValue::Word(producer.to_string())));
+        options.push(("CHANGE_VERSION".to_owned(), OptionValue::Word((1 + (set >> 55 & 1)).to_string())));
     }
     FileFormat::from_options(&options).map_err(|_| arbitrary::Error::IncorrectFormat)
 }

@@ -22,6 +22,7 @@ pub mod oracle;
 pub mod script;
 pub mod server;
 pub mod settings;
+pub mod sftp_server;
 pub mod show;
 pub mod site;
 pub mod wait;

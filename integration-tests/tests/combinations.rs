@@ -17,6 +17,8 @@ mod problems;
 mod purge;
 mod reloads;
 mod selection;
+mod snapshots;
+mod stage_monitor;
 mod store_faults;
 mod strict;
 mod swaps;

@@ -13,6 +13,8 @@ mod driver;
 mod generator;
 mod operations;
 mod oracle;
+mod partitions;
+mod sftp;
 mod shrinker;
 mod statements;
 

@@ -262,6 +262,13 @@ until name = 'holding' AND failed_files = 1
 ALTER PIPE holding MODIFY COPY ON_CHANGE = REPLACE
 CREATE TABLE unexamined (id INT) STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE
 COPY INTO unexamined FROM @raw/nd/ FILE_FORMAT = (TYPE = NDJSON)
+ALTER STAGE raw SET MONITOR_FILES = TRUE IGNORE_PATTERN = 'many/.*'
+CREATE TABLE daily (id INT NOT NULL, name VARCHAR PROVISIONAL) STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE
+CREATE TABLE today FROM CHANGES daily SEQUENCE BY (id) WITH TIES
+CREATE TABLE sharded_changes (id INT NOT NULL, shard VARCHAR NOT NULL, lsn INT NOT NULL, load_lsn INT)
+CREATE TABLE sharded FROM CHANGES sharded_changes ON (id) SEQUENCE BY (lsn) RESYNC BY (load_lsn) FOR EACH (shard)
+CREATE FILE FORMAT dms TYPE = CSV CHANGE_FORMAT = DMS CHANGE_VERSION = 2 CHANGE_TIME_FIELD = 'at'
+COPY INTO daily FROM @raw/nd/ FILE_FORMAT = (TYPE = NDJSON) SINGLE_FILE_SNAPSHOTS = TRUE
 ";
 
 /// Enough files that later listing pages are not sent once the first is known to be loaded.

@@ -115,8 +115,8 @@ pub(crate) async fn run(client: &Client, request: &Request<'_>, steps: &[Step]) 
 
 /// Fails for a pipe that does not exist, or that the user may not see.
 async fn describe_absence(client: &Client, pipe: Option<&str>) -> Result<String> {
-    let mut sql = "SELECT count(*) FROM system.pipe_files \
-                   WHERE state IN ('failed', 'retrying', 'pending', 'loading') AND reason <> ''"
+    let mut sql = "SELECT count(nullif(reason, '')), count(*) FROM system.pipe_files \
+                   WHERE state IN ('failed', 'retrying', 'pending', 'loading')"
         .to_owned();
     if let Some(pipe) = pipe {
         let found = client
@@ -128,10 +128,14 @@ async fn describe_absence(client: &Client, pipe: Option<&str>) -> Result<String>
             literal(&rows_of(&found)?.concat().into_iter().next().unwrap_or_default())
         );
     }
-    Ok(match rows_of(&client.query(&sql).await?)?.concat().first() {
-        Some(count) if count != "0" => format!(
+    Ok(match rows_of(&client.query(&sql).await?)?.concat().as_slice() {
+        [count, _] if count != "0" => format!(
             "files that have failed, but have no fix yet: {count}; run this again shortly, or see their reasons in system.pipe_files"
         ),
+        // After a restart, a pipe tries its held files again.
+        [_, count] if count != "0" => {
+            format!("no file waits for an answer now; files that are being loaded or tried again: {count}")
+        }
         _ => "no file waits for an answer".to_owned(),
     })
 }

@@ -27,6 +27,7 @@ pub(super) struct StageQuestions {
     stage: String,
     /// The arguments of `stevedore init` for its export, if a script has recorded them.
     arguments: Vec<String>,
+    ignore_pattern: Option<String>,
     /// One for each new table, or one for all other files.
     pub(super) prompts: Vec<(Prompt, Option<MissingTable>)>,
 }
@@ -43,10 +44,18 @@ pub(super) async fn find(
         let [stage, cause] = row.as_slice() else { continue };
         let arguments = recorded_arguments(stage, steps)?;
         let mut tables = Vec::new();
+        let mut ignore_pattern = None;
         if !arguments.is_empty() {
-            match init::find_missing_tables(client, &(request.parse_init)(&arguments)?).await {
+            ignore_pattern = ignore_pattern_of(client, stage).await?;
+            let init = Init { ignore_pattern: ignore_pattern.clone(), ..(request.parse_init)(&arguments)? };
+            match init::find_missing_tables(client, &init).await {
                 Ok(missing) => tables = missing,
-                Err(error) => print_note(&format!("stage {stage} was not searched for new tables: {error}")),
+                Err(error) => print_note(&format!(
+                    "stage {stage} was not searched for new tables: {}; exclude other files with IGNORE_PATTERN in \
+                     its script, or run: {}",
+                    error.message_with_context(),
+                    command(&arguments)
+                )),
             }
         }
         if tables.len() > MAX_TABLES {
@@ -62,9 +71,18 @@ pub(super) async fn find(
         if prompts.is_empty() {
             prompts.push((other_files_prompt(stage, cause), None));
         }
-        all.push(StageQuestions { stage: stage.clone(), arguments, prompts });
+        all.push(StageQuestions { stage: stage.clone(), arguments, ignore_pattern, prompts });
     }
     Ok(all)
+}
+
+async fn ignore_pattern_of(client: &Client, stage: &str) -> Result<Option<String>> {
+    let rows = client.query(&format!("SHOW CREATE STAGE {}", identifier(stage))).await;
+    let definition = rows_of(&rows.map_err(Error::without_position)?)?.concat().pop().unwrap_or_default();
+    Ok(match stevedore_sql::parse(&definition) {
+        Ok(Statement::CreateStage(create)) => create.copy_options.monitoring.ignore_pattern,
+        _ => None,
+    })
 }
 
 /// Empty unless one of the scripts defines the stage, and `init` has written it.
@@ -100,7 +118,8 @@ fn prompt(stage: &str, key: &str, question: Question, likeliest: String) -> Prom
 }
 
 fn table_prompt(stage: &str, table: &MissingTable) -> Prompt {
-    let action = format!("write and apply {}", table.script.display());
+    let verb = if table.script.exists() { "apply" } else { "write and apply" };
+    let action = format!("{verb} {}", table.script.display());
     let question = Question {
         text: format!(
             "{}, such as '{}', would form the new table {}. Should it be loaded?",
@@ -158,7 +177,11 @@ impl StageQuestions {
     }
 
     async fn add_table(&self, client: &Client, request: &Request<'_>, table: &MissingTable) -> Result<()> {
-        let init = Init { only_table: Some(table.name.clone()), ..(request.parse_init)(&self.arguments)? };
+        let init = Init {
+            only_table: Some(table.name.clone()),
+            ignore_pattern: self.ignore_pattern.clone(),
+            ..(request.parse_init)(&self.arguments)?
+        };
         Box::pin(init::run(client, &init)).await.map_err(|error| {
             error.hint(format!(
                 "add the missing flags to this command, and apply its script: {}",

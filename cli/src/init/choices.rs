@@ -4,7 +4,7 @@ use stevedore_sql::load::plan::shell_quoted;
 
 use super::flags::{FileOrder, Init, columns_for};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Choices {
     pub(super) key: Vec<String>,
     pub(super) sequence_by: Vec<String>,

@@ -3,6 +3,7 @@
 use stevedore_sql::load::Column;
 use stevedore_sql::load::plan::Files;
 use stevedore_sql::quote::{self, literal};
+use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
 
@@ -13,7 +14,9 @@ use super::file_order::{OrderedFiles, Sequence, idle_hours, is_part};
 use super::flags::{FileOrder, Kind};
 use super::keys::{self, Uniqueness};
 use super::names::Names;
-use super::sample::{Sample, is_dms_full_load, query};
+use super::producers::settings::{self, Partitions, Settings};
+use super::producers::{self, starts_full_load};
+use super::sample::{Sample, query};
 use super::source::{MARKER, Source, data_paths};
 use crate::client::Client;
 use crate::load::tables::grouping::TableFiles;
@@ -44,6 +47,8 @@ pub(super) struct Feed {
     /// The names of the columns that have DEFAULT NULL.
     pub(super) optional: Vec<String>,
     pub(super) attributes: FieldOptions,
+    /// The format options that every load into the table must have.
+    pub(super) load_format: Option<String>,
     /// What follows FROM CHANGES and its table.
     pub(super) keyed_clauses: String,
     /// The expression that the pipe selects before the fields.
@@ -68,6 +73,7 @@ impl Feed {
             required: Vec::new(),
             optional: Vec::new(),
             attributes: FieldOptions::default(),
+            load_format: None,
             keyed_clauses: String::new(),
             computed: None,
             copy_options: Vec::new(),
@@ -208,35 +214,39 @@ impl<'a> Designer<'a> {
 
     async fn follow_changes(&mut self, ordered: Option<&OrderedFiles<'_>>) -> Result<()> {
         let NewTable { sample, choices, .. } = self.table;
-        let producer = sample.producer.as_deref();
+        let producer = sample.producer;
+        let names_time = sample.format.has_option("CHANGE_TIME_FIELD");
         if let Some(producer) = producer
             && (choices.file_order.is_some()
-                || !choices.sequence_by.is_empty()
+                || !choices.sequence_by.is_empty() && !names_time
                 || choices.delete_when.is_some())
         {
+            let flags = if names_time { "--file-order" } else { "--sequence-by, --file-order" };
             return Err(Error::invalid(format!("changes from {producer} state their own order and deletes"))
-                .hint("omit --sequence-by, --file-order and --delete-when"));
+                .hint(format!("omit {flags} and --delete-when")));
         }
         let key = self.resolve_columns("--key", &choices.key)?;
-        let full_load = self.paths.iter().copied().find(|path| is_dms_full_load(path));
+        let full_load = self.paths.iter().copied().find(|path| starts_full_load(path));
         let (path, uniqueness) = match (producer, full_load) {
-            (Some("DMS"), Some(path)) => (path, Uniqueness::Snapshot),
-            (Some("DMS") | None, _) => (self.largest_file(), Uniqueness::Nowhere),
+            (Some(ChangeFormat::Dms), Some(path)) => (path, Uniqueness::Snapshot),
+            (Some(ChangeFormat::Dms) | None, _) => (self.largest_file(), Uniqueness::Nowhere),
             (Some(_), _) => (self.paths.first().copied().unwrap_or_default(), Uniqueness::LogPosition),
         };
+        self.feed.keyed_comments.push("The latest change of each key.".to_owned());
+        let has_partitions = self.check_producer(&key).await?;
         self.check_key(&key, &[path], uniqueness).await?;
         self.feed.required.extend_from_slice(&key);
-        self.feed.keyed_comments.push("The latest change of each key.".to_owned());
-        let sequence_by = self.choose_sequence(ordered)?;
+        let mut sequence_by = Vec::new();
         if producer.is_some() {
             self.feed.required.extend(["_sequence", "_deleted"].map(str::to_owned));
         } else {
+            sequence_by = self.choose_sequence(ordered)?;
             self.check_deletes().await?;
         }
         // Without a resynchronization, the rows of a second full load would lose to older changes.
         let accepts_reused_names = match (producer, full_load) {
-            (Some("DMS"), Some(path)) => self.has_resync(path).await?,
-            (Some("DMS") | None, _) => false,
+            (Some(ChangeFormat::Dms), Some(path)) => self.has_resync(path).await?,
+            (Some(ChangeFormat::Dms) | None, _) => false,
             (Some(_), _) => true,
         };
         if accepts_reused_names {
@@ -248,7 +258,7 @@ impl<'a> Designer<'a> {
             "ON_WARNING = SKIP_FILE EXCEPT (duplicate_content)",
             "A copy of another file loads, because changes can repeat.",
         );
-        if producer == Some("DMS") {
+        if producer == Some(ChangeFormat::Dms) {
             self.feed.pipe_comments.push(
                 "If a full load has several files, set SETTLE_TIME above the time between two of them."
                     .to_owned(),
@@ -257,8 +267,52 @@ impl<'a> Designer<'a> {
         let delete_when =
             choices.delete_when.clone().filter(|condition| !condition.eq_ignore_ascii_case("false"));
         let options = KeyOptions { key, sequence_by, delete_when, with_ties: false };
-        self.feed.keyed_clauses = options.clauses(producer);
+        let resync_scope = has_partitions.then_some(ChangeFormat::SOURCE_TABLE);
+        self.feed.keyed_clauses =
+            options.clauses_with_scope(producer.map(ChangeFormat::as_str), resync_scope);
         Ok(())
+    }
+
+    /// Returns whether the table needs to know the partition of each change.
+    async fn check_producer(&mut self, key: &[String]) -> Result<bool> {
+        let NewTable { sample, files, .. } = self.table;
+        if !sample.producer.is_some_and(|producer| sample.is_checked(producer)) {
+            return Ok(false);
+        }
+        let time = sample.format.get("CHANGE_TIME_FIELD").map(|name| format!(" CHANGE_TIME_FIELD = {name}"));
+        self.feed.load_format =
+            Some(format!("TYPE = {} {}{}", sample.format.kind, producers::VERSION, time.unwrap_or_default()));
+        if sample.producer == Some(ChangeFormat::Dms) {
+            settings::check_full_load(self.client, sample, &self.paths).await?;
+        }
+        if sample.producer != Some(ChangeFormat::Debezium) {
+            return Ok(false);
+        }
+        let settings = Settings::new(self.client, sample, settings::examined_paths(files, &self.paths));
+        settings.check_positions(key).await?;
+        for name in settings.snapshot_columns(&self.feed.optional).await? {
+            self.feed.optional.retain(|optional| *optional != name);
+            self.feed.notes.push(format!(
+                "only snapshots have '{name}', which may be a generated column; changes are held until you remove it from the \
+                 topic and this script, or accept NULL there with DEFAULT NULL"
+            ));
+        }
+        let Partitions { are_present: has_partitions, parent } = settings.partitions(&files.name).await?;
+        if let Some(parent) = parent {
+            self.feed.notes.push(format!(
+                "snapshots read {parent} besides its partitions; add it to table.exclude.list, because a TRUNCATE of a \
+                 partition keeps the rows that only a snapshot of {parent} has sent"
+            ));
+        }
+        if has_partitions {
+            self.feed.required.push(ChangeFormat::SOURCE_TABLE.to_owned());
+            self.feed
+                .keyed_comments
+                .push("A snapshot or truncation replaces the rows of its own partition.".to_owned());
+        } else {
+            self.feed.columns.retain(|column| !column.has_name(ChangeFormat::SOURCE_TABLE));
+        }
+        Ok(has_partitions)
     }
 
     async fn has_resync(&self, full_load: &str) -> Result<bool> {
@@ -344,6 +398,11 @@ impl<'a> Designer<'a> {
                 "A snapshot without rows empties the table.",
             );
             options.delete_when = Some(EMPTY_COLUMN.to_owned());
+            if !choices.allow_empty {
+                self.feed.notes.push(format!(
+                    "the table has no rows, so any later file without rows empties it; its column {EMPTY_COLUMN} serves that"
+                ));
+            }
         } else {
             self.feed.required.extend(key);
             self.feed.pipe_comments.push("A file without rows is held.".to_owned());

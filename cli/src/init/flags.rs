@@ -31,6 +31,8 @@ pub(crate) struct Init {
     pub(crate) types: Vec<String>,
     /// For `stevedore fix`: no other script is written.
     pub(crate) only_table: Option<String>,
+    /// For `stevedore fix`: the IGNORE_PATTERN of the stage.
+    pub(crate) ignore_pattern: Option<String>,
 }
 
 impl Init {

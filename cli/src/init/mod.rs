@@ -13,11 +13,13 @@ mod flags;
 mod keys;
 mod names;
 mod output;
+mod producers;
 mod prompt;
 mod render;
 mod sample;
 mod source;
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 
 pub(crate) use choices::shell_word;
@@ -33,6 +35,7 @@ use sample::Sample;
 use source::Source;
 use stevedore_sql::load::dialect::{Notation, Settled};
 use stevedore_types::diagnostic::Code;
+use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::client::Client;
@@ -46,7 +49,7 @@ use crate::shell::print_message;
 
 const CONCURRENT_TABLES: usize = 4;
 
-/// A table of an export that has files, but no script.
+/// A table of an export that has files, but no script, or one that was never applied.
 pub(crate) struct MissingTable {
     pub(crate) name: String,
     pub(crate) files: Vec<String>,
@@ -60,12 +63,18 @@ pub(crate) async fn run(client: &Client, init: &Init) -> Result<()> {
 /// Writes nothing.
 pub(crate) async fn find_missing_tables(client: &Client, init: &Init) -> Result<Vec<MissingTable>> {
     with_generator(client, init, async |generator| {
+        let pipes = sample::query(client, "SELECT name FROM system.pipes").await?.concat();
         let mut missing = Vec::new();
         for table in &generator.source.tables {
             let script = generator.output.table_path(&generator.target.table(&table.name)?);
             let files: Vec<String> =
                 table.files.iter().filter(|file| file.size > 0).map(|file| file.path.clone()).collect();
-            if !files.is_empty() && !script.exists() {
+            let pipe = generator.target.names(&table.name, Kind::Append)?.pipe;
+            let is_applied = |text: String| {
+                !text.contains(&format!("PIPE {pipe} "))
+                    || pipes.iter().any(|name| name == pipe.trim_matches('"'))
+            };
+            if !files.is_empty() && !output::read(&script)?.is_some_and(is_applied) {
                 missing.push(MissingTable { name: table.name.clone(), files, script });
             }
         }
@@ -112,6 +121,8 @@ struct Tally {
     /// Of the written ones.
     without_idle_alert: usize,
     failed: usize,
+    /// Of the written ones.
+    producers: HashSet<ChangeFormat>,
 }
 
 impl Tally {
@@ -149,6 +160,9 @@ impl<'a> Generator<'a> {
                 "the paths of {} show no schedule; unless you add IDLE_ALERT_AFTER to a pipe, nothing reports that its files have stopped or have other names",
                 counted(tally.without_idle_alert as u64, "table")
             ));
+        }
+        for producer in ChangeFormat::ALL.iter().filter(|producer| tally.producers.contains(producer)) {
+            print_note(&producers::checklist(*producer));
         }
         self.report_unapplied_flags(&kept_scripts);
         let kept = kept_scripts.len();
@@ -251,8 +265,9 @@ impl<'a> Generator<'a> {
         }
         for table in tables {
             let files = self.export.files(&table.selection).await?;
-            let producer = sample::find_producer(self.client, &files, table).await;
-            print_message(&prompt::describe_table(table, producer));
+            let envelope = producers::Envelope::read(self.client, &files).await;
+            let producer = envelope.producer(&source::data_paths(table));
+            print_message(&prompt::describe_table(table, producer.map(ChangeFormat::as_str)));
         }
         prompt::ask_kind().await
     }
@@ -300,8 +315,9 @@ impl<'a> Generator<'a> {
         self.source.refuse_excluded_files(table)?;
         let names = self.target.names(&table.name, kind)?;
         self.refuse_taken_names(table, &names, kind).await?;
-        let sample = Sample::read(self.client, self.export, self.init, table, kind, dialect).await?;
         let choices = Choices::from_flags(self.init, &table.name);
+        let sample =
+            Sample::read(self.client, self.export, self.init, table, kind, &choices, dialect).await?;
         Ok(sample.map(|sample| NewTable { files: table, names, sample, choices }))
     }
 
@@ -338,6 +354,7 @@ impl<'a> Generator<'a> {
                     Ok(Decision::Made(feed)) => match self.write_table(&table, &feed) {
                         Ok(()) => {
                             tally.written += 1;
+                            tally.producers.extend(table.sample.producer);
                             tally.without_idle_alert += usize::from(feed.idle_hours.is_none());
                         }
                         Err(error) => tally.fail(table.files, &error),

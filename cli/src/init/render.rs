@@ -234,11 +234,11 @@ fn loaded_table(names: &Names, feed: &Feed) -> Result<String> {
     if names.is_external && names.change_table.is_none() {
         options.push(EXTERNAL_ENCODING);
     }
+    let load_format =
+        feed.load_format.as_ref().map(|format| format!("\n    LOAD_FORMAT = {}", literal(format)));
+    let options = options.join(" ") + &load_format.unwrap_or_default();
     let table = names.change_table.as_ref().unwrap_or(&names.table);
-    statement(
-        &comments,
-        &format!("CREATE OR ALTER TABLE {table} (\n{}\n) {}", columns.join(",\n"), options.join(" ")),
-    )
+    statement(&comments, &format!("CREATE OR ALTER TABLE {table} (\n{}\n) {options}", columns.join(",\n")))
 }
 
 /// Most keywords, such as `id` and `name`, need no quotes in a column definition.

@@ -2,19 +2,18 @@
 
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::dialect::Settled;
-use stevedore_sql::load::plan::{
-    Audience, ColumnTypes, Files, LoadRequest, MAX_FILES, Plan, recognize_envelope,
-};
+use stevedore_sql::load::plan::{Audience, ColumnTypes, Files, LoadRequest, MAX_FILES, Plan};
 use stevedore_sql::load::{Column, FormatOptions, Header, join_options};
 use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::ChangeFormat;
-use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
+use super::choices::Choices;
 use super::columns::{Columns, ExportValues, Refinement};
 use super::flags::{Init, Kind};
+use super::producers::{self, Envelope, encoded_values, settings};
 use super::source::data_paths;
 use crate::client::Client;
 use crate::load::hints::{error_with_flags, with_flags};
@@ -24,7 +23,8 @@ use crate::load::tables::export::Export;
 use crate::load::tables::grouping::TableFiles;
 
 /// The fields that CHANGE_FORMAT adds.
-pub(super) const CHANGE_FIELDS: [&str; 3] = ["_sequence", "_deleted", "_resync"];
+pub(super) const CHANGE_FIELDS: [&str; 4] =
+    [ChangeFormat::SEQUENCE, ChangeFormat::DELETED, ChangeFormat::RESYNC, ChangeFormat::SOURCE_TABLE];
 
 /// The records that are profiled if the planner has not read all of them, divided among the files.
 const SAMPLED_RECORDS: u64 = 1_000_000;
@@ -41,8 +41,7 @@ pub(super) struct Sample {
     /// The columns whose types the profile must not change.
     fixed: Vec<String>,
     pub(super) has_rows: bool,
-    /// The CHANGE_FORMAT, in upper case.
-    pub(super) producer: Option<String>,
+    pub(super) producer: Option<ChangeFormat>,
     pub(super) notes: Vec<String>,
 }
 
@@ -54,6 +53,7 @@ impl Sample {
         init: &Init,
         table: &TableFiles,
         kind: Kind,
+        choices: &Choices,
         dialect: &Settled,
     ) -> Result<Option<Self>> {
         let paths = data_paths(table);
@@ -71,12 +71,14 @@ impl Sample {
             ..LoadRequest::new(files.clone(), "sampled".to_owned())
         };
         let mut notes = Vec::new();
-        if kind == Kind::Changes
-            && let Some(producer) = find_producer(client, &files, table).await
+        let envelope = match kind {
+            Kind::Changes => Some(Envelope::read(client, &files).await),
+            Kind::Append | Kind::Snapshots => None,
+        };
+        if let Some(options) = envelope.as_ref().and_then(|envelope| envelope.format_options(&paths, choices))
         {
             // Of two values for an option, the later one counts.
-            request.format_options =
-                join_options(&format!("CHANGE_FORMAT = {producer}"), &init.format_options);
+            request.format_options = join_options(&options, &init.format_options);
         } else {
             dialect.apply(&mut request.format_options, &mut request.header);
             notes.extend(dialect.notes.iter().filter(|_| init.header == Header::Auto).cloned());
@@ -103,14 +105,17 @@ impl Sample {
             return Ok(None);
         }
         let profile = read_profile(client, &files, &plan, paths.len()).await?;
-        let producer = plan.format.get("CHANGE_FORMAT").map(|name| name.trim_matches('\'').to_uppercase());
-        let producer = producer.filter(|name| name != "NONE");
+        let producer = plan
+            .format
+            .get("CHANGE_FORMAT")
+            .and_then(|name| ChangeFormat::parse("", name.trim_matches('\'')).ok());
+        let declared = ColumnTypes::parse(&init.types, Audience::Cli)?.names();
         let list = plan.new_columns.unwrap_or_default();
         let fields: Vec<String> = list.iter().map(|column| column.name.clone()).collect();
         // A producer's files declare their types, or encode values as its recipe expects.
         let mut fixed = match producer {
             Some(_) => fields.clone(),
-            None => ColumnTypes::parse(&init.types, Audience::Cli)?.names(),
+            None => declared.clone(),
         };
         notes.extend(plan.notes);
         let kept_as_text = notes.iter().filter(|note| note.diagnostic.code == Code::TEXT_BECAUSE_OF_VALUE);
@@ -122,14 +127,33 @@ impl Sample {
         });
         let mut notes: Vec<String> = notes.collect();
         if kind != Kind::Changes
-            && let Some(producer) = recognize_producer(&fields, &paths)
+            && let Some(producer) = producers::recognize(&fields, &paths)
         {
             notes.push(format!(
                 "the files look like changes from {producer}, which only --kind changes applies"
             ));
         }
         let columns = Columns { list, ..Columns::default() };
-        Ok(Some(Self { files, format: plan.format, columns, profile, fixed, has_rows, producer, notes }))
+        let mut sample =
+            Self { files, format: plan.format, columns, profile, fixed, has_rows, producer, notes };
+        let lacks_schemas =
+            sample.format.kind.is_json() && envelope.is_some_and(|envelope| !envelope.has("schema"));
+        if lacks_schemas && sample.is_checked(ChangeFormat::Debezium) {
+            let examined = settings::examined_paths(table, &paths);
+            if encoded_values::check(client, &sample, &declared, &examined).await? {
+                sample.format = sample.format.or("BINARY_FORMAT", "BASE64");
+                sample.notes.push(
+                    "decimals are in Base64, so each DECIMAL must keep the scale of its source column"
+                        .to_owned(),
+                );
+            }
+        }
+        Ok(Some(sample))
+    }
+
+    /// Whether the files are from this producer, and their format has the rules that check its settings.
+    pub(super) fn is_checked(&self, producer: ChangeFormat) -> bool {
+        self.producer == Some(producer) && self.format.get("CHANGE_VERSION") == Some("2")
     }
 
     pub(super) fn refine(&mut self, export: &ExportValues, is_external: bool) {
@@ -183,47 +207,4 @@ fn is_left_to_profile(note: &Note, profile: &SampleProfile) -> bool {
     let is_marker = |word: &String| profile.fields.iter().any(|field| field.values.markers.contains(word));
     option.as_ref().is_some_and(|option| option.starts_with("NULL_IF"))
         && value.as_ref().is_none_or(is_marker)
-}
-
-/// The CHANGE_FORMAT that the first records call for. The planner reports files that cannot be read.
-pub(super) async fn find_producer(
-    client: &Client,
-    files: &Files,
-    table: &TableFiles,
-) -> Option<&'static str> {
-    let sql = format!(
-        "SELECT column_name FROM infer_schema({}, max_records_per_file => 10, max_file_count => 4)",
-        files.in_function()
-    );
-    recognize_producer(&query(client, &sql).await.unwrap_or_default().concat(), &data_paths(table))
-}
-
-fn recognize_producer(fields: &[String], paths: &[&str]) -> Option<&'static str> {
-    let has_full_load = paths.iter().copied().any(is_dms_full_load);
-    recognize_envelope(fields).or(has_full_load.then_some(ChangeFormat::Dms)).map(ChangeFormat::as_str)
-}
-
-/// Whether this is the first file of a full load.
-pub(super) fn is_dms_full_load(path: &str) -> bool {
-    split_directory(path).1.starts_with("LOAD00000001.")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_producer_is_recognized_by_its_fields_or_names() {
-        for (fields, path, expected) in [
-            ("before after source op", "1.json", Some("DEBEZIUM")),
-            ("schema payload", "1.json", Some("DEBEZIUM")),
-            ("uuid source_metadata payload", "1.avro", Some("DATASTREAM")),
-            ("Op DMS_TIMESTAMP id", "1.csv", Some("DMS")),
-            ("id", "a/LOAD00000001.csv", Some("DMS")),
-            ("id op source payload", "LOADS/1.csv", None),
-        ] {
-            let fields: Vec<String> = fields.split(' ').map(str::to_owned).collect();
-            assert_eq!(recognize_producer(&fields, &[path]), expected, "{fields:?}");
-        }
-    }
 }

@@ -118,6 +118,9 @@ impl Source {
         let exclusions = Exclusions::parse(&init.exclude)?;
         let mut listing = export.list(&[]).await?;
         let excluded = listing.files.extract_if(.., |file| exclusions.matches(&file.path)).collect();
+        if let Some(ignored) = init.ignore_pattern.as_deref().map(StagePattern::new).transpose()? {
+            listing.files.retain(|file| !ignored.matches(&file.path));
+        }
         for error in &listing.errors {
             print_message(&format!("error: {error}"));
         }

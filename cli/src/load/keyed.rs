@@ -45,6 +45,15 @@ impl KeyOptions {
     /// The clauses that follow FROM CHANGES. With a key, the files' CHANGE_FORMAT, in upper case, supplies those that the flags
     /// omit.
     pub(crate) fn clauses(&self, change_format: Option<&str>) -> String {
+        self.clauses_with_scope(change_format, None)
+    }
+
+    /// `resync_scope` is the column after FOR EACH.
+    pub(crate) fn clauses_with_scope(
+        &self,
+        change_format: Option<&str>,
+        resync_scope: Option<&str>,
+    ) -> String {
         let change_format = change_format.filter(|_| !self.key.is_empty());
         // `_resync` is comparable only with `_sequence`.
         let has_change_sequence = change_format.is_some()
@@ -57,12 +66,17 @@ impl KeyOptions {
         let clauses = [
             list("ON", &self.key),
             match has_change_sequence {
-                true => Some(format!("SEQUENCE BY ({CHANGE_SEQUENCE})")),
+                // A snapshot sends a row of a partition for its parent too, whose name usually sorts first.
+                true => Some(format!(
+                    "SEQUENCE BY ({})",
+                    Vec::from_iter([CHANGE_SEQUENCE].into_iter().chain(resync_scope)).join(", ")
+                )),
                 false => list("SEQUENCE BY", &self.sequence_by),
             },
             self.with_ties.then(|| "WITH TIES".to_owned()),
             delete_when.map(|condition| format!("DELETE WHEN {condition}")),
             has_change_sequence.then(|| "RESYNC BY (_resync)".to_owned()),
+            resync_scope.map(|column| format!("FOR EACH ({column})")),
             (change_format == Some("DEBEZIUM"))
                 .then(|| "UNCHANGED VALUE '__debezium_unavailable_value'".to_owned()),
         ];

@@ -372,7 +372,7 @@ pub fn check_keyed(
         ("SEQUENCE BY", old.sequence != new.sequence),
         ("WITH TIES", old.with_ties != new.with_ties),
         ("DELETE WHEN", condition(old) != condition(new)),
-        ("RESYNC BY", old.resync_by != new.resync_by),
+        ("RESYNC BY", old.resync_by != new.resync_by || old.resync_scope != new.resync_scope),
         ("UNCHANGED VALUE", old.unchanged_value != new.unchanged_value),
     ];
     match clauses.into_iter().find(|(_, differs)| *differs) {

@@ -1,6 +1,6 @@
 //! Summarizes the files of a stage that no pipe selects, in bounded memory. Pure logic.
 //!
-//! Files whose paths differ only in numbers are one group, so that the daily files of a known table are no news.
+//! Files whose paths differ only in numbers are one group, so that the daily files of a known table are reported once.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};

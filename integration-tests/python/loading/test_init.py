@@ -68,7 +68,7 @@ def test_appended_files_evolve_their_tables_and_a_second_apply_changes_nothing(p
 
 
 def test_a_second_run_adds_tables_and_keeps_edits(project: Project) -> None:
-    project.write({"a/1.csv": "id\n1\n", "broken/1.parquet": "PAR1 torn", "empty/1.csv": "id,city\n"})
+    project.write({"a/1.csv": "id\n1\n", "broken/1.parquet": "PAR1 torn", "empty/1.csv": ""})
     output = project.init("--kind", "append", status=1)
     assert "error: table broken" in output and "table empty is skipped" in output
     [script] = project.scripts().values()

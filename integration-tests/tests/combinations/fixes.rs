@@ -1,5 +1,6 @@
 //! The fixes of held files, with the features that they change or depend on.
 
+use stevedore_integration_tests::objectstore::Operation;
 use stevedore_integration_tests::site::{Row, Site, create_pipe};
 
 use super::{NONE, assert_contains};
@@ -13,7 +14,7 @@ async fn site_with(columns: &str, options: &str) -> Site {
     site
 }
 
-async fn problem(site: &Site) -> Row {
+pub(super) async fn problem(site: &Site) -> Row {
     site.settle().await;
     site.advance_until("the file has a fix", async || {
         !site.run("SELECT * FROM system.fixes").await.is_empty()
@@ -23,7 +24,7 @@ async fn problem(site: &Site) -> Row {
 }
 
 /// Returns the remedy.
-async fn follow_remedy(site: &Site) -> String {
+pub(super) async fn follow_remedy(site: &Site) -> String {
     let remedy = problem(site).await["remedy"].clone();
     for sql in remedy.split("; ") {
         site.run(sql).await;
@@ -192,4 +193,58 @@ async fn short_rows_load_only_by_the_second_answer() {
     site.run(&site.run("SELECT statements FROM system.fixes WHERE answer_number = 2").await[0]["statements"])
         .await;
     site.advance_until("the file loads", async || site.ids().await == [1, 2]).await;
+}
+
+async fn column_type(site: &Site, table: &str, column: &str) -> String {
+    let sql =
+        format!("SELECT data_type FROM system.columns WHERE table_name = '{table}' AND name = '{column}'");
+    site.run(&sql).await.remove(0)["data_type"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provisional_column_takes_its_first_type_under_a_keyed_table_and_a_stream() {
+    let columns = "id INT NOT NULL, paid VARCHAR PROVISIONAL, note VARCHAR PROVISIONAL";
+    let site = site_with(columns, EVOLVES).await;
+    site.run("CREATE TABLE latest FROM CHANGES t ON (id)").await;
+    site.run("CREATE STREAM news ON TABLE t").await;
+    site.put("a.csv", "id,paid,note\n1,,\n");
+    site.pipe("").await;
+    site.run("ALTER TABLE latest REFRESH").await;
+
+    site.put("b.csv", "id,paid,note\n2,10.50,\n");
+    site.advance_until("the file loads", async || site.ids().await == [1, 2]).await;
+    site.restart().await;
+    site.put("c.csv", "id,paid,note\n3,,late\n");
+    site.advance_until("the file loads", async || site.ids().await == [1, 2, 3]).await;
+
+    assert_eq!(values(&site, "paid").await, ["NULL", "10.50", "NULL"]);
+    assert_eq!(values(&site, "note").await, ["NULL", "NULL", "late"]);
+    site.run("ALTER TABLE latest REFRESH").await;
+    assert_eq!(column_type(&site, "latest", "paid").await, "DECIMAL(18, 2)");
+    for table in ["latest", "news"] {
+        let totals = site.run(&format!("SELECT count(*) AS n, sum(paid) AS paid FROM {table}")).await;
+        assert_eq!((totals[0]["n"].as_str(), totals[0]["paid"].as_str()), ("3", "10.50"), "{table}");
+    }
+    assert!(!format!("{:?}", site.run("SHOW CREATE TABLE t").await).contains("PROVISIONAL"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provisional_column_needs_no_schema_evolution() {
+    let site = site_with("id INT, shipped VARCHAR PROVISIONAL", "").await;
+    site.put("a.csv", "id,shipped\n1,2026-03-01\n");
+    site.pipe("").await;
+    site.advance_until("the file loads", async || site.ids().await == [1]).await;
+    assert_eq!(column_type(&site, "t", "shipped").await, "DATE");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_column_of_nulls_changes_its_type_without_new_data_files() {
+    let site = site_with("id INT, a VARCHAR, b VARCHAR", "").await;
+    site.run("INSERT INTO t VALUES (1, NULL, '7')").await;
+    let written = site.s3.count(Operation::Write, ".parquet");
+    site.run("ALTER TABLE t MODIFY COLUMN a DATE").await;
+    assert_eq!(written(), 0);
+    site.run("ALTER TABLE t MODIFY COLUMN b INT").await;
+    assert_eq!(written(), 1);
+    assert_eq!(values(&site, "a IS NULL AND b = 7").await, ["true"]);
 }

@@ -232,8 +232,8 @@ impl Transcoder {
 pub(crate) fn likely_encoding(guessed: &'static Encoding, bytes: &[u8]) -> &'static str {
     let is_letter = |byte: u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
     let in_word = |pair: &[u8]| !pair.is_ascii() && pair.iter().copied().all(is_letter);
-    // In windows-1252 this is a no-break space, which often precedes a letter.
-    let has_other_bytes = bytes.iter().any(|byte| !byte.is_ascii() && *byte != 0xa0);
+    // In windows-1252 these often precede a letter: a no-break space, and the signs in `°C` and `µg`.
+    let has_other_bytes = bytes.iter().any(|byte| !byte.is_ascii() && ![0xa0, 0xb0, 0xb5].contains(byte));
     if has_other_bytes && bytes.windows(2).any(in_word) {
         guessed.name()
     } else {
@@ -262,6 +262,12 @@ pub(crate) fn decode_legacy(label: &str, bytes: &[u8], is_whole: bool) -> Option
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn the_signs_of_units_are_no_evidence_for_another_encoding() {
+        assert_eq!(likely_encoding(encoding_rs::BIG5, b"1,\xb5g\n2,\xb0C\n"), "windows-1252");
+        assert_eq!(likely_encoding(encoding_rs::BIG5, b"1,\xa4\xa4\xa4\xe5\n"), "Big5");
+    }
 
     fn transcode(label: &str, mode: EncodingErrorMode, input: &[u8], piece: usize) -> Result<String> {
         let mut out = Vec::new();

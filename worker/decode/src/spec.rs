@@ -387,6 +387,13 @@ impl DecodeSpec {
         }
     }
 
+    /// The types of the requested column and of the table's column that have a field's name.
+    pub(crate) fn types_for_field<'a>(&'a self, field: &'a str) -> impl Iterator<Item = &'a SqlType> {
+        let requested = self.columns.iter().filter(move |output| output.name.eq_ignore_ascii_case(field));
+        let in_table = self.contract.column(field).map(|declared| &declared.ty);
+        requested.filter_map(|output| output.ty.as_ref()).chain(in_table)
+    }
+
     /// The NULL_IF of the table column that the n-th column is decoded for.
     pub(crate) fn null_markers_of(&self, index: usize) -> &[String] {
         self.contract.null_markers_of_field(&self.columns[index].name)

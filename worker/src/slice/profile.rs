@@ -10,7 +10,7 @@ use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_files::infer::profile_fields;
 use stevedore_files::read::{FileEvent, ReadOptions, read_file};
 use stevedore_proto::v1::{CopyCheck, CopySource, ErrorMode, TableTarget};
-use stevedore_types::diagnostic::Diagnostic;
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::drift::{Field, Profile, Stop};
 use stevedore_types::file_format::{FileFormat, MissingFieldAs};
 use stevedore_types::schema::TableSchema;
@@ -44,7 +44,7 @@ impl SliceRunner {
         let mut profile = Profile::default();
         match self.prepared(source, target, table, settings, None).await {
             Ok(Prepared::Input(input)) => {
-                add_faults(&input, source, &mut profile).await?;
+                let missing_column = add_faults(&input, source, &mut profile).await?;
                 profile.first_values = input.first_values(0);
                 if check.max_records_per_file > 0 && !profile.fits() {
                     let (store, format) = self.source_of(scan)?;
@@ -54,6 +54,10 @@ impl SliceRunner {
                     }
                     let names: Vec<&str> = profile.fields.iter().map(|field| field.name.as_str()).collect();
                     profile.names = unmatched_names(&names, input.transform.spec());
+                    // The fields do not show what only some change events lack.
+                    if profile.names.needed.is_empty() && profile.names.optional.is_empty() {
+                        profile.names.needed.extend(missing_column);
+                    }
                     let spec = Arc::new(spec_of_new_fields(&profile, format));
                     if !spec.columns.is_empty()
                         && let Some(Ok(first)) =
@@ -73,7 +77,8 @@ impl SliceRunner {
     }
 }
 
-async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -> Result<()> {
+/// Returns the column for whose absence the file is stopped.
+async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -> Result<Option<String>> {
     let skips_bad_rows =
         source.on_error.as_ref().is_some_and(|on_error| on_error.mode() == ErrorMode::Continue);
     let mut bad_rows = 0;
@@ -88,16 +93,21 @@ async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -
                     add_fault(profile, &row.fault, row.line, input.transform.spec());
                 }
             }
-            Ok(Ready::Other(FileEvent::Failed(error))) | Err(error) => return add_failure(profile, error),
+            Ok(Ready::Other(FileEvent::Failed(error))) | Err(error) => {
+                return add_failure(profile, error).map(|()| None);
+            }
             Ok(Ready::Other(FileEvent::Finished(totals))) => {
                 if let Some(note) = input.stopping_note(index, totals.rows == 0) {
+                    let is_missing = note.diagnostic.code == Code::MISSING_COLUMNS;
+                    let column = note.diagnostic.column.clone().filter(|_| is_missing);
                     add_stop(profile, note.diagnostic);
+                    return Ok(column);
                 }
             }
             Ok(_) => {}
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 fn spec_of_new_fields(profile: &Profile, mut format: FileFormat) -> DecodeSpec {

@@ -52,10 +52,10 @@ impl Survey<'_> {
         let local = self.export.local_directory().and_then(|directory| LocalFiles::open(directory).ok());
         let mut groups: BTreeMap<&str, Vec<&TableFiles>> = BTreeMap::new();
         for table in tables {
-            groups
-                .entry(table.files.first().map_or("", |file| extension(&file.path)))
-                .or_default()
-                .push(table);
+            let ending = table.files.first().map_or("", |file| extension(&file.path));
+            // As in `u.user` and `u.genre`.
+            let is_name = ending.trim_start_matches('.') == table.name_in_path;
+            groups.entry(if is_name { "" } else { ending }).or_default().push(table);
         }
         let mut settled = HashMap::new();
         for group in groups.into_values() {

@@ -2,7 +2,11 @@
 //!
 //! SFTP has no conditional delete. As with a local file, the file is renamed to a hidden name, where no delivery can replace it,
 //! and then deleted or moved back. The hidden name depends only on the path and version, so the next attempt finds it after a crash.
+//!
+//! A server on an object store renames by copying, which changes the modification time. There, the version is checked before
+//! the rename, and the renamed file must have the same size, beginning and end.
 
+use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use stevedore_types::Result;
 use stevedore_types::file_identity::{FileEntry, FileVersion};
@@ -12,10 +16,22 @@ use uuid::Uuid;
 use super::session::{Session, if_exists};
 use crate::list::UNFINISHED;
 
+const END_BYTES: u64 = 32 << 10;
+
+/// The first and the last bytes of a file.
+type Ends = (Bytes, Bytes);
+
 /// Returns false if the file has another version, and is kept.
 pub(super) async fn delete(session: &Session, file: &FileEntry) -> Result<bool> {
+    // Another version is not renamed, because that could change its time.
+    let current = if_exists(session.version(&file.path).await)?;
+    if current.is_none_or(|current| !current.same_content(&file.version)) {
+        resume(session, file).await?;
+        return Ok(if_exists(session.attributes(&file.path).await)?.is_none());
+    }
+    let ends = read_ends(session, file).await?;
     match session.rename(&file.path, &hidden_path(file)).await {
-        Ok(()) => delete_or_move_back(session, file).await,
+        Ok(()) => delete_or_move_back(session, file, ends).await,
         Err(error) if error.is_retryable() => Err(error),
         // An earlier attempt has renamed it, or the account may not rename files.
         Err(error) => {
@@ -34,10 +50,21 @@ pub(super) async fn delete(session: &Session, file: &FileEntry) -> Result<bool> 
 /// Finishes a [`delete`] that was interrupted, if there was one.
 pub(super) async fn resume(session: &Session, file: &FileEntry) -> Result<()> {
     match session.attributes(&hidden_path(file)).await {
-        Ok(_) => delete_or_move_back(session, file).await.map(drop),
+        Ok(_) => delete_or_move_back(session, file, None).await.map(drop),
         Err(error) if error.is_retryable() => Err(error),
         // It does not exist, or the server forbids hidden names.
         Err(_) => Ok(()),
+    }
+}
+
+/// `None` if the file has changed, or may not be read.
+async fn read_ends(session: &Session, file: &FileEntry) -> Result<Option<Ends>> {
+    let size = file.version.size;
+    let first_end = size.min(END_BYTES);
+    let last_start = size.saturating_sub(END_BYTES).max(first_end);
+    match tokio::try_join!(session.read(file, 0..first_end), session.read(file, last_start..size)) {
+        Err(error) if session.is_broken() => Err(error),
+        ends => Ok(ends.ok()),
     }
 }
 
@@ -47,17 +74,27 @@ fn hidden_path(file: &FileEntry) -> String {
     format!("{directory}{UNFINISHED}purge-{}", hex::encode(&digest[..16]))
 }
 
-async fn check_and_delete(session: &Session, path: &str, version: &FileVersion) -> Result<bool> {
-    match if_exists(session.version(path).await)? {
-        Some(current) if current.same_content(version) => session.remove(path).await.map(|()| true),
-        Some(_) => Ok(false),
-        None => Ok(true),
+/// `ends` are those of `version`, from before the rename.
+async fn check_and_delete(
+    session: &Session,
+    path: &str,
+    version: &FileVersion,
+    ends: Option<Ends>,
+) -> Result<bool> {
+    let Some(current) = if_exists(session.version(path).await)? else { return Ok(true) };
+    if !current.same_content(version) {
+        let renamed = FileEntry { path: path.to_owned(), version: current };
+        let may_be_copy = ends.is_some() && renamed.version.size == version.size;
+        if !may_be_copy || read_ends(session, &renamed).await? != ends {
+            return Ok(false);
+        }
     }
+    session.remove(path).await.map(|()| true)
 }
 
-async fn delete_or_move_back(session: &Session, file: &FileEntry) -> Result<bool> {
+async fn delete_or_move_back(session: &Session, file: &FileEntry, ends: Option<Ends>) -> Result<bool> {
     let hidden = hidden_path(file);
-    let deleted = check_and_delete(session, &hidden, &file.version).await;
+    let deleted = check_and_delete(session, &hidden, &file.version, ends).await;
     if matches!(deleted, Ok(true)) {
         return deleted;
     }

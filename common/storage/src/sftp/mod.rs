@@ -9,9 +9,9 @@
 mod account;
 mod deletion;
 mod dispatcher;
-mod handles;
 mod lease;
 mod listing;
+mod relay;
 mod session;
 mod sign_in;
 mod transport;

@@ -16,7 +16,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::Semaphore;
 
 use super::account::Account;
-use super::handles::{MAX_PACKET_BYTES, with_text_handles};
+use super::relay::{MAX_PACKET_BYTES, with_plain_packets};
 use super::transport::Transport;
 use crate::failure::changed;
 
@@ -54,7 +54,7 @@ impl Session {
             max_packet_len: MAX_PACKET_BYTES,
             ..Config::default()
         };
-        let raw = RawSftpSession::new_with_config(with_text_handles(channel.into_stream()), config);
+        let raw = RawSftpSession::new_with_config(with_plain_packets(channel.into_stream()), config);
         let version = raw.init().await.map_err(|e| account.connection_error(e))?;
         let mut block_bytes = MIN_BLOCK_BYTES;
         if version.extensions.contains_key(LIMITS)
@@ -156,7 +156,8 @@ impl Session {
             };
         }
         let _ = self.raw.close(handle).await;
-        result
+        // Some servers open any directory.
+        if_exists(result).map(drop)
     }
 
     pub(super) async fn rename(&self, from: &str, to: &str) -> Result<()> {

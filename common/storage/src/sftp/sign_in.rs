@@ -1,8 +1,10 @@
-//! Authenticates with a key, a password, or both if the server requires that. Sends the password at most once.
+//! Authenticates with a key, a password, or both in the order that the server requires. Sends the password at most once.
 
-use russh::MethodKind;
+use std::sync::Arc;
+
 use russh::client::{AuthResult, Handle, KeyboardInteractiveAuthResponse as Interactive};
-use russh::keys::{HashAlg, PrivateKeyWithHashAlg};
+use russh::keys::{HashAlg, PrivateKey, PrivateKeyWithHashAlg};
+use russh::{MethodKind, MethodSet};
 use stevedore_types::Error;
 
 use super::account::Account;
@@ -26,13 +28,7 @@ pub(super) async fn sign_in(ssh: &mut Ssh, account: &Account) -> Result<(), Sign
     let broken = |error: russh::Error| account.connection_error(error);
     let key = account.private_key().await?;
     let first_step = match key.clone() {
-        Some(key) => {
-            let mut hash = None;
-            if key.algorithm().is_rsa() {
-                hash = ssh.best_supported_rsa_hash().await.map_err(broken)?.unwrap_or(Some(HashAlg::Sha256));
-            }
-            ssh.authenticate_publickey(user, PrivateKeyWithHashAlg::new(key, hash)).await
-        }
+        Some(key) => offer_key(ssh, user, key).await,
         // The response lists the server's methods.
         None => ssh.authenticate_none(user).await,
     };
@@ -47,9 +43,9 @@ pub(super) async fn sign_in(ssh: &mut Ssh, account: &Account) -> Result<(), Sign
             .into());
     }
     // Some servers reject a password by disconnecting, so only a success counts as acceptance.
-    let is_accepted = match account.password.as_ref().map(|password| password.expose()) {
+    let second_step = match account.password.as_ref().map(|password| password.expose()) {
         Some(password) if methods.contains(&MethodKind::Password) => {
-            ssh.authenticate_password(user, password).await.map_err(broken)?.success()
+            ssh.authenticate_password(user, password).await.map_err(broken)?
         }
         Some(password) if methods.contains(&MethodKind::KeyboardInteractive) => {
             answer_prompt(ssh, user, password).await.map_err(broken)?
@@ -63,25 +59,49 @@ pub(super) async fn sign_in(ssh: &mut Ssh, account: &Account) -> Result<(), Sign
             return Err(Error::storage(format!("{endpoint} {finding} user '{user}'")).hint(hint).into());
         }
     };
-    if is_accepted { Ok(()) } else { Err(SignInError::PasswordRejected) }
+    match second_step {
+        AuthResult::Success => return Ok(()),
+        AuthResult::Failure { partial_success: false, .. } => return Err(SignInError::PasswordRejected),
+        AuthResult::Failure { partial_success: true, .. } => {}
+    }
+    let (finding, hint) = match key {
+        Some(key) if offer_key(ssh, user, Arc::clone(&key)).await.map_err(broken)?.success() => return Ok(()),
+        Some(_) => {
+            ("accepted the password, but rejected the key of", "check that the server has the public key")
+        }
+        None => ("requires more than the password of", "set PRIVATE_KEY too"),
+    };
+    Err(Error::storage(format!("{endpoint} {finding} user '{user}'")).hint(hint).into())
 }
 
-/// Returns whether the server accepted the password as the answer to its only question.
-async fn answer_prompt(ssh: &mut Ssh, user: &str, password: &str) -> Result<bool, russh::Error> {
+async fn offer_key(ssh: &mut Ssh, user: &str, key: Arc<PrivateKey>) -> Result<AuthResult, russh::Error> {
+    let mut hash = None;
+    if key.algorithm().is_rsa() {
+        hash = ssh.best_supported_rsa_hash().await?.unwrap_or(Some(HashAlg::Sha256));
+    }
+    ssh.authenticate_publickey(user, PrivateKeyWithHashAlg::new(key, hash)).await
+}
+
+/// Sends the password as the answer to the server's only question.
+async fn answer_prompt(ssh: &mut Ssh, user: &str, password: &str) -> Result<AuthResult, russh::Error> {
+    let rejected = AuthResult::Failure { remaining_methods: MethodSet::empty(), partial_success: false };
     let mut response = ssh.authenticate_keyboard_interactive_start(user, None).await?;
     let mut is_sent = false;
     loop {
         let answers = match response {
-            Interactive::Success => return Ok(true),
+            Interactive::Success => return Ok(AuthResult::Success),
+            Interactive::Failure { remaining_methods, partial_success } => {
+                return Ok(AuthResult::Failure { remaining_methods, partial_success });
+            }
             Interactive::InfoRequest { prompts, .. } if prompts.is_empty() => Vec::new(),
             Interactive::InfoRequest { prompts, .. } if prompts.len() == 1 && !is_sent => {
                 vec![password.to_owned()]
             }
-            _ => return Ok(false),
+            Interactive::InfoRequest { .. } => return Ok(rejected),
         };
         is_sent |= !answers.is_empty();
         response = match ssh.authenticate_keyboard_interactive_respond(answers).await {
-            Err(_) if is_sent => return Ok(false),
+            Err(_) if is_sent => return Ok(rejected),
             next => next?,
         };
     }

@@ -114,6 +114,9 @@ fn ssh_config(key_types: &[Algorithm]) -> Arc<Config> {
     // Servers in FIPS mode may offer only these.
     let curves = [kex::ECDH_SHA2_NISTP256, kex::ECDH_SHA2_NISTP384, kex::ECDH_SHA2_NISTP521];
     preferred.kex.to_mut().splice(1..1, curves);
+    let after_groups =
+        preferred.kex.iter().position(|name| *name == kex::DH_G14_SHA256).map_or(0, |at| at + 1);
+    preferred.kex.to_mut().insert(after_groups, kex::DH_G16_SHA512);
     preferred.cipher.to_mut().insert(0, cipher::AES_128_GCM);
     let mut config = Config::default();
     config.preferred = preferred;

@@ -176,6 +176,10 @@ codes! {
     REPEATED_SNAPSHOT = "repeated_snapshot", StrictWarning, "A snapshot has a second file, although earlier ones had one each.";
     REMOVED_PART = "removed_part", Warning, "A snapshot was written again, and keeps the rows of a file that is gone.";
     DOUBTFUL_DIALECT = "doubtful_dialect", StrictWarning, "Values may keep escapes, line endings or words that mean NULL.";
+    UNSAFE_CHANGES = "unsafe_changes", StrictWarning, lasting(5),
+        "Change files show a setting of their producer under which changes are lost or misordered.";
+    DOUBTFUL_CHANGES = "doubtful_changes", Warning, lasting(5), "Change files have loaded, but rows or values may be wrong.";
+    REMOVED_KEYS = "removed_keys", Warning, "A full load or a truncation has removed keys from a keyed table.";
     OUTDATED_CHANGES = "outdated_changes", StrictWarning,
         "New changes of a keyed table lose to earlier ones, or nothing orders them.";
     LOST_SOURCES = "lost_sources", Warning, "A rewrite dropped the sources of rows, which ends REVERT for their files.";

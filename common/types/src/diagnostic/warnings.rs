@@ -8,7 +8,8 @@ use super::codes::{CODES, Severity};
 use super::{Code, Diagnostic, Note};
 use crate::{Error, Result};
 
-const LEVEL_5_CODES: [Code; 3] = [Code::FIRST_VALUES, Code::REPEATED_SNAPSHOT, Code::DOUBTFUL_DIALECT];
+const LEVEL_5_CODES: [Code; 4] =
+    [Code::FIRST_VALUES, Code::REPEATED_SNAPSHOT, Code::DOUBTFUL_DIALECT, Code::UNSAFE_CHANGES];
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -78,11 +79,13 @@ impl OnWarning {
         if !self.codes.is_empty() {
             return self.codes.contains(code);
         }
+        // Pipes that are older than this check must keep loading.
+        let may_stop = code.is_warning() && *code != Code::DOUBTFUL_CHANGES;
         if self.is_strict {
             // A skipped temporary file is harmless, and a selected one is held as an unfinished file.
-            return code.is_warning() && *code != Code::TEMPORARY_NAME;
+            return may_stop && *code != Code::TEMPORARY_NAME;
         }
-        code.is_warning() && code.severity() != Severity::StrictWarning
+        may_stop && code.severity() != Severity::StrictWarning
     }
 
     pub fn skips_files(&self) -> bool {

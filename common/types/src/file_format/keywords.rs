@@ -231,6 +231,15 @@ keyword_enums! {
         /// Google Datastream.
         Datastream = "DATASTREAM",
     }
+    /// CHANGE_VERSION: the rules of CHANGE_FORMAT.
+    #[doc(hidden)]
+    #[derive(Default)]
+    ChangeVersion {
+        #[default]
+        V1 = "1",
+        /// Stops files that show a wrong setting of their producer, and makes more types readable.
+        V2 = "2",
+    }
     /// QUOTE_STYLE (unload only).
     QuoteStyle {
         /// Quote only fields that need it.

@@ -18,11 +18,13 @@ mod values;
 
 pub use cell_range::CellRange;
 #[doc(hidden)]
-pub use keywords::ChangeFormat;
+pub use changes::FullLoadFile;
 pub use keywords::{
     BinaryFormat, Compression, DateOrder, DecimalSeparator, EmptyFieldAs, EncodingErrorMode, EpochUnit,
     FormatKind, MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle,
 };
+#[doc(hidden)]
+pub use keywords::{ChangeFormat, ChangeVersion};
 use serde::{Deserialize, Serialize};
 pub use traits::{FormatTraits, Parts, Records};
 pub use values::quoted;
@@ -163,6 +165,13 @@ pub struct FileFormat {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub change_format: Option<ChangeFormat>,
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub change_version: ChangeVersion,
+    /// CHANGE_TIME_FIELD: the TimestampColumnName of AWS DMS. If empty, it has the usual name.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub change_time_field: String,
     /// The canonical names of the options that were set, in the statement's order. The other options have their defaults.
     pub explicit: Vec<String>,
     /// Notes about options of other systems that the statement set and that have no effect. Not stored.
@@ -183,7 +192,7 @@ impl FileFormat {
     /// The feature level that a member needs to read files in this format. Older members would ignore some options.
     pub fn level(&self) -> u32 {
         let defaults = Self::defaults(self.kind);
-        let mut level = self.kind.traits().level.max(self.unload_level());
+        let mut level = self.kind.traits().level.max(self.unload_level()).max(self.change_level());
         for row in table::all_rows().filter(|row| row.spec.level > 0) {
             // Older members cannot print an option that they do not know, even at its default.
             let is_named = row.spec.level >= NAMED_DEFAULTS_LEVEL && self.is_explicit(row.spec.name);
@@ -308,6 +317,8 @@ impl FileFormat {
             error_on_ambiguous_number: false,
             header_pattern: String::new(),
             change_format: None,
+            change_version: ChangeVersion::V1,
+            change_time_field: String::new(),
             explicit: Vec::new(),
             warnings: Vec::new(),
         }

@@ -8,8 +8,8 @@ use super::values::{
     NUMBER, QUOTE, Syntax, TEXT, TEXTS, WIDTHS, keyword,
 };
 use super::{
-    BinaryFormat, Compression, DateOrder, EmptyFieldAs, EncodingErrorMode, EpochUnit, FileFormat, FormatKind,
-    MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle,
+    BinaryFormat, ChangeVersion, Compression, DateOrder, EmptyFieldAs, EncodingErrorMode, EpochUnit,
+    FileFormat, FormatKind, MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle,
 };
 use crate::Result;
 use crate::options::{OptionSpec, ValueType, option};
@@ -81,6 +81,8 @@ const GENERAL: &[Row] = rows! {
 /// The options that unloading refuses.
 pub(super) const LOAD_ONLY: &[Row] = rows! {
     "CHANGE_FORMAT" => change_format: CHANGE_FORMAT, level(4), "The envelope of change events that records are unwrapped from.";
+    "CHANGE_VERSION" => change_version: keyword!(ChangeVersion), default("1"), level(5), "The rules of CHANGE_FORMAT.";
+    "CHANGE_TIME_FIELD" => change_time_field: TEXT, default("''"), level(5), "The time column of AWS DMS, unless it is dms_timestamp.";
     "MEMBER_PATTERN" => member_pattern: TEXT, default("''"), level(2), "Selects the members of an archive.";
     "RECORD_PATH" => record_path: TEXT, default("''"), level(2), "The keys that lead to the array of records, separated by dots.";
     "ROW_TAG" => row_tag: TEXT, default("''"), level(2), "The XML element that is a row; by default each child of the root.";

@@ -93,7 +93,9 @@ const CSV: FormatTraits = FormatTraits {
         "OUTPUT_HEADER",
         "ESCAPE_FORMULAS",
         "QUOTE_STYLE",
-        "CHANGE_FORMAT"
+        "CHANGE_FORMAT",
+        "CHANGE_VERSION",
+        "CHANGE_TIME_FIELD"
     ],
 };
 const TSV: FormatTraits = FormatTraits {
@@ -133,6 +135,7 @@ const NDJSON: FormatTraits = FormatTraits {
         "RECORD_PATH",
         "SKIP_NULL_RECORDS",
         "CHANGE_FORMAT",
+        "CHANGE_VERSION",
         "ENCODING",
         "ENCODING_ERROR_MODE",
         "MEMBER_PATTERN"
@@ -187,7 +190,16 @@ const PARQUET: FormatTraits = FormatTraits {
     parts: Parts::Indexed,
     is_unloaded: true,
     level: 0,
-    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF", "USE_LOGIC_TYPE", "EPOCH_UNIT", "CHANGE_FORMAT"],
+    options: &[
+        "COMPRESSION",
+        "MISSING_FIELD_AS",
+        "NULL_IF",
+        "USE_LOGIC_TYPE",
+        "EPOCH_UNIT",
+        "CHANGE_FORMAT",
+        "CHANGE_VERSION",
+        "CHANGE_TIME_FIELD",
+    ],
 };
 const ORC: FormatTraits = FormatTraits {
     extensions: &["orc"],
@@ -201,6 +213,15 @@ const AVRO: FormatTraits = FormatTraits {
     magic: b"Obj\x01",
     parts: Parts::None,
     is_unloaded: false,
+    options: &[
+        "COMPRESSION",
+        "MISSING_FIELD_AS",
+        "NULL_IF",
+        "USE_LOGIC_TYPE",
+        "EPOCH_UNIT",
+        "CHANGE_FORMAT",
+        "CHANGE_VERSION",
+    ],
     ..PARQUET
 };
 const ARROW: FormatTraits = FormatTraits {

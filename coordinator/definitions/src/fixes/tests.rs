@@ -2,7 +2,9 @@
 
 use stevedore_parser::ast::Statement;
 use stevedore_types::diagnostic::Code;
-use stevedore_types::drift::{Digits, Field, Misfits, Stop, UnmatchedNames, copy_clauses, table_statements};
+use stevedore_types::drift::{
+    Digits, Field, Misfits, SampleProfile, Stop, UnmatchedNames, Values, copy_clauses, table_statements,
+};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::sql_type::SqlType;
 
@@ -189,5 +191,43 @@ fn rejected_values() {
     ] {
         let profile = Profile { misfits: vec![misfits], ..Profile::default() };
         assert_eq!(outcome(columns, traits, &profile), expected, "{columns} {profile:?}");
+    }
+}
+
+#[test]
+fn first_values_give_a_provisional_column_its_type() {
+    let dates = Values { lasting_type: Some(SqlType::Date), ..Values::default() };
+    let marked = Values { markers: ["NA".to_owned()].into(), ..dates.clone() };
+    for (attributes, name, values, expected) in [
+        ("", "a", &dates, "0: MODIFY a DATE"),
+        ("ALIASES ('b')", "b", &dates, "0: MODIFY a DATE"),
+        ("", "a", &marked, "0: MODIFY a VARCHAR"),
+        ("NULL_IF ('NA')", "a", &marked, "0: MODIFY a DATE"),
+    ] {
+        let field = Field { name: name.to_owned(), values: values.clone(), ..Field::default() };
+        let profile =
+            Profile { fields: vec![field], first_values: ["a".to_owned()].into(), ..Profile::default() };
+        let columns = format!("a VARCHAR {attributes} PROVISIONAL");
+        assert_eq!(outcome(&columns, "evolves", &profile), expected, "{columns} {values:?}");
+    }
+}
+
+#[test]
+fn a_field_is_renamed_only_if_its_old_name_ends_where_the_new_one_begins() {
+    for (layouts, expected) in [
+        ("id,total id,sum", "total,sum"),
+        ("id,total id,sum id,amount", "total,sum,amount"),
+        ("id,total id,sum id,total", ""),
+        ("id,total id,total,sum id,sum", ""),
+    ] {
+        let field = |name: String| Field { name, ty: Some(SqlType::Int32), ..Field::default() };
+        let sample = SampleProfile {
+            fields: words("id,total,sum,amount").into_iter().map(field).collect(),
+            layouts: layouts.split(' ').map(words).collect(),
+            ..SampleProfile::default()
+        };
+        let renames = find_renames(&sample, FormatKind::Csv);
+        let found: String = renames.iter().map(|rename| rename.names.join(",")).collect();
+        assert_eq!(found, expected, "{layouts}");
     }
 }

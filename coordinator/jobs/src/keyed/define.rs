@@ -52,6 +52,7 @@ pub async fn bind(
         delete_when: create.delete_when.as_ref().map(condition).transpose()?,
         with_ties: create.with_ties,
         resync_by: field_ids(&schema, "RESYNC BY", &create.resync_by)?.pop(),
+        resync_scope: field_ids(&schema, "FOR EACH", &create.resync_scope)?.pop(),
         unchanged_value: create.unchanged_value.clone(),
         partition: layout,
         settings,
@@ -75,6 +76,9 @@ pub async fn bind(
 fn check_clauses(context: &Context, create: &CreateKeyed) -> Result<()> {
     if create.resync_by.is_some() {
         context.replica.require_level(4, "RESYNC BY")?;
+    }
+    if create.resync_scope.is_some() {
+        context.replica.require_level(keyed::RESYNC_SCOPE_LEVEL, "RESYNC BY … FOR EACH")?;
     }
     if create.unchanged_value.is_some() {
         context.replica.require_level(4, "UNCHANGED VALUE")?;
@@ -170,6 +174,7 @@ pub async fn clauses(
         definition.with_ties.then(|| "WITH TIES".to_owned()),
         definition.delete_when.as_ref().map(|condition| format!("DELETE WHEN {}", condition.text)),
         list("RESYNC BY", definition.resync_by.as_slice()),
+        list("FOR EACH", definition.resync_scope.as_slice()),
         definition.unchanged_value.as_ref().map(|text| format!("UNCHANGED VALUE {}", quote::literal(text))),
         max_delay_ms.map(|ms| format!("MAX_DELAY = {}", duration_text(ms))),
         change_retention_ms.map(|ms| format!("CHANGE_RETENTION = {}", duration_text(ms))),

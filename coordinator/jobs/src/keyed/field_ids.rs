@@ -39,6 +39,7 @@ fn renumbered(definition: &KeyedDefinition, new_id: impl Fn(i32) -> i32) -> Keye
         .chain(&mut new.partition)
         .chain(tested)
         .chain(&mut new.resync_by)
+        .chain(&mut new.resync_scope)
     {
         *id = new_id(*id);
     }

@@ -38,7 +38,11 @@ pub(super) fn check_columns(definition: &KeyedDefinition, changes: &TableSchema)
         )
         .hint("define the keyed table again with CREATE OR REPLACE TABLE … FROM CHANGES"));
     }
-    for (role, ids) in [("key", &definition.key), ("sequence", &definition.sequence)] {
+    for (role, ids) in [
+        ("key", &definition.key[..]),
+        ("sequence", &definition.sequence),
+        ("FOR EACH", definition.resync_scope.as_slice()),
+    ] {
         ids.iter()
             .filter_map(|id| by_id(changes, *id))
             .try_for_each(|column| check_comparable(role, column))?;

@@ -106,7 +106,7 @@ async fn run(context: &Context, table: TableId, request: Request) -> Result<RowC
         wait(context, job).await?;
     }
     let job = JobId::generate();
-    let Some((spec, note)) = plan(context, table, job, request).await? else {
+    let Some((spec, notes)) = plan(context, table, job, request).await? else {
         let status = keyed::status(&*replica.local(), table)?;
         if status.pending_since_ms.is_some() || status.failure.is_some() {
             replica.propose(Command::Keyed(KeyedCommand::Unchanged { table })).await?;
@@ -114,8 +114,8 @@ async fn run(context: &Context, table: TableId, request: Request) -> Result<RowC
         return Ok(RowCounts::default());
     };
     replica.propose(Command::CreateJob { job, spec }).await?;
-    if let Some(note) = note {
-        replica.propose(Command::add_notes(job, vec![note])).await?;
+    if !notes.is_empty() {
+        replica.propose(Command::add_notes(job, notes)).await?;
     }
     let job = wait(context, job).await?;
     if job.phase.is_committed() {
@@ -135,7 +135,7 @@ async fn plan(
     table: TableId,
     job: JobId,
     request: Request,
-) -> Result<Option<(JobSpec, Option<Note>)>> {
+) -> Result<Option<(JobSpec, Vec<Note>)>> {
     let replica = &context.replica;
     let before = Tables::load(context, table).await?;
     // Fails before any column is changed.
@@ -161,7 +161,7 @@ async fn plan(
     let mut since = from.filter(|_| !is_full).map(|from| (stream, from));
     let group = &keyed.options.warehouse;
     let mut rules = rules_of(&keyed.definition);
-    let mut note = None;
+    let mut notes = Vec::new();
     if let Some(resync) = Resync::open(context, &keyed.definition, &tables.changes, group).await? {
         let is_void = resync.void_condition(to).await?;
         rules.delete_also_when(&is_void);
@@ -169,6 +169,8 @@ async fn plan(
             let effect = resync.effect_on(applied, &is_void).await?;
             if effect == FloorEffect::Voids {
                 before.unloaded_files.check(request.is_automatic, &tables.sql_name)?;
+                let delete_when = keyed.definition.delete_when.as_ref().map(|when| when.sql.as_str());
+                notes.extend(resync.removed_keys_note(applied, &is_void, delete_when).await?);
             }
             if effect != FloorEffect::Nothing {
                 since = None;
@@ -176,11 +178,14 @@ async fn plan(
         } else {
             since = None;
         }
-        note = resync.late_change_note(&is_void, since.map(|(_, applied)| applied)).await?;
+        notes.extend(resync.late_change_note(&is_void, since.map(|(_, applied)| applied)).await?);
     }
     let spec = tables.for_planning(rules, group.clone()).refresh_job(context, job, since).await?;
     let statement = format!("ALTER TABLE {} REFRESH{}", tables.sql_name, if is_full { " FULL" } else { "" });
-    Ok(Some((JobSpec { statement, consumes: vec![StreamMove { stream, from, to }], asked_by, ..spec }, note)))
+    Ok(Some((
+        JobSpec { statement, consumes: vec![StreamMove { stream, from, to }], asked_by, ..spec },
+        notes,
+    )))
 }
 
 /// The rules for one snapshot of the change table.

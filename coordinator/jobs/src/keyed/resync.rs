@@ -1,7 +1,7 @@
 //! RESYNC BY: finds the *floor* of a change table, below which every change counts as a delete.
 //!
 //! The floor depends only on the rows of a snapshot. Workers get it as part of DELETE WHEN. The state of pipes decides only when
-//! a snapshot is applied, never what it yields.
+//! a snapshot is applied, never what it yields. With FOR EACH, every value of that column has its own floor.
 
 use arrow::array::{Array, RecordBatch};
 use arrow::util::display::array_value_to_string;
@@ -39,6 +39,8 @@ pub(super) struct Resync<'a> {
     group: &'a WorkerGroup,
     column: Column,
     sequence: Column,
+    scope: Option<Column>,
+    key: Vec<Column>,
 }
 
 /// What a new floor does to the changes that a keyed table has applied.
@@ -51,6 +53,10 @@ pub(super) enum FloorEffect {
 
 fn quoted_name(column: &Column) -> String {
     quote::name(&column.name.to_lowercase())
+}
+
+fn typed_literal(text: &str, column: &Column) -> String {
+    format!("__cast({}, '{}')", quote::worker_literal(text), column.ty)
 }
 
 impl<'a> Resync<'a> {
@@ -66,19 +72,28 @@ impl<'a> Resync<'a> {
         }
         let metadata = context.committer.load(&changes.metadata_location).await?;
         let schema = TableSchema::from_metadata(&metadata)?;
-        let columns = resync_columns(&with_current_ids(definition, &metadata), &schema)?;
+        let definition = with_current_ids(definition, &metadata);
+        let columns = resync_columns(&definition, &schema)?;
+        let with_ids = |ids: &[i32]| -> Vec<Column> {
+            schema.columns.iter().filter(|column| ids.contains(&column.id)).cloned().collect()
+        };
         Ok(columns.map(|[column, sequence]| Self {
             context,
             changes,
             group,
             column: column.clone(),
             sequence: sequence.clone(),
+            scope: with_ids(definition.resync_scope.as_slice()).pop(),
+            key: with_ids(&definition.key),
         }))
     }
 
     /// The condition for the changes below the floor of a snapshot.
     pub(super) async fn void_condition(&self, snapshot: Option<i64>) -> Result<String> {
         Ok(match self.floor(snapshot, None).await? {
+            Some(floor) if self.scope.is_some() => {
+                format!("coalesce({} < {floor}, FALSE)", quoted_name(&self.sequence))
+            }
             Some(floor) => format!("{} < {floor}", quoted_name(&self.sequence)),
             None => NOTHING_IS_VOID.to_owned(),
         })
@@ -97,6 +112,42 @@ impl<'a> Resync<'a> {
             Some("true") => FloorEffect::Voids,
             Some(_) => FloorEffect::Revives,
         })
+    }
+
+    /// A warning if `is_void` removes keys that the floor of `applied` would keep. `delete_when` is the declared condition.
+    pub(super) async fn removed_keys_note(
+        &self,
+        applied: i64,
+        is_void: &str,
+        delete_when: Option<&str>,
+    ) -> Result<Option<Note>> {
+        let Some(snapshot) = self.changes.snapshot_id.filter(|_| !self.key.is_empty()) else {
+            return Ok(None);
+        };
+        let was_void = self.void_condition(Some(applied)).await?;
+        let sequence = quoted_name(&self.sequence);
+        let key: Vec<String> = self.key.iter().map(quoted_name).collect();
+        let sql = format!(
+            "SELECT count(*) FROM (SELECT 1 FROM {CHANGES} GROUP BY {} HAVING max({sequence}) = \
+             max(CASE WHEN ({is_void}) AND NOT coalesce(({was_void}) OR ({}), FALSE) THEN {sequence} END)) AS removed",
+            key.join(", "),
+            delete_when.unwrap_or("FALSE")
+        );
+        let keys = match self.query_row(sql, snapshot, false).await.map(|row| row.concat()).as_deref() {
+            Ok("0") => return Ok(None),
+            Ok("1") => "1 key".to_owned(),
+            Ok(count) => format!("{count} keys"),
+            // The number is not worth the refresh.
+            Err(error) => {
+                tracing::warn!(%error, "the keys that a full load removes were not counted");
+                "any keys".to_owned()
+            }
+        };
+        let text = format!(
+            "a full load or truncation has removed {keys} that it lacks; if it covered only a part of the source, \
+             such as one partition, run a complete one"
+        );
+        Ok(Some(Note::new(Code::REMOVED_KEYS, text)))
     }
 
     /// A warning if void changes follow the floor's row in the files, and `applied` lacks some of them. The full load may not
@@ -146,13 +197,35 @@ impl<'a> Resync<'a> {
         let column = quoted_name(&self.column);
         let condition = filter.unwrap_or("TRUE");
         // IS NOT NULL lets statistics exclude most data files.
-        let sql = format!("SELECT max({column}) FROM {CHANGES} WHERE {column} IS NOT NULL AND {condition}");
-        let floor = self.query_row(sql, snapshot, filter.is_some()).await?.pop();
-        Ok(floor.map(|text| format!("__cast({}, '{}')", quote::worker_literal(&text), self.column.ty)))
+        let rows = format!("{CHANGES} WHERE {column} IS NOT NULL AND {condition}");
+        let Some(scope) = &self.scope else {
+            let floor = self
+                .query_row(format!("SELECT max({column}) FROM {rows}"), snapshot, filter.is_some())
+                .await?;
+            return Ok(floor.first().map(|text| typed_literal(text, &self.column)));
+        };
+        let name = quoted_name(scope);
+        let sql = format!("SELECT {name}, max({column}) FROM {rows} GROUP BY {name} ORDER BY {name}");
+        let mut cases = String::new();
+        for batch in self.query(sql, snapshot, filter.is_some()).await? {
+            for row in 0..batch.num_rows() {
+                let value = typed_literal(&array_value_to_string(batch.column(0), row)?, scope);
+                let floor = typed_literal(&array_value_to_string(batch.column(1), row)?, &self.column);
+                cases += &format!(" WHEN {name} = {value} THEN {floor}");
+            }
+        }
+        Ok((!cases.is_empty()).then(|| format!("(CASE{cases} END)")))
     }
 
     /// The values other than NULL of a query that has at most one row.
     async fn query_row(&self, sql: String, snapshot: i64, is_numbered: bool) -> Result<Vec<String>> {
+        let batches = self.query(sql, snapshot, is_numbered).await?;
+        let columns = batches.iter().flat_map(RecordBatch::columns);
+        let values = columns.filter(|values| !values.is_empty() && values.is_valid(0));
+        values.map(|values| Ok(array_value_to_string(values, 0)?)).collect()
+    }
+
+    async fn query(&self, sql: String, snapshot: i64, is_numbered: bool) -> Result<Vec<RecordBatch>> {
         let target = RelationTarget::Table {
             table: self.changes.id,
             metadata_location: self.changes.metadata_location.clone(),
@@ -167,10 +240,7 @@ impl<'a> Resync<'a> {
         }
         let query = v1::QuerySpec { sql, relations: vec![table], ..v1::QuerySpec::default() };
         let (_, batches) = self.context.directory.run(self.group, &query).await?;
-        let batches: Vec<RecordBatch> = batches.try_collect().await?;
-        let columns = batches.iter().flat_map(RecordBatch::columns);
-        let values = columns.filter(|values| !values.is_empty() && values.is_valid(0));
-        values.map(|values| Ok(array_value_to_string(values, 0)?)).collect()
+        batches.try_collect().await
     }
 }
 

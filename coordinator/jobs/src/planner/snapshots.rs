@@ -168,7 +168,7 @@ impl<'a> Snapshots<'a> {
         format!("REVERT FILE {} IN {table}", quote::literal(name))
     }
 
-    /// Parts that expire one by one are no rerun: it overwrites a part, or leaves none of the earlier ones.
+    /// A rerun overwrites a part, or leaves none of the earlier ones. Parts that expire one by one do neither.
     async fn removed_parts(&self, delivery: &Delivery) -> Result<Vec<Note>> {
         let Some(claimed) = delivery.claimed.first() else { return Ok(Vec::new()) };
         let overwrites = delivery.kept().count() < delivery.loaded.len();

@@ -49,7 +49,7 @@ impl Check<'_> {
                     if files == 1 { "1 file:".to_owned() } else { format!("{files} files, such as") };
                 format!(
                     "no pipe loads {subject} '{examples}'; for a new table, stevedore fix DIR writes and applies \
-                     its script, and IGNORE_PATTERN on the stage excludes other files"
+                     its script, and IGNORE_PATTERN in the stage's definition excludes other files"
                 )
             }
         };

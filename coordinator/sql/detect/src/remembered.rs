@@ -16,6 +16,7 @@ use crate::source::Messages;
 
 const TABLE_OPTION: &str = "load_format";
 const DATES: &[&str] = &["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
+const CHANGES: &[&str] = &["CHANGE_VERSION", "CHANGE_TIME_FIELD"];
 const NUMBERS: &[&str] = &["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"];
 const CURRENCY: &[&str] = &["CURRENCY_SYMBOL"];
 const FOOTER: &[&str] = &["FOOTER_PATTERN"];
@@ -78,7 +79,7 @@ fn in_option(error: Error) -> Error {
 
 fn completed(stated: FormatOptions, mut remembered: FormatOptions) -> FormatOptions {
     if remembered.kind != stated.kind && !(remembered.kind.is_json() && stated.kind.is_json()) {
-        remembered = remembered.only(DATES);
+        remembered = remembered.only(&[DATES, CHANGES].concat());
     }
     let has_other_delimiter =
         stated.has_option("FIELD_DELIMITER") && stated.delimiter() != remembered.delimiter();

@@ -90,6 +90,14 @@ impl KeyedCommand {
         Self::Failed { table, error: jobs::end::clipped(error.clone()) }
     }
 
+    pub(crate) fn has_resync_scope(&self) -> bool {
+        match self {
+            Self::Create { definition, .. } => definition.resync_scope.is_some(),
+            Self::Build { build, .. } => build.definition.resync_scope.is_some(),
+            _ => false,
+        }
+    }
+
     pub(crate) fn is_new_in_level_4(&self) -> bool {
         if let Self::Create { definition, .. } = self {
             return definition.is_new_in_level_4();

@@ -62,6 +62,9 @@ pub struct KeyedDefinition {
     /// A change whose first sequence column is below the greatest value of this field counts as a delete. Feature level 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resync_by: Option<i32>,
+    /// FOR EACH: `resync_by` applies only to the changes with the same value of this field. Feature level 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resync_scope: Option<i32>,
     /// The placeholder that stands for the value of an earlier change. Feature level 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchanged_value: Option<String>,
@@ -97,6 +100,8 @@ impl KeyedOptions {
     }
 }
 
+pub const RESYNC_SCOPE_LEVEL: u32 = 5;
+
 impl KeyedDefinition {
     fn is_new_in_level_4(&self) -> bool {
         self.resync_by.is_some() || self.unchanged_value.is_some()
@@ -110,6 +115,7 @@ impl KeyedDefinition {
             .chain(&self.sequence)
             .chain(tested)
             .chain(&self.resync_by)
+            .chain(&self.resync_scope)
             .chain(&self.partition)
             .copied()
     }

@@ -20,6 +20,8 @@ pub struct Ranking {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     resync_by: Option<i32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    resync_scope: Option<i32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     unchanged_value: Option<String>,
 }
 
@@ -31,13 +33,14 @@ impl Ranking {
             with_ties: definition.with_ties,
             delete_when: definition.delete_when.as_ref().map(|condition| condition.sql.clone()),
             resync_by: definition.resync_by,
+            resync_scope: definition.resync_scope,
             unchanged_value: definition.unchanged_value.clone(),
         }
     }
 
     /// The ids of the key, sequence and RESYNC BY columns.
     pub fn fields(&self) -> impl Iterator<Item = i32> {
-        self.key.iter().chain(&self.sequence).chain(&self.resync_by).copied()
+        self.key.iter().chain(&self.sequence).chain(&self.resync_by).chain(&self.resync_scope).copied()
     }
 }
 

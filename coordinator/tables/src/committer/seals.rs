@@ -147,6 +147,7 @@ mod tests {
             delete_when: None,
             with_ties: false,
             resync_by: None,
+            resync_scope: None,
             unchanged_value: None,
             partition: Vec::new(),
             settings: [].into(),

@@ -37,6 +37,8 @@ pub struct Setup {
     /// Evolution may rewrite the table.
     pub rewrites: bool,
     pub has_markers: bool,
+    /// The table has a PROVISIONAL column for the field that the producer will add.
+    pub awaits_field: bool,
     /// The format options for a table that is not strict.
     pub lenient_options: Option<&'static str>,
 }
@@ -70,8 +72,9 @@ pub struct Feed {
 impl Feed {
     pub async fn start(setup: Setup) -> Self {
         let site = Site::start().await;
+        let awaited = if setup.awaits_field { ", extra VARCHAR DEFAULT NULL PROVISIONAL" } else { "" };
         site.run(&format!(
-            "CREATE OR REPLACE TABLE t (id BIGINT NOT NULL, net DECIMAL(10, 2), tax DECIMAL(10, 2), note VARCHAR) \
+            "CREATE OR REPLACE TABLE t (id BIGINT NOT NULL, net DECIMAL(10, 2), tax DECIMAL(10, 2), note VARCHAR{awaited}) \
              STRICT = {} ENABLE_SCHEMA_EVOLUTION = {} EVOLUTION_REWRITE_LIMIT = {}",
             setup.lenient_options.is_none(), setup.evolves, if setup.rewrites { 1 << 30 } else { 0 }
         )).await;
@@ -145,8 +148,8 @@ impl Feed {
         self.check_rows().await?;
         let warnings = self.warnings().await;
         // A pipe logs the attempt after which it widens the column.
-        let is_expected =
-            |warning: &&String| drift == Drift::MoreDigits && warning.starts_with("skipped_file");
+        let changes_type = drift == Drift::MoreDigits || drift == Drift::AddField && self.setup.awaits_field;
+        let is_expected = |warning: &&String| changes_type && warning.starts_with("skipped_file");
         match warnings.iter().skip(earlier_warnings).find(|warning| !is_expected(warning)) {
             Some(warning) if is_harmless => Err(Violation::FalseAlarm(warning.clone())),
             _ => Ok(()),

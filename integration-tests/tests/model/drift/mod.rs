@@ -5,6 +5,7 @@
 
 mod feed;
 mod producer;
+mod snapshots;
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -38,6 +39,7 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
         evolves: select != Select::Listed && random.random(),
         rewrites: random.random(),
         has_markers: route != Route::Upload && random.random(),
+        awaits_field: random.random(),
         lenient_options: None,
     };
     let mut drifts = vec![
@@ -112,6 +114,7 @@ async fn the_model_finds_the_swap_the_null_and_the_zero_of_other_tables() {
             evolves: false,
             rewrites: false,
             has_markers: false,
+            awaits_field: false,
             lenient_options: Some(options),
         };
         let result = Box::pin(run(setup, &[drift])).await;

@@ -1,7 +1,6 @@
 //! Avro types that the library decodes in one form and SQL sees in another. The simplified schema marks them with an attribute,
 //! which the library passes on as field metadata.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array, StringArray, StringBuilder, StructArray};
@@ -11,6 +10,7 @@ use arrow::datatypes::{DataType, Field, Int64Type, TimeUnit, TimestampMicrosecon
 use stevedore_types::error::{Error, Result};
 use stevedore_types::sql_type::SqlType;
 
+use crate::changes::times::write_time;
 use crate::spec::CastOptions;
 use crate::variant::to_json;
 
@@ -28,6 +28,8 @@ pub(crate) enum Conversion {
     Instant,
     /// Datastream's record of a date and a time becomes a timestamp without a zone.
     DateTime,
+    /// Datastream's microseconds for a TIME of MySQL become text.
+    TimeInterval,
 }
 
 impl Conversion {
@@ -38,13 +40,21 @@ impl Conversion {
             Self::NestedArray => "stevedore.nested_array",
             Self::Instant => "stevedore.instant",
             Self::DateTime => "stevedore.date_time",
+            Self::TimeInterval => "stevedore.time_interval",
         }
     }
 
     pub(crate) fn from_field(field: &Field) -> Option<Self> {
-        [Self::Recursive, Self::ZoneOffset, Self::NestedArray, Self::Instant, Self::DateTime]
-            .into_iter()
-            .find(|conversion| field.metadata().contains_key(conversion.attribute()))
+        [
+            Self::Recursive,
+            Self::ZoneOffset,
+            Self::NestedArray,
+            Self::Instant,
+            Self::DateTime,
+            Self::TimeInterval,
+        ]
+        .into_iter()
+        .find(|conversion| field.metadata().contains_key(conversion.attribute()))
     }
 
     /// Recognizes the record in which Datastream wraps a column's value.
@@ -61,7 +71,7 @@ impl Conversion {
         let timestamp = |zone| Field::new(name, DataType::Timestamp(TimeUnit::Microsecond, zone), true);
         match self {
             Self::Recursive | Self::NestedArray => SqlType::Variant.to_field(name, true),
-            Self::ZoneOffset => Field::new(name, DataType::Utf8, true),
+            Self::ZoneOffset | Self::TimeInterval => Field::new(name, DataType::Utf8, true),
             Self::Instant => timestamp(Some("UTC".into())),
             Self::DateTime => timestamp(None),
         }
@@ -74,7 +84,8 @@ impl Conversion {
             Self::Recursive => {
                 Arc::new(to_json(array, &Field::new("", array.data_type().clone(), true), options)?)
             }
-            Self::ZoneOffset => Arc::new(format_offsets(&to_integers(array)?)),
+            Self::ZoneOffset => Arc::new(format_times(&to_integers(array)?, 1_000)),
+            Self::TimeInterval => Arc::new(format_times(&to_integers(array)?, 1_000_000)),
             Self::NestedArray => Arc::new(array_or_element(pair()?, options)?),
             Self::Instant => {
                 let micros = integer_field(pair()?, 0)?;
@@ -117,17 +128,13 @@ fn integer_field(records: &StructArray, index: usize) -> Result<Int64Array> {
     Ok(Int64Array::new(values, NullBuffer::union(nulls.as_ref(), records.nulls())))
 }
 
-fn format_offsets(milliseconds: &Int64Array) -> StringArray {
+fn format_times(times: &Int64Array, units_per_second: i64) -> StringArray {
     let mut texts = StringBuilder::new();
-    for offset in milliseconds {
-        if let Some(offset) = offset {
-            let sign = if offset < 0 { "-" } else { "" };
-            let seconds = offset.unsigned_abs() / 1000;
-            _ = write!(texts, "{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
-            texts.append_value("");
-        } else {
-            texts.append_null();
-        }
+    let mut text = String::new();
+    for time in times {
+        text.clear();
+        time.into_iter().for_each(|units| write_time(units, units_per_second, &mut text));
+        texts.append_option(time.map(|_| &text));
     }
     texts.finish()
 }

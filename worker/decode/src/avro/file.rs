@@ -50,7 +50,7 @@ pub struct AvroFile {
 pub fn file_schema(header: &AvroHeader, format: &FileFormat) -> Result<Vec<(String, SqlType, bool)>> {
     let schema = plain(&header.schema, format)?;
     let mut columns = columns(&library_header(&schema), header)?;
-    flatten_columns(&mut columns, format)?;
+    flatten_columns(&mut columns, &header.schema, format)?;
     columns_in_sql(&columns)
 }
 
@@ -63,7 +63,7 @@ impl AvroFile {
     pub fn open(header: &AvroHeader, spec: &DecodeSpec) -> Result<Self> {
         let schema = plain(&header.schema, &spec.format)?;
         let own = library_header(&schema);
-        let columns = ColumnPlan::new(columns(&own, header)?, spec)?;
+        let columns = ColumnPlan::with_avro_schema(columns(&own, header)?, &header.schema, spec)?;
         let all = columns.has_changes() || columns.read.len() == columns.columns.len();
         let projection = (!all && !columns.read.is_empty()).then(|| columns.read.clone());
         Ok(Self {

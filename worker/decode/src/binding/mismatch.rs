@@ -223,6 +223,11 @@ pub(crate) fn newly_repeated_name(
     Some(Note::new(Diagnostic::from(Code::PROBABLE_RENAME).with_column(name), text))
 }
 
+/// `names` is not empty.
+pub(crate) fn missing_columns_note(names: Vec<String>, spec: &DecodeSpec) -> Note {
+    Mismatch::MissingColumns(names).note(spec)
+}
+
 /// Whether a nullable column without a DEFAULT may be missing.
 fn tolerates_missing_fields(spec: &DecodeSpec) -> bool {
     spec.format.kind.is_json() || spec.format.missing_field_as != MissingFieldAs::Error

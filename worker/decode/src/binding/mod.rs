@@ -21,7 +21,7 @@ pub use self::contract::Contract;
 pub(crate) use self::contract::Need;
 pub(crate) use self::edges::{EDGE_RECORDS, Edges};
 pub use self::misfits::add_fault;
-pub(crate) use self::mismatch::{Unbound, newly_repeated_name};
+pub(crate) use self::mismatch::{Unbound, missing_columns_note, newly_repeated_name};
 pub(crate) use self::paths::{PathSearch, Sighting, sightings_in_schema};
 pub use self::preview::{Preview, Source, check_file, unmatched_names};
 pub use self::selection::{Read, Selection, Step};

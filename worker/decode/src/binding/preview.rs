@@ -1,7 +1,7 @@
 //! What a load would do with the fields of its files, for EXPLAIN and for fixes. Reads no rows.
 
 use stevedore_types::drift::UnmatchedNames;
-use stevedore_types::file_format::{ChangeFormat, FormatKind};
+use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 
 use super::mismatch::Mismatch;
@@ -167,9 +167,7 @@ fn unbound(binding: &Binding, fields: &[&str], spec: &DecodeSpec) -> Unbound {
         // The spec already has the columns that the load adds. What is left has no values yet, and is ignored.
         unbound.fields.clear();
     }
-    if spec.format.change_format.is_some() {
-        // Readers omit it unless a column takes it.
-        unbound.fields.retain(|field| field != ChangeFormat::RESYNC);
-    }
+    // Readers omit them unless a column takes them.
+    unbound.fields.retain(|field| !spec.format.is_optional_change_field(field));
     unbound
 }

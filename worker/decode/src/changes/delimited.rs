@@ -1,5 +1,6 @@
 //! Computes the fields that CHANGE_FORMAT adds to the CSV records of AWS DMS. For binding, they follow those of the header.
 
+use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
 use super::check_field_name;
@@ -15,8 +16,8 @@ use crate::spec::{ColumnSource, DecodeSpec};
 ///
 /// # Errors
 /// Bad data if it is not the header of a change file.
-pub fn envelope_positions(header: &[String]) -> Result<Vec<usize>> {
-    Ok(ChangeLayout::new(header)?.envelope_positions().collect())
+pub fn envelope_positions(header: &[String], format: &FileFormat) -> Result<Vec<usize>> {
+    Ok(ChangeLayout::new(header, format)?.envelope_positions().collect())
 }
 
 #[derive(Debug)]
@@ -32,10 +33,14 @@ pub(crate) struct ChangeLayout {
 pub(crate) struct ChangeValues(Vec<[String; 3]>);
 
 impl ChangeLayout {
-    pub(crate) fn new(header: &[String]) -> Result<Self> {
+    pub(crate) fn new(header: &[String], format: &FileFormat) -> Result<Self> {
         header.iter().try_for_each(|name| check_field_name(name)).map_err(Error::bad_data)?;
         let names: Vec<&str> = header.iter().map(String::as_str).collect();
-        Ok(Self { envelope: Envelope::locate(&names)?, header_width: header.len(), fields: Vec::new() })
+        Ok(Self {
+            envelope: Envelope::locate(&names, format)?,
+            header_width: header.len(),
+            fields: Vec::new(),
+        })
     }
 
     pub(crate) fn envelope_positions(&self) -> impl Iterator<Item = usize> {

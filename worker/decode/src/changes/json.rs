@@ -6,8 +6,8 @@ use std::sync::Arc;
 use stevedore_types::file_format::{ChangeFormat, EncodingErrorMode};
 use stevedore_types::{Error, Result};
 
-use super::debezium::{self, Debezium};
-use super::{check_field_name, datastream, wants_resync};
+use super::debezium::json::{Debezium, is_tombstone};
+use super::{check_field_name, datastream, wants_field};
 use crate::blocks::TextBlock;
 use crate::blocks::elements::lines;
 use crate::charset::encoding_name;
@@ -28,11 +28,19 @@ pub(super) struct Change {
     pub(super) members: String,
     pub(super) sequence: String,
     pub(super) is_delete: bool,
-    /// The length of the prefix of `sequence` that is the value of `_resync`.
-    pub(super) resync_length: Option<usize>,
+    /// Empty for NULL.
+    pub(super) resync: String,
+    /// Escaped as in JSON.
+    pub(super) source_table: String,
 }
 
 impl Change {
+    pub(super) fn clear(&mut self) {
+        for text in [&mut self.members, &mut self.sequence, &mut self.resync, &mut self.source_table] {
+            text.clear();
+        }
+    }
+
     /// `name` is still escaped.
     pub(super) fn begin_member(&mut self, name: &str) -> Result<(), String> {
         check_field_name(name)?;
@@ -43,7 +51,7 @@ impl Change {
     }
 
     /// Appends the flat record, on one line.
-    fn write(&self, has_resync: bool, out: &mut String) {
+    fn write(&self, has_resync: bool, has_source_table: bool, out: &mut String) {
         out.push('{');
         match memchr::memchr(b'\n', self.members.as_bytes()) {
             Some(_) => out.extend(self.members.split('\n')),
@@ -53,10 +61,13 @@ impl Change {
         out.push_str(if self.is_delete { "\":true" } else { "\":false" });
         if has_resync {
             out.extend([",\"", ChangeFormat::RESYNC, "\":"]);
-            match self.resync_length {
-                Some(length) => out.extend(["\"", &self.sequence[..length], "\""]),
-                None => out.push_str("null"),
+            match self.resync.as_str() {
+                "" => out.push_str("null"),
+                resync => out.extend(["\"", resync, "\""]),
             }
+        }
+        if has_source_table {
+            out.extend([",\"", ChangeFormat::SOURCE_TABLE, "\":\"", &self.source_table, "\""]);
         }
         out.push('}');
     }
@@ -74,6 +85,7 @@ struct Unwrapper<'a> {
     /// `None` for Datastream.
     debezium: Option<Debezium<'a>>,
     has_resync: bool,
+    has_source_table: bool,
     change: Change,
 }
 
@@ -91,8 +103,7 @@ impl Unwrapper<'_> {
         let event = if replaces { replace_surrogates(event) } else { event.into() };
         let buffer = if replaces { event.as_bytes() } else { &block[range.start..] };
         let change = &mut self.change;
-        change.members.clear();
-        change.sequence.clear();
+        change.clear();
         match &mut self.debezium {
             Some(debezium) => debezium.read(&event, buffer, change)?,
             None => {
@@ -100,7 +111,7 @@ impl Unwrapper<'_> {
                 read_datastream(&event, change)?;
             }
         }
-        change.write(self.has_resync, out);
+        change.write(self.has_resync, self.has_source_table, out);
         Ok(())
     }
 }
@@ -135,15 +146,18 @@ impl JsonChangeDecoder {
         Unwrapper {
             spec: &self.spec,
             debezium: is_debezium.then(|| Debezium::new(&self.spec, &self.flat)),
-            has_resync: wants_resync(&self.spec),
+            has_resync: wants_field(&self.spec, ChangeFormat::RESYNC),
+            has_source_table: self.spec.format.has_source_table()
+                && wants_field(&self.spec, ChangeFormat::SOURCE_TABLE),
             change: Change::default(),
         }
     }
 
     /// The bounds of the records that are not tombstones.
     fn find_events(&self, block: &TextBlock) -> Vec<(u32, u32)> {
-        let bounds =
-            self.flat.bounds(block).filter(|bounds| !debezium::is_tombstone(&block.bytes[bounds.clone()]));
+        let is_event =
+            |bounds: &Range<usize>| !is_tombstone(&block.bytes[bounds.clone()], self.spec.max_nesting);
+        let bounds = self.flat.bounds(block).filter(is_event);
         bounds.map(|bounds| (bounds.start as u32, bounds.end as u32)).collect()
     }
 

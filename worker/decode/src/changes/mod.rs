@@ -12,12 +12,14 @@ pub(crate) mod delimited;
 pub(crate) mod dms;
 mod full_load;
 pub(crate) mod json;
+pub(crate) mod times;
 
-use stevedore_types::file_format::ChangeFormat;
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::file_format::{ChangeFormat, ChangeVersion, FileFormat};
 use stevedore_types::sql_type::SqlType;
 
 pub use self::delimited::envelope_positions;
-pub use self::full_load::{empty_full_load_note, keep_first_resync};
+pub use self::full_load::{empty_full_load_note, examine_full_load};
 use crate::spec::{ColumnSource, DecodeSpec, OutputColumn};
 
 /// The fields that every record gains.
@@ -26,6 +28,12 @@ pub const FIELDS: [(&str, SqlType); 3] = [
     (ChangeFormat::DELETED, SqlType::Boolean),
     (ChangeFormat::RESYNC, SqlType::String),
 ];
+
+/// [`FIELDS`], and those that only this format adds.
+pub fn added_fields(format: &FileFormat) -> impl Iterator<Item = (&'static str, SqlType)> {
+    let table = format.has_source_table().then_some((ChangeFormat::SOURCE_TABLE, SqlType::String));
+    FIELDS.into_iter().chain(table)
+}
 
 /// The type of one of [`FIELDS`].
 pub fn field_type(name: &str) -> Option<SqlType> {
@@ -42,14 +50,23 @@ pub(crate) fn check_field_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// A table may lack `_resync`, so records have it only on request.
-pub(crate) fn wants_resync(spec: &DecodeSpec) -> bool {
+/// A table may lack some of the added fields, so records have those only on request.
+fn wants_field(spec: &DecodeSpec, field: &str) -> bool {
     let is_reader =
-        |column: &OutputColumn| column.source == ColumnSource::WholeRow || reads_resync(column, spec);
+        |column: &OutputColumn| column.source == ColumnSource::WholeRow || reads_field(column, field, spec);
     spec.raw_records || spec.matched_columns().iter().any(is_reader)
 }
 
-fn reads_resync(column: &OutputColumn, spec: &DecodeSpec) -> bool {
+fn reads_field(column: &OutputColumn, field: &str, spec: &DecodeSpec) -> bool {
     let ColumnSource::Name(name) = &column.source else { return false };
-    spec.contract.names_of(name).any(|name| name.eq_ignore_ascii_case(ChangeFormat::RESYNC))
+    spec.contract.names_of(name).any(|name| name.eq_ignore_ascii_case(field))
+}
+
+/// Reports that the file shows a setting of its producer under which rows can be wrong.
+fn report_unsafe_setting(spec: &DecodeSpec, text: &str) {
+    let code = match spec.format.change_version {
+        ChangeVersion::V1 => Code::DOUBTFUL_CHANGES,
+        ChangeVersion::V2 => Code::UNSAFE_CHANGES,
+    };
+    spec.report_note(Note::new(code, text));
 }

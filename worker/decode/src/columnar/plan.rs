@@ -4,15 +4,17 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use serde_json::Value;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::error::{Error, ErrorKind, Result};
 use stevedore_types::merged_type::reads_exactly;
 use stevedore_types::sql_type::SqlType;
 
 use super::columns::FileColumn;
+use crate::avro::Conversion;
 use crate::binding::{Binding, sightings_in_schema};
 use crate::cast::{self, binary_variant};
-use crate::changes::columnar::{ChangeLayout, flatten_columns, omit_unread_resync};
+use crate::changes::columnar::{ChangeLayout, flatten_columns, omit_unread_fields};
 use crate::errors::cut;
 use crate::findings::Finding;
 use crate::names::{NameIndex, name_unnamed};
@@ -24,7 +26,8 @@ pub(crate) struct ColumnPlan {
     pub(crate) spec: DecodeSpec,
     /// With CHANGE_FORMAT, these are the columns of the flat records, and not those that the file stores.
     pub(crate) columns: Vec<FileColumn>,
-    pub(super) changes: Option<ChangeLayout>,
+    /// With the position of each of `columns` in a flattened batch.
+    pub(super) changes: Option<(ChangeLayout, Vec<usize>)>,
     pub(crate) outputs: Vec<Output>,
     /// The file's columns that are read, in order.
     pub(crate) read: Vec<usize>,
@@ -70,16 +73,26 @@ impl ColumnPlan {
     /// # Errors
     /// A requested column is missing (MISSING_FIELD_AS = ERROR), is ambiguous, has no SQL type, or cannot be cast to the
     /// requested type.
-    pub(crate) fn new(mut columns: Vec<FileColumn>, spec: &DecodeSpec) -> Result<Self> {
+    pub(crate) fn new(columns: Vec<FileColumn>, spec: &DecodeSpec) -> Result<Self> {
+        Self::with_avro_schema(columns, &Value::Null, spec)
+    }
+
+    /// Like [`Self::new`], for a file that may have change records.
+    pub(crate) fn with_avro_schema(
+        mut columns: Vec<FileColumn>,
+        avro_schema: &Value,
+        spec: &DecodeSpec,
+    ) -> Result<Self> {
         let stored_columns = columns.len();
-        let changes = flatten_columns(&mut columns, &spec.format)?;
+        let mut changes = flatten_columns(&mut columns, avro_schema, &spec.format)?;
+        if let Some(ChangeLayout::Debezium(layout)) = &mut changes {
+            layout.adapt_to(&mut columns, spec);
+        }
         name_unnamed(columns.iter_mut().map(|column| &mut column.name));
         if let Some(expected) = &spec.expected {
             check_columns(&columns, expected, spec.case_sensitive)?;
         }
-        if changes.is_some() {
-            omit_unread_resync(&mut columns, spec);
-        }
+        let changes = changes.map(|layout| (layout, omit_unread_fields(&mut columns, spec)));
         columns.iter_mut().for_each(|column| keep_declared_encoding(column, spec));
         let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
         let mut binding = Binding::new(&names, &NameIndex::new(names.iter().copied()), spec)?;
@@ -159,14 +172,20 @@ impl ColumnPlan {
     }
 }
 
-/// A VARIANT column is not decoded for a table that has a TUPLE for its encoding.
+/// A value is not decoded for a column that has its encoding: a TUPLE for a VARIANT, or an integer for a time.
 fn keep_declared_encoding(column: &mut FileColumn, spec: &DecodeSpec) {
-    if !binary_variant::has_encoded(&column.field) {
+    let interval =
+        column.raw.as_ref().filter(|raw| Conversion::from_field(raw) == Some(Conversion::TimeInterval));
+    if interval.is_none() && !binary_variant::has_encoded(&column.field) {
         return;
     }
-    let requested = spec.columns.iter().filter(|output| output.name.eq_ignore_ascii_case(&column.name));
-    let in_table = spec.contract.column(&column.name).map(|declared| &declared.ty);
-    if requested.filter_map(|output| output.ty.as_ref()).chain(in_table).any(binary_variant::holds_encoding) {
+    let name = column.name.clone();
+    let mut types = spec.types_for_field(&name);
+    if let Some(raw) = interval {
+        if types.any(SqlType::is_numeric) {
+            *column = FileColumn::settled(Field::new(raw.name(), raw.data_type().clone(), true));
+        }
+    } else if types.any(binary_variant::holds_encoding) {
         column.field = binary_variant::as_structs(&column.field);
         column.source = binary_variant::as_structs(&column.source);
     }

@@ -52,14 +52,20 @@ impl ColumnPlan {
     pub(crate) fn decode_rows(
         &self,
         batch: &RecordBatch,
-        row_numbers: Vec<u64>,
+        mut row_numbers: Vec<u64>,
         input_bytes: u64,
     ) -> Result<DecodedBatch> {
-        let Some(changes) = &self.changes else {
+        let Some((changes, positions)) = &self.changes else {
             return self.convert_rows(batch, Vec::new(), row_numbers, input_bytes);
         };
-        let FlatBatch { batch, faults } = changes.flatten(batch, &row_numbers)?;
-        self.convert_rows(&batch, faults, row_numbers, input_bytes)
+        let mut readers = vec![None; self.columns.len()];
+        for output in &self.outputs {
+            if let ColumnOrigin::Column(index) = output.source {
+                readers[index] = Some((&output.column, &output.ty));
+            }
+        }
+        let FlatBatch { batch, faults } = changes.flatten(batch, &mut row_numbers, &readers, &self.spec)?;
+        self.convert_rows(&batch.project(positions)?, faults, row_numbers, input_bytes)
     }
 
     /// The faults of `malformed` rows take precedence over those of their values.

@@ -247,7 +247,8 @@ impl Layout {
         }
         let unique_names = column_names(&header.fields, header.fields.len(), spec.case_sensitive);
         let mut names: Vec<&str> = unique_names.iter().map(String::as_str).collect();
-        let mut changes = spec.format.change_format.map(|_| ChangeLayout::new(&header.fields)).transpose()?;
+        let mut changes =
+            spec.format.change_format.map(|_| ChangeLayout::new(&header.fields, &spec.format)).transpose()?;
         let envelope: Vec<usize> = changes.iter().flat_map(ChangeLayout::envelope_positions).collect();
         if changes.is_some() {
             names.extend(changes::FIELDS.map(|(name, _)| name));

@@ -9,6 +9,7 @@ use ::parquet::errors::ParquetError;
 use ::parquet::file::metadata::{FileMetaData, ParquetMetaData};
 use ::parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, TimeUnit};
+use serde_json::Value;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
@@ -29,8 +30,15 @@ pub fn file_schema(
 ) -> Result<Vec<(String, SqlType, bool)>> {
     let (_, columns) = resolve(metadata, format)?;
     let mut columns: Vec<FileColumn> = columns.into_iter().map(|(column, _)| column).collect();
-    flatten_columns(&mut columns, format)?;
+    flatten_columns(&mut columns, &avro_schema(metadata, format), format)?;
     columns_in_sql(&columns)
+}
+
+/// The schema from which change events were converted, if their writer has recorded it. Otherwise null.
+pub(super) fn avro_schema(metadata: &ParquetMetaData, format: &FileFormat) -> Value {
+    let entries = metadata.file_metadata().key_value_metadata().filter(|_| format.change_format.is_some());
+    let entry = entries.into_iter().flatten().find(|entry| entry.key == "parquet.avro.schema");
+    entry.and_then(|entry| serde_json::from_str(entry.value.as_deref()?).ok()).unwrap_or_default()
 }
 
 /// A column and the range of its leaves.

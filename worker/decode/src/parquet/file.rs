@@ -84,7 +84,12 @@ impl ParquetFile {
         let (reader, columns) = resolve(&metadata, &spec.format)?;
         let (columns, leaves) = columns.into_iter().unzip();
         let quirks = PageQuirks::of(metadata.file_metadata());
-        Ok(Self { metadata, reader, columns: ColumnPlan::new(columns, spec)?, leaves, quirks })
+        let columns = ColumnPlan::with_avro_schema(
+            columns,
+            &super::columns::avro_schema(&metadata, &spec.format),
+            spec,
+        )?;
+        Ok(Self { metadata, reader, columns, leaves, quirks })
     }
 
     /// The schema of the decoded batches.

@@ -72,6 +72,7 @@ fn is_signed_fraction(digits: &[u8]) -> bool {
     match digits {
         [b'0', b'0'..=b'9', ..] => false,
         [b'0', ..] => true,
+        _ if digits.iter().any(|byte| byte.eq_ignore_ascii_case(&b'e')) => true,
         _ => digits.len() - point - 1 < MIN_PHONE_DIGITS,
     }
 }
@@ -121,7 +122,7 @@ fn is_shortened_float(text: &[u8]) -> bool {
     const SPREADSHEET_DIGITS: usize = 6;
     const ROUND_DIGITS: usize = 3;
     let integer = |digits: &[u8]| lexical_core::parse::<u128>(digits).ok();
-    let text = text.strip_prefix(b"-").unwrap_or(text);
+    let text = text.strip_prefix(b"-").or(text.strip_prefix(b"+")).unwrap_or(text);
     let Some(place) = text.iter().position(|byte| byte.eq_ignore_ascii_case(&b'e')) else {
         let whole = text.strip_suffix(b".0").and_then(integer);
         return whole.is_some_and(|whole| whole > MAX_EXACT_DOUBLE.into() && whole as f64 as u128 == whole);
@@ -324,6 +325,7 @@ mod tests {
             ("+0.5", true, true),
             ("+49", false, false),
             ("+49.3012345", false, false),
+            ("+2.5000000000000000e+04", true, true),
             ("NaN", true, true),
             ("-inf", true, true),
         ] {

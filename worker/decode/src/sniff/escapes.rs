@@ -4,6 +4,7 @@
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
+use super::evidence::needs_quotes;
 use super::records::Record;
 use super::set;
 use crate::sniff::guesses::guess;
@@ -53,8 +54,17 @@ pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) -> Opt
         && cells().any(|cell| !cell.is_quoted() && escaped(&cell.text()).any(|c| c != 'N'));
     let has_quoting = !is_dump && cells().any(|cell| cell.is_quoted());
     let is_log = format.allow_quoted_nulls || !format.header_prefix.is_empty();
-    if is_log || format.quote != '"' || has_quoting {
+    if is_log || format.quote != '"' {
         return None;
+    }
+    if has_quoting {
+        // MySQL's client never quotes, but a title may be in quotes.
+        let may_be_escapes = has_tabs
+            && format.escape.is_none()
+            && !cells().any(|cell| needs_quotes(cell, format) || has_unescaped_path(&cell.text()))
+            && escapes().any(|c| "nt".contains(c))
+            && escapes().all(|c| "\\0nt".contains(c));
+        return may_be_escapes.then(|| guess("TYPE = TSV", KEPT_BACKSLASHES));
     }
     if !has_escapes {
         let may_be_escapes = has_tabs

@@ -16,6 +16,7 @@ const NULL_WORDS: [&str; 2] = ["NULL", "null"];
 /// What R writes. Among values of up to [`MAX_CODE_BYTES`] it is more likely a code, such as Namibia's.
 const NOT_AVAILABLE: &str = "NA";
 const MAX_CODE_BYTES: usize = 3;
+const EMPTY_LINES_AS_NULL: &str = "TYPE = TSV EMPTY_FIELD_AS = NULL";
 
 #[derive(Default)]
 struct Column {
@@ -73,7 +74,12 @@ pub(super) fn notes(format: &FileFormat, header: Option<&Record<'_>>, rows: &[Re
     if let Some(word) = columns.iter().find_map(Column::proven_word) {
         proven.push(null_if_option([word], false));
     }
-    if columns.iter().any(|column| column.has_backslash_n) {
+    let has_backslash_n = columns.iter().any(|column| column.has_backslash_n);
+    // In CSV that has empty fields too, it may be a text.
+    let may_be_text = format.kind == FormatKind::Csv
+        && columns.iter().any(|column| column.has_empty_field)
+        && columns.iter().all(|column| !column.has_backslash_n || column.has_text);
+    if has_backslash_n && !may_be_text {
         proven.push(r"NULL_DISPLAY = '\\N'".to_owned());
     }
     if columns.iter().any(|column| column.has_empty_field && column.has_values && !column.has_text) {
@@ -90,18 +96,43 @@ pub(super) fn notes(format: &FileFormat, header: Option<&Record<'_>>, rows: &[Re
         .map(|option| Note::suggesting(Code::REQUIRED_OPTION, option, format!("the values show {option}")))
         .collect();
     notes.extend(word_note(format, &columns));
+    notes.extend(empty_lines_note(format, &columns, rows));
+    if has_backslash_n && may_be_text && !format.is_explicit("NULL_DISPLAY") {
+        notes.push(guess(
+            "NULL_DISPLAY = ''",
+            r"\N is read as NULL; use NULL_DISPLAY = '' to keep it as text",
+        ));
+    }
     notes
 }
 
 /// A writer that never quotes still has values in quotes, such as titles. But they contain nothing that needs them.
 fn proves_quoting(format: &FileFormat, header: Option<&Record<'_>>, rows: &[Record<'_>]) -> bool {
-    let needs_quotes = |cell: &Cell<'_>| {
-        let text = cell.text();
-        text.is_empty() || text.contains(['\n', format.quote]) || text.contains(&format.field_delimiter)
-    };
     let is_all_quoted = |record: &Record<'_>| record.cells.iter().all(|cell| cell.is_quoted());
     header.is_some_and(is_all_quoted)
-        || rows.iter().flat_map(|row| &row.cells).any(|cell| cell.is_quoted() && needs_quotes(cell))
+        || rows.iter().flat_map(|row| &row.cells).any(|cell| needs_quotes(cell, format))
+}
+
+pub(super) fn needs_quotes(cell: &Cell<'_>, format: &FileFormat) -> bool {
+    let text = cell.text();
+    cell.is_quoted()
+        && (text.is_empty() || text.contains(['\n', format.quote]) || text.contains(&format.field_delimiter))
+}
+
+/// A database writes a NULL of a single column as an empty line, which only TSV reads. Text may need the quotes of CSV.
+fn empty_lines_note(format: &FileFormat, columns: &[Column], rows: &[Record<'_>]) -> Option<Note> {
+    let [column] = columns else { return None };
+    let is_apart = |pair: &[Record<'_>]| pair[1].line > pair[0].line + pair[0].text.lines().count() as u64;
+    if format.kind != FormatKind::Csv || !format.comment_prefix.is_empty() || !rows.windows(2).any(is_apart) {
+        return None;
+    }
+    let text = "empty lines are skipped; if they are rows with NULL, use TYPE = TSV, which has no quotes";
+    let has_quotes = rows.iter().flat_map(|row| &row.cells).any(|cell| cell.is_quoted());
+    Some(if column.has_text || has_quotes {
+        Note::new(Code::FORMAT_GUESS, text)
+    } else {
+        guess(EMPTY_LINES_AS_NULL, text)
+    })
 }
 
 fn word_note(format: &FileFormat, columns: &[Column]) -> Option<Note> {

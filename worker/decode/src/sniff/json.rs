@@ -19,7 +19,7 @@ use crate::variant::scan::replace_surrogates;
 const MAX_OBJECTS: usize = 100;
 /// The number of leading non-JSON lines that are searched for the start of JSON.
 const MAX_LINES_BEFORE: usize = 100;
-const NO_SCHEMAS: &str = "the events have no schemas, so dates and timestamps look like integers, and decimals and binary values like strings; declare their types, or set schemas.enable=true on the converter";
+const NO_SCHEMAS: &str = "the events have no schemas, so dates and timestamps look like integers, and decimals and binary values like strings; declare their types, or write Avro or Parquet";
 
 /// Detects the format of text that starts with JSON objects.
 pub(super) fn detect(text: &str, asked: Option<&FileFormat>) -> Option<Detection> {

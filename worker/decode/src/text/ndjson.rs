@@ -1,6 +1,6 @@
 //! Decodes blocks of NDJSON and JSON records into batches. A bad field rejects only its row.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -104,6 +104,16 @@ impl NdjsonDecoder {
     pub(crate) fn type_of_field(&self, name: &str) -> Option<&SqlType> {
         let slot = self.names.slot_of(name)?;
         self.plan.column_type(self.slots.iter().position(|other| *other == Some(slot))?)
+    }
+
+    /// The indexes of the columns that take none of these fields.
+    pub(crate) fn columns_besides<'a>(
+        &self,
+        fields: impl Iterator<Item = &'a str>,
+    ) -> impl Iterator<Item = usize> {
+        let taken: HashSet<usize> = fields.filter_map(|name| self.names.slot_of(name)).collect();
+        (0..self.slots.len())
+            .filter(move |column| self.slots[*column].is_some_and(|slot| !taken.contains(&slot)))
     }
 
     /// Removes the columns that one of the records has from `absent`, and reports the rest if that is news.

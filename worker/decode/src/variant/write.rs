@@ -11,6 +11,7 @@ use arrow::array::{
 use arrow::buffer::NullBuffer;
 use arrow::compute;
 use arrow::datatypes::{DataType, Field, Fields, Float32Type, Float64Type, Int64Type, UInt64Type};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use stevedore_types::error::{Error, Result};
 use stevedore_types::sql_type::SqlType;
 
@@ -30,6 +31,12 @@ impl JsonWriter {
     /// The field has no SQL type.
     pub fn new(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result<Self> {
         Ok(Self { node: Node::new(array, field, options)? })
+    }
+
+    /// Writes binary values in Base64 instead of hexadecimal.
+    pub(crate) fn with_base64(mut self) -> Self {
+        self.node.use_base64();
+        self
     }
 
     /// Appends the value of a row. Writes `null` for NULL and for rows that are out of range.
@@ -85,6 +92,7 @@ enum Node {
     Raw(StringArray),
     Text(StringArray),
     Binary(BinaryArray),
+    Base64(BinaryArray),
     List {
         nulls: Option<NullBuffer>,
         offsets: Vec<i32>,
@@ -194,6 +202,15 @@ impl Node {
         Ok(Self::Object { nulls, members })
     }
 
+    fn use_base64(&mut self) {
+        match self {
+            Self::Binary(array) => *self = Self::Base64(array.clone()),
+            Self::List { items: inner, .. } | Self::Map { values: inner, .. } => inner.use_base64(),
+            Self::Object { members, .. } => members.iter_mut().for_each(|(_, member)| member.use_base64()),
+            _ => {}
+        }
+    }
+
     fn is_null(&self, row: usize) -> bool {
         let null = |array: &dyn Array| row >= array.len() || array.is_null(row);
         match self {
@@ -203,7 +220,7 @@ impl Node {
             Self::Float32(array) => null(array),
             Self::Float64(array) => null(array),
             Self::Raw(array) | Self::Text(array) => null(array),
-            Self::Binary(array) => null(array),
+            Self::Binary(array) | Self::Base64(array) => null(array),
             Self::List { nulls, offsets, .. } | Self::Map { nulls, offsets, .. } => {
                 row + 1 >= offsets.len() || nulls.as_ref().is_some_and(|nulls| nulls.is_null(row))
             }
@@ -227,6 +244,11 @@ impl Node {
             Self::Binary(array) => {
                 out.push('"');
                 out.push_str(&hex::encode(array.value(row)));
+                out.push('"');
+            }
+            Self::Base64(array) => {
+                out.push('"');
+                BASE64_STANDARD.encode_string(array.value(row), out);
                 out.push('"');
             }
             Self::List { offsets, items, .. } => {

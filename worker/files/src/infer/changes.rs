@@ -3,8 +3,9 @@
 
 use std::collections::HashMap;
 
-use stevedore_decode::changes::{FIELDS, envelope_positions, field_type};
+use stevedore_decode::changes::{added_fields, envelope_positions, field_type};
 use stevedore_types::Result;
+use stevedore_types::file_format::{ChangeVersion, FileFormat};
 use stevedore_types::sql_type::SqlType;
 
 use super::column_type::ColumnType;
@@ -35,22 +36,37 @@ impl DeclaredTypes {
     }
 
     /// Turns the sampled columns of a file into those of its unwrapped records. `header` is empty for JSON.
-    pub(super) fn apply(mut self, header: &[String], columns: &mut Vec<FileColumn>) -> Result<()> {
+    pub(super) fn apply(
+        mut self,
+        format: &FileFormat,
+        header: &[String],
+        columns: &mut Vec<FileColumn>,
+    ) -> Result<()> {
         if columns.is_empty() {
             return Ok(());
         }
-        let hidden = if header.is_empty() { Vec::new() } else { envelope_positions(header)? };
+        let hidden = if header.is_empty() { Vec::new() } else { envelope_positions(header, format)? };
         for (position, mut column) in std::mem::take(columns).into_iter().enumerate() {
-            if !hidden.contains(&position) && field_type(&column.name).is_none() {
+            if !hidden.contains(&position)
+                && field_type(&column.name).is_none()
+                && !format.is_optional_change_field(&column.name)
+            {
                 column.ty = self.types.remove(&column.name).unwrap_or(column.ty);
                 columns.push(column);
             }
         }
-        columns.extend(FIELDS.map(|(name, ty)| FileColumn {
+        columns.extend(added_fields(format).map(|(name, ty)| FileColumn {
             name: name.to_owned(),
             ty: ty.into(),
             nullable: true,
         }));
         Ok(())
     }
+}
+
+/// DMS writes a DOUBLE as `+2.5e+04`. Inference takes any other text with a plus sign for a code.
+pub(super) fn without_plus_sign<'a>(text: &'a str, format: &FileFormat) -> &'a str {
+    let is_double = |number: &&str| number.contains('e') && number.parse::<f64>().is_ok();
+    let number = text.strip_prefix('+').filter(|_| format.change_version == ChangeVersion::V2);
+    number.filter(is_double).unwrap_or(text)
 }

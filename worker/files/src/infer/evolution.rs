@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use stevedore_types::Result;
-use stevedore_types::file_format::{ChangeFormat, FileFormat};
+use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::sql_type::SqlType;
@@ -67,9 +67,8 @@ impl<'a> Collector<'a> {
     }
 
     pub(super) fn add(&mut self, file: &str, mut sample: FileSample) {
-        // A table need not have this field.
-        if self.table.is_some() && self.format.change_format.is_some() {
-            sample.columns.retain(|column| column.name != ChangeFormat::RESYNC);
+        if self.table.is_some() {
+            sample.columns.retain(|column| !self.format.is_optional_change_field(&column.name));
         }
         for column in &mut sample.columns {
             if let Some(name) = self.types.column_of_alias(&column.name) {

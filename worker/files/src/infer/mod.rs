@@ -396,7 +396,7 @@ async fn first_header(
             let header = field_strings(record);
             let mut columns = text::columns(&header, &[], Matching::ByName { case_sensitive });
             if format.change_format.is_some() {
-                changes::DeclaredTypes::default().apply(&header, &mut columns)?;
+                changes::DeclaredTypes::default().apply(format, &header, &mut columns)?;
             }
             let is_archive = sampling::member_of(&batch, format).is_some();
             return Ok((columns.into_iter().map(|column| column.name).collect(), is_archive));

@@ -12,7 +12,7 @@ use stevedore_storage::Store;
 use stevedore_types::file_format::{EncodingErrorMode, FileFormat, FormatKind};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::changes::DeclaredTypes;
+use super::changes::{DeclaredTypes, without_plus_sign};
 use super::text::{self, FieldTypes, Matching};
 use super::wider_types::WiderTypes;
 use super::{BATCH_RECORDS, Depth, FileSample, field_strings, json};
@@ -113,7 +113,7 @@ impl<'a> Sampler<'a> {
             }
             for (field, text) in self.fields.iter_mut().zip(texts) {
                 if let Some(text) = text {
-                    field.add(text, &format.nan_display, notation);
+                    field.add(without_plus_sign(text, format), &format.nan_display, notation);
                 }
             }
         }
@@ -133,7 +133,7 @@ impl<'a> Sampler<'a> {
             false => text::columns(&self.names, &self.fields, matching),
         };
         if self.format.change_format.is_some() {
-            self.declared.apply(&self.names, &mut columns)?;
+            self.declared.apply(self.format, &self.names, &mut columns)?;
         }
         let member = self.member.map(|member| member.label.to_string());
         match self.unread {

@@ -54,7 +54,7 @@ pub use resources::Reservation;
 use resources::{BatchBudget, BatchPermit, ReadPriority};
 pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
 use shared_names::Shares;
-use stevedore_decode::changes::keep_first_resync;
+use stevedore_decode::changes::examine_full_load;
 use stevedore_decode::findings::FileKey;
 use stevedore_decode::parquet::{ColumnDefaults, EncodedRowGroup, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, ExpectedColumns};
@@ -256,7 +256,7 @@ impl FileJob {
             && self.spec.format.change_format == Some(ChangeFormat::Dms)
         {
             let name = (self.task.range_start == 0).then_some(self.task.name.as_str());
-            keep_first_resync(batch, &self.spec, name)?;
+            examine_full_load(batch, &self.spec, name)?;
         }
         self.out.send(item).await.map_err(|_| Error::cancelled("the consumer stopped reading this file"))
     }

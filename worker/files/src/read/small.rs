@@ -12,7 +12,7 @@ use stevedore_decode::parquet::PassthroughTarget;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_decode::text::{BlockDecoder, MemberBlock, TextInput, text_decoder};
 use stevedore_proto::v1::FileTask;
-use stevedore_types::file_format::FormatKind;
+use stevedore_types::file_format::{ChangeFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
 use super::open::{part_of, version_of};
@@ -80,6 +80,10 @@ async fn send_decoded(job: &FileJob, decoded: Decoded, held: &Arc<Reservation>) 
             return job.send(Item::Failed(error)).await;
         }
         job.emit(batch, held).await?;
+    }
+    if job.spec.format.change_format == Some(ChangeFormat::Dms) {
+        // Its batches are examined as they are sent.
+        job.spec.end_files(&[findings_key(&job.task)]);
     }
     job.send(match decoded.end {
         Ok(totals) => Item::Finished(totals),

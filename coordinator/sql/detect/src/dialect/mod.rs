@@ -13,7 +13,7 @@ use crate::notes::{REGIONAL_OPTIONS, is_regional, suggested};
 use crate::report::{FileReport, FoundHeader};
 
 /// The options of a dialect that change values, and that a later file may not show. A table remembers them.
-pub(crate) const VALUE_OPTIONS: &[&str] = &["NULL_IF", "ESCAPE", "QUOTE", "EMPTY_FIELD_AS"];
+pub(crate) const VALUE_OPTIONS: &[&str] = &["NULL_IF", "NULL_DISPLAY", "ESCAPE", "QUOTE", "EMPTY_FIELD_AS"];
 /// A header or delimiter is settled if this many tables prove it for each one that proves another.
 const MAJORITY: usize = 4;
 const TAB: &str = r"'\t'";
@@ -58,13 +58,18 @@ pub enum Notation {
 pub fn settle(tables: &[TableReports], notation: Notation) -> Vec<Settled> {
     let evidence: Vec<Option<Evidence<'_>>> = tables.iter().map(|table| Evidence::of(&table.files)).collect();
     let dialect = dialect_of(&evidence.iter().flatten().collect::<Vec<_>>(), notation);
+    let writes_empty_fields = evidence.iter().flatten().any(|table| table.proven("EMPTY_FIELD_AS").is_some());
     let settle_table = |(table, own): (&TableReports, &Option<Evidence<'_>>)| {
         let Some(own) = own else { return Settled::default() };
         let mut dialect = dialect.clone();
         if let Some(word) = own.proven("NULL_IF") {
             dialect = dialect.without("NULL_IF").or("NULL_IF", word);
         }
-        own.settled(&dialect, table.stated.as_ref())
+        let mut settled = own.settled(&dialect, table.stated.as_ref());
+        if writes_empty_fields && own.has_empty_lines() && table.stated.is_none() {
+            settled.format = Some(FormatOptions::of_kind(FormatKind::Tsv).or("EMPTY_FIELD_AS", "NULL"));
+        }
+        settled
     };
     tables.iter().zip(&evidence).map(settle_table).collect()
 }
@@ -93,7 +98,7 @@ pub(crate) fn of_later_load(
 /// Makes a warning of a note that says that values may keep their escapes or their words for NULL.
 pub fn grade_doubt(note: &mut Note) {
     let is_about_values = suggested(note, "NULL_IF").is_some()
-        || suggested(note, "TYPE") == Some("TSV")
+        || suggested(note, "TYPE") == Some("TSV") && suggested(note, "EMPTY_FIELD_AS").is_none()
         || suggested(note, "ESCAPE").is_some_and(|escape| escape != "''");
     if note.diagnostic.code == Code::FORMAT_GUESS && is_about_values {
         note.diagnostic.code = Code::DOUBTFUL_DIALECT;
@@ -111,7 +116,8 @@ fn dialect_of(tables: &[&Evidence<'_>], notation: Notation) -> FormatOptions {
         .filter(|_| proving("NULL_IF") >= count(&|table| table.writes_null_otherwise()));
 
     let against_escapes = count(&|table| table.contradicts_tsv());
-    let may_have_escapes = count(&|table| table.suggests("TYPE") == Some("TSV")) > 0;
+    let may_have_escapes =
+        count(&|table| table.suggests("TYPE") == Some("TSV") && !table.has_empty_lines()) > 0;
     // Clients that print NULL as a word and separate by tabs never quote. Some of them escape.
     let is_client_output = has_tabs && word.is_some() && proving("QUOTE") == 0;
     let is_tsv = has_tabs && count(&|table| table.kind() == FormatKind::Tsv) > against_escapes
@@ -131,6 +137,10 @@ fn dialect_of(tables: &[&Evidence<'_>], notation: Notation) -> FormatOptions {
     let has_marker = word.is_some() || proving("NULL_DISPLAY") > 0;
     if (is_tsv || is_client_output) && has_marker && proving("EMPTY_FIELD_AS") == 0 {
         options.push(("EMPTY_FIELD_AS", Some("STRING")));
+    }
+    let writes_empty_fields = !is_tsv && !has_marker && proving("EMPTY_FIELD_AS") > 0;
+    if writes_empty_fields {
+        options.push(("NULL_DISPLAY", tables.iter().find_map(|table| table.suggests("NULL_DISPLAY"))));
     }
     if notation == Notation::OfExport {
         for option in REGIONAL_OPTIONS {
@@ -196,11 +206,19 @@ impl<'a> Evidence<'a> {
         self.notes().find_map(|note| suggested(note, option))
     }
 
+    /// Whether it has a single column, whose empty lines may be NULLs.
+    fn has_empty_lines(&self) -> bool {
+        self.first.field_count == 1 && self.suggests("EMPTY_FIELD_AS").is_some()
+    }
+
     /// The commas in a single column of names also split it, but not its header.
     fn has_proven_delimiter(&self) -> bool {
         let has_lone_title = self.suggests("SKIP_HEADER").is_some() && self.first.header != FoundHeader::Yes;
         let is_guessed = self.suggests("FIELD_DELIMITER").is_some() && self.delimiter().len() < "'+|'".len();
-        self.first.field_count > 1 && !has_lone_title && !is_guessed
+        let may_be_names = self.first.field_count == 2
+            && self.suggests("TRIM_SPACE").is_some()
+            && self.first.header != FoundHeader::Yes;
+        self.first.field_count > 1 && !has_lone_title && !is_guessed && !may_be_names
     }
 
     fn proven_header(&self) -> Option<bool> {
@@ -261,6 +279,13 @@ impl<'a> Evidence<'a> {
             format = format.or("FIELD_DELIMITER", delimiter);
         }
         let mut settled = Settled { format: is_needed.then_some(format), ..Settled::default() };
+        if other_delimiter.is_some() && self.first.field_count > 1 {
+            let option = format!("FIELD_DELIMITER = {}", self.delimiter());
+            let text = format!(
+                "fields are separated by {delimiter}, as in the other tables; if they are not, use {option}"
+            );
+            settled.notes.push(Note::suggesting(Code::FORMAT_GUESS, option, text));
+        }
         let is_header_open = other_delimiter.is_some() || self.proven_header().is_none();
         if dialect.has_option("PARSE_HEADER")
             && is_header_open

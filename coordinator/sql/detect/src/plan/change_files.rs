@@ -28,6 +28,12 @@ pub fn recognize_envelope(fields: &[String]) -> Option<ChangeFormat> {
     }
 }
 
+/// Whether the fields are those in which Aiven's sinks put a record of Kafka. Other files can have them too.
+pub fn may_wrap_events(fields: &[String]) -> bool {
+    const NAMES: [&str; 5] = ["key", "value", "offset", "timestamp", "headers"];
+    has_field(fields, "value") && fields.iter().all(|field| NAMES.contains(&field.as_str()))
+}
+
 /// The CHANGE_FORMAT whose envelope a table with these columns stores without unwrapping it.
 pub fn stored_envelope(columns: &[Column]) -> Option<ChangeFormat> {
     let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
@@ -56,6 +62,7 @@ impl Planner<'_> {
         // A full load of DMS may have no other field of the envelope.
         let producer =
             recognize_envelope(&fields).or(has_field(&fields, "change_seq").then_some(ChangeFormat::Dms));
+        let producer = producer.or(may_wrap_events(&fields).then_some(ChangeFormat::Debezium));
         let Some(producer) = producer else { return Ok(options) };
         if has_field(&fields, ChangeFormat::SEQUENCE) || stored_envelope(known) == Some(producer) {
             return Ok(options);

@@ -37,6 +37,8 @@ pub struct CreateKeyed {
     /// It has the same restrictions as the condition of a constraint.
     pub delete_when: Option<Check>,
     pub resync_by: Option<String>,
+    /// The column after FOR EACH.
+    pub resync_scope: Option<String>,
     pub unchanged_value: Option<String>,
     pub options: Vec<KeyedOption>,
 }

@@ -27,6 +27,7 @@ impl Parser<'_> {
         let first = self.peek();
         let (mut key, mut sequence, mut ties, mut delete_when) = (None, None, None, None);
         let mut resync_by = None;
+        let mut resync_scope = None;
         let mut unchanged_value = None;
         let mut options = Vec::new();
         while let token @ Some(_) = self.peek() {
@@ -46,6 +47,12 @@ impl Parser<'_> {
                     return Err(self.at_token(Error::invalid("RESYNC BY takes one column"), token));
                 };
                 self.once(&mut resync_by, column, "RESYNC BY", token)?;
+                if self.eat_kws(&["FOR", "EACH"]) {
+                    let Ok([scope]) = <[String; 1]>::try_from(self.column_list()?) else {
+                        return Err(self.at_token(Error::invalid("FOR EACH takes one column"), token));
+                    };
+                    resync_scope = Some(scope);
+                }
             } else if self.eat_kws(&["UNCHANGED", "VALUE"]) {
                 let placeholder = self.unchanged_value()?;
                 self.once(&mut unchanged_value, placeholder, "UNCHANGED VALUE", token)?;
@@ -72,6 +79,7 @@ impl Parser<'_> {
             with_ties: ties.is_some(),
             delete_when,
             resync_by,
+            resync_scope,
             unchanged_value,
             options,
         };

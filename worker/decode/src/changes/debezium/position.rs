@@ -4,19 +4,38 @@ use super::Operation;
 use crate::errors::cut;
 use crate::variant::scan::content_of;
 
-pub(super) const SOURCE_FIELDS: [&str; 7] =
-    ["connector", "snapshot", "sequence", "lsn", "file", "pos", "row"];
+pub(super) const SOURCE_FIELDS: [&str; 10] =
+    ["connector", "snapshot", "sequence", "lsn", "file", "pos", "row", "db", "schema", "table"];
 
 /// The values of [`SOURCE_FIELDS`].
-pub(super) type Source<'a> = [&'a str; 7];
+pub(super) type Source<'a> = [&'a str; SOURCE_FIELDS.len()];
 
-/// Writes the sequence into an empty buffer. For the last row of a table's snapshot, returns the length of the snapshot's position.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Position {
+    /// Of the part of the sequence that the rows of a snapshot, or of a statement in a binary log, have in common.
+    pub(super) length: usize,
+    /// The event is the last row of a table's snapshot.
+    pub(super) ends_snapshot: bool,
+    /// The event is the first row at its position of a binary log.
+    pub(super) starts_statement: bool,
+}
+
+/// Appends `schema.table`, or `database.table` for MySQL, with the escapes of JSON.
+pub(super) fn write_source_table(source: &Source<'_>, out: &mut String) {
+    let [.., database, schema, table] = source.map(content_of);
+    if let Some(namespace) = schema.or(database) {
+        out.extend([namespace, "."]);
+    }
+    out.push_str(table.unwrap_or_default());
+}
+
+/// Writes the sequence into an empty buffer.
 pub(super) fn write_sequence(
-    source: Source<'_>,
+    source: &Source<'_>,
     operation: Operation,
     out: &mut String,
-) -> Result<Option<usize>, String> {
-    let [connector, snapshot, sequence, lsn, file, pos, row] = source;
+) -> Result<Position, String> {
+    let [connector, snapshot, sequence, lsn, file, pos, row, ..] = *source;
     let detail = match content_of(connector) {
         Some("postgresql") => write_postgres_position(sequence, lsn, out)
             .ok_or("the event cannot be ordered, because 'source.lsn' is missing or invalid")?,
@@ -31,7 +50,7 @@ pub(super) fn write_sequence(
         }
         None => return Err("the event cannot be ordered, because it has no 'source.connector'".to_owned()),
     };
-    let position_length = out.len();
+    let length = out.len();
     // A snapshot does not contain the change at its own position.
     let is_snapshot = operation == Operation::Read;
     out.push('-');
@@ -39,7 +58,8 @@ pub(super) fn write_sequence(
     out.push('-');
     push_hex(operation as u64, 1, out);
     let is_last = matches!(content_of(snapshot), Some("last" | "last_in_data_collection"));
-    Ok((is_snapshot && is_last).then_some(position_length))
+    let starts_statement = !is_snapshot && detail == 0 && !file.is_empty();
+    Ok(Position { length, ends_snapshot: is_snapshot && is_last, starts_statement })
 }
 
 /// Returns the LSN of the change. `sequence` is a string with the LSNs of the previous commit and of the change.
@@ -81,7 +101,7 @@ mod tests {
 
     fn sequence(source: &str, operation: Operation) -> String {
         let mut out = String::new();
-        write_sequence(find_members(source, SOURCE_FIELDS), operation, &mut out).unwrap();
+        write_sequence(&find_members(source, SOURCE_FIELDS), operation, &mut out).unwrap();
         out
     }
 
@@ -134,11 +154,9 @@ mod tests {
             ("last_in_data_collection", Some(16)),
         ] {
             let source = format!(r#"{{"connector":"postgresql","lsn":5,"snapshot":"{marker}"}}"#);
-            assert_eq!(
-                write_sequence(find_members(&source, SOURCE_FIELDS), Read, &mut String::new()),
-                Ok(expected),
-                "{marker}"
-            );
+            let position =
+                write_sequence(&find_members(&source, SOURCE_FIELDS), Read, &mut String::new()).unwrap();
+            assert_eq!(position.ends_snapshot.then_some(position.length), expected, "{marker}");
         }
     }
 }

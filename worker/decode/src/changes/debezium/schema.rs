@@ -3,12 +3,14 @@
 use std::collections::HashMap;
 
 use serde_json::Value;
-use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_format::{BinaryFormat, ChangeVersion, FileFormat};
 use stevedore_types::merged_type::MAX_DIGITS;
 use stevedore_types::sql_type::SqlType;
 
 /// The scale for a NUMERIC that declares none. PostgreSQL gives 1.0 / 3 this many digits.
 const VARIABLE_SCALE: u8 = 20;
+/// PostgreSQL's BIT VARYING declares a far greater length than its values have.
+const MAX_PADDED_BITS: usize = 4096;
 const MILLIS: i64 = 1_000;
 const MICROS: i64 = 1_000_000;
 const NANOS: i64 = 1_000_000_000;
@@ -24,6 +26,10 @@ pub(super) enum Encoding {
     },
     /// An object with such an integer and its scale, or a plain number.
     VariableDecimal,
+    /// Little-endian bytes in Base64.
+    Bits {
+        length: usize,
+    },
     /// Days since 1970.
     Date,
     Time {
@@ -38,11 +44,16 @@ pub(super) enum Encoding {
 }
 
 impl Encoding {
-    /// What the column's type shows about a value without a schema. It shows neither a unit nor a scale.
+    /// What the column's type shows about a value without a schema. It shows no unit, and a scale only if the format says so.
     pub(super) fn from_target(target: Option<&SqlType>, format: &FileFormat) -> Self {
+        let has_binary_decimals =
+            format.change_version == ChangeVersion::V2 && format.binary_format == BinaryFormat::Base64;
         match target {
             Some(SqlType::Date) if format.date_format.is_empty() => Self::Date,
             Some(SqlType::Binary) if !format.is_explicit("BINARY_FORMAT") => Self::Base64,
+            Some(SqlType::Decimal(_, scale)) if has_binary_decimals => {
+                Self::Decimal { scale: (*scale).into() }
+            }
             Some(SqlType::Decimal(..)) => Self::VariableDecimal,
             Some(SqlType::Array(element)) => Self::Array(Box::new(Self::from_target(Some(element), format))),
             _ => Self::Plain,
@@ -59,7 +70,7 @@ pub(super) struct RowSchema {
 
 impl RowSchema {
     /// Takes the schema of the whole envelope.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str, version: ChangeVersion) -> Result<Self, String> {
         let envelope: Value =
             serde_json::from_str(text).map_err(|error| format!("the event's schema is invalid: {error}"))?;
         let after =
@@ -71,7 +82,7 @@ impl RowSchema {
         let mut types = Vec::new();
         for field in fields {
             let name = field["field"].as_str().ok_or("the event's schema has a field without a name")?;
-            let (ty, encoding) = map_type(field).ok_or_else(|| {
+            let (ty, encoding) = map_type(field, version).ok_or_else(|| {
                 format!("the event's schema has an invalid type for field '{}'", crate::errors::cut(name))
             })?;
             encodings.insert(name.to_owned(), encoding);
@@ -81,15 +92,35 @@ impl RowSchema {
     }
 }
 
-fn map_type(schema: &Value) -> Option<(SqlType, Encoding)> {
+fn map_type(schema: &Value, version: ChangeVersion) -> Option<(SqlType, Encoding)> {
+    match schema["name"].as_str().unwrap_or_default() {
+        "org.apache.kafka.connect.data.Decimal" => map_decimal(&schema["parameters"]),
+        name => map_logical_type(name, &schema["parameters"], version)
+            .or_else(|| map_physical_type(schema, version)),
+    }
+}
+
+pub(super) fn variable_decimal() -> (SqlType, Encoding) {
+    (SqlType::Decimal(MAX_DIGITS, VARIABLE_SCALE), Encoding::VariableDecimal)
+}
+
+/// `None` if the name does not change the meaning of the values.
+pub(super) fn map_logical_type(
+    name: &str,
+    parameters: &Value,
+    version: ChangeVersion,
+) -> Option<(SqlType, Encoding)> {
     const PACKAGES: [&str; 3] = ["org.apache.kafka.connect.data.", "io.debezium.time.", "io.debezium.data."];
-    let name = schema["name"].as_str().unwrap_or_default();
-    let logical_type = PACKAGES.iter().find_map(|package| name.strip_prefix(package));
+    let logical_type = PACKAGES.iter().find_map(|package| name.strip_prefix(package))?;
     let time = |units_per_second| (SqlType::String, Encoding::Time { units_per_second });
     let timestamp = |units_per_second| (SqlType::Timestamp, Encoding::Timestamp { units_per_second });
-    Some(match logical_type.unwrap_or_default() {
-        "Decimal" => map_decimal(&schema["parameters"])?,
-        "VariableScaleDecimal" => (SqlType::Decimal(MAX_DIGITS, VARIABLE_SCALE), Encoding::VariableDecimal),
+    Some(match logical_type {
+        "VariableScaleDecimal" => variable_decimal(),
+        "Bits" if version == ChangeVersion::V2 => {
+            let length = parameters["length"].as_str().and_then(|length| length.parse().ok());
+            let length = length.filter(|length| *length <= MAX_PADDED_BITS).unwrap_or_default();
+            (SqlType::String, Encoding::Bits { length })
+        }
         "Date" => (SqlType::Date, Encoding::Date),
         "Time" => time(MILLIS),
         "MicroTime" => time(MICROS),
@@ -99,11 +130,11 @@ fn map_type(schema: &Value) -> Option<(SqlType, Encoding)> {
         "NanoTimestamp" => timestamp(NANOS),
         "ZonedTimestamp" | "IsoTimestamp" => (SqlType::Timestamp, Encoding::Plain),
         "Json" => (SqlType::Variant, Encoding::Json),
-        _ => map_physical_type(schema)?,
+        _ => return None,
     })
 }
 
-fn map_physical_type(schema: &Value) -> Option<(SqlType, Encoding)> {
+fn map_physical_type(schema: &Value, version: ChangeVersion) -> Option<(SqlType, Encoding)> {
     let ty = match schema["type"].as_str()? {
         "boolean" => SqlType::Boolean,
         "int8" => SqlType::Int8,
@@ -116,7 +147,7 @@ fn map_physical_type(schema: &Value) -> Option<(SqlType, Encoding)> {
         "struct" | "map" => SqlType::Variant,
         "bytes" => return Some((SqlType::Binary, Encoding::Base64)),
         "array" => {
-            let (ty, encoding) = map_type(&schema["items"])?;
+            let (ty, encoding) = map_type(&schema["items"], version)?;
             return Some((SqlType::Array(Box::new(ty)), Encoding::Array(Box::new(encoding))));
         }
         _ => return None,
@@ -125,7 +156,7 @@ fn map_physical_type(schema: &Value) -> Option<(SqlType, Encoding)> {
 }
 
 /// A type with more digits than DECIMAL has becomes VARCHAR.
-fn map_decimal(parameters: &Value) -> Option<(SqlType, Encoding)> {
+pub(super) fn map_decimal(parameters: &Value) -> Option<(SqlType, Encoding)> {
     let parameter = |name: &str| parameters[name].as_str()?.parse::<i16>().ok();
     let scale = parameter("scale")?;
     let precision = parameter("connect.decimal.precision").unwrap_or(MAX_DIGITS.into());

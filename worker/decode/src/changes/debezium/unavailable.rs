@@ -15,6 +15,11 @@ const HSTORE: &str = r#""{\"__debezium_unavailable_value\":\"__debezium_unavaila
 /// The name-based UUID of the text.
 const UUID: &str = r#""b68a35a7-17ad-35b3-af2a-ae46edb4545a""#;
 
+/// For the content of a string or binary value.
+pub(super) fn is_raw_placeholder(value: &[u8]) -> bool {
+    value == TEXT.trim_matches('"').as_bytes()
+}
+
 pub(super) fn is_placeholder(value: &str) -> bool {
     let text = || TEXT.trim_matches('"');
     match value.as_bytes().first() {

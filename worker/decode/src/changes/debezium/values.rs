@@ -9,6 +9,7 @@ use chrono::DateTime;
 
 use super::find_members;
 use super::schema::Encoding;
+use crate::changes::times::write_time;
 use crate::json::scan::validate;
 use crate::parse::Reason;
 use crate::variant::scan::{content_of, elements, try_unescape};
@@ -39,18 +40,22 @@ impl ValueWriter {
         match (encoding, value.as_bytes().first().copied().unwrap_or_default()) {
             (Encoding::Base64, b'"') => self.write_binary(value, out)?,
             (Encoding::Decimal { scale }, b'"') => self.write_decimal(value, *scale, out)?,
-            (Encoding::VariableDecimal, b'{') => {
+            (Encoding::Bits { length }, b'"') => self.write_bits(value, *length, out)?,
+            (Encoding::VariableDecimal | Encoding::Decimal { .. }, b'{') => {
                 let [scale, unscaled] = find_members(value, ["scale", "value"]);
                 self.write_decimal(unscaled, scale.parse().map_err(|_| "it has no valid scale")?, out)?;
             }
             (Encoding::VariableDecimal, b'"') if value.ends_with("=\"") => {
                 return Err(
-                    "a decimal in Base64 needs its schema; set schemas.enable=true on the converter, or decimal.handling.mode=string on the connector",
+                    "a decimal in Base64 needs its schema; write Avro or Parquet, or set decimal.handling.mode=string on the connector, or state BINARY_FORMAT = BASE64 CHANGE_VERSION = 2 if the column has the source's scale",
                 );
             }
             (Encoding::Date, b'-' | b'0'..=b'9') => write_date(integer()?, out).ok_or(OUT_OF_RANGE)?,
             (Encoding::Time { units_per_second }, b'-' | b'0'..=b'9') => {
-                write_time(integer()?, *units_per_second, out)
+                let units = integer()?;
+                out.push('"');
+                write_time(units, *units_per_second, out);
+                out.push('"');
             }
             (Encoding::Timestamp { units_per_second }, b'-' | b'0'..=b'9') => {
                 write_timestamp(integer()?, *units_per_second, out).ok_or(OUT_OF_RANGE)?;
@@ -94,6 +99,17 @@ impl ValueWriter {
         Ok(())
     }
 
+    /// The bytes are little-endian. Writes at least `length` digits, from the most significant.
+    fn write_bits(&mut self, value: &str, length: usize, out: &mut String) -> Result<(), Reason> {
+        self.decode_base64(value)?;
+        let is_set = |bit: &usize| self.bytes.get(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1);
+        let needed = (0..8 * self.bytes.len()).rfind(is_set).map_or(1, |highest| highest + 1);
+        out.push('"');
+        out.extend((0..needed.max(length)).rev().map(|bit| if is_set(&bit) { '1' } else { '0' }));
+        out.push('"');
+        Ok(())
+    }
+
     fn write_decimal(&mut self, value: &str, scale: i16, out: &mut String) -> Result<(), Reason> {
         self.decode_base64(value)?;
         if self.bytes.len() > MAX_DECIMAL_BYTES || usize::from(scale.unsigned_abs()) > MAX_DECIMAL_DIGITS {
@@ -120,6 +136,13 @@ impl ValueWriter {
         out.extend(reversed.chars().rev());
         Ok(())
     }
+}
+
+/// Whether a JSON value is padded Base64 that is short enough for a DECIMAL.
+pub(super) fn looks_like_decimal(value: &str) -> bool {
+    let mut bytes = [0; 18];
+    value.ends_with("=\"")
+        && content_of(value).is_some_and(|text| BASE64_STANDARD.decode_slice(text, &mut bytes).is_ok())
 }
 
 fn negate(big_endian: &mut [u8]) {
@@ -151,19 +174,6 @@ fn write_date(days: i64, out: &mut String) -> Option<()> {
     Some(())
 }
 
-/// MySQL's times can be negative, and exceed a day.
-fn write_time(units: i64, units_per_second: i64, out: &mut String) {
-    let sign = if units < 0 { "-" } else { "" };
-    let seconds = (units / units_per_second).abs();
-    let fraction = (units % units_per_second).abs();
-    let _ = write!(out, "\"{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
-    if fraction > 0 {
-        let _ = write!(out, ".{fraction:0width$}", width = units_per_second.ilog10() as usize);
-        out.truncate(out.trim_end_matches('0').len());
-    }
-    out.push('"');
-}
-
 fn write_timestamp(units: i64, units_per_second: i64, out: &mut String) -> Option<()> {
     match units {
         9_223_372_036_825_200_000 => out.push_str(INFINITY),
@@ -181,7 +191,7 @@ fn write_timestamp(units: i64, units_per_second: i64, out: &mut String) -> Optio
 mod tests {
     use proptest::prelude::*;
 
-    use super::Encoding::{Array, Base64, Date, Decimal, Json, Time, Timestamp, VariableDecimal};
+    use super::Encoding::{Array, Base64, Bits, Date, Decimal, Json, Time, Timestamp, VariableDecimal};
     use super::*;
 
     fn rewrite(encoding: &Encoding, value: &str) -> Result<String, Reason> {
@@ -207,6 +217,8 @@ mod tests {
             (Base64, r#""AP8=""#, r#""\\x00ff""#),
             (Json, r#""{\"a\": 1}""#, r#"{"a": 1}"#),
             (Json, r#""""#, "null"),
+            (Bits { length: 12 }, r#""BQE=""#, r#""000100000101""#),
+            (Bits { length: 0 }, r#""AAA=""#, r#""0""#),
         ] {
             assert_eq!(rewrite(&encoding, value).as_deref(), Ok(expected), "{value}");
         }
