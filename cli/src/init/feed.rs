@@ -333,6 +333,9 @@ impl<'a> Designer<'a> {
             }
             return Ok(());
         };
+        // A column of the condition cannot change its type.
+        let text = condition.to_lowercase();
+        self.feed.attributes.provisional.retain(|name| !text.contains(name.as_str()));
         let row: Vec<String> = columns
             .iter()
             .map(|column| format!("NULL::{} AS {}", column.ty, quote::name(&column.name)))

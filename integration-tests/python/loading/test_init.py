@@ -151,9 +151,15 @@ def test_the_newest_snapshot_replaces_the_table(project: Project, tables: str, n
     assert UNCHANGED in project.apply()
 
 
+def allow_parts(project: Project, table: str) -> None:
+    script = project.scripts()[table]
+    script.write_text(script.read_text().replace("SINGLE_FILE_SNAPSHOTS = TRUE", "SINGLE_FILE_SNAPSHOTS = FALSE"))
+
+
 def test_a_column_can_be_added_beside_a_computed_date(project: Project) -> None:
     project.write({"t/2026-03-01/a.parquet": parquet(id=[1]), "t/2026-03-02/a.parquet": parquet(age=[30], id=[2])})
     project.init("--kind", "snapshots", "--file-order", "YYYY-MM-DD")
+    allow_parts(project, "t")
     project.write({"t/2026-03-02/b.parquet": parquet(id=[3], zip=[9], age=[40])})
     project.apply()
     project.expect("SELECT id FROM shop.t", (2,), (3,))
@@ -193,6 +199,7 @@ def test_a_date_order_joins_later_parts_and_holds_files_without_a_date(project: 
     output = project.init("--kind", "snapshots", "--file-order", "YYYYMMDD", tables="{table}_20*")
     assert "the paths of 1 table show no schedule" in output
     assert "IDLE_ALERT_AFTER = 36 HOUR AS" in project.scripts()["t"].read_text()
+    allow_parts(project, "t")
     project.write({"t_20260303.csv": "id\n3\n", "t_20260303_2.csv": "id\n4\n", "t_20_old.csv": "id\n9\n"})
     project.write({"j_20260302.json": '{"id": 2}'})
     project.apply()
@@ -204,6 +211,7 @@ def test_a_date_order_joins_later_parts_and_holds_files_without_a_date(project: 
 def test_a_key_that_repeats_in_a_later_snapshot_is_a_problem(project: Project) -> None:
     project.write({"order/2026-03-01/a.csv": "id,line\n1,2\n"})
     project.init("--kind", "snapshots", "--key", "id,line", "--file-order", "YYYY-MM-DD")
+    allow_parts(project, "order")
     assert "warning" not in project.apply()
     project.expect("SELECT DISTINCT state FROM system.task_history WHERE state = 'SUCCEEDED'", ("SUCCEEDED",))
     project.write({"order/2026-03-01/b.csv": "id,line\n1,2\n"})

@@ -248,3 +248,13 @@ async fn a_column_of_nulls_changes_its_type_without_new_data_files() {
     assert_eq!(written(), 1);
     assert_eq!(values(&site, "a IS NULL AND b = 7").await, ["true"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provisional_column_that_cannot_be_converted_keeps_its_values_as_text() {
+    let site = site_with("id INT NOT NULL, removed VARCHAR PROVISIONAL", "").await;
+    site.run("CREATE TABLE latest FROM CHANGES t ON (id) DELETE WHEN length(removed) > 0").await;
+    site.put("a.csv", "id,removed\n1,2026-03-01\n");
+    site.pipe("").await;
+    site.advance_until("the file loads", async || site.ids().await == [1]).await;
+    assert_eq!(column_type(&site, "t", "removed").await, "VARCHAR");
+}

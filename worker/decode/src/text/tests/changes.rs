@@ -18,7 +18,7 @@ const EVENTS: &str = r#"null
 fn events_keep_their_positions() {
     let multiline = EVENTS.replace("2932896", "2932896,\"list\":[\n1]");
     for (kind, input, lines) in
-        [(FormatKind::Ndjson, EVENTS, [2, 5, 8]), (FormatKind::Json, multiline.as_str(), [2, 6, 9])]
+        [(FormatKind::Ndjson, EVENTS, [2, 4, 5, 8]), (FormatKind::Json, multiline.as_str(), [2, 5, 6, 9])]
     {
         let mut spec = spec(kind, &["id INT NOT NULL", "day DATE", "_deleted BOOLEAN"]);
         spec.format.change_format = Some(ChangeFormat::Debezium);
@@ -28,10 +28,10 @@ fn events_keep_their_positions() {
             let limits = TextLimits { block_bytes, ..TextLimits::default() };
             let blocks = blocks_within(&spec, input.as_bytes(), limits, 7).unwrap();
             let decoded = collect(&*text_decoder(Arc::new(spec.clone())).unwrap(), blocks, 1).unwrap();
-            assert_eq!(decoded.rows, ["1|9999-12-31|false", "1|~|true", "2|1969-12-31|false"]);
+            assert_eq!(decoded.rows, ["1|9999-12-31|false", "0|~|true", "1|~|true", "2|1969-12-31|false"]);
             assert_eq!(decoded.lines, lines);
-            assert_eq!(decoded.numbers, [0, 2, 4]);
-            assert_eq!(decoded.errors.len(), 2);
+            assert_eq!(decoded.numbers, [0, 1, 2, 4]);
+            assert_eq!(decoded.errors.len(), 1);
         }
     }
 }

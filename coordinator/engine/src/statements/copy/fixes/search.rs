@@ -6,6 +6,7 @@ use stevedore_state::keyed::keyed_tables_of;
 use stevedore_tables::committer::options::{evolution_may_rewrite, is_strict, takes_new_columns};
 use stevedore_types::drift::{Answer, Change, Fix, Profile};
 use stevedore_types::schema::field_options::FieldOptions;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::super::evolution::takes_appended_columns;
@@ -88,6 +89,11 @@ async fn fix_table(
         let Some(mut fix) = decide(&profile, &Situation { stubborn_columns: &stubborn, ..situation }) else {
             return Ok(None);
         };
+        if let Some(column) = refused_first_type(rehearsal, &profile, &fix).await? {
+            // A column with misfits keeps its first values as text.
+            profile.misfits_of(&column);
+            continue;
+        }
         remove_refused_answers(rehearsal, &mut fix).await?;
         let Some(changes) = table_changes(&fix) else {
             // Only another notation may load it.
@@ -114,6 +120,24 @@ async fn fix_table(
         }
         profile.first_values.extend(remaining.first_values.iter().cloned());
         tried = changes;
+    }
+    Ok(None)
+}
+
+/// A PROVISIONAL column that cannot be converted, for example because a keyed table's DELETE WHEN reads it.
+async fn refused_first_type(
+    rehearsal: &Rehearsal<'_>,
+    profile: &Profile,
+    fix: &Fix,
+) -> Result<Option<String>> {
+    for change in &fix.changes {
+        if let Change::SetType { column, ty } = change
+            && *ty != SqlType::String
+            && profile.first_values.contains(column)
+            && !is_accepted(rehearsal.check(std::slice::from_ref(change)).await)?
+        {
+            return Ok(Some(column.clone()));
+        }
     }
     Ok(None)
 }
