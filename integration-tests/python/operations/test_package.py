@@ -96,7 +96,10 @@ print(json.dumps([
     error(stevedore_load.sql, "SELECT *\\nFROM missing"),
 ]))
 """)
-    hint = 'if the value is correct, run this statement and load again: ALTER TABLE "orders" MODIFY COLUMN "id" VARCHAR'
+    hint = (
+        "it has 'x' in 'id' (BIGINT) on line 3. Is that text, or is the file wrong? "
+        "For the likeliest answer, run ALTER TABLE default.orders MODIFY COLUMN id VARCHAR"
+    )
     assert told == [["bad_data", "bad.csv", 3, None, hint], ["not_found", None, 2, 6, "SHOW TABLES lists them"]]
 
 
