@@ -93,9 +93,9 @@ def test_a_contradicting_file_among_ambiguous_ones_is_named(loads: Loads) -> Non
 @pytest.mark.parametrize(
     ("first", "second", "widened"),
     [
-        ("10", "2.5", "DOUBLE"),
+        ("10", "2.5", "DECIMAL(38, 4)"),
         ("10", "007", "VARCHAR"),
-        ("9007199254740993", "2.5", "DECIMAL(38, 18)"),
+        ("9007199254740993", "2.5", "DECIMAL(38, 4)"),
         ("2024-05-01", "2024-05-02 10:30:00", "TIMESTAMP"),
     ],
 )
@@ -111,7 +111,7 @@ def test_no_statement_is_suggested_for_a_partition_column(loads: Loads) -> None:
     first_day(loads, "10", "--partition-by", "v")
     loads.write({"2.csv": "id;v\n2;2.5\n"})
     error = loads.failed()
-    assert "the table is partitioned by it" in error and "ALTER" not in error
+    assert "BIGINT would change it" in error and "ALTER" not in error
 
 
 def test_one_statement_widens_several_columns_for_a_late_row_of_an_upload(loads: Loads, tmp_path: Path) -> None:
@@ -120,7 +120,7 @@ def test_one_statement_widens_several_columns_for_a_late_row_of_an_upload(loads:
     loads.write({"1.ndjson": row})
     loads.loaded()
     loads.write({"2.ndjson": row * 1500 + '{"id":2,"Net Price":2.5,"tax":0.5}\n'})
-    assert 'MODIFY COLUMN "Net Price" DOUBLE, "tax" DOUBLE\n' in loads.follow_load_hint()
+    assert 'MODIFY COLUMN "Net Price" DECIMAL(38, 4), tax DECIMAL(38, 4)\n' in loads.follow_load_hint()
     assert loads.rows() == [(1, 10, 1)] * 1501 + [(2, 2.5, 0.5)]
 
 
