@@ -179,26 +179,27 @@ nav:
   - Internals:
       - architecture.md
       - speed.md
-      - Design:
-          - internals/exactly-once.md
-          - internals/jobs.md
-          - internals/commits.md
-          - internals/external-commits.md
-          - internals/pipes.md
-          - internals/problems.md
-          - internals/corrections.md
-          - internals/replication.md
-          - internals/tables.md
-          - internals/keyed-tables.md
-          - internals/loading.md
-          - internals/parquet.md
-          - internals/queries.md
-          - internals/transactions-and-streams.md
-          - internals/protocols.md
-          - internals/console.md
-          - internals/security.md
-          - internals/backup.md
-          - internals/time.md
+      - Coordinator:
+          - crates/coordinator.md
+          - crates/api.md
+          - crates/console.md
+          - crates/engine.md
+          - crates/access.md
+          - crates/scripts.md
+          - crates/jobs.md
+          - crates/pipes.md
+          - crates/problems.md
+          - crates/tables.md
+          - crates/external-commits.md
+          - crates/admin.md
+          - crates/state.md
+          - crates/raft.md
+      - Worker:
+          - crates/worker.md
+          - crates/encode.md
+          - crates/query.md
+          - crates/keyed-tables.md
+      - crates/iceberg.md
       - Development:
           - contributing.md
           - internals/code-layout.md

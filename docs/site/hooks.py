@@ -1,9 +1,11 @@
 """MkDocs hooks that build the site from Markdown that is written to be read in the repository."""
 
+import json
 import logging
 import os
 import re
 from pathlib import Path
+from string import Template
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
@@ -16,11 +18,80 @@ INCLUDED = {
     "CHANGELOG.md": "changelog.md",
     "CONTRIBUTING.md": "contributing.md",
     "SECURITY.md": "security-policy.md",
+    "coordinator/README.md": "crates/coordinator.md",
+    "coordinator/api/README.md": "crates/api.md",
+    "coordinator/console/README.md": "crates/console.md",
+    "coordinator/engine/README.md": "crates/engine.md",
+    "coordinator/access/README.md": "crates/access.md",
+    "coordinator/scripts/README.md": "crates/scripts.md",
+    "coordinator/jobs/README.md": "crates/jobs.md",
+    "coordinator/pipes/README.md": "crates/pipes.md",
+    "coordinator/problems/README.md": "crates/problems.md",
+    "coordinator/tables/README.md": "crates/tables.md",
+    "coordinator/tables/src/catalog/README.md": "crates/external-commits.md",
+    "coordinator/admin/README.md": "crates/admin.md",
+    "coordinator/state/README.md": "crates/state.md",
+    "coordinator/raft/README.md": "crates/raft.md",
+    "worker/README.md": "crates/worker.md",
+    "worker/encode/README.md": "crates/encode.md",
+    "worker/query/README.md": "crates/query.md",
+    "worker/src/slice/mutate/keyed/README.md": "crates/keyed-tables.md",
+    "common/iceberg/README.md": "crates/iceberg.md",
     "fuzz/README.md": "internals/fuzzing.md",
     "integration-tests/python/README.md": "internals/client-tests.md",
     "integration-tests/rust-api/README.md": "internals/rust-api.md",
     "coordinator/console/assets/logo.svg": "images/logo.svg",
 }
+# Former addresses in the site, and the current ones. A section has an entry if it moved to another page than the rest.
+REDIRECTS = {
+    "internals/backup/": "crates/admin/",
+    "internals/commits/": "crates/tables/",
+    "internals/console/": "crates/console/",
+    "internals/corrections/": "crates/jobs/#removing-loads",
+    "internals/exactly-once/": "crates/state/#exactly-once",
+    "internals/external-commits/": "crates/external-commits/",
+    "internals/jobs/": "crates/jobs/",
+    "internals/jobs/#scheduled-tasks": "crates/coordinator/#scheduled-tasks",
+    "internals/jobs/#scripts": "crates/scripts/",
+    "internals/jobs/#stevedore-load": "crates/engine/#stevedore-load",
+    "internals/keyed-tables/": "crates/keyed-tables/",
+    "internals/loading/": "crates/worker/",
+    "internals/loading/#fixes": "crates/engine/#fixes",
+    "internals/loading/#policy-and-binder": "crates/engine/#loads",
+    "internals/parquet/": "crates/encode/",
+    "internals/pipes/": "crates/pipes/",
+    "internals/problems/": "crates/problems/",
+    "internals/protocols/": "crates/api/",
+    "internals/protocols/#between-workers": "crates/worker/#between-workers",
+    "internals/protocols/#facts-about-a-query": "crates/engine/#queries",
+    "internals/queries/": "crates/query/",
+    "internals/queries/#system-tables": "crates/engine/#system-tables",
+    "internals/replication/": "crates/raft/",
+    "internals/replication/#commands": "crates/state/#commands",
+    "internals/replication/#feature-levels": "crates/state/#feature-levels",
+    "internals/security/": "crates/access/",
+    "internals/tables/": "crates/iceberg/",
+    "internals/tables/#check-constraints": "crates/worker/#check-constraints",
+    "internals/tables/#maintenance": "crates/jobs/#maintenance",
+    "internals/tables/#row-changes": "crates/worker/#row-changes",
+    "internals/time/": "crates/coordinator/#time-and-retries",
+    "internals/transactions-and-streams/": "crates/engine/#transactions",
+}
+# A browser does not send the anchor to the server, so a script chooses the target.
+REDIRECT_PAGE = Template("""<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<title>This page has moved</title>
+<script>
+const sections = $sections;
+const target = new URL(sections[location.hash] ?? "$target", location.href);
+if (location.hash && !(location.hash in sections)) target.hash = location.hash;
+location.replace(target);
+</script>
+<noscript><meta http-equiv="refresh" content="0; url=$target"></noscript>
+<a href="$target">This page has moved.</a>
+</html>
+""")
 EXAMPLE = ROOT / "deploy/example"
 EXAMPLE_PAGE = "how-to/deploy-example.md"
 CODE_BLOCK = re.compile(r"(^ *```.*?^ *```$)", re.MULTILINE | re.DOTALL)
@@ -80,3 +151,23 @@ def on_page_content(html: str, **_: object) -> str:
 def on_post_page(html: str, page: Page, **_: object) -> None:
     for url in REMOTE_RESOURCE.findall(html):
         log.warning("%s loads '%s' from another host", page.file.src_uri, url)
+
+
+def on_post_build(config: MkDocsConfig) -> None:
+    site = Path(config.site_dir)
+    for old, new in REDIRECTS.items():
+        directory, _, anchor = new.partition("#")
+        target = site / directory / "index.html"
+        if not target.exists() or (anchor and f'id="{anchor}"' not in target.read_text(encoding="utf-8")):
+            log.warning("'%s' redirects to '%s', which is not in the manual", old, new)
+        if "#" not in old:
+            (site / old).mkdir(parents=True, exist_ok=True)
+            (site / old / "index.html").write_text(render_redirect(old), encoding="utf-8")
+
+
+def render_redirect(address: str) -> str:
+    to_root = "../" * address.count("/")
+    sections = {
+        old.removeprefix(address): to_root + new for old, new in REDIRECTS.items() if old.startswith(f"{address}#")
+    }
+    return REDIRECT_PAGE.substitute(target=to_root + REDIRECTS[address], sections=json.dumps(sections))

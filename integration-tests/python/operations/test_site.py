@@ -47,6 +47,21 @@ def test_a_warning_is_shown_as_a_box(page):
     expect(page.locator(".admonition.warning")).to_contain_text("A half-written local file")
 
 
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("internals/loading/", "crates/worker/"),
+        ("internals/loading/#lanes", "crates/worker/#lanes"),
+        ("internals/loading/#fixes", "crates/engine/#fixes"),
+        ("internals/exactly-once/", "crates/state/#exactly-once"),
+        ("internals/exactly-once/#slices", "crates/state/#slices"),
+    ],
+)
+def test_an_old_address_leads_to_the_same_text(page, old, new):
+    page.goto(old)
+    expect(page).to_have_url(new)
+
+
 def test_the_guide_links_to_the_scripts_of_the_example(page):
     page.goto("how-to/deploy-from-git/")
     page.get_by_role("link", name="deploy/example").click()
