@@ -32,7 +32,7 @@ def test_the_feed_refuses_a_bad_file_and_follows_corrections_and_reverts(server,
         faster = {"10 SECOND": "0", "AUTO_INGEST = TRUE": "AUTO_INGEST = TRUE MAX_DELAY = 0"}
         run_page(connection, HOW_TO / page, on_emulator(s3_endpoint) | values | faster, ("s3",))
         follow("6. Upload files", "tuesday.csv", [10, 20])
-        follow("7. Correct them", "recovered", [25, 30, 10])
+        follow("7. Correct them", "'load_orders' no longer has an open problem", [25, 30, 10])
         assert {row["status"] for row in run(connection, "VERIFY orders_raw FROM @vendor")} == {"ok"}
         run(connection, "REVERT FILE 'tuesday.csv' IN orders_raw")
         wait_until(lambda: amounts() == [20, 10])
