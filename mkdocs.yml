@@ -85,6 +85,7 @@ nav:
           - Spark: how-to/catalog-spark.md
           - Trino: how-to/catalog-trino.md
           - ClickHouse: how-to/catalog-clickhouse.md
+          - Snowflake, Athena and Databricks: how-to/snowflake-athena-databricks.md
           - how-to/read-from-other-engines.md
       - Migrate:
           - From Snowpipe: how-to/from-snowpipe.md
@@ -134,6 +135,7 @@ nav:
           - guide/dml.md
           - guide/maintenance.md
           - guide/keyed-tables.md
+          - guide/followers.md
           - guide/data-types.md
           - guide/queries-and-preview.md
           - guide/query-files.md

@@ -28,6 +28,7 @@ use self::oracle::Rule;
 
 const FIXED_SEEDS: u64 = generator::alterations::CYCLE;
 const FIXED_KEYED_SEEDS: u64 = 1;
+const FIXED_FOLLOWER_SEEDS: u64 = 3;
 
 /// Shrinks the first failure of each rule, and returns all failed seeds.
 async fn run_seeds(draw: fn(u64) -> Script, fixed_seeds: u64) -> BTreeMap<Rule, Vec<u64>> {
@@ -74,6 +75,13 @@ async fn keyed_tables_depend_only_on_the_loaded_files() {
         let failed = run_seeds(generator::keyed::script, FIXED_KEYED_SEEDS).await;
         assert!(failed.is_empty(), "failed seeds: {failed:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn followers_have_the_rows_of_their_table() {
+    let failed = run_seeds(generator::keyed::follower_script, FIXED_FOLLOWER_SEEDS).await;
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }
 
 #[test]

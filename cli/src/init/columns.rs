@@ -8,8 +8,6 @@ use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 
 const TEXT: &str = "VARCHAR";
-/// The scale of money. Other amounts may need more places one day, which an external table cannot get.
-const MONEY_SCALE: u8 = 2;
 
 /// How the tables of one export write booleans and missing values.
 #[derive(Debug, Default)]
@@ -52,8 +50,6 @@ pub(super) struct Refinement<'a> {
     pub(super) export: &'a ExportValues,
     /// The columns whose types are decided: by `--types`, by a producer, or because their notation is ambiguous.
     pub(super) fixed: &'a [String],
-    /// The table, or the one that follows it, cannot convert a column.
-    pub(super) is_external: bool,
 }
 
 /// The names of the columns for each kind of note.
@@ -90,9 +86,7 @@ impl Refinement<'_> {
             }
             match self.lasting_type(values) {
                 Some(ty) => column.ty = ty.to_string(),
-                None if values.has_empty_strings || self.is_external => {
-                    doubts.without_values.push(&field.name)
-                }
+                None if values.has_empty_strings => doubts.without_values.push(&field.name),
                 None => empty.push(column.name.clone()),
             }
         }
@@ -126,11 +120,6 @@ impl Refinement<'_> {
     fn lasting_type(&self, values: &Values) -> Option<SqlType> {
         match values.lasting_type.clone()? {
             _ if values.is_one_letter && self.export.has_letters => Some(SqlType::Boolean),
-            SqlType::Decimal(..=18, scale)
-                if self.is_external && scale != MONEY_SCALE && self.format.kind.is_text() =>
-            {
-                Some(SqlType::Float64)
-            }
             ty => Some(ty),
         }
     }
@@ -228,7 +217,7 @@ mod tests {
         Values { lasting_type: Some(ty), ..Values::default() }
     }
 
-    fn definitions(profile: &SampleProfile, fixed: &[String], is_external: bool) -> String {
+    fn definitions(profile: &SampleProfile, fixed: &[String]) -> String {
         let column = |field: &Field| Column {
             name: field.name.clone(),
             ty: field.ty.clone().unwrap_or(SqlType::String).to_string(),
@@ -236,7 +225,7 @@ mod tests {
         let export = &ExportValues::from_profiles([profile].into_iter());
         let format = &FormatOptions::of_kind(FormatKind::Csv);
         let planned: Vec<Column> = profile.fields.iter().map(column).collect();
-        let columns = Refinement { profile, format, export, fixed, is_external }.apply(&planned);
+        let columns = Refinement { profile, format, export, fixed }.apply(&planned);
         let line = |column: &Column| {
             format!("{} {}{}", column.name, column.ty, columns.attributes.clauses(&column.name))
         };
@@ -244,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_are_exact_and_empty_columns_wait_unless_their_type_cannot_change() {
+    fn amounts_are_exact_and_empty_columns_wait_unless_their_type_is_stated() {
         let fields = vec![
             field("price", Some(SqlType::Float64), lasting(SqlType::Decimal(18, 2))),
             field("rate", Some(SqlType::Float64), lasting(SqlType::Decimal(18, 4))),
@@ -252,10 +241,9 @@ mod tests {
         ];
         let profile = SampleProfile { fields, ..SampleProfile::default() };
         let own = "price DECIMAL(18, 2), rate DECIMAL(18, 4), note VARCHAR PROVISIONAL";
-        assert_eq!(definitions(&profile, &[], false), own);
-        assert_eq!(definitions(&profile, &[], true), "price DECIMAL(18, 2), rate DOUBLE, note VARCHAR");
+        assert_eq!(definitions(&profile, &[]), own);
         let stated = ["price".to_owned(), "note".to_owned()];
-        assert_eq!(definitions(&profile, &stated, false), "price DOUBLE, rate DECIMAL(18, 4), note VARCHAR");
+        assert_eq!(definitions(&profile, &stated), "price DOUBLE, rate DECIMAL(18, 4), note VARCHAR");
     }
 
     #[test]
@@ -266,11 +254,11 @@ mod tests {
         let mut fields =
             vec![text("name", marked(SqlType::String, true)), text("land", marked(SqlType::String, false))];
         let profile = SampleProfile { fields: fields.clone(), ..SampleProfile::default() };
-        assert_eq!(definitions(&profile, &[], false), "name VARCHAR, land VARCHAR");
+        assert_eq!(definitions(&profile, &[]), "name VARCHAR, land VARCHAR");
         fields.push(text("age", marked(SqlType::Int64, false)));
         let profile = SampleProfile { fields, ..SampleProfile::default() };
         assert_eq!(
-            definitions(&profile, &[], false),
+            definitions(&profile, &[]),
             "name VARCHAR NULL_IF ('NA'), land VARCHAR, age BIGINT NULL_IF ('NA')"
         );
     }
@@ -285,6 +273,6 @@ mod tests {
         let renames =
             vec![Rename { names: vec!["total".to_owned(), "sum".to_owned()], is_in_all_files: true }];
         let profile = SampleProfile { fields, renames, ..SampleProfile::default() };
-        assert_eq!(definitions(&profile, &[], false), "sum TIMESTAMP ALIASES ('total'), id BIGINT");
+        assert_eq!(definitions(&profile, &[]), "sum TIMESTAMP ALIASES ('total'), id BIGINT");
     }
 }

@@ -16,6 +16,7 @@ use super::keys::{self, Uniqueness};
 use super::names::Names;
 use super::producers::settings::{self, Partitions, Settings};
 use super::producers::{self, starts_full_load};
+use super::reserved_names;
 use super::sample::{Sample, query};
 use super::source::{MARKER, Source, data_paths};
 use crate::client::Client;
@@ -151,15 +152,13 @@ pub(super) async fn design(
     let order = choices.file_order.as_ref().filter(|_| needs_file_order);
     let ordered = order.map(|order| order.apply(&designer.paths, kind)).transpose()?;
     match kind {
-        Kind::Append => designer.feed.add_rule(
-            "ON_CHANGE = ERROR",
-            "Each file adds its rows once. A copy of another file, or new content under a loaded name, is held.",
-        ),
+        Kind::Append => designer.append_files(),
         Kind::Changes => designer.follow_changes(ordered.as_ref()).await?,
         Kind::Snapshots => designer.follow_snapshots(ordered.as_ref()).await?,
     }
     designer.wait_for_markers();
     designer.alert_when_idle();
+    reserved_names::rename_columns(&mut designer.feed)?;
     Ok(Decision::Made(designer.feed))
 }
 
@@ -173,6 +172,21 @@ struct Designer<'a> {
 }
 
 impl<'a> Designer<'a> {
+    fn append_files(&mut self) {
+        self.feed.add_rule(
+            "ON_CHANGE = ERROR",
+            "Each file adds its rows once. A copy of another file, or new content under a loaded name, is held.",
+        );
+        if let Some(own_table) = &self.table.names.change_table {
+            self.feed
+                .keyed_comments
+                .push("Every row of the table above, and every correction of it.".to_owned());
+            self.feed.notes.push(format!(
+                "rows are stored twice: files load into {own_table}, where they can be corrected, and the external table follows it"
+            ));
+        }
+    }
+
     /// It is the most likely one to be a full load.
     fn largest_file(&self) -> &'a str {
         let table = self.table.files;
@@ -266,7 +280,9 @@ impl<'a> Designer<'a> {
         }
         let delete_when =
             choices.delete_when.clone().filter(|condition| !condition.eq_ignore_ascii_case("false"));
-        let options = KeyOptions { key, sequence_by, delete_when, with_ties: false };
+        let delete_when = delete_when.or(producer.map(|_| ChangeFormat::DELETED.to_owned()));
+        let options =
+            reserved_names::rename_in(KeyOptions { key, sequence_by, delete_when, with_ties: false })?;
         let resync_scope = has_partitions.then_some(ChangeFormat::SOURCE_TABLE);
         self.feed.keyed_clauses =
             options.clauses_with_scope(producer.map(ChangeFormat::as_str), resync_scope);
@@ -410,7 +426,7 @@ impl<'a> Designer<'a> {
             self.feed.required.extend(key);
             self.feed.pipe_comments.push("A file without rows is held.".to_owned());
         }
-        self.feed.keyed_clauses = options.clauses(None);
+        self.feed.keyed_clauses = reserved_names::rename_in(options)?.clauses(None);
         Ok(())
     }
 

@@ -16,6 +16,7 @@ mod output;
 mod producers;
 mod prompt;
 mod render;
+mod reserved_names;
 mod sample;
 mod source;
 
@@ -301,7 +302,7 @@ impl<'a> Generator<'a> {
         }
         let export = ExportValues::from_profiles(sampled.iter().map(|table| &table.sample.profile));
         for table in &mut sampled {
-            table.sample.refine(&export, table.names.is_external);
+            table.sample.refine(&export);
         }
         Ok(sampled)
     }

@@ -25,7 +25,7 @@ pub(super) struct Target {
 /// The SQL names of one table's objects.
 pub(super) struct Names {
     pub(super) table: String,
-    /// Set if `table` is a keyed table.
+    /// Set if `table` is a keyed table or a follower.
     pub(super) change_table: Option<String>,
     pub(super) pipe: String,
     pub(super) check_task: String,
@@ -90,8 +90,9 @@ impl Target {
         }
         let in_database = |name: &str| format!("{}.{}", self.database_in_sql(), identifier(name));
         let is_external = self.catalog().is_some();
-        // A change table cannot be external.
-        let change_table = change_table_suffix(kind).map(|suffix| match is_external {
+        // Only a table of the cluster's own can take corrections, so an external one follows it.
+        let suffix = change_table_suffix(kind).or(is_external.then_some("_rows"));
+        let change_table = suffix.map(|suffix| match is_external {
             true => qualified(["default", &format!("{global}{suffix}")]),
             false => in_database(&format!("{table}{suffix}")),
         });

@@ -16,6 +16,8 @@ const EXTERNAL_ENCODING: &str = "STORAGE_SERIALIZATION_POLICY = COMPATIBLE";
 /// Stevedore does not compact external tables, so they get fewer commits.
 const EXTERNAL_DELAY: &str = "MAX_DELAY = 1 MINUTE";
 const REWRITE_LIMIT: &str = "EVOLUTION_REWRITE_LIMIT = 10000000000";
+/// In Iceberg's format version 3, files could not be reverted or replaced.
+const KEEP_FORMAT: &str = "ALLOW_FORMAT_UPGRADE = FALSE";
 
 const FLAGS_DIRECTIVE: &str = "-- stevedore: init";
 
@@ -153,10 +155,10 @@ pub(super) fn table(names: &Names, feed: &Feed) -> Result<String> {
     script.extend(feed.notes.iter().map(|note| comment(&format!("Check: {note}"))));
     script += &loaded_table(names, feed)?;
     if let Some(change_table) = &names.change_table {
-        let mut sql = format!(
-            "CREATE OR ALTER TABLE {} FROM CHANGES {change_table}\n    {}",
-            names.table, feed.keyed_clauses
-        );
+        let mut sql = format!("CREATE OR ALTER TABLE {} FROM CHANGES {change_table}", names.table);
+        if !feed.keyed_clauses.is_empty() {
+            sql += &format!("\n    {}", feed.keyed_clauses);
+        }
         if names.is_external {
             sql += &format!("\n    {EXTERNAL_DELAY} {EXTERNAL_ENCODING}");
         }
@@ -223,20 +225,16 @@ fn loaded_table(names: &Names, feed: &Feed) -> Result<String> {
         }
         columns.push(line + &feed.attributes.clauses(&column.name));
     }
-    let mut comments = Vec::new();
-    let mut options = vec!["STRICT = TRUE", "ENABLE_SCHEMA_EVOLUTION = TRUE"];
-    // A table of an external catalog cannot be rewritten, nor a change table that one follows.
-    if !names.is_external {
-        comments
-            .push("Up to 10 GB, the table is rewritten if a number or date needs a wider type.".to_owned());
-        options.push(REWRITE_LIMIT);
+    let comments = ["Up to 10 GB, the table is rewritten if a number or date needs a wider type.".to_owned()];
+    let mut options =
+        format!("STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE {REWRITE_LIMIT}\n    {KEEP_FORMAT}");
+    // A follower copies row groups only if they have its own encodings.
+    if names.is_external && feed.keyed_clauses.is_empty() {
+        options += &format!(" {EXTERNAL_ENCODING}");
     }
-    if names.is_external && names.change_table.is_none() {
-        options.push(EXTERNAL_ENCODING);
+    if let Some(format) = &feed.load_format {
+        options += &format!("\n    LOAD_FORMAT = {}", literal(format));
     }
-    let load_format =
-        feed.load_format.as_ref().map(|format| format!("\n    LOAD_FORMAT = {}", literal(format)));
-    let options = options.join(" ") + &load_format.unwrap_or_default();
     let table = names.change_table.as_ref().unwrap_or(&names.table);
     statement(&comments, &format!("CREATE OR ALTER TABLE {table} (\n{}\n) {options}", columns.join(",\n")))
 }
@@ -254,9 +252,6 @@ fn pipe(names: &Names, feed: &Feed) -> Result<String> {
     }
     if let Some(hours) = feed.idle_hours {
         options.push(format!("IDLE_ALERT_AFTER = {hours} HOUR"));
-    }
-    if names.is_external && names.change_table.is_none() {
-        options.push(EXTERNAL_DELAY.to_owned());
     }
     let mut source = literal(&feed.files.location);
     if let Some(expression) = &feed.computed {
@@ -308,7 +303,7 @@ mod tests {
     #[test]
     fn only_an_external_table_gets_the_compatible_encodings() {
         for (into, kind, expected) in [
-            ("lake.shop", Kind::Append, Some(0)),
+            ("lake.shop", Kind::Append, Some(1)),
             ("lake.shop", Kind::Snapshots, Some(1)),
             ("shop", Kind::Snapshots, None),
         ] {

@@ -156,10 +156,10 @@ impl Sample {
         self.producer == Some(producer) && self.format.get("CHANGE_VERSION") == Some("2")
     }
 
-    pub(super) fn refine(&mut self, export: &ExportValues, is_external: bool) {
+    pub(super) fn refine(&mut self, export: &ExportValues) {
         let Self { profile, format, fixed, .. } = self;
         profile.partial.retain(|name| !CHANGE_FIELDS.contains(&name.as_str()));
-        self.columns = Refinement { profile, format, export, fixed, is_external }.apply(&self.columns.list);
+        self.columns = Refinement { profile, format, export, fixed }.apply(&self.columns.list);
         self.notes.append(&mut self.columns.notes);
     }
 

@@ -11,6 +11,7 @@ use stevedore_sql::{Statement, quote};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::diagnostic::warnings::WarningAction;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::schema::checks::Check;
 use stevedore_types::uploaded_file::{local_part_of_upload, upload_prefix};
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -83,12 +84,16 @@ impl KeyOptions {
         clauses.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
-    /// The delete condition in a form that ignores spacing and the case of names.
-    fn condition(&self) -> Result<Option<String>> {
+    pub(crate) fn parsed_condition(&self) -> Result<Option<Check>> {
         let Some(text) = &self.delete_when else { return Ok(None) };
         let parsed = parse(&format!("CREATE TABLE t FROM CHANGES c ON (k) DELETE WHEN {text}"))
             .map_err(|error| error.without_position().context("--delete-when"))?;
-        Ok(parsed.and_then(|table| table.delete_when).map(|check| check.sql))
+        Ok(parsed.and_then(|table| table.delete_when))
+    }
+
+    /// The delete condition in a form that ignores spacing and the case of names.
+    fn condition(&self) -> Result<Option<String>> {
+        Ok(self.parsed_condition()?.map(|check| check.sql))
     }
 
     /// The first flag that contradicts a table's definition. A flag that is omitted contradicts nothing.
@@ -122,6 +127,8 @@ pub(super) struct Keyed<'a> {
     /// Whether the table has no sequence.
     is_by_name: bool,
     with_ties: bool,
+    /// The table is a follower, whose files load as they would into its change table.
+    follows_all_rows: bool,
     warnings: RefreshWarnings,
     /// Whether a warning since the last refresh has said that new rows do not reach the table.
     may_be_stale: AtomicBool,
@@ -147,6 +154,7 @@ impl<'a> Keyed<'a> {
             exists: AtomicBool::new(sql.is_ok()),
             is_by_name: false,
             with_ties: false,
+            follows_all_rows: false,
             warnings: RefreshWarnings::default(),
             may_be_stale: AtomicBool::new(false),
         };
@@ -156,7 +164,9 @@ impl<'a> Keyed<'a> {
             Err(error) => return Err(error),
         };
         keyed.changes = short_name(&definition.changes);
-        (keyed.is_by_name, keyed.with_ties) = (definition.sequence.is_empty(), definition.with_ties);
+        keyed.follows_all_rows = definition.follows_all_rows();
+        keyed.is_by_name = definition.sequence.is_empty() && !keyed.follows_all_rows;
+        keyed.with_ties = definition.with_ties || keyed.follows_all_rows;
         keyed.check_change_table().await?;
         // Those of earlier loads are not shown.
         keyed.warnings.take_new(client, &keyed.table).await;
@@ -234,7 +244,7 @@ impl<'a> Keyed<'a> {
     /// Two versions of an upload have one name, so a correction with an equal sequence could lose. Changed files are therefore
     /// not loaded unless a flag says how.
     pub(super) fn implies_on_change(&self) -> bool {
-        self.load.on_change.is_none() && !is_unnamed(self.load) && !self.load.force
+        self.load.on_change.is_none() && !is_unnamed(self.load) && !self.load.force && !self.follows_all_rows
     }
 
     /// An upload keeps only its base name and its `name=value` directories, so others below `folder` cannot order changes.

@@ -22,6 +22,7 @@ const MIXED_VERSIONS: &str = "__mixed_versions";
 const LEGACY_ZONES: &str = "__legacy_zones";
 const PROFILE: &str = "__profile";
 const ONLY_NULLS: &str = "__only_nulls";
+const APPENDED_AFTER: &str = "__appended_after";
 
 const KEY_PREFIX: &str = "__";
 const TYPE_TERMINATOR: char = '\0';
@@ -50,6 +51,8 @@ pub struct PlanOptions {
     pub wants_profile: bool,
     /// In a rewrite of columns: statistics show that they have no values, so no data file is rewritten.
     pub converts_only_nulls: bool,
+    /// Limits the rebuild of a follower to the rows that its table has gained after this data sequence number.
+    pub appended_after: Option<i64>,
 }
 
 impl PlanOptions {
@@ -79,6 +82,7 @@ impl PlanOptions {
             LEGACY_ZONES => self.has_legacy_zones = true,
             PROFILE => self.wants_profile = true,
             ONLY_NULLS => self.converts_only_nulls = true,
+            APPENDED_AFTER => self.appended_after = Some(value.parse()?),
             _ => {}
         }
         Ok(())
@@ -101,6 +105,9 @@ impl PlanOptions {
         }
         if let Some(ms) = self.started_on_ms {
             settings.push((STARTED_ON_MS, ms.to_string()));
+        }
+        if let Some(sequence) = self.appended_after {
+            settings.push((APPENDED_AFTER, sequence.to_string()));
         }
         for (key, is_set) in [
             (PADDED_DIRECTORIES, self.has_padded_directories),
@@ -186,6 +193,7 @@ mod tests {
             has_legacy_zones: true,
             wants_profile: false,
             converts_only_nulls: false,
+            appended_after: None,
         };
         assert_eq!(PlanOptions::from_settings(&released).unwrap(), options);
         let mut written = BTreeMap::new();

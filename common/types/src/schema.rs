@@ -13,6 +13,8 @@ pub mod evolution;
 pub mod field_options;
 #[cfg(feature = "iceberg")]
 mod iceberg;
+#[doc(hidden)]
+pub mod special_names;
 
 use std::sync::Arc;
 

@@ -23,6 +23,7 @@ pub(crate) fn check_supported<'a>(
         | Statement::ExplainCopy { .. }
         | Statement::CreateDatabase { .. }
         | Statement::CreateTable(_)
+        | Statement::DropTable { .. }
         | Statement::AlterTableConstraints { .. }
         | Statement::AlterTableAddColumn { .. }
         | Statement::AlterTableAddField { .. }
@@ -65,7 +66,7 @@ pub(crate) fn check_supported<'a>(
                 catalog.name
             ))
             .about(catalog.name)
-            .hint("Stevedore creates, loads and queries its tables; use another engine for this"));
+            .hint("use another engine for this, or load a table of Stevedore's own, which an external table follows FROM CHANGES"));
         }
     }
     Ok(())

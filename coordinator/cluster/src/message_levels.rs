@@ -7,9 +7,10 @@
 use stevedore_proto::v1::relation::Relation as Target;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
-    CopyCheck, CopySource, FileTask, MutationSource, Portion, QuerySpec, Relation, SchemaQuestion,
+    CopyCheck, CopySource, FileTask, KeyedWork, MutationSource, Portion, QuerySpec, Relation, SchemaQuestion,
     SchemaScan, SliceSpec, StageScan, StorageAccess, TableTarget, UnloadSource,
 };
+use stevedore_state::keyed::FOLLOWER_LEVEL;
 use stevedore_state::worker_level::UNLISTED_COLUMNS;
 use stevedore_storage::SSE_TYPE;
 use stevedore_storage::renewable::RENEWAL_ID;
@@ -112,13 +113,19 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
         let Portion { slice: _, copy, target: _ } = portion;
         highest(copy.iter().map(of_copy))
     };
+    let of_keyed = |work: &KeyedWork| {
+        if work.keys.is_empty() && !work.with_ties {
+            return FOLLOWER_LEVEL;
+        }
+        if unchanged_value.is_empty() { 3 } else { 4 }
+    };
     highest(
         relations
             .iter()
             .map(of_relation)
             .chain(check.iter().map(of_check))
             .chain(portion.iter().map(of_portion))
-            .chain(keyed.iter().map(|_| if unchanged_value.is_empty() { 3 } else { 4 }))
+            .chain(keyed.iter().map(of_keyed))
             .chain([scan_optimizations::level(settings.get(scan_optimizations::SETTING))])
             .chain([plan_options::level(settings)])
             .chain([null_order::level(settings.get(null_order::SETTING))]),
@@ -285,8 +292,11 @@ mod tests {
         assert_eq!(warehouse("s3://b/", SSE_TYPE), 3);
         assert_eq!((warehouse("s3://b/", "sse_kms_key_id"), warehouse("gcs://b/", "endpoint_url")), (2, 2));
         assert_eq!(of_query(&QuerySpec::default()), 0);
-        assert_eq!(of_query(&QuerySpec { keyed: Some(Default::default()), ..QuerySpec::default() }), 3);
-        let keyed = QuerySpec { keyed: Some(Default::default()), ..QuerySpec::default() };
+        let follower = QuerySpec { keyed: Some(KeyedWork::default()), ..QuerySpec::default() };
+        assert_eq!(of_query(&follower), 5);
+        let work = KeyedWork { keys: vec![1], ..KeyedWork::default() };
+        let keyed = QuerySpec { keyed: Some(work), ..QuerySpec::default() };
+        assert_eq!(of_query(&keyed), 3);
         assert_eq!(of_query(&QuerySpec { unchanged_value: "?".to_owned(), ..keyed }), 4);
         let settings = || [(scan_optimizations::SETTING.to_owned(), "0".to_owned())].into();
         assert_eq!(of_query(&QuerySpec { settings: settings(), ..QuerySpec::default() }), 2);

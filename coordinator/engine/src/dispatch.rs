@@ -14,6 +14,7 @@ use stevedore_types::{Error, Result};
 use crate::core::Engine;
 use crate::statements::alter_table::{TableEdit, set_table_comment};
 use crate::statements::create_or_alter::CreateOrAlter;
+use crate::statements::drop_table;
 use crate::statements::keyed::KeyedStatements;
 use crate::statements::layout::alter_layout;
 use crate::statements::rebuilds;
@@ -99,8 +100,7 @@ impl Engine {
             Statement::CreateTable(create) => on_heap(|| self.create_table(handle, &create)).await,
             Statement::Keyed(keyed) => on_heap(|| KeyedStatements { engine: self, handle }.run(&keyed)).await,
             Statement::DropTable { table, if_exists } => {
-                let (database, name) = qualified(handle, &table);
-                self.proposer.command(handle, Command::DropTable { database, name, if_exists }).await
+                on_heap(|| drop_table::run(self, handle, &table, if_exists)).await
             }
             Statement::RegisterTable { table, if_not_exists, metadata_location } => {
                 self.registrar.register_table(handle, &table, if_not_exists, &metadata_location).await

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::UInt64Type;
 use futures::TryStreamExt;
-use iceberg::spec::{TableMetadata, TableMetadataRef};
+use iceberg::spec::{Operation, TableMetadata, TableMetadataRef};
+use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_iceberg::row_lineage;
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{JobKind, JobSpec};
-use stevedore_tables::committer::check_rewritable;
+use stevedore_tables::committer::{Following, check_rewritable};
 use stevedore_tables::context::Context;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::new_table::NewTablePlan;
@@ -48,19 +49,29 @@ impl KeyRules {
 
     fn plan(&self, mode: KeyedMode) -> KeyedPlan {
         let Self { keys, sequence, delete_when, with_ties, unchanged_value, settings: _ } = self.clone();
-        KeyedPlan { mode, keys, sequence, delete_when, with_ties, unchanged_value }
+        KeyedPlan { mode, keys, sequence, delete_when, with_ties, unchanged_value, new_columns: None }
     }
 
-    fn job_plan(&self, mode: KeyedMode, query: QueryPlan, target: &TableMetadata, parts: u32) -> JobPlan {
-        let mutation = MutationPlan {
-            query,
-            target: TARGET.to_owned(),
-            base_snapshot: target.current_snapshot_id(),
-            parts,
-            insertions: None,
-            rewritten: Vec::new(),
-        };
-        JobPlan::Keyed(Box::new(mutation), Box::new(self.plan(mode)))
+    /// How to apply the changes after the snapshot `from`.
+    fn mode_since(&self, changes: &TableMetadata, from: i64) -> KeyedMode {
+        let range = (from, changes.current_snapshot_id().unwrap_or(0));
+        if self.keys.is_empty() && !self.with_ties {
+            // Even another engine's compaction gives rows other origins than the follower has.
+            if row_lineage::explain(changes, range.0, range.1).is_err() {
+                return KeyedMode::Rebuild;
+            }
+            if let Some(applied) = changes.snapshot_by_id(from).filter(|_| has_only_appends(changes, from)) {
+                return KeyedMode::Append { after: applied.sequence_number() };
+            }
+        }
+        let before = TableSize::at(changes, Some(from));
+        let new_rows = TableSize::at(changes, None).growth_since(before).rows;
+        if row_lineage::explained_ranges(changes, range, false).is_err()
+            || new_rows > before.rows.max(MIN_ROWS_TO_REBUILD)
+        {
+            return KeyedMode::Rebuild;
+        }
+        KeyedMode::Apply
     }
 
     fn query(&self, relations: Vec<(&str, RelationTarget)>) -> QueryPlan {
@@ -77,6 +88,18 @@ impl KeyRules {
             started_on_ms: 0,
         }
     }
+}
+
+fn job_plan(keyed: KeyedPlan, query: QueryPlan, target: &TableMetadata, parts: u32) -> JobPlan {
+    let mutation = MutationPlan {
+        query,
+        target: TARGET.to_owned(),
+        base_snapshot: target.current_snapshot_id(),
+        parts,
+        insertions: None,
+        rewritten: Vec::new(),
+    };
+    JobPlan::Keyed(Box::new(mutation), Box::new(keyed))
 }
 
 /// How a keyed table differs from the winners of its change table.
@@ -102,20 +125,23 @@ pub struct KeyedTable<'a> {
 
 impl KeyedTable<'_> {
     /// The job that applies the changes after the snapshot `since`, or else rebuilds the table. The caller adds the stream
-    /// offset that it commits.
+    /// offset that it commits. The rebuild of an external table can commit `new_columns` too.
     pub async fn refresh_job(
         &self,
         context: &Context,
         job: JobId,
         since: Option<(StreamId, i64)>,
+        new_columns: Option<Following>,
     ) -> Result<JobSpec> {
         let changes = context.committer.load(&self.changes.metadata_location).await?;
         let (target, version) = self.target_version(context).await?;
         let mut relations = vec![(CHANGES, own_version(self.changes)), (TARGET, version)];
         let (all, slice_bytes) = (TableSize::at(&changes, None), context.scheduling.slice_bytes);
-        let (mode, parts) = match since.filter(|(_, from)| !needs_rebuild(&changes, *from)) {
-            None => (KeyedMode::Rebuild, keyed_parts(context, &changes, &self.group).await?),
-            Some((stream, from)) => {
+        let mode = since.map_or(KeyedMode::Rebuild, |(_, from)| self.rules.mode_since(&changes, from));
+        let added_parts = |from| all.growth_since(TableSize::at(&changes, Some(from))).parts(slice_bytes);
+        let parts = match (&mode, since) {
+            (KeyedMode::Append { .. }, Some((_, from))) => added_parts(from),
+            (KeyedMode::Apply, Some((stream, from))) => {
                 let stream = RelationTarget::Stream {
                     stream,
                     table: self.changes.id,
@@ -126,11 +152,12 @@ impl KeyedTable<'_> {
                     consume: false,
                 };
                 relations.push((STREAM, stream));
-                let added = all.growth_since(TableSize::at(&changes, Some(from)));
-                (KeyedMode::Apply, added.parts(slice_bytes).max(rewritten_size(&target).parts(slice_bytes)))
+                added_parts(from).max(rewritten_size(&target).parts(slice_bytes))
             }
+            _ => keyed_parts(context, &changes, &self.group).await?,
         };
-        self.job(context, job, mode, relations, &target, parts).await
+        let plan = KeyedPlan { new_columns, ..self.rules.plan(mode) };
+        self.job(context, job, plan, relations, &target, parts).await
     }
 
     /// Compares the table with the winners in the snapshot `applied` of the change table.
@@ -173,19 +200,19 @@ impl KeyedTable<'_> {
         &self,
         context: &Context,
         job: JobId,
-        mode: KeyedMode,
+        keyed: KeyedPlan,
         relations: Vec<(&str, RelationTarget)>,
         target: &TableMetadata,
         parts: u32,
     ) -> Result<JobSpec> {
         check_rewritable(target)?;
-        let (kind, statement) = match mode {
+        let (kind, statement) = match keyed.mode {
             KeyedMode::DropBeaten { .. } => {
                 (JobKind::Delete, format!("DELETE FROM {} -- CHANGE_RETENTION", self.name))
             }
             _ => (JobKind::Merge, format!("ALTER TABLE {} REFRESH", self.name)),
         };
-        let plan = self.rules.job_plan(mode, self.rules.query(relations), target, parts);
+        let plan = job_plan(keyed, self.rules.query(relations), target, parts);
         let plan = plan.store(job, context.stores.warehouse().store()).await?;
         Ok(JobSpec {
             table: Some(self.target.id),
@@ -220,7 +247,7 @@ pub(crate) async fn build_job(
     let relations = vec![(CHANGES, own_version(changes)), (TARGET, version)];
     let query = QueryPlan { new_table: Some(table), ..rules.query(relations) };
     let parts = keyed_parts(context, &source, &group).await?;
-    let plan = rules.job_plan(KeyedMode::Rebuild, query, &target, parts);
+    let plan = job_plan(rules.plan(KeyedMode::Rebuild), query, &target, parts);
     let plan = plan.store(job, context.stores.warehouse().store()).await?;
     Ok(JobSpec {
         table_name,
@@ -244,7 +271,8 @@ pub async fn drop_beaten_job(
     let (metadata, version) = table.target_version(context).await?;
     let relations = vec![(CHANGES, version.clone()), (TARGET, version)];
     let parts = keyed_parts(context, &metadata, &table.group).await?;
-    table.job(context, job, KeyedMode::DropBeaten { sealed }, relations, &metadata, parts).await
+    let plan = table.rules.plan(KeyedMode::DropBeaten { sealed });
+    table.job(context, job, plan, relations, &metadata, parts).await
 }
 
 /// The number of slices of a job that finds the winners of all keys.
@@ -253,12 +281,16 @@ async fn keyed_parts(context: &Context, changes: &TableMetadata, group: &WorkerG
     Ok(TableSize::at(changes, None).keyed_parts(context.scheduling.slice_bytes, workers))
 }
 
-/// Whether the changes after a snapshot are unknown, or so many that a rebuild is less work.
-fn needs_rebuild(changes: &TableMetadata, from: i64) -> bool {
-    let range = (from, changes.current_snapshot_id().unwrap_or(0));
-    let before = TableSize::at(changes, Some(from));
-    row_lineage::explained_ranges(changes, range, false).is_err()
-        || TableSize::at(changes, None).growth_since(before).rows > before.rows.max(MIN_ROWS_TO_REBUILD)
+/// Whether the commits after an ancestor of the current snapshot have only inserted and compacted rows.
+fn has_only_appends(changes: &TableMetadata, from: i64) -> bool {
+    let ancestry = Ancestry::of(changes);
+    let mut steps = ancestry
+        .steps_to(changes.current_snapshot_id())
+        .take_while(|step| step.snapshot.snapshot_id() != from);
+    steps.all(|step| {
+        matches!(step.snapshot.summary().operation, Operation::Append | Operation::Replace)
+            && !step.gap.removes_rows
+    })
 }
 
 /// How much of a keyed table a small refresh may rewrite.

@@ -129,6 +129,7 @@ impl BatchResult {
                         ledger.has_failed(path, version)?,
                         bound.on_change,
                         bound.purges,
+                        bound.is_external,
                     )
                 }
                 (_, None) => continue,

@@ -169,8 +169,12 @@ impl Transition {
         has_failed: bool,
         on_change: Option<OnChange>,
         purges: bool,
+        is_external: bool,
     ) -> FileUpdate {
-        let changed = if purges {
+        let changed = if is_external {
+            "the file has changed since it was loaded (ON_CHANGE = APPEND adds its rows; only a table that follows one of \
+             Stevedore's own can take corrections)"
+        } else if purges {
             CHANGED_UNDER_PURGE
         } else if on_change == Some(OnChange::Error) {
             "the file has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows, and APPEND adds to them)"
@@ -285,6 +289,7 @@ mod tests {
                 LedgerStatus::Changed,
                 false,
                 on_change,
+                false,
                 false,
             ));
             assert!(when_due(held.obstacle(LedgerStatus::Changed, 0, None).unwrap()).file.state.is_final());

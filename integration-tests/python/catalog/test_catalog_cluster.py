@@ -167,14 +167,8 @@ class Workload:
 
     def compact_with_spark(self, coordinator):
         catalog = coordinator.folder.name.replace("-", "_")
-        settings = {"": "org.apache.iceberg.spark.SparkCatalog", ".type": "rest", ".uri": catalog_url(coordinator)}
-        for suffix, value in (settings | {".cache-enabled": "false"}).items():
-            self.spark.set(f"spark.sql.catalog.{catalog}{suffix}", value)
-        options = "options => map('rewrite-all', 'true')"
-        [[rewritten, *_]] = self.spark.rows(
-            f"CALL {catalog}.system.rewrite_data_files(table => 'default.t', {options})"
-        )
-        assert rewritten > 0
+        self.spark.attach(catalog, catalog_url(coordinator))
+        assert self.spark.compact(catalog, "default.t") > 0
 
 
 # ADBC cannot close a cursor whose server was killed.

@@ -1,7 +1,8 @@
-"""Rewrites by other engines, which drop the sources of rows."""
+"""What other engines do that ends REVERT: rewrites, which drop the sources of rows, and upgrades of the format."""
 
 import pyarrow as pa
 import pytest
+from pyiceberg.table.update import UpgradeFormatVersionUpdate
 
 from catalog.test_catalog import Rest
 
@@ -46,3 +47,32 @@ def test_a_strict_table_refuses_only_rewrites_until_they_are_allowed(loads, data
     loads.sql("ALTER TABLE t SET ALLOW_EXTERNAL_REWRITES = TRUE")
     compact(table())
     assert len(stored(loads, database)) == 1
+
+
+def upgrade(opened):
+    opened.catalog.commit_table(opened, (), (UpgradeFormatVersionUpdate(format_version=3),))
+
+
+def test_an_upgrade_to_version_3_is_a_problem_unless_it_is_refused(loads, database, table):
+    def problems():
+        return [row for row in loads.sql("SHOW PROBLEMS") if "upgraded_format" in row and database in str(row)]
+
+    loads.sql("ALTER TABLE t SET ALLOW_FORMAT_UPGRADE = FALSE")
+    with pytest.raises(Exception, match=r"would end REVERT.*ALLOW_FORMAT_UPGRADE = TRUE"):
+        upgrade(table())
+    loads.sql("REVERT FILE 'b.csv' IN t")
+    assert not problems()
+    loads.sql("ALTER TABLE t SET OPTIONS (STRICT = TRUE ALLOW_FORMAT_UPGRADE = TRUE)")
+    upgrade(table())
+    [problem] = problems()
+    assert "ends REVERT" in str(problem)
+    assert "format version 3" in loads.error("REVERT FILE 'a.csv' IN t")
+
+
+def test_a_follower_is_rebuilt_after_a_rewrite(loads, table):
+    loads.sql("CREATE TABLE f FROM CHANGES t MAX_DELAY = 1 HOUR")
+    compact(table())
+    loads.sql("ALTER TABLE f REFRESH")
+    loads.sql("DELETE FROM t WHERE id = 2")
+    loads.sql("ALTER TABLE f REFRESH")
+    assert loads.sql("SELECT id FROM f ORDER BY id") == [(1,), (3,)]

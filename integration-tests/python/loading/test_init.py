@@ -350,7 +350,7 @@ def test_external_tables_get_encodings_that_older_spark_reads(project: Project) 
             project.stevedore("init", f"export/{kind}.csv", "--into", f"lake.shop.{kind}", "--kind", kind, *key)
         project.apply()
         assert UNCHANGED in project.apply()
-        project.sql("ALTER PIPE lake_shop_append SET MAX_DELAY = 1 SECOND")
+        project.sql("ALTER TABLE lake.shop.append SET MAX_DELAY = 1 SECOND")
         project.sql("ALTER TABLE lake.shop.snapshots SET MAX_DELAY = 1 SECOND")
         for table in ("append", "snapshots"):
             project.expect(f"SELECT count(*) FROM lake.shop.{table}", (5_000,))

@@ -147,6 +147,16 @@ pub(super) async fn copyable(
     columns: &[Column],
     layout: &ParquetLayout,
 ) -> Result<Option<Copyable>> {
+    copyable_by(table, file, columns, |place, group, id| layout.adopt(place, group, id)).await
+}
+
+/// `adopt` has the parameters of [`ParquetLayout::adopt`].
+pub(super) async fn copyable_by(
+    table: &IcebergTable,
+    file: &DataFile,
+    columns: &[Column],
+    adopt: impl Fn(usize, &RowGroupMetaData, i32) -> Option<ColumnChunkMetaData> + Send + Sync,
+) -> Result<Option<Copyable>> {
     // A manifest counts NaNs per file, but a file's row groups may be copied to several files.
     let has_nans = |column: &Column| {
         column.ty.to_arrow().is_floating() && file.nan_value_counts().get(&column.id) != Some(&0)
@@ -157,7 +167,7 @@ pub(super) async fn copyable(
     }
     let footer = table.open_file(file)?.get_metadata(None).await.map_err(not_read)?;
     let to_copy = |group: &RowGroupMetaData| {
-        let chunks = columns.iter().enumerate().map(|(place, column)| layout.adopt(place, group, column.id));
+        let chunks = columns.iter().enumerate().map(|(place, column)| adopt(place, group, column.id));
         Some(Group { rows: group.num_rows().unsigned_abs(), chunks: chunks.collect::<Option<_>>()? })
     };
     // The last row group may be small.

@@ -183,6 +183,8 @@ codes! {
     OUTDATED_CHANGES = "outdated_changes", StrictWarning,
         "New changes of a keyed table lose to earlier ones, or nothing orders them.";
     LOST_SOURCES = "lost_sources", Warning, "A rewrite dropped the sources of rows, which ends REVERT for their files.";
+    UPGRADED_FORMAT = "upgraded_format", Warning, "Another engine upgraded a table to Iceberg version 3, which ends REVERT.";
+    RESERVED_NAME = "reserved_name", Information, "A table has gained a column whose name Spark cannot read.";
     CHANGE_TABLE = "change_table", Information, "A statement on a keyed table applied to its change table, or could not reach it.";
     STALE_KEYED_TABLE = "stale_keyed_table", Warning, "A keyed table could not be refreshed.";
     UNAVAILABLE_VALUE = "unavailable_value", Warning, "A keyed table has no earlier value for a placeholder.";
@@ -192,6 +194,7 @@ codes! {
     DISCARDED_STATE = "discarded_state", Warning, "OR REPLACE or SWAP WITH discarded rows, options or other state.";
     OUTDATED_COPY = "outdated_copy", Warning, "After SWAP WITH, a table may lack the latest changes of the one whose name it took.";
     OTHER_DATABASE = "other_database", Warning, "A statement affects an object of another database.";
+    DROPPED_FILES = "dropped_files", Information, "What has become of the files of a dropped external table.";
     OBJECT_IN_USE = "object_in_use", Warning, "A dropped stage or file format has users.";
 
     // Notes of tasks, procedures and deployments.

@@ -8,6 +8,9 @@ impl ChangeFormat {
     /// Text that sorts in the order of the changes.
     pub const SEQUENCE: &str = "_sequence";
     pub const DELETED: &str = "_deleted";
+    /// The recommended name of the column for [`Self::DELETED`], which Iceberg reserves.
+    #[doc(hidden)]
+    pub const IS_DELETED: &str = "_is_deleted";
     /// On one row of a full load, the sequence below which all changes are void.
     pub const RESYNC: &str = "_resync";
     /// The table or partition that an event is from.

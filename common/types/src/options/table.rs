@@ -34,4 +34,6 @@ pub const OPTIONS: &[OptionSpec] = &[
         .default("TRUE").strict_default("FALSE").level(4),
     option("EVOLUTION_REWRITE_LIMIT", Size { min: 0, max: 1 << 50 }, "The largest strict table that schema evolution rewrites to widen a column.")
         .default("0").level(5),
+    option("ALLOW_FORMAT_UPGRADE", Bool, "Lets other engines upgrade the table to Iceberg version 3, which ends REVERT.")
+        .default("TRUE").level(5),
 ];

@@ -7,7 +7,7 @@ use stevedore_bind::results::Value;
 use stevedore_jobs::maintenance::compaction::{Candidates, CompactionMode, Rewrite};
 use stevedore_jobs::maintenance::history;
 use stevedore_state::catalog::Table;
-use stevedore_tables::committer::Moment;
+use stevedore_tables::committer::{Moment, check_rewritable};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
@@ -51,6 +51,9 @@ impl Listings {
         let (misplaced, _) = Rewrite::of_misplaced(context, table).await?.size();
         if misplaced > 0 {
             reasons.push(format!("{misplaced} files can be repartitioned or sorted by OPTIMIZE TABLE"));
+        }
+        if check_rewritable(&metadata).is_err() {
+            reasons.clear();
         }
         if expired > 0 {
             reasons.push(format!("{expired} snapshots are past their retention period"));

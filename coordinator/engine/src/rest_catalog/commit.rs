@@ -21,7 +21,7 @@ use stevedore_state::view::ReadView;
 use stevedore_state::{keyed, streams, transactions};
 use stevedore_tables::catalog::{Conflict, Effects, ExternalTable, TableChanges, TableVersion};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
-use stevedore_tables::committer::{ExternalPlan, Reservations};
+use stevedore_tables::committer::{ExternalPlan, Reservations, format_upgrade};
 use stevedore_tables::context::Context;
 use stevedore_tables::staging::Staging;
 use stevedore_types::diagnostic::Code;
@@ -139,6 +139,9 @@ impl CommitTables<'_> {
         let comment = metadata.properties().get(COMMENT);
         let is_new_comment = comment != base.metadata.properties().get(COMMENT);
         let comment = comment.cloned().unwrap_or_default();
+        let upgrade =
+            table.as_ref().map(|table| format_upgrade::admit(&base.metadata, &metadata, &table.options));
+        let upgrade = upgrade.transpose()?.flatten();
         let changes = TableChanges::new(base, pending);
         let Some(table) = table else {
             let TableName { database, name } = name.clone();
@@ -150,13 +153,17 @@ impl CommitTables<'_> {
                 return Err(error);
             }
         }
-        let mut warning = None;
-        if let Some(lost) = lost_sources {
-            let message = lost.admit(&table.options)?;
-            if replica.level()? >= WARNINGS_LEVEL {
-                warning = Some(CommitWarning { table: table.id, code: Code::LOST_SOURCES, message });
-            }
-        }
+        let loss = lost_sources.map(|lost| lost.admit(&table.options)).transpose()?;
+        // An upgrade ends all that a loss of sources does.
+        let warning = upgrade
+            .map(|message| (Code::UPGRADED_FORMAT, message))
+            .or(loss.map(|message| (Code::LOST_SOURCES, message)));
+        let stores_warnings = replica.level()? >= WARNINGS_LEVEL;
+        let warning = warning.filter(|_| stores_warnings).map(|(code, message)| CommitWarning {
+            table: table.id,
+            code,
+            message,
+        });
         let kind = match replaces {
             true => TableChangeKind::Truncate,
             false => TableChangeKind::Alter { comment: is_new_comment.then_some(comment) },

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
-use iceberg::spec::TableMetadataRef;
+use iceberg::TableUpdate;
+use iceberg::spec::{TableMetadata, TableMetadataRef};
 use stevedore_bind::execution::Execution;
 use stevedore_bind::external::ResolvedTable;
 use stevedore_bind::names::{qualified, view_of_name};
@@ -13,13 +14,15 @@ use stevedore_parser::ast::{NewField, ObjectRef};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, TableChangeKind};
+use stevedore_state::keyed::FOLLOWER_LEVEL;
 use stevedore_state::statements::StatementKey;
 use stevedore_state::streams;
 use stevedore_tables::catalog::{Effects, TableChanges};
 use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
 use stevedore_tables::committer::{Committer, PendingCommit, check_column_name, options};
 use stevedore_tables::context::Context;
-use stevedore_types::schema::{Column, ColumnChange};
+use stevedore_types::schema::aliases::Aliases;
+use stevedore_types::schema::{Column, ColumnChange, TableSchema};
 use stevedore_types::{ErrorKind, Result};
 
 use super::external_tables;
@@ -28,12 +31,27 @@ use crate::statement_results::key_of;
 
 /// A change to a table's metadata, which can be reapplied to a newer version.
 pub(crate) enum TableEdit {
-    Truncate { id: String, now_ms: i64 },
-    DropFiles { files: Vec<String>, id: String, now_ms: i64 },
+    Truncate {
+        id: String,
+        now_ms: i64,
+    },
+    DropFiles {
+        files: Vec<String>,
+        id: String,
+        now_ms: i64,
+    },
     AddColumns(Vec<Column>),
     AddField(NewField),
     DropColumn(String),
-    RenameColumn { column: String, to: String },
+    RenameColumn {
+        column: String,
+        to: String,
+    },
+    /// Also gives the column its old name as an alias.
+    RenameWithAlias {
+        column: String,
+        to: String,
+    },
     ModifyColumns(Vec<ColumnChange>),
     SetProperties(HashMap<String, String>),
 }
@@ -43,7 +61,7 @@ impl TableEdit {
     fn new_names(&self) -> Vec<&str> {
         match self {
             Self::AddColumns(columns) => columns.iter().map(|column| column.name.as_str()).collect(),
-            Self::RenameColumn { to, .. } => vec![to],
+            Self::RenameColumn { to, .. } | Self::RenameWithAlias { to, .. } => vec![to],
             Self::Truncate { .. }
             | Self::DropFiles { .. }
             | Self::AddField(_)
@@ -68,6 +86,13 @@ impl TableEdit {
             Self::AddField(field) => committer.plan_add_field(base, field, last_reserved_id).await,
             Self::DropColumn(column) => committer.plan_drop_column(base, column).await,
             Self::RenameColumn { column, to } => committer.plan_rename_column(base, column, to).await,
+            Self::RenameWithAlias { column, to } => {
+                let mut pending = committer.plan_rename_column(base, column, to).await?;
+                let renamed = pending.apply(base, None)?.metadata;
+                let updates = with_alias(&renamed, to, column)?;
+                pending.updates.push(TableUpdate::SetProperties { updates });
+                Ok(pending)
+            }
             Self::ModifyColumns(changes) => {
                 committer.plan_modify_columns(base, changes, last_reserved_id).await
             }
@@ -76,6 +101,17 @@ impl TableEdit {
             }
         }
     }
+}
+
+/// The properties that add an alias to a column.
+fn with_alias(table: &TableMetadata, column: &str, alias: &str) -> Result<HashMap<String, String>> {
+    let schema = TableSchema::from_metadata(table)?;
+    let mut names = Aliases::from_properties(table.properties(), &schema).of_column(column).to_vec();
+    names.retain(|name| !name.eq_ignore_ascii_case(alias) && !name.eq_ignore_ascii_case(column));
+    names.push(alias.to_owned());
+    let mut aliases = Aliases::default();
+    aliases.set(column, names);
+    aliases.to_properties(table.properties(), &schema)
 }
 
 struct AlterTable<'a> {
@@ -197,7 +233,22 @@ impl Engine {
             return Ok(Execution::nothing());
         };
         self.check_new_names(handle, &table, &edit.new_names()).await?;
+        let edit = match edit {
+            TableEdit::RenameColumn { column, to } if self.keeps_old_name(&table, &column).await? => {
+                TableEdit::RenameWithAlias { column, to }
+            }
+            edit => edit,
+        };
         self.change_table(handle, table, TableChangeKind::Alter { comment: None }, edit).await
+    }
+
+    /// An older leader could not refresh a keyed table after such a rename, which is refused without the alias.
+    async fn keeps_old_name(&self, table: &ResolvedTable, column: &str) -> Result<bool> {
+        if table.external.is_some() || self.replica.level()? < FOLLOWER_LEVEL {
+            return Ok(false);
+        }
+        let metadata = self.tables.metadata_of(table).await?;
+        guards::is_in_definition(&*self.replica.local(), table.id, &metadata, column)
     }
 
     pub(super) async fn check_new_names(

@@ -8,7 +8,7 @@ use stevedore_parser::ast::{CreateMode, CreateTable};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_tables::committer::options::{
-    AUTO_OPTIMIZE, MAX_SNAPSHOTS, RETENTION_HOURS, as_properties, is_strict,
+    ALLOW_FORMAT_UPGRADE, AUTO_OPTIMIZE, MAX_SNAPSHOTS, RETENTION_HOURS, as_properties, is_strict,
 };
 use stevedore_tables::external::ExternalTable;
 use stevedore_types::diagnostic::Code;
@@ -30,7 +30,7 @@ pub(super) fn is_maintenance_option(name: &str) -> bool {
 }
 
 pub(super) fn check_options(options: &BTreeMap<String, String>) -> Result<()> {
-    match options.keys().find(|name| is_maintenance_option(name)) {
+    match options.keys().find(|name| is_maintenance_option(name) || *name == ALLOW_FORMAT_UPGRADE) {
         Some(name) => {
             Err(unsupported(&format!("option {name}")).hint("the catalog's owner maintains its tables"))
         }
@@ -40,7 +40,7 @@ pub(super) fn check_options(options: &BTreeMap<String, String>) -> Result<()> {
 
 pub(super) fn check_definition(create: &CreateTable, options: &BTreeMap<String, String>) -> Result<()> {
     if create.mode == CreateMode::OrReplace {
-        return Err(unsupported("CREATE OR REPLACE TABLE"));
+        return Err(unsupported("CREATE OR REPLACE TABLE").hint("run DROP TABLE, and then CREATE TABLE"));
     }
     if !create.cluster_by.is_empty() {
         return Err(unsupported("CLUSTER BY"));

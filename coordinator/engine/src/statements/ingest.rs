@@ -165,12 +165,14 @@ impl Engine {
         let (request, note) = ingest_names::resolve(self, handle, request).await?;
         let needs = self.needs_of_ingest(handle, &request).await?;
         let handle = &self.access.require(handle, &needs, entry).await?;
+        let mut notes = Vec::from_iter(note);
+        notes.extend(ingest_names::reserved_name_notes(self, handle, &request, schema));
         let (handle, request) = &self.join_ingest(handle, &request, schema, may_create).await?;
         let rows = self.ingest_rows(handle, request, schema, rows).await;
         let rows = self.or_fail(handle, rows).await?;
         // The rows are written, so the ingestion must not fail any more.
-        if let Some(note) = note
-            && let Err(error) = self.replica.propose(Command::add_notes(JobId(handle.id), vec![note])).await
+        if !notes.is_empty()
+            && let Err(error) = self.replica.propose(Command::add_notes(JobId(handle.id), notes)).await
         {
             tracing::warn!(job = %handle.id, %error, "failed to store the note of an ingestion");
         }

@@ -1,11 +1,13 @@
 //! The names of a bulk ingestion are case-sensitive, but SQL stores an unquoted name in lower case. Falls back to the lower-case
 //! name where the ingestion would otherwise fail, and reports a new table that differs from another only in case.
 
+use arrow::datatypes::Schema;
 use stevedore_bind::names::{existing_database, existing_table, qualified};
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::catalog;
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::schema::special_names::reserved_name_note;
 use stevedore_types::{Error, ErrorKind, Result, quote};
 
 use super::ingest::{IngestMode, IngestRequest};
@@ -48,4 +50,19 @@ pub(super) async fn resolve(
         quote::identifier(&name)
     );
     Ok((request, Some(Note::new(Code::SIMILAR_TABLE, text))))
+}
+
+/// The notes for an ingestion that creates its table.
+pub(super) fn reserved_name_notes(
+    engine: &Engine,
+    handle: &StatementHandle,
+    request: &IngestRequest,
+    schema: &Schema,
+) -> Vec<Note> {
+    let table = ObjectRef { database: request.database.clone(), name: request.table.clone() };
+    let replaces = matches!(request.mode, IngestMode::Replace | IngestMode::ReplaceExisting);
+    if !replaces && existing_table(&*engine.replica.local(), handle, &table).is_ok() {
+        return Vec::new();
+    }
+    schema.fields().iter().filter_map(|field| reserved_name_note(&table.in_sql(), field.name())).collect()
 }

@@ -249,6 +249,9 @@ impl KeyedStatements<'_> {
     }
 
     async fn set(&self, keyed: KeyedTable, given: &[KeyedOption]) -> Result<Execution> {
+        if keyed.definition.follows_all_rows() {
+            define::check_follower_options(given)?;
+        }
         if given.iter().any(|option| matches!(option, KeyedOption::ChangeRetention(Some(_)))) {
             self.require_on_changes(&keyed, Privilege::Delete).await?;
         }

@@ -12,6 +12,7 @@ mod conversion_streams;
 pub(crate) mod copy;
 pub(crate) mod create_or_alter;
 mod create_table;
+pub(crate) mod drop_table;
 mod event_sources;
 pub(crate) mod external_catalogs;
 mod external_tables;

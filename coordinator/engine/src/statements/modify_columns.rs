@@ -170,7 +170,7 @@ pub(super) async fn plan_rewrite(
     keyed::check_writable(&*engine.replica.local(), table.id)?;
     if table.external.is_some() {
         return Err(Error::not_supported(format!("{REWRITE}, in an external catalog"))
-            .hint("add a column and fill it"));
+            .hint("add a column and fill it, or load a table of Stevedore's own, which an external table follows FROM CHANGES"));
     }
     engine.replica.require_level(2, REWRITE)?;
     if adds_not_null(metadata, changes)? {

@@ -6,7 +6,7 @@ use stevedore_state::accounts::Requester;
 use stevedore_state::command::{Command, NewTable};
 use stevedore_state::jobs::JobSpec;
 use stevedore_state::keyed::{self, KeyedBuild, KeyedCommand};
-use stevedore_tables::committer::Following;
+use stevedore_tables::committer::{Following, Retyping};
 use stevedore_tables::context::Context;
 use stevedore_tables::new_table::NewTablePlan;
 use stevedore_types::Result;
@@ -67,7 +67,7 @@ impl BuildRequest {
         let empty = committer.load(&table.metadata_location).await?;
         let mut metadata_location = table.metadata_location.clone();
         let definition = with_current_ids(&build.definition, &source);
-        if let Some(following) = Following::of(&source, &empty, &definition)? {
+        if let Some(following) = Following::of(&source, &empty, &definition, Retyping::Converted)? {
             let pending = following.plan(committer, &empty).await?;
             let prepared = committer.write_version(&metadata_location, &pending).await?;
             written.extend(prepared.written);
@@ -84,7 +84,7 @@ impl BuildRequest {
             if_not_exists: table.if_not_exists,
             or_replace: table.or_replace,
         };
-        let mut rules = rules_of(&build.definition);
+        let mut rules = rules_of(&build.definition, &source);
         if let Some(resync) =
             Resync::open(context, &build.definition, &changes, &build.options.warehouse).await?
         {

@@ -14,10 +14,12 @@ use stevedore_tables::committer::{NewTable, constraints};
 use stevedore_tables::context::Context;
 use stevedore_types::ids::TableId;
 use stevedore_types::schema::checks::Check;
+use stevedore_types::schema::special_names::origin_column;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result, quote};
 
+use super::condition::with_current_names;
 use super::field_ids::with_known_ids;
 use super::guards::check_columns;
 use crate::constraints::{RunOnWorker, compile_request};
@@ -31,7 +33,7 @@ pub async fn bind(
     worker: &dyn RunOnWorker,
 ) -> Result<(KeyedDefinition, CreateTable)> {
     check_clauses(context, create)?;
-    check_change_table(&*context.replica.local(), changes)?;
+    check_change_table(&*context.replica.local(), changes, create)?;
     let metadata = context.committer.load(&changes.metadata_location).await?;
     let schema = constraints::effective_schema(&metadata)?;
     let condition = |check: &Check| {
@@ -65,8 +67,9 @@ pub async fn bind(
     check_columns(&definition, &schema)?;
     let definition = with_known_ids(&*context.replica.local(), &definition, &metadata)?;
     Seals::load(&context.committer, changes).await?.check_definition(&definition)?;
-    let columns: Vec<_> =
+    let mut columns: Vec<_> =
         schema.columns.into_iter().map(|column| Column { id: 0, default: None, ..column }).collect();
+    columns.extend(definition.follows_all_rows().then(origin_column));
     if let Some(condition) = &create.delete_when {
         compile(condition, columns.clone(), worker).await?;
     }
@@ -74,6 +77,10 @@ pub async fn bind(
 }
 
 fn check_clauses(context: &Context, create: &CreateKeyed) -> Result<()> {
+    if create.follows_all_rows() {
+        context.replica.require_level(keyed::FOLLOWER_LEVEL, "FROM CHANGES without ON and WITH TIES")?;
+        check_follower_options(&create.options)?;
+    }
     if create.resync_by.is_some() {
         context.replica.require_level(4, "RESYNC BY")?;
     }
@@ -90,12 +97,24 @@ fn check_clauses(context: &Context, create: &CreateKeyed) -> Result<()> {
     Ok(())
 }
 
-fn check_change_table(view: &dyn ReadView, table: &Table) -> Result<()> {
+/// Checks the options that a statement gives a follower.
+pub fn check_follower_options(options: &[KeyedOption]) -> Result<()> {
+    if options.iter().any(|option| matches!(option, KeyedOption::ChangeRetention(Some(_)))) {
+        return Err(Error::invalid("a table that follows all rows takes no CHANGE_RETENTION")
+            .hint("omit it: no row supersedes another, so it would delete nothing"));
+    }
+    Ok(())
+}
+
+fn check_change_table(view: &dyn ReadView, table: &Table, create: &CreateKeyed) -> Result<()> {
     if table.is_external() {
         return Err(Error::not_supported("a change table in an external catalog")
             .hint("load the changes into the default catalog; the keyed table can be external"));
     }
     let Some(keyed) = keyed::keyed_table(view, table.id)? else { return Ok(()) };
+    if create.follows_all_rows() && !keyed.definition.follows_all_rows() {
+        return Ok(());
+    }
     let changes = keyed::sql_name(view, keyed.definition.change_table)?;
     Err(Error::invalid(format!("'{}' is a keyed table, and cannot be a change table", table.name))
         .about(&table.name)
@@ -172,7 +191,10 @@ pub async fn clauses(
         list("ON", &definition.key),
         list("SEQUENCE BY", &definition.sequence),
         definition.with_ties.then(|| "WITH TIES".to_owned()),
-        definition.delete_when.as_ref().map(|condition| format!("DELETE WHEN {}", condition.text)),
+        definition
+            .delete_when
+            .as_ref()
+            .map(|when| format!("DELETE WHEN {}", with_current_names(when, &metadata).text)),
         list("RESYNC BY", definition.resync_by.as_slice()),
         list("FOR EACH", definition.resync_scope.as_slice()),
         definition.unchanged_value.as_ref().map(|text| format!("UNCHANGED VALUE {}", quote::literal(text))),

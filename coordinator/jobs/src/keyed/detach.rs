@@ -35,6 +35,14 @@ pub async fn prepare_detach(context: &Context, keyed: &KeyedTable) -> Result<(Ta
     Ok(prepared)
 }
 
+/// Waits for the running refresh, and returns the lock that excludes further ones.
+pub async fn stop_refreshes(context: &Context, keyed: &KeyedTable) -> Result<TableLock> {
+    tokio::select! {
+        lock = locks::after_row_changes(context, keyed.table) => lock,
+        Err(error) = abort_without_workers(context, keyed) => Err(error),
+    }
+}
+
 /// Refreshes would otherwise wait for a worker indefinitely.
 async fn abort_without_workers(context: &Context, keyed: &KeyedTable) -> Result<Infallible> {
     let (group, mut polls) = (&keyed.options.warehouse, 0);

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use iceberg::spec::TableMetadata;
 use stevedore_iceberg::converted_fields::current_id;
 use stevedore_state::accounts::{Grantee, Identity, Object, Requester, Rights};
-use stevedore_state::keyed::{self, KeyedDefinition, KeyedOptions};
+use stevedore_state::keyed::{self, KeyedDefinition, KeyedOptions, KeyedTable};
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::constraints::effective_schema;
 use stevedore_tables::committer::{ExternalPlan, PendingCommit};
 use stevedore_types::file_format::{ChangeFormat, FileFormat};
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::evolution::extends_to;
-use stevedore_types::schema::{CHANGE_COLUMNS, Column, SOURCE_COLUMNS, TableSchema};
+use stevedore_types::schema::{CHANGE_COLUMNS, Column, SOURCE_COLUMNS, TableSchema, special_names};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result, quote};
 
@@ -27,7 +28,8 @@ fn by_id(schema: &TableSchema, id: i32) -> Option<&Column> {
 }
 
 pub(super) fn check_columns(definition: &KeyedDefinition, changes: &TableSchema) -> Result<()> {
-    let mut reserved = CHANGE_COLUMNS.into_iter().chain(SOURCE_COLUMNS);
+    let origin = definition.follows_all_rows().then_some(special_names::ORIGIN);
+    let mut reserved = CHANGE_COLUMNS.into_iter().chain(SOURCE_COLUMNS).chain(origin);
     if let Some(Column { name, .. }) = reserved.find_map(|name| changes.column(name)) {
         let error = Error::invalid(format!("a change table cannot have a column named '{name}'"));
         return Err(error.about(name).hint("give the column another name"));
@@ -84,7 +86,7 @@ pub fn check_placeholders(view: &dyn ReadView, table: TableId, format: &FileForm
     if format.change_format != Some(ChangeFormat::Debezium) {
         return Ok(());
     }
-    let followers = keyed::keyed_tables_of(view, table)?;
+    let followers = keyed::ranking_tables_of(view, table)?;
     if followers.iter().all(|keyed| keyed.definition.unchanged_value.as_deref() == Some(PLACEHOLDER)) {
         return Ok(());
     }
@@ -141,6 +143,28 @@ fn tested_by_condition(column: &str) -> Error {
     .hint(REDEFINE_HINT)
 }
 
+/// Loads recognize the other columns of a definition by their names, so those are renamed only out of necessity.
+fn can_rename(definition: &KeyedDefinition, column: &Column) -> bool {
+    let without_condition = KeyedDefinition { delete_when: None, ..definition.clone() };
+    special_names::is_reserved(&column.name) || without_condition.fields().all(|id| id != column.id)
+}
+
+/// Whether a keyed table's definition uses this column of any table. After a rename it must keep its name as an alias: if files
+/// filled it no longer, their deletes would become updates.
+pub fn is_in_definition(
+    view: &dyn ReadView,
+    table: TableId,
+    metadata: &TableMetadata,
+    name: &str,
+) -> Result<bool> {
+    let Some(field) = metadata.current_schema().field_by_name_case_insensitive(name) else {
+        return Ok(false);
+    };
+    let uses_it =
+        |keyed: &KeyedTable| keyed.definition.fields().any(|id| current_id(metadata, id) == field.id);
+    Ok(keyed::keyed_tables_of(view, table)?.iter().any(uses_it))
+}
+
 pub(super) fn check_new_version(
     view: &dyn ReadView,
     table: TableId,
@@ -149,6 +173,7 @@ pub(super) fn check_new_version(
 ) -> Result<()> {
     let old = effective_schema(old_version)?;
     let new = effective_schema(new_version)?;
+    let aliases = Aliases::from_properties(new_version.properties(), &new);
     let followers = keyed::keyed_tables_of(view, table)?;
     let definitions = followers.iter().map(|keyed| with_current_ids(&keyed.definition, old_version));
     // A keyed table that is broken already must not block its change table.
@@ -162,9 +187,16 @@ pub(super) fn check_new_version(
             if !is_converted && changed.is_some_and(|changed| !extends_to(&column.ty, &changed.ty)) {
                 return Err(not_widened(&column.name));
             }
-            if changed.is_none_or(|changed| changed.name != column.name)
-                && definition.fields().any(|id| id == column.id)
-            {
+            let is_found = |changed: &Column| {
+                let has_alias = || {
+                    aliases
+                        .of_column(&changed.name)
+                        .iter()
+                        .any(|alias| alias.eq_ignore_ascii_case(&column.name))
+                };
+                changed.name == column.name || can_rename(&definition, column) && has_alias()
+            };
+            if !changed.is_some_and(is_found) && definition.fields().any(|id| id == column.id) {
                 return Err(in_use(&column.name));
             }
             if changed.is_some_and(|changed| changed.nullable)
@@ -208,8 +240,9 @@ pub fn check_foreign_commit(
     if keyed::keyed_tables_of(view, table)?.is_empty() {
         return Ok(());
     }
-    // A rewrite drops the sources of rows, which decide ties.
-    if plan.replaces || plan.privileges.contains(&Privilege::Delete) {
+    // A rewrite drops the sources of rows, which decide ties. A follower is just rebuilt.
+    let rewrites = plan.replaces || plan.privileges.contains(&Privilege::Delete);
+    if rewrites && !keyed::ranking_tables_of(view, table)?.is_empty() {
         return Err(Error::invalid("other engines can only append to the change table of a keyed table")
             .hint("delete, update and compact its rows with Stevedore"));
     }

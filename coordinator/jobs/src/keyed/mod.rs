@@ -6,6 +6,7 @@
 mod build;
 mod catch_up;
 mod columns;
+mod condition;
 mod conversion;
 pub mod define;
 mod detach;
@@ -20,5 +21,5 @@ pub mod type_change;
 
 pub use build::BuildRequest;
 pub use catch_up::{refresh_or_fail, refresh_pending};
-pub use detach::prepare_detach;
+pub use detach::{prepare_detach, stop_refreshes};
 pub use refresher::{refresh, verify};

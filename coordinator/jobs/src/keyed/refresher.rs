@@ -1,6 +1,7 @@
 //! Runs one refresh of a keyed table, for a statement or for the leader, and records its outcome.
 
 use futures::future::BoxFuture;
+use iceberg::spec::TableMetadata;
 use stevedore_cluster::supervisor::panic_as_error;
 use stevedore_state::Command;
 use stevedore_state::catalog::Table;
@@ -20,6 +21,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::columns::FollowColumns;
+use super::condition::with_current_names;
 use super::external;
 use super::field_ids::with_current_ids;
 use super::guards::{check_columns, check_owner};
@@ -99,6 +101,16 @@ pub fn verify(context: &Context, table: TableId, group: WorkerGroup) -> BoxFutur
 }
 
 async fn run(context: &Context, table: TableId, request: Request) -> Result<RowCounts> {
+    let (rows, has_new_columns) = run_job(context, table, request).await?;
+    if has_new_columns {
+        // Records that the table has them, or rebuilds it if its catalog has given them other ids.
+        run_job(context, table, Request { is_full: false, ..request }).await?;
+    }
+    Ok(rows)
+}
+
+/// Also returns whether the job has committed columns.
+async fn run_job(context: &Context, table: TableId, request: Request) -> Result<(RowCounts, bool)> {
     let replica = &context.replica;
     // Its caller may be gone, and it may lack the latest changes.
     let running = keyed::status(&*replica.read().await?, table)?.running;
@@ -106,12 +118,12 @@ async fn run(context: &Context, table: TableId, request: Request) -> Result<RowC
         wait(context, job).await?;
     }
     let job = JobId::generate();
-    let Some((spec, notes)) = plan(context, table, job, request).await? else {
+    let Some(Planned { spec, notes, has_new_columns }) = plan(context, table, job, request).await? else {
         let status = keyed::status(&*replica.local(), table)?;
         if status.pending_since_ms.is_some() || status.failure.is_some() {
             replica.propose(Command::Keyed(KeyedCommand::Unchanged { table })).await?;
         }
-        return Ok(RowCounts::default());
+        return Ok((RowCounts::default(), false));
     };
     replica.propose(Command::CreateJob { job, spec }).await?;
     if !notes.is_empty() {
@@ -119,7 +131,7 @@ async fn run(context: &Context, table: TableId, request: Request) -> Result<RowC
     }
     let job = wait(context, job).await?;
     if job.phase.is_committed() {
-        return Ok(RowCounts::of(&job));
+        return Ok((RowCounts::of(&job), has_new_columns));
     }
     Err(jobs::job_error(&job).unwrap_or_else(|| Error::cancelled(format!("job {} was cancelled", job.id))))
 }
@@ -129,13 +141,14 @@ async fn wait(context: &Context, job: JobId) -> Result<Job> {
     job.doubt().cloned().map_or(Ok(job), Err)
 }
 
+struct Planned {
+    spec: JobSpec,
+    notes: Vec<Note>,
+    has_new_columns: bool,
+}
+
 /// Returns `None` if there are no rows to apply.
-async fn plan(
-    context: &Context,
-    table: TableId,
-    job: JobId,
-    request: Request,
-) -> Result<Option<(JobSpec, Vec<Note>)>> {
+async fn plan(context: &Context, table: TableId, job: JobId, request: Request) -> Result<Option<Planned>> {
     let replica = &context.replica;
     let before = Tables::load(context, table).await?;
     // Fails before any column is changed.
@@ -146,10 +159,12 @@ async fn plan(
     let changes = context.committer.load(&before.changes.metadata_location).await?;
     check_columns(&with_current_ids(&keyed.definition, &changes), &effective_schema(&changes)?)?;
     Seals::of(&changes)?.check_definition(&keyed.definition)?;
-    FollowColumns { context, keyed, changes: &changes }.run(before.external.as_ref()).await?;
+    let new_columns =
+        FollowColumns { context, keyed, changes: &changes }.run(before.external.as_ref()).await?;
+    let has_new_columns = new_columns.is_some();
 
     let tables = Tables { changes: before.changes, ..Tables::load(context, table).await? };
-    let is_full = tables.needs_rebuild(request.is_full)?;
+    let is_full = tables.needs_rebuild(request.is_full || has_new_columns)?;
     let (stream, from, to) = (keyed.stream, tables.offset, tables.changes.snapshot_id);
     if from.is_some() && from != before.offset {
         return Err(Error::conflict("another refresh has committed").retryable(true));
@@ -160,7 +175,7 @@ async fn plan(
     }
     let mut since = from.filter(|_| !is_full).map(|from| (stream, from));
     let group = &keyed.options.warehouse;
-    let mut rules = rules_of(&keyed.definition);
+    let mut rules = rules_of(&keyed.definition, &changes);
     let mut notes = Vec::new();
     if let Some(resync) = Resync::open(context, &keyed.definition, &tables.changes, group).await? {
         let is_void = resync.void_condition(to).await?;
@@ -169,8 +184,8 @@ async fn plan(
             let effect = resync.effect_on(applied, &is_void).await?;
             if effect == FloorEffect::Voids {
                 before.unloaded_files.check(request.is_automatic, &tables.sql_name)?;
-                let delete_when = keyed.definition.delete_when.as_ref().map(|when| when.sql.as_str());
-                notes.extend(resync.removed_keys_note(applied, &is_void, delete_when).await?);
+                let delete_when = rules_of(&keyed.definition, &changes).delete_when;
+                notes.extend(resync.removed_keys_note(applied, &is_void, delete_when.as_deref()).await?);
             }
             if effect != FloorEffect::Nothing {
                 since = None;
@@ -180,12 +195,11 @@ async fn plan(
         }
         notes.extend(resync.late_change_note(&is_void, since.map(|(_, applied)| applied)).await?);
     }
-    let spec = tables.for_planning(rules, group.clone()).refresh_job(context, job, since).await?;
+    let spec =
+        tables.for_planning(rules, group.clone()).refresh_job(context, job, since, new_columns).await?;
     let statement = format!("ALTER TABLE {} REFRESH{}", tables.sql_name, if is_full { " FULL" } else { "" });
-    Ok(Some((
-        JobSpec { statement, consumes: vec![StreamMove { stream, from, to }], asked_by, ..spec },
-        notes,
-    )))
+    let spec = JobSpec { statement, consumes: vec![StreamMove { stream, from, to }], asked_by, ..spec };
+    Ok(Some(Planned { spec, notes, has_new_columns }))
 }
 
 /// The rules for one snapshot of the change table.
@@ -196,7 +210,7 @@ async fn rules_at(
     snapshot: Option<i64>,
     group: &WorkerGroup,
 ) -> Result<KeyRules> {
-    let mut rules = rules_of(definition);
+    let mut rules = rules_of(definition, &*context.committer.head(&changes.metadata_location).await?);
     if let Some(resync) = Resync::open(context, definition, changes, group).await? {
         rules.delete_also_when(&resync.void_condition(snapshot).await?);
     }
@@ -204,13 +218,13 @@ async fn rules_at(
 }
 
 /// Without RESYNC BY.
-pub(super) fn rules_of(definition: &KeyedDefinition) -> KeyRules {
+pub(super) fn rules_of(definition: &KeyedDefinition, changes: &TableMetadata) -> KeyRules {
     let KeyedDefinition { key, sequence, delete_when, with_ties, unchanged_value, settings, .. } =
         definition.clone();
     KeyRules {
         keys: key,
         sequence,
-        delete_when: delete_when.map(|when| when.sql),
+        delete_when: delete_when.map(|when| with_current_names(&when, changes).sql),
         with_ties,
         unchanged_value,
         settings,

@@ -183,7 +183,7 @@ impl Pruner {
         {
             sealed = resync.without_floor_rows(sealed).await?;
         }
-        let rules = rules_of(&keyed.definition);
+        let rules = rules_of(&keyed.definition, &*context.committer.head(&table.metadata_location).await?);
         let spec =
             drop_beaten_job(context, job, rules, &table, &name, keyed.options.warehouse, sealed).await?;
         let JobCreated { job, .. } = context.replica.propose_for(Command::CreateJob { job, spec }).await?;

@@ -1,16 +1,17 @@
 //! What a MODIFY COLUMN that rewrites a table must do for its keyed tables.
 
 use iceberg::spec::TableMetadata;
-use stevedore_state::keyed;
-use stevedore_tables::committer::Following;
+use stevedore_state::keyed::{self, FOLLOWER_LEVEL};
+use stevedore_tables::committer::{Following, Retyping};
 use stevedore_tables::context::Context;
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
 use super::catch_up::refresh_or_fail;
-use super::conversion;
+use super::field_ids::with_current_ids;
 use super::guards::check_new_version;
 use super::refresher::refresh;
+use super::{conversion, external};
 
 const LEVEL: u32 = 4;
 const CHANGE: &str = "a type change that rewrites the change table of a keyed table";
@@ -28,16 +29,21 @@ pub async fn check_followers(
     }
     context.replica.require_level(LEVEL, CHANGE)?;
     check_new_version(&*context.replica.local(), table, base, new)?;
+    let in_follower = |error: Error| error.context("a keyed table of this table");
     for follower in followers {
         let record = keyed::record(&*context.replica.local(), follower.table)?;
         if record.is_external() {
-            return Err(Error::not_supported(format!("{CHANGE} in an external catalog")).hint(
-                "system.keyed_tables lists the keyed table; drop it, change the column, and create it again",
-            ));
+            context.replica.require_level(FOLLOWER_LEVEL, &format!("{CHANGE} in an external catalog"))?;
+            // While its catalog is unreachable, only its refreshes should wait.
+            if let Ok(observed) = external::observe(context, &record, &record.name).await {
+                let definition = with_current_ids(&follower.definition, new);
+                Following::of(new, observed.table.metadata(), &definition, Retyping::Rebuilt)
+                    .map_err(in_follower)?;
+            }
+            continue;
         }
         let metadata = context.committer.load(&record.metadata_location).await?;
-        conversion::plan(context, record.id, &metadata, new)
-            .map_err(|error| error.context("a keyed table of this table"))?;
+        conversion::plan(context, record.id, &metadata, new).map_err(in_follower)?;
     }
     Ok(())
 }
@@ -46,6 +52,10 @@ pub async fn check_followers(
 pub async fn refresh_followers(context: &Context, table: TableId) -> Result<()> {
     let followers = keyed::keyed_tables_of(&*context.replica.local(), table)?;
     for follower in followers {
+        // It is rebuilt, and converts no values itself.
+        if keyed::record(&*context.replica.local(), follower.table)?.is_external() {
+            continue;
+        }
         // The user may not be allowed to see the keyed table, or its error.
         if refresh(context, follower.table, false).await.is_err() {
             return Err(Error::conflict(

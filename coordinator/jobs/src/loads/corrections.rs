@@ -8,7 +8,7 @@ use stevedore_cluster::replica::Replica;
 use stevedore_iceberg::converted_fields::current_id;
 use stevedore_parser::stored_default;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job};
-use stevedore_state::keyed::keyed_tables_of;
+use stevedore_state::keyed::ranking_tables_of;
 use stevedore_state::ledger::LoadId;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::FileEntry;
@@ -62,7 +62,7 @@ pub(crate) async fn unrelated_versions(
     let replica = &sampler.context.replica;
     let rules = sampler.plan.rules()?;
     let can_stop = rules.on_warning.applies_to(&Code::UNRELATED_CORRECTION);
-    let followers = keyed_tables_of(&*replica.local(), targets.table.id)?;
+    let followers = ranking_tables_of(&*replica.local(), targets.table.id)?;
     let mut columns = TableSchema::from_metadata(sampler.metadata)?.columns;
     columns.retain(has_literals);
     match followers.iter().find(|keyed| !keyed.definition.with_ties) {

@@ -17,6 +17,7 @@ use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
+use stevedore_state::external_catalogs;
 use stevedore_state::jobs::deliveries::DeliveryStep;
 use stevedore_state::jobs::{self, ClaimRule, Job, JobFile, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use stevedore_state::ledger::{
@@ -436,7 +437,10 @@ async fn claim(
             match skip {
                 Some(SkipReason::Changed) if options.on_change == Some(OnChange::Error) => {
                     findings.propose(replica, job).await?;
-                    return Err(changed_error(name));
+                    let view = replica.local();
+                    let table = record_of(&*view, job)?.table;
+                    let link = table.map(|table| external_catalogs::link(&*view, table));
+                    return Err(changed_error(name, link.transpose()?.flatten().is_some()));
                 }
                 // With FORCE, this job may already hold the file.
                 Some(SkipReason::OverMaxFiles) if rule.force && deliveries.is_none() => {}

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use stevedore_proto::v1;
+use stevedore_tables::committer::Following;
+use stevedore_types::plan_options::PlanOptions;
 
 /// The names of the relations.
 pub(crate) const CHANGES: &str = "__changes";
@@ -19,6 +21,9 @@ pub struct KeyedPlan {
     /// Feature level 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unchanged_value: Option<String>,
+    /// The columns that the rebuild of an external table commits together with its rows. Feature level 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) new_columns: Option<Following>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,20 +31,38 @@ pub struct KeyedPlan {
 pub enum KeyedMode {
     Apply,
     Rebuild,
-    DropBeaten { sealed: String },
+    /// Gives a follower the rows that were inserted after this data sequence number, without reading it. Feature level 5.
+    Append {
+        after: i64,
+    },
+    DropBeaten {
+        sealed: String,
+    },
     Verify,
 }
 
 impl KeyedPlan {
+    pub(crate) fn follows_all_rows(&self) -> bool {
+        self.keys.is_empty() && !self.with_ties
+    }
+
     pub(crate) fn add_to(&self, query: &mut v1::QuerySpec) {
         query.keyed = Some(self.message());
         query.unchanged_value = self.unchanged_value.clone().unwrap_or_default();
+        let KeyedMode::Append { after } = self.mode else { return };
+        // To a worker, this is the rebuild of an empty table from some of the rows.
+        PlanOptions { appended_after: Some(after), ..PlanOptions::default() }.add_to(&mut query.settings);
+        for relation in query.relations.iter_mut().filter(|relation| relation.name == TARGET) {
+            if let Some(v1::relation::Relation::Table(scan)) = &mut relation.relation {
+                scan.empty = true;
+            }
+        }
     }
 
     fn message(&self) -> v1::KeyedWork {
         let (mode, filter) = match &self.mode {
             KeyedMode::Apply => (v1::KeyedMode::Apply, ""),
-            KeyedMode::Rebuild => (v1::KeyedMode::Rebuild, ""),
+            KeyedMode::Rebuild | KeyedMode::Append { .. } => (v1::KeyedMode::Rebuild, ""),
             KeyedMode::DropBeaten { sealed } => (v1::KeyedMode::DropBeaten, sealed.as_str()),
             KeyedMode::Verify => (v1::KeyedMode::Verify, ""),
         };

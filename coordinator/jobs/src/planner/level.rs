@@ -28,6 +28,7 @@ fn of_options(plan: &JobPlan) -> u32 {
         }
         JobPlan::Ingest(_) => 0,
         JobPlan::Revert(_) | JobPlan::ColumnRewrite(_) => 2,
+        JobPlan::Keyed(_, keyed) if keyed.follows_all_rows() || keyed.new_columns.is_some() => 5,
         JobPlan::Keyed(_, keyed) if keyed.unchanged_value.is_some() => 4,
         JobPlan::RevertDeliveries(..) | JobPlan::Keyed(..) => 3,
     }

@@ -34,7 +34,7 @@ pub(super) async fn check(replica: &Replica, job: JobId, store: &StoreIdentity) 
     let view = replica.local();
     let Some(load) = jobs::job(&*view, job)? else { return Ok(Vec::new()) };
     let Some(table) = load.table else { return Ok(Vec::new()) };
-    let mut by_name = keyed::keyed_tables_of(&*view, table)?;
+    let mut by_name = keyed::ranking_tables_of(&*view, table)?;
     by_name.retain(|keyed| keyed.definition.sequence.is_empty() || !keyed.definition.with_ties);
     if by_name.is_empty() {
         return Ok(Vec::new());

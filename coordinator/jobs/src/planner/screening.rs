@@ -105,9 +105,16 @@ pub(crate) fn with_rejects(fingerprint: String, options: &LoadOptions) -> String
 }
 
 /// The error of ON_CHANGE = ERROR.
-pub fn changed_error(name: &str) -> Error {
-    Error::invalid(format!("file '{name}' has changed since it was loaded, and ON_CHANGE is ERROR")).diagnosed(Diagnostic::from(Code::CHANGED_FILE).with_file(name))
-.hint("nothing was loaded; ON_CHANGE = REPLACE replaces its rows, APPEND adds them, and SKIP ignores the file")
+pub fn changed_error(name: &str, is_external: bool) -> Error {
+    let hint = match is_external {
+        true => "nothing was loaded; ON_CHANGE = APPEND adds its rows, and SKIP ignores the file",
+        false => {
+            "nothing was loaded; ON_CHANGE = REPLACE replaces its rows, APPEND adds them, and SKIP ignores the file"
+        }
+    };
+    Error::invalid(format!("file '{name}' has changed since it was loaded, and ON_CHANGE is ERROR"))
+        .diagnosed(Diagnostic::from(Code::CHANGED_FILE).with_file(name))
+        .hint(hint)
 }
 
 /// The verdict on a listed file.

@@ -98,8 +98,13 @@ async fn slice_of_plan(
         let source = removal_slices::source(view, context.stores, id, rewritten, part)?;
         return table_slice(view, context, attempt, plan, target, v1::slice_spec::Source::Mutation(source));
     }
-    let target = target(view, context, id, job, plan).await?;
+    let (mut target, table_options) = target(view, context, id, job, plan).await?;
     let keyed = if let JobPlan::Keyed(_, keyed) = plan { Some(keyed) } else { None };
+    if let Some(columns) = keyed.and_then(|keyed| keyed.new_columns.as_ref()) {
+        let (schema, properties) = columns.preview();
+        target.iceberg_schema = serde_json::to_string(schema).map_err(json)?;
+        target.properties.extend(properties.clone());
+    }
     let (source, traceparent) = match plan {
         JobPlan::Copy(plan) => {
             let mut copy = copy_source(view, context.stores, attempt.slice, plan)?;
@@ -120,7 +125,7 @@ async fn slice_of_plan(
             let mut query = query_source(view, context.stores, &plan.query).await?;
             // Only streams need the lineage, and a rebuild is faster without it.
             if let Some(table) = job.table
-                && keyed.is_some_and(|keyed| keyed.mode == KeyedMode::Rebuild)
+                && keyed.is_some_and(|keyed| keyed.mode == KeyedMode::Rebuild && !keyed.follows_all_rows())
                 && !streams_on(view, table)?.is_empty()
             {
                 PlanOptions { keeps_row_lineage: true, ..PlanOptions::default() }.add_to(&mut query.settings);
@@ -151,7 +156,7 @@ async fn slice_of_plan(
             return Err(Error::internal("the job adds no rows to a table"));
         }
     };
-    let spec = table_slice(view, context, attempt, plan, target, source)?;
+    let spec = table_slice(view, context, attempt, plan, (target, table_options), source)?;
     Ok(v1::SliceSpec { traceparent: traceparent.clone().unwrap_or_default(), ..spec })
 }
 

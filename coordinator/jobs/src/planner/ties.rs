@@ -11,7 +11,7 @@ use stevedore_types::{Error, Result};
 /// Without SEQUENCE BY, a snapshot is a single file, and `name_order` refuses to load it twice.
 pub(super) fn check(view: &dyn ReadView, job: JobId, rules: &LoadRules) -> Result<()> {
     let Some(table) = jobs::job(view, job)?.and_then(|job| job.table) else { return Ok(()) };
-    let followers = keyed::keyed_tables_of(view, table)?;
+    let followers = keyed::ranking_tables_of(view, table)?;
     let mut followers = followers.iter().map(|keyed| &keyed.definition);
     if rules.single_file_snapshots == Some(true) && !rules.is_strict() {
         return Err(Error::invalid("SINGLE_FILE_SNAPSHOTS needs a strict table")

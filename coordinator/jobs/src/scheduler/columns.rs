@@ -23,6 +23,7 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::schema::special_names::reserved_name_note;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
@@ -114,9 +115,24 @@ async fn inspect_and_reserve(
         if let Some(columns) = propose(context, job, &metadata, wanted).await? {
             let names: Vec<&str> = columns.columns.iter().map(|column| column.name.as_str()).collect();
             tracing::info!(%job, columns = names.join(", "), "checked the files for new columns");
-            return Ok(());
+            return note_reserved_names(context, job, metadata.current_schema(), &columns.reserved()).await;
         }
     }
+}
+
+async fn note_reserved_names(
+    context: &Context,
+    job: JobId,
+    table: &Schema,
+    columns: &[Column],
+) -> Result<()> {
+    let name = context.spec(job)?.table_name;
+    let added = columns.iter().filter(|column| table.field_by_name(&column.name).is_none());
+    let notes: Vec<_> = added.filter_map(|column| reserved_name_note(&name, &column.name)).collect();
+    if !notes.is_empty() {
+        context.replica.propose(Command::add_notes(job, notes)).await?;
+    }
+    Ok(())
 }
 
 async fn inspection(

@@ -297,7 +297,7 @@ impl JobGroup<'_> {
         let change = JobChange::of(self.context, &job, &spec, columns).await?;
         super::external_rejects::check(self.context, &change).await?;
         if let WriteMode::Rewrite(removed, base, _) = change.mode {
-            self.refreshes.insert(id, Refresh::new(&spec, removed, base)?);
+            self.refreshes.insert(id, Refresh::load(self.context, &spec, removed, base).await?);
         }
         let append = change.append;
         // The new columns are already committed, and the load record is written to the cluster's own warehouse.

@@ -2,7 +2,7 @@
 
 use stevedore_state::accounts::Object;
 use stevedore_state::catalog;
-use stevedore_state::keyed::keyed_tables_of;
+use stevedore_state::keyed::ranking_tables_of;
 use stevedore_state::pipes::{self, Pipe, Rhythm};
 use stevedore_state::problems::{self, StageSurvey, Subject};
 use stevedore_types::Result;
@@ -96,7 +96,7 @@ impl Check<'_> {
     /// A replicated table gets files only when it changes.
     fn loads_changes(&self, pipe: &Pipe) -> Result<bool> {
         let Some(table) = catalog::table_by_uuid(self.view, pipe.scope.ledger.0)? else { return Ok(false) };
-        Ok(keyed_tables_of(self.view, table.id)?.iter().any(|keyed| !keyed.definition.with_ties))
+        Ok(ranking_tables_of(self.view, table.id)?.iter().any(|keyed| !keyed.definition.with_ties))
     }
 }
 

@@ -113,7 +113,7 @@ impl Command {
                 crate::rebuilds::LEVEL
             }
             Self::LoadStep { job: _, step: _ } | Self::PipeStep { name: _, id: _, step: _ } => NEW_IN_3,
-            Self::Keyed(command) if command.has_resync_scope() => crate::keyed::RESYNC_SCOPE_LEVEL,
+            Self::Keyed(command) if command.is_new_in_level_5() => crate::keyed::FOLLOWER_LEVEL,
             Self::Keyed(command) if command.is_new_in_level_4() => crate::keyed::BUILD_LEVEL,
             Self::Keyed(_) | Self::Procedure(_) => NEW_IN_3,
             Self::PlanSlices { job: _, first: _, slices } => highest(slices.iter().map(of_slice)),

@@ -90,10 +90,10 @@ impl KeyedCommand {
         Self::Failed { table, error: jobs::end::clipped(error.clone()) }
     }
 
-    pub(crate) fn has_resync_scope(&self) -> bool {
+    pub(crate) fn is_new_in_level_5(&self) -> bool {
         match self {
-            Self::Create { definition, .. } => definition.resync_scope.is_some(),
-            Self::Build { build, .. } => build.definition.resync_scope.is_some(),
+            Self::Create { definition, .. } => definition.is_new_in_level_5(),
+            Self::Build { build, .. } => build.definition.is_new_in_level_5(),
             _ => false,
         }
     }

@@ -54,7 +54,7 @@ pub struct KeyedTable {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyedDefinition {
     pub change_table: TableId,
-    /// Can be empty only WITH TIES.
+    /// Empty without ON.
     pub key: Vec<i32>,
     pub sequence: Vec<i32>,
     pub delete_when: Option<DeleteWhen>,
@@ -101,8 +101,19 @@ impl KeyedOptions {
 }
 
 pub const RESYNC_SCOPE_LEVEL: u32 = 5;
+/// The feature level of followers, and of type changes and renames that keyed tables could not follow before.
+pub const FOLLOWER_LEVEL: u32 = 5;
 
 impl KeyedDefinition {
+    /// Whether the table is a *follower*: it has every row of its change table, and no change beats another.
+    pub fn follows_all_rows(&self) -> bool {
+        self.key.is_empty() && !self.with_ties
+    }
+
+    fn is_new_in_level_5(&self) -> bool {
+        self.resync_scope.is_some() || self.follows_all_rows()
+    }
+
     fn is_new_in_level_4(&self) -> bool {
         self.resync_by.is_some() || self.unchanged_value.is_some()
     }
@@ -150,6 +161,13 @@ pub fn keyed_tables(view: &dyn ReadView) -> Result<Vec<KeyedTable>> {
 /// Like [`keyed_tables`], for one change table.
 pub fn keyed_tables_of(view: &dyn ReadView, change_table: TableId) -> Result<Vec<KeyedTable>> {
     not_dropped(view, read_all(view, &keys::dependents(change_table))?)
+}
+
+/// Like [`keyed_tables_of`], without followers, for which the order and the names of files mean nothing.
+pub fn ranking_tables_of(view: &dyn ReadView, change_table: TableId) -> Result<Vec<KeyedTable>> {
+    let mut tables = keyed_tables_of(view, change_table)?;
+    tables.retain(|keyed| !keyed.definition.follows_all_rows());
+    Ok(tables)
 }
 
 fn not_dropped(view: &dyn ReadView, mut tables: Vec<TableId>) -> Result<Vec<KeyedTable>> {

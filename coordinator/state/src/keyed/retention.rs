@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
-use super::{KeyedDefinition, keyed_tables_of};
+use super::{KeyedDefinition, ranking_tables_of};
 use crate::view::ReadView;
 
 /// The parts of a definition that decide whether one change supersedes another.
@@ -46,7 +46,7 @@ impl Ranking {
 
 /// An error if one keyed table's CHANGE_RETENTION would delete rows that another needs.
 pub fn retention_conflict(view: &dyn ReadView, change_table: TableId) -> Result<Option<Error>> {
-    let all = keyed_tables_of(view, change_table)?;
+    let all = ranking_tables_of(view, change_table)?;
     let conflicts = all.iter().any(|keyed| keyed.options.change_retention_ms.is_some())
         && all.windows(2).any(|pair| Ranking::of(&pair[0].definition) != Ranking::of(&pair[1].definition));
     // Errors are stored, so the text for feature level 3 must not change.

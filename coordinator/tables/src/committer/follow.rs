@@ -11,6 +11,7 @@ use stevedore_iceberg::converted_fields::predecessors;
 use stevedore_iceberg::name_mapping::after_adding;
 use stevedore_state::keyed::KeyedDefinition;
 use stevedore_types::schema::evolution::extends_to;
+use stevedore_types::schema::special_names::origin_column;
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, converts_to, new_iceberg_field, type_property,
 };
@@ -51,10 +52,10 @@ impl Sources {
     }
 
     /// Whether rows that were applied under this schema are still right. A dropped or converted field may have decided a tie,
-    /// except under WITH TIES.
+    /// except under WITH TIES and in a follower.
     fn is_extended_by(&self, new: &Schema, definition: &KeyedDefinition) -> bool {
-        let ignores_values =
-            definition.with_ties && definition.fields().all(|id| self.names.contains_key(&id));
+        let keeps_ties = definition.with_ties || definition.follows_all_rows();
+        let ignores_values = keeps_ties && definition.fields().all(|id| self.names.contains_key(&id));
         let is_kept = |(id, name): (&i32, &String)| {
             let is_nested = name.contains('.');
             new.as_struct().field_by_id(*id).is_some()
@@ -69,13 +70,25 @@ impl Sources {
     }
 }
 
+/// How a keyed table gets the values of a column that its change table has converted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Retyping {
+    /// A job has converted the keyed table's own column before.
+    Converted,
+    /// The column gets a new field, which a rebuild fills in the same commit. For tables of external catalogs.
+    Rebuilt,
+}
+
 /// A change of a keyed table's columns.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Following {
     schema: Schema,
     set: HashMap<String, String>,
     remove: Vec<String>,
     /// The table's rows are wrong after the change.
     pub needs_rebuild: bool,
+    /// A column that was followed before has become a new, empty field.
+    pub has_lost_values: bool,
 }
 
 impl Following {
@@ -100,18 +113,29 @@ impl Following {
         changes: &TableMetadata,
         keyed: &TableMetadata,
         definition: &KeyedDefinition,
+        retyping: Retyping,
     ) -> Result<Option<Self>> {
         let identifiers = if definition.with_ties { &[][..] } else { &definition.key };
         let new = Sources::of(changes);
         let old = Sources::stored(keyed);
-        let mut fields = Fields::of(keyed)?;
+        let followed = old.as_ref().unwrap_or(&new);
+        let mut fields = Fields::of(keyed, retyping)?;
         let (mut wanted, mut identifier_ids) = (Vec::new(), Vec::new());
         for column in effective_schema(changes)?.columns {
-            let field = fields.follow(&column, old.as_ref().unwrap_or(&new).name_of(changes, column.id))?;
+            let former_name = followed.name_of(changes, column.id);
+            let is_converted = former_name.is_some() && !followed.names.contains_key(&column.id);
+            let field = match is_converted && retyping == Retyping::Rebuilt {
+                true => fields.replace(&column)?,
+                false => fields.follow(&column, former_name)?,
+            };
             identifier_ids.extend(identifiers.contains(&column.id).then_some(field.id));
             wanted.push(field);
         }
-        let Fields { unused, mut set, mut remove, .. } = fields;
+        if definition.follows_all_rows() {
+            let origin = origin_column();
+            wanted.push(fields.follow(&origin, Some(&origin.name))?);
+        }
+        let Fields { unused, mut set, mut remove, has_lost_values, .. } = fields;
         if old.as_ref() == Some(&new)
             && set.is_empty()
             && wanted == keyed.current_schema().as_struct().fields()
@@ -127,7 +151,13 @@ impl Following {
         remove.retain(|key| !set.contains_key(key));
         let schema = schema_of(wanted, identifier_ids)?;
         let is_extended = old.is_some_and(|old| old.is_extended_by(changes.current_schema(), definition));
-        Ok(Some(Self { schema, set, remove, needs_rebuild: fields.has_lost_values || !is_extended }))
+        let needs_rebuild = has_lost_values || !is_extended;
+        Ok(Some(Self { schema, set, remove, needs_rebuild, has_lost_values }))
+    }
+
+    /// The schema and the new properties, for rows that are written before the change is committed.
+    pub fn preview(&self) -> (&Schema, &HashMap<String, String>) {
+        (&self.schema, &self.set)
     }
 
     pub async fn plan(self, committer: &Committer, keyed: &TableMetadata) -> Result<PendingCommit> {
@@ -160,21 +190,22 @@ fn schema_of(fields: Vec<NestedFieldRef>, identifiers: Vec<i32>) -> Result<Schem
 /// Builds the new fields of a keyed table from its current ones.
 struct Fields<'a> {
     keyed: &'a TableMetadata,
+    retyping: Retyping,
     /// The current columns that no new field continues, by name.
     unused: BTreeMap<String, (Column, &'a NestedFieldRef)>,
     last_id: i32,
     set: HashMap<String, String>,
     remove: Vec<String>,
-    /// A column that was followed before has become a new, empty field.
     has_lost_values: bool,
 }
 
 impl<'a> Fields<'a> {
-    fn of(keyed: &'a TableMetadata) -> Result<Self> {
+    fn of(keyed: &'a TableMetadata, retyping: Retyping) -> Result<Self> {
         let columns = TableSchema::from_metadata(keyed)?.columns.into_iter();
         let pairs = columns.zip(keyed.current_schema().as_struct().fields());
         Ok(Self {
             keyed,
+            retyping,
             unused: pairs.map(|pair| (pair.0.name.clone(), pair)).collect(),
             last_id: keyed.last_column_id(),
             set: HashMap::new(),
@@ -187,8 +218,7 @@ impl<'a> Fields<'a> {
         let fits =
             |name: &&String| self.unused.get(*name).is_some_and(|(old, _)| extends_to(&old.ty, &source.ty));
         let Some((old, field)) = former_name.filter(fits).and_then(|name| self.unused.remove(name)) else {
-            self.has_lost_values |= former_name.is_some();
-            return self.add(source);
+            return if former_name.is_some() { self.replace(source) } else { self.add(source, true) };
         };
         if old.ty != source.ty {
             check_widening(self.keyed, &old, &source.ty)?;
@@ -209,10 +239,16 @@ impl<'a> Fields<'a> {
         }))
     }
 
-    fn add(&mut self, source: &Column) -> Result<NestedFieldRef> {
+    /// A new field for a column that the table has had.
+    fn replace(&mut self, source: &Column) -> Result<NestedFieldRef> {
+        self.has_lost_values = true;
+        self.add(source, source.nullable || self.retyping == Retyping::Converted)
+    }
+
+    fn add(&mut self, source: &Column, nullable: bool) -> Result<NestedFieldRef> {
         check_partition_names(self.keyed, None, &source.name)?;
         self.last_id += 1;
         self.set.insert(type_property(self.last_id), source.ty.to_string());
-        Ok(new_iceberg_field(&Column { nullable: true, ..source.clone() }, self.last_id, &mut self.last_id))
+        Ok(new_iceberg_field(&Column { nullable, ..source.clone() }, self.last_id, &mut self.last_id))
     }
 }

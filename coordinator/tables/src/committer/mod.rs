@@ -30,6 +30,8 @@ mod external_requirements;
 mod files;
 mod follow;
 #[doc(hidden)]
+pub mod format_upgrade;
+#[doc(hidden)]
 pub mod gc;
 mod history;
 mod inline_record;
@@ -89,7 +91,7 @@ pub(crate) use external::check_supported;
 pub use external_create::staged_metadata;
 use files::Files;
 #[doc(hidden)]
-pub use follow::{Following, is_following};
+pub use follow::{Following, Retyping, is_following};
 use futures::{StreamExt, stream};
 #[doc(hidden)]
 pub use history::last_expiry_ms;
@@ -428,8 +430,13 @@ pub fn check_rewritable(metadata: &TableMetadata) -> Result<()> {
     if metadata.format_version() != FormatVersion::V3 {
         return Ok(());
     }
-    Err(Error::not_supported("DELETE, UPDATE, MERGE INTO and compaction on Iceberg format version 3")
-        .hint("run it in an engine that preserves row ids, such as Spark"))
+    Err(Error::not_supported(
+        "REVERT, ON_CHANGE = REPLACE, DELETE, UPDATE, MERGE INTO, type changes and compaction on Iceberg format version 3",
+    )
+    .hint(
+        "load the files into a new table, which has version 2; another engine can change these rows only with \
+         ALLOW_EXTERNAL_REWRITES = TRUE",
+    ))
 }
 
 /// Whether a file is in the table's directory. A registered table may refer to other files, which are never deleted.

@@ -55,6 +55,9 @@ pub const STRICT: &str = "strict";
 /// Whether other engines may rewrite loaded rows, which drops their sources. By default, only strict tables refuse that.
 #[doc(hidden)]
 pub const ALLOW_EXTERNAL_REWRITES: &str = "allow_external_rewrites";
+/// Whether other engines may upgrade the table to format version 3. Feature level 5.
+#[doc(hidden)]
+pub const ALLOW_FORMAT_UPGRADE: &str = "allow_format_upgrade";
 /// The file format options that `stevedore load` remembers for later loads. A COPY uses them only if the table is strict.
 pub const LOAD_FORMAT: &str = "load_format";
 const MAX_TEXT_BYTES: usize = 4096;

@@ -84,7 +84,9 @@ impl Seals {
     /// # Errors
     /// Invalid input if the table may have lost rows that win under this definition.
     pub fn check_definition(&self, definition: &KeyedDefinition) -> Result<()> {
-        if self.current.as_ref().is_none_or(|seal| seal.ranking == Ranking::of(definition)) {
+        let has_same_ranking =
+            self.current.as_ref().is_none_or(|seal| seal.ranking == Ranking::of(definition));
+        if has_same_ranking || definition.follows_all_rows() {
             return Ok(());
         }
         Err(Error::invalid(

@@ -1,19 +1,19 @@
-//! Creates external tables, and changes their columns and properties. After an error, the table shows whether that succeeded.
+//! Creates and drops external tables, and changes their columns and properties. After an error, the table shows whether that succeeded.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use iceberg::spec::TableMetadata;
+use iceberg::spec::{TableMetadata, TableMetadataRef};
 use iceberg::{TableRequirement, TableUpdate};
 use serde_json::json;
-use stevedore_parser::catalog_options::DEFAULT_LOCATION;
+use stevedore_parser::catalog_options::{DEFAULT_LOCATION, SIGNING_NAME};
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::ExternalTable;
-use crate::committer::{NewTable, PendingCommit, new_metadata};
+use crate::committer::{Append, Committer, Following, NewTable, PendingCommit, RewrittenRows, new_metadata};
 use crate::rest_client::assigned_ids::CREATED_BY;
 use crate::rest_client::{Failure, RestClient, assigned_ids};
 
@@ -133,6 +133,46 @@ impl ExternalTable {
             return Ok(Err(table));
         }
         Err(error)
+    }
+}
+
+impl ExternalTable {
+    /// Plans a commit that changes the columns and replaces the `removed` files, so that no reader sees one without the other.
+    /// The new files have those columns. Also returns the table with them.
+    pub async fn plan_rebuild(
+        &self,
+        committer: &Committer,
+        columns: Following,
+        append: &Append,
+        removed: &[String],
+        read_snapshot: Option<i64>,
+    ) -> Result<(PendingCommit, TableMetadataRef)> {
+        let base = self.metadata();
+        let mut pending = columns.plan(committer, base).await?;
+        let wanted = Arc::new(pending.apply(base, None)?.metadata);
+        let append = Append { schema_id: wanted.current_schema_id(), ..append.clone() };
+        let rows =
+            committer.plan_rewrite(&wanted, &append, removed, read_snapshot, RewrittenRows::Changed).await?;
+        pending.updates = for_catalog(pending.updates, base, &wanted)?;
+        pending.updates.extend(rows.updates);
+        pending.written = rows.written;
+        Ok((pending, wanted))
+    }
+
+    /// Whether dropping the table deletes its files. S3 Tables drops no table without them, and Glue none with them.
+    pub fn drop_purges(&self) -> bool {
+        self.client.options.get(SIGNING_NAME) == Some("s3tables")
+    }
+
+    pub async fn drop_from_catalog(&self) -> Result<()> {
+        let Err(failure) = self.client.drop_table(&self.name, self.drop_purges()).await else {
+            return Ok(());
+        };
+        match self.refreshed().await {
+            // The response was lost, or another client came first.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            _ => Err(final_error(failure, format!("dropping table '{}'", self.name))),
+        }
     }
 }
 

@@ -70,6 +70,9 @@ pub struct LastRefresh {
     pub offset: Option<i64>,
     snapshot: Option<i64>,
     schema: Option<i32>,
+    /// The highest field id in its files, if it has added its schema. A catalog may have assigned other ids.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_field: Option<i32>,
 }
 
 impl LastRefresh {
@@ -79,7 +82,11 @@ impl LastRefresh {
 
     /// Adds the property to the commit of a refresh that wrote with this schema.
     pub fn record(pending: &mut PendingCommit, offset: Option<i64>, schema: i32) -> Result<()> {
-        let refresh = Self { offset, snapshot: pending.snapshot_id(), schema: Some(schema) };
+        let last_field = pending.updates.iter().find_map(|update| match update {
+            TableUpdate::AddSchema { schema } => Some(schema.highest_field_id()),
+            _ => None,
+        });
+        let refresh = Self { offset, snapshot: pending.snapshot_id(), schema: Some(schema), last_field };
         let json = serde_json::to_string(&refresh)
             .map_err(|e| Error::internal(format!("a refresh cannot be encoded: {e}")))?;
         pending.updates.push(TableUpdate::SetProperties { updates: [(PROPERTY.to_owned(), json)].into() });
@@ -99,7 +106,10 @@ impl LastRefresh {
         let is_same = |(id, name): (&i32, &String)| {
             table.current_schema().field_id_by_name(name).is_none_or(|current| current == *id)
         };
-        table.schema_by_id(schema).is_some_and(|written| written.field_id_to_name_map().iter().all(is_same))
+        table.schema_by_id(schema).is_some_and(|written| {
+            written.field_id_to_name_map().iter().all(is_same)
+                && self.last_field.is_none_or(|id| id == written.highest_field_id())
+        })
     }
 }
 

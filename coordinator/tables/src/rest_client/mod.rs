@@ -163,13 +163,13 @@ impl RestClient {
         self.transport.send(request.clone(), MAX_RESPONSE_BYTES).await
     }
 
-    fn request(&self, url: &str, body: Option<&Value>) -> Result<Request<Bytes>> {
-        let mut request = Request::builder().uri(url);
+    fn request(&self, method: &Method, url: &str, body: Option<&Value>) -> Result<Request<Bytes>> {
+        let mut request = Request::builder().method(method).uri(url);
         if body.is_some() {
-            request = request.method(Method::POST).header(CONTENT_TYPE, "application/json");
-            if self.config.get().is_some_and(|config| config.has_idempotency_keys) {
-                request = request.header("idempotency-key", Uuid::now_v7().to_string());
-            }
+            request = request.header(CONTENT_TYPE, "application/json");
+        }
+        if method != Method::GET && self.config.get().is_some_and(|config| config.has_idempotency_keys) {
+            request = request.header("idempotency-key", Uuid::now_v7().to_string());
         }
         let request = request.body(body.map(Value::to_string).unwrap_or_default().into());
         let mut request: Request<Bytes> =
@@ -180,7 +180,11 @@ impl RestClient {
 
     /// Sends a GET, or a POST if there is a body. Returns the body of a successful response.
     async fn send(&self, url: &str, body: Option<&Value>) -> Result<Bytes, Failure> {
-        let mut request = self.request(url, body)?;
+        self.send_with(if body.is_some() { Method::POST } else { Method::GET }, url, body).await
+    }
+
+    async fn send_with(&self, method: Method, url: &str, body: Option<&Value>) -> Result<Bytes, Failure> {
+        let mut request = self.request(&method, url, body)?;
         let (started, mut retries, mut is_renewed) = (Instant::now(), Retries::default(), false);
         loop {
             let mut sent = request.clone();
@@ -195,9 +199,9 @@ impl RestClient {
                 && sent.headers().contains_key(DELEGATION_HEADER)
             {
                 // It needs a new idempotency key, or the catalog would repeat its response.
-                request = self.request(url, body)?;
+                request = self.request(&method, url, body)?;
                 request.headers_mut().remove(DELEGATION_HEADER);
-            } else if let Some(pause) = retries.pause(&failure, body.is_none(), started.elapsed()) {
+            } else if let Some(pause) = retries.pause(&failure, method == Method::GET, started.elapsed()) {
                 tokio::time::sleep(pause).await;
             } else {
                 return Err(Failure {
@@ -312,6 +316,12 @@ impl RestClient {
     /// `request` is a CreateTableRequest.
     pub(crate) async fn create_table(&self, database: &str, request: &Value) -> Result<(), Failure> {
         self.send(&format!("{}/tables", self.namespace_url(database).await?), Some(request)).await.map(drop)
+    }
+
+    /// With `purges`, the catalog also deletes the table's files.
+    pub(crate) async fn drop_table(&self, name: &ExternalName, purges: bool) -> Result<(), Failure> {
+        let url = format!("{}?purgeRequested={purges}", self.table_url(name).await?);
+        self.send_with(Method::DELETE, &url, None).await.map(drop)
     }
 
     pub(crate) async fn load_table(&self, name: &ExternalName) -> Result<Arc<LoadedTable>> {

@@ -26,8 +26,20 @@ class Spark(EngineProcess):
     def set(self, name: str, value: str) -> None:
         self.rows(f"SET `{name}`={value}")
 
+    def attach(self, name: str, url: str) -> None:
+        """Makes a REST catalog available under a name that was not used before."""
+        settings = {"": "org.apache.iceberg.spark.SparkCatalog", ".type": "rest", ".uri": url}
+        for suffix, value in (settings | {".cache-enabled": "false"}).items():
+            self.set(f"spark.sql.catalog.{name}{suffix}", value)
+
+    def compact(self, catalog: str, table: str) -> int:
+        """Rewrites all data files, and returns their number."""
+        options = "options => map('rewrite-all', 'true')"
+        [[rewritten, *_]] = self.rows(f"CALL {catalog}.system.rewrite_data_files(table => '{table}', {options})")
+        return int(rewritten)
+
     def register(self, metadata_location: str) -> str:
-        """Registers a table as the manual says, and returns its name in Spark."""
+        """Registers one version of a table, and returns its name in Spark."""
         name = f"db.t{next(self.numbers)}"
         self.rows(f"CALL lake.system.register_table('{name}', '{metadata_location}')")
         return f"lake.{name}"

@@ -1,4 +1,4 @@
-//! Histories in which the table is the change table of two keyed tables, so that it cannot be dropped or replaced.
+//! Histories in which the table is the change table of keyed tables and followers, so that it cannot be dropped or replaced.
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -38,6 +38,15 @@ const OTHERS: &[Draw] = &[
 ];
 
 pub fn script(seed: u64) -> Script {
+    script_of(seed, Generator::keyed_history)
+}
+
+/// Only followers, so that theirs are the refreshes that are interrupted.
+pub fn follower_script(seed: u64) -> Script {
+    script_of(seed, Generator::follower_history)
+}
+
+fn script_of(seed: u64, history: fn(&mut Generator) -> Vec<Op>) -> Script {
     let mut random = StdRng::seed_from_u64(seed);
     let mut generator = Generator {
         writers: vec![REVERT, CHANGE, *[REWRITE, REWRITE, OVERWRITE].choose(&mut random).unwrap()],
@@ -50,7 +59,7 @@ pub fn script(seed: u64) -> Script {
         names: Vec::new(),
         random,
     };
-    let mut ops = generator.keyed_history();
+    let mut ops = history(&mut generator);
     // A failed file in a pipe would stop the refreshes.
     let has_pipe = ops.iter().any(|op| matches!(op, Op::CreatePipe(_)));
     for op in &mut ops {
@@ -63,6 +72,20 @@ pub fn script(seed: u64) -> Script {
 
 fn load_with(on_change: Opt) -> Op {
     Op::Load(Route::Copy, vec![Opt::Continue, on_change])
+}
+
+fn follower(table: &str, is_automatic: bool, options: &str) -> Op {
+    Op::Key(Keying {
+        table: table.to_owned(),
+        key: Vec::new(),
+        sequence: Vec::new(),
+        with_ties: false,
+        deletes: false,
+        resyncs: false,
+        placeholder: None,
+        is_automatic,
+        options: options.to_owned(),
+    })
 }
 
 impl Generator {
@@ -93,12 +116,41 @@ impl Generator {
         // The refresh of the first is the one that is held.
         tables.shuffle(&mut self.random);
         ops.extend(tables);
+        ops.push(follower("copied", false, ""));
+        ops.extend(self.changes_and_refreshes(OTHER_KINDS + KEYED_ALTERATIONS.len()));
+        let late = Op::Deliver("day=1/00late.csv".to_owned(), Content::Good);
+        ops.extend([Op::Seal, late, load_with(Opt::SkipChanged), Op::Consume, Op::ApplyChanges]);
+        ops
+    }
+
+    fn follower_history(&mut self) -> Vec<Op> {
+        let mut ops = vec![Op::SmallSlices, Op::MergeOnRead, Op::EnableEvolution];
+        ops.retain(|_| self.chance(0.5));
+        ops.extend([
+            follower("copied", false, self.pick(OPTIONS)),
+            follower("eager", true, self.pick(OPTIONS)),
+        ]);
+        // Of the alterations, a follower has only the type change.
+        ops.extend(self.changes_and_refreshes(OTHER_KINDS + 1));
+        // Appends take a path of their own, also when a compaction has mixed their rows with older ones.
+        for refresh in 0..4 {
+            ops.push(Op::ApplyChanges);
+            ops.extend(self.with_deliveries(load_with(Opt::SkipChanged)));
+            ops.extend(self.chance(0.5).then_some(Op::Compact));
+            ops.extend(self.refresh(refresh));
+        }
+        ops.push(Op::ApplyChanges);
+        ops
+    }
+
+    fn changes_and_refreshes(&mut self, kinds: usize) -> Vec<Op> {
+        let mut ops = Vec::new();
         if self.chance(0.3) {
             ops.extend([self.pipe(), Op::Backup]);
         }
         ops.extend((0..3).flat_map(|_| self.deliveries(&Op::Poll)));
         ops.extend([load_with(Opt::Replace), Op::ApplyChanges]);
-        let mut changes: Vec<usize> = (0..OTHER_KINDS + KEYED_ALTERATIONS.len()).collect();
+        let mut changes: Vec<usize> = (0..kinds).collect();
         let mut refreshes = changes.clone();
         changes.shuffle(&mut self.random);
         refreshes.shuffle(&mut self.random);
@@ -106,8 +158,6 @@ impl Generator {
             ops.extend(self.change(change));
             ops.extend(self.refresh(refresh));
         }
-        let late = Op::Deliver("day=1/00late.csv".to_owned(), Content::Good);
-        ops.extend([Op::Seal, late, load_with(Opt::SkipChanged), Op::Consume, Op::ApplyChanges]);
         ops
     }
 

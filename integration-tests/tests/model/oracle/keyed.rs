@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use stevedore_integration_tests::site::Row;
+use stevedore_types::schema::special_names::ORIGIN;
 
 use super::table::id_of;
 use super::{Check, Oracle, Rule};
@@ -87,6 +88,9 @@ impl Oracle {
     }
 
     fn winners(&self, keying: &Keying) -> Vec<Row> {
+        if keying.key.is_empty() && !keying.with_ties {
+            return self.rows.values().cloned().collect();
+        }
         let (at_floor, others) = self.split_at_floor(keying);
         let mut winners = Vec::new();
         for history in self.histories(keying, if keying.resyncs { at_floor } else { others }) {
@@ -124,14 +128,16 @@ impl Oracle {
         if found != expected {
             return Rule::WrongKeyedTable.broken(format!("{table} has {found:?} instead of {expected:?}"));
         }
-        for row in rows {
+        for mut row in rows.iter().cloned() {
+            // VERIFY checks a follower's own column.
+            row.remove(ORIGIN);
             // This covers the source, and the columns that were added or converted.
-            let change = self.rows.get(&row["token"]).filter(|_| tokens.insert(&row["token"]));
+            let change = self.rows.get(&row["token"]).filter(|_| tokens.insert(row["token"].clone()));
             let mut change = change.cloned();
             if let Some(change) = change.as_mut().filter(|change| is_partial(keying, change)) {
                 change.insert("v".to_owned(), row["v"].clone());
             }
-            if change.as_ref() != Some(row) {
+            if change.as_ref() != Some(&row) {
                 return Rule::WrongKeyedTable
                     .broken(format!("{table} has {row:?} for the change {change:?}"));
             }

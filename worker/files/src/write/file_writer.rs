@@ -207,12 +207,10 @@ impl FileWriter {
     ) -> Result<bool> {
         let (rows, mut columns, table) = (group.rows, group.columns, self.context.table.clone());
         let (bytes, nans) = (columns.iter().map(RowGroupColumn::bytes).sum(), nans_of(&columns));
-        if let Some(run) = sources.first() {
-            self.segments.add_source(run.start);
-        }
+        sources.iter().for_each(|run| self.segments.add_source(run.start));
         let write = move |parquet: &mut ParquetFile| {
             if table.has_sources {
-                columns.push(encode_runs(sources, &table.file_layout)?);
+                columns.push(encode_runs(sources, rows, &table.file_layout)?);
             }
             append_row_group(parquet, columns, rows)
         };

@@ -8,10 +8,12 @@
 //! A file ends early only if its upload holds more memory than its rows, too many files have been started, or the spill is full.
 
 use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
+use stevedore_decode::parquet::EncodedRowGroup;
 use stevedore_types::{Error, Result};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
@@ -102,6 +104,22 @@ impl PartitionedFiles {
         let partition = PartitionKey(encoded.partition(&self.context.table)?);
         if self.file(&partition, names).append(encoded).await? {
             self.finish_file(&partition, written).await?;
+        }
+        self.free_memory(names, written).await?;
+        self.limit_begun(written).await
+    }
+
+    /// Like [`Self::append`], for a copied row group.
+    pub(super) async fn write_stored(
+        &mut self,
+        partition: &PartitionKey,
+        group: EncodedRowGroup,
+        sources: Vec<Range<i64>>,
+        names: &mut FileNames,
+        written: &mut Vec<WrittenFile>,
+    ) -> Result<()> {
+        if self.file(partition, names).write_stored(group, sources).await? {
+            self.finish_file(partition, written).await?;
         }
         self.free_memory(names, written).await?;
         self.limit_begun(written).await

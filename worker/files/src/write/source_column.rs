@@ -56,12 +56,15 @@ impl UsedSegments {
     }
 }
 
-/// Encodes the source column of a row group from runs of consecutive values. CPU-bound.
-pub(super) fn encode_runs(runs: Vec<Range<i64>>, layout: &FileLayout) -> Result<RowGroupColumn> {
+/// Encodes the source column of a row group from runs of consecutive values. Without runs, it is NULL. CPU-bound.
+pub(super) fn encode_runs(runs: Vec<Range<i64>>, rows: u64, layout: &FileLayout) -> Result<RowGroupColumn> {
     let chunks = if let [run] = runs.as_slice() {
         vec![layout.counter_chunk(run.clone())?]
     } else {
         let mut writer = layout.begin(layout.schema().fields().len() - 1, &[])?;
+        if runs.is_empty() {
+            writer.write(&(Arc::new(Int64Array::new_null(rows as usize)) as ArrayRef))?;
+        }
         let mut sources = runs.into_iter().flatten().peekable();
         while sources.peek().is_some() {
             let mut values = Vec::with_capacity(ARRAY_ROWS);

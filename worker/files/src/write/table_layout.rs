@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use iceberg::arrow::schema_to_arrow_schema;
-use iceberg::spec::{PartitionSpec, Schema, StructType};
+use iceberg::spec::{PartitionField, PartitionSpec, Schema, Struct, StructType};
 use stevedore_decode::parquet::ParquetLayout;
 use stevedore_encode::{FileLayout, PageOptions};
 use stevedore_iceberg::metrics_modes::{MetricsMode, MetricsModes};
@@ -25,7 +25,9 @@ pub struct TableLayout {
     pub(super) source_metrics: MetricsMode,
     /// Whether the last column is the source column.
     pub(super) has_sources: bool,
-    /// Set if row groups of source files can be copied. It does not list the source column.
+    /// It does not list the source column.
+    copied: Arc<ParquetLayout>,
+    /// Set if row groups can be copied whatever their values, because the table has no partitions.
     pub(crate) passthrough: Option<Arc<ParquetLayout>>,
 }
 
@@ -52,10 +54,9 @@ impl TableLayout {
         let file_layout = FileLayout::with_parquet_schema(arrow_schema, parquet_schema, options)?
             .with_long_bounds(long_bounds);
         let file_layout = Arc::new(if has_sources { file_layout.with_counter(columns) } else { file_layout });
-        let passthrough = spec.is_unpartitioned().then(|| {
-            let encoders = TableEncoders { layout: file_layout.clone(), recompress, compatible_encodings };
-            Arc::new(ParquetLayout::new(&copied, Arc::new(encoders)))
-        });
+        let encoders = TableEncoders { layout: file_layout.clone(), recompress, compatible_encodings };
+        let copied = Arc::new(ParquetLayout::new(&copied, Arc::new(encoders)));
+        let passthrough = spec.is_unpartitioned().then(|| copied.clone());
         let partition_type = spec.partition_type(&schema)?;
         let source_metrics = metrics.of_sources();
         Ok(Self {
@@ -66,8 +67,30 @@ impl TableLayout {
             measured,
             source_metrics,
             has_sources,
+            copied,
             passthrough,
         })
+    }
+
+    /// The layout for row groups that are copied into a known partition.
+    pub fn copied(&self) -> &Arc<ParquetLayout> {
+        &self.copied
+    }
+
+    /// The partition for all rows of another table's data file, which has these partition `values`. `None` if they may belong
+    /// to several. Columns match by name.
+    pub fn partition_for(&self, schema: &Schema, spec: &PartitionSpec, values: &Struct) -> Option<Struct> {
+        if !self.is_partitioned() {
+            return Some(Struct::empty());
+        }
+        let fields = |schema: &Schema, spec: &PartitionSpec| {
+            let described = |field: &PartitionField| {
+                let column = schema.field_by_id(field.source_id)?;
+                Some((column.name.clone(), column.field_type.clone(), field.transform))
+            };
+            spec.fields().iter().map(described).collect::<Option<Vec<_>>>()
+        };
+        (fields(schema, spec)? == fields(&self.schema, &self.spec)?).then(|| values.clone())
     }
 
     pub fn is_partitioned(&self) -> bool {

@@ -23,6 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::delete_file::{self, DeletedRows};
 use super::file_writer::FileWriter;
 use super::partition::PartitionedFiles;
+use super::partition_key::PartitionKey;
 use super::upload::Output;
 use super::{BatchSink, EncodedFile, Encoders, FileNames, TableLayout, WrittenFile};
 
@@ -293,16 +294,35 @@ impl TableWriter {
         &self.context.table
     }
 
-    /// Like [`BatchSink::write_stored`]. If the table has a source column, `sources` has its values, all of one segment.
+    /// Like [`BatchSink::write_stored`]. If the table has a source column, `sources` has its values, or is empty if no row has one.
     #[doc(hidden)]
     pub async fn write_group(&mut self, group: EncodedRowGroup, sources: Vec<Range<i64>>) -> Result<()> {
-        let Files::One(file) = &mut self.files else {
+        if self.context.table.is_partitioned() {
             return Err(Error::internal("a partitioned table does not accept encoded row groups"));
-        };
-        if file.open(&self.context, &mut self.names).write_stored(group, sources).await? {
-            file.finish_open(&mut self.written).await?;
         }
-        Ok(())
+        self.write_group_of(Struct::empty(), group, sources).await
+    }
+
+    /// Like [`Self::write_group`], for rows that all belong to one partition.
+    #[doc(hidden)]
+    pub async fn write_group_of(
+        &mut self,
+        partition: Struct,
+        group: EncodedRowGroup,
+        sources: Vec<Range<i64>>,
+    ) -> Result<()> {
+        match &mut self.files {
+            Files::One(file) => {
+                if file.open(&self.context, &mut self.names).write_stored(group, sources).await? {
+                    file.finish_open(&mut self.written).await?;
+                }
+                Ok(())
+            }
+            Files::Partitioned(files) => {
+                let partition = PartitionKey(partition);
+                files.write_stored(&partition, group, sources, &mut self.names, &mut self.written).await
+            }
+        }
     }
 
     /// Appends the row groups of a file that was encoded for this table, without decoding them.

@@ -9,6 +9,7 @@
 //! start to end by one stream, and no filter is pushed into it unless only sources are requested.
 
 use std::any::Any;
+use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -37,6 +38,7 @@ use futures::{StreamExt, TryStreamExt};
 use stevedore_compute::error::to_datafusion;
 use stevedore_files::write::is_written_by_worker;
 use stevedore_iceberg::row_lineage;
+use stevedore_types::schema::special_names;
 
 use super::deletes;
 use super::origins::{Origins, unique_part};
@@ -69,6 +71,8 @@ pub enum Number {
     Updated,
     /// The origin and position as a string.
     RowId,
+    /// The origin as a follower stores it, under the name of its column there.
+    OriginKey,
     Source(SourceColumn),
 }
 
@@ -93,21 +97,23 @@ impl Number {
             Self::Added => "__target_added",
             Self::Updated => "__target_updated",
             Self::RowId => "__target_row_id",
+            Self::OriginKey => special_names::ORIGIN,
             Self::StoredSource => "__target_source",
             Self::Source(column) => column.name(),
         }
     }
 
-    /// The source columns whose names a table does not use.
+    /// The source columns whose names a table does not use. The refresh of a keyed table also gets the origins.
     pub(super) fn hidden(table: &IcebergTable, columns: &[SourceColumn]) -> Vec<Self> {
-        let is_free = |column: &SourceColumn| table.schema().column_with_name(column.name()).is_none();
-        columns.iter().copied().filter(is_free).map(Self::Source).collect()
+        let origins = table.uses_order_names.then_some(Self::OriginKey);
+        let is_free = |number: &Self| table.schema().column_with_name(number.name()).is_none();
+        columns.iter().copied().map(Self::Source).chain(origins).filter(is_free).collect()
     }
 
     fn field(self) -> Field {
         match self {
             Self::Source(column) => column.field(),
-            Self::RowId => Field::new(self.name(), DataType::Utf8, false),
+            Self::RowId | Self::OriginKey => Field::new(self.name(), DataType::Utf8, false),
             _ => Field::new(self.name(), DataType::Int64, self == Self::StoredSource),
         }
     }
@@ -499,6 +505,7 @@ impl Numbering {
                 Number::Added => Arc::new(lineage()?.added.clone()),
                 Number::Updated => Arc::new(lineage()?.updated.clone()),
                 Number::RowId => self.row_ids(lineage()?),
+                Number::OriginKey => self.origin_keys(lineage()?),
                 Number::StoredSource => Arc::clone(batch.column(self.stored_source)),
                 Number::Source(SourceColumn::File) => sources()?.names()?,
                 Number::Source(SourceColumn::Row) => sources()?.records(),
@@ -586,6 +593,16 @@ impl Numbering {
             added: or_else(2, &sequence)?,
             updated: or_else(3, &sequence)?,
         })
+    }
+
+    fn origin_keys(&self, lineage: &Lineage) -> ArrayRef {
+        let mut keys = StringBuilder::with_capacity(lineage.origins.len(), lineage.origins.len() * 48);
+        let mut known: HashMap<i64, String> = HashMap::new();
+        for run in lineage.origins.values().chunk_by(|a, b| a == b) {
+            let key = known.entry(run[0]).or_insert_with(|| self.origins.key(run[0]).unwrap_or_default());
+            run.iter().for_each(|_| keys.append_value(key.as_str()));
+        }
+        Arc::new(keys.finish())
     }
 
     fn row_ids(&self, lineage: &Lineage) -> ArrayRef {

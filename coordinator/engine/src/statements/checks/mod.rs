@@ -10,6 +10,7 @@ mod accounts;
 mod names;
 mod pipes;
 mod powers;
+mod reserved_names;
 mod streams;
 mod tables;
 mod tasks;
@@ -25,6 +26,7 @@ use stevedore_parser::ast::{ObjectRef, Statement};
 use stevedore_types::diagnostic::Note;
 use stevedore_types::{ErrorKind, Result};
 
+use self::reserved_names::ReservedNames;
 use self::tables::ReplacedTable;
 use super::keyed_names::FollowUp;
 use super::vacuum;
@@ -36,6 +38,7 @@ pub(crate) struct Checks {
     follow_up: FollowUp,
     replaced_table: Option<ReplacedTable>,
     table_losing_column: Option<ObjectRef>,
+    reserved_names: Option<ReservedNames>,
 }
 
 impl Checks {
@@ -65,6 +68,7 @@ impl Checks {
             follow_up: FollowUp::plan(engine, handle, statement).await?,
             replaced_table: advice("replaced table", ReplacedTable::find(engine, handle, statement)),
             table_losing_column: views::table_losing_column(statement).cloned(),
+            reserved_names: ReservedNames::before(engine, handle, statement).boxed().await,
         })
     }
 
@@ -80,6 +84,9 @@ impl Checks {
         }
         if let Some(table) = &self.table_losing_column {
             notes.extend(advice("broken views", views::broken_views(engine, handle, table).await));
+        }
+        if let Some(reserved) = self.reserved_names {
+            notes.extend(advice("reserved names", reserved.notes(engine, handle).boxed().await));
         }
         if !notes.is_empty() {
             notes.extend(engine.workers.take_notes(handle.id, &handle.user));

@@ -235,7 +235,7 @@ impl Engine {
             && let Some((name, ..)) =
                 found.shown.get(SkipReason::Changed.as_str()).and_then(|files| files.first())
         {
-            report.problem("files", &changed_error(name));
+            report.problem("files", &changed_error(name, bound.table.external.is_some()));
         }
         let Some(group) = report.check("workers", handle.group()) else { return report.finish() };
         let metadata = self.tables.metadata_of(&bound.table).await;

@@ -86,7 +86,8 @@ impl Engine {
                 return Err(Error::not_supported(format!(
                     "{option} for the external table '{}'",
                     external.name
-                )));
+                ))
+                .hint("load a table of Stevedore's own, which an external table follows FROM CHANGES"));
             }
             if handle.transaction.is_some() {
                 return Err(Error::not_supported(format!("{option} in a transaction"))

@@ -49,7 +49,7 @@ impl Planner<'_> {
     pub(super) async fn with_change_format(&self, options: String, known: &[Column]) -> Result<String> {
         let has_column = |name: &str| known.iter().any(|column| column.has_name(name));
         if !has_column(ChangeFormat::SEQUENCE)
-            || !has_column(ChangeFormat::DELETED)
+            || !(has_column(ChangeFormat::DELETED) || has_column(ChangeFormat::IS_DELETED))
             || !self.supports_change_format()
         {
             return Ok(options);

@@ -43,6 +43,13 @@ pub struct CreateKeyed {
     pub options: Vec<KeyedOption>,
 }
 
+impl CreateKeyed {
+    /// Whether the table is a follower, which has every row of its change table.
+    pub fn follows_all_rows(&self) -> bool {
+        self.key.is_empty() && !self.with_ties
+    }
+}
+
 /// `None` restores the default. Durations are in milliseconds.
 #[derive(Debug, Clone, PartialEq)]
 pub enum KeyedOption {

@@ -65,7 +65,9 @@ impl Parser<'_> {
                 ));
             }
         }
-        if key.is_none() && ties.is_none() {
+        let selects_rows =
+            sequence.is_some() || delete_when.is_some() || resync_by.is_some() || unchanged_value.is_some();
+        if key.is_none() && ties.is_none() && selects_rows {
             let error = self.expected_at("ON (the columns of the key)", first);
             return Err(error.hint("for the newest of full snapshots, write SEQUENCE BY (…) WITH TIES"));
         }

@@ -103,17 +103,47 @@ impl ParquetLayout {
         group: &RowGroupMetaData,
         field_id: i32,
     ) -> Option<ColumnChunkMetaData> {
+        // The page version is recorded only in the pages.
+        self.adopt_unread(column, group, field_id).filter(|_| self.encoders.allow_version_2())
+    }
+
+    /// Like [`Self::adopt`], but the caller must also check [`Self::allows_pages`] once it has read the chunk.
+    #[doc(hidden)]
+    pub fn adopt_unread(
+        &self,
+        column: usize,
+        group: &RowGroupMetaData,
+        field_id: i32,
+    ) -> Option<ColumnChunkMetaData> {
         let leaf = self.columns.get(column).filter(|column| column.field.is_primitive())?.leaves.first()?;
         let chunk = group.columns().iter().find(|chunk| {
             let info = chunk.column_descr().self_type().get_basic_info();
             info.has_id() && info.id() == field_id
         })?;
-        // The page version is recorded only in the pages.
-        let is_allowed = self.encoders.allow_version_2() && allows_chunk(self.encoders.as_ref(), chunk);
+        let is_allowed = allows_chunk(self.encoders.as_ref(), chunk);
         let is_alike = has_same_layout(chunk.column_descr(), leaf, false)
             && chunk.column_descr().logical_type_ref() == leaf.logical_type_ref();
         let statistics = chunk.statistics().filter(|_| is_allowed && is_alike)?;
         as_chunk_of(leaf, chunk).set_statistics(statistics.clone()).build().ok()
+    }
+
+    /// Whether the table's files may have the pages of the copied chunks.
+    #[doc(hidden)]
+    pub fn allows_pages(&self, group: &EncodedRowGroup) -> bool {
+        let is_allowed =
+            |chunk: &SourceChunk| allows_page_version(self.encoders.as_ref(), &chunk.metadata, &chunk.bytes);
+        group.columns.iter().all(|column| match column {
+            RowGroupColumn::Copied(chunks) => chunks.iter().all(is_allowed),
+            RowGroupColumn::Encoded(_) => true,
+        })
+    }
+
+    /// Encodes a column of a row group whose other columns are copied. CPU-bound.
+    #[doc(hidden)]
+    pub fn encode(&self, column: usize, values: &[ArrayRef]) -> Result<RowGroupColumn> {
+        let mut encoder = self.encoders.begin(column, values.get(..1).unwrap_or_default())?;
+        values.iter().try_for_each(|values| encoder.encode(values))?;
+        encoder.finish().map(RowGroupColumn::Encoded)
     }
 }
 

@@ -8,6 +8,7 @@ use stevedore_proto::v1::KeyedWork;
 use stevedore_query::scans::numbered_scan::Number;
 use stevedore_query::scans::positions::Position;
 use stevedore_query::scans::source_columns::SourceColumn;
+use stevedore_types::schema::special_names::origin_column;
 use stevedore_types::schema::{CHANGE_COLUMNS, Column, TableSchema};
 use stevedore_types::{Error, Result, quote};
 
@@ -36,6 +37,8 @@ pub(super) struct Rules {
     pub(super) keys: Vec<Column>,
     pub(super) sequence: Vec<Column>,
     pub(super) with_ties: bool,
+    /// The table is a follower. Its key is the origin of a row, and all rows tie.
+    pub(super) follows_all_rows: bool,
     is_delete: String,
     by_field_id: Vec<Column>,
     /// A condition that outranks the sequence.
@@ -53,10 +56,14 @@ impl Rules {
         };
         let mut by_field_id = changes.columns.clone();
         by_field_id.sort_by_key(|column| column.id);
+        let follows_all_rows = work.keys.is_empty() && !work.with_ties;
+        let mut keys = work.keys.iter().map(column).collect::<Result<Vec<_>>>()?;
+        keys.extend(follows_all_rows.then(origin_column));
         Ok(Self {
-            keys: work.keys.iter().map(column).collect::<Result<_>>()?,
+            keys,
             sequence: work.sequence.iter().map(column).collect::<Result<_>>()?,
-            with_ties: work.with_ties,
+            with_ties: work.with_ties || follows_all_rows,
+            follows_all_rows,
             is_delete: match work.delete_when.as_str() {
                 "" => "FALSE".to_owned(),
                 condition => format!("({condition}) IS TRUE"),
@@ -118,7 +125,8 @@ impl Rules {
 
     fn rank(&self) -> impl Iterator<Item = String> {
         let [name, record] = [SourceColumn::File, SourceColumn::Row].map(Number::Source).map(number);
-        let source = match (self.with_ties, self.sequence.is_empty()) {
+        let is_by_name = self.sequence.is_empty() && !self.follows_all_rows;
+        let source = match (self.with_ties, is_by_name) {
             (false, _) => [name, record],
             (true, true) => [name, ZERO.to_owned()],
             (true, false) => ["''", ZERO].map(str::to_owned),

@@ -4,6 +4,7 @@
 //! Winners are chosen as positions, from the key, sequence and source columns, and only then are their values read. Slices
 //! exchange nothing, so the choice must never depend on the order in which rows are read.
 
+mod all_rows;
 mod all_winners;
 mod apply;
 mod arrivals;
@@ -36,6 +37,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::BoxFuture;
 use stevedore_files::range_cache::CachedRanges;
 use stevedore_proto::v1::{KeyedMode, KeyedWork, QuerySpec};
+use stevedore_query::scans::positions::Positions;
 use stevedore_types::Result;
 use stevedore_types::plan_options::PlanOptions;
 
@@ -110,12 +112,15 @@ impl SliceRunner {
 impl<'a> Keyed<'a> {
     async fn open(runner: &'a SliceRunner, query: &'a QuerySpec) -> Result<Self> {
         let work = query.keyed.as_ref().ok_or_else(|| missing("the definition of the keyed table"))?;
-        let (changes, target) = futures::try_join!(
+        let (mut changes, target) = futures::try_join!(
             Table::open(runner, query, &work.changes),
             Table::open(runner, query, &work.target)
         )?;
         let scan = scan_of(query, &work.target)?;
         let rules = Rules::bind(work, &changes.table.metadata(), &changes.schema)?;
+        if rules.follows_all_rows {
+            changes.schema.columns.extend(rules.keys.iter().cloned());
+        }
         Ok(Self {
             runner,
             query,
@@ -151,16 +156,24 @@ impl<'a> Keyed<'a> {
             let rows = self.new_rows(changes, output.target, output.table).await?;
             return Ok(self.write_with_lineage(rows, own, &mut output).await?.changes);
         }
-        let winners = match self.winners_if_ascending().await? {
-            Some(winners) => winners,
-            None => self.rows_to_rebuild(output.counters).await?.winners,
-        };
+        let winners = self.winners_to_rebuild(output.counters).await?;
         let rows = self.new_rows(changes, output.target, output.table).await?;
         let partial = self.partial_changes(winners.clone()).await?;
         let (rows, mut winners) =
             self.copy_whole_groups(rows, winners.without(&partial), &mut output).await?;
         winners.add(&partial);
         Ok(self.write(rows, winners, OldLineage::Unused, &mut output).await?.changes)
+    }
+
+    async fn winners_to_rebuild(&self, counters: &SliceCounters) -> Result<Positions> {
+        if self.rules.follows_all_rows {
+            let appended_after = PlanOptions::from_settings(&self.query.settings)?.appended_after;
+            return self.rows_inserted_after(appended_after).await;
+        }
+        match self.winners_if_ascending().await? {
+            Some(winners) => Ok(winners),
+            None => Ok(self.rows_to_rebuild(counters).await?.winners),
+        }
     }
 
     async fn rows_to_rebuild(&self, counters: &SliceCounters) -> Result<OwnRows> {

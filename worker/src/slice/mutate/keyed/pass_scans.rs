@@ -44,8 +44,11 @@ impl Keyed<'_> {
         let (changes, max_bytes) = (&self.changes, self.own_memory());
         tracing::debug!(keys = pass.keys.len(), bytes = pass.bytes(), "comparing changes by key");
         let bounds = pass.winner_conditions(&changes.schema);
+        let with_keys = self.files_with_origins(&pass).await?;
         let has_others = |index, file: &DataFileInfo| {
-            !pass.own_rows.covers(Position::new(index, 0), Position::new(index, file.rows.saturating_sub(1)))
+            let (first, last) = (Position::new(index, 0), Position::new(index, file.rows.saturating_sub(1)));
+            !pass.own_rows.covers(first, last)
+                && with_keys.as_ref().is_none_or(|files| files.contains(&index))
         };
         let scope = changes.files_where(has_others, bounds);
         let (pass, rivals) = self.search(pass, changes, scope, |_, _| true).await?;

@@ -24,7 +24,7 @@ use stevedore_state::worker_level::worker_level;
 use stevedore_tables::committer::options::is_strict;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::{self, Change, Fix, LoadFix, table_statements};
-use stevedore_types::file_identity::FileEntry;
+use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
@@ -155,7 +155,13 @@ impl Engine {
                 fix.unwrap_or_else(|| Fix::dismissal(reason))
             }
             Hold::Changed => {
-                let mut fix = Fix { changes: Vec::new(), questions: vec![reused_name_question(purges)] };
+                let mut question = reused_name_question(purges);
+                if rehearsal.bound.table.external.is_some() {
+                    question
+                        .answers
+                        .retain(|answer| answer.changes != [Change::SetOnChange(OnChange::Replace)]);
+                }
+                let mut fix = Fix { changes: Vec::new(), questions: vec![question] };
                 search::remove_refused_answers(&rehearsal, &mut fix).boxed().await?;
                 fix
             }

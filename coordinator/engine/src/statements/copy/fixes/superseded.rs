@@ -5,7 +5,7 @@ use futures::TryStreamExt;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::CopyInto;
 use stevedore_parser::script::token_ranges;
-use stevedore_state::keyed::{KeyedDefinition, keyed_tables_of};
+use stevedore_state::keyed::{KeyedDefinition, ranking_tables_of};
 use stevedore_types::{Result, quote};
 
 use super::super::bind::BoundCopy;
@@ -23,7 +23,7 @@ impl Engine {
         bound: &BoundCopy,
         file: &str,
     ) -> Result<bool> {
-        let followers = keyed_tables_of(&*self.replica.local(), bound.table.id)?;
+        let followers = ranking_tables_of(&*self.replica.local(), bound.table.id)?;
         let [keyed] = followers.as_slice() else { return Ok(false) };
         let KeyedDefinition { key, sequence, with_ties, .. } = &keyed.definition;
         if !with_ties || !key.is_empty() {
