@@ -1,7 +1,7 @@
 //! Waits and deadlines that follow a [`Clock`], and a clock that tests can advance.
 //!
 //! A timer runs on the machine's monotonic time plus the time that its clock has skipped. In production nothing is skipped, so
-//! it behaves like `tokio::time`. `docs/internals/time.md` states which waits use it.
+//! it behaves like `tokio::time`. `coordinator/README.md` states which waits use it.
 
 use std::pin::Pin;
 use std::sync::Arc;

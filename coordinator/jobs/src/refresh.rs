@@ -1,5 +1,5 @@
 //! Plans the work that compares a change table's rows by key: the refresh of a keyed table, its verification, and the removal
-//! of superseded changes. See `docs/internals/keyed-tables.md`.
+//! of superseded changes. See `worker/src/slice/mutate/keyed/README.md`.
 //!
 //! The jobs are leased and committed like a MERGE INTO. Their callers hold the row change lock.
 

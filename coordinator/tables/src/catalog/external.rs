@@ -1,4 +1,4 @@
-//! Commits to a table of an external catalog exactly once. `docs/internals/external-commits.md` describes the protocol.
+//! Commits to a table of an external catalog exactly once. The README in this directory describes the protocol.
 //!
 //! Each request is recorded in the replicated state before it is sent, and sets the commit marker. Only the table's state
 //! decides the outcome, never the status of a response.

@@ -1,4 +1,4 @@
-//! The messages of a lane's DoExchange calls, as `docs/internals/protocols.md` describes them.
+//! The messages of a lane's DoExchange calls, as `worker/README.md` describes them.
 //!
 //! Workers keep rows as Arrow IPC streams, whose messages are those of Flight. So bodies are passed on as they are:
 //! `arrow_flight`'s encoder and decoder would each copy them, on the async threads.

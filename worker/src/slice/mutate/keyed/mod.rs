@@ -1,5 +1,5 @@
 //! Finds the winners of a change table, to refresh or verify a keyed table or to delete the other changes. See
-//! `docs/internals/keyed-tables.md`.
+//! `worker/src/slice/mutate/keyed/README.md`.
 //!
 //! Winners are chosen as positions, from the key, sequence and source columns, and only then are their values read. Slices
 //! exchange nothing, so the choice must never depend on the order in which rows are read.
