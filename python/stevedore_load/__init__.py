@@ -1,8 +1,8 @@
 """Load files into Iceberg tables exactly once, and query them with SQL.
 
 >>> import stevedore_load
->>> stevedore_load.load("orders.csv", into="orders")
->>> stevedore_load.load(data_frame, into="customers")
+>>> stevedore_load.load("orders.csv", into="orders", strict=True)
+>>> stevedore_load.load(data_frame, into="customers", strict=True)
 >>> stevedore_load.sql("SELECT * FROM orders").pandas()
 
 `load` and `sql` share a default connection to the server at STEVEDORE_ADDR. If that variable is not set, a server is
@@ -16,13 +16,15 @@ import os
 import threading
 from collections.abc import Sequence
 
-from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, Result, Sources, connect
+from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, Sources, connect
 from ._errors import StevedoreError
 from ._frames import Frame
-from ._report import Loaded, LoadWarning, StevedoreWarning
+from ._report import FileError, Loaded, LoadWarning, StevedoreWarning
+from ._result import Result
 
 __all__ = [
     "Connection",
+    "FileError",
     "Frame",
     "LoadWarning",
     "Loaded",

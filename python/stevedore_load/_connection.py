@@ -10,7 +10,7 @@ import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, TypeAlias
+from typing import IO, TYPE_CHECKING, TypeAlias
 
 import adbc_driver_flightsql.dbapi
 from adbc_driver_manager import Error as DriverError
@@ -20,14 +20,12 @@ from ._errors import StevedoreError, of_driver, of_program
 from ._events import read_events
 from ._frames import Frame, as_parquet, is_frame
 from ._report import Loaded, issue_warnings, report_of
+from ._result import Result
 from ._session import ignored_state, inherited_options
 
 if TYPE_CHECKING:
     from types import TracebackType
 
-    import pandas
-    import polars
-    import pyarrow
     from adbc_driver_manager.dbapi import Connection as DriverConnection
 
 Sources: TypeAlias = "str | os.PathLike[str] | Sequence[str | os.PathLike[str]]"
@@ -40,30 +38,6 @@ SIGN_IN_VARIABLES = ("STEVEDORE_USER", *PASSWORD_VARIABLES, "STEVEDORE_TLS_CA")
 LAST_NOTES = "adbc.flight.sql.session.option.last_notes"
 SESSION_OPTIONS = "adbc.flight.sql.session.options"
 USAGE_ERROR = 2
-
-
-class Result:
-    """The rows that a statement returns."""
-
-    def __init__(self, table: pyarrow.Table, notes: Iterable[str] = ()) -> None:
-        self._table = table
-        self.notes = tuple(notes)
-        """What you should know although the statement succeeded, such as fields that were not loaded."""
-
-    def arrow(self) -> pyarrow.Table:
-        return self._table
-
-    def pandas(self) -> pandas.DataFrame:
-        return self._table.to_pandas()
-
-    def polars(self) -> polars.DataFrame:
-        import polars
-
-        return polars.DataFrame(self._table)
-
-    def rows(self) -> list[dict[str, Any]]:
-        rows: list[dict[str, Any]] = self._table.to_pylist()
-        return rows
 
 
 class Connection:
@@ -212,15 +186,16 @@ class Connection:
         ) as process:
             printed, errors = process.communicate()
         result = next(read_events([printed]), {})
+        is_dry_run = "--dry-run" in flags
         if not result.get("ok"):
-            error = of_program(result, errors, "load_failed")
+            error = of_program(result, errors, "load_failed", is_dry_run)
             if not result:
                 error.kind = "invalid_input" if process.returncode == USAGE_ERROR else "outcome_unknown"
             if error.tables:
                 issue_warnings(result, advice)
             raise error
         issue_warnings(result, advice)
-        return report_of(result, advice)
+        return report_of(result, advice, given["--into"], is_dry_run)
 
     def _session_options(self) -> dict[str, str]:
         """Empty without a usable session, without which a load can still run."""

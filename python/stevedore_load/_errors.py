@@ -72,7 +72,7 @@ def of_driver(error: DriverError) -> StevedoreError:
     return StevedoreError(error.status_code.name.lower(), str(error))
 
 
-def of_program(result: Event, printed: str, code: str) -> StevedoreError:
+def of_program(result: Event, printed: str, code: str, is_dry_run: bool = False) -> StevedoreError:
     """The binary's error, or else what it printed. It has `code`, unless the error is about a row."""
     found = result.get("error")
     if found is None:
@@ -83,7 +83,7 @@ def of_program(result: Event, printed: str, code: str) -> StevedoreError:
     )
     error.kind, error.reason, error.file = found["kind"], found["code"], found["file"]
     error.job_id = result.get("job_id")
-    error.tables = loaded_tables(result)
+    error.tables = loaded_tables(result, is_dry_run)
     failed = [table for table in result.get("tables", ()) if not table["ok"]]
     error.failed_tables = {table["table"]: of_program(table, "", code) for table in failed}
     # A traceback then shows why a table failed.

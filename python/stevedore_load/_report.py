@@ -5,6 +5,7 @@ import sys
 from dataclasses import dataclass, field
 from warnings import warn
 
+from ._display import MAX_ROWS, Column, format_count, to_html, to_text
 from ._events import Event
 
 
@@ -25,6 +26,16 @@ class LoadWarning:
 
 
 @dataclass(frozen=True)
+class FileError:
+    """How many bad rows a file has, and the `line` and `message` of the first."""
+
+    file: str
+    errors: int
+    line: int | None
+    message: str
+
+
+@dataclass(frozen=True, repr=False)
 class Loaded:
     """What a load has committed, or added to the open transaction."""
 
@@ -43,15 +54,49 @@ class Loaded:
     """Rows of earlier versions that `on_change="replace"` removed."""
     job_id: str | None = field(default=None, compare=False)
     """None if no job was needed."""
-    warnings: tuple[LoadWarning, ...] = field(default=(), compare=False, repr=False)
+    warnings: tuple[LoadWarning, ...] = field(default=(), compare=False)
     """`notes`, with their codes and fields."""
     skipped_files: dict[str, int] = field(default_factory=dict, compare=False)
     """Counts by reason, such as `already_loaded`."""
-    tables: dict[str, "Loaded"] = field(default_factory=dict, compare=False, repr=False)
+    tables: dict[str, "Loaded"] = field(default_factory=dict, compare=False)
     """With `tables`, the result for each table. The counts above are their totals."""
+    table: str = field(default="", compare=False)
+    """The target, as `into` names it."""
+    file_errors: tuple[FileError, ...] = field(default=(), compare=False)
+    """The files with bad rows that `on_error` tolerated."""
+    dry_run: bool = field(default=False, compare=False)
+    """If true, nothing was loaded, and `report` has the plan."""
+
+    def __repr__(self) -> str:
+        return to_text(self._counts(), self._caption())
+
+    def _repr_html_(self) -> str:
+        return to_html(self._counts(), self._caption())
+
+    def _counts(self) -> list[Column]:
+        """A row for each table. Counts other than files and rows appear only if they are not zero."""
+        if self.dry_run:
+            return []
+        loads = list(self.tables.values()) or [self]
+        columns = [Column("table", [load.table for load in loads])]
+        for name in ("files", "rows", "replaced_rows", "rejected_rows", "rejected_files"):
+            if name in ("files", "rows") or getattr(self, name):
+                columns.append(Column(name, [f"{getattr(load, name):,}" for load in loads], is_numeric=True))
+        return columns
+
+    def _caption(self) -> list[str]:
+        lines = self.report.splitlines() if self.dry_run else []
+        for reason, count in self.skipped_files.items():
+            lines.append(f"skipped {format_count(count, 'file')}: {reason.replace('_', ' ')}")
+        for error in self.file_errors[:MAX_ROWS]:
+            line = f", line {error.line}" if error.line else ""
+            lines.append(f"first error in '{error.file}'{line}: {error.message}")
+        if len(self.file_errors) > MAX_ROWS:
+            lines.append(f"file_errors has {format_count(len(self.file_errors) - MAX_ROWS, 'more file')}")
+        return lines + [f"note: {note}" for note in self.notes]
 
 
-def report_of(result: Event, advice: list[str]) -> Loaded:
+def report_of(result: Event, advice: list[str], table: str, is_dry_run: bool) -> Loaded:
     warnings = [LoadWarning(**warning) for warning in result["warnings"]]
     warnings += [LoadWarning(None, text) for text in advice]
     copied = ("rows", "files", "report", "rejected_rows", "rejected_files", "replaced_rows", "job_id", "skipped_files")
@@ -59,12 +104,16 @@ def report_of(result: Event, advice: list[str]) -> Loaded:
         **{name: result[name] for name in copied},
         notes=tuple(warning.message for warning in warnings),
         warnings=tuple(warnings),
-        tables=loaded_tables(result),
+        tables=loaded_tables(result, is_dry_run),
+        table=table,
+        file_errors=tuple(FileError(**error) for error in result["file_errors"]),
+        dry_run=is_dry_run,
     )
 
 
-def loaded_tables(result: Event) -> dict[str, Loaded]:
-    return {table["table"]: report_of(table, []) for table in result.get("tables", ()) if table["ok"]}
+def loaded_tables(result: Event, is_dry_run: bool) -> dict[str, Loaded]:
+    succeeded = (table for table in result.get("tables", ()) if table["ok"])
+    return {table["table"]: report_of(table, [], table["table"], is_dry_run) for table in succeeded}
 
 
 def issue_warnings(result: Event, advice: list[str]) -> None:

@@ -1,10 +1,12 @@
 import importlib
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import ModuleType
+from typing import Any
 
 import pytest
 
-from stevedore_server import binary
+from stevedore_server import Server, binary
 
 
 @pytest.fixture
@@ -14,3 +16,17 @@ def module(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> ModuleType:
     (tmp_path / "stevedore").symlink_to(Path(binary()).resolve())
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     return importlib.import_module("stevedore_load")
+
+
+@pytest.fixture
+def mine(module: ModuleType, server: Server, database: str) -> Iterator[object]:
+    """A connection of the module, in the test's database."""
+    with module.connect(server.address) as mine:
+        mine.sql(f"USE {database}")
+        yield mine
+
+
+@pytest.fixture
+def load(mine: Any, database: str) -> Callable[..., Any]:  # noqa: ANN401
+    """Loads through `mine`, by default into the table `t`."""
+    return lambda files, into="t", **options: mine.load(files, into, database=database, **options)

@@ -15,18 +15,6 @@ from stevedore_server import Server, binary, free_port, run
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 
 
-@pytest.fixture
-def mine(module, server, database):
-    with module.connect(server.address) as mine:
-        mine.sql(f"USE {database}")
-        yield mine
-
-
-@pytest.fixture
-def load(mine, database):
-    return lambda files, into="t", **options: mine.load(files, into, database=database, **options)
-
-
 def write(path, text):
     path.write_text(text)
     return path

@@ -1,0 +1,109 @@
+"""The result of a statement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
+
+import pyarrow as pa
+
+from ._display import MAX_ROWS, Column, format_count, to_html, to_text
+
+if TYPE_CHECKING:
+    import pandas
+    import polars
+
+
+class Result:
+    """The rows that a statement returns.
+
+    The `fetch` methods continue after the rows that they have returned. The others always return all rows.
+    """
+
+    def __init__(self, table: pa.Table, notes: Iterable[str] = ()) -> None:
+        self._table = table
+        self._fetched_rows = 0
+        self.notes = tuple(notes)
+        """What you should know although the statement succeeded, such as fields that were not loaded."""
+
+    def arrow(self) -> pa.Table:
+        return self._table
+
+    def pandas(self) -> pandas.DataFrame:
+        return self._table.to_pandas()
+
+    def polars(self) -> polars.DataFrame:
+        import polars
+
+        return polars.DataFrame(self._table)
+
+    df = pandas
+    pl = polars
+
+    def rows(self) -> list[dict[str, Any]]:
+        rows: list[dict[str, Any]] = self._table.to_pylist()
+        return rows
+
+    def fetchone(self) -> tuple[Any, ...] | None:
+        return next(iter(self.fetchmany(1)), None)
+
+    def fetchmany(self, size: int = 1) -> list[tuple[Any, ...]]:
+        rows = self._table.slice(self._fetched_rows, size)
+        self._fetched_rows += rows.num_rows
+        return list(zip(*(column.to_pylist() for column in rows.columns), strict=True))
+
+    def fetchall(self) -> list[tuple[Any, ...]]:
+        return self.fetchmany(self._table.num_rows)
+
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        return self._table.__arrow_c_stream__(requested_schema)
+
+    def __repr__(self) -> str:
+        return to_text(self._first_rows(), self._caption())
+
+    def _repr_html_(self) -> str:
+        return to_html(self._first_rows(), self._caption())
+
+    def _first_rows(self) -> list[Column]:
+        rows = self._table.slice(0, MAX_ROWS)
+        return [
+            Column(name, [_format_cell(value) for value in values], _is_numeric(values.type))
+            for name, values in zip(rows.column_names, rows.columns, strict=True)
+        ]
+
+    def _caption(self) -> list[str]:
+        summary = format_count(self._table.num_rows, "row") if self._table.num_columns else "OK"
+        if self._table.num_rows > MAX_ROWS:
+            summary = f"first {MAX_ROWS} of {summary}"
+        return [summary, *(f"note: {note}" for note in self.notes)]
+
+
+def _is_numeric(kind: pa.DataType) -> bool:
+    return bool(pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind))
+
+
+def _format_cell(value: pa.Scalar) -> str | None:
+    return _format_value(value) if value.is_valid else None
+
+
+def _format_value(value: pa.Scalar) -> str:
+    if not value.is_valid:
+        return "NULL"
+    if isinstance(value, pa.StructScalar):
+        fields = (f"{field.name}: {_format_value(value[index])}" for index, field in enumerate(value.type))
+        return "{" + ", ".join(fields) + "}"
+    if isinstance(value, pa.MapScalar):
+        entries = (f"{_format_value(entry[0])}: {_format_value(entry[1])}" for entry in value.values)
+        return "{" + ", ".join(entries) + "}"
+    if isinstance(value, pa.ListScalar):
+        return "[" + ", ".join(map(_format_value, value.values)) + "]"
+    # Python would show a FLOAT of 0.1 as 0.10000000149011612.
+    if not pa.types.is_float32(value.type):
+        try:
+            native = value.as_py()
+        except (OverflowError, ValueError):
+            # Python has no dates before the year 1 or after 9999.
+            pass
+        else:
+            return format(native, "f") if pa.types.is_decimal(value.type) else str(native)
+    return str(value.cast(pa.string()))
