@@ -16,11 +16,13 @@ import os
 import threading
 from collections.abc import Sequence
 
-from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, Sources, connect
+from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, connect
 from ._errors import StevedoreError
 from ._frames import Frame
+from ._records import Records
 from ._report import FileError, Loaded, LoadWarning, StevedoreWarning
 from ._result import Result
+from ._sources import Sources
 
 __all__ = [
     "Connection",
@@ -52,7 +54,7 @@ def _connection() -> Connection:
 
 
 def load(
-    files: Sources | Frame,
+    files: Sources | Frame | Records,
     into: str,
     *,
     tables: str | None = None,

@@ -7,8 +7,8 @@ import os
 import subprocess
 import time
 import uuid
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, TypeAlias
 
@@ -16,20 +16,23 @@ import adbc_driver_flightsql.dbapi
 from adbc_driver_manager import Error as DriverError
 
 from . import _server
+from ._address import reject_directory
+from ._dbapi import AdbcDelegate
 from ._errors import StevedoreError, of_driver, of_program
 from ._events import read_events
-from ._frames import Frame, as_parquet, is_frame
+from ._frames import Frame, as_parquet
+from ._progress import show_progress
+from ._records import Records, read_records
 from ._report import Loaded, issue_warnings, report_of
 from ._result import Result
 from ._session import ignored_state, inherited_options
+from ._sources import FileSource, FrameSource, RecordSource, Sources, classify, to_paths
 
 if TYPE_CHECKING:
     from types import TracebackType
 
     from adbc_driver_manager.dbapi import Connection as DriverConnection
 
-Sources: TypeAlias = "str | os.PathLike[str] | Sequence[str | os.PathLike[str]]"
-"""Local files, directories and globs, URLs in one bucket or on one host, or a stage (`@landing/2024/`)."""
 Parameters: TypeAlias = "Sequence[object] | None"
 """A value for each `?` in a statement."""
 
@@ -40,8 +43,11 @@ SESSION_OPTIONS = "adbc.flight.sql.session.options"
 USAGE_ERROR = 2
 
 
-class Connection:
-    """A session with a server, created by `connect`. USE and SET apply to the session."""
+class Connection(AdbcDelegate):
+    """A session with a server, created by `connect`. USE and SET apply to the session.
+
+    It is also an ADBC connection, so `pandas.read_sql` and `polars.read_database` accept it.
+    """
 
     def __init__(
         self,
@@ -51,8 +57,7 @@ class Connection:
         *,
         follows_password: bool = False,
     ) -> None:
-        self.adbc = adbc
-        """The underlying ADBC connection, for libraries that need one (DB-API 2, bulk ingestion)."""
+        super().__init__(adbc)
         self.closed = False
         self._load_command = load_command
         self._environment = environment
@@ -65,6 +70,18 @@ class Connection:
             cursor.execute(statement, parameters)
             return Result(cursor.fetch_arrow_table(), self._last_notes())
 
+    def execute(self, statement: str, parameters: Parameters = None) -> Result:  # type: ignore[override]
+        """The same as `sql`. ADBC would return a cursor, which reports some errors only if its rows are fetched."""
+        return self.sql(statement, parameters)
+
+    def commit(self) -> None:
+        """Commits the transaction that BEGIN has opened, if there is one."""
+        self.sql("COMMIT")
+
+    def rollback(self) -> None:
+        """Rolls back the transaction that BEGIN has opened, if there is one."""
+        self.sql("ROLLBACK")
+
     def _last_notes(self) -> list[str]:
         try:
             return list(json.loads(self.adbc.adbc_connection.get_option(LAST_NOTES)))
@@ -74,7 +91,7 @@ class Connection:
 
     def load(
         self,
-        files: Sources | Frame,
+        files: Sources | Frame | Records,
         into: str,
         *,
         tables: str | None = None,
@@ -106,14 +123,14 @@ class Connection:
         evolve: bool = False,
         use_session: bool | None = None,
     ) -> Loaded:
-        """Loads files or a data frame into a table, in one commit; the table is created if it does not exist.
+        """Loads files, a data frame or dicts into a table, in one commit; the table is created if it does not exist.
 
         `into` is `table` or `database.table`. The other arguments are those of `stevedore load`; without them the
         files' format is detected, and a bad row fails the load.
 
         Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
         is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
-        rows replace those that were loaded under the name.
+        rows replace those that were loaded under the name. A list or generator of dicts counts as a data frame.
 
         With `tables="{table}.csv"` and `into="shop.{table}"`, a directory loads into several tables, each in its own
         commit. If some fail, the others still load, and the error has `tables` and `failed_tables`.
@@ -136,14 +153,15 @@ class Connection:
         switches = {"--force": force, "--with-ties": with_ties, "--no-create": no_create, "--dry-run": dry_run}
         switches |= {"--allow-unrelated-files": allow_unrelated_files, "--strict": strict, "--evolve": evolve}
         flags = [flag for flag, is_set in switches.items() if is_set]
-        flags += [f"--exclude={glob}" for glob in _paths(exclude or ())]
+        flags += [f"--exclude={glob}" for glob in to_paths(exclude or ())]
         flags += [f"--types={column}={type_name}" for column, type_name in (types or {}).items()]
         if header is not None:
             options["--header"] = "yes" if header else "no"
-        if not is_frame(files):
+        source = classify(files)
+        if isinstance(source, FileSource):
             if name is not None:
                 raise ValueError("name is for data frames; files are identified by their paths")
-            return self._run_load(options, flags, _paths(files), subprocess.DEVNULL, use_session)
+            return self._run_load(options, flags, source.paths, subprocess.DEVNULL, use_session)
         if tables is not None:
             raise ValueError("tables is for directories, not for data frames")
         if format is not None or format_options is not None or header is not None:
@@ -156,7 +174,7 @@ class Connection:
             raise ValueError("name is empty: give the data frame a name, or omit the argument")
         # Names break ties in a keyed table, so a later frame gets a greater one.
         options |= {"--format": "parquet", "--name": name or f"frame-{time.time_ns()}-{uuid.uuid4()}"}
-        with as_parquet(files, identify=name is not None) as (file, content_ids):
+        with _convert(source, identify=name is not None) as (file, content_ids):
             flags += [f"--content-id={content_id}" for content_id in content_ids]
             return self._run_load(options, flags, ["-"], file, use_session)
 
@@ -176,14 +194,17 @@ class Connection:
         if use_session:
             given |= inherited_options(session, *target)
         # `subprocess.run` would kill the command on Ctrl-C, before it can ask the server to cancel the load.
-        with subprocess.Popen(
-            [*self._load_command, *(f"{name}={value}" for name, value in given.items()), *flags, "--", *sources],
-            stdin=stdin,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            encoding="utf-8",
-            env=self._load_environment(),
-        ) as process:
+        with (
+            subprocess.Popen(
+                [*self._load_command, *(f"{name}={value}" for name, value in given.items()), *flags, "--", *sources],
+                stdin=stdin,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                encoding="utf-8",
+                env=self._load_environment(),
+            ) as process,
+            show_progress(f"loading into {given['--into']}"),
+        ):
             printed, errors = process.communicate()
         result = next(read_events([printed]), {})
         is_dry_run = "--dry-run" in flags
@@ -235,6 +256,15 @@ class Connection:
         self.close()
 
 
+class _ArrowConnection(Connection):
+    """Polars 2.2 fetches Arrow only from a class in ADBC's modules. Otherwise it guesses types from rows."""
+
+    __module__ = "adbc_driver_manager.dbapi"
+
+    def __repr__(self) -> str:
+        return f"<stevedore_load.Connection at {id(self):#x}>"
+
+
 def connect(
     address: str | None = None,
     *,
@@ -250,7 +280,7 @@ def connect(
 
     With `data_dir`, or without any address, connects to a local server on that directory (default `./stevedore-data`).
     A server that this package has already started there is reused. Otherwise one is started, and it stops when this
-    process exits.
+    process exits. A directory in place of `address` is an error.
 
     `user`, `password` and `tls_ca` (the CA of the server's certificate) default to STEVEDORE_USER,
     STEVEDORE_PASSWORD_FILE or else STEVEDORE_PASSWORD, and STEVEDORE_TLS_CA. The connection keeps its server and user.
@@ -258,6 +288,8 @@ def connect(
     """
     if address and data_dir:
         raise ValueError("address and data_dir cannot be used together")
+    if address:
+        reject_directory(address)
     environment = dict(os.environ)
     address = address or (environment.get("STEVEDORE_ADDR") if data_dir is None else None)
     if not address:
@@ -275,7 +307,7 @@ def connect(
     with _errors():
         adbc = adbc_driver_flightsql.dbapi.connect(address, db_kwargs=options, autocommit=True)
     load_command = [os.fspath(_server.program()), "load", "--json", "--addr", address]
-    return Connection(adbc, load_command, environment, follows_password=password is None)
+    return _ArrowConnection(adbc, load_command, environment, follows_password=password is None)
 
 
 def _password(environment: dict[str, str]) -> str:
@@ -291,14 +323,19 @@ def _columns(names: str | Sequence[str] | None) -> str | None:
     return names if names is None or isinstance(names, str) else ",".join(names)
 
 
-def _paths(files: object) -> list[str]:
-    if isinstance(files, (str, os.PathLike)):
-        return [os.fspath(files)]
-    if isinstance(files, Iterable):
-        return [os.fspath(file) for file in files]
-    raise TypeError(
-        f"cannot load a {type(files).__name__}: pass paths, URLs, or a data frame (collect() a lazy one first)"
-    )
+@contextmanager
+def _convert(source: FrameSource | RecordSource, *, identify: bool) -> Iterator[tuple[IO[bytes], list[str]]]:
+    """Yields the rows as a Parquet file, and its content ids."""
+    frame: object
+    with ExitStack() as stack:
+        if isinstance(source, RecordSource):
+            with show_progress("reading dicts") as progress:
+                frame = stack.enter_context(read_records(progress.count_rows(source.records)))
+        else:
+            frame = source.frame
+        with show_progress("converting to Parquet") as progress:
+            converted = stack.enter_context(as_parquet(frame, identify=identify, on_rows=progress.add_rows))
+        yield converted
 
 
 @contextmanager

@@ -8,16 +8,18 @@ from __future__ import annotations
 import os
 import sys
 import tempfile
-from collections.abc import Iterable, Iterator
+import uuid
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import chain
-from typing import IO, TYPE_CHECKING, Protocol, cast
+from typing import IO, TYPE_CHECKING, Protocol, TypeAlias, cast
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from ._errors import StevedoreError
 from ._frame_identity import FIRST_WITH_V2_PAGES, ValueDigest, earlier_checksums
+from ._records import RecordBatches
 
 if TYPE_CHECKING:
     import pandas
@@ -27,6 +29,7 @@ _BATCH_ROWS = 8192
 _ROW_GROUP_ROWS = 64 * _BATCH_ROWS
 _ROW_GROUP_BYTES = 64 << 20
 
+_Reader: TypeAlias = "pa.RecordBatchReader | RecordBatches"
 _Outputs = dict[IO[bytes], dict[str, str]]
 """Files to write, with the options of their writers."""
 
@@ -44,8 +47,13 @@ def is_frame(source: object) -> bool:
 
 
 @contextmanager
-def as_parquet(frame: object, *, identify: bool) -> Iterator[tuple[IO[bytes], list[str]]]:
-    """Yields the file and its content ids. Reads the whole frame first, so that a failing reader loads nothing."""
+def as_parquet(
+    frame: object, *, identify: bool, on_rows: Callable[[int], None]
+) -> Iterator[tuple[IO[bytes], list[str]]]:
+    """Yields the file and its content ids. Reads the whole frame first, so that a failing reader loads nothing.
+
+    Without `identify`, the file differs from every other, so no table takes it for a copy of a frame with equal rows.
+    """
     digest = ValueDigest() if identify else None
     if column := _opaque_column(frame):
         message = f"column {column} has a type that cannot be loaded"
@@ -55,8 +63,7 @@ def as_parquet(frame: object, *, identify: bool) -> Iterator[tuple[IO[bytes], li
         if identify and pa.cpp_version_info.major >= FIRST_WITH_V2_PAGES:
             outputs[older] = {"data_page_version": "1.0"}
         try:
-            read = _pandas_reader if _is_frame_of("pandas", frame) else pa.RecordBatchReader.from_stream
-            _write(read(frame), outputs, digest)
+            _write(_open_reader(frame), outputs, digest, on_rows)
         except pa.ArrowException as error:
             message = f"cannot convert the {type(frame).__name__} to Parquet: {error}"
             raise StevedoreError("invalid_input", message, "cast or drop columns of unsupported types") from error
@@ -87,13 +94,21 @@ def _opaque_column(frame: object) -> str | None:
     return next(opaque, None)
 
 
+def _open_reader(frame: object) -> _Reader:
+    if isinstance(frame, RecordBatches):
+        return frame
+    if _is_frame_of("pandas", frame):
+        return _pandas_reader(frame)
+    return pa.RecordBatchReader.from_stream(frame)
+
+
 def _pandas_reader(frame: pandas.DataFrame) -> pa.RecordBatchReader:
     # An unnamed integer index only numbers the rows. Any other index holds data.
     is_row_number = frame.index.names == [None] and (frame.index.dtype.kind in "iu" or len(frame) == 0)
     return pa.Table.from_pandas(frame, preserve_index=not is_row_number).to_reader()
 
 
-def _write(reader: pa.RecordBatchReader, outputs: _Outputs, digest: ValueDigest | None) -> None:
+def _write(reader: _Reader, outputs: _Outputs, digest: ValueDigest | None, on_rows: Callable[[int], None]) -> None:
     if not reader.schema.names:
         raise StevedoreError("invalid_input", "the data frame has no columns")
     # Arrow cannot decode a dictionary of string views in one cast.
@@ -112,6 +127,10 @@ def _write(reader: pa.RecordBatchReader, outputs: _Outputs, digest: ValueDigest 
                 writer.write_table(group, row_group_size=_ROW_GROUP_ROWS)
             if digest:
                 digest.update(group)
+            on_rows(group.num_rows)
+        if digest is None:
+            for writer in writers:
+                writer.add_key_value_metadata({"stevedore.frame": str(uuid.uuid4())})
 
 
 def _plain_field(field: pa.Field, keep_dictionaries: bool) -> pa.Field:

@@ -55,7 +55,7 @@ def address_of(data_dir: Path) -> str:
         # Another process is starting, running or stopping a server.
         with contextlib.suppress(OSError):
             found = address.read_text()
-            if _answers(found):
+            if answers(found):
                 return found
         time.sleep(0.05)
     raise StevedoreError(
@@ -67,10 +67,10 @@ def first_that_answers(addresses: str, scheme: str) -> str:
     """Picks the first reachable server in `scheme://a:8900,b:8900`. `scheme` applies if the address has none."""
     named, found, hosts = addresses.rpartition("://")
     each = [f"{named if found else scheme}://{host.strip()}" for host in hosts.split(",")]
-    return each[0] if len(each) == 1 else next(filter(_answers, each), each[0])
+    return each[0] if len(each) == 1 else next(filter(answers, each), each[0])
 
 
-def _answers(address: str) -> bool:
+def answers(address: str) -> bool:
     url = urlsplit(address)
     with contextlib.suppress(OSError), socket.create_connection((url.hostname or "", url.port or 0), timeout=5):
         return True

@@ -1,0 +1,128 @@
+"""Loads of dicts and unnamed frames through the Python module."""
+
+import datetime
+import uuid
+from decimal import Decimal
+
+import numpy
+import pandas
+import pyarrow
+import pytest
+
+# The main process of pytest-xdist cannot import StevedoreWarning, and would fail to report one.
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+
+NOON = datetime.datetime(2026, 3, 14, 12, tzinfo=datetime.timezone.utc)
+
+
+def test_dicts_keep_their_values(mine, load):
+    first = {"id": 1, "zip": "007", "price": Decimal("1.5"), "at": NOON, "day": NOON.date(), "raw": b"\xff"}
+    first |= {"huge": 2**64, "tags": ["a"], "place": {"name": "x", "open": True}}
+    assert load([first], strict=True).rows == 1
+    second = first | {"id": 2, "price": Decimal("12345.5")}
+    assert load((second,)).rows == 1
+    assert mine.sql("SELECT * FROM t ORDER BY id").rows() == [first, second]
+
+
+def test_the_last_row_of_a_generator_can_add_keys_and_widen_types(mine, load):
+    def rows():
+        yield from ({"id": id, "amount": 1, "place": {"name": "x"}, "tags": []} for id in range(10_000))
+        yield {"late": "yes", "amount": 2.5, "id": 10_000, "place": {"floor": 3}, "tags": [7]}
+
+    assert load(rows()).rows == 10_001
+    assert mine.sql("SELECT * FROM t WHERE id IN (0, 10000) ORDER BY id").rows() == [
+        {"id": 0, "amount": 1.0, "place": {"name": "x", "floor": None}, "tags": [], "late": None},
+        {"id": 10_000, "amount": 2.5, "place": {"name": None, "floor": 3}, "tags": [7], "late": "yes"},
+    ]
+
+
+def test_a_generator_may_reuse_its_dict(mine, load):
+    def rows():
+        row = {"ids": []}
+        for id in range(2):
+            row["ids"].append(id)
+            yield row
+
+    load(rows())
+    assert sorted(mine.sql("SELECT ids FROM t").fetchall()) == [([0],), ([0, 1],)]
+
+
+def test_values_of_other_libraries_are_converted(mine, load):
+    id = uuid.uuid4()
+    tokyo = pandas.Timestamp(NOON).tz_convert("Asia/Tokyo")
+    load([{"id": id, "n": numpy.int32(1), "at": tokyo}, {"id": None, "n": pandas.NA, "at": pandas.NaT}])
+    assert mine.sql("SELECT * FROM t ORDER BY n NULLS LAST").fetchall() == [(str(id), 1, NOON), (None, None, None)]
+
+
+@pytest.mark.parametrize(
+    ("values", "message", "line"),
+    [
+        ([1, "two"], "'v' mixes int and str", 2),
+        ([1, True], "mixes int and bool", 2),
+        ([NOON.date(), NOON], "mixes date and datetime", 2),
+        ([NOON, NOON.replace(tzinfo=None)], "without a time zone", 2),
+        ([Decimal(1), 0.1], "mixes Decimal and float", 2),
+        ([{"a": [1]}, None, {"a": [[]]}], r"'v.a\[\]' mixes int and list", 3),
+        ([Decimal("NaN")], "no DECIMAL can hold", 1),
+        ([{1: 2}], "key 1 is not a string", 1),
+        ([object()], "type object", 1),
+        ([pandas.DateOffset(months=1)], "type DateOffset", 1),
+        ([{}], "'v' has only empty dicts", None),
+        ([2**60 + 1, 0.5], "^field 'v' has a value that its type cannot hold", None),
+    ],
+)
+def test_a_value_that_would_change_fails_the_load(module, mine, load, values, message, line):
+    with pytest.raises(module.StevedoreError, match=message) as refused:
+        load([{"v": value} for value in values])
+    assert (refused.value.kind, refused.value.line) == ("invalid_input", line)
+    assert mine.sql("SHOW TABLES").rows() == []
+
+
+def test_a_failing_generator_loads_nothing(mine, load):
+    def rows():
+        yield from ({"id": id} for id in range(10_000))
+        raise ConnectionError("the API is down")
+
+    with pytest.raises(ConnectionError):
+        load(rows())
+    assert mine.sql("SHOW TABLES").rows() == []
+
+
+def test_other_iterables_are_files_or_say_what_to_pass(module, load, tmp_path):
+    for name in "ab":
+        (tmp_path / f"{name}.csv").write_text(f"id,v\n1,{name}\n")
+    assert load(tmp_path.glob("*.csv")).files == 2
+    assert load({str(tmp_path / "a.csv"): "a note"}).skipped_files == {"already_loaded": 1}
+    with pytest.raises(TypeError, match=r"pass \[row\]"):
+        load({"id": 1})
+    with pytest.raises(TypeError, match="cannot load a tuple"):
+        load([(1, "a")])
+    with pytest.raises(module.StevedoreError, match="row 2: expected a dict"):
+        load([{"id": 1}, "a.csv"])
+    with pytest.raises(module.StevedoreError, match="no files or rows") as empty:
+        load(iter([]))
+    assert (empty.value.code, empty.value.kind) == ("load_failed", "invalid_input")
+
+
+def test_named_dicts_load_once_and_can_be_corrected(mine, load):
+    assert [load([{"id": 1}], name="monday", strict=True).rows for _ in range(2)] == [1, 0]
+    assert load([{"id": 2}], name="monday", on_change="replace").replaced_rows == 1
+    assert mine.sql("SELECT id FROM t").fetchall() == [(2,)]
+
+
+def test_a_result_can_be_loaded(mine, load):
+    assert load(mine.sql("SELECT number AS id FROM numbers(3)")).rows == 3
+
+
+@pytest.mark.parametrize("strict", [True, False])
+def test_an_unnamed_frame_is_no_copy_of_an_equal_one(mine, load, strict):
+    for state in ("open", "closed", "open"):
+        loaded = load(pyarrow.table({"id": [1], "state": [state]}), key="id", strict=strict)
+        assert "duplicate_content" not in [warning.code for warning in loaded.warnings]
+    assert mine.sql("SELECT state FROM t").fetchall() == [("open",)]
+
+
+def test_a_strict_table_still_refuses_a_named_copy(module, load):
+    load([{"id": 1}], name="monday", strict=True)
+    with pytest.raises(module.StevedoreError, match="duplicate_content"):
+        load([{"id": 1}], name="tuesday")
