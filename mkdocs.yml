@@ -44,6 +44,7 @@ nav:
       - Overview: about.md
       - install.md
       - first-feed.md
+      - python-tutorial.md
       - SQL quickstart: quickstart.md
       - guide/console.md
       - how-to/when-to-use.md

@@ -82,6 +82,46 @@ print(json.dumps([[int(str(id)) for id in frame["id"]] for frame in frames]))
     assert ids == [[1], [1], [1]]
 
 
+def python_blocks(page, heading=""):
+    """The code of each Python block after the heading, and the output that follows it."""
+    text = (ROOT / page).read_text("utf-8")
+    return re.findall(r"^```python\n(.*?)^```\n(?:\n```text\n(.*?)\n```$)?", text[text.index(heading) :], re.M | re.S)
+
+
+def test_the_examples_of_the_readme_and_guide_read_through_pandas_and_load_dicts(script, tmp_path):
+    (tmp_path / "orders.csv").write_text("id,customer,amount\n1,Ada,3.50\n2,Grace,12.00\n")
+    headings = [("README.md", "## Load from Python")]
+    headings += [("docs/guide/clients.md", heading) for heading in ("### Connections", "### Loading dicts")]
+    examples = "".join(python_blocks(page, heading)[0][0] for page, heading in headings)
+    printed, counts, tags = script(f"""
+import contextlib, io
+with contextlib.redirect_stdout(io.StringIO()) as printed:
+    exec({examples!r})
+tags = stevedore_load.sql("SELECT tags FROM events ORDER BY id").fetchall()
+print(json.dumps([printed.getvalue(), [len(from_pandas), len(from_polars), count], tags]))
+""")
+    assert "│ Grace " in printed and counts == [2, 2, 1] and tags == [[None], [["new"]]]
+
+
+def test_the_tutorial_shows_what_it_prints(script):
+    cells, outputs = zip(*python_blocks("docs/python-tutorial.md"), strict=True)
+    printed = script(f"""
+import ast, contextlib, io, os, warnings
+os.environ["COLUMNS"] = "120"
+warnings.simplefilter("error", stevedore_load.StevedoreWarning)
+names, outputs = {{}}, []
+for cell in {cells!r}:
+    *statements, last = ast.parse(cell).body
+    with contextlib.redirect_stdout(io.StringIO()) as output, contextlib.redirect_stderr(output):
+        # As in a notebook, only the last expression is displayed.
+        exec(compile(ast.Module(statements, []), "cell", "exec"), names)
+        exec(compile(ast.Interactive([last]), "cell", "single"), names)
+    outputs.append(output.getvalue().rstrip())
+print(json.dumps(outputs))
+""")
+    assert len(cells) > 5 and printed == list(outputs)
+
+
 def test_errors_tell_code_place_and_hint(script):
     told = script("""
 def error(call, *arguments):
@@ -97,7 +137,7 @@ print(json.dumps([
 ]))
 """)
     hint = (
-        "it has 'x' in 'id' (BIGINT) on line 3. Is that text, or is the file wrong? "
+        "it has 'four' in 'id' (BIGINT) on line 3. Is that text, or is the file wrong? "
         "For the likeliest answer, run ALTER TABLE default.orders MODIFY COLUMN id VARCHAR"
     )
     assert told == [["bad_data", "bad.csv", 3, None, hint], ["not_found", None, 2, 6, "SHOW TABLES lists them"]]
@@ -304,7 +344,7 @@ table = pa.table({"id": [1, None], "tags": [["a", None], None], "place": [None, 
 table = table.append_column("map", pa.array([[("k", 1.5)], None], pa.map_(pa.string(), pa.float64())))
 connection = stevedore_load.connect()
 # As 0.3.0 loaded it, with pyarrow 18.1.0.
-with as_parquet(table, identify=False) as (file, _), tempfile.TemporaryFile(buffering=0) as old:
+with as_parquet(table, identify=True, on_rows=int) as (file, _), tempfile.TemporaryFile(buffering=0) as old:
     old.write(file.read().replace(pa.cpp_version.encode(), b"18.1.0"))
     old.seek(0)
     loads = [connection._run_load({"--into": "t", "--format": "parquet", "--name": "old"}, [], ["-"], old, None)]
