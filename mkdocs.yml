@@ -152,6 +152,7 @@ nav:
       - Clients:
           - guide/cli.md
           - guide/load.md
+          - guide/laptop.md
           - guide/init.md
           - guide/apply.md
           - guide/fixes.md

@@ -9,7 +9,10 @@ use arrow::util::display::array_value_to_string;
 use arrow_flight::decode::FlightRecordBatchStream;
 use arrow_flight::error::FlightError;
 use arrow_flight::flight_service_client::FlightServiceClient;
-use arrow_flight::sql::{CommandStatementQuery, ProstMessageExt};
+use arrow_flight::sql::{
+    ActionBeginTransactionRequest, ActionBeginTransactionResult, ActionEndTransactionRequest, Any,
+    CommandStatementQuery, EndTransaction, ProstMessageExt,
+};
 use arrow_flight::{Action, FlightDescriptor, FlightInfo, Ticket};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -31,8 +34,9 @@ use stevedore_types::diagnostic::{Note, older_releases};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
+use uuid::Uuid;
 
 pub use crate::compat::in_client::*;
 use crate::session::{Session, handshake};
@@ -52,6 +56,10 @@ const GOODBYE: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone)]
 pub struct Client {
     session: Session,
+    /// The transaction that its statements name. Other clients of the session stay outside it.
+    transaction: Option<Uuid>,
+    /// Whether the shell's statements may read the files of this machine.
+    pub(crate) reads_files: bool,
 }
 
 /// The rows of a statement.
@@ -193,10 +201,14 @@ impl Client {
                 "start a server with 'stevedore local --data-dir DIR', or specify its address with --addr",
             ),
         })?;
-        let token = format!("Bearer {}", uuid::Uuid::new_v4().simple())
+        Self::anonymous(channel)
+    }
+
+    fn anonymous(channel: Channel) -> Result<Self> {
+        let token = format!("Bearer {}", Uuid::new_v4().simple())
             .parse()
             .map_err(|_| Error::internal("the token is not a valid header value"))?;
-        Ok(Self { session: Session::new(channel, &token, None) })
+        Ok(Self { session: Session::new(channel, &token, None), transaction: None, reads_files: false })
     }
 
     /// Starts a session for `user` on the same connection.
@@ -224,15 +236,31 @@ impl Client {
             Error::unauthenticated("a password or token cannot contain line breaks or control characters")
         })?;
         shown.set_sensitive(true);
-        let channel = self.session.channel();
-        let token = retry_while_unreachable(|| handshake(channel, &shown)).await?;
-        Ok(Self { session: Session::new(channel.clone(), &token, Some(shown)) })
+        Self::signed_in(self.session.channel().clone(), shown).await
+    }
+
+    async fn signed_in(channel: Channel, credentials: MetadataValue<Ascii>) -> Result<Self> {
+        let token = retry_while_unreachable(|| handshake(&channel, &credentials)).await?;
+        Ok(Self {
+            session: Session::new(channel, &token, Some(credentials)),
+            transaction: None,
+            reads_files: false,
+        })
     }
 
     /// Runs all statements and jobs with the roles and settings of another session, which are given as JSON.
     pub(crate) fn inheriting(mut self, session: Option<http::HeaderValue>) -> Self {
         self.session.inherited = session;
         self
+    }
+
+    /// Another session of the same user, which has none of this one's state.
+    pub(crate) async fn new_session(&self) -> Result<Self> {
+        let channel = self.session.channel().clone();
+        match self.session.credentials() {
+            Some(credentials) => Self::signed_in(channel, credentials.clone()).await,
+            None => Self::anonymous(channel),
+        }
     }
 
     fn flight(&self) -> FlightServiceClient<Session> {
@@ -270,9 +298,33 @@ impl Client {
         }
     }
 
+    /// Returns the id of a new transaction, and a client whose statements run in it.
+    pub(crate) async fn begin_transaction(&self) -> Result<(Uuid, Self)> {
+        let answer = self.act("BeginTransaction", ActionBeginTransactionRequest {}.as_any()).await?;
+        let result = Any::decode(answer.body).ok().and_then(|any| any.unpack().ok().flatten());
+        let id = result
+            .and_then(|result: ActionBeginTransactionResult| Uuid::from_slice(&result.transaction_id).ok())
+            .ok_or_else(|| Error::internal("the server returned no transaction id"))?;
+        Ok((id, Self { transaction: Some(id), ..self.clone() }))
+    }
+
+    pub(crate) async fn end_transaction(&self, id: Uuid, end: EndTransaction) -> Result<()> {
+        let request =
+            ActionEndTransactionRequest { transaction_id: id.as_bytes().to_vec().into(), action: end.into() };
+        self.act("EndTransaction", request.as_any()).await.map(drop)
+    }
+
+    /// Runs an idempotent action of Flight SQL.
+    async fn act(&self, name: &str, request: Any) -> Result<arrow_flight::Result> {
+        let action = Action::new(name, request.encode_to_vec());
+        let call = || async { self.flight().do_action(action.clone()).await?.into_inner().message().await };
+        Ok(retry_while_unreachable(call).await?.unwrap_or_default())
+    }
+
     /// Submits a statement. It does not run until its rows are requested.
     pub async fn prepare(&self, sql: &str) -> Result<Statement> {
-        let command = CommandStatementQuery { query: sql.to_owned(), transaction_id: None };
+        let transaction_id = self.transaction.map(|id| id.as_bytes().to_vec().into());
+        let command = CommandStatementQuery { query: sql.to_owned(), transaction_id };
         let descriptor = FlightDescriptor::new_cmd(command.as_any().encode_to_vec());
         let info = retry_while_unreachable(|| async {
             let mut request = tonic::Request::new(descriptor.clone());

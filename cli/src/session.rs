@@ -135,6 +135,10 @@ impl Session {
         Self { channel, kept, inherited: None }
     }
 
+    pub(crate) fn credentials(&self) -> Option<&MetadataValue<Ascii>> {
+        self.kept.credentials.as_ref()
+    }
+
     /// The underlying channel, without the session's token.
     pub(crate) fn channel(&self) -> &Channel {
         &self.channel

@@ -246,6 +246,7 @@ impl Coordinator {
             is_known_key = sealing::agrees(&peers, &keys).await?;
         }
         sealing::take_over(&replica, &keys)?;
+        stevedore_admin::relocation::run(&replica, stores.warehouse(), &config.data_dir).await?;
         let leases = Arc::new(ConnectionLeases::new(replica.clone()));
         stores.set_lease_arbiter(leases.clone());
         let mut committer = Committer::for_cluster(stores.warehouse().store(), replica.clone());

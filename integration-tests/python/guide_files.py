@@ -52,6 +52,9 @@ def sales():
     rows = [[1, date(2024, 5, 1), 12.5], [2, date(2024, 5, 2), 7.25]]
     for row in [["Sales report"], [], ["id", "day", "amount"], *rows, ["Total", None, 19.75]]:
         book.active.append(row)
+    june = book.create_sheet("June")
+    for row in [["Sales report"], [], ["id", "day", "amount"], [3, date(2024, 6, 3), 4.5], ["Total", None, 4.5]]:
+        june.append(row)
     return book
 
 

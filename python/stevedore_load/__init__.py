@@ -85,6 +85,7 @@ def load(
     strict: bool = False,
     evolve: bool = False,
     use_session: bool | None = None,
+    replace: bool = False,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
     return _connection().load(
@@ -118,6 +119,7 @@ def load(
         strict=strict,
         evolve=evolve,
         use_session=use_session,
+        replace=replace,
     )
 
 

@@ -8,9 +8,9 @@ import subprocess
 import time
 import uuid
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, TypeAlias
+from typing import IO, TYPE_CHECKING, Any, TypeAlias
 
 import adbc_driver_flightsql.dbapi
 from adbc_driver_manager import Error as DriverError
@@ -20,6 +20,7 @@ from ._address import reject_directory
 from ._dbapi import AdbcDelegate
 from ._errors import StevedoreError, of_driver, of_program
 from ._events import read_events
+from ._file_queries import FileCursor, hold_files
 from ._frames import Frame, as_parquet
 from ._progress import show_progress
 from ._records import Records, read_records
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from adbc_driver_manager.dbapi import Connection as DriverConnection
+    from adbc_driver_manager.dbapi import Cursor
 
 Parameters: TypeAlias = "Sequence[object] | None"
 """A value for each `?` in a statement."""
@@ -56,23 +58,36 @@ class Connection(AdbcDelegate):
         environment: dict[str, str],
         *,
         follows_password: bool = False,
+        sql_command: list[str] | None = None,
     ) -> None:
         super().__init__(adbc)
         self.closed = False
         self._load_command = load_command
+        self._sql_command = sql_command
         self._environment = environment
         self._follows_password = follows_password
         self._process_id = os.getpid()
 
     def sql(self, statement: str, parameters: Parameters = None) -> Result:
-        """Runs a statement and fetches all its rows."""
-        with _errors(), self.adbc.cursor() as cursor:
+        """Runs a statement and fetches all its rows. With a data directory, it can read files: `FROM 'orders.csv'`."""
+        with _errors(), self.cursor() as cursor:
             cursor.execute(statement, parameters)
             return Result(cursor.fetch_arrow_table(), self._last_notes())
 
     def execute(self, statement: str, parameters: Parameters = None) -> Result:  # type: ignore[override]
         """The same as `sql`. ADBC would return a cursor, which reports some errors only if its rows are fetched."""
         return self.sql(statement, parameters)
+
+    def cursor(self, **options: Any) -> Cursor:  # noqa: ANN401
+        """Creates an ADBC cursor."""
+        cursor = self.adbc.cursor(**options)
+        if self._sql_command:
+            FileCursor.adopt(cursor, self._hold_files)
+        return cursor
+
+    def _hold_files(self, statement: str) -> AbstractContextManager[str]:
+        flags = ["--in-transaction"] if "transaction_id" in self._session_options() else []
+        return hold_files(statement, [*(self._sql_command or ()), *flags], self._load_environment())
 
     def commit(self) -> None:
         """Commits the transaction that BEGIN has opened, if there is one."""
@@ -122,6 +137,7 @@ class Connection(AdbcDelegate):
         strict: bool = False,
         evolve: bool = False,
         use_session: bool | None = None,
+        replace: bool = False,
     ) -> Loaded:
         """Loads files, a data frame or dicts into a table, in one commit; the table is created if it does not exist.
 
@@ -131,6 +147,7 @@ class Connection(AdbcDelegate):
         Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
         is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
         rows replace those that were loaded under the name. A list or generator of dicts counts as a data frame.
+        With `replace=True`, the new rows replace all rows of the table.
 
         With `tables="{table}.csv"` and `into="shop.{table}"`, a directory loads into several tables, each in its own
         commit. If some fail, the others still load, and the error has `tables` and `failed_tables`.
@@ -152,6 +169,7 @@ class Connection(AdbcDelegate):
         options |= {"--tables": tables, "--max-tables": None if max_tables is None else str(max_tables)}
         switches = {"--force": force, "--with-ties": with_ties, "--no-create": no_create, "--dry-run": dry_run}
         switches |= {"--allow-unrelated-files": allow_unrelated_files, "--strict": strict, "--evolve": evolve}
+        switches |= {"--replace": replace}
         flags = [flag for flag, is_set in switches.items() if is_set]
         flags += [f"--exclude={glob}" for glob in to_paths(exclude or ())]
         flags += [f"--types={column}={type_name}" for column, type_name in (types or {}).items()]
@@ -174,6 +192,8 @@ class Connection(AdbcDelegate):
             raise ValueError("name is empty: give the data frame a name, or omit the argument")
         # Names break ties in a keyed table, so a later frame gets a greater one.
         options |= {"--format": "parquet", "--name": name or f"frame-{time.time_ns()}-{uuid.uuid4()}"}
+        if name is None:
+            flags.append("--sorts-last")
         with _convert(source, identify=name is not None) as (file, content_ids):
             flags += [f"--content-id={content_id}" for content_id in content_ids]
             return self._run_load(options, flags, ["-"], file, use_session)
@@ -292,6 +312,7 @@ def connect(
         reject_directory(address)
     environment = dict(os.environ)
     address = address or (environment.get("STEVEDORE_ADDR") if data_dir is None else None)
+    is_local = not address
     if not address:
         address = _server.address_of(Path(data_dir or "stevedore-data").absolute())
     given = {"STEVEDORE_USER": user, "STEVEDORE_PASSWORD": password, "STEVEDORE_TLS_CA": tls_ca}
@@ -306,8 +327,10 @@ def connect(
     address = _server.first_that_answers(address, "grpc+tls" if ca else "grpc")
     with _errors():
         adbc = adbc_driver_flightsql.dbapi.connect(address, db_kwargs=options, autocommit=True)
-    load_command = [os.fspath(_server.program()), "load", "--json", "--addr", address]
-    return _ArrowConnection(adbc, load_command, environment, follows_password=password is None)
+    program = os.fspath(_server.program())
+    load_command = [program, "load", "--json", "--addr", address]
+    sql_command = [program, "sql", "--addr", address] if is_local else None
+    return _ArrowConnection(adbc, load_command, environment, follows_password=password is None, sql_command=sql_command)
 
 
 def _password(environment: dict[str, str]) -> str:

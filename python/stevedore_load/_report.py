@@ -7,6 +7,7 @@ from warnings import warn
 
 from ._display import MAX_ROWS, Column, format_count, to_html, to_text
 from ._events import Event
+from ._hints import with_arguments
 
 
 class StevedoreWarning(UserWarning):
@@ -51,7 +52,7 @@ class Loaded:
     notes: tuple[str, ...] = ()
     """Warnings, such as columns that were not loaded."""
     replaced_rows: int = 0
-    """Rows of earlier versions that `on_change="replace"` removed."""
+    """Rows of earlier versions that `replace` or `on_change="replace"` removed."""
     job_id: str | None = field(default=None, compare=False)
     """None if no job was needed."""
     warnings: tuple[LoadWarning, ...] = field(default=(), compare=False)
@@ -66,6 +67,8 @@ class Loaded:
     """The files with bad rows that `on_error` tolerated."""
     dry_run: bool = field(default=False, compare=False)
     """If true, nothing was loaded, and `report` has the plan."""
+    created_lenient_table: bool = field(default=False, compare=False)
+    """Whether the load has created a table that is not strict."""
 
     def __repr__(self) -> str:
         return to_text(self._counts(), self._caption())
@@ -93,11 +96,13 @@ class Loaded:
             lines.append(f"first error in '{error.file}'{line}: {error.message}")
         if len(self.file_errors) > MAX_ROWS:
             lines.append(f"file_errors has {format_count(len(self.file_errors) - MAX_ROWS, 'more file')}")
+        if any(load.created_lenient_table for load in (self, *self.tables.values())):
+            lines.append("the new table is not strict; with strict=True, it refuses changed and doubtful files")
         return lines + [f"note: {note}" for note in self.notes]
 
 
 def report_of(result: Event, advice: list[str], table: str, is_dry_run: bool) -> Loaded:
-    warnings = [LoadWarning(**warning) for warning in result["warnings"]]
+    warnings = [LoadWarning(**warning) for warning in _warnings(result)]
     warnings += [LoadWarning(None, text) for text in advice]
     copied = ("rows", "files", "report", "rejected_rows", "rejected_files", "replaced_rows", "job_id", "skipped_files")
     return Loaded(
@@ -108,7 +113,12 @@ def report_of(result: Event, advice: list[str], table: str, is_dry_run: bool) ->
         table=table,
         file_errors=tuple(FileError(**error) for error in result["file_errors"]),
         dry_run=is_dry_run,
+        created_lenient_table=result.get("created_lenient_table", False),
     )
+
+
+def _warnings(result: Event) -> list[Event]:
+    return [warning | {"message": with_arguments(warning["message"])} for warning in result["warnings"]]
 
 
 def loaded_tables(result: Event, is_dry_run: bool) -> dict[str, Loaded]:
@@ -119,9 +129,7 @@ def loaded_tables(result: Event, is_dry_run: bool) -> dict[str, Loaded]:
 def issue_warnings(result: Event, advice: list[str]) -> None:
     """Never raises: the rows are committed, and a caller who retried would load a data frame twice."""
     codes = result.get("warning_codes", ())
-    messages = [
-        f"{warning['code']}: {warning['message']}" for warning in result["warnings"] if warning["code"] in codes
-    ]
+    messages = [f"{warning['code']}: {warning['message']}" for warning in _warnings(result) if warning["code"] in codes]
     for message in messages + advice:
         try:
             warn(message, StevedoreWarning, stacklevel=_own_frames())

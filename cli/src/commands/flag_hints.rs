@@ -1,4 +1,4 @@
-//! Says what to write instead of the flags of other tools.
+//! Says what to write instead of the flags and subcommands of other tools.
 
 use std::ffi::OsString;
 
@@ -16,9 +16,31 @@ const HINTS: &[(&str, &[&str], &str)] = &[
     ("load", &["--add-new-columns", "--schema-evolution"], "to add new fields as columns, use --evolve"),
     (
         "load",
-        &["--mode", "--replace", "--overwrite", "--truncate", "--full-refresh", "--write-disposition"],
-        "a load appends new files; --on-change replace replaces the rows of changed files, and --key keeps one row per key; \
-         for a full refresh, run TRUNCATE TABLE first",
+        &["--mode", "--overwrite", "--truncate", "--full-refresh", "--write-disposition", "--if-exists"],
+        "a load appends new files; --replace replaces all rows, --on-change replace those of changed files, and --key keeps \
+         one row per key",
+    ),
+    (
+        "load",
+        &["--delimiter", "--sep", "--separator", "--delim", "-d"],
+        "use --format-options \"FIELD_DELIMITER = ';'\"",
+    ),
+    (
+        "load",
+        &["--sheet", "--sheet-name", "--sheets", "--all-sheets"],
+        "use --format-options \"SHEET = 'name'\" for one sheet, SHEET_PATTERN for several, or --tables '{table}' for a \
+         table of each",
+    ),
+    ("load", &["--encoding", "--charset"], "use --format-options \"ENCODING = 'windows-1252'\""),
+    ("load", &["--skip", "--skip-rows", "--skiprows"], "use --format-options \"SKIP_HEADER = 2\""),
+    ("load", &["--null", "--nullstr", "--na-values"], "use --format-options \"NULL_IF = ('NA')\""),
+    ("load", &["--quote", "--quotechar"], "use --format-options \"QUOTE = '|'\""),
+    ("load", &["--date-format", "--dateformat"], "use --format-options \"DATE_FORMAT = 'DD.MM.YYYY'\""),
+    ("load", &["--no-header"], "use --header=no"),
+    (
+        "load",
+        &["--dtype", "--columns", "--schema"],
+        "to set the types of a new table, use --types 'zip=VARCHAR'",
     ),
     ("load", &["--table", "--target", "--tgt-object"], "name the table with --into TABLE"),
     (
@@ -33,15 +55,47 @@ const HINTS: &[(&str, &[&str], &str)] = &[
     ("sql", &["-q", "--query"], "pass statements with --execute or -e"),
 ];
 
+/// Subcommands that the program lacks, and the hint.
+const COMMAND_HINTS: &[(&[&str], &str)] = &[
+    (
+        &["query", "select", "exec", "execute", "run", "shell", "repl"],
+        "run statements with: stevedore sql -e 'SELECT 1'",
+    ),
+    (
+        &["export", "dump", "unload"],
+        "write a result to a file with: stevedore sql -e 'SELECT * FROM t' -o t.csv",
+    ),
+    (
+        &["import", "ingest", "copy", "insert"],
+        "load files with: stevedore load orders.csv --into orders --strict",
+    ),
+    (&["tables", "show", "list", "ls"], "list tables with: stevedore sql -e 'SHOW TABLES'"),
+    (
+        &["describe", "schema", "preview", "head", "inspect"],
+        "look at a file with: stevedore sql --data-dir data -e \"FROM 'orders.csv' LIMIT 10\"",
+    ),
+    (
+        &["serve", "server", "start", "ui"],
+        "start a server and its console with: stevedore local --data-dir data",
+    ),
+];
+
 pub(super) fn parse_with_hints(program: Command, arguments: &[OsString]) -> Result<ArgMatches, Error> {
     let subcommand = arguments.iter().skip(1).find(|argument| program.find_subcommand(argument).is_some());
     program.try_get_matches_from(arguments).map_err(|mut error| {
-        if let Some(hint) = subcommand.and_then(|subcommand| find_hint(subcommand.to_str()?, &error)) {
+        let flag_hint = || subcommand.and_then(|subcommand| find_hint(subcommand.to_str()?, &error));
+        if let Some(hint) = find_command_hint(&error).or_else(flag_hint) {
+            error.remove(ContextKind::SuggestedSubcommand);
             error.remove(ContextKind::SuggestedArg);
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
         }
         error
     })
+}
+
+fn find_command_hint(error: &Error) -> Option<&'static str> {
+    let name = error.get(ContextKind::InvalidSubcommand)?.to_string().to_lowercase();
+    COMMAND_HINTS.iter().find(|(names, _)| names.contains(&name.as_str())).map(|(_, hint)| *hint)
 }
 
 fn find_hint(subcommand: &str, error: &Error) -> Option<&'static str> {
@@ -63,6 +117,17 @@ mod tests {
     use crate::commands::Cli;
 
     #[test]
+    fn a_guessed_subcommand_gets_one_hint() {
+        for (names, hint) in COMMAND_HINTS {
+            for name in *names {
+                let arguments = ["stevedore", *name].map(OsString::from);
+                let message = parse_with_hints(Cli::command(), &arguments).unwrap_err().to_string();
+                assert!(message.contains(hint) && message.matches("tip:").count() == 1, "{message}");
+            }
+        }
+    }
+
+    #[test]
     fn every_hint_is_shown_and_names_only_existing_flags() {
         let program = Cli::command();
         for (subcommand, flags, hint) in HINTS {
@@ -72,7 +137,7 @@ mod tests {
                 assert!(message.contains(hint) && message.matches("tip:").count() == 1, "{message}");
             }
             let command = program.find_subcommand(subcommand).unwrap();
-            for named in hint.split(' ').filter_map(|word| word.strip_prefix("--")) {
+            for named in hint.split([' ', '=']).filter_map(|word| word.strip_prefix("--")) {
                 assert!(command.get_arguments().any(|known| known.get_long() == Some(named)), "{hint}");
             }
         }

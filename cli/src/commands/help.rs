@@ -22,21 +22,22 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "",
         &[
             "quickstart",
-            "load orders.csv --into orders --data-dir ./stevedore-data",
+            "load orders.csv --into orders --strict --data-dir ./stevedore-data",
             "sql --data-dir ./stevedore-data",
         ],
     ),
     (
         "load",
         &[
-            "load orders.csv --into orders",
-            "load 's3://acme/events/*.parquet' --into events --partition-by 'day(at)'",
-            "load exports/ --into orders --on-error continue --rejects rejects.csv",
-            "load exports/ --into orders --on-change replace",
-            "load exports/ --into orders --dry-run",
-            "load @landing/2024/ --into orders --json",
-            "load incoming/ --into orders --watch",
-            "load export/ --tables '{table}.csv' --into 'shop.{table}'",
+            "load orders.csv --into orders --strict",
+            "load 's3://acme/events/*.parquet' --into events --strict --partition-by 'day(at)'",
+            "load exports/ --into orders --strict --on-error continue --rejects rejects.csv",
+            "load exports/ --into orders --strict --on-change replace",
+            "load exports/ --into orders --strict --replace",
+            "load exports/ --into orders --strict --dry-run",
+            "load @landing/2024/ --into orders --strict --json",
+            "load incoming/ --into orders --strict --watch",
+            "load export/ --tables '{table}.csv' --into 'shop.{table}' --strict",
         ],
     ),
     (
@@ -47,7 +48,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "init @landing/events/ --into events --kind append",
         ],
     ),
-    ("sql", &["sql", "sql -e 'SHOW TABLES'", "sql -f report.sql --format csv --output report.csv"]),
+    ("sql", &["sql", "sql -e 'SHOW TABLES'", "sql -f report.sql --output report.csv"]),
     (
         "local",
         &[
@@ -113,7 +114,7 @@ const LOAD_HEADINGS: &[(&str, &[&str])] = &[
     ("New tables", &["create", "no-create", "partition-by", "types"]),
     ("Keyed tables", &["key", "sequence-by", "delete-when", "with-ties", "file-order", "allow-empty"]),
     ("Bad data", &["on-error", "on-warning", "rejects", "rescued-", "allow-unrelated-"]),
-    ("Repeated loads", &["on-change", "force", "idempotency-key"]),
+    ("Repeated loads", &["on-change", "force", "replace", "idempotency-key"]),
     ("Watching a directory", &["watch", "settle-time", "marker-file"]),
 ];
 const SERVER_HEADINGS: &[(&str, &[&str])] = &[

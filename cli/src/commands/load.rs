@@ -34,11 +34,12 @@ pub(super) struct LoadArgs {
     /// stage (@landing/2024/). Use - for standard input.
     #[arg(required = true, value_name = "FILES")]
     sources: Vec<String>,
-    /// The target table. If it does not exist, it is created with columns inferred from the files.
+    /// The target table. If it or its database does not exist, it is created, with columns inferred from the files.
     #[arg(long, value_name = "TABLE")]
     into: String,
     /// Load a directory into several tables. The glob shows where the paths have the table's name, as in '{table}.csv' or
-    /// '{table}/'. --into is then a database, or a name such as 'shop.raw_{table}'.
+    /// '{table}/'. For a workbook, it matches the names of the sheets. --into is then a database, or a name such as
+    /// 'shop.raw_{table}'.
     #[arg(long, value_name = "GLOB")]
     #[arg(conflicts_with_all = ["watch", "settle_time", "marker_file", "idempotency_key", "name", "types"])]
     tables: Option<String>,
@@ -137,6 +138,9 @@ pub(super) struct LoadArgs {
     /// Also load files that are already loaded. This duplicates their rows, unless --on-change is replace.
     #[arg(long)]
     force: bool,
+    /// Replace all rows of the table with those of the files, in one commit. The table keeps its columns.
+    #[arg(long, conflicts_with = "watch")]
+    replace: bool,
     /// The connection (see CREATE CONNECTION) to use for a URL. By default, the load uses credentials from the environment,
     /// such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "NAME")]
@@ -144,6 +148,9 @@ pub(super) struct LoadArgs {
     /// For the Python module: digests that identify standard input.
     #[arg(long, hide = true, value_parser = digest, requires = "name")]
     content_id: Vec<[u8; 32]>,
+    /// For the Python module: extend --name so that a keyed table orders it after the loaded files.
+    #[arg(long, hide = true, requires = "name")]
+    sorts_last: bool,
     /// For the Python module: the open transaction of its connection.
     #[arg(long, hide = true, conflicts_with = "watch")]
     transaction: Option<String>,
@@ -254,6 +261,8 @@ impl LoadArgs {
             transaction: self.transaction.clone(),
             strict: self.strict,
             evolve: self.evolve,
+            replace: self.replace,
+            sorts_last: self.sorts_last,
         }
     }
 }

@@ -182,6 +182,10 @@ fn suggest_connecting(error: Error) -> Error {
 }
 
 impl ServerArgs {
+    pub(super) fn is_embedded(&self) -> bool {
+        self.data_dir.is_some()
+    }
+
     /// The local directories that an embedded instance writes to.
     pub(super) fn own_directories(&self) -> impl Iterator<Item = PathBuf> {
         let warehouse = self

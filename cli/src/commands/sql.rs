@@ -3,11 +3,16 @@
 use std::io::{IsTerminal, Read, Write};
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use stevedore_types::{Error, Result};
 
+use super::output_target::Target;
 use super::server::ServerArgs;
 use crate::client::Client;
+use crate::json_output;
+use crate::load::{file_queries, json_fields};
 use crate::shell::{self, Escaping, Format, Options, OutputFile};
 
 #[derive(Debug, Args)]
@@ -34,12 +39,19 @@ pub(super) struct SqlArgs {
     /// The output format [default: by the extension of --output, or else table]
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Write the results to this file. It appears only after all statements succeed.
+    /// Write the results to this file, compressed if its name ends in .gz. It appears only after all statements succeed.
     #[arg(short = 'o', long)]
     output: Option<PathBuf>,
     /// The string for NULL in CSV and TSV [default: \N in TSV; an empty field in CSV, where the empty string is ""]
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
+    /// For the Python module: print the statement as JSON, with tables in place of its files, and keep those until standard
+    /// input ends.
+    #[arg(long, hide = true, requires = "execute")]
+    hold_files: bool,
+    /// For the Python module: its connection has an open transaction.
+    #[arg(long, hide = true, requires = "hold_files")]
+    in_transaction: bool,
 }
 
 fn refuse_argument(_: &str) -> Result<String, &'static str> {
@@ -47,15 +59,25 @@ fn refuse_argument(_: &str) -> Result<String, &'static str> {
 }
 
 pub(super) async fn run(args: SqlArgs) -> Result<()> {
-    args.server.run(Vec::new(), async |client| speak(&args, client).await).await
+    if args.hold_files {
+        json_output::begin(json_fields());
+    }
+    let target = Target::choose(args.output.as_deref(), args.format)?;
+    let script = args.script()?;
+    let folders = match (&script, std::env::current_dir()) {
+        (Some(script), Ok(current)) if args.server.is_embedded() => file_queries::folders(script, &current),
+        _ => Vec::new(),
+    };
+    let run = async |mut client: Client| {
+        client.reads_files = args.server.is_embedded() || args.hold_files;
+        let ran = speak(&args, &client, script.as_deref(), target).await;
+        client.close().await;
+        ran
+    };
+    args.server.run(folders, run).await
 }
 
 impl SqlArgs {
-    fn format(&self) -> Format {
-        let by_extension = || Format::from_str(self.output.as_ref()?.extension()?.to_str()?, true).ok();
-        self.format.or_else(by_extension).unwrap_or(Format::Table)
-    }
-
     /// Returns the statements to run, or `None` to open the shell.
     fn script(&self) -> Result<Option<String>> {
         match (&self.execute, &self.file) {
@@ -73,27 +95,42 @@ impl SqlArgs {
     }
 }
 
-async fn speak(args: &SqlArgs, client: Client) -> Result<()> {
+async fn speak(args: &SqlArgs, client: &Client, script: Option<&str>, target: Target) -> Result<()> {
     if let Some(database) = &args.database {
         let used = client.query(&format!("USE {database}")).await;
         used.map_err(|error| error.without_position().context("--database"))?;
     }
-    let mut options = Options { format: args.format(), null: args.null.clone(), ..Options::default() };
+    let mut options = Options { format: target.format, null: args.null.clone(), ..Options::default() };
     if args.output.is_some() {
         options.max_rows = shell::ALL_ROWS;
     }
-    let ran = match args.script()? {
-        Some(text) => run_script(args, &client, &text, &options).await,
+    match script {
+        Some(sql) if args.hold_files => {
+            file_queries::with_files(client, sql, &options, args.in_transaction, hold).await
+        }
+        Some(text) => run_script(args, client, text, &options, target).await,
         None if args.output.is_some() || options.format == Format::Parquet => Err(Error::invalid(
             "--output and --format parquet require statements from -e, -f or standard input",
         )),
-        None => shell::prompt(&client, &options).await,
-    };
-    client.close().await;
-    ran
+        None => shell::prompt(client, &options).await,
+    }
 }
 
-async fn run_script(args: &SqlArgs, client: &Client, text: &str, options: &Options) -> Result<()> {
+async fn hold(sql: &str) -> Result<()> {
+    json_output::set("statement", sql);
+    json_output::finish(None);
+    let wait = tokio::task::spawn_blocking(|| std::io::copy(&mut std::io::stdin(), &mut std::io::sink()));
+    wait.await.map_err(|error| Error::internal(format!("reading standard input: {error}")))??;
+    Ok(())
+}
+
+async fn run_script(
+    args: &SqlArgs,
+    client: &Client,
+    text: &str,
+    options: &Options,
+    target: Target,
+) -> Result<()> {
     let state = shell::ScriptState::default();
     let _listening = state.listen(client.clone())?;
     let Some(path) = &args.output else {
@@ -106,7 +143,13 @@ async fn run_script(args: &SqlArgs, client: &Client, text: &str, options: &Optio
         return shell::run_interruptible(client, text, options, &state, &mut out).await;
     };
     let mut file = OutputFile::create(path)?;
-    shell::run_interruptible(client, text, options, &state, &mut file).await?;
+    if target.is_gzip {
+        let mut compressed = GzEncoder::new(&mut file, Compression::default());
+        shell::run_interruptible(client, text, options, &state, &mut compressed).await?;
+        compressed.finish()?;
+    } else {
+        shell::run_interruptible(client, text, options, &state, &mut file).await?;
+    }
     file.flush()?;
     file.finish()
 }

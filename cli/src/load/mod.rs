@@ -8,14 +8,17 @@
 //! one transaction. Errors are those of the statements, without positions, since the user did not write the SQL.
 
 mod changes;
+mod database;
 mod dry_run;
 pub(crate) mod environment;
+pub(crate) mod file_queries;
 pub(crate) mod hints;
 mod input;
 mod interrupt;
 mod job;
 pub(crate) mod keyed;
 mod keyed_warnings;
+mod last_name;
 mod links;
 mod loaded_files;
 mod manifest;
@@ -24,6 +27,7 @@ mod plan;
 mod rejects;
 mod rejects_file;
 mod remote;
+mod replacement;
 mod report;
 mod scratch;
 pub(crate) mod selection;
@@ -57,7 +61,7 @@ use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY};
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 use upload::Uploads;
-use work::Work;
+use work::{Detail, Work};
 
 use crate::client::Client;
 pub use crate::compat::in_load::*;
@@ -120,6 +124,12 @@ pub struct Load {
     pub strict: bool,
     #[doc(hidden)]
     pub evolve: bool,
+    /// Whether the files replace all rows of the table.
+    #[doc(hidden)]
+    pub replace: bool,
+    /// Whether a keyed table must order `name` after the files that it has loaded.
+    #[doc(hidden)]
+    pub sorts_last: bool,
 }
 
 impl Load {
@@ -143,6 +153,7 @@ impl Load {
             return Err(Error::not_supported("an idempotency key in a transaction")
                 .hint("omit the key: after a rollback, it would prevent loading the files again"));
         }
+        replacement::check_options(self)?;
         match self.on_change {
             Some(OnChange::Replace) if self.sources == ["-"] && self.name.is_none() => {
                 Err(Error::invalid("--on-change replace needs --name for standard input")
@@ -166,7 +177,9 @@ impl Load {
         let load =
             load.replace(", on_warning: None, rescued_data_column: None, allow_unrelated_files: false", "");
         let load = load.replace(", key: None", "").replace(", transaction: None", "");
-        let load = load.replace(", strict: false, evolve: false", "");
+        let load = load
+            .replace(", strict: false, evolve: false", "")
+            .replace(", replace: false, sorts_last: false", "");
         let load = load.replace(", except: [], is_strict: false, harmless: []", "");
         let digest = hex::encode(&Sha256::digest(load)[..8]);
         format!("/* stevedore load {digest} */ ")
@@ -245,12 +258,23 @@ pub async fn run(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     load.check()?;
+    run_one(client, load, options, Detail::Full, &Interrupt::listen(), out).await
+}
+
+async fn run_one(
+    client: &Client,
+    load: &Load,
+    options: &Options,
+    detail: Detail,
+    interrupt: &Interrupt,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
     let (load, keyed) = &resolve_target(client, load, false).await?;
     let table = table_name(&load.table, load.database.as_deref())?;
     let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, changes::ChangeRule::of(load)));
-    let interrupt = Interrupt::listen();
-    let work =
-        Work::new(client, load, &table, options, &scratch, &uploads, &interrupt).feeding(keyed.as_ref());
+    let work = Work::new(client, load, &table, options, &scratch, &uploads, interrupt)
+        .feeding(keyed.as_ref())
+        .showing(detail);
     let result = work.run(out).await;
     work.clean_up().await;
     result
@@ -264,10 +288,18 @@ async fn resolve_target<'a>(
 ) -> Result<(Load, Option<Keyed<'a>>)> {
     let (mut redirected, keyed) = Keyed::resolve(client, load).await?;
     let table = table_name(&redirected.table, redirected.database.as_deref())?;
+    if load.replace {
+        replacement::check_table(load, &table, keyed.is_some())?;
+        redirected.force = true;
+        redirected.on_change = Some(OnChange::Append);
+    }
+    if let Some(name) = load.name.as_deref().filter(|_| load.sorts_last && keyed.is_some()) {
+        redirected.name = Some(last_name::after_loaded_files(client, &table, name).await?);
+    }
     let is_strict = table_options::apply(client, &redirected, &table, watches_markers).await?;
     // The server cannot apply its default to uploads, because each version has its own path.
     let has_names = load.sources != ["-"] || load.name.is_some();
-    if is_strict && has_names && load.on_change.is_none() && !load.force {
+    if is_strict && has_names && load.on_change.is_none() && !redirected.force {
         redirected.on_change = Some(OnChange::Error);
     }
     Ok((redirected, keyed))

@@ -8,6 +8,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::hints::with_flags;
 use super::remote::Remote;
 use super::upload::Ready;
+use super::work::Detail;
 use super::{Load, older_servers, print_diagnosed, print_note, rows_of};
 use crate::client::Client;
 
@@ -50,16 +51,18 @@ pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest) -> Result<
     plan.check_warnings().map(|()| plan)
 }
 
-pub(super) fn print_notes(plan: &Plan, ready: &Ready, is_dry_run: bool) {
+pub(super) fn print_notes(plan: &Plan, ready: &Ready, is_dry_run: bool, detail: Detail) {
     for note in &plan.notes {
         let is = |code| !is_dry_run && note.diagnostic.code == code;
-        let is_reported_by_job = is(Code::OTHER_SHEETS) && !plan.format.has_option("SHEET");
+        let selects_sheets = plan.format.has_option("SHEET") || plan.format.has_option("SHEET_PATTERN");
+        // The job reports sheets that nobody has chosen to skip, and `--tables` those that are in no table.
+        let is_reported_elsewhere = is(Code::OTHER_SHEETS) && (!selects_sheets || detail == Detail::Sheet);
         let reload =
             if is(Code::POSSIBLE_TOTAL) { " and load again with --force --on-change replace" } else { "" };
         // The planner's own notes state options, and suggest none.
         let text =
             if note.diagnostic.code == Code::LOAD_PLAN { note.text.clone() } else { with_flags(&note.text) };
-        if !is_reported_by_job {
+        if !is_reported_elsewhere {
             print_diagnosed(ready.shown_in(&note.diagnostic), &format!("{text}{reload}"));
         }
     }

@@ -20,7 +20,7 @@ use super::rows_of;
 use crate::client::Client;
 
 /// The prefix of their names.
-const PREFIX: &str = "load_";
+pub(super) const PREFIX: &str = "load_";
 /// No load needs its temporary objects for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -129,7 +129,7 @@ impl<'a> Scratch<'a> {
 }
 
 /// Whether this is the name of a load's temporary object that is older than `ABANDONED_AFTER`.
-fn is_abandoned(name: &str, now: SystemTime) -> bool {
+pub(super) fn is_abandoned(name: &str, now: SystemTime) -> bool {
     let id = name.strip_prefix(PREFIX).and_then(|id| Uuid::parse_str(id).ok());
     let Some(made) = id.and_then(|id| id.get_timestamp()) else { return false };
     let (seconds, nanoseconds) = made.to_unix();

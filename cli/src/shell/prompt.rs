@@ -21,6 +21,7 @@ use super::output::terminal::Escaping;
 use super::pager::Pager;
 use super::{Options, mistakes, print_message, run};
 use crate::client::{Client, Statement};
+use crate::load::file_queries::with_files;
 use crate::transfer;
 
 /// The default row limit, which `\rows` changes.
@@ -164,7 +165,8 @@ impl Shell<'_> {
         };
         let count = statements.len();
         for (place, sql) in statements {
-            if let Err(error) = self.run_cancellable(&sql).await {
+            let run = async |sql: &str| self.run_cancellable(sql).await;
+            if let Err(error) = with_files(self.client, &sql, &self.options, self.in_transaction, run).await {
                 failed(text, &stevedore_sql::script::error_in_script(error, place, count));
                 break;
             }

@@ -16,6 +16,7 @@ use super::summary::{footer, lost, summary};
 use super::watched::Watched;
 use super::{Format, Options, mistakes, output, print_message, progress};
 use crate::client::{Client, ResultRows, Statement};
+use crate::load::file_queries::with_files;
 use crate::transfer;
 
 /// Starts an accepted statement and shows a progress bar until its rows are available.
@@ -45,7 +46,7 @@ pub async fn run_statement(
     options: &Options,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
-    run_watched(client, sql, options, &ScriptState::default(), &mut Watched::new(out)).await
+    run_watched(client, sql, options, &ScriptState::default(), false, &mut Watched::new(out)).await
 }
 
 async fn run_watched(
@@ -53,10 +54,12 @@ async fn run_watched(
     sql: &str,
     options: &Options,
     state: &ScriptState,
+    is_in_transaction: bool,
     out: &mut Watched<'_>,
 ) -> Result<()> {
     out.is_closed = false;
-    let ran = run_printed(client, sql, options, state, out).await;
+    let run = async |sql: &str| run_printed(client, sql, options, state, out).await;
+    let ran = with_files(client, sql, options, is_in_transaction, run).await;
     // Nothing is printed before a statement has taken effect, so a closed pipe loses only rows.
     if out.is_closed { Ok(()) } else { ran }
 }
@@ -229,7 +232,7 @@ pub(crate) async fn run_interruptible(
     let mut open = false;
     let mut out = Watched::new(out);
     for (place, sql) in statements {
-        if let Err(error) = run_watched(client, &sql, options, state, &mut out).await {
+        if let Err(error) = run_watched(client, &sql, options, state, open, &mut out).await {
             // Report the statement's error, even if the earlier output cannot be flushed.
             let _ = out.flush();
             return Err(print_excerpt(text, stevedore_sql::script::error_in_script(error, place, count)));

@@ -25,6 +25,8 @@ pub mod order_name;
 pub mod partitioning;
 #[doc(hidden)]
 pub mod position_deletes;
+#[doc(hidden)]
+pub mod relocation;
 pub mod row_lineage;
 pub mod row_source;
 pub mod source_bounds;

@@ -16,9 +16,9 @@ use tokio::sync::Semaphore;
 
 use crate::{compression, metadata_forms, metadata_size, partitioning};
 
-const GZIP: [u8; 2] = [0x1F, 0x8B];
+pub(crate) const GZIP: [u8; 2] = [0x1F, 0x8B];
 /// Commits wait for the compression, and higher levels gain little on random ids.
-const GZIP_LEVEL: flate2::Compression = flate2::Compression::new(2);
+pub(crate) const GZIP_LEVEL: flate2::Compression = flate2::Compression::new(2);
 /// With fewer, one or two large files would delay all others.
 const MIN_THREADS: usize = 4;
 

@@ -1,4 +1,4 @@
-//! Regular expressions that must match a whole path: PATTERN and MEMBER_PATTERN.
+//! Regular expressions that must match a whole path: PATTERN, MEMBER_PATTERN and SHEET_PATTERN.
 //!
 //! All patterns are compiled here, with limits on their size. Errors name the option and the problem in the expression.
 

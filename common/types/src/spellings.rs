@@ -230,7 +230,6 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Syntax, &["DESC SELECT", "DESCRIBE SELECT"],
         Hint("typeof(x) returns the type of an expression, and infer_schema(location => '@stage') the columns of files")),
     (Syntax, &["VACUUM … ^ VACUUM"], VACUUM),
-    (Syntax, &["FROM"], Hint("write SELECT * FROM …")),
     (Syntax, &["SUMMARIZE"], Hint("write DESC t for the columns, and SELECT count(c), min(c), max(c) FROM t for their values")),
 ];
 

@@ -1,9 +1,10 @@
-//! Operations on the whole state of a cluster: backup, restore, and the rotation of sealing keys.
+//! Operations on the whole state of a cluster: backup, restore, relocation, and the rotation of sealing keys.
 
 #![doc(hidden)]
 
 pub mod backup;
 pub mod password_reset;
+pub mod relocation;
 pub mod restore;
 pub mod sealing;
 pub mod takeover;

@@ -92,7 +92,8 @@ pub fn existing_table(view: &dyn ReadView, handle: &StatementHandle, table: &Obj
         .about(name)
         .hint(match namesakes(view, handle, table)?.as_slice() {
             [] if table.name.contains(['/', '.']) => {
-                "SHOW TABLES lists them; for a file, write its URL or stage: 'fs:///dir/a.csv', @stage/a.csv"
+                "SHOW TABLES lists them; for a file, write its URL or stage: 'fs:///dir/a.csv', @stage/a.csv; \
+                 a local path works with stevedore sql --data-dir, except in views and other definitions"
                     .to_owned()
             }
             [] => "SHOW TABLES lists them".to_owned(),

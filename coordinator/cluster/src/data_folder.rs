@@ -9,8 +9,17 @@ use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 /// The files that the coordinator and a co-located worker store there.
-const OWN_FILES: [&str; 8] =
-    ["raft", "audit", "sealing.key", "sealing.new", "unused-files", "backup.partial", "worker", "warehouse"];
+const OWN_FILES: [&str; 9] = [
+    "raft",
+    "audit",
+    "sealing.key",
+    "sealing.new",
+    "unused-files",
+    "backup.partial",
+    "worker",
+    "warehouse",
+    "warehouse-root",
+];
 
 /// Creates the directory, and hides the server's files in it from `fs://`.
 pub fn prepare(folder: &Path) -> Result<()> {

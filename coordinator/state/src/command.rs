@@ -516,6 +516,12 @@ pub enum Command {
     RecordRejectedPassword {
         id: String,
     },
+    /// Replaces the former root of a local warehouse in every record. Both are absolute paths that end with a slash.
+    #[doc(hidden)]
+    RelocateWarehouse {
+        from: String,
+        to: String,
+    },
     /// Records that this group has a live worker.
     NoteWorkerGroup {
         group: WorkerGroup,
@@ -537,6 +543,7 @@ impl Command {
             Self::RaiseLevel { .. } => "raise_level",
             Self::RecordRejectedPassword { .. } => "record_rejected_password",
             Self::RaiseWorkerLevel { .. } => "raise_worker_level",
+            Self::RelocateWarehouse { .. } => "relocate_warehouse",
             Self::CreateDatabase { .. } => "create_database",
             Self::DropDatabase { .. } => "drop_database",
             Self::CreateTable(_) => "create_table",

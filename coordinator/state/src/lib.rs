@@ -42,6 +42,7 @@ pub mod procedures;
 pub mod rebuilds;
 #[doc(hidden)]
 pub mod redefine;
+mod relocation;
 pub mod restore;
 pub mod result;
 pub mod sealing;

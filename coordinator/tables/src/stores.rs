@@ -135,7 +135,10 @@ fn warehouse_options(config: &CoordinatorConfig) -> Result<(String, ConnectionOp
     let root = match &config.warehouse {
         Some(root) => root.clone(),
         None => {
-            let folder = std::path::absolute(config.data_dir.join("warehouse"))?;
+            // A location cannot have `..`.
+            let data_dir =
+                config.data_dir.canonicalize().or_else(|_| std::path::absolute(&config.data_dir))?;
+            let folder = data_dir.join("warehouse");
             folder
                 .to_str()
                 .map(str::to_owned)

@@ -46,7 +46,8 @@ def measure(connection: Connection, pid: int, statement: str) -> tuple[float, fl
 def report(first_round: int, rounds: list[tuple[float, ...]]) -> None:
     load, load_cpu, follow, follow_cpu = map(statistics.median, zip(*rounds, strict=True))
     figures = f"{load:>8.2f} {load_cpu:>6.2f} {follow:>9.2f} {follow_cpu:>6.2f}"
-    print(f"{first_round:>3}-{first_round + len(rounds) - 1:<3}{figures} {follow / load:>6.2f} {follow_cpu / load_cpu:>6.2f}")
+    ratios = f"{follow / load:>6.2f} {follow_cpu / load_cpu:>6.2f}"
+    print(f"{first_round:>3}-{first_round + len(rounds) - 1:<3}{figures} {ratios}")
 
 
 def main() -> None:
@@ -69,11 +70,13 @@ def main() -> None:
             run(connection, "CREATE DATABASE lake.db")
             run(connection, f"{table} STRICT = TRUE AUTO_OPTIMIZE = FALSE {COMPATIBLE}")
             run(connection, f"CREATE TABLE lake.db.t FROM CHANGES t MAX_DELAY = 1 HOUR {COMPATIBLE}")
-            copy = f"COPY INTO t FROM 'fs://{files}/rows.csv' FILE_FORMAT = (TYPE = CSV) FORCE = TRUE ON_CHANGE = APPEND"
+            options = "FILE_FORMAT = (TYPE = CSV) FORCE = TRUE ON_CHANGE = APPEND"
+            copy = f"COPY INTO t FROM 'fs://{files}/rows.csv' {options}"
             pid, rounds = server.process.pid, []
             # The first round warms up. The last ones have ten times as many rows before them as the next ones.
             for _ in range(10 * 2 + MEASURED_ROUNDS - 1):
-                rounds.append(measure(connection, pid, copy) + measure(connection, pid, "ALTER TABLE lake.db.t REFRESH"))
+                load = measure(connection, pid, copy)
+                rounds.append(load + measure(connection, pid, "ALTER TABLE lake.db.t REFRESH"))
             print("rounds   load s  CPU s  follow s  CPU s  ratio of CPU")
             report(2, rounds[1 : 1 + MEASURED_ROUNDS])
             report(len(rounds) - MEASURED_ROUNDS + 1, rounds[-MEASURED_ROUNDS:])

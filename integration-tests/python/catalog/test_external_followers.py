@@ -1,4 +1,4 @@
-"""A follower in Iceberg's Java catalog equals its table after every correction. Spark compacts it, and PyIceberg reads it."""
+"""A follower in Iceberg's Java catalog equals its table after every correction, also if Spark compacts it."""
 
 from collections import Counter
 

@@ -1,4 +1,4 @@
-"""Other engines read the tables of every kind that `init` creates, in Stevedore's catalog and in Iceberg's Java catalog."""
+"""Other engines read the tables of every kind that `init` creates, in our catalog and in Iceberg's Java catalog."""
 
 import json
 

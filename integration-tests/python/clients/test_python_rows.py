@@ -126,3 +126,35 @@ def test_a_strict_table_still_refuses_a_named_copy(module, load):
     load([{"id": 1}], name="monday", strict=True)
     with pytest.raises(module.StevedoreError, match="duplicate_content"):
         load([{"id": 1}], name="tuesday")
+
+
+def test_an_unnamed_frame_wins_over_earlier_files_and_loses_to_the_next_one(mine, load, tmp_path):
+    for day in (1, 2):
+        file = tmp_path / f"tickets-{day}.csv"
+        file.write_text(f"id,state\n1,day {day}\n")
+        load(file, key="id", strict=True)
+        assert mine.sql("SELECT state FROM t").fetchall() == [(f"day {day}",)]
+        for state in ("closed", "open"):
+            assert not load([{"id": 1, "state": state}]).warnings
+            assert mine.sql("SELECT state FROM t").fetchall() == [(state,)]
+
+
+@pytest.mark.parametrize(
+    ("flags", "arguments"),
+    [
+        ("add --force --on-change replace.", "add force=True, on_change='replace'."),
+        ("--on-warning 'abort except (a, b)' loads it", "on_warning='abort except (a, b)' loads it"),
+        (r"""--header=no --format-options "QUOTE = '\"'" """, r"""header=False, format_options='QUOTE = \'"\'' """),
+        ("--types 'a=DECIMAL(9,2),b=INT'", "types={'a': 'DECIMAL(9,2)', 'b': 'INT'}"),
+        ("omit --key, or the value '--force'", "omit key=, or the value '--force'"),
+    ],
+)
+def test_hints_name_arguments(module, flags, arguments):
+    assert module._hints.with_arguments(flags) == arguments
+
+
+def test_an_error_of_a_load_names_no_flag(module, load):
+    load([{"id": 1}], strict=True)
+    with pytest.raises(module.StevedoreError) as refused:
+        load([{"id": 2, "extra": "x"}])
+    assert " --" not in str(refused.value)

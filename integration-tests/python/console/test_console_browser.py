@@ -85,7 +85,7 @@ def test_from_an_empty_server_to_a_loaded_file(browser, tmp_path, accounts):
         tab.follow("Load this…")
         tab.field("Table").fill("sales")
         expect(tab.field("Statements")).to_have_value(re.compile(r"CREATE TABLE .*sales"))
-        tab.field("Strict").select_option("true")
+        expect(tab.field("Strict")).to_have_value("true")
         expect(tab.field("Statements")).to_have_value(re.compile("STRICT = TRUE"))
         assert console.sql("SHOW TABLES") == []
         tab.submit("Run")

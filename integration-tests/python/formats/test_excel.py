@@ -182,22 +182,68 @@ def test_a_strict_table_ignores_formulas_in_a_skipped_footer(loads, footer):
 
 
 def test_a_strict_table_explains_how_to_load_every_sheet(loads):
+    loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7)], More=[("n", "id"), (8, 2)])})
+    loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
+    assert "set SHEET_PATTERN" in loads.copy_error("TYPE = XLSX")
+    for _ in range(2):
+        assert loads.copied("TYPE = XLSX SHEET_PATTERN = '.*'") == [(1, 7), (2, 8)]
+    assert [row[1] for row in loads.sql(f"VERIFY t FROM {loads.location}")] == ["ok"]
+
+
+def test_sheets_can_still_be_appended_one_by_one(loads):
     loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7)], More=[("id", "n"), (2, 8)])})
     loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
-    assert "load this file once for each, with FORCE" in loads.copy_error("TYPE = XLSX")
     loads.copied("TYPE = XLSX SHEET = 'Orders'")
-    assert loads.copied("TYPE = XLSX SHEET = 'More'", "FORCE = TRUE") == [(1, 7), (2, 8)]
+    assert loads.copied("TYPE = XLSX SHEET = 'More'", "FORCE = TRUE ON_CHANGE = APPEND") == [(1, 7), (2, 8)]
 
 
-def test_the_hint_for_several_sheets_keeps_their_rows_if_the_stage_replaces_files(loads):
-    loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7)], More=[("id", "n"), (2, 8)])})
-    loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
-    loads.sql(f"CREATE OR REPLACE STAGE sheets URL = {loads.location} COPY_OPTIONS = (ON_CHANGE = REPLACE)")
-    copy = "COPY INTO t FROM @sheets FILE_FORMAT = (TYPE = XLSX {})"
-    assert "with FORCE and ON_CHANGE = APPEND after the first" in loads.error(copy.format(""))
-    loads.sql(copy.format("SHEET = 'Orders'"))
-    loads.sql(copy.format("SHEET = 'More'") + " FORCE = TRUE ON_CHANGE = APPEND")
-    assert loads.rows() == [(1, 7), (2, 8)]
+def regions(**more):
+    def hide(book):
+        book["Region old"].sheet_state = "hidden"
+
+    sheets = {"Notes": [("read me",)], "Region old": [("id",), (9,)], "Region empty": []}
+    return workbook(hide, **sheets, **{"Region N": [("id",), (1,), (2,)], "Region S": [("id",), (3,)]} | more)
+
+
+def test_a_pattern_selects_visible_sheets_whose_rows_know_their_sheet(loads):
+    loads.write({"a.xlsx": regions()})
+    loads.sql("CREATE OR REPLACE TABLE t (id INT, sheet VARCHAR) STRICT = TRUE")
+    query = f"SELECT id, metadata$sheet_name FROM {loads.location}"
+    loads.sql(f"COPY INTO t FROM ({query}) FILE_FORMAT = ({HEADED} SHEET_PATTERN = 'Region .*')")
+    assert loads.rows() == [(1, "Region N"), (2, "Region N"), (3, "Region S")]
+    assert loads.sql("SELECT count(DISTINCT source$row) FROM t") == [(3,)]
+    filtered = f"{query} (FILE_FORMAT => ({HEADED} SHEET_PATTERN = 'Region .*')) WHERE metadata$sheet_name = 'Region S'"
+    assert loads.sql(filtered) == [("3", "Region S")]
+    loads.sql("REVERT FILE 'a.xlsx' IN t")
+    assert loads.rows() == []
+
+
+def test_a_bad_sheet_or_pattern_loads_nothing(loads):
+    loads.write({"a.xlsx": regions(**{"Region W": [("id",), ("x",)]})})
+    loads.create("id INT")
+    assert "sheet 'Region W'" in loads.copy_error(f"{HEADED} SHEET_PATTERN = 'Region .*'")
+    assert "matches no sheet" in loads.copy_error(f"{HEADED} SHEET_PATTERN = 'Region'")
+    assert "exclude each other" in loads.copy_error(f"{HEADED} SHEET_PATTERN = '.*' SHEET = 'Notes'")
+    assert loads.rows() == []
+
+
+def test_load_infers_types_from_all_selected_sheets(loads):
+    loads.write({"a.xlsx": workbook(N=[("id", "amount"), (1, 2)], S=[("id", "amount"), (2, 2.5)])})
+    for _ in range(2):
+        loads.loaded("--strict", "--format-options", "SHEET_PATTERN = '.*'")
+        assert loads.rows() == [(1, 2), (2, 2.5)]
+
+
+def test_tables_makes_a_table_of_each_sheet(loads, database):
+    sheets = {"Order Items": TABLE, "Customer's": [("name", "age"), ("Ada", 36)], "Blank": []}
+    loads.write({"a.xlsx": workbook(**sheets)})
+    for _ in range(2):
+        result = loads.server.load(loads.folder / "a.xlsx", "--tables", "{table}", "--into", database, "--strict")
+        assert result.returncode == 0 and "warning" not in result.stderr, result.stderr
+        assert loads.sql("SELECT * FROM order_items ORDER BY 1") == ROWS
+        assert loads.sql("SELECT * FROM customer_s") == [("Ada", 36)]
+    missed = loads.server.load(loads.folder / "a.xlsx", "--tables", "{table}.csv", "--into", database)
+    assert "the sheets are: Order Items" in missed.stderr
 
 
 def test_value_formats_apply_only_to_text_cells(loads):

@@ -515,6 +515,14 @@ pub struct Member {
     pub first_row: u64,
 }
 
+impl Member {
+    /// The name of the sheet, if this is one.
+    #[doc(hidden)]
+    pub fn sheet(&self) -> Option<&str> {
+        crate::xlsx::workbook::sheet_of_label(&self.label)
+    }
+}
+
 /// The key of a batch's member in the metadata of its schema.
 const MEMBER_KEY: &str = "stevedore.member";
 

@@ -71,7 +71,15 @@ impl Rows {
             BadRow { line, row, position: String::new(), is_in_archive: false, is_item: false, column, fault }
         }));
         let mut rejects = Rejects::new();
-        let batch = input_batch(transform, &batch, &numbers, &mut defaulted, file, &mut rejects)?;
+        let batch = input_batch(
+            transform,
+            &batch,
+            &numbers,
+            &mut defaulted,
+            file,
+            failures.member.as_ref(),
+            &mut rejects,
+        )?;
         let mut rows = Self { batch, numbers, lines, items: Vec::new(), defaulted };
         rows.reject(rejects, Vec::new(), &mut failures)?;
         rows.filter(transform.filter.as_ref(), &mut failures)?;
@@ -273,6 +281,7 @@ fn input_batch<'a>(
     row_numbers: &[u64],
     defaulted: &mut [Option<BooleanArray>],
     file: &StageFile,
+    member: Option<&Member>,
     rejects: &mut Rejects<'a>,
 ) -> Result<RecordBatch> {
     let expected = transform.input.fields().len();
@@ -284,7 +293,7 @@ fn input_batch<'a>(
         }
     }
     for column in &transform.file_columns {
-        let values = column.values(file, row_numbers, transform.scan_start_us, &transform.cast)?;
+        let values = column.values(file, member, row_numbers, transform.scan_start_us, &transform.cast)?;
         columns.push(match values {
             HivePartitionValues::Present(values) => values,
             other => {

@@ -10,6 +10,7 @@ pub(crate) mod pattern;
 mod summary;
 pub(crate) mod survey;
 pub(crate) mod target;
+mod workbook;
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -19,7 +20,7 @@ use export::{Export, ExportListing, with_trailing_slash};
 use grouping::{Grouping, TableFiles};
 use pattern::TablePattern;
 use stevedore_sql::load::dialect::{Notation, Settled};
-use stevedore_sql::{parse_table_name, quote};
+use stevedore_sql::parse_table_name;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, ErrorKind, Result};
 use summary::Summary;
@@ -32,7 +33,7 @@ use super::keyed::show_create;
 use super::scratch::Scratch;
 use super::upload::Uploads;
 use super::work::Work;
-use super::{Load, job, json_fields, print_diagnosed, resolve_target, table_name, watch};
+use super::{Load, database, job, json_fields, print_diagnosed, resolve_target, table_name, watch};
 use crate::client::Client;
 use crate::json_output;
 use crate::shell::{Options, print_message};
@@ -55,7 +56,7 @@ pub(crate) async fn run(
 ) -> Result<()> {
     watch::check_options(load)?;
     let [directory] = load.sources.as_slice() else {
-        return Err(Error::invalid("--tables needs exactly one directory, URL or stage")
+        return Err(Error::invalid("--tables needs exactly one directory, URL or stage, or a workbook")
             .hint("for example: export/ --tables '{table}.csv'"));
     };
     if load.transaction.is_some() {
@@ -64,6 +65,12 @@ pub(crate) async fn run(
     }
     let load = &Load { table: table_template(&load.table), ..load.clone() };
     let database = template_database(&load.table, load.database.as_deref())?;
+    if let Some(workbook) = workbook::Workbook::open(load, request).await? {
+        if let Some(database) = database {
+            database::ensure(client, load, &database, out).await?;
+        }
+        return workbook.load_tables(client, load, options, out).await;
+    }
     let mut loader = Loader {
         client,
         load,
@@ -84,7 +91,7 @@ pub(crate) async fn run(
     }
     loader.report_notes(&grouping.notes)?;
     if let Some(database) = database {
-        loader.ensure_database(&database, out).await?;
+        database::ensure(client, load, &database, out).await?;
     }
     loader.load_tables(&grouping.tables, out).await?;
     match listing.errors.into_iter().next() {
@@ -136,28 +143,6 @@ impl Loader<'_> {
         Ok(())
     }
 
-    async fn ensure_database(&self, database: &str, out: &mut (dyn Write + Send)) -> Result<()> {
-        // CREATE DATABASE needs a privilege, so it runs only if the database is missing.
-        let missing = match show_create(self.client, &quote::table_name(database, "t")).await {
-            Err(error) if error.has_code(&Code::MISSING_DATABASE) => error,
-            _ => return Ok(()),
-        };
-        if !self.load.create {
-            return Err(missing);
-        }
-        let sql = format!(
-            "CREATE DATABASE IF NOT EXISTS {}",
-            stevedore_types::quote::qualified(database.splitn(2, '.'))
-        );
-        if self.load.dry_run {
-            writeln!(out, "{sql};")?;
-        } else {
-            self.client.query(&sql).await.map_err(Error::without_position)?;
-            print_message(&format!("created database {database}"));
-        }
-        Ok(())
-    }
-
     async fn load_tables(&mut self, tables: &[TableFiles], out: &mut (dyn Write + Send)) -> Result<()> {
         let mut summary = Summary::default();
         let mut is_server_lost = false;
@@ -194,7 +179,7 @@ impl Loader<'_> {
         summary.into_result(self.load.force)
     }
 
-    /// Returns the report, which is one line unless this is a dry run.
+    /// Returns the report.
     async fn load_table(&mut self, load: &Load, files: &TableFiles, all: &[TableFiles]) -> Result<String> {
         let client = self.client;
         let shown = load.display_sources();
@@ -217,9 +202,7 @@ impl Loader<'_> {
         let result = work.run(&mut report).await;
         work.clean_up().await;
         result?;
-        let report = String::from_utf8_lossy(&report);
-        let lines: Vec<&str> = report.lines().collect();
-        Ok(if load.dry_run { format!("-- {}\n{report}", load.table) } else { lines.join("; ") })
+        Ok(shown_report(load, &report))
     }
 
     async fn dialect_of(&mut self, table: &TableFiles, all: &[TableFiles]) -> Result<Settled> {
@@ -255,4 +238,11 @@ impl Loader<'_> {
             None => Ok(()),
         }
     }
+}
+
+/// One line, unless this is a dry run.
+fn shown_report(load: &Load, report: &[u8]) -> String {
+    let report = String::from_utf8_lossy(report);
+    let lines: Vec<&str> = report.lines().collect();
+    if load.dry_run { format!("-- {}\n{report}", load.table) } else { lines.join("; ") }
 }

@@ -9,8 +9,8 @@ mod staging;
 mod stored_notes;
 
 use std::io::Write;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use staging::{is_unseen, nothing_found};
@@ -33,6 +33,7 @@ use super::interrupt::Interrupt;
 use super::keyed::Keyed;
 use super::rejects::Rejects;
 use super::remote::Remote;
+use super::replacement::Replacement;
 use super::report::{Report, print_all};
 use super::scratch::Scratch;
 use super::selection::has_side_file;
@@ -40,8 +41,8 @@ use super::sources::{LocalSources, Sources};
 use super::tables::empty;
 use super::upload::{Ready, Uploads};
 use super::{
-    Column, Load, blocking, hints, is_external, job, manifest, older_servers, plan, print_diagnosed,
-    print_message, print_note, rejects_file, rows_of,
+    Column, Load, blocking, database, hints, is_external, job, manifest, older_servers, plan,
+    print_diagnosed, print_message, print_note, rejects_file, rows_of,
 };
 use crate::client::Client;
 use crate::json_output;
@@ -53,6 +54,18 @@ use crate::source::FileSource;
 const ATTEMPTS: u32 = 10;
 const BACKOFF: Backoff = Backoff::unbounded(Duration::from_millis(100));
 
+/// How much a load prints besides its warnings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    Full,
+    /// For one of many tables, whose details would hide the results.
+    Brief,
+    /// Like `Brief`, for one of the tables of a workbook.
+    Sheet,
+    /// For a temporary table, which the user does not know of.
+    Hidden,
+}
+
 /// A load in progress.
 pub(super) struct Work<'a> {
     pub(super) client: &'a Client,
@@ -62,6 +75,7 @@ pub(super) struct Work<'a> {
     /// The keyed table whose change table `table` is.
     keyed: Option<&'a Keyed<'a>>,
     options: &'a Options,
+    detail: Detail,
     scratch: &'a Scratch<'a>,
     uploads: &'a Uploads<'a>,
     pub(super) interrupt: &'a Interrupt,
@@ -108,6 +122,7 @@ impl<'a> Work<'a> {
             table,
             keyed: None,
             options,
+            detail: Detail::Full,
             scratch,
             uploads,
             interrupt,
@@ -129,12 +144,15 @@ impl<'a> Work<'a> {
     }
 
     pub(super) fn for_export(self, sources: &'a Sources, dialect: &'a Settled) -> Self {
-        Self { export_sources: Some(sources), dialect: Some(dialect), ..self }
+        Self { export_sources: Some(sources), dialect: Some(dialect), detail: Detail::Brief, ..self }
     }
 
-    /// Whether this is one of many tables, whose details would hide the results.
+    pub(super) fn showing(self, detail: Detail) -> Self {
+        Self { detail, ..self }
+    }
+
     fn is_brief(&self) -> bool {
-        self.export_sources.is_some() && !self.load.dry_run
+        self.detail != Detail::Full && !self.load.dry_run
     }
 
     /// A new load with the same settings, for [`Self::run_batch`].
@@ -181,7 +199,9 @@ impl<'a> Work<'a> {
     async fn load_sources(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         if let Some(job) = self.known_job().await? {
             print_note(&format!("the idempotency key belongs to job {}, which is not run again", job.job_id));
-            return self.finish(&job.job_id, &Ready::default(), out).await.map(drop);
+            let job = self.wait(&job.job_id, self.load.transaction.as_deref()).await?;
+            self.report(&job, &Ready::default(), out).await;
+            return Ok(());
         }
         let sources = self.sources().await?;
         if let Some(path) = self.load.rejects.clone() {
@@ -327,6 +347,9 @@ impl<'a> Work<'a> {
             return Err(empty::no_rows_error(&self.load.display_sources()));
         }
         let create_table = plan.create_table(Layout::OneLine);
+        if create_table.is_some() && self.detail == Detail::Full {
+            self.ensure_database(out).await?;
+        }
         if self.load.dry_run {
             for sql in create_table.into_iter().chain(self.keyed.and_then(Keyed::pending_statement)) {
                 writeln!(out, "{sql};")?;
@@ -361,6 +384,7 @@ impl<'a> Work<'a> {
                 self.load.table
             ));
         }
+        let is_new = self.created.load(Ordering::Relaxed);
         let mut ended = self.run_job(&plan, files, ready, out).await;
         if plan.rejects_late_fields
             && ended.as_ref().is_err_and(|error| older_servers::lacks(error, "ERROR_ON_UNKNOWN_FIELD"))
@@ -379,6 +403,9 @@ impl<'a> Work<'a> {
         } else {
             ended
         };
+        if is_new && ended.is_ok() && !plan.is_strict && !is_external && self.detail != Detail::Hidden {
+            note_lenient_table();
+        }
         // Saving it is a commit, with which the transaction could conflict.
         if self.load.transaction.is_none() && self.committed.get().is_some_and(|job| job.rows_loaded > 0) {
             plan::save_format(self.client, &plan).await;
@@ -386,8 +413,15 @@ impl<'a> Work<'a> {
         ended
     }
 
+    async fn ensure_database(&self, out: &mut (dyn Write + Send)) -> Result<()> {
+        match stevedore_sql::parse_table_name(self.table)?.database {
+            Some(name) => database::ensure(self.client, self.load, &name, out).await,
+            None => Ok(()),
+        }
+    }
+
     fn print_plan(&self, plan: &Plan, ready: &Ready) {
-        plan::print_notes(plan, ready, self.load.dry_run);
+        plan::print_notes(plan, ready, self.load.dry_run, self.detail);
         if plan.is_detected && !self.is_brief() {
             print_message(&format!("format: {}", plan.format.shown()));
         }
@@ -443,11 +477,13 @@ impl<'a> Work<'a> {
         if self.client.query(&sql).await.is_err() {
             return Err(error);
         }
-        print_note(&format!(
-            "later records have different types or fields, so table {} was recreated as ({})",
-            self.load.table,
-            column_list(&plan)
-        ));
+        if self.detail != Detail::Hidden {
+            print_note(&format!(
+                "later records have different types or fields, so table {} was recreated as ({})",
+                self.load.table,
+                column_list(&plan)
+            ));
+        }
         self.run_job(&plan, &request.files, ready, out).await
     }
 
@@ -520,26 +556,21 @@ impl<'a> Work<'a> {
         }
         self.uploads.confirm(ready, self.table).await?;
         self.check_settled().await?;
-        let own_key = Uuid::new_v4().to_string();
-        let (key, mark) = match &self.load.idempotency_key {
-            Some(key) => (key, self.mark()),
-            None => (&own_key, String::new()),
+        let replacement = match self.load.replace && !self.created.load(Ordering::Relaxed) {
+            true => Some(Replacement::begin(self.client, self.table).await?),
+            false => None,
         };
-        let sql = format!("{mark}{}", plan.copy(files, Layout::OneLine));
-        let transaction = self.load.transaction.as_deref();
+        let transaction =
+            replacement.as_ref().map(Replacement::transaction).or_else(|| self.load.transaction.clone());
         let (job_id, has_joined) =
-            match job::submit(self.client, &job::Request { sql: &sql, key, transaction }).await {
-                Ok(submitted) => submitted,
-                // Another load with this key submitted its job first.
-                Err(error) if error.kind() == ErrorKind::Conflict => match self.known_job().await? {
-                    Some(job) => (job.job_id, false),
-                    None => return Err(error.without_position()),
-                },
-                Err(error) => return Err(error.without_position()),
+            match (self.submit(plan, files, transaction.as_deref()).await, &replacement) {
+                (Err(error), Some(replacement)) => return Err(replacement.roll_back(error).await),
+                (submitted, _) => submitted?,
             };
         self.interrupt.begins(&job_id);
-        self.has_joined.store(has_joined, Ordering::Relaxed);
-        if transaction.is_some() && !has_joined {
+        let is_pending = has_joined && replacement.is_none();
+        self.has_joined.store(is_pending, Ordering::Relaxed);
+        if self.load.transaction.is_some() && !has_joined {
             print_diagnosed(
                 Code::OUTSIDE_TRANSACTION,
                 "this load cannot run in a transaction, so it commits immediately, and ROLLBACK cannot undo it",
@@ -550,7 +581,12 @@ impl<'a> Work<'a> {
         if !plan.is_sampled && rejects.is_none() {
             self.clear_scratch().await;
         }
-        let job = self.finish(&job_id, ready, out).await?;
+        let mut job = self.wait(&job_id, transaction.as_deref()).await;
+        if let Some(replacement) = replacement {
+            job = replacement.end(job, has_joined).await;
+        }
+        let job = job?;
+        self.report(&job, ready, out).await;
         let job = self.committed.get_or_init(|| job);
         // After the commit, no error may drop the table.
         self.created.store(false, Ordering::Relaxed);
@@ -558,9 +594,27 @@ impl<'a> Work<'a> {
         match rejects {
             // Ctrl-C is the normal end of a watch, so it must not lose rejected rows.
             Some(rejects) => {
-                rejects.save(job, self.settled.is_empty().then_some(self.interrupt), !has_joined).await
+                rejects.save(job, self.settled.is_empty().then_some(self.interrupt), !is_pending).await
             }
             None => Ok(()),
+        }
+    }
+
+    /// Returns the job's id, and whether it has joined the transaction.
+    async fn submit(&self, plan: &Plan, files: &Files, transaction: Option<&str>) -> Result<(String, bool)> {
+        let own_key = Uuid::new_v4().to_string();
+        let (key, mark) = match &self.load.idempotency_key {
+            Some(key) => (key, self.mark()),
+            None => (&own_key, String::new()),
+        };
+        let sql = format!("{mark}{}", plan.copy(files, Layout::OneLine));
+        match job::submit(self.client, &job::Request { sql: &sql, key, transaction }).await {
+            // Another load with this key submitted its job first.
+            Err(error) if error.kind() == ErrorKind::Conflict => match self.known_job().await? {
+                Some(job) => Ok((job.job_id, false)),
+                None => Err(error.without_position()),
+            },
+            submitted => submitted.map_err(Error::without_position),
         }
     }
 
@@ -578,10 +632,9 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Waits for the job to end and prints its report.
-    async fn finish(&self, job_id: &str, ready: &Ready, out: &mut (dyn Write + Send)) -> Result<v1::Job> {
+    /// Waits for the job to end, and fails unless it has committed.
+    async fn wait(&self, job_id: &str, transaction: Option<&str>) -> Result<v1::Job> {
         json_output::set("job_id", job_id);
-        let transaction = self.load.transaction.as_deref();
         let job = job::end(self.client, job_id, transaction, self.interrupt, self.options.progress).await?;
         if !job::is_committed(&job) {
             return Err(job::failure(self.client, &job).await);
@@ -595,7 +648,6 @@ impl<'a> Work<'a> {
             };
             return Err(Error::not_found(message).diagnosed(Code::NO_MATCHING_FILE));
         }
-        self.report(&job, ready, out).await;
         Ok(job)
     }
 
@@ -626,6 +678,7 @@ impl<'a> Work<'a> {
         print_all(out, async |out| report.print(self.client, self.options, out).await).await;
         let mut notes = self.client.job_diagnostics(&job).await.notes;
         notes.extend(ready.notes(self.load));
+        notes.retain(|note| !(self.load.replace && note.diagnostic.code == Code::RELOADED_FILE));
         for mut note in notes {
             // The user has not asked for that.
             if note.diagnostic.code == Code::SKIPPED_CHANGE && self.implies_on_change() {
@@ -705,6 +758,15 @@ fn error_with_display_names(error: Error, ready: &Ready) -> Error {
     }
     let diagnostic = error.diagnostic().map(|found| ready.shown_in(found));
     diagnostic.into_iter().fold(error.reworded(|text| ready.shown(text)), Error::diagnosed)
+}
+
+/// Once for a command. It is not among the warnings of `--json`, which programs take for a sign of trouble.
+fn note_lenient_table() {
+    static PRINTED: Once = Once::new();
+    json_output::set("created_lenient_table", true);
+    PRINTED.call_once(|| {
+        print_message("the new table is not strict; with --strict, it refuses changed and doubtful files");
+    });
 }
 
 fn column_list(plan: &Plan) -> String {

@@ -2,6 +2,7 @@
 //!
 //! The files are untrusted, so time, memory and stack depth are bounded. The Iceberg library's reader bounds none of them.
 
+mod edit;
 mod schema;
 mod value;
 
@@ -10,6 +11,7 @@ use std::collections::BTreeMap;
 
 use iceberg::Result;
 
+pub(crate) use self::edit::Edit;
 use self::schema::AvroType;
 use self::value::{Budget, Input};
 pub(crate) use self::value::{FromValue, Record, Value};
@@ -165,7 +167,11 @@ fn decompress_snappy(block: &[u8], limit: usize) -> Result<Vec<u8>> {
 }
 
 fn put_length(number: usize, bytes: &mut Vec<u8>) {
-    let mut number = (number as u64) << 1;
+    put_long(number as i64, bytes);
+}
+
+fn put_long(number: i64, bytes: &mut Vec<u8>) {
+    let mut number = ((number << 1) ^ (number >> 63)).cast_unsigned();
     while number > 0x7F {
         bytes.push(number as u8 | 0x80);
         number >>= 7;

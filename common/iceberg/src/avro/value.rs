@@ -116,7 +116,7 @@ impl<'a> Input<'a> {
     }
 
     /// Seven bits per byte, least significant first, with the sign in the lowest bit.
-    fn long(&mut self) -> Result<i64> {
+    pub(super) fn long(&mut self) -> Result<i64> {
         let mut number = 0u64;
         for shift in (0..64).step_by(7) {
             let byte = self.take(1)?[0];

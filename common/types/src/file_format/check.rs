@@ -33,7 +33,12 @@ impl FileFormat {
         }
         self.check_layout()?;
         self.check_number_symbols()?;
+        if !self.sheet.is_empty() && !self.sheet_pattern.is_empty() {
+            return Err(Error::invalid("options SHEET and SHEET_PATTERN exclude each other")
+                .hint("remove one of them"));
+        }
         for (option, pattern) in [
+            ("SHEET_PATTERN", &self.sheet_pattern),
             ("MEMBER_PATTERN", &self.member_pattern),
             ("FOOTER_PATTERN", &self.footer_pattern),
             ("HEADER_PATTERN", &self.header_pattern),

@@ -172,6 +172,10 @@ pub struct FileFormat {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub change_time_field: String,
+    /// SHEET_PATTERN (XLSX): the worksheets to read, in place of SHEET. May be empty.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sheet_pattern: String,
     /// The canonical names of the options that were set, in the statement's order. The other options have their defaults.
     pub explicit: Vec<String>,
     /// Notes about options of other systems that the statement set and that have no effect. Not stored.
@@ -319,6 +323,7 @@ impl FileFormat {
             change_format: None,
             change_version: ChangeVersion::V1,
             change_time_field: String::new(),
+            sheet_pattern: String::new(),
             explicit: Vec::new(),
             warnings: Vec::new(),
         }

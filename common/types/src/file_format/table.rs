@@ -87,6 +87,7 @@ pub(super) const LOAD_ONLY: &[Row] = rows! {
     "RECORD_PATH" => record_path: TEXT, default("''"), level(2), "The keys that lead to the array of records, separated by dots.";
     "ROW_TAG" => row_tag: TEXT, default("''"), level(2), "The XML element that is a row; by default each child of the root.";
     "SHEET" => sheet: TEXT, default("''"), level(2), "The name of the worksheet.";
+    "SHEET_PATTERN" => sheet_pattern: TEXT, default("''"), level(5), "Selects several worksheets.";
     "RANGE" => range: CELL_RANGE, level(2), "The cells to read.";
     "FIELD_WIDTHS" => field_widths: WIDTHS, level(2), "The width of each field of a fixed-width record.";
     "SKIP_FOOTER" => skip_footer: NUMBER, default("0"), level(2), "The number of records to skip at the end of each file.";

@@ -163,7 +163,7 @@ const FIXED_WIDTH: FormatTraits = FormatTraits {
 };
 const XLSX: FormatTraits = FormatTraits {
     extensions: &["xlsx", "xlsm"],
-    options: with_field_options!["SHEET", "RANGE", "FIELD_COUNT"],
+    options: with_field_options!["SHEET", "SHEET_PATTERN", "RANGE", "FIELD_COUNT"],
     ..FIXED_WIDTH
 };
 const XML: FormatTraits = FormatTraits {

@@ -44,7 +44,8 @@ async fn raise(replica: Replica, term: CancellationToken) {
 }
 
 /// Returns true if there is nothing left to do.
-async fn try_to_raise(replica: &Replica) -> Result<bool> {
+#[doc(hidden)]
+pub async fn try_to_raise(replica: &Replica) -> Result<bool> {
     let current = replica.level()?;
     if current >= KNOWN_LEVEL {
         return Ok(true);

@@ -70,8 +70,9 @@ pub(super) async fn show_proposal(
     user: User,
     here: Url,
     Path(stage): Path<String>,
-    Query(request): Query<ProposalRequest>,
+    Query(mut request): Query<ProposalRequest>,
 ) -> PageResult {
+    request.strict |= here.get("strict").is_empty();
     let proposal = propose(&user, &stage, &request).await;
     let (database, name) = match &proposal {
         Ok(proposal) => (proposal.database.as_str(), proposal.table.as_str()),
@@ -79,7 +80,7 @@ pub(super) async fn show_proposal(
     };
     let modes = [("once", "Once"), ("continuous", "Continuously, with a pipe")];
     let changes = [("skip", "Skip"), ("replace", "Replace their rows")];
-    let strictness = [("false", "No"), ("true", "Yes: hold doubtful files")];
+    let strictness = [("true", "Yes: hold doubtful files"), ("false", "No")];
     let policies = [("abort", "Fail (a pipe skips the file)"), ("keep", "Keep them in a rejects table")];
     let content = html! {
         form.fields data-instant="proposal" {

@@ -8,7 +8,8 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{ObjectRef, TimeTravel};
 use stevedore_proto::v1;
 use stevedore_state::catalog::Table;
-use stevedore_tables::committer::{METADATA_SUFFIX, timeline};
+use stevedore_tables::committer::timeline::{self, Period};
+use stevedore_tables::committer::{METADATA_SUFFIX, TRANSACTION_ID};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TableId;
 use stevedore_types::quote::literal;
@@ -69,10 +70,30 @@ pub(crate) fn named(metadata: &TableMetadata, table: &ObjectRef, id: &str) -> Re
     })
 }
 
+/// Each statement of a transaction has a snapshot, but only the last one was ever visible to others.
+fn committed_periods(metadata: &TableMetadata) -> Vec<Period> {
+    let transaction_of = |period: &Period| {
+        metadata.snapshot_by_id(period.snapshot)?.summary().additional_properties.get(TRANSACTION_ID)
+    };
+    let all = timeline::periods(metadata);
+    let mut committed: Vec<Period> = Vec::new();
+    for (index, period) in all.iter().enumerate() {
+        let transaction = transaction_of(period);
+        if transaction.is_none() || transaction != all.get(index + 1).and_then(transaction_of) {
+            committed.push(*period);
+        } else if let Some(previous) =
+            committed.last_mut().filter(|previous| previous.until_ms == period.from_ms)
+        {
+            previous.until_ms = period.until_ms;
+        }
+    }
+    committed
+}
+
 /// The snapshot that was current at the given time. If it has expired, no other one is substituted.
 fn as_of(metadata: &TableMetadata, table: &ObjectRef, at_us: i64) -> Result<i64> {
     let about = |error: Error| error.about(&table.name);
-    let periods = timeline::periods(metadata);
+    let periods = committed_periods(metadata);
     let Some(first) = periods.first() else {
         return Err(about(
             Error::not_found(format!("table '{table}' has no snapshot yet")).diagnosed(Code::MISSING_TABLE),

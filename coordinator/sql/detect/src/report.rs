@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use regex::Regex;
 use stevedore_parser::quote::literal;
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::file_format::FormatKind;
 use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
@@ -128,14 +129,16 @@ impl FileReport {
     }
 }
 
-/// The MEMBER_PATTERN option for the kept members, if all odd files are archive members with other names.
+/// The MEMBER_PATTERN or SHEET_PATTERN for the kept members, if all odd files are members or sheets with other names.
 pub fn member_pattern(odd: &[&FileReport], kept: &[&FileReport]) -> Option<String> {
     fn member<'f>(file: &&'f FileReport) -> Option<&'f str> {
         file.name.split_once("!/").map(|(_, path)| path)
     }
     let odd: Vec<&str> = odd.iter().map(member).collect::<Option<_>>()?;
     let pattern = name_patterns(&odd, &kept.iter().filter_map(member).collect::<Vec<_>>())?;
-    Some(format!("MEMBER_PATTERN = {}", literal(&pattern)))
+    let are_sheets = kept.iter().all(|file| file.format.kind == FormatKind::Xlsx);
+    let option = if are_sheets { "SHEET_PATTERN" } else { "MEMBER_PATTERN" };
+    Some(format!("{option} = {}", literal(&pattern)))
 }
 
 /// A regular expression that matches the `kept` names and no `odd` one.

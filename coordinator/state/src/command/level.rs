@@ -51,6 +51,7 @@ impl Command {
             Self::RaiseLevel { level: _, version: _ } => 0,
             Self::RecordRejectedPassword { id: _ } => stevedore_types::sftp::LEVEL,
             Self::RaiseWorkerLevel { level: _ } => NEW_IN_3,
+            Self::RelocateWarehouse { from: _, to: _ } => crate::relocation::LEVEL,
             Self::CreateDatabase { name: _, if_not_exists: _, or_replace: _, comment: _ }
             | Self::DropDatabase { name: _, if_exists: _ }
             | Self::DropTable { database: _, name: _, if_exists: _ }

@@ -26,6 +26,9 @@ pub(crate) struct Unbound {
     pub(crate) paths: Vec<Sighting>,
 }
 
+/// Returns the type of a field, by its name.
+type DeclaredTypes<'a> = &'a dyn Fn(&str) -> Option<SqlType>;
+
 /// No list is empty, except `unread`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Mismatch {
@@ -64,7 +67,12 @@ impl Unbound {
     /// The warnings of a load. Tables that are not strict get those about missing columns and unknown fields from
     /// [`crate::findings`], in the released wording, and need no third one about the same names.
     pub(crate) fn notes(&self, spec: &DecodeSpec) -> Vec<Note> {
-        self.reported(spec).iter().map(|mismatch| mismatch.note(spec)).collect()
+        self.typed_notes(spec, &|_| None)
+    }
+
+    /// For a file that declares the types of its fields.
+    pub(crate) fn typed_notes(&self, spec: &DecodeSpec, declared: DeclaredTypes<'_>) -> Vec<Note> {
+        self.reported(spec).iter().map(|mismatch| mismatch.typed_note(spec, declared)).collect()
     }
 
     /// The mismatches for which ON_WARNING stops the file, including those that [`crate::findings`] would report.
@@ -218,7 +226,7 @@ pub(crate) fn newly_repeated_name(
     let (name, numbered) = given.iter().zip(unique_names).find(is_newly_repeated)?;
     let text = format!(
         "the file repeats the name '{name}', and either field may be the earlier one; rename the new field, or if it is the later of the two, {}",
-        add_column(numbered, spec)
+        add_column(numbered, None, spec)
     );
     Some(Note::new(Diagnostic::from(Code::PROBABLE_RENAME).with_column(name), text))
 }
@@ -235,6 +243,10 @@ fn tolerates_missing_fields(spec: &DecodeSpec) -> bool {
 
 impl Mismatch {
     pub(crate) fn note(&self, spec: &DecodeSpec) -> Note {
+        self.typed_note(spec, &|_| None)
+    }
+
+    fn typed_note(&self, spec: &DecodeSpec, declared: DeclaredTypes<'_>) -> Note {
         let about = |code, name: &str, text| Note::new(Diagnostic::from(code).with_column(name), text);
         match self {
             Self::ProbableRename { missing, new } => {
@@ -251,7 +263,7 @@ impl Mismatch {
                         "if '{field}' is the new name of '{column}', run {}",
                         add_alias(column, field, spec)
                     ),
-                    format!("if '{field}' is a new column, {}", add_column(field, spec)),
+                    format!("if '{field}' is a new column, {}", add_column(field, declared(field), spec)),
                 ];
                 // An optional field is often missing by chance.
                 let need = spec.contract.need(column);
@@ -273,8 +285,9 @@ impl Mismatch {
                 about(Code::MISSING_COLUMNS, &names[0], text)
             }
             Self::UnknownFields(names) => {
-                let remedy = explain_false_names(names)
-                    .unwrap_or_else(|| format!("to load '{}', {}", names[0], add_column(&names[0], spec)));
+                let remedy = explain_false_names(names).unwrap_or_else(|| {
+                    format!("to load '{}', {}", names[0], add_column(&names[0], declared(&names[0]), spec))
+                });
                 let text = format!("the table has no column for {}; {remedy}", list(names));
                 about(Code::UNMATCHED_FIELDS, &names[0], text)
             }
@@ -345,13 +358,13 @@ fn add_alias(column: &str, field: &str, spec: &DecodeSpec) -> String {
 }
 
 /// With the DEFAULT, earlier files still load.
-fn add_column(field: &str, spec: &DecodeSpec) -> String {
-    let inferred = spec.contract.column(field).map(|column| &column.ty);
+fn add_column(field: &str, declared: Option<SqlType>, spec: &DecodeSpec) -> String {
+    let inferred = spec.contract.column(field).map(|column| column.ty.clone()).or(declared);
     let mut text = format!(
         "run ALTER TABLE {} ADD COLUMN {} {} DEFAULT NULL",
         spec.contract.table,
         quote::identifier(field),
-        inferred.unwrap_or(&SqlType::String)
+        inferred.as_ref().unwrap_or(&SqlType::String)
     );
     if inferred.is_none() {
         text += " (or another type)";

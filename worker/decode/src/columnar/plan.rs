@@ -147,7 +147,9 @@ impl ColumnPlan {
                 || columns.iter().map(|column| binary_variant::decoded(&column.field)).collect(),
                 spec,
             );
-            unbound.notes(spec).into_iter().for_each(|note| spec.report_note(note));
+            let declared =
+                |name: &str| columns.iter().find(|column| column.name == name)?.natural_type().ok();
+            unbound.typed_notes(spec, &declared).into_iter().for_each(|note| spec.report_note(note));
             spec.report_missing(&unbound.columns);
             for index in binding.unread.iter().filter(|index| !is_read[**index] && !spec.contract.is_strict())
             {

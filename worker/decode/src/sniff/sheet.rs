@@ -5,9 +5,9 @@
 use std::ops::ControlFlow;
 
 use chrono::NaiveDate;
-use stevedore_types::Result;
 use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::{Error, Result};
 
 use super::delimited::guess_header;
 use super::records::{Record, records};
@@ -28,20 +28,47 @@ use crate::xlsx::workbook::{MAX_SEARCHED_SHEETS, Workbook};
 /// NULL_IF lists all of these if one occurs, so that it also suits the other files of a load.
 const COMMON_ERRORS: [&str; 7] = ["#DIV/0!", "#N/A", "#NAME?", "#NULL!", "#NUM!", "#REF!", "#VALUE!"];
 
-/// Detects the options that are not set in `asked`.
+/// Detects the options that are not set in `asked`, from the first sheet that it selects.
 ///
 /// # Errors
 /// The sheet is missing or damaged, or exceeds a limit.
 pub fn detect(package: Package, asked: Option<&FileFormat>) -> Result<Detection> {
+    let first = detect_sheets(package, asked, 1)?.pop();
+    first.map(|(_, detection)| detection).ok_or_else(|| Error::internal("a workbook has no selected sheet"))
+}
+
+/// Like [`detect`], for each of the first `limit` selected sheets.
+#[doc(hidden)]
+pub fn detect_sheets(
+    package: Package,
+    asked: Option<&FileFormat>,
+    limit: usize,
+) -> Result<Vec<(String, Detection)>> {
     let mut workbook = Workbook::open(package)?;
     let mut look = certain(FormatKind::Xlsx, asked, "it is an Excel workbook".to_owned(), 0);
-    let mut found_notes = Vec::new();
+    let mut notes = Vec::new();
+    let sheets = match look.format.sheet_pattern.is_empty() {
+        true => vec![choose_sheet(&mut workbook, &mut look, &mut notes)?],
+        false => workbook.select_all(&look.format)?,
+    };
+    let detect = |sheet: String| {
+        let detection = detect_sheet(&mut workbook, &sheet, look.clone(), notes.clone())?;
+        Ok((sheet, detection))
+    };
+    sheets.into_iter().take(limit).map(detect).collect()
+}
+
+fn detect_sheet(
+    workbook: &mut Workbook,
+    sheet: &str,
+    mut look: SniffResult,
+    mut found_notes: Vec<Note>,
+) -> Result<Detection> {
     let notes = &mut found_notes;
-    let sheet = choose_sheet(&mut workbook, &mut look, notes)?;
-    title_and_header(&first_lines(&mut workbook, &sheet, &look.format)?, &mut look, notes);
+    title_and_header(&first_lines(workbook, sheet, &look.format)?, &mut look, notes);
 
     let SniffResult { format, reasons, .. } = &mut look;
-    let sample = Sample::read(&mut workbook, &sheet, format.clone(), true)?;
+    let sample = Sample::read(workbook, sheet, format.clone(), true)?;
     let mut rows = records(format, &sample.head, true, MAX_RECORDS).records;
     let above = title::lines_above_pattern(format, &sample.head).unwrap_or_default();
     rows.retain(|row| row.line > above);
@@ -120,7 +147,7 @@ fn choose_sheet(workbook: &mut Workbook, look: &mut SniffResult, notes: &mut Vec
             break;
         }
     }
-    notes.extend(workbook.other_sheets_note(&chosen));
+    notes.extend(workbook.other_sheets_note(std::slice::from_ref(&chosen)));
     Ok(chosen)
 }
 

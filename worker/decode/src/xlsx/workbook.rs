@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::file_format::{CellRange, quoted};
-use stevedore_types::{Error, Result};
+use stevedore_types::file_format::{CellRange, FileFormat, quoted};
+use stevedore_types::{Error, Result, path_pattern};
 
 use super::package::{Package, WorkbookLimits, damaged};
 use super::values::{text_bytes, text_of};
@@ -18,6 +18,9 @@ const GRID: CellRange =
 
 /// Only this many sheets are searched for values, because any number of them can refer to the same large part.
 pub(crate) const MAX_SEARCHED_SHEETS: usize = 16;
+
+/// The most sheets that a pattern may select, for the same reason.
+const MAX_SELECTED_SHEETS: usize = 1000;
 
 /// A row in which some cell is not blank.
 #[derive(Debug, Default)]
@@ -51,6 +54,11 @@ pub(crate) struct Workbook {
 /// `sheet 'Orders'`.
 pub(super) fn label(sheet: &str) -> String {
     format!("sheet '{}'", cut(sheet))
+}
+
+/// The reverse of [`label`]. Excel's names are too short to be cut.
+pub(crate) fn sheet_of_label(label: &str) -> Option<&str> {
+    label.strip_prefix("sheet '")?.strip_suffix('\'')
 }
 
 /// `B3`, for zero-based coordinates.
@@ -104,6 +112,32 @@ impl Workbook {
         })
     }
 
+    /// Returns the sheets that a format reads: at least one, in the order of the workbook.
+    pub(crate) fn select_all(&mut self, format: &FileFormat) -> Result<Vec<String>> {
+        if format.sheet_pattern.is_empty() {
+            return Ok(vec![self.select(&format.sheet)?]);
+        }
+        let regex = path_pattern::compile("SHEET_PATTERN", &format.sheet_pattern)?;
+        let visible = self.sheets(true);
+        let mut matching: Vec<String> =
+            visible.iter().filter(|sheet| regex.is_match(sheet)).cloned().collect();
+        let Some(first) = matching.first().cloned() else {
+            let names = some_names(visible.iter().map(String::as_str));
+            return Err(Error::bad_data(format!(
+                "SHEET_PATTERN matches no sheet of the workbook, which has: {names}"
+            ))
+            .hint("it is a regular expression for the whole name; '.*' selects every visible sheet"));
+        };
+        if matching.len() > MAX_SELECTED_SHEETS {
+            return Err(Error::exhausted(format!(
+                "SHEET_PATTERN matches more than {MAX_SELECTED_SHEETS} sheets"
+            ))
+            .hint("select fewer, or split the workbook"));
+        }
+        matching.retain(|sheet| !self.is_empty(sheet));
+        Ok(if matching.is_empty() { vec![first] } else { matching })
+    }
+
     /// False for a damaged sheet, which must not be passed over.
     fn is_empty(&mut self, sheet: &str) -> bool {
         let mut is_empty = true;
@@ -114,19 +148,21 @@ impl Workbook {
         read.is_ok() && is_empty
     }
 
-    pub(crate) fn other_sheets_note(&mut self, read: &str) -> Option<Note> {
+    pub(crate) fn other_sheets_note(&mut self, read: &[String]) -> Option<Note> {
         let mut others = self.all_sheets();
         let mut searches = 0..MAX_SEARCHED_SHEETS;
-        others.retain(|sheet| sheet != read && (searches.next().is_none() || !self.is_empty(sheet)));
+        others.retain(|sheet| !read.contains(sheet) && (searches.next().is_none() || !self.is_empty(sheet)));
+        let (other, names) = (quoted(others.first()?), some_names(others.iter().map(String::as_str)));
+        let [read] = read else {
+            return Some(Note::new(Code::OTHER_SHEETS, format!("SHEET_PATTERN does not select: {names}")));
+        };
         Some(Note::suggesting(
             Code::OTHER_SHEETS,
-            format!("SHEET = {}", quoted(others.first()?)),
+            format!("SHEET = {other}"),
             format!(
-                "only {} is read, not {}; SHEET = {} reads only that sheet instead; to load several sheets, load \
-                 this file once for each, with FORCE and ON_CHANGE = APPEND after the first",
+                "only {} is read, not {names}; SHEET = {other} reads only that sheet instead; to read several \
+                 together, set SHEET_PATTERN to a regular expression for their names, such as '.*'",
                 label(read),
-                some_names(others.iter().map(String::as_str)),
-                quoted(others.first()?)
             ),
         ))
     }

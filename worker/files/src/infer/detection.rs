@@ -171,8 +171,17 @@ async fn detect_members(
     for (member, mut detection) in found {
         let kind = detection.look.format.kind;
         if kind == FormatKind::Xlsx {
-            detection = xlsx::detect(task, store, asked.cloned(), resources).await.map_err(named)?;
-        } else if has_tail && kind.is_delimited() {
+            let max_sheets = if let Extent::Members(members) = extent { members } else { 1 };
+            let sheets =
+                xlsx::detect(task, store, asked.cloned(), max_sheets, resources).await.map_err(named)?;
+            let has_several = sheets.len() > 1;
+            results.extend(sheets.into_iter().map(|(sheet, detection)| FileDetection {
+                name: member_name(&task.name, has_several.then_some(&sheet)),
+                detection,
+            }));
+            continue;
+        }
+        if has_tail && kind.is_delimited() {
             let tail = file
                 .read_range(task.size.saturating_sub(TAIL_BYTES as u64)..task.size)
                 .await

@@ -151,9 +151,9 @@ impl<'a> Sampler<'a> {
     }
 }
 
-/// The member of an archive that a batch comes from. A workbook yields only one sheet.
+/// The member of an archive, or one of several sheets, that a batch comes from.
 pub(super) fn member_of(batch: &DecodedBatch, format: &FileFormat) -> Option<Member> {
-    batch.member().filter(|_| format.kind != FormatKind::Xlsx)
+    batch.member().filter(|_| format.kind != FormatKind::Xlsx || !format.sheet_pattern.is_empty())
 }
 
 /// Returns one sample for a file, or one for each of the first members of an archive.

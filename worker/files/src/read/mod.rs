@@ -69,6 +69,8 @@ pub use text_part::count_lines;
 pub use text_part::guess_start;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
+#[doc(hidden)]
+pub use xlsx::sheet_names;
 
 pub use crate::compat::in_read::*;
 

@@ -1,4 +1,4 @@
-//! Reads Excel workbooks. A file is fetched whole, one thread turns a sheet into blocks of text, and the blocks are decoded like
+//! Reads Excel workbooks. A file is fetched whole, one thread turns its sheets into blocks of text, and the blocks are decoded like
 //! those of a CSV file.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 use tokio::sync::{Mutex, mpsc};
 
-use super::resources::{ReadPriority, Reservation, WorkerResources};
+use super::resources::{ReadPriority, ReadSettings, Reservation, WorkerResources};
 use super::text::{decode_blocks, gone};
 use super::{Checksums, FileJob, FileTotals, version_of};
 
@@ -27,6 +27,17 @@ struct Fetched {
     memory: [Reservation; 2],
 }
 
+fn limits_of(settings: &ReadSettings, memory_bytes: u64) -> WorkbookLimits {
+    WorkbookLimits {
+        memory_bytes,
+        decompress: settings.limits.decompress(),
+        text: TextLimits {
+            block_bytes: settings.block_bytes,
+            max_record_bytes: settings.limits.max_record_bytes,
+        },
+    }
+}
+
 async fn fetch(
     task: &FileTask,
     store: &Store,
@@ -35,14 +46,7 @@ async fn fetch(
     checksums: Checksums,
 ) -> Result<Fetched> {
     let WorkerResources { cpu, memory, settings } = resources;
-    let limits = WorkbookLimits {
-        memory_bytes: memory.bytes(),
-        decompress: settings.limits.decompress(),
-        text: TextLimits {
-            block_bytes: settings.block_bytes,
-            max_record_bytes: settings.limits.max_record_bytes,
-        },
-    };
+    let limits = limits_of(settings, memory.bytes());
     // Validation copies the file.
     let file_bytes = task.size.saturating_mul(2);
     limits.check_memory(file_bytes)?;
@@ -73,13 +77,24 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     Ok(FileTotals { bytes: job.task.size, checksum, ..totals })
 }
 
-/// Detects the options of a workbook that are not set in `asked`.
+/// The visible sheets that have values, for a client that has the file. Blocks.
+///
+/// # Errors
+/// The file is no workbook, is damaged, or needs more than `memory_bytes`.
+#[doc(hidden)]
+pub fn sheet_names(file: &[u8], memory_bytes: u64) -> Result<Vec<String>> {
+    let settings = ReadSettings::default();
+    xlsx::sheet_names(Package::new(file, limits_of(&settings, memory_bytes))?)
+}
+
+/// Detects the options that are not set in `asked`, for each of the first `max_sheets` selected sheets.
 pub(crate) async fn detect(
     task: &FileTask,
     store: &Store,
     asked: Option<FileFormat>,
+    max_sheets: usize,
     resources: &WorkerResources,
-) -> Result<Detection> {
+) -> Result<Vec<(String, Detection)>> {
     // Detection must not wait for memory, because the load that asks for it may hold all of it. Taking turns bounds the excess.
     static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
     let _guard = if task.size > SMALL_BYTES { Some(ONE_AT_A_TIME.lock().await) } else { None };
@@ -87,5 +102,5 @@ pub(crate) async fn detect(
     priority.prioritize();
     let Fetched { package, memory: _memory, .. } =
         fetch(task, store, resources, &priority, Checksums::Never).await?;
-    resources.cpu.run(move || xlsx::detect(package, asked.as_ref())).await
+    resources.cpu.run(move || xlsx::detect_sheets(package, asked.as_ref(), max_sheets)).await
 }

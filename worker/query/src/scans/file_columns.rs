@@ -12,7 +12,7 @@ use arrow::datatypes::SchemaRef;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use stevedore_decode::spec::CastOptions;
+use stevedore_decode::spec::{CastOptions, Member};
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
 
@@ -26,14 +26,16 @@ pub enum Metadata {
     RowNumber,
     LastModified,
     StartScanTime,
+    SheetName,
 }
 
 impl Metadata {
-    pub const ALL: [(&'static str, Self); 4] = [
+    pub const ALL: [(&'static str, Self); 5] = [
         ("metadata$filename", Self::Filename),
         ("metadata$file_row_number", Self::RowNumber),
         ("metadata$file_last_modified", Self::LastModified),
         ("metadata$start_scan_time", Self::StartScanTime),
+        ("metadata$sheet_name", Self::SheetName),
     ];
 
     pub fn of_name(name: &str) -> Option<Self> {
@@ -42,14 +44,20 @@ impl Metadata {
 
     pub(crate) fn sql_type(self) -> SqlType {
         match self {
-            Self::Filename => SqlType::String,
+            Self::Filename | Self::SheetName => SqlType::String,
             Self::RowNumber => SqlType::Int64,
             Self::LastModified | Self::StartScanTime => SqlType::Timestamp,
         }
     }
 
     /// The values for some rows.
-    pub(crate) fn values(self, file: &StageFile, rows: &[u64], scan_start_us: i64) -> ArrayRef {
+    pub(crate) fn values(
+        self,
+        file: &StageFile,
+        member: Option<&Member>,
+        rows: &[u64],
+        scan_start_us: i64,
+    ) -> ArrayRef {
         let times = |us: i64| -> ArrayRef {
             Arc::new(TimestampMicrosecondArray::from_value(us, rows.len()).with_timezone("UTC"))
         };
@@ -67,6 +75,10 @@ impl Metadata {
             }
             Self::LastModified => times(file.last_modified_ms.saturating_mul(1000)),
             Self::StartScanTime => times(scan_start_us),
+            Self::SheetName => Arc::new(StringArray::from_iter(std::iter::repeat_n(
+                member.and_then(Member::sheet),
+                rows.len(),
+            ))),
         }
     }
 }
@@ -90,13 +102,14 @@ impl FileColumn {
     pub fn values(
         &self,
         file: &StageFile,
+        member: Option<&Member>,
         rows: &[u64],
         scan_start_us: i64,
         cast: &CastOptions,
     ) -> Result<HivePartitionValues> {
         match self {
             Self::Metadata(metadata) => {
-                Ok(HivePartitionValues::Present(metadata.values(file, rows, scan_start_us)))
+                Ok(HivePartitionValues::Present(metadata.values(file, member, rows, scan_start_us)))
             }
             Self::Folder(column) => column.values(file, rows.len(), cast),
         }
@@ -104,7 +117,7 @@ impl FileColumn {
 
     /// Whether all rows of a file have the same value.
     fn is_of_file(&self) -> bool {
-        !matches!(self, Self::Metadata(Metadata::RowNumber | Metadata::StartScanTime))
+        !matches!(self, Self::Metadata(Metadata::RowNumber | Metadata::StartScanTime | Metadata::SheetName))
     }
 
     /// Returns one value per file, or `None` if the value varies within a file or cannot be cast.
@@ -120,7 +133,7 @@ impl FileColumn {
                 let times: TimestampMicrosecondArray = files.iter().map(time).collect();
                 Some(Arc::new(times.with_timezone("UTC")))
             }
-            Self::Metadata(Metadata::RowNumber | Metadata::StartScanTime) => None,
+            Self::Metadata(Metadata::RowNumber | Metadata::StartScanTime | Metadata::SheetName) => None,
             Self::Folder(column) => column.of_files(files, cast),
         }
     }

@@ -852,7 +852,7 @@ fn assemble(
         .map(|(source, field)| match source {
             StageColumnSource::File(column) => {
                 let rows = &batch.rows.row_numbers;
-                match column.values(&batch.file, rows, scan_start_us, cast)? {
+                match column.values(&batch.file, batch.rows.member().as_ref(), rows, scan_start_us, cast)? {
                     HivePartitionValues::Present(values) => Ok(values),
                     HivePartitionValues::Absent => Ok(new_null_array(field.data_type(), rows.len())),
                     HivePartitionValues::Invalid(why) => Err(Error::bad_data(why.to_string())

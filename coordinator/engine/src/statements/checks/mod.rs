@@ -7,10 +7,10 @@
 //! A check that only advises passes through [`advice`], so that its own failure never fails a statement.
 
 mod accounts;
+mod awkward_names;
 mod names;
 mod pipes;
 mod powers;
-mod reserved_names;
 mod streams;
 mod tables;
 mod tasks;
@@ -26,7 +26,7 @@ use stevedore_parser::ast::{ObjectRef, Statement};
 use stevedore_types::diagnostic::Note;
 use stevedore_types::{ErrorKind, Result};
 
-use self::reserved_names::ReservedNames;
+use self::awkward_names::AwkwardNames;
 use self::tables::ReplacedTable;
 use super::keyed_names::FollowUp;
 use super::vacuum;
@@ -38,7 +38,7 @@ pub(crate) struct Checks {
     follow_up: FollowUp,
     replaced_table: Option<ReplacedTable>,
     table_losing_column: Option<ObjectRef>,
-    reserved_names: Option<ReservedNames>,
+    awkward_names: Option<AwkwardNames>,
 }
 
 impl Checks {
@@ -68,7 +68,7 @@ impl Checks {
             follow_up: FollowUp::plan(engine, handle, statement).await?,
             replaced_table: advice("replaced table", ReplacedTable::find(engine, handle, statement)),
             table_losing_column: views::table_losing_column(statement).cloned(),
-            reserved_names: ReservedNames::before(engine, handle, statement).boxed().await,
+            awkward_names: AwkwardNames::before(engine, handle, statement).boxed().await,
         })
     }
 
@@ -85,8 +85,8 @@ impl Checks {
         if let Some(table) = &self.table_losing_column {
             notes.extend(advice("broken views", views::broken_views(engine, handle, table).await));
         }
-        if let Some(reserved) = self.reserved_names {
-            notes.extend(advice("reserved names", reserved.notes(engine, handle).boxed().await));
+        if let Some(names) = self.awkward_names {
+            notes.extend(advice("awkward names", names.notes(engine, handle).boxed().await));
         }
         if !notes.is_empty() {
             notes.extend(engine.workers.take_notes(handle.id, &handle.user));

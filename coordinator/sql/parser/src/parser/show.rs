@@ -2,7 +2,7 @@
 
 use stevedore_types::Result;
 
-use crate::ast::{CatalogStatement, PipeStatement, ProcedureStatement, Statement};
+use crate::ast::{CatalogStatement, ObjectRef, PipeStatement, ProcedureStatement, Statement};
 use crate::lexer::Tok;
 use crate::syntax::Parser;
 
@@ -120,7 +120,7 @@ impl Parser<'_> {
         let alone = self.rest().len() == 1;
         if !alone {
             if self.eat_kw("TABLE") || self.eat_kw("VIEW") {
-                return Ok(Statement::DescTable { table: self.object_ref("the name of a table")? });
+                return Ok(Statement::DescTable { table: self.described_table("the name of a table")? });
             }
             if self.eat_kw("STAGE") {
                 return Ok(Statement::DescStage { name: self.stage_name()? });
@@ -158,7 +158,15 @@ impl Parser<'_> {
             }
         }
         Ok(Statement::DescTable {
-            table: self.object_ref("TABLE, STAGE, CONNECTION or the name of a table")?,
+            table: self.described_table("TABLE, STAGE, CONNECTION or the name of a table")?,
         })
+    }
+
+    /// As after FROM, a string is a name.
+    fn described_table(&mut self, what: &str) -> Result<ObjectRef> {
+        match self.peek().map(|token| &token.tok) {
+            Some(Tok::Str(_)) => Ok(ObjectRef { database: None, name: self.string(what)? }),
+            _ => self.object_ref(what),
+        }
     }
 }

@@ -1,0 +1,155 @@
+//! Lets a statement read local files, as in `SELECT * FROM 'orders.csv'`.
+//!
+//! Each path is loaded into a temporary table, so a query sees exactly the columns, types and warnings of a load. The table is
+//! named after its file, which makes `orders.id` work, and has a database of its own. The server needs no access to the files.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use stevedore_coordinator::api::flight_sql::CATALOG;
+use stevedore_sql::file_references::{FileReference, file_references};
+use stevedore_sql::quote;
+use stevedore_sql::script::split_script_with_positions;
+use stevedore_types::{Error, Result};
+use uuid::Uuid;
+
+use super::interrupt::Interrupt;
+use super::scratch::{PREFIX, is_abandoned};
+use super::tables::grouping::normalize_name;
+use super::work::Detail;
+use super::{Load, print_note, rows_of, run_one};
+use crate::client::Client;
+use crate::shell::Options;
+
+/// Calls `run` with the statement, in which tables have taken the place of any files.
+pub(crate) async fn with_files(
+    client: &Client,
+    sql: &str,
+    options: &Options,
+    is_in_transaction: bool,
+    run: impl AsyncFnOnce(&str) -> Result<()>,
+) -> Result<()> {
+    let files = if client.reads_files { file_references(sql) } else { Vec::new() };
+    if files.is_empty() {
+        return run(sql).await;
+    }
+    // As in `stevedore load`, USE and SET have no effect on how files are read.
+    let loader = client.new_session().await?;
+    let mut tables =
+        FileTables { client: &loader, options, is_in_transaction, databases: Vec::new(), tables: Vec::new() };
+    let result = match Box::pin(tables.rewrite(sql, files)).await {
+        Ok(rewritten) if rewritten == sql => run(sql).await,
+        Ok(rewritten) => run(&rewritten).await.map_err(|error| tables.explain(error)),
+        Err(error) => Err(tables.explain(error)),
+    };
+    if let Err(error) = tables.clear().await {
+        print_note(&format!("a temporary table stays for a day: {}", error.without_position()));
+    }
+    loader.close().await;
+    result
+}
+
+/// The temporary tables of a statement.
+struct FileTables<'a> {
+    client: &'a Client,
+    options: &'a Options,
+    is_in_transaction: bool,
+    databases: Vec<String>,
+    /// Paths, and the SQL names of their tables.
+    tables: Vec<(String, String)>,
+}
+
+impl FileTables<'_> {
+    async fn rewrite(&mut self, sql: &str, files: Vec<FileReference>) -> Result<String> {
+        let mut rewritten = String::new();
+        let mut copied = 0;
+        for FileReference { path, range } in files {
+            let table = match self.tables.iter().find(|(known, _)| *known == path) {
+                Some((_, table)) => table.clone(),
+                None if self.is_table(&path).await? => continue,
+                None => self.load(path).await?,
+            };
+            rewritten.extend([&sql[copied..range.start], &table]);
+            copied = range.end;
+        }
+        Ok(rewritten + &sql[copied..])
+    }
+
+    /// A string has always named a table or view, if there is one.
+    async fn is_table(&self, name: &str) -> Result<bool> {
+        let sql = format!(
+            "SELECT table_name FROM information_schema.tables WHERE table_name = {}",
+            quote::literal(name)
+        );
+        Ok(!self.first_column(&sql).await?.is_empty())
+    }
+
+    async fn load(&mut self, path: String) -> Result<String> {
+        // A transaction does not see tables that are newer than it.
+        if self.is_in_transaction {
+            return Err(Error::not_supported(format!("reading the file '{path}' in a transaction"))
+                .hint("read it into a table before BEGIN, with CREATE TABLE … AS"));
+        }
+        let database = format!("{PREFIX}{}", Uuid::now_v7().simple());
+        self.client.query(&format!("CREATE DATABASE {database}")).await?;
+        let table = format!("{database}.{}", quote::name(&table_name_of(&path)));
+        self.databases.push(database);
+        let load =
+            Load { sources: vec![path.clone()], table: table.clone(), create: true, ..Load::default() };
+        let interrupt = Interrupt::listen();
+        let loaded =
+            run_one(self.client, &load, self.options, Detail::Hidden, &interrupt, &mut std::io::sink()).await;
+        loaded.map_err(|error| match error.hint_text() {
+            Some(hint) if hint.contains("--") => {
+                error.clone().hint(format!("load it into a table instead: {hint}"))
+            }
+            _ => error,
+        })?;
+        let table = format!("{CATALOG}.{table}");
+        self.tables.push((path, table.clone()));
+        Ok(table)
+    }
+
+    /// Omits the temporary databases, and the position, which is that of another text.
+    fn explain(&self, error: Error) -> Error {
+        let hide = |text: String, database: &String| {
+            text.replace(&format!("{CATALOG}.{database}."), "").replace(&format!("{database}."), "")
+        };
+        error.without_position().reworded(|text| self.databases.iter().fold(text.to_owned(), hide))
+    }
+
+    /// Removes the tables with their data, and those that killed commands have left.
+    async fn clear(&self) -> Result<()> {
+        let mut databases = self.first_column(&format!("SHOW DATABASES LIKE '{PREFIX}%'")).await?;
+        databases.retain(|name| self.databases.contains(name) || is_abandoned(name, SystemTime::now()));
+        for database in databases {
+            for table in self.first_column(&format!("SHOW TABLES FROM {database}")).await? {
+                self.client
+                    .query(&format!("DROP TABLE IF EXISTS {database}.{}", quote::name(&table)))
+                    .await?;
+            }
+            self.client.query(&format!("VACUUM DROP TABLE FROM {database}")).await?;
+            self.client.query(&format!("DROP DATABASE IF EXISTS {database}")).await?;
+        }
+        Ok(())
+    }
+
+    async fn first_column(&self, sql: &str) -> Result<Vec<String>> {
+        let rows = rows_of(&self.client.query(sql).await?)?;
+        Ok(rows.into_iter().filter_map(|row| row.into_iter().next()).collect())
+    }
+}
+
+/// The directories of the files that a script reads. An embedded instance that may read them needs no upload.
+pub(crate) fn folders(script: &str, current: &Path) -> Vec<PathBuf> {
+    let statements = split_script_with_positions(script).unwrap_or_default();
+    let paths = statements.iter().flat_map(|(_, sql)| file_references(sql)).map(|file| file.path);
+    super::local_folders(&Vec::from_iter(paths), current).unwrap_or_default()
+}
+
+/// `logs/app-1.json.gz` gives `app_1`.
+fn table_name_of(path: &str) -> String {
+    let name = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+    let stem = normalize_name(name.split('.').next().unwrap_or_default());
+    if stem.is_empty() { "files".to_owned() } else { stem }
+}

@@ -1,0 +1,75 @@
+"""Statements that name local files, and the files that `--output` writes."""
+
+import gzip
+
+import pandas
+import pytest
+
+pytestmark = pytest.mark.own_server
+ORDERS = "id;placed;amount\n1;31.01.2026;1,5\n2;01.02.2026;2,25\n"
+
+
+def test_a_query_sees_what_a_load_would_and_leaves_nothing(project):
+    project.write("orders.csv", ORDERS)
+    project.write("logs/1.json.gz", gzip.compress(b'{"id": 1, "n": 5}\n{"id": 1, "n": 6}\n'))
+    assert project.sql("SELECT sum(n) FROM 'orders.csv' JOIN 'logs/*.json.gz' l ON orders.id = l.id") == [(11,)]
+    shown = project.run("sql", "--format", "csv", "-e", "DESCRIBE 'orders.csv'; FROM 'orders.csv' ORDER BY id")
+    assert not list((project.path / "data").rglob("*.parquet"))
+    assert [name for (name, *_) in project.sql("SHOW DATABASES") if name.startswith("load_")] == []
+    project.run("load", "orders.csv", "--into", "t")
+    assert shown.stdout == project.run("sql", "--format", "csv", "-e", "DESCRIBE t; FROM t ORDER BY id").stdout
+    assert "load_" not in shown.stderr and "strict" not in shown.stderr
+
+
+def test_files_can_feed_statements_except_in_a_transaction(project):
+    project.write("orders.csv", ORDERS)
+    insert = "INSERT INTO t SELECT id FROM 'orders.csv'"
+    project.sql(f"CREATE TABLE t AS SELECT id FROM 'orders.csv'; {insert}")
+    assert "before BEGIN" in project.error("sql", "-e", f"BEGIN; {insert}; COMMIT")
+    assert project.sql("SELECT count(*) FROM t") == [(4,)]
+
+
+def test_a_missing_file_is_an_error_and_a_table_wins_over_a_file(project):
+    assert "no file matches" in project.error("sql", "-e", "SELECT count(*) FROM '*.csv'")
+    project.write("orders.csv", ORDERS)
+    assert "load_" not in project.error("sql", "-e", "SELECT nothing FROM 'orders.csv'")
+    project.sql('CREATE TABLE "orders.csv" (n INT)')
+    assert project.sql("SELECT count(*) FROM 'orders.csv'") == [(0,)]
+
+
+def test_a_server_reads_no_local_path(project, server, module):
+    project.write("orders.csv", ORDERS)
+    query = f"SELECT * FROM '{project.path}/orders.csv'"
+    assert "--data-dir" in server.sql_shell("-e", query).stderr
+    with module.connect(server.address) as connection, pytest.raises(module.StevedoreError, match="does not exist"):
+        connection.sql(query)
+
+
+def test_python_reads_files_from_its_current_directory(project, module, monkeypatch):
+    project.write("orders.csv", ORDERS)
+    with module.connect(data_dir=project.path / "data") as connection:
+        monkeypatch.chdir(project.path)
+        assert connection.sql("SELECT amount FROM 'orders.csv' WHERE id = ?", [2]).fetchall() == [(2.25,)]
+        assert list(pandas.read_sql("FROM '*.csv'", connection).columns) == ["id", "placed", "amount"]
+        assert connection.sql("SELECT trim('x' FROM 'x.y')").fetchall() == [(".y",)]
+        with pytest.raises(module.StevedoreError, match="no file named"):
+            connection.sql("FROM 'other.csv'")
+        connection.sql("BEGIN")
+        with pytest.raises(module.StevedoreError, match="before BEGIN"):
+            connection.sql("FROM 'orders.csv'")
+        connection.sql("COMMIT")
+        assert not connection.sql("SHOW DATABASES LIKE 'load%'").rows()
+
+
+def test_an_output_file_has_the_format_of_its_name_or_is_refused(project):
+    project.run("sql", "-e", "SELECT 1 AS a", "-o", "a.csv.gz")
+    assert gzip.decompress((project.path / "a.csv.gz").read_bytes()) == b"a\n1\n"
+    assert "--format" in project.error("sql", "-e", "CREATE TABLE t (n INT)", "-o", "a.xlsx")
+    assert not (project.path / "a.xlsx").exists() and project.sql("SHOW TABLES") == []
+
+
+def test_create_table_as_mentions_a_generated_name(project):
+    project.sql("CREATE TABLE docs (customer VARIANT)")
+    note = project.run("sql", "-e", "CREATE TABLE emails AS SELECT customer.email FROM docs").stderr
+    project.sql(note[note.index("ALTER TABLE") :])
+    assert [name for (name, *_) in project.sql("DESCRIBE emails")] == ["new_name"]

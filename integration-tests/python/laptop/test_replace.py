@@ -1,0 +1,105 @@
+"""`stevedore load --replace`, and what a load creates."""
+
+import os
+import random
+import re
+
+import pyarrow.parquet
+import pytest
+
+from support.load_fixture import Loads
+
+
+def csv(ids):
+    return "id,name\n" + "".join(f"{n},name {n}\n" for n in ids)
+
+
+@pytest.mark.parametrize("strict", [["--strict"], []])
+@pytest.mark.parametrize("uploads", [False, True])
+def test_random_histories_agree_with_a_model(server, connection, database, folder, tmp_path, strict, uploads):
+    loads = Loads(server, connection, database, (tmp_path if uploads else folder) / database)
+    generator = random.Random(f"{os.environ.get('STEVEDORE_SEED', '1')}{strict}{uploads}")
+    ids = iter(range(1, 10_000))
+    files, rows, loaded = {}, {}, {}
+
+    def deliver(name):
+        files[name] = [next(ids) for _ in range(generator.randint(1, 3))]
+        loads.write({name: csv(files[name])})
+
+    deliver("a.csv")
+    steps = ["replace", *generator.choices(["deliver", "withdraw", "load", "replace", "delete", "insert"], k=30)]
+    for step in steps:
+        name = generator.choice(["a.csv", "b.csv", "c.csv"])
+        if step == "deliver":
+            deliver(name)
+        elif step == "withdraw" and len(files) > 1 and files.pop(name, None):
+            (loads.folder / name).unlink()
+        elif step == "load":
+            loads.loaded("--on-change", "skip")
+            rows |= {n: name for name in files if name not in loaded for n in files[name]}
+            loaded = files | loaded
+        elif step == "replace":
+            assert "warning[" not in loads.loaded("--replace", *strict)
+            rows, loaded = {n: name for name in files for n in files[name]}, dict(files)
+            assert uploads or {row[1] for row in loads.sql(f"VERIFY t FROM {loads.location}")} == {"ok"}
+        elif step == "delete" and rows:
+            loads.sql(f"DELETE FROM t WHERE id = {min(rows)}")
+            del rows[min(rows)]
+        elif step == "insert":
+            rows[inserted := next(ids)] = None
+            loads.sql(f"INSERT INTO t VALUES ({inserted}, 'by hand')")
+        assert [row[0] for row in loads.rows()] == sorted(rows), steps
+
+
+def test_a_replacement_is_one_commit_or_none(loads):
+    loads.write({"a.csv": csv([1, 2])})
+    loads.loaded("--strict")
+    for content, cause in [(csv([3]) + "x,y\n", "invalid value"), (csv([]), "")]:
+        loads.write({"a.csv": content})
+        assert cause in loads.failed("--replace")
+        assert len(loads.rows()) == 2
+    loads.write({"a.csv": csv([3])})
+    assert "replaced: 2 rows" in loads.load("--replace").stdout
+    for (time,) in loads.sql("SELECT timestamp::VARCHAR FROM system.snapshots('t')"):
+        assert loads.sql(f"SELECT id FROM t AT (TIMESTAMP => '{time}') ORDER BY id") in ([(1,), (2,)], [(3,)])
+    assert loads.sql("SELECT count(*) FROM system.transactions WHERE phase = 'open'") == [(0,)]
+
+
+def test_a_replacement_can_add_columns(loads):
+    loads.write({"a.csv": csv([1])})
+    loads.loaded("--strict", "--evolve")
+    loads.write({"a.csv": "id,name,city\n2,Ada,London\n"})
+    loads.loaded("--replace")
+    assert loads.rows() == [(2, "Ada", "London")]
+
+
+def test_the_hint_for_a_keyed_table_refreshes_it(loads):
+    loads.write({"a.csv": csv([1, 2])})
+    loads.loaded("--key", "id")
+    loads.write({"a.csv": csv([3])})
+    loads.sql(re.search(r"TRUNCATE TABLE \S+", loads.failed("--replace"))[0])
+    loads.loaded()
+    assert [row[0] for row in loads.rows()] == [3]
+
+
+def test_python_replaces_rows_with_a_frame(module, server, database):
+    with module.connect(server.address) as connection:
+        for rows in ([{"id": 1}, {"id": 2}], [{"id": 3}]):
+            loaded = connection.load(rows, f"{database}.t", strict=True, replace=True)
+        assert (loaded.replaced_rows, connection.sql(f"FROM {database}.t").fetchall()) == (2, [(3,)])
+
+
+@pytest.mark.own_server
+def test_a_load_creates_its_database_and_mentions_a_lenient_table(project):
+    project.write("a.csv", csv([1]))
+    assert "CREATE DATABASE" in project.run("load", "a.csv", "--into", "raw.t", "--dry-run").stdout
+    assert "created database" not in project.error("load", "b.csv", "--into", "raw.t")
+    first, second = (project.run("load", "a.csv", "--into", "raw.t").stderr for _ in range(2))
+    assert "created database raw" in first and first.count("--strict") == 1 and "--strict" not in second
+    assert "--strict" not in project.run("load", "a.csv", "--into", "raw.u", "--strict").stderr
+
+
+def test_the_remedy_for_a_new_field_has_its_declared_type(loads):
+    pyarrow.parquet.write_table(pyarrow.table({"id": [1], "quantity": [5]}), loads.folder / "a.parquet")
+    loads.sql("CREATE TABLE t (id BIGINT) STRICT = TRUE")
+    assert "ADD COLUMN quantity BIGINT" in loads.copy_error("TYPE = PARQUET")
