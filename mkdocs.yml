@@ -66,33 +66,20 @@ nav:
           - how-to/deploy-example.md
       - Change a live table:
           - how-to/backfill.md
-          - how-to/reload.md
           - how-to/repartition.md
           - guide/rebuilt-tables.md
           - how-to/erase-a-person.md
       - Correct data:
-          - how-to/find-bad-rows.md
-          - how-to/trace-a-row.md
-          - how-to/replace-a-file.md
-          - how-to/revert-a-load.md
-          - how-to/verify-a-table.md
+          - how-to/correct-data.md
           - how-to/troubleshooting.md
       - Connect tools:
           - Airflow and cron: how-to/airflow-and-cron.md
           - dbt: how-to/dbt.md
-          - DuckDB: how-to/catalog-duckdb.md
-          - PyIceberg: how-to/catalog-pyiceberg.md
-          - Polars: how-to/catalog-polars.md
-          - Spark: how-to/catalog-spark.md
-          - Trino: how-to/catalog-trino.md
-          - ClickHouse: how-to/catalog-clickhouse.md
+          - how-to/other-engines.md
           - Snowflake, Athena and Databricks: how-to/snowflake-athena-databricks.md
-          - how-to/read-from-other-engines.md
       - Migrate:
-          - From Snowpipe: how-to/from-snowpipe.md
-          - Porting SQL: guide/porting.md
-          - Snowflake's load options: guide/snowflake-options.md
-          - From Databend: guide/from-databend.md
+          - From Snowpipe or Databend: guide/migrate.md
+          - guide/porting.md
   - Concepts:
       - concepts.md
       - guide/load-history.md
@@ -157,6 +144,7 @@ nav:
           - guide/apply.md
           - guide/fixes.md
           - Python and drivers: guide/clients.md
+          - guide/from-databend.md
           - guide/jobs-and-flight-sql.md
           - guide/json-api.md
       - guide/errors.md

@@ -1,6 +1,6 @@
 """Other engines use the Iceberg REST catalog on tables that Stevedore loads, changes and streams.
 
-Each engine connects with the lines of its page in docs/how-to.
+Each engine connects with the lines of its section in docs/how-to/other-engines.md.
 """
 
 import datetime
@@ -29,7 +29,8 @@ from test_docs import DOCS
 
 moto = test_clouds.moto
 ADA = {"username": "ada", "password": "a-long-password"}
-# The order of the examples under "Connect" on each page, after the one without authentication.
+PAGE = (DOCS / "how-to/other-engines.md").read_text("utf-8")
+# The last columns of the table under "Sign in".
 SIGN_INS = ["token", "password"]
 SCHEMA = pa.schema({"id": pa.int64(), "city": pa.string()})
 STRING = {"duckdb": "VARCHAR", "spark": "STRING", "trino": "VARCHAR"}
@@ -41,19 +42,40 @@ def catalog_url(server):
     return f"http://127.0.0.1:{server.http_port}/iceberg"
 
 
-def examples(engine, heading, replacements):
-    """The code blocks under a heading of an engine's page, with placeholders replaced."""
-    page = (DOCS / f"how-to/catalog-{engine}.md").read_text("utf-8")
-    section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+def replace_all(text, replacements):
     for old, new in replacements.items():
-        section = section.replace(old, new)
+        text = text.replace(old, new)
+    return text
+
+
+def examples(engine):
+    """The code blocks that open an engine's section of the page."""
+    section = re.search(rf"^## {engine}\n(.*?)^##", PAGE, re.MULTILINE | re.DOTALL | re.IGNORECASE)[1]
     return re.findall(r"^```[^\n]+\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
 
 
+def read_and_write_example(engine, database="shop"):
+    return examples(engine)[-1].replace("shop", database)
+
+
+def add_credentials(engine, example, settings):
+    """Puts the settings where the table under "Sign in" says."""
+    if engine == "duckdb":
+        return example.replace("AUTHORIZATION_TYPE 'none'", *settings)
+    if engine in ("spark", "trino"):
+        return example + "".join(f"{setting}\n" for setting in settings)
+    return f"{example[:-2]}, {settings[0]}{example[-2:]}"
+
+
 def connect_examples(engine, server, replacements=None):
-    address = {"http://127.0.0.1:8902/iceberg": catalog_url(server)}
-    blocks = examples(engine, "Connect", address | (replacements or {}))
-    return dict(zip(["anonymous", *SIGN_INS], blocks, strict=False))
+    """The example that connects, without credentials and with each kind of them."""
+    anonymous = examples("pyiceberg" if engine == "polars" else engine)[0]
+    row = re.search(rf"^\| (?:\w+, )?{engine}\b.*", PAGE, re.MULTILINE | re.IGNORECASE)[0]
+    scripts = {"anonymous": anonymous}
+    for name, cell in zip(SIGN_INS, row.split(" | ")[2:], strict=True):
+        scripts[name] = add_credentials(engine, anonymous, re.findall(r"`(.*?)`", cell))
+    values = {"http://127.0.0.1:8902/iceberg": catalog_url(server)} | (replacements or {})
+    return {name: replace_all(script, values) for name, script in scripts.items()}
 
 
 def run_script(execute, script):
@@ -62,7 +84,7 @@ def run_script(execute, script):
 
 
 def create_user(server):
-    """Returns the values of the pages' placeholders."""
+    """Returns the values of the page's placeholders."""
     with server.connect() as connection:
         run(connection, f"CREATE USER ada IDENTIFIED BY '{ADA['password']}' WITH DEFAULT_ROLE = 'account_admin'")
     with server.connect(ADA) as connection:
@@ -170,7 +192,7 @@ def duckdb(tmp_path_factory, server, secured):
 def catalog_properties(engine, server, secured):
     """The properties of the catalogs `stevedore`, `with_token` and `with_password`."""
     blocks = connect_examples(engine, *secured)
-    signed_in = {f"with_{name}": blocks["anonymous"] + blocks[name] for name in SIGN_INS}
+    signed_in = {f"with_{name}": blocks[name] for name in SIGN_INS}
     return {"stevedore": connect_examples(engine, server)["anonymous"]} | signed_in
 
 
@@ -224,7 +246,7 @@ def create_streams(db):
 
 @sql_engines
 def test_the_page_of_a_sql_engine(db, kind, engine):
-    [script] = examples(kind, "Read and write", {"shop": f"{db.name}_shop"})
+    script = read_and_write_example(kind, f"{db.name}_shop")
     assert run_script(engine.rows, script) == db.rows(f"SELECT * FROM {db.name}_shop.orders") == [[1, "Ada"]]
 
 
@@ -616,7 +638,7 @@ def test_a_transaction_changes_two_tables_at_once(db, engine):
 
 @pytest.mark.parametrize("library", ["pyiceberg", "polars"])
 def test_the_page_of_a_python_library(server, db, library):
-    [script] = examples(library, "Read and write", {"shop": f"{db.name}_shop"})
+    script = read_and_write_example(library, f"{db.name}_shop")
     names = {}
     exec(connect_examples(library, server)["anonymous"] + script, names)
     assert pl.DataFrame(names["orders"]).rows() == [(1, "Ada")]
@@ -625,7 +647,7 @@ def test_the_page_of_a_python_library(server, db, library):
 
 @pytest.mark.parametrize("sign_in", SIGN_INS)
 def test_pyiceberg_signs_in(secured, sign_in):
-    names = {"load_catalog": load_catalog}
+    names = {}
     exec(connect_examples("pyiceberg", *secured)[sign_in], names)
     names["catalog"].create_table(f"default.pyiceberg_{sign_in}", SCHEMA).append(frame(1))
     with secured[0].connect(ADA) as connection:
@@ -737,7 +759,7 @@ def on_s3(tmp_path, moto):
 
 def test_the_page_of_clickhouse(on_s3):
     clickhouse, server, placeholders = on_s3
-    [script] = examples("clickhouse", "Read and write", {})
+    script = read_and_write_example("clickhouse")
     assert run_script(clickhouse.rows, script) == [[1, "Ada"]]
     with server.connect() as connection:
         assert as_lists(run(connection, "SELECT * FROM shop.orders")) == [[1, "Ada"]]

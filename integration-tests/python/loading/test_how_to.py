@@ -23,6 +23,7 @@ from stevedore_server import Server, binary, run
 from test_docs import DOCS, edits, run_page, statements
 
 HOW_TO = DOCS / "how-to"
+CORRECT_DATA = "correct-data.md"
 ORDERS = guide_files.orders(1, 10).encode()
 CREATE_ORDERS = (
     "CREATE TABLE orders (id BIGINT, customer VARCHAR, amount DECIMAL(10, 2), placed_at TIMESTAMP) STRICT = TRUE"
@@ -32,13 +33,25 @@ TIMEOUT_SECONDS = 120
 azurite = test_azblob.store
 
 
+def examples(page, heading, language, replacements):
+    """The code blocks in a language after a heading, with their placeholders replaced."""
+    section = re.split(rf"\n##+ {re.escape(heading)}\n", (HOW_TO / page).read_text("utf-8"))[1]
+    for code in re.findall(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL):
+        for old, new in replacements.items():
+            code = code.replace(old, new)
+        yield code
+
+
 def example(page, heading, language, replacements):
-    """The first code block in a language after a heading, with its placeholders replaced."""
-    section = (HOW_TO / page).read_text("utf-8").split(f"\n## {heading}\n")[1]
-    code = re.search(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL).group(1)
-    for old, new in replacements.items():
-        code = code.replace(old, new)
-    return code
+    return next(examples(page, heading, language, replacements))
+
+
+def correct_data_until(heading, connection, samples):
+    """Runs the page "Correct data" up to a heading."""
+    start, _ = (HOW_TO / CORRECT_DATA).read_text("utf-8").split(f"# {heading}\n")
+    page = samples.parent / CORRECT_DATA
+    page.write_text(start, "utf-8")
+    run_page(connection, page, {"fs:///data/": f"fs://{samples}/"})
 
 
 def run_script(connection, script):
@@ -186,40 +199,44 @@ def test_the_watch_command_loads_a_directory(server, connection, samples):
 
 
 def test_the_commands_keep_a_bad_row_and_replace_the_corrected_file(server, connection, samples, tmp_path):
-    def run_example(*where):
-        shell(f"cd {tmp_path}\n" + example(*where, {"/data/": f"{samples}/"}), {"STEVEDORE_ADDR": server.address})
+    def run_example(heading, language):
+        script = example(CORRECT_DATA, heading, language, {"/data/": f"{samples}/"})
+        shell(f"cd {tmp_path}\n{script}", {"STEVEDORE_ADDR": server.address})
 
-    run(connection, CREATE_ORDERS)
-    run_example("find-bad-rows.md", "Keep rejected rows in a local file", "sh")
+    correct_data_until("Find and keep bad rows", connection, samples)
+    run_example("Find and keep bad rows", "sh edit")
+    run_example("Keep rejected rows in a local file", "sh")
     assert "six,Ada" in (tmp_path / "rejects.csv").read_text()
-    run_example("replace-a-file.md", "Load the correction", "sh edit")
-    run_example("replace-a-file.md", "From the command line", "sh")
-    assert [row["id"] for row in run(connection, "SELECT id FROM orders ORDER BY id")] == [1, 2, 3, 4, 5, 6, 7]
+    run_example("Replace a corrected file", "sh edit")
+    run_example("Replace a file from the command line", "sh")
+    assert [row["id"] for row in run(connection, "SELECT id FROM orders ORDER BY id")] == list(range(1, 304))
 
 
-def test_reverting_a_job_keeps_the_rows_of_a_later_one(connection, samples):
-    page, heading = "revert-a-load.md", "Revert a whole COPY"
-    run_page(connection, HOW_TO / page, {"fs:///data/": f"fs://{samples}/"})
-    [row] = run_script(connection, example(page, heading, "sql", {}))
-    run_script(connection, example(page, heading, "sql no-run", {"<job id>": row["source$job"]}))
-    assert run(connection, "SELECT id FROM orders") == [{"id": 150}]
+def test_reverting_a_job_keeps_the_rows_of_later_ones(connection, samples):
+    heading = "Revert a whole COPY"
+    correct_data_until(heading, connection, samples)
+    [row] = run_script(connection, example(CORRECT_DATA, heading, "sql", {}))
+    run_script(connection, example(CORRECT_DATA, heading, "sql no-run", {"<job id>": row["source$job"]}))
+    assert [row["id"] for row in run(connection, "SELECT id FROM orders ORDER BY id")] == [*range(1, 201), 301, 304]
 
 
 def test_the_verify_command_prints_what_the_page_shows(server, connection, samples):
-    run_page(connection, HOW_TO / "verify-a-table.md", {"fs:///data/": f"fs://{samples}/"})
-    command, shown = example("verify-a-table.md", "Verify from a script", "console", {"$ ": ""}).split("\n", 1)
+    correct_data_until("Verify from a script", connection, samples)
+    command, shown = example(CORRECT_DATA, "Verify from a script", "console", {"$ ": ""}).split("\n", 1)
     assert shell(command, {"STEVEDORE_ADDR": server.address}) == shown
 
 
 @pytest.mark.parametrize("engine", ["PyIceberg", "Polars"])
 def test_python_engines_read_a_table(connection, engine):
-    page = "read-from-other-engines.md"
-    [row] = run_script(connection, example(page, "Find the table's location", "sql", {}))
+    section = "other-engines.md", "Read a table by its path"
+    [row] = run_script(connection, example(*section, "sql", {}))
     location = row["metadata_location"]
     directory = location.rsplit("/metadata/", 1)[0]
     wait_until(Path(directory.removeprefix("file://"), "metadata/version-hint.text").exists)
     names = {}
-    exec(example(page, engine, "python", {"<metadata_location>": location, "<table_directory>": directory}), names)
+    scripts = examples(*section, "python", {"<metadata_location>": location, "<table_directory>": directory})
+    [script] = [script for script in scripts if engine.lower() in script]
+    exec(script, names)
     rows = names["orders"].to_dicts() if engine == "Polars" else names["orders"].to_pylist()
     assert rows == [{"id": 1, "customer": "Ada"}]
 

@@ -32,7 +32,7 @@ def page(tmp_path_factory):
         ("duplicates", "how-to/troubleshooting/"),
         ("GDPR", "how-to/erase-a-person/"),
         ("Python", "guide/clients/"),
-        ("Snowpipe", "how-to/from-snowpipe/"),
+        ("Snowpipe", "guide/migrate/"),
         ("pause pipe", "guide/pipes/"),
     ],
 )
