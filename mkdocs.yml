@@ -57,11 +57,9 @@ nav:
           - Into a managed catalog: how-to/connect-to-a-catalog.md
       - Run a feed:
           - how-to/production-feed.md
-          - how-to/continuous-loads.md
           - how-to/scheduled-loads.md
           - Upserts and change files: how-to/upsert.md
           - how-to/history-of-a-key.md
-          - how-to/schema-drift.md
           - how-to/deploy-from-git.md
           - how-to/deploy-example.md
       - Change a live table:
@@ -84,13 +82,9 @@ nav:
       - concepts.md
       - guide/load-history.md
       - guide/strict-tables.md
-      - guide/without-strict.md
-      - guide/contracts.md
+      - guide/keyed-tables.md
       - guide/deliveries.md
-      - guide/warnings.md
-      - guide/transactions.md
-      - guide/parallelism.md
-      - guide/iceberg-catalog.md
+      - Problems and warnings: guide/problems.md
       - glossary.md
   - Reference:
       - guide/README.md
@@ -99,13 +93,14 @@ nav:
           - guide/sftp.md
           - guide/stages.md
           - guide/copy-into.md
+          - guide/parallelism.md
           - guide/schema-evolution.md
+          - guide/contracts.md
           - guide/corrections.md
           - guide/pipes.md
           - guide/pipe-status.md
           - guide/pipe-reload.md
           - guide/event-sources.md
-          - guide/problems.md
           - guide/alerts.md
           - guide/external-catalogs.md
           - guide/unload.md
@@ -121,8 +116,8 @@ nav:
       - SQL:
           - guide/tables.md
           - guide/dml.md
+          - guide/transactions.md
           - guide/maintenance.md
-          - guide/keyed-tables.md
           - guide/followers.md
           - guide/data-types.md
           - guide/queries-and-preview.md
@@ -147,8 +142,10 @@ nav:
           - guide/from-databend.md
           - guide/jobs-and-flight-sql.md
           - guide/json-api.md
+          - guide/iceberg-catalog.md
       - guide/errors.md
       - guide/limits.md
+      - guide/compatibility.md
       - changelog.md
   - Operations:
       - operator/README.md

@@ -1,7 +1,6 @@
 USE shop_${env};
 
-CREATE OR ALTER PIPE load_orders_${env} AUTO_INGEST = TRUE MAX_DELAY = 10 SECOND
-    ERROR_INTEGRATION = 'on_call_${env}' IDLE_ALERT_AFTER = 26 HOUR AS
+CREATE OR ALTER PIPE load_orders_${env} AUTO_INGEST = TRUE MAX_DELAY = 10 SECOND IDLE_ALERT_AFTER = 26 HOUR AS
 COPY INTO orders_raw FROM @vendor_${env} ON_CHANGE = REPLACE;
 
 -- An update or a corrected file yields a DELETE and an INSERT for one order. QUALIFY keeps the INSERT.
@@ -21,7 +20,7 @@ $$;
 
 -- Runs when the stream has changes.
 CREATE OR ALTER TASK track_large_orders_${env}
-    WHEN STREAM_STATUS('order_changes') ERROR_INTEGRATION = 'on_call_${env}' AS
+    WHEN STREAM_STATUS('order_changes') AS
 CALL PROCEDURE merge_large_orders_${env}(1000);
 
 ALTER TASK track_large_orders_${env} RESUME;

@@ -11,7 +11,7 @@ from test_docs import DOCS
 BLOCK = re.compile(r"^```([^\n]+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
-def test_the_feed_survives_a_renamed_column_and_is_partitioned(tmp_path: Path) -> None:
+def test_the_feed_survives_a_renamed_column_and_a_bad_file_and_is_partitioned(tmp_path: Path) -> None:
     export = (tmp_path / "export").resolve()
     export.mkdir()
     script = tmp_path / "feeds/shop/tables/orders.sql"

@@ -6,6 +6,7 @@ The DuckDB example is not run, because DuckDB downloads its Iceberg extension fr
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 import time
@@ -176,21 +177,10 @@ def test_a_scheduled_load_succeeds_and_reports_the_skipped_file(connection, samp
     wait_until(lambda: count(connection, "orders") == 210)
 
 
-def test_a_pipe_loads_the_good_files_and_then_the_corrected_one(connection, samples):
-    page = HOW_TO / "continuous-loads.md"
-    bad = (samples / "broken/orders-bad.csv").rename(samples / "orders/orders-bad.csv")
-    run_page(connection, page, {"fs:///data/": f"fs://{samples}/"})
-    progress, bad_files = (sql for _, sql, *_ in statements(page) if sql.startswith("SELECT"))
-    wait_until(lambda: [row["file"] for row in run(connection, bad_files)] == [bad.name])
-    wait_until(lambda: count(connection, "orders") == 300)
-    bad.write_bytes(ORDERS)
-    wait_until(lambda: list(run(connection, progress)[0].values()) == ["RUNNING", None, 4, 0, 0])
-    assert count(connection, "orders") == 310
-
-
 def test_the_watch_command_loads_a_directory(server, connection, samples):
-    command = example("continuous-loads.md", "Watch a local directory", "sh", {"/data/": f"{samples}/"})
-    with subprocess.Popen([binary(), *command.split()[1:]], env={"STEVEDORE_ADDR": server.address}) as watch:
+    replacements = {"incoming/**/*.csv": f"{samples}/orders/", "30s": "2s"}
+    command = shlex.split(example("../guide/load.md", "Watching a directory", "sh", replacements))
+    with subprocess.Popen([binary(), *command[1:]], env={"STEVEDORE_ADDR": server.address}) as watch:
         try:
             wait_until(lambda: run(connection, "SHOW TABLES") and count(connection, "orders") == 300)
         finally:
