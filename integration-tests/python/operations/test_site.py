@@ -1,6 +1,8 @@
 """The manual's site, as a reader uses it in Chromium."""
 
+import ast
 import functools
+import re
 import subprocess
 import threading
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -12,6 +14,7 @@ from playwright.sync_api import expect
 from support.console_browser import chromium
 
 RUN = Path(__file__).resolve().parents[1] / "run"
+HOOKS = RUN.parents[2] / "docs/site/hooks.py"
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +34,7 @@ def page(tmp_path_factory):
         ("backfill", "how-to/backfill/"),
         ("duplicates", "how-to/troubleshooting/"),
         ("GDPR", "how-to/erase-a-person/"),
-        ("Python", "guide/clients/"),
+        ("Python", "python-tutorial/"),
         ("Snowpipe", "guide/migrate/"),
         ("pause pipe", "guide/pipes/"),
     ],
@@ -55,11 +58,24 @@ def test_a_warning_is_shown_as_a_box(page):
         ("internals/loading/#fixes", "crates/engine/#fixes"),
         ("internals/exactly-once/", "crates/state/#exactly-once"),
         ("internals/exactly-once/#slices", "crates/state/#slices"),
+        ("how-to/revert-a-load/", "how-to/correct-data/#revert-a-load"),
+        ("how-to/revert-a-load/#revert-a-whole-copy", "how-to/correct-data/#revert-a-whole-copy"),
+        ("how-to/catalog-trino/#limitations", "how-to/other-engines/#trino-limits"),
+        ("guide/without-strict/#modified-uploads", "guide/compatibility/#modified-uploads"),
     ],
 )
 def test_an_old_address_leads_to_the_same_text(page, old, new):
     page.goto(old)
     expect(page).to_have_url(new)
+
+
+def test_every_former_page_redirects_to_an_existing_section(page):
+    """The test above runs the script that redirects. This one reads its targets, which is much faster."""
+    table = re.search(r"^REDIRECTS = (\{.*?^\})", HOOKS.read_text("utf-8"), re.MULTILINE | re.DOTALL)[1]
+    for old, new in ast.literal_eval(table).items():
+        assert f'../{new}"' in page.request.get(old.partition("#")[0]).text(), old
+        address, _, anchor = new.partition("#")
+        assert (f'id="{anchor}"' if anchor else "<h1") in page.request.get(address).text(), new
 
 
 def test_the_guide_links_to_the_scripts_of_the_example(page):
