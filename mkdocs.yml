@@ -51,6 +51,7 @@ nav:
       - zh/quickstart.md
   - Guides:
       - how-to/README.md
+      - how-to/sample-files.md
       - Load files:
           - From object storage: how-to/load-from-object-storage.md
           - Exports and logs: how-to/load-by-producer.md

@@ -3,7 +3,8 @@ page by page, on a server of its own, and the guide also from its first page to 
 `stevedore load` prints what the README shows.
 
 A statement after a comment `-- error: text` must fail with that text. A block that opens with ```sql no-run
-is only shown. A ```text output block is compared with the rows: see doc_output.py. In the guide `fs:///data/` stands for the folder of the sample files, which every page gets afresh.
+is only shown. A ```text output block is compared with the rows: see doc_output.py. Every page gets
+the sample files afresh, in a folder of its own.
 A ```sh edit block changes those files, and runs between the statements around it.
 
 The quickstart goes over the files that `stevedore quickstart` makes. Its blocks that open with ```sql s3 run where the
@@ -95,6 +96,12 @@ def run_page(connection, page, replaced, kinds=("",)):
         assert expected is None or expected.lower() in outcome.lower(), f"{page.name}:{line}: {sql}\n  {outcome}"
 
 
+def sample_urls(page, folder):
+    # These two pages still name the former directory of the sample files.
+    url = "fs:///data/" if page.name in ("excel.md", "followers.md") else guide_files.URL
+    return {url: f"fs://{folder}/"}
+
+
 def test_the_guide_has_pages():
     assert len(PAGES) >= 10
 
@@ -104,7 +111,7 @@ def test_the_statements_of_a_page_run(page, tmp_path):
     folder = (tmp_path / "files").resolve()
     guide_files.write(folder)
     with Server(tmp_path / "data", allow_fs=[folder]) as server, server.connect() as connection:
-        run_page(connection, page, {"fs:///data/": f"fs://{folder}/"})
+        run_page(connection, page, sample_urls(page, folder))
 
 
 def test_the_pages_run_one_after_the_other_in_one_database(tmp_path):
@@ -115,7 +122,7 @@ def test_the_pages_run_one_after_the_other_in_one_database(tmp_path):
     guide_files.write(folder)
     with Server(tmp_path / "data", allow_fs=[folder]) as server, server.connect() as connection:
         for page in listed:
-            run_page(connection, page, {"fs:///data/": f"fs://{folder}/"})
+            run_page(connection, page, sample_urls(page, folder))
 
 
 def test_the_reference_names_every_system_table_and_the_columns_that_it_lists(connection):

@@ -4,6 +4,7 @@ import itertools
 import subprocess
 import time
 
+import guide_files
 from stevedore_server import run
 from support.coordinator_cluster import LEASE_MS, Cluster, fails, wait_for
 from support.warehouse_search import search
@@ -25,7 +26,7 @@ class Guide:
         self.connection = connection
         self.folder = folder
         self.ids = itertools.count(100)
-        [(_, script)] = edits(PAGE, {"fs:///data/": f"fs://{folder}/"})
+        [(_, script)] = edits(PAGE, {guide_files.URL: f"fs://{folder}/"})
         subprocess.run(["sh", "-ec", script], check=True)
 
     def sql(self, text):
@@ -43,7 +44,7 @@ class Guide:
     def follow(self, steps):
         """Returns the rows of the last statement."""
         for sql in steps:
-            sql = sql.replace("fs:///data/", f"fs://{self.folder}/")
+            sql = sql.replace(guide_files.URL, f"fs://{self.folder}/")
             if "AUTO_INGEST" in sql:
                 sql = sql.replace("AUTO_INGEST = TRUE", "AUTO_INGEST = TRUE MAX_DELAY = 0") + " SETTLE_TIME = 0"
             rows = self.sql(sql)

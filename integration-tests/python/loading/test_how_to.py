@@ -52,7 +52,7 @@ def correct_data_until(heading, connection, samples):
     start, _ = (HOW_TO / CORRECT_DATA).read_text("utf-8").split(f"# {heading}\n")
     page = samples.parent / CORRECT_DATA
     page.write_text(start, "utf-8")
-    run_page(connection, page, {"fs:///data/": f"fs://{samples}/"})
+    run_page(connection, page, {guide_files.URL: f"fs://{samples}/"})
 
 
 def run_script(connection, script):
@@ -162,7 +162,7 @@ def test_load_from_gcs(server, connection):
 def test_a_scheduled_load_succeeds_and_reports_the_skipped_file(connection, samples):
     page = HOW_TO / "scheduled-loads.md"
     (samples / "broken/orders-bad.csv").rename(samples / "orders/orders-bad.csv")
-    run_page(connection, page, {"fs:///data/": f"fs://{samples}/"})
+    run_page(connection, page, {guide_files.URL: f"fs://{samples}/"})
     queries = [sql for _, sql, *_ in statements(page) if sql.startswith("SELECT")]
     per_file, runs, failed_runs, incomplete_runs, bad_files, last_load = queries
     wait_until(lambda: [row["state"] for row in run(connection, runs)] == ["SUCCEEDED"])
@@ -190,7 +190,7 @@ def test_the_watch_command_loads_a_directory(server, connection, samples):
 
 def test_the_commands_keep_a_bad_row_and_replace_the_corrected_file(server, connection, samples, tmp_path):
     def run_example(heading, language):
-        script = example(CORRECT_DATA, heading, language, {"/data/": f"{samples}/"})
+        script = example(CORRECT_DATA, heading, language, {guide_files.DIRECTORY: str(samples)})
         shell(f"cd {tmp_path}\n{script}", {"STEVEDORE_ADDR": server.address})
 
     correct_data_until("Find and keep bad rows", connection, samples)
@@ -307,9 +307,9 @@ def test_the_troubleshooting_page_quotes_existing_messages():
 
 def test_backfill_while_the_pipe_loads_a_file_after_each_statement(connection, samples):
     page = HOW_TO / "backfill.md"
-    [(_, script)] = edits(page, {"fs:///data/": f"fs://{samples}/"})
+    [(_, script)] = edits(page, {guide_files.URL: f"fs://{samples}/"})
     shell(script, {})
-    steps = [sql.replace("fs:///data/", f"fs://{samples}/") for _, sql, *_ in statements(page)]
+    steps = [sql.replace(guide_files.URL, f"fs://{samples}/") for _, sql, *_ in statements(page)]
     ids = [1, 2, 3]
     for id, sql in enumerate(steps, 100):
         if "AUTO_INGEST" in sql:
@@ -325,7 +325,7 @@ def test_backfill_while_the_pipe_loads_a_file_after_each_statement(connection, s
 
 
 def test_change_retention_leaves_only_the_last_version_in_the_history_of_a_key(connection, samples):
-    run_page(connection, HOW_TO / "history-of-a-key.md", {"fs:///data/": f"fs://{samples}/"})
+    run_page(connection, HOW_TO / "history-of-a-key.md", {guide_files.URL: f"fs://{samples}/"})
     run(connection, "ALTER TABLE customers SET CHANGE_RETENTION = 1 SECOND")
     wait_until(lambda: count(connection, "customer_changes") == 2)
     assert run(connection, "SELECT city FROM customer_history") == [{"city": "Rome"}]

@@ -8,6 +8,7 @@ from pathlib import Path
 import fastavro
 import pytest
 
+import guide_files
 from loading.test_how_to import HOW_TO, example, run_script, wait_until
 from support.change_files import avro_record
 from test_docs import statements
@@ -25,7 +26,7 @@ def released_recipe(producer):
 class Recipe:
     def __init__(self, loads, script, replacements=None):
         _, stage, *_ = next(statements(HOW_TO / "upsert.md"))
-        loads.sql(stage.replace("'fs:///data/'", loads.location).replace("CREATE", "CREATE OR REPLACE"))
+        loads.sql(stage.replace(f"'{guide_files.URL}'", loads.location).replace("CREATE", "CREATE OR REPLACE"))
         faster = {"AUTO_INGEST = TRUE": "AUTO_INGEST = TRUE MAX_DELAY = 0 LIST_INTERVAL = 200 MILLISECOND"}
         for old, new in (faster | (replacements or {})).items():
             script = script.replace(old, new)
