@@ -96,12 +96,6 @@ def run_page(connection, page, replaced, kinds=("",)):
         assert expected is None or expected.lower() in outcome.lower(), f"{page.name}:{line}: {sql}\n  {outcome}"
 
 
-def sample_urls(page, folder):
-    # These two pages still name the former directory of the sample files.
-    url = "fs:///data/" if page.name in ("excel.md", "followers.md") else guide_files.URL
-    return {url: f"fs://{folder}/"}
-
-
 def test_the_guide_has_pages():
     assert len(PAGES) >= 10
 
@@ -111,7 +105,7 @@ def test_the_statements_of_a_page_run(page, tmp_path):
     folder = (tmp_path / "files").resolve()
     guide_files.write(folder)
     with Server(tmp_path / "data", allow_fs=[folder]) as server, server.connect() as connection:
-        run_page(connection, page, sample_urls(page, folder))
+        run_page(connection, page, {guide_files.URL: f"fs://{folder}/"})
 
 
 def test_the_pages_run_one_after_the_other_in_one_database(tmp_path):
@@ -122,7 +116,7 @@ def test_the_pages_run_one_after_the_other_in_one_database(tmp_path):
     guide_files.write(folder)
     with Server(tmp_path / "data", allow_fs=[folder]) as server, server.connect() as connection:
         for page in listed:
-            run_page(connection, page, sample_urls(page, folder))
+            run_page(connection, page, {guide_files.URL: f"fs://{folder}/"})
 
 
 def test_the_reference_names_every_system_table_and_the_columns_that_it_lists(connection):

@@ -19,6 +19,7 @@ from collections.abc import Sequence
 from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, connect
 from ._errors import StevedoreError
 from ._frames import Frame
+from ._guesses import explain_guesses
 from ._records import Records
 from ._report import FileError, Loaded, LoadWarning, StevedoreWarning
 from ._result import Result
@@ -53,6 +54,7 @@ def _connection() -> Connection:
         return _default
 
 
+@explain_guesses
 def load(
     files: Sources | Frame | Records,
     into: str,
@@ -123,6 +125,7 @@ def load(
     )
 
 
+@explain_guesses
 def sql(statement: str, parameters: Parameters = None) -> Result:
     """`Connection.sql` on the default connection."""
     return _connection().sql(statement, parameters)

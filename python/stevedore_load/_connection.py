@@ -22,6 +22,7 @@ from ._errors import StevedoreError, of_driver, of_program
 from ._events import read_events
 from ._file_queries import FileCursor, hold_files
 from ._frames import Frame, as_parquet
+from ._guesses import explain_guesses, hint_for_frame
 from ._progress import show_progress
 from ._records import Records, read_records
 from ._report import Loaded, issue_warnings, report_of
@@ -68,6 +69,7 @@ class Connection(AdbcDelegate):
         self._follows_password = follows_password
         self._process_id = os.getpid()
 
+    @explain_guesses
     def sql(self, statement: str, parameters: Parameters = None) -> Result:
         """Runs a statement and fetches all its rows. With a data directory, it can read files: `FROM 'orders.csv'`."""
         with _errors(), self.cursor() as cursor:
@@ -104,6 +106,7 @@ class Connection(AdbcDelegate):
             # Without notes, the option is absent. In any case, the statement has succeeded.
             return []
 
+    @explain_guesses
     def load(
         self,
         files: Sources | Frame | Records,
@@ -366,4 +369,7 @@ def _errors() -> Iterator[None]:
     try:
         yield
     except DriverError as error:
-        raise of_driver(error) from error
+        converted = of_driver(error)
+        if converted.reason == "missing_table" and (hint := hint_for_frame(converted.message)):
+            converted.hint, converted.args = hint, (f"{converted.message}; {hint}",)
+        raise converted from error

@@ -47,7 +47,7 @@ def _argument(flag: re.Match[str], rest: str) -> tuple[str, int]:
     plain = _PLAIN_VALUES.get(flag["option"], r"[A-Z]{2,}")
     found = re.match(rf" ({_QUOTED}|(?:{plain})(?!\w))", rest)
     if not found:
-        return f"{name}=", 0
+        return f"`{name}`", 0
     # Unlike a shell, shlex keeps the backslash before these characters.
     value = "".join(shlex.split(re.sub(r"\\([$`])", r"\1", found[1])))
     if name == "types":

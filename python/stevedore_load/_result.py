@@ -6,12 +6,15 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
+import pyarrow.compute
 
 from ._display import MAX_ROWS, Column, format_count, to_html, to_text
 
 if TYPE_CHECKING:
     import pandas
     import polars
+
+_LARGEST_EXACT_FLOAT = 2**53
 
 
 class Result:
@@ -30,7 +33,16 @@ class Result:
         return self._table
 
     def pandas(self) -> pandas.DataFrame:
-        return self._table.to_pandas()
+        """An integer column with NULL becomes floats, as usual in pandas, unless that would change a value."""
+        import pandas
+
+        frame = self._table.to_pandas()
+        for index, column in enumerate(self._table.columns):
+            if _loses_digits(column):
+                is_integer = pa.types.is_integer(column.type)
+                dtype = ("Int64" if pa.types.is_signed_integer(column.type) else "UInt64") if is_integer else object
+                frame.isetitem(index, pandas.Series(column.to_pylist(), dtype=dtype))
+        return frame
 
     def polars(self) -> polars.DataFrame:
         import polars
@@ -55,6 +67,13 @@ class Result:
     def fetchall(self) -> list[tuple[Any, ...]]:
         return self.fetchmany(self._table.num_rows)
 
+    # A type checker would otherwise accept any attribute.
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> object:
+            hint = "" if name.startswith("_") else f"; for the methods of pandas, write .df().{name}"
+            raise AttributeError(f"'Result' object has no attribute '{name}'{hint}")
+
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
         return self._table.__arrow_c_stream__(requested_schema)
 
@@ -76,6 +95,20 @@ class Result:
         if self._table.num_rows > MAX_ROWS:
             summary = f"first {MAX_ROWS} of {summary}"
         return [summary, *(f"note: {note}" for note in self.notes)]
+
+
+def _loses_digits(values: pa.ChunkedArray) -> bool:
+    """Whether they have, at any depth, an integer beside a NULL that a float cannot hold."""
+    if pa.types.is_struct(values.type):
+        return any(map(_loses_digits, values.flatten()))
+    if pa.types.is_map(values.type):
+        return _loses_digits(pa.chunked_array([chunk.items for chunk in values.chunks], values.type.item_type))
+    if pa.types.is_nested(values.type):
+        return _loses_digits(pyarrow.compute.list_flatten(values))
+    if not pa.types.is_integer(values.type) or values.null_count == 0:
+        return False
+    bounds = pyarrow.compute.min_max(values).as_py().values()
+    return any(abs(bound or 0) > _LARGEST_EXACT_FLOAT for bound in bounds)
 
 
 def _is_numeric(kind: pa.DataType) -> bool:

@@ -1,5 +1,6 @@
 """Tells apart what `load` accepts: files, a frame or dicts."""
 
+import io
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -34,6 +35,10 @@ def classify(source: object) -> FileSource | FrameSource | RecordSource:
         return FrameSource(source)
     if isinstance(source, (str, os.PathLike)) or not isinstance(source, Iterable):
         return FileSource(to_paths(source))
+    if isinstance(source, io.IOBase):
+        raise TypeError("cannot load an open file: pass its path, or a data frame such as pandas.read_csv(file)")
+    if isinstance(source, Mapping) and source and all(map(is_frame, source.values())):
+        raise TypeError("cannot load several frames: load each into its table, or a workbook with tables='{table}'")
     if isinstance(source, Mapping) and source and all(map(_is_column_name, source)):
         raise TypeError("cannot load a dict: pass [row] for one row, or pyarrow.table(columns) for columns")
     items = iter(source)
@@ -42,6 +47,8 @@ def classify(source: object) -> FileSource | FrameSource | RecordSource:
         error = StevedoreError("load_failed", "there are no files or rows to load", "skip the call if that is expected")
         error.kind = "invalid_input"
         raise error
+    if is_frame(head[0]):
+        raise TypeError("cannot load several frames: pass pandas.concat(frames), or load them one by one")
     if isinstance(head[0], Mapping):
         return RecordSource(chain(head, items))
     return FileSource(to_paths(chain(head, items)))
@@ -57,7 +64,8 @@ def _to_path(file: object) -> str:
     if isinstance(file, (str, bytes, os.PathLike)):
         return os.fsdecode(file)
     raise TypeError(
-        f"cannot load a {type(file).__name__}: pass paths, URLs, dicts, or a data frame (collect() a lazy one first)"
+        f"cannot load a {type(file).__name__}: pass paths, URLs, dicts, or a data frame "
+        "(collect() a lazy one first, and convert a Series with reset_index() or to_frame())"
     )
 
 

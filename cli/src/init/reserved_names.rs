@@ -65,6 +65,6 @@ mod tests {
             ..KeyOptions::default()
         };
         let clauses = rename_in(options).unwrap().clauses(None);
-        assert_eq!(clauses, "ON (_row_id_, id) DELETE WHEN _is_deleted OR op = '_deleted'");
+        assert_eq!(clauses, r#"ON ("_row_id_", "id") DELETE WHEN "_is_deleted" OR op = '_deleted'"#);
     }
 }

@@ -99,12 +99,8 @@ impl FileTables<'_> {
         let interrupt = Interrupt::listen();
         let loaded =
             run_one(self.client, &load, self.options, Detail::Hidden, &interrupt, &mut std::io::sink()).await;
-        loaded.map_err(|error| match error.hint_text() {
-            Some(hint) if hint.contains("--") => {
-                error.clone().hint(format!("load it into a table instead: {hint}"))
-            }
-            _ => error,
-        })?;
+        // The hint may name flags of that command.
+        loaded.map_err(|error| error.context("reading files as stevedore load does"))?;
         let table = format!("{CATALOG}.{table}");
         self.tables.push((path, table.clone()));
         Ok(table)

@@ -62,6 +62,14 @@ fn with_policy_flags(text: &str) -> String {
     EXCEPTION.iter().fold(text, |text, pattern| pattern.replace_all(&text, flag).into_owned())
 }
 
+/// What to add to a note or an error, because SQL has no such remedy.
+pub(super) fn for_code(code: &str) -> &'static str {
+    match code == Code::DUPLICATE_CONTENT.as_str() {
+        true => "; if all files of the table have moved, --replace loads them again, in place of its rows",
+        false => "",
+    }
+}
+
 /// Applies [`with_flags`] to an error about the contents of a file.
 pub(crate) fn error_with_flags(error: Error) -> Error {
     match error.kind() {

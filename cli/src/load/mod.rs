@@ -297,6 +297,9 @@ async fn resolve_target<'a>(
         redirected.name = Some(last_name::after_loaded_files(client, &table, name).await?);
     }
     let is_strict = table_options::apply(client, &redirected, &table, watches_markers).await?;
+    if load.replace && !is_strict && load.on_warning.is_none() {
+        redirected.on_warning = Some(replacement::default_on_warning());
+    }
     // The server cannot apply its default to uploads, because each version has its own path.
     let has_names = load.sources != ["-"] || load.name.is_some();
     if is_strict && has_names && load.on_change.is_none() && !redirected.force {

@@ -63,7 +63,7 @@ pub(super) fn print_notes(plan: &Plan, ready: &Ready, is_dry_run: bool, detail: 
         let text =
             if note.diagnostic.code == Code::LOAD_PLAN { note.text.clone() } else { with_flags(&note.text) };
         if !is_reported_elsewhere {
-            print_diagnosed(ready.shown_in(&note.diagnostic), &format!("{text}{reload}"));
+            print_diagnosed(ready.shown_in(&note.diagnostic), &detail.explain(&note.text, text + reload));
         }
     }
 }

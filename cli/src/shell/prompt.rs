@@ -165,7 +165,8 @@ impl Shell<'_> {
         };
         let count = statements.len();
         for (place, sql) in statements {
-            let run = async |sql: &str| self.run_cancellable(sql).await;
+            let started = Instant::now();
+            let run = async |sql: &str| self.run_cancellable(sql, started).await;
             if let Err(error) = with_files(self.client, &sql, &self.options, self.in_transaction, run).await {
                 failed(text, &stevedore_sql::script::error_in_script(error, place, count));
                 break;
@@ -176,9 +177,8 @@ impl Shell<'_> {
         Ok(())
     }
 
-    async fn run_cancellable(&self, sql: &str) -> Result<()> {
+    async fn run_cancellable(&self, sql: &str, started: Instant) -> Result<()> {
         let options = self.options();
-        let started = Instant::now();
         if let Some(transfer) = transfer::of_statement(sql) {
             let mut out = Escaping::new(std::io::stdout(), options.format);
             return tokio::select! {

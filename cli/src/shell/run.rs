@@ -58,7 +58,8 @@ async fn run_watched(
     out: &mut Watched<'_>,
 ) -> Result<()> {
     out.is_closed = false;
-    let run = async |sql: &str| run_printed(client, sql, options, state, out).await;
+    let started = Instant::now();
+    let run = async |sql: &str| run_printed(client, sql, started, options, state, out).await;
     let ran = with_files(client, sql, options, is_in_transaction, run).await;
     // Nothing is printed before a statement has taken effect, so a closed pipe loses only rows.
     if out.is_closed { Ok(()) } else { ran }
@@ -67,12 +68,12 @@ async fn run_watched(
 async fn run_printed(
     client: &Client,
     sql: &str,
+    started: Instant,
     options: &Options,
     state: &ScriptState,
     out: &mut Watched<'_>,
 ) -> Result<()> {
     state.runs(None)?;
-    let started = Instant::now();
     let only_one = |gives_rows: bool| {
         if gives_rows && options.format == Format::Parquet && out.is_begun {
             return Err(Error::invalid("a Parquet file can hold the rows of only one statement")

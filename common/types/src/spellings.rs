@@ -226,7 +226,8 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Syntax, &["SET TIME ZONE"], Hint("write SET timezone = 'Europe/Berlin'")),
     (Syntax, &["ELSIF"], Hint("write ELSEIF")),
     (Syntax, &["COPY … COPY ^ _"],
-        Hint("load with COPY INTO t FROM 'fs:///dir/a.csv' FILE_FORMAT = (TYPE = CSV), and export with COPY INTO 'fs:///dir/' FROM (SELECT …)")),
+        Hint("load with COPY INTO t FROM 'fs:///dir/a.csv' FILE_FORMAT = (TYPE = CSV), and export with COPY INTO 'fs:///dir/' FROM (SELECT …), \
+              or for one local file with stevedore sql -e 'SELECT …' -o out.csv")),
     (Syntax, &["DESC SELECT", "DESCRIBE SELECT"],
         Hint("typeof(x) returns the type of an expression, and infer_schema(location => '@stage') the columns of files")),
     (Syntax, &["VACUUM … ^ VACUUM"], VACUUM),

@@ -66,7 +66,8 @@ pub(crate) fn check_supported<'a>(
                 catalog.name
             ))
             .about(catalog.name)
-            .hint("use another engine for this, or load a table of Stevedore's own, which an external table follows FROM CHANGES"));
+            .hint("if SHOW CREATE TABLE has FROM CHANGES, run this on the table that it names; otherwise use another engine, or \
+                 load a table of Stevedore's own, which an external table follows FROM CHANGES"));
         }
     }
     Ok(())

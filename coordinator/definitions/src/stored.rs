@@ -116,6 +116,9 @@ impl Target {
     }
 
     pub(crate) fn needs_replacement(&self, reason: &str) -> Error {
+        if self.name.database.as_ref().is_some_and(|database| database.contains('.')) {
+            return self.refusal(reason, &format!("DROP {0}, and then CREATE {0} …", self.in_sql()));
+        }
         let consequence = if self.kind == ObjectKind::Table { STREAMS_END } else { "" };
         self.refusal(reason, &format!("CREATE OR REPLACE {} …{consequence}", self.in_sql()))
     }

@@ -722,8 +722,6 @@ def test_an_unsupported_table_is_rejected_by_name(lake, java, version, kind, nam
         ("OPTIMIZE TABLE {t}", "OPTIMIZE"),
         ("ALTER TABLE {t} SET OPTIONS (AUTO_OPTIMIZE = TRUE)", "AUTO_OPTIMIZE"),
         ("CREATE TABLE {db}.n (id INT) DATA_RETENTION_PERIOD_IN_HOURS = 1", "DATA_RETENTION"),
-        ("DROP TABLE {t}", "DROP"),
-        ("DROP TABLE IF EXISTS {t}", "DROP"),
         ("UNDROP TABLE {db}.n", "UNDROP"),
         ("DROP DATABASE {db}", "DROP"),
         ("RENAME TABLE {t} TO {db}.n", "RENAME"),

@@ -1,6 +1,7 @@
 """Loads of dicts and unnamed frames through the Python module."""
 
 import datetime
+import io
 import uuid
 from decimal import Decimal
 
@@ -146,7 +147,7 @@ def test_an_unnamed_frame_wins_over_earlier_files_and_loses_to_the_next_one(mine
         ("--on-warning 'abort except (a, b)' loads it", "on_warning='abort except (a, b)' loads it"),
         (r"""--header=no --format-options "QUOTE = '\"'" """, r"""header=False, format_options='QUOTE = \'"\'' """),
         ("--types 'a=DECIMAL(9,2),b=INT'", "types={'a': 'DECIMAL(9,2)', 'b': 'INT'}"),
-        ("omit --key, or the value '--force'", "omit key=, or the value '--force'"),
+        ("omit --key, or the value '--force'", "omit `key`, or the value '--force'"),
     ],
 )
 def test_hints_name_arguments(module, flags, arguments):
@@ -158,3 +159,26 @@ def test_an_error_of_a_load_names_no_flag(module, load):
     with pytest.raises(module.StevedoreError) as refused:
         load([{"id": 2, "extra": "x"}])
     assert " --" not in str(refused.value)
+
+
+def test_a_data_frame_keeps_large_integers_beside_nulls(mine):
+    large = 2**60 + 1
+    rows = f"VALUES ({large}, 1, [{large}, NULL]), (NULL, NULL, NULL)"
+    frame = mine.sql(f"SELECT * FROM ({rows}) v(large, small, list)").df()
+    assert (frame["large"][0], frame["list"][0], frame["small"].dtype) == (large, [large, None], "float64")
+
+
+def test_habits_of_pandas_and_duckdb_get_a_hint(module, mine, load):
+    orders = pyarrow.table({"id": [1]})
+    for guess, hint in [
+        (lambda: load(orders, if_exists="replace"), "replace=True"),
+        (lambda: module.sql("SELECT 1", data_dir="data"), "connect"),
+        (lambda: load({"a": orders}), "each into its table"),
+        (lambda: load(iter([orders])), "concat"),
+        (lambda: load(io.StringIO("id")), "its path"),
+        (lambda: mine.sql("SELECT 1").to_csv("a.csv"), r"df\(\).to_csv"),
+    ]:
+        with pytest.raises((TypeError, AttributeError), match=hint):
+            guess()
+    with pytest.raises(module.StevedoreError, match=r"load\(orders, into='orders'\)"):
+        mine.sql("SELECT * FROM orders")

@@ -91,7 +91,7 @@ def test_a_kill_during_the_first_start_loses_nothing_even_if_the_directory_moves
 def test_sources_that_have_moved_do_not_load_twice_unnoticed(filled):
     filled.run("load", "in/", "--into", "lenient")
     project = moved(filled, "second")
-    assert "duplicate_content" in project.error("load", "in/", "--into", "t")
+    assert "--replace" in project.error("load", "in/", "--into", "t")
     assert "warning[duplicate_content]" in project.run("load", "in/", "--into", "lenient").stderr
     project.run("load", "in/", "--into", "t", "--replace")
     assert "nothing new" in project.run("load", "in/", "--into", "t").stdout

@@ -7,6 +7,7 @@ import re
 import pyarrow.parquet
 import pytest
 
+from formats.test_excel import workbook
 from support.load_fixture import Loads
 
 
@@ -103,3 +104,14 @@ def test_the_remedy_for_a_new_field_has_its_declared_type(loads):
     pyarrow.parquet.write_table(pyarrow.table({"id": [1], "quantity": [5]}), loads.folder / "a.parquet")
     loads.sql("CREATE TABLE t (id BIGINT) STRICT = TRUE")
     assert "ADD COLUMN quantity BIGINT" in loads.copy_error("TYPE = PARQUET")
+
+
+def test_a_replacement_that_would_leave_out_data_is_refused_also_if_the_table_is_not_strict(loads):
+    loads.write({"a.xlsx": workbook(N=[("id", "n"), (1, 7)], S=[("id", "n"), (2, 8)])})
+    loads.loaded("--format-options", "SHEET_PATTERN = '.*'")
+    assert "SHEET_PATTERN" in loads.failed("--replace")
+    loads.write({"a.xlsx": workbook(N=[("id", "renamed"), (3, 9)])})
+    assert "renamed" in loads.failed("--replace")
+    assert loads.rows() == [(1, 7), (2, 8)]
+    loads.loaded("--replace", "--on-warning", "continue")
+    assert loads.rows() == [(3, None)]

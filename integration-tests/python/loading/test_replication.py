@@ -42,7 +42,7 @@ def put(loads, name, content):
 
 
 def customers(loads):
-    return loads.sql("SELECT * EXCLUDE (_sequence, _deleted, _resync) FROM customers ORDER BY id")
+    return loads.sql("SELECT * EXCLUDE (_sequence, _is_deleted, _resync) FROM customers ORDER BY id")
 
 
 @pytest.mark.parametrize("extension", ["csv", "parquet"])

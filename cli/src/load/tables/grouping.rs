@@ -17,7 +17,7 @@ use super::pattern::{Selection, TablePattern};
 use crate::load::selection::is_lock_file;
 
 /// More tables than this usually mean that `{table}` is at the wrong level.
-const DEFAULT_MAX_TABLES: usize = 100;
+pub(super) const DEFAULT_MAX_TABLES: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListedFile {

@@ -11,7 +11,7 @@ use stevedore_types::{Error, Result};
 use stevedore_worker::read::sheet_names;
 
 use super::TablesRequest;
-use super::grouping::{Grouping, ListedFile, TableFiles};
+use super::grouping::{DEFAULT_MAX_TABLES, Grouping, ListedFile, TableFiles};
 use super::pattern::TablePattern;
 use super::summary::Summary;
 use super::target::fill_template;
@@ -99,7 +99,9 @@ impl Workbook {
 fn group(sheets: &[String], request: &TablesRequest) -> Result<Vec<TableFiles>> {
     let listed: Vec<ListedFile> =
         sheets.iter().map(|sheet| ListedFile { path: sheet.clone(), size: 1 }).collect();
-    match Grouping::new(&TablePattern::parse(&request.pattern)?, &listed, request.max_tables) {
+    // Unlike files, sheets that are named after years or numbers are seldom parts of one table by mistake.
+    let max_tables = request.max_tables.or(Some(DEFAULT_MAX_TABLES));
+    match Grouping::new(&TablePattern::parse(&request.pattern)?, &listed, max_tables) {
         Err(error) if error.has_code(&Code::NO_MATCHING_FILE) => {
             let message = format!(
                 "no sheet matches --tables '{}'; the sheets are: {}",

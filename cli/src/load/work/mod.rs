@@ -23,6 +23,7 @@ use stevedore_types::backoff::Backoff;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::error::ResultExt;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::schema::special_names::reserved_name_note;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -64,6 +65,16 @@ pub(super) enum Detail {
     Sheet,
     /// For a temporary table, which the user does not know of.
     Hidden,
+}
+
+impl Detail {
+    /// Completes a note whose options have become flags, which `stevedore sql` does not have.
+    pub(super) fn explain(self, original: &str, with_flags: String) -> String {
+        match self == Self::Hidden && with_flags != original {
+            true => format!("{with_flags}; for such options, load it into a table"),
+            false => with_flags,
+        }
+    }
 }
 
 /// A load in progress.
@@ -373,6 +384,7 @@ impl<'a> Work<'a> {
                 if !self.is_brief() {
                     print_message(&format!("created table {} ({})", self.load.table, column_list(&plan)));
                 }
+                self.note_reserved_names(&plan);
                 self.created.store(true, Ordering::Relaxed);
             } else {
                 plan = self.plan(&LoadRequest { new_table: false, ..request.clone() }).await?;
@@ -383,6 +395,11 @@ impl<'a> Work<'a> {
                 "table {} already exists; --partition-by applies only to a new table",
                 self.load.table
             ));
+        }
+        if self.load.replace && known.is_some() && self.load.format_options.is_some() {
+            print_note(
+                "--replace keeps the column types; to infer them with these options, drop the table first",
+            );
         }
         let is_new = self.created.load(Ordering::Relaxed);
         let mut ended = self.run_job(&plan, files, ready, out).await;
@@ -417,6 +434,13 @@ impl<'a> Work<'a> {
         match stevedore_sql::parse_table_name(self.table)?.database {
             Some(name) => database::ensure(self.client, self.load, &name, out).await,
             None => Ok(()),
+        }
+    }
+
+    fn note_reserved_names(&self, plan: &Plan) {
+        let columns = plan.new_columns.iter().flatten().filter(|_| self.detail != Detail::Hidden);
+        for note in columns.filter_map(|column| reserved_name_note(self.table, &column.name)) {
+            print_diagnosed(note.diagnostic, &note.text);
         }
     }
 
@@ -685,7 +709,9 @@ impl<'a> Work<'a> {
                 note.diagnostic.code = Code::CHANGED_FILE;
                 stored_notes::send_one(self.client, &job.job_id, &note).await;
             }
-            let text = hints::with_flags(&hints::with_copy_flags(&ready.shown(&note.text)));
+            let shown = ready.shown(&note.text);
+            let text = self.detail.explain(&shown, hints::with_flags(&hints::with_copy_flags(&shown)));
+            let text = text + hints::for_code(note.diagnostic.code.as_str());
             print_diagnosed(ready.shown_in(&note.diagnostic), &text);
             if let Some(keyed) = self.keyed {
                 keyed.after_note(&note.diagnostic.code);

@@ -21,7 +21,7 @@ pub use self::renames::find_renames;
 const MAX_QUOTED: usize = 5;
 /// Options that say how a file is split into values. Unlike those that skip or tolerate something, they cannot lose a row of a
 /// later file without holding it.
-const LAYOUT_OPTIONS: [&str; 9] = [
+const LAYOUT_OPTIONS: [&str; 10] = [
     "FIELD_DELIMITER",
     "RECORD_DELIMITER",
     "ENCODING",
@@ -31,6 +31,7 @@ const LAYOUT_OPTIONS: [&str; 9] = [
     "TRIM_SPACE",
     "SKIP_REPEATED_HEADERS",
     "SHEET",
+    "SHEET_PATTERN",
 ];
 
 /// The table and the load that a file is judged for.

@@ -4,7 +4,7 @@ use stevedore_pipes::keyed_status::{Health, WITHHELD};
 use stevedore_state::accounts::Object;
 use stevedore_state::alerts::Sender;
 use stevedore_state::keyed::KeyedTable;
-use stevedore_state::{problems, streams};
+use stevedore_state::{external_catalogs, problems, streams};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{ErrorKind, Result};
 
@@ -50,13 +50,17 @@ impl Check<'_> {
         let refresh = format!("ALTER TABLE {} REFRESH", target.sql_name);
         let mut explanation = None;
         if let Some(failure) = status.failure {
+            // Another engine has changed its rows.
+            let needs_rebuild = failure.error.kind() == ErrorKind::Conflict
+                && !failure.error.is_retryable()
+                && external_catalogs::link(self.view, keyed.table)?.is_some();
             let mut finding = Finding::new(
                 target,
                 "refresh_failed",
                 ProblemKind::RefreshFailing,
                 failure.error.to_string(),
             )
-            .with_remedy(refresh.clone())
+            .with_remedy(if needs_rebuild { format!("{refresh} FULL") } else { refresh.clone() })
             .since(failure.since_ms)
             .latest(failure.last_ms)
             .delayed(Delay::Short)

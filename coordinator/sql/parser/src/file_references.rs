@@ -37,11 +37,14 @@ pub fn file_references(sql: &str) -> Vec<FileReference> {
     let describes = is_word(tokens.first(), &["DESC", "DESCRIBE"]);
     let mut found = Vec::new();
     let mut outer = Vec::new();
-    let mut scope = Scope { is_query: true, is_in_from: false };
+    // The FROM of COPY itself is followed by a table or a query.
+    let mut scope = Scope { is_query: !is_word(tokens.first(), &["COPY"]), is_in_from: false };
     let mut expects_table = false;
     for (index, token) in tokens.iter().enumerate() {
         let previous = index.checked_sub(1).and_then(|index| tokens.get(index));
         let is_table = std::mem::take(&mut expects_table) || describes && index <= 2;
+        let begins_subquery =
+            matches!(&tokens[..index], [.., before, open] if open.is_sym("(") && !before.is_word("TRIM"));
         let is = |words: &[&str]| is_word(Some(token), words);
         match &token.tok {
             Tok::Str(path) if is_table && is_local_path(path) => {
@@ -54,7 +57,10 @@ pub fn file_references(sql: &str) -> Vec<FileReference> {
             }
             Tok::Sym(")" | "]") => scope = outer.pop().unwrap_or_default(),
             Tok::Sym(",") => expects_table = scope.is_in_from,
-            _ if is(&["FROM"]) && scope.is_query && !is_word(previous, &["DISTINCT"]) => {
+            _ if is(&["FROM"])
+                && (scope.is_query || begins_subquery)
+                && !is_word(previous, &["DISTINCT"]) =>
+            {
                 scope.is_in_from = true;
                 expects_table = true;
             }
@@ -71,7 +77,10 @@ pub fn file_references(sql: &str) -> Vec<FileReference> {
 fn may_read_files(tokens: &[Token]) -> bool {
     let mut created = tokens.iter().skip(1).map(Some);
     let kind = created.find(|token| !is_word(*token, &["OR", "REPLACE", "TRANSIENT"])).flatten();
-    is_word(tokens.first(), &READERS) && (!is_word(tokens.first(), &["CREATE"]) || is_word(kind, &["TABLE"]))
+    let is_unload = matches!(tokens, [copy, _, Token { tok: Tok::Str(_) | Tok::At(_) | Tok::Uri(_), .. }, ..] if copy.is_word("COPY"));
+    is_unload
+        || is_word(tokens.first(), &READERS)
+            && (!is_word(tokens.first(), &["CREATE"]) || is_word(kind, &["TABLE"]))
 }
 
 fn is_word(token: Option<&Token>, words: &[&str]) -> bool {
@@ -106,6 +115,8 @@ mod tests {
                 "MERGE INTO t USING 'a.csv' s ON t.n = s.n WHEN MATCHED THEN UPDATE SET a = 1, b = 'c.d'",
                 "a.csv",
             ),
+            ("COPY INTO @s FROM (WITH w AS (FROM 'a.csv') FROM w)", "a.csv"),
+            ("COPY INTO t FROM (SELECT * FROM 'a.csv')", ""),
             ("CREATE VIEW v AS SELECT * FROM 'a.csv'", ""),
             ("DELETE FROM 'a.csv'", ""),
             ("SELECT * FROM 's3://b/a.csv', '@s/a.csv', 'orders'", ""),

@@ -129,6 +129,8 @@ impl Generator {
         ops.extend([
             follower("copied", false, self.pick(OPTIONS)),
             follower("eager", true, self.pick(OPTIONS)),
+            // A restore would otherwise turn schema evolution off again.
+            Op::Backup,
         ]);
         // Of the alterations, a follower has only the type change.
         ops.extend(self.changes_and_refreshes(OTHER_KINDS + 1));

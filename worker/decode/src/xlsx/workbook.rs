@@ -148,6 +148,17 @@ impl Workbook {
         read.is_ok() && is_empty
     }
 
+    /// The most values in one of the first rows. A damaged sheet is reported when it is read.
+    fn width(&mut self, sheet: &str) -> usize {
+        const ROWS: usize = 20;
+        let mut widths = Vec::new();
+        let _ = self.rows(sheet, CellRange::default(), &mut |row| {
+            widths.push(row.filled().count());
+            Ok(if widths.len() < ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        });
+        widths.into_iter().max().unwrap_or(0)
+    }
+
     pub(crate) fn other_sheets_note(&mut self, read: &[String]) -> Option<Note> {
         let mut others = self.all_sheets();
         let mut searches = 0..MAX_SEARCHED_SHEETS;
@@ -156,9 +167,11 @@ impl Workbook {
         let [read] = read else {
             return Some(Note::new(Code::OTHER_SHEETS, format!("SHEET_PATTERN does not select: {names}")));
         };
+        // Choosing one of several similar sheets would silently omit the rows of the others.
+        let are_similar = self.width(read) == self.width(&others[0]);
         Some(Note::suggesting(
             Code::OTHER_SHEETS,
-            format!("SHEET = {other}"),
+            if are_similar { "SHEET_PATTERN = '.*'".to_owned() } else { format!("SHEET = {other}") },
             format!(
                 "only {} is read, not {names}; SHEET = {other} reads only that sheet instead; to read several \
                  together, set SHEET_PATTERN to a regular expression for their names, such as '.*'",

@@ -17,7 +17,7 @@ pub(super) const OF_REPLACED_TABLE: &str = "counted as new, although loaded into
                                  REVERT JOB removes the duplicates, and ALTER TABLE … ADOPT HISTORY prevents them)";
 pub(super) const DELIVERED_AGAIN: &str = "counted as a new delivery, although PURGE had not deleted the previous one (if it is a correction, \
                                REVERT FILE … OF JOB removes the earlier rows)";
-const UNREAD_PARTS: &str = "skipped, although the earlier load did not read all members or sheets (FORCE = TRUE loads another selection)";
+const UNREAD_PARTS: &str = "skipped, although the earlier load did not read all members or sheets (FORCE = TRUE ON_CHANGE = REPLACE loads another selection in its place)";
 
 #[derive(Default)]
 pub(super) struct Tallies {

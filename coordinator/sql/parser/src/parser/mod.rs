@@ -102,8 +102,7 @@ impl Parser<'_> {
             _ => return Err(self.expected("a statement")),
         };
         match word.as_str() {
-            "SELECT" | "WITH" | "VALUES" => self.query_statement(),
-            "FROM" => self.query_without_select(first),
+            "SELECT" | "WITH" | "VALUES" | "FROM" => self.query_statement(),
             "EXPLAIN" => self.explain(),
             "CREATE" => self.create(),
             "DROP" => self.drop(),
@@ -189,14 +188,6 @@ impl Parser<'_> {
     fn query_statement(&mut self) -> Result<Statement> {
         self.check_with()?;
         let query = query::analyze_statement(self.text, self.rest())?;
-        self.skip_rest();
-        Ok(Statement::Query(Box::new(query)))
-    }
-
-    /// `FROM …` is short for `SELECT * FROM …`.
-    fn query_without_select(&mut self, from: &Token) -> Result<Statement> {
-        let select = [Tok::Word("SELECT".into()), Tok::Sym("*")].map(|tok| Token { tok, ..from.clone() });
-        let query = query::analyze_statement(self.text, &[&select, self.rest()].concat())?;
         self.skip_rest();
         Ok(Statement::Query(Box::new(query)))
     }

@@ -8,6 +8,7 @@ mod aliases;
 mod check;
 mod dialect;
 mod flatten;
+mod from_first;
 mod item_facts;
 pub(crate) mod location_use;
 mod mutation;
@@ -54,6 +55,7 @@ const MAX_NESTING: usize = 50;
 
 /// Analyses a SELECT, with its CTEs, set operations and ORDER BY, or VALUES.
 pub(crate) fn analyze_statement(text: &str, tokens: &[Token]) -> Result<AnalyzedQuery> {
+    let tokens = &*from_first::with_select(tokens);
     let prepared = prepare(text, tokens)?;
     let mut query = parse_query(text, tokens, &prepared)?;
     let is_row_by_row = is_row_by_row(&query);
@@ -66,6 +68,7 @@ pub(crate) fn analyze_statement(text: &str, tokens: &[Token]) -> Result<Analyzed
 /// Analyses the query of a view, which will be embedded in other queries. Also returns whether it yields the same rows every
 /// time.
 pub(crate) fn analyze_view(text: &str, tokens: &[Token]) -> Result<(AnalyzedQuery, bool)> {
+    let tokens = &*from_first::with_select(tokens);
     let prepared = Prepared { is_view: true, ..prepare(text, tokens)? };
     let mut query = parse_query(text, tokens, &prepared)?;
     names::number_repeats(&mut query);

@@ -157,7 +157,6 @@ fn refusals_say_what_to_write() {
         ("COPY t FROM 'a.csv' WITH (FORMAT csv)", "COPY INTO t"),
         ("COPY (SELECT 1) TO 'a.parquet'", "export with"),
         ("DESCRIBE SELECT * FROM t", "typeof"),
-        ("FROM t LIMIT 1", "SELECT *"),
         ("SUMMARIZE t", "DESC t"),
         ("CREATE OR REPLACE SECURE VIEW v AS SELECT 1", "remove SECURE"),
         ("CREATE OR REPLACE VIEW v COPY GRANTS AS SELECT 1", "CREATE OR ALTER"),

@@ -92,7 +92,9 @@ impl<'a, Row: Copy> EventReader<'a, Row> {
 /// Whether a column takes a field of the source row, and not one that CHANGE_FORMAT or a directory adds.
 pub(super) fn source_field<'a>(column: &'a OutputColumn, spec: &DecodeSpec) -> Option<&'a str> {
     let ColumnSource::Name(name) = &column.source else { return None };
-    let is_added = field_type(name).is_some() || spec.format.is_optional_change_field(name);
+    let is_added_field =
+        |name: &str| field_type(name).is_some() || spec.format.is_optional_change_field(name);
+    let is_added = spec.contract.names_of(name).any(is_added_field);
     (!is_added && !spec.said_elsewhere.contains(&column.name)).then_some(name)
 }
 

@@ -245,7 +245,7 @@ impl Rewriter {
         if function.starts_with("read_") || ["parquet_scan", "s3", "file", "url"].contains(&function.as_str())
         {
             return Err(Error::invalid(format!("unknown table function '{function}'"))
-                .hint("select from a stage or URL: SELECT * FROM @stage/a.csv, or FROM 's3://bucket/a.csv'")
+                .hint("select from a stage or URL: SELECT * FROM @stage/a.csv, or FROM 's3://bucket/a.csv'; with --data-dir, FROM 'a.csv' detects the format, and stevedore load takes options")
                 .at(line, column));
         }
         if !OWN_FUNCTIONS.contains(&function.as_str()) {
