@@ -354,7 +354,15 @@ pub fn record_loads(
     load: RestoredLoad<'_>,
     files: Vec<RestoredFile>,
 ) -> Result<WriteBatch> {
-    written(view, now_ms, |writes| put_loads(writes, load, files))
+    written(view, now_ms, |writes| {
+        // If the backup has this load, replaying an earlier one of the same path has made it a past load.
+        let ledger = TableLedger::of(&require(writes.view(), load.table)?);
+        let store = jobs::create::intern_store(writes, load.store)?;
+        for file in &files {
+            ledger.discard_past(writes, (store, &file.path), load.job);
+        }
+        put_loads(writes, load, files)
+    })
 }
 
 pub(crate) fn put_loads(

@@ -70,6 +70,10 @@ impl TableLedger {
         writes.put(key, &entry)
     }
 
+    pub(crate) fn discard_past(self, writes: &mut WriteSet<'_>, (store, path): (u32, &str), job: JobId) {
+        writes.delete(self.past_key(store, path).end().uuid(job.0));
+    }
+
     fn adoption_key(self, store: u32, path: &str, job: JobId) -> Key {
         keys::adopted_loads(self.table, self.generation).u32(store).text(path).end().job(job)
     }
