@@ -106,7 +106,9 @@ async fn speak(args: &SqlArgs, client: &Client, script: Option<&str>, target: Ta
     }
     match script {
         Some(sql) if args.hold_files => {
-            file_queries::with_files(client, sql, &options, args.in_transaction, hold).await
+            let statement = file_queries::WithFiles::load(client, sql, &options, args.in_transaction).await?;
+            let held = hold(&statement.sql).await;
+            statement.finish(held).await
         }
         Some(text) => run_script(args, client, text, &options, target).await,
         None if args.output.is_some() || options.format == Format::Parquet => Err(Error::invalid(

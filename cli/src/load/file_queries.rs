@@ -3,6 +3,7 @@
 //! Each path is loaded into a temporary table, so a query sees exactly the columns, types and warnings of a load. The table is
 //! named after its file, which makes `orders.id` work, and has a database of its own. The server needs no access to the files.
 
+use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -11,55 +12,68 @@ use stevedore_sql::file_references::{FileReference, file_references};
 use stevedore_sql::quote;
 use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::{Error, Result};
+use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use super::interrupt::Interrupt;
 use super::scratch::{PREFIX, is_abandoned};
 use super::tables::grouping::normalize_name;
 use super::work::Detail;
-use super::{Load, print_note, rows_of, run_one};
+use super::{Load, blocking, print_note, rows_of, run_one};
 use crate::client::Client;
 use crate::shell::Options;
 
-/// Calls `run` with the statement, in which tables have taken the place of any files.
-pub(crate) async fn with_files(
-    client: &Client,
-    sql: &str,
-    options: &Options,
-    is_in_transaction: bool,
-    run: impl AsyncFnOnce(&str) -> Result<()>,
-) -> Result<()> {
-    let files = if client.reads_files { file_references(sql) } else { Vec::new() };
-    if files.is_empty() {
-        return run(sql).await;
+/// A statement in which tables have taken the place of any files.
+pub(crate) struct WithFiles<'a> {
+    pub(crate) sql: Cow<'a, str>,
+    tables: Option<FileTables>,
+}
+
+impl<'a> WithFiles<'a> {
+    /// Call [`Self::finish`] once the statement has run.
+    pub(crate) async fn load(
+        client: &Client,
+        sql: &'a str,
+        options: &Options,
+        is_in_transaction: bool,
+    ) -> Result<Self> {
+        let files = if client.reads_files { file_references(sql) } else { Vec::new() };
+        if files.is_empty() {
+            return Ok(Self { sql: sql.into(), tables: None });
+        }
+        // As in `stevedore load`, USE and SET have no effect on how files are read.
+        let client = client.new_session().await?;
+        let options = options.clone();
+        let mut tables =
+            FileTables { client, options, is_in_transaction, databases: Vec::new(), tables: Vec::new() };
+        match tables.rewrite(sql, files).await {
+            Ok(rewritten) => Ok(Self { sql: rewritten.into(), tables: Some(tables) }),
+            Err(error) => {
+                tables.close().await;
+                Err(tables.explain(error.without_position()))
+            }
+        }
     }
-    // As in `stevedore load`, USE and SET have no effect on how files are read.
-    let loader = client.new_session().await?;
-    let mut tables =
-        FileTables { client: &loader, options, is_in_transaction, databases: Vec::new(), tables: Vec::new() };
-    let result = match Box::pin(tables.rewrite(sql, files)).await {
-        Ok(rewritten) if rewritten == sql => run(sql).await,
-        Ok(rewritten) => run(&rewritten).await.map_err(|error| tables.explain(error)),
-        Err(error) => Err(tables.explain(error)),
-    };
-    if let Err(error) = tables.clear().await {
-        print_note(&format!("a temporary table stays for a day: {}", error.without_position()));
+
+    /// Removes the tables, and passes on the result of the statement.
+    pub(crate) async fn finish(self, result: Result<()>) -> Result<()> {
+        let Some(tables) = self.tables else { return result };
+        tables.close().await;
+        result.map_err(|error| tables.explain(error))
     }
-    loader.close().await;
-    result
 }
 
 /// The temporary tables of a statement.
-struct FileTables<'a> {
-    client: &'a Client,
-    options: &'a Options,
+struct FileTables {
+    client: Client,
+    options: Options,
     is_in_transaction: bool,
     databases: Vec<String>,
     /// Paths, and the SQL names of their tables.
     tables: Vec<(String, String)>,
 }
 
-impl FileTables<'_> {
+impl FileTables {
     async fn rewrite(&mut self, sql: &str, files: Vec<FileReference>) -> Result<String> {
         let mut rewritten = String::new();
         let mut copied = 0;
@@ -96,9 +110,20 @@ impl FileTables<'_> {
         self.databases.push(database);
         let load =
             Load { sources: vec![path.clone()], table: table.clone(), create: true, ..Load::default() };
-        let interrupt = Interrupt::listen();
-        let loaded =
-            run_one(self.client, &load, self.options, Detail::Hidden, &interrupt, &mut std::io::sink()).await;
+        // The future of a load is not `Send`, but those of the shell's public functions are.
+        let (client, options, runtime) = (self.client.clone(), self.options.clone(), Handle::current());
+        let loaded = blocking(move || {
+            let (interrupt, mut report) = (Interrupt::listen(), std::io::sink());
+            runtime.block_on(Box::pin(run_one(
+                &client,
+                &load,
+                &options,
+                Detail::Hidden,
+                &interrupt,
+                &mut report,
+            )))
+        })
+        .await;
         // The hint may name flags of that command.
         loaded.map_err(|error| error.context("reading files as stevedore load does"))?;
         let table = format!("{CATALOG}.{table}");
@@ -108,10 +133,20 @@ impl FileTables<'_> {
 
     /// Omits the temporary databases, and the position, which is that of another text.
     fn explain(&self, error: Error) -> Error {
+        if self.databases.is_empty() {
+            return error;
+        }
         let hide = |text: String, database: &String| {
             text.replace(&format!("{CATALOG}.{database}."), "").replace(&format!("{database}."), "")
         };
         error.without_position().reworded(|text| self.databases.iter().fold(text.to_owned(), hide))
+    }
+
+    async fn close(&self) {
+        if let Err(error) = self.clear().await {
+            print_note(&format!("a temporary table stays for a day: {}", error.without_position()));
+        }
+        self.client.close().await;
     }
 
     /// Removes the tables with their data, and those that killed commands have left.

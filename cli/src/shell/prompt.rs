@@ -21,7 +21,7 @@ use super::output::terminal::Escaping;
 use super::pager::Pager;
 use super::{Options, mistakes, print_message, run};
 use crate::client::{Client, Statement};
-use crate::load::file_queries::with_files;
+use crate::load::file_queries::WithFiles;
 use crate::transfer;
 
 /// The default row limit, which `\rows` changes.
@@ -165,9 +165,7 @@ impl Shell<'_> {
         };
         let count = statements.len();
         for (place, sql) in statements {
-            let started = Instant::now();
-            let run = async |sql: &str| self.run_cancellable(sql, started).await;
-            if let Err(error) = with_files(self.client, &sql, &self.options, self.in_transaction, run).await {
+            if let Err(error) = self.run_with_files(&sql).await {
                 failed(text, &stevedore_sql::script::error_in_script(error, place, count));
                 break;
             }
@@ -175,6 +173,13 @@ impl Shell<'_> {
             std::io::stdout().flush()?;
         }
         Ok(())
+    }
+
+    async fn run_with_files(&self, sql: &str) -> Result<()> {
+        let started = Instant::now();
+        let statement = WithFiles::load(self.client, sql, &self.options, self.in_transaction).await?;
+        let ran = self.run_cancellable(&statement.sql, started).await;
+        statement.finish(ran).await
     }
 
     async fn run_cancellable(&self, sql: &str, started: Instant) -> Result<()> {

@@ -16,7 +16,7 @@ use super::summary::{footer, lost, summary};
 use super::watched::Watched;
 use super::{Format, Options, mistakes, output, print_message, progress};
 use crate::client::{Client, ResultRows, Statement};
-use crate::load::file_queries::with_files;
+use crate::load::file_queries::WithFiles;
 use crate::transfer;
 
 /// Starts an accepted statement and shows a progress bar until its rows are available.
@@ -59,8 +59,9 @@ async fn run_watched(
 ) -> Result<()> {
     out.is_closed = false;
     let started = Instant::now();
-    let run = async |sql: &str| run_printed(client, sql, started, options, state, out).await;
-    let ran = with_files(client, sql, options, is_in_transaction, run).await;
+    let statement = WithFiles::load(client, sql, options, is_in_transaction).await?;
+    let ran = run_printed(client, &statement.sql, started, options, state, out).await;
+    let ran = statement.finish(ran).await;
     // Nothing is printed before a statement has taken effect, so a closed pipe loses only rows.
     if out.is_closed { Ok(()) } else { ran }
 }
