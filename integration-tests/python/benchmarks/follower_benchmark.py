@@ -1,5 +1,6 @@
 """The cost of following an append into Iceberg's Java catalog, beside that of loading it.
 
+    integration-tests/python/run install
     STEVEDORE_BIN=target/release/stevedore integration-tests/python/run module benchmarks.follower_benchmark
 
 Each round loads the same CSV file again into a strict table, and refreshes its follower. Both tables have the
@@ -7,6 +8,7 @@ compatible encodings, as `stevedore init` writes them. The CPU seconds are those
 """
 
 import argparse
+import os
 import statistics
 import tempfile
 import time
@@ -54,6 +56,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--megabytes", type=int, default=100)
     arguments = parser.parse_args()
+    # Where `run install` puts them.
+    os.environ.setdefault("STEVEDORE_SPARK_JAVA", str(Path.home() / ".cache/stevedore-spark-java"))
+    os.environ.setdefault("STEVEDORE_SPARK_VENV", str(Path.home() / ".cache/stevedore-spark-venv"))
     CACHE.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=CACHE) as name:
         files = Path(name, "files").resolve()
