@@ -101,3 +101,17 @@ def test_sources_that_have_moved_do_not_load_twice_unnoticed(filled):
 def test_a_data_directory_can_be_in_the_parent(filled):
     command = [binary(), "sql", "--data-dir", "../data", "--format", "csv", "-e", "SELECT count(*) AS n FROM t"]
     assert subprocess.check_output(command, cwd=filled.path / "in", text=True).split() == ["n", "3"]
+
+
+def test_a_copy_that_shares_a_separate_warehouse_gets_a_warning(project, tmp_path):
+    def query(project, warehouse):
+        return project.run("sql", "-e", "FROM t", "--warehouse", str(tmp_path / warehouse))
+
+    project.run("sql", "-e", "CREATE TABLE t AS SELECT 41 AS n", "--warehouse", str(tmp_path / "tables"))
+    project = moved(project, "moved")
+    assert "warning" not in query(project, "tables").stderr
+    copy = Project(shutil.copytree(project.path, tmp_path / "copy"))
+    assert all("is a copy of" in query(copy, "tables").stderr for _ in range(2))
+    shutil.copytree(tmp_path / "tables", tmp_path / "copied-tables")
+    separate = query(copy, "copied-tables")
+    assert "warning" not in separate.stderr and "41" in separate.stdout
