@@ -144,7 +144,11 @@ nav:
           - guide/jobs-and-flight-sql.md
           - guide/json-api.md
           - guide/iceberg-catalog.md
-      - guide/errors.md
+      - Look up:
+          - reference/commands.md
+          - reference/options.md
+          - reference/system-columns.md
+          - guide/errors.md
       - guide/limits.md
       - guide/compatibility.md
       - changelog.md

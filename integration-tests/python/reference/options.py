@@ -1,0 +1,95 @@
+"""The page of SQL options."""
+
+import re
+from collections.abc import Sequence
+
+from adbc_driver_manager.dbapi import Connection
+
+from reference.markdown import code, code_list, prose, table, whole_page
+from reference.option_rows import Option, read_copy_options, read_format_options, read_keywords, read_object_options
+from stevedore_server import error_of
+
+PLAIN_TYPES = {
+    "ANY_NUMBER": "Integer",
+    "Bool": "Boolean",
+    "Column": "Column name",
+    "Duration": "Duration",
+    "FileName": "File name",
+    "List": "List in parentheses",
+    "Object": "Object name",
+    "Text": "String",
+}
+HEADER = ["Option", "Value", "Default", "Description"]
+INTRODUCTION = """\
+An option without a default is unset, or computed as its page describes. A default marked "strict" applies to
+[strict tables](../guide/strict-tables.md). Some keywords take arguments, which the syntax of the statement shows."""
+FORMAT_INTRODUCTION = """\
+See [File formats](../guide/file-formats.md). The default is that of the first type listed. Where another type differs,
+as TSV does in FIELD_DELIMITER, its page says so."""
+
+
+def render_page(connection: Connection) -> str:
+    blocks = [INTRODUCTION]
+    blocks += ["## COPY INTO", "See [COPY INTO](../guide/copy-into.md).", option_table(read_copy_options())]
+    blocks += ["## Tables", "See [Tables](../guide/tables.md).", option_table(read_object_options("table"))]
+    blocks += ["## Pipes", "See [Pipes](../guide/pipes.md).", option_table(read_object_options("pipe"))]
+    blocks += ["## File formats", FORMAT_INTRODUCTION, format_table(connection)]
+    return whole_page("SQL options", "the declarations of the options", blocks)
+
+
+def option_table(options: Sequence[Option]) -> str:
+    return table(HEADER, map(render_row, sorted(options, key=lambda option: option.name)))
+
+
+def format_table(connection: Connection) -> str:
+    accepted = {kind: read_accepted_options(connection, kind) for kind in read_keywords("FormatKind")}
+    options = read_format_options()
+    if difference := set().union(*accepted.values()) ^ {"TYPE", *(option.name for option in options)}:
+        raise ValueError(f"the binary and the sources differ in the format options {difference}")
+    rows = [[code("TYPE"), code_list(accepted), "", "The type of the files.", "All"]]
+    for option in sorted(options, key=lambda option: option.name):
+        kinds = [kind for kind, names in accepted.items() if option.name in names]
+        rows.append([*render_row(option), "All" if len(kinds) == len(accepted) else ", ".join(kinds)])
+    return table([*HEADER, "Types"], rows)
+
+
+def read_accepted_options(connection: Connection, kind: str) -> set[str]:
+    """The error about an unknown option lists them."""
+    message = error_of(connection, f"CREATE FILE FORMAT unused TYPE = {kind} ZZZZ = 1")
+    names, *_ = re.findall(r"allowed: (TYPE(?:, [A-Z_]+)*)", message)
+    return set(names.split(", "))
+
+
+def render_row(option: Option) -> list[str]:
+    default = code(option.default)
+    if option.strict_default:
+        default += f"; strict: {code(option.strict_default)}"
+    return [code(option.name), describe_type(option.value_type), default, prose(option.description)]
+
+
+def describe_type(value_type: str) -> str:
+    if value_type.startswith("Keyword(&["):
+        return code_list(re.findall(r'"(.*?)"', value_type))
+    limits = re.fullmatch(r"(Number|Size) \{ min: (.+), max: (.+) \}", value_type)
+    if limits is None:
+        return PLAIN_TYPES[value_type]
+    kind, minimum, maximum = limits.groups()
+    if kind == "Size":
+        return f"{format_size(evaluate(minimum))} to {format_size(evaluate(maximum))}"
+    if maximum == "u64::MAX":
+        return f"{evaluate(minimum):,} or more"
+    return f"{evaluate(minimum):,} to {evaluate(maximum):,}"
+
+
+def evaluate(number: str) -> int:
+    """Accepts a literal, or a shift such as `1 << 20`."""
+    value, _, shift = number.removesuffix(" as u64").partition(" << ")
+    return int(value) << int(shift or 0)
+
+
+def format_size(size: int) -> str:
+    units = ["bytes", "KiB", "MiB", "GiB", "TiB", "PiB"]
+    while size and size % 1024 == 0:
+        size //= 1024
+        units.pop(0)
+    return f"{size} {units[0]}"

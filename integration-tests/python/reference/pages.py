@@ -1,0 +1,27 @@
+"""Which page each generator writes."""
+
+from pathlib import Path
+
+from adbc_driver_manager.dbapi import Connection
+
+from reference import codes, commands, configuration, options, settings, system_tables
+from reference.help_text import read_commands
+from reference.rust_source import ROOT
+
+DOCS = ROOT / "docs"
+
+
+def generate_pages(connection: Connection) -> dict[Path, str]:
+    """The current text of each page that is generated, wholly or in part. `connection` leads to an empty server."""
+    help_texts = read_commands()
+    errors_page = DOCS / "guide/errors.md"
+    settings_page = DOCS / "guide/settings.md"
+    configuration_page = DOCS / "operator/configuration.md"
+    return {
+        DOCS / "reference/commands.md": commands.render_page(help_texts),
+        DOCS / "reference/options.md": options.render_page(connection),
+        DOCS / "reference/system-columns.md": system_tables.render_page(connection),
+        errors_page: codes.update_page(errors_page.read_text("utf-8")),
+        settings_page: settings.update_page(settings_page.read_text("utf-8"), connection),
+        configuration_page: configuration.update_page(configuration_page.read_text("utf-8"), help_texts),
+    }

@@ -1,0 +1,72 @@
+"""The generated pages of the manual are current, and the lists that are written by hand are complete."""
+
+import difflib
+import re
+
+import pytest
+
+from reference.help_text import parse_help
+from reference.markdown import REGENERATE, prose, replace_sections
+from reference.option_rows import FUNCTION_ROW
+from reference.pages import DOCS, generate_pages
+from reference.rust_source import ROOT, match_rows
+
+# A name in a macro of the `metrics` crate, or in a constant, which only counters use.
+METRIC = re.compile(r'(?:counter|gauge|histogram)!\(\s*"(stevedore_\w+)"|"(stevedore_\w+_total)"')
+
+
+def test_the_generated_pages_are_current(connection):
+    differences = []
+    for path, generated in generate_pages(connection).items():
+        committed = path.read_text("utf-8") if path.exists() else ""
+        name = str(path.relative_to(ROOT))
+        differences += difflib.unified_diff(committed.split("\n"), generated.split("\n"), name, n=0, lineterm="")
+    if differences:
+        pytest.fail("\n".join([f"The reference is stale. Run: {REGENERATE}", *differences]), pytrace=False)
+
+
+def test_the_monitoring_page_names_every_metric():
+    """The metrics have no descriptions in the product, so that page is written by hand."""
+    metrics = set()
+    for directory in ("common", "coordinator", "worker"):
+        for path in (ROOT / directory).rglob("*.rs"):
+            product_code = path.read_text("utf-8").partition("\nmod tests {")[0]
+            metrics.update(match[1] or match[2] for match in METRIC.finditer(product_code))
+    documented = re.findall(r"`(stevedore_\w+)", (DOCS / "operator/monitoring.md").read_text("utf-8"))
+    assert "stevedore_rows_loaded_total" in metrics
+    assert metrics - set(documented) == set()
+
+
+def test_a_row_of_an_unknown_form_is_an_error():
+    with pytest.raises(ValueError, match="cannot read this row: other_option"):
+        match_rows(FUNCTION_ROW, 'option("A", Bool, "First."),\nother_option("B"),\n')
+
+
+def test_a_page_without_its_generated_section_is_an_error():
+    with pytest.raises(ValueError, match="must have the generated sections"):
+        replace_sections("# Settings\n", {"settings": "a table"}, "Change the source")
+
+
+@pytest.mark.parametrize(
+    "entry",
+    [
+        "  -t, --to <DIR>  The target [env: TO=] [default: here]\n",
+        "  -t, --to <DIR>\n          The target\n          \n          [env: TO=]\n          [default: here]\n",
+    ],
+    ids=["short", "long"],
+)
+def test_both_layouts_of_help_give_the_same_flag(entry):
+    [flag] = parse_help("stevedore get", f"Get\n\nUsage: stevedore get\n\nOptions:\n{entry}").flags
+    assert (flag.name, flag.description, flag.variable, flag.default) == ("--to", "The target", "TO", "here")
+
+
+@pytest.mark.parametrize(
+    ("text", "markdown"),
+    [
+        ("globs (a/*.csv), or s3://b/*.", "globs (`a/*.csv`), or `s3://b/*`."),
+        ("the files' names, as in '{table}/'", "the files' names, as in `'{table}/'`"),
+        ("With --data-dir: a `local` server", "With `--data-dir`: a `local` server"),
+    ],
+)
+def test_literals_in_a_description_become_code(text, markdown):
+    assert prose(text) == markdown
