@@ -1,0 +1,123 @@
+"""The statements and commands with which Stevedore runs each load. The table is `t`."""
+
+from functools import partial
+from pathlib import Path
+
+from benchmarks.strict_loads import schemas
+from benchmarks.strict_loads.init_scripts import FeedScripts, read_feed_scripts
+from benchmarks.strict_loads.our_engine import OnServer, Session
+from benchmarks.strict_loads.schemas import Schema
+
+
+def copy_files(session: Session, file_format: str) -> None:
+    session.sql(f"COPY INTO t FROM 'fs://{session.workspace.source}/' FILE_FORMAT = ({file_format})")
+
+
+def copy_into_declared_table(schema: Schema, file_format: str, is_strict: bool = True) -> OnServer:
+    create = f"CREATE TABLE t ({schemas.column_definitions(schema)})" + (" STRICT = TRUE" if is_strict else "")
+    return OnServer(partial(copy_files, file_format=file_format), setup=partial(Session.sql, statement=create))
+
+
+def load_strictly(session: Session) -> None:
+    session.command("load", session.workspace.source, "--into", "t", "--strict")
+
+
+def load_tpch_tables(session: Session) -> None:
+    session.command("load", session.workspace.source, "--tables", "{table}.csv", "--into", "tpch.{table}", "--strict")
+
+
+def export_tpch_tables(session: Session) -> None:
+    for table in schemas.TPCH_TABLES:
+        session.export(f"SELECT * FROM tpch.{table}", table)
+
+
+def export_columns(session: Session, schema: Schema) -> None:
+    """Omits the columns that `init` adds to order the rows."""
+    session.export(f"SELECT {', '.join(schema)} FROM t")
+
+
+def feed_scripts(session: Session) -> FeedScripts:
+    return read_feed_scripts(session.workspace.state / "feeds")
+
+
+def create_feed(session: Session, source: Path, *options: str) -> None:
+    session.command("init", f"{source}/", "--into", "t", "--output", session.workspace.state / "feeds", *options)
+    session.command("sql", "-e", feed_scripts(session).definitions)
+
+
+def create_append_feed(session: Session) -> None:
+    create_feed(session, session.workspace.source, "--kind", "append")
+
+
+def run_pipe_copy(session: Session) -> None:
+    session.sql(feed_scripts(session).copy)
+
+
+def deliver(session: Session, name: str) -> None:
+    (session.workspace.landing / name).hardlink_to(session.workspace.source / name)
+
+
+def update_keyed_table(session: Session) -> None:
+    """Does what the pipe, the automatic refresh and the tasks would do in the background."""
+    scripts = feed_scripts(session)
+    session.sql(scripts.copy)
+    session.sql("ALTER TABLE t REFRESH")
+    for body in scripts.task_bodies:
+        session.sql(f"EXECUTE IMMEDIATE $$ {body} $$")
+
+
+def apply_files(session: Session, names: list[str]) -> None:
+    for name in names:
+        deliver(session, name)
+        update_keyed_table(session)
+
+
+def create_snapshot_feed(session: Session) -> None:
+    deliver(session, schemas.SNAPSHOT_FILES[0])
+    create_feed(session, session.workspace.landing, "--kind", "snapshots", "--key", "id", "--file-order", "YYYY-MM-DD")
+    if not feed_scripts(session).task_bodies:
+        raise RuntimeError("`stevedore init` wrote no task that checks the key, so its time cannot be included")
+    apply_files(session, schemas.SNAPSHOT_FILES[1:-1])
+
+
+def create_change_feed(session: Session) -> None:
+    deliver(session, schemas.FULL_LOAD_FILE)
+    create_feed(session, session.workspace.landing, "--kind", "changes", "--key", ",".join(schemas.INVOICE_KEY))
+    update_keyed_table(session)
+    apply_files(session, schemas.UNTIMED_CHANGE_FILES)
+
+
+def load_unclustered_trips(session: Session) -> None:
+    load_strictly(session)
+    session.sql(f"ALTER TABLE t CLUSTER BY ({', '.join(schemas.TRIP_ORDER)})")
+
+
+def unload(session: Session, file_format: str) -> None:
+    session.sql(f"COPY INTO 'fs://{session.workspace.create_table_output()}/' FROM t FILE_FORMAT = ({file_format})")
+
+
+COPY_PAGE_VIEWS = copy_into_declared_table(
+    schemas.PAGE_VIEWS, "TYPE = TSV PARSE_HEADER = FALSE EMPTY_FIELD_AS = STRING"
+)
+COPY_DOCUMENTS = copy_into_declared_table({"record": "VARIANT"}, "TYPE = NDJSON")
+COPY_TRIPS = copy_into_declared_table(schemas.TRIPS, "TYPE = CSV PARSE_HEADER = TRUE")
+COPY_TRIPS_LENIENTLY = copy_into_declared_table(schemas.TRIPS, "TYPE = CSV PARSE_HEADER = TRUE", is_strict=False)
+LOAD = OnServer(load_strictly)
+LOAD_TPCH = OnServer(load_tpch_tables, export=export_tpch_tables)
+APPEND_FEED = OnServer(run_pipe_copy, setup=create_append_feed)
+SNAPSHOT_FEED = OnServer(
+    partial(apply_files, names=schemas.SNAPSHOT_FILES[-1:]),
+    setup=create_snapshot_feed,
+    export=partial(export_columns, schema=schemas.CUSTOMERS),
+)
+CHANGE_FEED = OnServer(
+    partial(apply_files, names=schemas.TIMED_CHANGE_FILES),
+    setup=create_change_feed,
+    export=partial(export_columns, schema=schemas.INVOICES),
+)
+OPTIMIZE = OnServer(partial(Session.sql, statement="OPTIMIZE TABLE t COMPACT"), setup=load_unclustered_trips)
+UNLOAD_CSV = OnServer(partial(unload, file_format="TYPE = CSV OUTPUT_HEADER = TRUE"), setup=load_strictly, export=None)
+UNLOAD_PARQUET = OnServer(partial(unload, file_format="TYPE = PARQUET"), setup=load_strictly, export=None)
+FETCH = OnServer(
+    partial(Session.sql, statement="SELECT * FROM t"), setup=load_strictly, export=Session.export_last_result
+)
