@@ -8,7 +8,8 @@ Stevedore runs COPY and REFRESH, so its figures cover both tables and their main
 last change, and keeps deleted keys as flagged rows. DuckDB computes the expected rows from the files.
 
 The first file has ascending integer keys, or UUIDs with --random-keys. To see how a build grows with the table, run
-`--random-keys --batches 0` with `--rows 10000000` and `--rows 100000000`.
+`--random-keys --batches 0` with `--rows 10000000` and `--rows 100000000`. To time small batches in
+steady state, run `--random-keys --batch-rows 100 --batches 23 --skip-batches 3 --peer-batches 0`.
 
 Figures are means per batch. `MB written` is the kernel's count for the processes, with the coordinator's state and
 temporary files (0 on tmpfs); `MB added` is the growth of the tables' directory. Memory is the peak resident size of the
@@ -146,7 +147,7 @@ def build(connection: Connection, pids: list[int], home: Path, file: Path) -> No
     meter.report("Stevedore, first build")
 
 
-def run_stevedore(home: Path, files: list[Path], workers: int, peer_batches: int) -> None:
+def run_stevedore(home: Path, files: list[Path], workers: int, peer_batches: int, skipped: int) -> None:
     with contextlib.ExitStack() as stack:
         connection, pids = stack.enter_context(started(home, workers))
         build(connection, pids, home, files[0])
@@ -157,8 +158,10 @@ def run_stevedore(home: Path, files: list[Path], workers: int, peer_batches: int
         for number, file in enumerate(files[1:], 1):
             run(connection, f"COPY INTO changes FROM @feed FILES = ('{file.name}')")
             run(connection, "ALTER TABLE t REFRESH")
-            if number in (peer_batches, len(files) - 1) or number % 50 == 0:
-                meter.report(f"Stevedore, batches 1-{number}", number)
+            if number <= skipped:
+                meter = Meter(pids, home / "warehouse")
+            elif number in (peer_batches, len(files) - 1) or number % 50 == 0:
+                meter.report(f"Stevedore, batches {skipped + 1}-{number}", number - skipped)
         with connection.cursor() as cursor:
             cursor.execute("SELECT * FROM t")
             check(cursor.fetch_record_batch(), files)
@@ -198,10 +201,13 @@ def main() -> None:
     parser.add_argument("--rows", type=int, default=10_000_000)
     parser.add_argument("--batches", type=int, default=200)
     parser.add_argument("--batch-rows", type=int, default=10_000)
+    parser.add_argument("--skip-batches", type=int, default=0, help="how many Stevedore applies before it is measured")
     parser.add_argument("--peer-batches", type=int, default=5, help="how many delta-rs applies; 0 omits it")
     parser.add_argument("--workers", type=int, default=0, help="a cluster, in place of `stevedore local`")
     parser.add_argument("--random-keys", action="store_true", help="UUIDs, in place of ascending integers")
     arguments = parser.parse_args()
+    if not 0 <= arguments.skip_batches < max(arguments.batches, 1):
+        parser.error("--skip-batches must be at least 0, and less than --batches")
     if arguments.random_keys:
         COLUMNS["id"] = RANDOM_KEY
     CACHE.mkdir(parents=True, exist_ok=True)
@@ -209,7 +215,9 @@ def main() -> None:
         files = generate(Path(folder, "in"), arguments.rows, arguments.batches, arguments.batch_rows)
         print("MB in the first file and a batch:", *(f"{file.stat().st_size / 1e6:.2f}" for file in files[:2]))
         print(f"{'':<26}  seconds    CPU s MB written MB added  peak MB")
-        run_stevedore(Path(folder, "stevedore"), files, arguments.workers, arguments.peer_batches)
+        run_stevedore(
+            Path(folder, "stevedore"), files, arguments.workers, arguments.peer_batches, arguments.skip_batches
+        )
         if arguments.batches and arguments.peer_batches:
             for step in (write_delta, merge_delta):
                 with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
