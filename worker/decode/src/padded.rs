@@ -31,6 +31,12 @@ impl<'a> Padded<'a> {
         self.rest.first_chunk().filter(|_| self.len <= N).map(|bytes| (bytes, self.len))
     }
 
+    /// The first `N` bytes from the start of the value, whatever its length.
+    #[inline(always)]
+    pub(crate) fn first<const N: usize>(self) -> Option<&'a [u8; N]> {
+        self.rest.first_chunk()
+    }
+
     /// The first 24 bytes of the value, zero-padded.
     #[inline(always)]
     pub fn head(self) -> [u64; 3] {

@@ -21,6 +21,10 @@ use crate::sample::LeafEncoding;
 const LONG_BYTES: usize = 256;
 /// Long text gets larger pages, because the compressor must relearn its vocabulary in each page.
 const LONG_PAGE_BYTES: usize = 1 << 20;
+/// A dictionary of strings may exceed [`DICTIONARY_BYTES`] up to these limits, while it saves a third of their bytes. With more
+/// entries, its hash table would leave the CPU's caches.
+const LARGE_DICTIONARY_BYTES: usize = 8 << 20;
+const LARGE_DICTIONARY_ENTRIES: usize = 48 << 10;
 
 pub(crate) struct ByteArrays {
     dictionary: Dictionary,
@@ -183,7 +187,10 @@ impl Values for ByteArrays {
         write_indexes(&self.indexes, self.dictionary.entries, page);
         self.indexes.clear();
         self.known_bytes = self.dictionary.plain.len();
-        if self.known_bytes >= DICTIONARY_BYTES {
+        let may_grow = self.known_bytes < LARGE_DICTIONARY_BYTES
+            && self.dictionary.entries < LARGE_DICTIONARY_ENTRIES
+            && 3 * self.known_bytes <= 2 * self.value_bytes;
+        if self.known_bytes >= DICTIONARY_BYTES && !may_grow {
             (self.indexed, self.dictionary.table) = (false, Table::default());
         }
         (Encoding::RLE_DICTIONARY, Content::Numbers)

@@ -18,7 +18,7 @@ use crate::consecutive;
 use crate::leaf::LeafWriter;
 use crate::levels::Leaf;
 use crate::library::leaf_writers;
-use crate::pages::Pages;
+use crate::pages::{Pages, PendingPage};
 use crate::sample::{Choices, LeafEncoding};
 
 /// The total size of the open pages of all columns, subject to the minimum and maximum page size.
@@ -223,6 +223,32 @@ impl ColumnWriter {
             }),
         };
         written.map_err(|e| failed(&self.field, &e))
+    }
+
+    /// From now on, large pages of text wait for [`Self::take_pending`], so that other threads can compress them.
+    #[doc(hidden)]
+    pub fn defer_compression(&mut self) {
+        self.pages().for_each(Pages::defer_compression);
+    }
+
+    /// Updates the sizes with the pending pages that have been compressed.
+    #[doc(hidden)]
+    pub fn collect_compressed(&mut self) {
+        self.pages().for_each(Pages::collect_compressed);
+    }
+
+    /// Returns the new pages that wait to be compressed.
+    #[doc(hidden)]
+    pub fn take_pending(&mut self) -> Vec<PendingPage> {
+        self.pages().flat_map(Pages::take_pending).collect()
+    }
+
+    fn pages(&mut self) -> impl Iterator<Item = &mut Pages> {
+        let writers = match &mut self.leaves {
+            Leaves::Own(writers) => writers.as_mut_slice(),
+            Leaves::Library(_) => &mut [],
+        };
+        writers.iter_mut().map(|writer| &mut writer.pages)
     }
 
     /// The approximate size in the file of the values written so far.

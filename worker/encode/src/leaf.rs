@@ -17,7 +17,7 @@ use crate::levels::{Leaf, Levels};
 use crate::numbers::Numbers;
 use crate::pages::Pages;
 use crate::sample::LeafEncoding;
-use crate::workspace::{lend_buffer, return_buffer};
+use crate::workspace::lend_buffer;
 
 const PAGE_ROWS: usize = 32 << 10;
 /// A nested column's page ends between rows. Its size is checked after about this many bytes, within these numbers of rows.
@@ -92,7 +92,7 @@ pub(crate) struct LeafWriter {
     /// The levels of the current page of a nested column.
     levels: Levels,
     facts: ColumnStats,
-    pages: Pages,
+    pub(crate) pages: Pages,
 }
 
 impl LeafWriter {
@@ -211,9 +211,7 @@ impl LeafWriter {
             self.end_flat_levels(&mut page)
         };
         let encoded = self.values.end_page(&mut page, &mut self.facts);
-        let added = self.pages.add_data(&page, count, encoded);
-        return_buffer(page);
-        added
+        self.pages.add_data(page, count, encoded)
     }
 
     /// The open page is counted at its uncompressed size.
@@ -224,7 +222,7 @@ impl LeafWriter {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.pages.bytes() + self.values.memory_bytes() + 2 * self.levels.definitions.capacity()
+        self.pages.memory_bytes() + self.values.memory_bytes() + 2 * self.levels.definitions.capacity()
     }
 
     pub(crate) fn finish(mut self) -> Result<EncodedChunk> {

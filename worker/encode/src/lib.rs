@@ -5,7 +5,8 @@
 //! compressors that all columns share. Rare types use the Parquet library's writers. Before encoding, [`scatter()`]
 //! distributes rows to the files of their partitions. A [`Packer`] does so when each partition gets only a few rows.
 //!
-//! Never does I/O. Never holds more of a column than its compressed pages, its dictionary and one page of values.
+//! Never does I/O. Never holds more of a column than its compressed pages, its dictionary, one page of values, and the pages that
+//! its caller has yet to compress.
 
 mod bit_packing;
 mod booleans;
@@ -29,6 +30,8 @@ pub use column::{ColumnWriter, FileLayout, PageOptions, is_compatible, is_text_i
 #[allow(deprecated)]
 pub use compat::{Page, RawPages};
 pub use packer::Packer;
+#[doc(hidden)]
+pub use pages::PendingPage;
 pub use scatter::scatter;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Encodes the values of INT32, INT64, FLOAT and DOUBLE pages.
 
-use std::collections::HashMap;
+use std::hash::BuildHasher;
 use std::ops::Range;
 
 use arrow::array::{Array, AsArray};
@@ -82,29 +82,69 @@ pub(crate) struct Numbers<T> {
     encoding: LeafEncoding,
     values: Vec<T>,
     entries: Vec<T>,
-    /// Entry indexes by bit pattern.
-    places: HashMap<u64, u32, RandomState>,
+    places: Places,
+}
+
+/// Finds the index of an entry by its bit pattern. Open addressing, so sparse that the first probe nearly always succeeds.
+#[derive(Default)]
+struct Places {
+    /// Entry indexes, or [`FREE`]. The length is 0 or a power of two.
+    slots: Vec<u32>,
+    hasher: RandomState,
+}
+
+const FREE: u32 = u32::MAX;
+const MIN_SLOTS_PER_ENTRY: usize = 4;
+
+impl Places {
+    /// The slot that has the value, or the free one where it belongs.
+    #[inline(always)]
+    fn slot<T: Number>(&self, value: T, entries: &[T]) -> usize {
+        let mask = self.slots.len() - 1;
+        let mut slot = self.hasher.hash_one(value.bits()) as usize & mask;
+        while entries.get(self.slots[slot] as usize).is_some_and(|entry| entry.bits() != value.bits()) {
+            slot = (slot + 1) & mask;
+        }
+        slot
+    }
+
+    /// Makes room for one more entry.
+    #[inline(never)]
+    fn reserve<T: Number>(&mut self, entries: &[T]) {
+        let needed = MIN_SLOTS_PER_ENTRY * (entries.len() + 1);
+        if self.slots.len() >= needed {
+            return;
+        }
+        self.slots = vec![FREE; (2 * needed).next_power_of_two().max(64)];
+        for (place, entry) in (0..).zip(entries) {
+            let slot = self.slot(*entry, entries);
+            self.slots[slot] = place;
+        }
+    }
 }
 
 impl<T: Number> Numbers<T> {
     pub(crate) fn new(encoding: LeafEncoding) -> Self {
-        Self { encoding, values: Vec::new(), entries: Vec::new(), places: HashMap::default() }
+        Self { encoding, values: Vec::new(), entries: Vec::new(), places: Places::default() }
     }
 
     fn write_indexes(&mut self, page: &mut Vec<u8>) {
-        let place = |value: &T| match self.places.get(&value.bits()) {
-            Some(place) => *place,
-            None => {
-                let place = self.entries.len() as u32;
-                self.places.insert(value.bits(), place);
-                self.entries.push(*value);
-                place
+        let Self { values, entries, places, .. } = self;
+        places.reserve(entries);
+        let mut indexes = vec![0; values.len()];
+        for (value, index) in values.iter().zip(&mut indexes) {
+            let slot = places.slot(*value, entries);
+            *index = places.slots[slot];
+            if *index == FREE {
+                *index = entries.len() as u32;
+                places.slots[slot] = *index;
+                entries.push(*value);
+                places.reserve(entries);
             }
-        };
-        let indexes: Vec<u32> = self.values.iter().map(place).collect();
-        write_indexes(&indexes, self.entries.len(), page);
-        if size_of_val(self.entries.as_slice()) >= DICTIONARY_BYTES {
-            (self.encoding, self.places) = (LeafEncoding::Plain, HashMap::default());
+        }
+        write_indexes(&indexes, entries.len(), page);
+        if size_of_val(entries.as_slice()) >= DICTIONARY_BYTES {
+            (self.encoding, self.places) = (LeafEncoding::Plain, Places::default());
         }
     }
 }
@@ -141,6 +181,6 @@ impl<T: Number> Values for Numbers<T> {
 
     fn memory_bytes(&self) -> usize {
         (self.values.capacity() + self.entries.capacity()) * size_of::<T>()
-            + self.places.capacity() * size_of::<(u64, u32)>()
+            + size_of_val(self.places.slots.as_slice())
     }
 }

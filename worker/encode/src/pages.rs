@@ -1,8 +1,10 @@
 //! The pages of a chunk and their footer metadata.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use parquet::basic::{Compression, Encoding, PageType};
 use parquet::errors::Result;
 use parquet::file::metadata::{ColumnChunkMetaData, PageEncodingStats};
@@ -11,10 +13,12 @@ use stevedore_decode::parquet::{ColumnStats, EncodedChunk};
 
 use crate::bit_packing::write_zigzag;
 use crate::compress::Content;
-use crate::workspace::with_compressor;
+use crate::workspace::{return_buffer, with_compressor};
 
 /// An upper bound on the size of a page header without statistics.
 const HEADER_BYTES: usize = 40;
+/// Compressing a page of text takes much longer than encoding it. From this size on, it is worth a job of its own.
+const PENDING_PAGE_BYTES: usize = 128 << 10;
 
 #[derive(Clone, Copy)]
 struct PageHeader {
@@ -25,6 +29,10 @@ struct PageHeader {
 }
 
 impl PageHeader {
+    fn compress(self, body: &[u8], content: Content) -> io::Result<(Bytes, usize)> {
+        with_compressor(|compressor| self.prepend(body.len(), compressor.compress(body, content)?))
+    }
+
     /// Returns the page preceded by its header (Thrift compact protocol), and the header's length. Data pages are version 1.
     fn prepend(self, body_bytes: usize, stored: &[u8]) -> io::Result<(Bytes, usize)> {
         /// A field starts with one byte that holds its id delta and its type.
@@ -55,10 +63,66 @@ impl PageHeader {
     }
 }
 
+/// A page that any thread may compress while its column continues. The column's writer compresses those that remain.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct PendingPage {
+    header: PageHeader,
+    content: Content,
+    body_bytes: usize,
+    state: Arc<Mutex<PageState>>,
+}
+
+enum PageState {
+    Body(Vec<u8>),
+    /// With the length of its header.
+    Compressed(Bytes, usize),
+}
+
+impl std::fmt::Debug for PendingPage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "PendingPage({} bytes)", self.body_bytes)
+    }
+}
+
+impl PendingPage {
+    /// After a failure the page remains pending, so that its writer meets the error.
+    pub fn compress(&self) {
+        let _ = self.compressed();
+    }
+
+    fn compressed(&self) -> io::Result<(Bytes, usize)> {
+        let mut state = self.state.lock();
+        let (page, header_bytes) = match &*state {
+            PageState::Body(body) => self.header.compress(body, self.content)?,
+            PageState::Compressed(page, header_bytes) => (page.clone(), *header_bytes),
+        };
+        if let PageState::Body(body) =
+            std::mem::replace(&mut *state, PageState::Compressed(page.clone(), header_bytes))
+        {
+            return_buffer(body);
+        }
+        Ok((page, header_bytes))
+    }
+
+    /// Does not wait for another thread.
+    fn if_compressed(&self) -> Option<(Bytes, usize)> {
+        match &*self.state.try_lock()? {
+            PageState::Body(_) => None,
+            PageState::Compressed(page, header_bytes) => Some((page.clone(), *header_bytes)),
+        }
+    }
+}
+
 pub(crate) struct Pages {
     compression: Compression,
-    /// In file order: the dictionary, if any, comes first.
+    /// The data pages. Those that are pending are empty.
     pages: Vec<Bytes>,
+    dictionary: Option<Bytes>,
+    /// `None` if every page is compressed at once. Otherwise the pending ones, each with its index in `pages`.
+    pending: Option<Vec<(usize, PendingPage)>>,
+    /// The pending pages that [`Self::take_pending`] has not returned yet.
+    untaken: Vec<PendingPage>,
     counts: Vec<PageEncodingStats>,
     /// Includes NULLs.
     values: usize,
@@ -66,7 +130,6 @@ pub(crate) struct Pages {
     repetitions: Vec<i64>,
     bytes: usize,
     uncompressed_bytes: usize,
-    dictionary_bytes: Option<usize>,
 }
 
 impl Pages {
@@ -74,17 +137,46 @@ impl Pages {
         Self {
             compression,
             pages: Vec::new(),
+            dictionary: None,
+            pending: None,
+            untaken: Vec::new(),
             counts: Vec::new(),
             values: 0,
             repetitions: Vec::new(),
             bytes: 0,
             uncompressed_bytes: 0,
-            dictionary_bytes: None,
         }
     }
 
+    /// Assumes that the pending pages shrink like the others.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.pending_bytes() * (self.bytes + 1) / (self.uncompressed_bytes + 1)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes + self.pending_bytes()
+    }
+
+    fn pending_bytes(&self) -> usize {
+        self.pending.iter().flatten().map(|(_, page)| page.body_bytes).sum()
+    }
+
+    pub(crate) fn defer_compression(&mut self) {
+        self.pending.get_or_insert_default();
+    }
+
+    /// Returns the pages that have become pending since the last call.
+    pub(crate) fn take_pending(&mut self) -> Vec<PendingPage> {
+        std::mem::take(&mut self.untaken)
+    }
+
+    pub(crate) fn collect_compressed(&mut self) {
+        for (index, pending) in self.pending.as_mut().map(std::mem::take).unwrap_or_default() {
+            match pending.if_compressed() {
+                Some(page) => self.pages[index] = self.counted(page, pending.body_bytes),
+                None => self.pending.get_or_insert_default().push((index, pending)),
+            }
+        }
     }
 
     pub(crate) fn count_repetitions(&mut self, levels: &[u8], max_level: i16) {
@@ -98,41 +190,54 @@ impl Pages {
         }
     }
 
-    /// `body` contains the levels and the values.
+    /// `body` contains the levels and the values. It is returned to the pool of buffers.
     pub(crate) fn add_data(
         &mut self,
-        body: &[u8],
+        body: Vec<u8>,
         values: usize,
         (encoding, content): (Encoding, Content),
     ) -> Result<()> {
-        let page =
-            self.page(PageHeader { page_type: PageType::DATA_PAGE, values, encoding }, body, content)?;
+        let header = PageHeader { page_type: PageType::DATA_PAGE, values, encoding };
         self.values += values;
+        self.count(header.page_type, encoding);
+        let is_worth_a_job = content != Content::Numbers
+            && body.len() >= PENDING_PAGE_BYTES
+            && self.compression != Compression::UNCOMPRESSED;
+        if let Some(pending) = self.pending.as_mut().filter(|_| is_worth_a_job) {
+            let (body_bytes, state) = (body.len(), Arc::new(Mutex::new(PageState::Body(body))));
+            let page = PendingPage { header, content, body_bytes, state };
+            pending.push((self.pages.len(), page.clone()));
+            self.untaken.push(page);
+            self.pages.push(Bytes::new());
+            return Ok(());
+        }
+        let page = self.page(header, &body, content)?;
         self.pages.push(page);
+        return_buffer(body);
         Ok(())
     }
 
     pub(crate) fn add_dictionary(&mut self, body: &[u8], entries: usize) -> Result<()> {
         let header =
             PageHeader { page_type: PageType::DICTIONARY_PAGE, values: entries, encoding: Encoding::PLAIN };
-        let page = self.page(header, body, Content::Numbers)?;
-        self.dictionary_bytes = Some(page.len());
-        self.pages.insert(0, page);
+        self.count(header.page_type, header.encoding);
+        self.dictionary = Some(self.page(header, body, Content::Numbers)?);
         Ok(())
     }
 
     /// Compresses a page and adds it to the totals.
     fn page(&mut self, header: PageHeader, body: &[u8], content: Content) -> io::Result<Bytes> {
-        let (page, header_bytes) = match self.compression {
+        let page = match self.compression {
             Compression::UNCOMPRESSED => header.prepend(body.len(), body)?,
-            _ => {
-                with_compressor(|compressor| header.prepend(body.len(), compressor.compress(body, content)?))?
-            }
+            _ => header.compress(body, content)?,
         };
-        self.count(header.page_type, header.encoding);
+        Ok(self.counted(page, body.len()))
+    }
+
+    fn counted(&mut self, (page, header_bytes): (Bytes, usize), body_bytes: usize) -> Bytes {
         self.bytes += page.len();
-        self.uncompressed_bytes += header_bytes + body.len();
-        Ok(page)
+        self.uncompressed_bytes += header_bytes + body_bytes;
+        page
     }
 
     fn count(&mut self, page_type: PageType, encoding: Encoding) {
@@ -143,11 +248,15 @@ impl Pages {
     }
 
     pub(crate) fn finish(
-        self,
+        mut self,
         column: ColumnDescPtr,
         facts: ColumnStats,
         byte_array_bytes: Option<usize>,
     ) -> Result<EncodedChunk> {
+        for (index, pending) in self.pending.take().unwrap_or_default() {
+            self.pages[index] = self.counted(pending.compressed()?, pending.body_bytes);
+        }
+        let dictionary_bytes = self.dictionary.as_ref().map(Bytes::len);
         let (nans, statistics) = (facts.nans(), facts.statistics(&column));
         let mut metadata = ColumnChunkMetaData::builder(column)
             .set_compression(self.compression)
@@ -158,11 +267,12 @@ impl Pages {
             .set_total_compressed_size(self.bytes.try_into()?)
             .set_total_uncompressed_size(self.uncompressed_bytes.try_into()?)
             .set_unencoded_byte_array_data_bytes(byte_array_bytes.map(i64::try_from).transpose()?)
-            .set_dictionary_page_offset(self.dictionary_bytes.map(|_| 0))
-            .set_data_page_offset(self.dictionary_bytes.unwrap_or(0).try_into()?);
+            .set_dictionary_page_offset(dictionary_bytes.map(|_| 0))
+            .set_data_page_offset(dictionary_bytes.unwrap_or(0).try_into()?);
         if let Some(statistics) = statistics {
             metadata = metadata.set_statistics(statistics);
         }
-        Ok(EncodedChunk::Pages { metadata: Box::new(metadata.build()?), pages: self.pages, nans })
+        let pages = self.dictionary.into_iter().chain(self.pages).collect();
+        Ok(EncodedChunk::Pages { metadata: Box::new(metadata.build()?), pages, nans })
     }
 }

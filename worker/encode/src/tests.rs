@@ -50,6 +50,9 @@ fn round_trip(batch: &RecordBatch, step: usize, options: PageOptions) -> RowGrou
         };
         let arrays: Vec<ArrayRef> = starts.map(array).collect();
         let mut writer = layout.begin(place, &arrays[..1]).unwrap();
+        if step.is_multiple_of(2) {
+            writer.defer_compression();
+        }
         arrays.iter().for_each(|array| writer.write(array).unwrap());
         writer.finish().unwrap().into_iter().for_each(|chunk| chunk.append_to(&mut group).unwrap());
     }
@@ -293,4 +296,31 @@ fn a_list_may_be_longer_than_a_page() {
     let lists = (0..40).map(|row| Some((0..if row % 20 == 3 { 70_000 } else { row }).map(Some)));
     let lists: ArrayRef = Arc::new(ListArray::from_iter_primitive::<Int64Type, _, _>(lists));
     round_trip(&batch_of([lists]), 40, OPTIMIZED);
+}
+
+#[test]
+fn other_threads_compress_pages_of_text_in_any_order() {
+    let texts = (0..20_000_u64).map(|n| format!("{:x} ", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)).repeat(5));
+    let batch = batch_of([Arc::new(StringArray::from_iter_values(texts)) as ArrayRef]);
+    let layout = FileLayout::new(batch.schema(), OPTIMIZED).unwrap();
+    let pages = |is_deferred: bool| {
+        let mut writer = layout.begin(0, batch.columns()).unwrap();
+        if is_deferred {
+            writer.defer_compression();
+        }
+        writer.write(batch.column(0)).unwrap();
+        let (pending, held) = (writer.take_pending(), writer.memory_bytes());
+        assert_eq!(pending.len(), if is_deferred { 6 } else { 0 });
+        // The first page is left to the writer.
+        std::thread::scope(|threads| {
+            pending.iter().skip(1).rev().for_each(|page| _ = threads.spawn(|| page.compress()))
+        });
+        writer.collect_compressed();
+        assert_eq!(writer.memory_bytes() < held, is_deferred);
+        match writer.finish().unwrap().remove(0) {
+            stevedore_decode::parquet::EncodedChunk::Pages { metadata, pages, .. } => (metadata, pages),
+            _ => panic!("the library wrote a column of strings"),
+        }
+    };
+    assert_eq!(pages(true), pages(false));
 }

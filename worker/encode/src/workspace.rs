@@ -6,6 +6,8 @@ use crate::compress::Compressor;
 
 /// A buffer or compressor that a large value has grown beyond this size is not returned to the pool.
 const KEPT_BYTES: usize = 3 << 20;
+/// Pending pages can borrow many buffers at once.
+const KEPT_BUFFERS: usize = 64;
 
 static COMPRESSORS: Mutex<Vec<Compressor>> = Mutex::new(Vec::new());
 static BUFFERS: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
@@ -26,8 +28,9 @@ pub(crate) fn lend_buffer() -> Vec<u8> {
 }
 
 pub(crate) fn return_buffer(mut buffer: Vec<u8>) {
-    if buffer.capacity() <= KEPT_BYTES {
+    let mut buffers = BUFFERS.lock();
+    if buffer.capacity() <= KEPT_BYTES && buffers.len() < KEPT_BUFFERS {
         buffer.clear();
-        BUFFERS.lock().push(buffer);
+        buffers.push(buffer);
     }
 }

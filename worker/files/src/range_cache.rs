@@ -1,4 +1,5 @@
 //! Keeps byte ranges of immutable data files on the worker's disk, for work that reads the same ranges repeatedly.
+//! It also keeps data that is derived from such files, as lists of *parts* that are read separately.
 //!
 //! The ranges are appended to one file without a name, encrypted with a key that exists only in memory. The file and the key are
 //! discarded after `LIFETIME`, so erased rows cannot be recovered from the disk. A full cache admits nothing until then:
@@ -6,7 +7,7 @@
 //!
 //! Never fails a read. A range that cannot be stored or authenticated is read from its store.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -76,7 +77,15 @@ struct CacheFile {
 struct Index {
     /// Only grows, because the offset of a range is its nonce.
     end: u64,
-    by_owner: HashMap<Arc<str>, HashMap<FileRange, Range<u64>>>,
+    by_owner: HashMap<Arc<str>, Owned>,
+}
+
+#[derive(Debug, Default)]
+struct Owned {
+    ranges: HashMap<FileRange, Range<u64>>,
+    /// The offset of each part, and the end of the last.
+    parts: HashMap<String, Arc<[u64]>>,
+    seen: HashSet<String>,
 }
 
 fn nonce_at(offset: u64) -> Nonce {
@@ -94,9 +103,12 @@ impl CacheFile {
         Some(Self { file: tempfile::tempfile_in(folder).ok()?, key, index: Mutex::default() })
     }
 
-    fn append(&self, content: &[u8], max_bytes: u64) -> Option<Range<u64>> {
-        let length = content.len() + AES_256_GCM.tag_len();
-        let start = {
+    /// Returns the offset of each part, and the end of the last.
+    fn append(&self, parts: &[&[u8]], max_bytes: u64) -> Option<Vec<u64>> {
+        /// Larger writes would only take more memory.
+        const WRITE_BYTES: usize = 256 << 10;
+        let length: usize = parts.iter().map(|part| part.len() + AES_256_GCM.tag_len()).sum();
+        let mut written = {
             let mut index = self.index.lock();
             let end = index.end + MIN_ENTRY_BYTES.max(length as u64);
             if end > max_bytes {
@@ -104,19 +116,47 @@ impl CacheFile {
             }
             std::mem::replace(&mut index.end, end)
         };
-        let mut sealed = Vec::with_capacity(length);
-        sealed.extend_from_slice(content);
-        self.key.seal_in_place_append_tag(nonce_at(start), Aad::empty(), &mut sealed).ok()?;
-        self.file.write_all_at(&sealed, start).ok()?;
-        Some(start..start + length as u64)
+        let (mut offsets, mut sealed) = (vec![written], Vec::new());
+        for (index, part) in parts.iter().enumerate() {
+            let start = sealed.len();
+            sealed.reserve(part.len() + AES_256_GCM.tag_len());
+            sealed.extend_from_slice(part);
+            let nonce = nonce_at(offsets[index]);
+            let tag = self.key.seal_in_place_separate_tag(nonce, Aad::empty(), &mut sealed[start..]).ok()?;
+            sealed.extend_from_slice(tag.as_ref());
+            offsets.push(written + sealed.len() as u64);
+            if sealed.len() >= WRITE_BYTES || index + 1 == parts.len() {
+                self.file.write_all_at(&sealed, written).ok()?;
+                written += sealed.len() as u64;
+                sealed.clear();
+            }
+        }
+        Some(offsets)
     }
 
-    fn read(&self, stored: Range<u64>) -> Option<Bytes> {
-        let mut content = vec![0; (stored.end - stored.start) as usize];
-        self.file.read_exact_at(&mut content, stored.start).ok()?;
-        let length = self.key.open_in_place(nonce_at(stored.start), Aad::empty(), &mut content).ok()?.len();
-        content.truncate(length);
-        Some(content.into())
+    /// Replaces the content of `buffer`.
+    fn read(&self, stored: Range<u64>, buffer: &mut Vec<u8>) -> Option<()> {
+        buffer.resize((stored.end - stored.start) as usize, 0);
+        self.file.read_exact_at(buffer, stored.start).ok()?;
+        let length = self.key.open_in_place(nonce_at(stored.start), Aad::empty(), buffer).ok()?.len();
+        buffer.truncate(length);
+        Some(())
+    }
+}
+
+/// The result of [`CachedRanges::parts`].
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct CachedParts {
+    file: Arc<CacheFile>,
+    offsets: Arc<[u64]>,
+}
+
+impl CachedParts {
+    /// Returns `None` if the part cannot be read or authenticated. Blocks.
+    pub fn read<'b>(&self, part: usize, buffer: &'b mut Vec<u8>) -> Option<&'b [u8]> {
+        self.file.read(*self.offsets.get(part)?..*self.offsets.get(part + 1)?, buffer)?;
+        Some(buffer)
     }
 }
 
@@ -150,16 +190,47 @@ impl CachedRanges {
         self.file.index.lock().by_owner.remove(&self.owner);
     }
 
+    /// Whether this name was passed here before.
+    #[doc(hidden)]
+    pub fn has_seen(&self, name: &str) -> bool {
+        !self.with_owned(|owned| owned.seen.insert(name.to_owned()))
+    }
+
+    #[doc(hidden)]
+    pub fn has_room(&self, bytes: u64) -> bool {
+        bytes == 0 || self.file.index.lock().end + bytes <= self.max_bytes
+    }
+
+    #[doc(hidden)]
+    pub fn parts(&self, name: &str) -> Option<CachedParts> {
+        let offsets = self.with_owned(|owned| owned.parts.get(name).cloned())?;
+        Some(CachedParts { file: Arc::clone(&self.file), offsets })
+    }
+
+    /// Stores nothing if the cache is full. Blocks.
+    #[doc(hidden)]
+    pub fn insert_parts(&self, name: String, parts: Vec<Vec<u8>>) {
+        if let Some(offsets) =
+            self.file.append(&Vec::from_iter(parts.iter().map(Vec::as_slice)), self.max_bytes)
+        {
+            self.with_owned(|owned| owned.parts.insert(name, offsets.into()));
+        }
+    }
+
+    fn with_owned<T>(&self, work: impl FnOnce(&mut Owned) -> T) -> T {
+        work(self.file.index.lock().by_owner.entry(Arc::clone(&self.owner)).or_default())
+    }
+
     async fn get(&self, key: &FileRange) -> Option<Bytes> {
-        let stored = self.file.index.lock().by_owner.get(&self.owner)?.get(key)?.clone();
-        let file = Arc::clone(&self.file);
-        spawn_blocking(move || file.read(stored)).await.ok()?
+        let stored = self.with_owned(|owned| owned.ranges.get(key).cloned())?;
+        let (file, mut content) = (Arc::clone(&self.file), Vec::new());
+        spawn_blocking(move || file.read(stored, &mut content).map(|()| content.into())).await.ok()?
     }
 
     async fn insert(&self, key: FileRange, content: Bytes) {
-        let Self { file, owner, max_bytes } = self.clone();
-        if let Ok(Some(stored)) = spawn_blocking(move || file.append(&content, max_bytes)).await {
-            self.file.index.lock().by_owner.entry(owner).or_default().insert(key, stored);
+        let (file, max_bytes) = (Arc::clone(&self.file), self.max_bytes);
+        if let Ok(Some(offsets)) = spawn_blocking(move || file.append(&[&content], max_bytes)).await {
+            self.with_owned(|owned| owned.ranges.insert(key, offsets[0]..offsets[1]));
         }
     }
 }

@@ -41,6 +41,7 @@ use super::analyze::analyze;
 use super::checks::Checks;
 use super::defaults::DefaultValue;
 use super::expand::Level;
+use super::file_constants::evaluated_once;
 use super::input::InputColumns;
 use super::paths::{Documents, PathExtraction};
 use super::rules::{LoadRules, with_epochs};
@@ -501,6 +502,11 @@ async fn by_select(
         documents.compile(kept.iter().map(|(name, ty)| ty.to_field(name, true)).collect(), &used);
     let place = |expr| input.bind(expr);
     *of_records = of_records.drain(..).map(place).collect::<Result<_>>()?;
+    if levels.is_empty() && optimizes_scans(request.settings) {
+        let file_column = |index: usize| file_columns.get(index.checked_sub(columns.len())?);
+        let is_constant = |index| file_column(index).is_some_and(FileColumn::is_constant_in_batch);
+        exprs = exprs.into_iter().map(|expr| evaluated_once(expr, is_constant)).collect::<Result<_>>()?;
+    }
     let sources = exprs
         .into_iter()
         .zip(direct)

@@ -16,6 +16,7 @@ mod defaults;
 mod empty_file;
 mod evaluate;
 mod expand;
+mod file_constants;
 mod input;
 mod paths;
 mod reads;

@@ -85,7 +85,8 @@ pub(super) fn collect<T>(batch_rows: usize, evaluate: impl FnOnce() -> T) -> (T,
 }
 
 /// Makes every report fail its call.
-pub(super) fn suspended<T>(evaluate: impl FnOnce() -> T) -> T {
+#[doc(hidden)]
+pub fn without_reports<T>(evaluate: impl FnOnce() -> T) -> T {
     let _outer = Restore(CURRENT.take());
     evaluate()
 }

@@ -15,6 +15,8 @@ use datafusion::physical_expr::PhysicalExpr;
 use stevedore_decode::fault::{Fault, once_per_template};
 use stevedore_types::{Error, ErrorKind, Result};
 
+#[doc(hidden)]
+pub use self::collector::without_reports;
 pub use self::collector::{report, report_casts};
 use crate::error::from_datafusion;
 
@@ -68,7 +70,7 @@ pub fn evaluate(
 ) -> Result<Evaluated> {
     let reported = if branches::needs_rewrite(expr) {
         // DataFusion's own operators are faster as long as no row fails.
-        match collector::suspended(|| values(expr, batch)) {
+        match without_reports(|| values(expr, batch)) {
             Ok(values) => return Ok(Evaluated { values, errors: Vec::new() }),
             Err(error) if is_fatal(&error) => return Err(error),
             Err(_) => branches::rewrite(expr, batch)
@@ -79,7 +81,7 @@ pub fn evaluate(
         with_reports(expr, batch)
     };
     // Even a fatal error needs confirming, because the NULL of a bad row may have caused it.
-    reported.or_else(|_| collector::suspended(|| bisect(expr, batch, is_fatal)))
+    reported.or_else(|_| without_reports(|| bisect(expr, batch, is_fatal)))
 }
 
 fn with_reports(expr: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> Result<Evaluated> {

@@ -3,6 +3,8 @@
 //! Takes a value's string form, or NULL. Writes a field, quoted or escaped if it would otherwise be read differently. If the
 //! options cannot represent a value, the statement fails with an error that names the column, the value and the option.
 
+use arrow::array::{Array, StringArray};
+use memchr::{memchr, memmem};
 use stevedore_decode::errors::cut;
 use stevedore_types::file_format::{EmptyFieldAs, FileFormat, FormatKind, QuoteStyle};
 use stevedore_types::{Error, Result};
@@ -139,6 +141,24 @@ impl Delimited {
             None => Ok(()),
             Some(why) => Err(not_read_back(column, text, &why)),
         }
+    }
+
+    /// Whether [`Self::value`] would copy every value of a column unchanged, and exactly its NULLs are empty. May be false
+    /// although both hold.
+    pub(super) fn is_verbatim(&self, column: &StringArray, value: Value) -> bool {
+        const ESCAPED_IN_TSV: &[u8] = b"\\\t\0\x08\x0c";
+        let (format, offsets) = (&self.format, column.value_offsets());
+        let text = &column.value_data()[offsets[0] as usize..offsets[column.len()] as usize];
+        let is_tsv = format.kind == FormatKind::Tsv;
+        let is_special =
+            |byte: &u8| self.may_break[usize::from(*byte)] || is_tsv && ESCAPED_IN_TSV.contains(byte);
+        let mut markers = format.null_if.iter().chain([&format.null_display, &format.comment_prefix]);
+        let is_ambiguous = |(row, ends): (usize, &[i32])| (ends[0] == ends[1]) == column.is_valid(row);
+        !(format.trim_space
+            || !is_tsv && self.is_quoted(false, "", value)
+            || (0..=u8::MAX).filter(is_special).any(|byte| memchr(byte, text).is_some())
+            || markers.any(|marker| !marker.is_empty() && memmem::find(text, marker.as_bytes()).is_some())
+            || offsets.windows(2).enumerate().any(is_ambiguous))
     }
 
     /// Writes a column name for the header, which readers skip.
@@ -297,14 +317,15 @@ impl Delimited {
     fn quote(&self, line: &mut Vec<u8>, text: &str) {
         let format = &self.format;
         let mut buffer = [0; 4];
-        line.extend_from_slice(format.quote.encode_utf8(&mut buffer).as_bytes());
-        for c in text.chars() {
-            if c == format.quote || Some(c) == format.escape {
-                line.extend_from_slice(c.encode_utf8(&mut buffer).as_bytes());
-            }
-            line.extend_from_slice(c.encode_utf8(&mut buffer).as_bytes());
+        let quote = format.quote.encode_utf8(&mut buffer).as_bytes();
+        line.extend_from_slice(quote);
+        let mut written = 0;
+        for (start, doubled) in text.match_indices([format.quote, format.escape.unwrap_or(format.quote)]) {
+            line.extend_from_slice(&text.as_bytes()[written..start + doubled.len()]);
+            written = start;
         }
-        line.extend_from_slice(format.quote.encode_utf8(&mut buffer).as_bytes());
+        line.extend_from_slice(&text.as_bytes()[written..]);
+        line.extend_from_slice(quote);
     }
 
     fn escape(&self, line: &mut Vec<u8>, text: &str) {

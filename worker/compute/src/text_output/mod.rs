@@ -2,4 +2,5 @@
 
 pub mod compress;
 mod delimited;
+mod fields;
 pub mod text;

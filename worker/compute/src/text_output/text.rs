@@ -20,6 +20,7 @@ use stevedore_types::{Error, Result};
 
 use super::compress::Compressor;
 use super::delimited::{Delimited, Value};
+use super::fields::{Fields, join};
 use crate::functions::kernel;
 
 pub struct TextEncoder {
@@ -155,20 +156,50 @@ impl TextEncoder {
     }
 
     fn records(&self, batch: &RecordBatch, lines: &mut Vec<u8>) -> Result<()> {
-        let mut columns = Vec::with_capacity(batch.num_columns());
+        let (mut columns, mut errors) = (Vec::with_capacity(batch.num_columns()), Vec::new());
         for (index, column) in batch.columns().iter().enumerate() {
-            columns.push(self.cells(index, column)?);
-        }
-        for row in 0..batch.num_rows() {
-            for (index, cells) in columns.iter().enumerate() {
-                if index > 0 {
-                    lines.extend_from_slice(self.format.field_delimiter.as_bytes());
-                }
-                self.cell(lines, cells, row, self.schema.field(index).name())?;
+            let cells = self.cells(index, column)?;
+            match self.verbatim(&cells).map_or_else(|| self.written(&cells, index, batch.num_rows()), Ok) {
+                Ok(fields) => columns.push(fields),
+                Err(error) => errors.push(error),
             }
-            lines.extend_from_slice(self.format.record_delimiter.as_bytes());
         }
+        if let Some((_, error)) = errors.into_iter().min_by_key(|(row, _)| *row) {
+            return Err(error);
+        }
+        let delimiters = [&self.format.field_delimiter, &self.format.record_delimiter].map(String::as_bytes);
+        join(&columns, batch.num_rows(), delimiters, lines);
         Ok(())
+    }
+
+    /// The fields of a column in which no value needs quotes, escapes or a check.
+    fn verbatim(&self, cells: &Cells) -> Option<Fields> {
+        let (values, value) = match cells {
+            Cells::Text { value: Value::String, .. } if self.format.escape_formulas => return None,
+            Cells::Text { values, value } => (values, *value),
+            Cells::Float32(values, _) | Cells::Float64(values, _) if !has_nan(values) => {
+                (values, Value::Number)
+            }
+            _ => return None,
+        };
+        let mut null = Vec::new();
+        if values.null_count() > 0 {
+            self.delimited.null(&mut null, "").ok()?;
+        }
+        let (offsets, bytes) = (values.offsets().inner().clone(), values.values().clone());
+        self.delimited.is_verbatim(values, value).then_some(Fields { offsets, bytes, for_empty: null })
+    }
+
+    /// Writes the fields of a column one by one. An error has its row.
+    fn written(&self, cells: &Cells, index: usize, rows: usize) -> Result<Fields, (usize, Error)> {
+        let (mut offsets, mut bytes) = (vec![0], Vec::new());
+        let too_large = |_| Error::exhausted("the values of a column take more than 2 GiB in one batch");
+        for row in 0..rows {
+            self.cell(&mut bytes, cells, row, self.schema.field(index).name())
+                .map_err(|error| (row, error))?;
+            offsets.push(i32::try_from(bytes.len()).map_err(|error| (row, too_large(error)))?);
+        }
+        Ok(Fields { offsets: offsets.into(), bytes: bytes.into(), for_empty: Vec::new() })
     }
 
     /// Converts a column to strings.
@@ -250,6 +281,60 @@ impl TextEncoder {
         match self.format.binary_format {
             BinaryFormat::Base64 => base64::engine::general_purpose::STANDARD.encode(bytes),
             BinaryFormat::Hex => hex::encode(bytes),
+        }
+    }
+}
+
+/// Whether printed floats include `NaN`.
+fn has_nan(floats: &StringArray) -> bool {
+    memchr::memchr(b'N', floats.value_data()).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::sync::Arc;
+
+    use proptest::prelude::*;
+    use proptest::sample::select;
+    use stevedore_types::file_format::QuoteStyle;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2000))]
+
+        #[test]
+        fn a_column_is_written_like_its_single_values(
+            texts in prop::collection::vec(prop::option::of("[a-c1]{1,40}|[a#=N,.|\" \\\\\t\n\x00]{0,2}"), 2),
+            numbers in prop::collection::vec(prop::option::of(select(vec![1.5, -1.0, f64::NAN])), 2),
+            kind in select(vec![FormatKind::Csv, FormatKind::Tsv]),
+            delimiter in select(vec![",", "||", "."]),
+            null in select(vec!["\\N", "", "a", "1.5"]),
+            quote_style in select(vec![QuoteStyle::Necessary, QuoteStyle::Never, QuoteStyle::NonNumeric]),
+            (has_comments, trim_space, escape_formulas) in any::<(bool, bool, bool)>(),
+        ) {
+            let format = FileFormat {
+                field_delimiter: delimiter.to_owned(),
+                null_display: null.to_owned(),
+                nan_display: "none".to_owned(),
+                comment_prefix: if has_comments { "#" } else { "" }.to_owned(),
+                quote_style,
+                trim_space,
+                escape_formulas,
+                ..FileFormat::defaults(kind)
+            };
+            let columns: [ArrayRef; 2] = [Arc::new(StringArray::from(texts)), Arc::new(Float64Array::from(numbers))];
+            let batch = RecordBatch::try_from_iter(["text", "number"].into_iter().zip(columns)).unwrap();
+            let encoder = TextEncoder::new(&format, &batch.schema(), &CastOptions::default()).unwrap();
+            let cells = [0, 1].map(|index| encoder.cells(index, batch.column(index)).unwrap());
+            let (mut lines, mut expected) = (Vec::new(), Vec::new());
+            let one_by_one = [(0, 0), (0, 1), (1, 0), (1, 1)].into_iter().try_for_each(|(row, index)| {
+                encoder.cell(&mut expected, &cells[index], row, batch.schema().field(index).name())?;
+                expected.extend_from_slice([delimiter, "\n"][index].as_bytes());
+                Ok(())
+            });
+            prop_assert_eq!(encoder.records(&batch, &mut lines).map(|()| lines), one_by_one.map(|()| expected));
         }
     }
 }

@@ -10,6 +10,7 @@ mod lossless;
 mod matrix;
 mod nested;
 mod numeric;
+mod print;
 mod source;
 pub mod temporal;
 mod text;

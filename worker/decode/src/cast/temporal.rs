@@ -64,7 +64,7 @@ pub fn push_date(days: i64, out: &mut String) {
 
 /// Appends a separator and `N` digits, without the cost of a formatter.
 #[inline(always)]
-fn push_digits<const N: u32>(separator: &str, value: i64, out: &mut String) {
+pub(crate) fn push_digits<const N: u32>(separator: &str, value: i64, out: &mut String) {
     out.push_str(separator);
     for place in (0..N).rev() {
         out.push(char::from(b'0' + (value as u32 / 10u32.pow(place) % 10) as u8));
@@ -84,7 +84,8 @@ pub fn push_timestamp(micros: i64, zone: Zone, out: &mut String) {
 }
 
 /// Year, month and day of a day number (days since 1970-01-01, proleptic Gregorian).
-fn civil(days: i64) -> (i64, i64, i64) {
+#[inline]
+pub(super) fn civil(days: i64) -> (i64, i64, i64) {
     // Eras of 400 years that start on 1 March of the year 0.
     let shifted = days + 719_468;
     let era = shifted.div_euclid(146_097);

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryArray, BinaryBuilder, BooleanArray, PrimitiveArray,
-    StringArray, StringBuilder,
+    Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, BooleanArray, PrimitiveArray, StringArray,
+    StringBuilder,
 };
 use arrow::buffer::BooleanBuffer;
-use arrow::datatypes::{DataType, Date32Type, Field, TimestampMicrosecondType};
+use arrow::datatypes::Field;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_format::{BinaryFormat, DecimalSeparator};
 use stevedore_types::sql_type::SqlType;
 
-use super::{Env, Reject, arrow_error, as_strings, nulls_with, temporal, variant};
+use super::{Env, Reject, arrow_error, as_strings, nulls_with, print, variant};
 use crate::Padded;
 use crate::errors::cut;
 use crate::parse::binary::parse_binary;
@@ -239,40 +239,14 @@ pub(super) fn to_text(
 ) -> Result<ArrayRef> {
     match from {
         SqlType::String => Ok(array.clone()),
-        SqlType::Timestamp | SqlType::TimestampTz => {
-            let instants = array.as_primitive::<TimestampMicrosecondType>();
-            Ok(print(instants, 26, |micros, out| temporal::push_timestamp(micros, env.zone, out)))
-        }
-        SqlType::Date => {
-            let dates = array.as_primitive::<Date32Type>();
-            Ok(print(dates, 10, |days, out| temporal::push_date(days.into(), out)))
-        }
+        SqlType::Timestamp | SqlType::TimestampTz => print::timestamps(array, env.zone).map_err(arrow_error),
+        SqlType::Date => print::dates(array).map_err(arrow_error),
         SqlType::Binary => binary_to_text(array.as_binary::<i32>(), rejects),
         SqlType::Array(_) | SqlType::Map(..) | SqlType::Tuple(_) | SqlType::Vector(_) => {
             Ok(Arc::new(crate::variant::to_json(array, field, env.options)?))
         }
-        // Arrow formats numbers and booleans the same way as our SQL dialect.
-        _ => arrow::compute::cast(array, &DataType::Utf8).map_err(arrow_error),
+        _ => print::numbers(array).map_err(arrow_error),
     }
-}
-
-fn print<S: ArrowPrimitiveType>(
-    array: &PrimitiveArray<S>,
-    width: usize,
-    push: impl Fn(S::Native, &mut String),
-) -> ArrayRef {
-    let mut builder = StringBuilder::with_capacity(array.len(), array.len() * width);
-    let mut buffer = String::new();
-    for row in 0..array.len() {
-        if array.is_null(row) {
-            builder.append_null();
-        } else {
-            buffer.clear();
-            push(array.value(row), &mut buffer);
-            builder.append_value(&buffer);
-        }
-    }
-    Arc::new(builder.finish())
 }
 
 fn binary_to_text(array: &BinaryArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {

@@ -9,13 +9,13 @@ use stevedore_types::sql_type::SqlType;
 
 use super::bitmap::Bitmap;
 use super::{Builder, Marks, text_of};
-use crate::cells::Cells;
+use crate::cells::{Cells, PeekedField};
 use crate::csv::cells::CsvCells;
 use crate::json::extended::{write_day, write_scalar};
 use crate::json::unescape::unescape;
 use crate::ndjson::cells::JsonCells;
 use crate::parse::epoch::DayNumbers;
-use crate::parse::values::ValueText;
+use crate::parse::values::{Native, ValueText};
 use crate::parse::{Reason, parse_boolean, short};
 
 /// Returns the text of a JSON value for a scalar parser: the content of a string or of MongoDB's wrapper, or any other
@@ -62,18 +62,48 @@ impl<P: ValueText> PrimitiveColumn<P> {
         let (peek, before) = (cells.peek(), self.values.len());
         self.values.resize(before + cells.rows(), Default::default());
         for (word, values) in self.values[before..].chunks_mut(64).enumerate() {
-            let mut valid = 0;
-            for (bit, value) in values.iter_mut().enumerate() {
-                let row = 64 * word + bit;
+            let first = 64 * word;
+            let (mut unparsed, nulls) = parse_short_fields(&self.parser, &peek, first, values);
+            let mut valid = !(unparsed | nulls) & (u64::MAX >> (64 - values.len()));
+            if !marks.column.nullable {
+                unparsed |= nulls;
+            }
+            while unparsed != 0 {
+                let bit = unparsed.trailing_zeros() as usize;
+                unparsed &= unparsed - 1;
+                let row = first + bit;
                 let Some(text) = text_of(cells, peek(row), row, &mut self.scratch, marks) else { continue };
                 match self.parser.parse_padded(text) {
-                    Ok(parsed) => (*value, valid) = (parsed, valid | 1 << bit),
+                    Ok(parsed) => (values[bit], valid) = (parsed, valid | 1 << bit),
                     Err(reason) => reject_field(&self.parser, row, text.bytes(), reason, marks),
                 }
             }
             self.valid.push_word(valid, values.len());
         }
     }
+}
+
+/// Parses the fields that are in their type's usual form, for up to 64 rows from `first` on. Returns one bit for each other
+/// field, and one for each NULL. The loop has no error handling, so its state stays in registers.
+#[inline(never)]
+fn parse_short_fields<'s, P: ValueText>(
+    parser: &P,
+    peek: &impl Fn(usize) -> PeekedField<'s>,
+    first: usize,
+    values: &mut [Native<P>],
+) -> (u64, u64) {
+    let (mut unparsed, mut nulls) = (0, 0);
+    for (bit, value) in values.iter_mut().enumerate() {
+        match peek(first + bit) {
+            PeekedField::Text(text) => match parser.parse_short(text) {
+                Some(parsed) => *value = parsed,
+                None => unparsed |= 1 << bit,
+            },
+            PeekedField::Null => nulls |= 1 << bit,
+            PeekedField::Other => unparsed |= 1 << bit,
+        }
+    }
+    (unparsed, nulls)
 }
 
 #[cold]

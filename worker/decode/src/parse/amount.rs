@@ -228,11 +228,6 @@ impl<P: ValueText> ValueText for FormattedNumber<P> {
         })?
     }
 
-    #[inline(always)]
-    fn parse_padded(&self, text: Padded<'_>) -> Result<Native<P>, Reason> {
-        self.parse_exact(text).map_or_else(|| self.parse(text.bytes()), Ok)
-    }
-
     /// Reads short numbers that have no other formatting than their decimal separator.
     #[inline(always)]
     fn parse_exact(&self, text: Padded<'_>) -> Option<Native<P>> {

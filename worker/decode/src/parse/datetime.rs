@@ -133,12 +133,20 @@ fn fixed_date(text: &[u8; 10]) -> Option<i32> {
 /// The reason names the expected format.
 #[inline(always)]
 pub fn parse_date(text: &[u8]) -> Result<i32, Reason> {
-    if let Ok(text) = <&[u8; 10]>::try_from(text)
-        && let Some(days) = fixed_date(text)
-    {
-        return Ok(days);
-    }
-    date_slowly(text)
+    iso_date(text).map_or_else(|| date_slowly(text), Ok)
+}
+
+/// Reads only `YYYY-MM-DD`.
+#[inline(always)]
+pub(super) fn iso_date(text: &[u8]) -> Option<i32> {
+    fixed_date(text.try_into().ok()?)
+}
+
+/// Reads only `YYYY-MM-DD hh:mm:ss`, with an optional fraction and zone.
+#[inline(always)]
+pub(super) fn iso_timestamp(text: &[u8], zone: Zone) -> Option<i64> {
+    let (local, offset) = fixed_timestamp(text)?;
+    instant(local, offset, zone).ok()
 }
 
 #[cold]

@@ -12,10 +12,12 @@ use super::amount::{Amount, with_plain};
 use super::datetime::Zone;
 use super::decimal::Digits;
 use super::epoch_unit::Epochs;
-use super::lossless::{decimal_keeps, float_keeps, is_code};
+use super::lossless::{decimal_keeps, float_keeps, is_code, safe_digits};
 use super::notation::{FormattedTimestamp, Notation, day_type};
 use super::number::{parse_float, plain_integer};
-use super::values::{TimestampText, ValueText};
+use super::short;
+use super::values::{DateText, TimestampText, ValueText};
+use crate::Padded;
 
 /// A summary of all numbers in a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +84,32 @@ impl Numbers {
         })
     }
 
+    /// Like [`Self::of_field`] in the default notation, but only for short numbers in their usual form.
+    #[doc(hidden)]
+    #[inline]
+    pub fn of_short_field(field: Padded<'_>) -> Option<Self> {
+        let text = field.bytes();
+        let is_usual =
+            text.len() <= safe_digits::<f64>() && text.last() != Some(&b'.') && short::is_plain(field);
+        let short::Fraction { mut mantissa, places, .. } = short::fraction(field).filter(|_| is_usual)?;
+        let places = places as u32;
+        let whole = mantissa.checked_ilog10().map_or(0, |log| (log + 1).saturating_sub(places));
+        let mut scale = places;
+        while scale > 0 && mantissa.is_multiple_of(10) {
+            (mantissa, scale) = (mantissa / 10, scale - 1);
+        }
+        let are_integers = places == 0;
+        Some(Self {
+            are_integers,
+            fit_bigint: are_integers,
+            width: Some((whole, scale)),
+            has_float: !are_integers,
+            has_amount: !are_integers,
+            written_scale: Some(places),
+            ..Self::NOT_FINITE
+        })
+    }
+
     /// Summarizes a JSON number, which is never a code. Returns `None` if it is not a number.
     pub fn of_json(text: &[u8]) -> Option<Self> {
         let (whole, scale) = Digits::parse(text).ok()?.width();
@@ -119,6 +147,7 @@ impl Numbers {
 
     /// Combines two summaries.
     #[must_use]
+    #[inline]
     pub fn merge(self, other: Self) -> Self {
         Self {
             are_integers: self.are_integers && other.are_integers,
@@ -173,6 +202,21 @@ fn is_integer(text: &[u8]) -> bool {
 
 /// Returns DATE or TIMESTAMP if the string is one and the type can hold it exactly.
 pub fn time_type(text: &[u8], notation: Notation) -> Option<SqlType> {
+    let iso = if notation.has_patterns() { None } else { iso_time_type(text) };
+    iso.or_else(|| any_time_type(text, notation))
+}
+
+/// Like [`time_type`] without patterns, but only for the usual form of ISO 8601.
+#[doc(hidden)]
+pub fn iso_time_type(text: &[u8]) -> Option<SqlType> {
+    if DateText.parse_exact(text.into()).is_some() {
+        return Some(SqlType::Date);
+    }
+    let parser = TimestampText { zone: Zone::Utc, epochs: Epochs::ByMagnitude };
+    parser.parse_exact(text.into()).map(|_| SqlType::Timestamp)
+}
+
+fn any_time_type(text: &[u8], notation: Notation) -> Option<SqlType> {
     let ty = day_type(text, notation)?;
     let iso = TimestampText { zone: Zone::Utc, epochs: Epochs::ByMagnitude };
     let parser = FormattedTimestamp { notation, iso };
@@ -190,6 +234,19 @@ mod tests {
     use crate::spec::CastOptions;
 
     proptest! {
+        #[test]
+        fn short_values_are_summarized_like_all_others(
+            number in r"-?[0-9]{0,9}(\.[0-9]{0,8})?|-?[01]{0,3}(\.[01]{0,4})?",
+            time in r"(0001|2024)-0[12]-[0-3][019]([ T][0-2]0:00:00(\.[01]{1,8})?(Z|\+01:00)?)?",
+        ) {
+            let padded = format!("{number}{time}{time}");
+            if let Some(short) = Numbers::of_short_field(Padded::new(padded.as_bytes(), 0..number.len())) {
+                prop_assert_eq!(Some(short), Numbers::of_field(number.as_bytes(), &Notation::default()));
+            }
+            let (time, notation) = (time.as_bytes(), Notation::default());
+            prop_assert_eq!(time_type(time, notation), any_time_type(time, notation));
+        }
+
         #[test]
         fn a_lossless_load_accepts_the_values_that_its_type_was_inferred_from(
             texts in prop::collection::vec("-?[0-9]{1,22}(\\.[0-9]{0,22})?([eE]-?[0-9]{1,3})?", 1..4),

@@ -55,7 +55,7 @@ pub(crate) fn is_code(text: &[u8]) -> bool {
 
 /// Whether a numeric string is written as an ordinary number and not as a code.
 #[inline(always)]
-pub(super) fn is_plain(text: &[u8]) -> bool {
+fn is_plain(text: &[u8]) -> bool {
     match text {
         // A phone number has no fraction.
         [b'+', digits @ ..] => is_signed_fraction(digits),

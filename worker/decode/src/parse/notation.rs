@@ -212,11 +212,6 @@ impl ValueText for FormattedDate {
         days.ok_or(if self.0.date_format.is_some() { NOT_IN_DATE_FORMAT } else { INVALID_DATE })
     }
 
-    #[inline(always)]
-    fn parse_padded(&self, text: Padded<'_>) -> Result<i32, Reason> {
-        self.parse_exact(text).map_or_else(|| self.parse(text.bytes()), Ok)
-    }
-
     /// Reads dates like `31.12.2024` and `12/31/2024`.
     #[inline(always)]
     fn parse_exact(&self, text: Padded<'_>) -> Option<i32> {
@@ -270,6 +265,11 @@ impl ValueText for FormattedTimestamp {
             }
             other => other,
         }
+    }
+
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<i64> {
+        if self.notation.has_patterns() { None } else { self.iso.parse_exact(text) }
     }
 
     fn keeps(&self, text: &[u8], value: i64) -> bool {

@@ -106,8 +106,13 @@ impl ValueText for WatchedFloat {
     }
 
     #[inline(always)]
-    fn parse_padded(&self, text: Padded<'_>) -> Result<f32, Reason> {
-        self.parser.parse_padded(text).inspect(|value| self.watch(text.bytes(), *value))
+    fn parse_short(&self, text: Padded<'_>) -> Option<f32> {
+        self.parser.parse_short(text).inspect(|value| self.watch(text.bytes(), *value))
+    }
+
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<f32> {
+        self.parser.parse_exact(text)
     }
 
     fn keeps(&self, text: &[u8], value: f32) -> bool {

@@ -2,6 +2,8 @@
 //!
 //! `None` does not mean that the text is invalid. The type's full parser handles everything that is not parsed here.
 
+use std::hint::select_unpredictable;
+
 use crate::Padded;
 
 const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
@@ -58,13 +60,41 @@ fn words(field: Padded<'_>) -> Option<(bool, usize, Option<u64>, u64)> {
     }
 }
 
+/// Whether a number that is valid here has no leading zero and is not `-0`. Many numbers start with a zero, so no branch may
+/// depend on that.
+#[inline(always)]
+pub(crate) fn is_plain(field: Padded<'_>) -> bool {
+    let Some(text) = field.first::<3>() else { return false };
+    let sign = usize::from(text[0] == b'-');
+    let instead_of_second = [b'.', b'0'][sign];
+    let second = select_unpredictable(field.bytes().len() > sign + 1, text[sign + 1], instead_of_second);
+    u16::from_be_bytes([text[sign], second]).wrapping_sub(u16::from_be_bytes(*b"00")) > 9
+}
+
 /// `[-]digits`
 #[inline(always)]
 pub(crate) fn integer(field: Padded<'_>) -> Option<i64> {
-    let (negative, _, first, last) = words(field)?;
-    let checked = |digits: u64| (above_nine(digits) == 0).then(|| value_of(digits) as i64);
-    let value = first.map_or(Some(0), checked)? * 100_000_000 + checked(last)?;
-    Some(std::hint::select_unpredictable(negative, -value, value))
+    let Some((negative, _, first, last)) = words(field) else { return long_integer(field.bytes()) };
+    let value = first.map_or(Some(0), checked_value)? * 100_000_000 + checked_value(last)?;
+    Some(select_unpredictable(negative, -(value as i64), value as i64))
+}
+
+#[inline(always)]
+fn checked_value(digits: u64) -> Option<u64> {
+    (above_nine(digits) == 0).then(|| value_of(digits))
+}
+
+/// An integer of 17 to 19 digits, such as a hash.
+#[inline(never)]
+fn long_integer(text: &[u8]) -> Option<i64> {
+    let sign = usize::from(*text.first()? == b'-');
+    let digits = &text[sign..];
+    let leading = digits.len().checked_sub(16).filter(|leading| (1..=3).contains(leading))?;
+    let first = checked_value((u64::from_le_bytes(*digits.first_chunk()?) ^ ZEROS) << (8 * (8 - leading)))?;
+    let middle = eight_digits(digits[leading..].first_chunk()?)?;
+    let last = eight_digits(digits.last_chunk()?)?;
+    let value = i64::try_from((first * 100_000_000 + middle) * 100_000_000 + last).ok()?;
+    Some(select_unpredictable(sign == 1, -value, value))
 }
 
 /// `[-]digits[.digits]`
@@ -80,26 +110,28 @@ pub(crate) struct Fraction {
 /// Returns the value of digits that may contain one point, and the number of digits after the point.
 #[inline(always)]
 fn around_point(digits: u64) -> Option<(u64, Option<usize>)> {
-    let others = above_nine(digits);
-    if others == 0 {
-        return Some((value_of(digits), None));
-    }
-    let bit = others.trailing_zeros() - 7;
-    if others & (others - 1) != 0 || (digits >> bit) as u8 != POINT {
+    // The lowest bit of each byte that is not a digit.
+    let others = above_nine(digits) >> 7;
+    let before = others.wrapping_sub(1);
+    if (others & before) | ((digits & others.wrapping_mul(0xff)) ^ others.wrapping_mul(POINT.into())) != 0 {
         return None;
     }
-    let before = (1u64 << bit) - 1;
-    Some((value_of((digits & before) << 8 | digits & !before << 8), Some(7 - bit as usize / 8)))
+    let has_point = others != 0;
+    let joined = select_unpredictable(has_point, (digits & before) << 8 | digits & !before << 8, digits);
+    Some((value_of(joined), has_point.then_some(others.leading_zeros() as usize / 8)))
 }
 
 #[inline(always)]
 pub(crate) fn fraction(field: Padded<'_>) -> Option<Fraction> {
     let (negative, bytes, first, last) = words(field)?;
-    let (mantissa, places) = match (first.map_or(Some((0, None)), around_point)?, around_point(last)?) {
-        ((first, None), (last, Some(places))) if bytes > 1 => (first * 10_000_000 + last, places),
-        ((first, places), (last, None)) => {
-            (first * 100_000_000 + last, places.map_or(0, |places| places + 8))
-        }
+    let (last, places) = around_point(last)?;
+    let Some(first) = first else {
+        let has_digits = bytes > usize::from(places.is_some());
+        return has_digits.then_some(Fraction { negative, mantissa: last, places: places.unwrap_or(0) });
+    };
+    let (mantissa, places) = match (around_point(first)?, places) {
+        ((first, None), Some(places)) => (first * 10_000_000 + last, places),
+        ((first, places), None) => (first * 100_000_000 + last, places.map_or(0, |places| places + 8)),
         _ => return None,
     };
     Some(Fraction { negative, mantissa, places })
@@ -129,7 +161,7 @@ mod tests {
     use crate::parse::epoch_unit::Epochs;
     use crate::parse::notation::{Currency, FormattedDate, Notation};
     use crate::parse::parse_boolean;
-    use crate::parse::values::{DecimalText, FloatText, IntegerText, TimestampText, ValueText};
+    use crate::parse::values::{DateText, DecimalText, FloatText, IntegerText, TimestampText, ValueText};
 
     fn is_as_parsed(parser: &impl ValueText, field: Padded<'_>) -> bool {
         // Compare as strings, because 0 and -0 compare equal.
@@ -143,7 +175,7 @@ mod tests {
 
         #[test]
         fn values_are_those_of_the_parsers_whatever_follows(
-            text in r"-?[0-9]{0,17}|-?[0-9]{0,10}\.[0-9]{0,10}|[-.0]{0,4}|[-+0-9.e/: ®]{0,17}|(?i:true|false).?",
+            text in r"-?[0-9]{0,21}|-?922337203685477580[0-9]|-?[0-9]{0,10}\.[0-9]{0,10}|[-.0]{0,4}|[-+0-9.e/: ®]{0,17}|(?i:true|false).?",
             behind in "[-0-9.,e]{0,24}",
             scale in 0..20u8,
         ) {
@@ -203,6 +235,7 @@ mod tests {
             text in r"2026-03-29[ T]0[1-3]:30:0[0-9]([.,][0-9]{1,9})?(Z|\+01:00)?",
             zone in prop::sample::select(vec!["UTC", "+08:00", "Europe/Berlin"]),
         ) {
+            prop_assert!(is_as_parsed(&DateText, Padded::from(&text.as_bytes()[..10])));
             let parser = TimestampText { zone: Zone::parse(zone)?, epochs: Epochs::default() };
             prop_assert!(is_as_parsed(&parser, Padded::from(text.as_bytes())));
         }

@@ -17,11 +17,14 @@ use stevedore_types::file_format::DateOrder;
 use stevedore_types::sql_type::SqlType;
 
 use super::amount::FormattedNumber;
-use super::datetime::{DateParts, Zone, has_nanoseconds, has_time, parse_date, parse_timestamp_with};
+use super::datetime::{
+    DateParts, Zone, exceeds_micros, has_nanoseconds, has_time, iso_date, iso_timestamp, parse_date,
+    parse_timestamp_with,
+};
 use super::decimal::{Digits, parse_decimal, scaled_fraction};
 use super::epoch_unit::Epochs;
 use super::lossless::{
-    CHANGED, CUT_NANOSECONDS, SHORTENED, decimal_keeps, float_keeps, integer_keeps, is_float_noise, is_plain,
+    CHANGED, CUT_NANOSECONDS, SHORTENED, decimal_keeps, float_keeps, integer_keeps, is_float_noise,
     is_shortened, is_whole, safe_digits, would_change,
 };
 use super::notation::{FormattedDate, FormattedTimestamp, Notation};
@@ -45,7 +48,13 @@ pub(crate) trait ValueText: Send {
     /// Like `parse`, but faster for some types.
     #[inline(always)]
     fn parse_padded(&self, text: Padded<'_>) -> Result<Native<Self>, Reason> {
-        self.parse(text.bytes())
+        self.parse_short(text).map_or_else(|| self.parse(text.bytes()), Ok)
+    }
+
+    /// Returns the value of a valid string in the type's usual form. A loop over a column calls only this.
+    #[inline(always)]
+    fn parse_short(&self, text: Padded<'_>) -> Option<Native<Self>> {
+        self.parse_exact(text)
     }
 
     /// Returns the value of a short string that the type certainly keeps, so that LOSSLESS need not read it again.
@@ -190,13 +199,13 @@ impl<T: ArrowPrimitiveType<Native: Integer>> ValueText for IntegerText<T> {
     }
 
     #[inline(always)]
-    fn parse_padded(&self, text: Padded<'_>) -> Result<T::Native, Reason> {
-        short::integer(text).and_then(Integer::from_i64).map_or_else(|| self.parse(text.bytes()), Ok)
+    fn parse_short(&self, text: Padded<'_>) -> Option<T::Native> {
+        short::integer(text).and_then(Integer::from_i64)
     }
 
     #[inline(always)]
     fn parse_exact(&self, text: Padded<'_>) -> Option<T::Native> {
-        short::integer(text).filter(|_| is_plain(text.bytes())).and_then(Integer::from_i64)
+        self.parse_short(text).filter(|_| short::is_plain(text))
     }
 
     fn keeps(&self, text: &[u8], _: T::Native) -> bool {
@@ -226,18 +235,15 @@ impl<T: ArrowPrimitiveType<Native: Float + Into<f64>>> ValueText for FloatText<T
     }
 
     #[inline(always)]
-    fn parse_padded(&self, text: Padded<'_>) -> Result<T::Native, Reason> {
-        match short::fraction(text) {
-            Some(number) if number.mantissa <= T::Native::MANTISSA && number.places <= T::Native::POWERS => {
-                Ok(Float::exact(number.mantissa, number.places, number.negative))
-            }
-            _ => self.parse(text.bytes()),
-        }
+    fn parse_short(&self, text: Padded<'_>) -> Option<T::Native> {
+        let number = short::fraction(text)?;
+        let is_exact = number.mantissa <= T::Native::MANTISSA && number.places <= T::Native::POWERS;
+        is_exact.then(|| Float::exact(number.mantissa, number.places, number.negative))
     }
 
     #[inline(always)]
     fn parse_exact(&self, text: Padded<'_>) -> Option<T::Native> {
-        let is_kept = text.bytes().len() <= safe_digits::<T::Native>() && is_plain(text.bytes());
+        let is_kept = text.bytes().len() <= safe_digits::<T::Native>() && short::is_plain(text);
         let number = short::fraction(text).filter(|_| is_kept)?;
         Some(Float::exact(number.mantissa, number.places, number.negative))
     }
@@ -268,16 +274,13 @@ impl ValueText for DecimalText {
     }
 
     #[inline(always)]
-    fn parse_padded(&self, text: Padded<'_>) -> Result<i128, Reason> {
-        let value =
-            short::fraction(text).and_then(|number| scaled_fraction(number, self.precision, self.scale));
-        value.map_or_else(|| self.parse(text.bytes()), Ok)
+    fn parse_short(&self, text: Padded<'_>) -> Option<i128> {
+        scaled_fraction(short::fraction(text)?, self.precision, self.scale)
     }
 
     #[inline(always)]
     fn parse_exact(&self, text: Padded<'_>) -> Option<i128> {
-        let number = short::fraction(text).filter(|_| is_plain(text.bytes()))?;
-        scaled_fraction(number, self.precision, self.scale)
+        self.parse_short(text).filter(|_| short::is_plain(text))
     }
 
     fn keeps(&self, text: &[u8], _: i128) -> bool {
@@ -293,6 +296,11 @@ impl ValueText for DateText {
     #[inline(always)]
     fn parse(&self, text: &[u8]) -> Result<i32, Reason> {
         parse_date(text)
+    }
+
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<i32> {
+        iso_date(text.bytes())
     }
 
     #[inline]
@@ -316,13 +324,16 @@ impl ValueText for TimestampText {
     }
 
     #[inline(always)]
+    fn parse_short(&self, text: Padded<'_>) -> Option<i64> {
+        iso_timestamp(text.bytes(), self.zone)
+    }
+
+    #[inline(always)]
     fn parse_exact(&self, text: Padded<'_>) -> Option<i64> {
-        const MAX_LENGTH: usize = "YYYY-MM-DD hh:mm:ss.ffffff".len();
-        let text = text.bytes();
-        let is_short_iso = text.len() <= MAX_LENGTH
-            && matches!(text, [_, _, _, _, b'-', _, _, b'-', _, _, _, _, _, b':', _, _, b':', ..]);
+        const FRACTION_START: usize = "YYYY-MM-DD hh:mm:ss.".len();
+        let has_nanoseconds = text.bytes().get(FRACTION_START..).is_some_and(exceeds_micros);
         // A named zone skips some local times.
-        if is_short_iso && !matches!(self.zone, Zone::Named(_)) { self.parse(text).ok() } else { None }
+        if has_nanoseconds || matches!(self.zone, Zone::Named(_)) { None } else { self.parse_short(text) }
     }
 
     fn keeps(&self, text: &[u8], _: i64) -> bool {
@@ -386,9 +397,14 @@ impl<P: ValueText> ValueText for Lossless<P> {
         self.checked(text, self.parser.parse(text)?)
     }
 
+    #[inline(always)]
+    fn parse_exact(&self, text: Padded<'_>) -> Option<Native<P>> {
+        self.parser.parse_exact(text)
+    }
+
     #[inline]
     fn parse_padded(&self, text: Padded<'_>) -> Result<Native<P>, Reason> {
-        if let Some(value) = self.parser.parse_exact(text) {
+        if let Some(value) = self.parse_exact(text) {
             return Ok(value);
         }
         self.checked(text.bytes(), self.parser.parse_padded(text)?)

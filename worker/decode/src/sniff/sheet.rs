@@ -1,6 +1,6 @@
 //! Detects the options of a workbook: its sheet, title rows, header, total rows and error values.
 //!
-//! The rules are those for delimited text. The whole sheet is read, because its last rows cannot be reached otherwise.
+//! The rules are those for delimited text. The sheet is read to its end, so callers should open it for detection.
 
 use std::ops::ControlFlow;
 

@@ -223,7 +223,15 @@ impl RecordBuffer {
     }
 
     pub(crate) fn field(&mut self, text: Option<&[u8]>) {
-        self.fields.values().append_option(text.map(String::from_utf8_lossy));
+        let values = self.fields.values();
+        match text {
+            None => values.append_null(),
+            // Validation alone is several times faster than the replacement of invalid bytes.
+            Some(bytes) => match std::str::from_utf8(bytes) {
+                Ok(text) => values.append_value(text),
+                Err(_) => values.append_value(String::from_utf8_lossy(bytes)),
+            },
+        }
     }
 
     pub(crate) fn end(&mut self) {

@@ -1,12 +1,14 @@
 //! Reads worksheets of an Excel workbook (.xlsx) as delimited text, so that the CSV decoder loads it.
 //!
 //! Takes the whole file. Returns blocks of tab-separated, backslash-escaped lines whose line numbers are the sheet's row numbers.
-//! `package` validates the file and bounds its memory, `workbook` streams rows through calamine, `lines` lays them out as a
-//! table, and `values` formats their cells. Only the compressed file, its shared strings and its styles are held in memory.
+//! `validation` checks the file and bounds its memory, `workbook` streams rows through `plain` or calamine, `lines` lays them
+//! out as a table, and `values` formats their cells. Only the compressed file, its shared strings and its styles are held in memory.
 
 pub(crate) mod lines;
 mod package;
+mod plain;
 mod signature;
+mod validation;
 mod values;
 pub(crate) mod workbook;
 
@@ -20,6 +22,8 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use self::lines::{Layout, Remarks};
 pub use self::package::{Package, WorkbookLimits};
 pub(crate) use self::signature::{is_declared_workbook, is_workbook, refuse_other_spreadsheet};
+#[doc(hidden)]
+pub use self::validation::Validation;
 use self::workbook::{Workbook, label};
 use crate::blocks::{BlockSplitter, TextBlock};
 pub use crate::sniff::sheet::{detect, detect_sheets};

@@ -3,12 +3,15 @@
 use std::fmt::Write;
 
 use calamine::{CellErrorType, DataRef, ExcelDateTime};
-use chrono::{Datelike, NaiveDate};
 use stevedore_types::clock::DAY_MS;
+
+use crate::cast::temporal::{push_date, push_digits};
+use crate::parse::datetime::DAYS;
 
 /// Day 0 of each date system, in days of the common era: 1899-12-30 and 1904-01-01.
 const EPOCH_1900: i64 = 693_594;
 const EPOCH_1904: i64 = 695_056;
+const EPOCH_1970: i64 = 719_163;
 /// The 1900 system counts 29 February 1900, which did not exist.
 const FALSE_LEAP_DAY: i64 = 60;
 /// More days than there are until the year 9999.
@@ -102,8 +105,8 @@ impl ValueWriter {
             FALSE_LEAP_DAY => return None,
             _ => EPOCH_1900,
         };
-        let date = NaiveDate::from_num_days_from_ce_opt(i32::try_from(epoch + day).ok()?);
-        let _ = write!(out, "{}", date.filter(|date| (1..=9999).contains(&date.year()))?);
+        let days = i32::try_from(epoch + day - EPOCH_1970).ok().filter(|days| DAYS.contains(days))?;
+        push_date(days.into(), out);
         if ms_of_day > 0 {
             out.push(' ');
             write_clock(ms_of_day, out);
@@ -121,9 +124,14 @@ fn write_shortest(number: f64, out: &mut String) {
 
 fn write_clock(ms: i64, out: &mut String) {
     let (sign, seconds, fraction) = (if ms < 0 { "-" } else { "" }, ms.abs() / 1000, ms.abs() % 1000);
-    let _ = write!(out, "{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+    match seconds / 3600 {
+        hours @ ..100 => push_digits::<2>(sign, hours, out),
+        hours => _ = write!(out, "{sign}{hours}"),
+    }
+    push_digits::<2>(":", seconds / 60 % 60, out);
+    push_digits::<2>(":", seconds % 60, out);
     if fraction > 0 {
-        let _ = write!(out, ".{fraction:03}");
+        push_digits::<3>(".", fraction, out);
     }
 }
 

@@ -9,6 +9,7 @@ use stevedore_types::file_format::{CellRange, FileFormat, quoted};
 use stevedore_types::{Error, Result, path_pattern};
 
 use super::package::{Package, WorkbookLimits, damaged};
+use super::plain::PlainWorkbook;
 use super::values::{text_bytes, text_of};
 use crate::errors::{cut, some_names};
 
@@ -46,6 +47,7 @@ type EachRow<'a> = dyn FnMut(&Row<'_>) -> Result<ControlFlow<()>> + 'a;
 
 pub(crate) struct Workbook {
     reader: Xlsx<Cursor<Vec<u8>>>,
+    plain: Option<PlainWorkbook>,
     pub(super) limits: WorkbookLimits,
     pub(super) file_bytes: u64,
     has_merged_cells: bool,
@@ -73,9 +75,15 @@ fn contains(range: CellRange, (row, column): (u32, u32)) -> bool {
 
 impl Workbook {
     pub(crate) fn open(package: Package) -> Result<Self> {
-        let Package { archive, limits, file_bytes, has_merged_cells, .. } = package;
+        let Package { archive, plain, limits, file_bytes, has_merged_cells, .. } = package;
         let reader = Xlsx::new(Cursor::new(archive)).map_err(damaged)?;
-        Ok(Self { reader, limits, file_bytes, has_merged_cells })
+        Ok(Self {
+            reader,
+            plain: plain.map(PlainWorkbook::open).transpose()?,
+            limits,
+            file_bytes,
+            has_merged_cells,
+        })
     }
 
     pub(super) fn is_1904(&self) -> bool {
@@ -198,41 +206,92 @@ impl Workbook {
     }
 
     fn read_rows(&mut self, sheet: &str, range: CellRange, each: &mut EachRow<'_>) -> Result<()> {
-        let max_bytes = self.limits.text.record_bytes();
+        let (max_bytes, is_1904) = (self.limits.text.record_bytes(), self.is_1904());
+        let mut rows = RowCollector { range, max_bytes, each, row: Row::default(), previous: None };
         let mut cells = self.reader.worksheet_cells_reader(sheet).map_err(damaged)?;
-        let (mut row, mut previous) = (Row::default(), None);
-        loop {
-            let cell = cells.next_cell_with_formula_metadata().map_err(|e| match previous {
-                Some(position) => damaged(e).context(format!("after cell {}", cell_name(position))),
-                None => damaged(e),
-            })?;
-            let cell = cell.filter(|cell| range.last_row.is_none_or(|last| cell.pos.0 <= last));
-            if cell.as_ref().is_none_or(|cell| cell.pos.0 > row.index) {
-                if row.filled().next().is_some() && each(&row)?.is_break() {
-                    return Ok(());
-                }
-                row.cells.clear();
-                row.formulas.clear();
-                row.text_bytes = 0;
-            }
-            let Some(cell) = cell else { return Ok(()) };
-            if previous.replace(cell.pos) >= Some(cell.pos) || !contains(GRID, cell.pos) {
-                return Err(damaged(format_args!("cell {} is out of place", cell_name(cell.pos))));
-            }
-            row.index = cell.pos.0;
-            if contains(range, cell.pos) && (cell.value != DataRef::Empty || cell.formula.is_some()) {
-                if cell.formula.is_some() {
-                    row.formulas.push(row.cells.len());
-                }
-                row.text_bytes += text_bytes(&cell.value);
-                row.cells.push((cell.pos.1, cell.value));
-            }
-            if row.text_bytes > max_bytes {
-                return Err(Error::exhausted(format!(
-                    "row {} is larger than {max_bytes} bytes (limit max_record_bytes)",
-                    row.index + 1
-                )));
+        let mut probe = Vec::new();
+        while let Some(cell) =
+            cells.next_cell_with_formula_metadata().map_err(|e| rows.located(damaged(e)))?
+        {
+            if self.plain.is_some() {
+                probe.push(cell.value);
+            } else if rows.add(cell.pos, cell.value, cell.formula.is_some())?.is_break() {
+                return Ok(());
             }
         }
+        let mut outcome = Ok(ControlFlow::Continue(()));
+        if let Some(plain) = &mut self.plain {
+            plain.read(&probe, is_1904, |position, value, has_formula| {
+                match rows.add(position, value, has_formula) {
+                    Ok(ControlFlow::Continue(())) => ControlFlow::Continue(()),
+                    ended => {
+                        outcome = ended;
+                        ControlFlow::Break(())
+                    }
+                }
+            })?;
+        }
+        if outcome?.is_break() { Ok(()) } else { rows.end_row().map(drop) }
+    }
+}
+
+/// Groups the cells within a range into rows.
+struct RowCollector<'a, 'e, 'f> {
+    range: CellRange,
+    max_bytes: usize,
+    each: &'e mut EachRow<'f>,
+    row: Row<'a>,
+    previous: Option<(u32, u32)>,
+}
+
+impl<'a> RowCollector<'a, '_, '_> {
+    fn located(&self, error: Error) -> Error {
+        self.previous
+            .into_iter()
+            .fold(error, |error, position| error.context(format!("after cell {}", cell_name(position))))
+    }
+
+    #[inline]
+    fn add(
+        &mut self,
+        position: (u32, u32),
+        value: DataRef<'a>,
+        has_formula: bool,
+    ) -> Result<ControlFlow<()>> {
+        let is_below_range = self.range.last_row.is_some_and(|last| position.0 > last);
+        let is_row_complete = is_below_range || position.0 > self.row.index;
+        let has_enough_rows = is_row_complete && self.end_row()?.is_break();
+        if has_enough_rows || is_below_range {
+            return Ok(ControlFlow::Break(()));
+        }
+        if self.previous.replace(position) >= Some(position) || !contains(GRID, position) {
+            return Err(damaged(format_args!("cell {} is out of place", cell_name(position))));
+        }
+        let row = &mut self.row;
+        row.index = position.0;
+        if contains(self.range, position) && (has_formula || !matches!(value, DataRef::Empty)) {
+            if has_formula {
+                row.formulas.push(row.cells.len());
+            }
+            row.text_bytes += text_bytes(&value);
+            row.cells.push((position.1, value));
+        }
+        if row.text_bytes > self.max_bytes {
+            return Err(Error::exhausted(format!(
+                "row {} is larger than {} bytes (limit max_record_bytes)",
+                row.index + 1,
+                self.max_bytes
+            )));
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn end_row(&mut self) -> Result<ControlFlow<()>> {
+        let has_values = self.row.filled().next().is_some();
+        let flow = if has_values { (self.each)(&self.row)? } else { ControlFlow::Continue(()) };
+        self.row.cells.clear();
+        self.row.formulas.clear();
+        self.row.text_bytes = 0;
+        Ok(flow)
     }
 }

@@ -13,7 +13,7 @@ use super::columns::FileColumn;
 use super::wider_types::WiderTypes;
 
 /// The types that the records of one file have declared so far.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct DeclaredTypes {
     /// Most records repeat the declaration of the previous one.
     last: String,
@@ -32,6 +32,12 @@ impl DeclaredTypes {
                 wider.add_type(&name, &ty);
             }
             self.types.entry(name).or_default().add(ty.into());
+        }
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        for (name, ty) in other.types {
+            self.types.entry(name).or_default().add(ty);
         }
     }
 

@@ -42,6 +42,21 @@ impl ColumnType {
         !text.is_empty()
     }
 
+    /// Adds a CSV field of `length` bytes that is a number.
+    #[inline]
+    pub(super) fn add_number(&mut self, number: Numbers, length: usize) {
+        self.has_long_text |= length > MAX_CODE_BYTES;
+        self.numbers = Some(self.numbers.map_or(number, |numbers| numbers.merge(number)));
+    }
+
+    /// Adds a CSV field that is a date or a timestamp.
+    pub(super) fn add_time(&mut self, ty: SqlType) {
+        self.has_long_text = true;
+        if self.others.as_ref() != Some(&ty) {
+            self.others = merged(self.others.take(), Some(ty));
+        }
+    }
+
     pub(super) fn values(&self) -> drift::Values {
         let ty = self.type_without_markers();
         let has_only_numbers = self.others.is_none() && ty.as_ref().is_some_and(SqlType::is_numeric);
@@ -80,7 +95,7 @@ impl ColumnType {
 
     /// Whether the type is final: no further CSV field can change it.
     pub(super) fn is_string(&self) -> bool {
-        self.others == Some(SqlType::String)
+        matches!(self.others, Some(SqlType::String))
     }
 
     /// `None` if only NULLs were seen.

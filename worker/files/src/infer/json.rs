@@ -28,7 +28,7 @@ use super::columns::FileColumn;
 const MAX_COLUMNS: usize = 10_000;
 
 /// The columns of the objects so far.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Objects {
     /// Strings that are treated as NULL.
     null_if: Vec<String>,
@@ -49,7 +49,7 @@ pub struct Objects {
 }
 
 /// A key in its exact case.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Spelling {
     name: String,
     ty: ColumnType,
@@ -141,6 +141,19 @@ impl Objects {
             first.are_distinct |= record == self.records && other != index;
         }
         Ok(())
+    }
+
+    /// Adds the columns of later records.
+    pub(super) fn merge(&mut self, later: Self) {
+        for Spelling { name, ty, are_distinct, .. } in later.spellings {
+            if self.spellings.len() > self.column_limit {
+                break;
+            }
+            let index = self.spelling_index(&name);
+            self.spellings[index].ty.add(ty);
+            let first = self.spellings[index].first;
+            self.spellings[first].are_distinct |= are_distinct;
+        }
     }
 
     fn spelling_index(&mut self, name: &str) -> usize {

@@ -13,6 +13,7 @@ mod column_type;
 mod columns;
 mod detection;
 mod encodings;
+mod evidence;
 #[doc(hidden)]
 pub mod evolution;
 mod headers;

@@ -1,22 +1,22 @@
 //! Infers the columns of a text file from its first records. Each member of an archive is sampled like a file.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray};
+use arrow::array::AsArray;
 use futures::TryStreamExt;
-use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, Member};
-use stevedore_decode::variant::scan::replace_surrogates;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
-use stevedore_types::file_format::{EncodingErrorMode, FileFormat, FormatKind};
+use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, ErrorKind, Result};
+use tokio_util::task::AbortOnDropHandle;
 
-use super::changes::{DeclaredTypes, without_plus_sign};
-use super::text::{self, FieldTypes, Matching};
+use super::evidence::Evidence;
+use super::text::{self, Matching};
 use super::wider_types::WiderTypes;
-use super::{BATCH_RECORDS, Depth, FileSample, field_strings, json};
-use crate::read::{WorkerResources, is_fault_of_file, read_file};
+use super::{BATCH_RECORDS, Depth, FileSample, field_strings};
+use crate::read::{CpuPool, WorkerResources, is_fault_of_file, read_file};
 
 /// The maximum number of members sampled per archive.
 const MAX_MEMBERS: usize = 1000;
@@ -27,116 +27,90 @@ fn skips_one_line(format: &FileFormat) -> bool {
 }
 
 /// The records seen so far in one file or member.
-struct Sampler<'a> {
-    format: &'a FileFormat,
+struct Sampler {
+    format: Arc<FileFormat>,
     case_sensitive: bool,
     member: Option<Member>,
-    objects: json::Objects,
-    declared: DeclaredTypes,
-    names: Vec<String>,
-    fields: Vec<FieldTypes>,
+    names: Arc<[String]>,
     records: usize,
     is_at_header: bool,
-    /// Why the first bad record cannot be read.
-    unread: Option<String>,
-    /// Only for schema evolution.
-    wider: Option<WiderTypes>,
-    /// Schema evolution adds CSV columns as VARCHAR, unless the table is strict.
-    infers_fields: bool,
+    /// What each batch starts with.
+    blank: Arc<Evidence>,
+    /// The batches that are being examined, in order.
+    examining: VecDeque<AbortOnDropHandle<Result<Evidence>>>,
+    evidence: Evidence,
 }
 
-impl<'a> Sampler<'a> {
-    fn new(format: &'a FileFormat, case_sensitive: bool, depth: Depth<'_>, member: Option<Member>) -> Self {
-        let objects = json::Objects::new(format.null_if.clone(), case_sensitive);
+impl Sampler {
+    fn new(format: &FileFormat, case_sensitive: bool, depth: Depth<'_>, member: Option<Member>) -> Self {
+        let evidence = Evidence::new(format, case_sensitive, depth);
         Self {
-            format,
+            format: Arc::new(format.clone()),
             case_sensitive,
             member,
-            objects: objects.bounded().with_times(depth.finds_times).with_format(format),
-            declared: DeclaredTypes::default(),
-            names: Vec::new(),
-            fields: Vec::new(),
+            names: Arc::default(),
             records: 0,
             is_at_header: !format.kind.is_json() && (format.parse_header || skips_one_line(format)),
-            unread: None,
-            wider: depth.table.cloned(),
-            infers_fields: depth.finds_times,
+            blank: Arc::new(evidence.clone()),
+            examining: VecDeque::new(),
+            evidence,
         }
     }
 
-    fn add(&mut self, batch: &DecodedBatch, max_records: usize) {
-        let (format, notation) = (self.format, Notation::of(self.format));
-        if self.unread.is_none() {
-            self.unread = batch.errors.first().map(|error| format!("line {}: {}", error.line, error.message));
+    async fn add(&mut self, batch: DecodedBatch, max_records: usize, cpu: &CpuPool) -> Result<()> {
+        let mut rows = 0..batch.batch.num_rows();
+        if !rows.is_empty()
+            && std::mem::take(&mut self.is_at_header)
+            && (!skips_one_line(&self.format) || batch.lines.first() == Some(&1))
+        {
+            self.names = field_strings(batch.batch.column(0).as_list::<i32>().value(0)).into();
+            rows.start = 1;
         }
-        let mut indexes: Vec<Option<usize>> = Vec::new();
-        for record in batch.batch.column(0).as_list::<i32>().iter().flatten() {
-            if std::mem::take(&mut self.is_at_header)
-                && (!skips_one_line(format) || batch.lines.first() == Some(&1))
-            {
-                self.names = field_strings(record);
-                continue;
-            }
-            if self.records == max_records {
-                return;
-            }
-            self.records += 1;
-            let texts = record.as_string::<i32>();
-            if format.kind.is_json() {
-                let record = texts.iter().flatten().next().unwrap_or_default();
-                let replaces = format.encoding_error_mode == EncodingErrorMode::Replace;
-                let record = &*if replaces { replace_surrogates(record) } else { record.into() };
-                if let Some(wider) = &mut self.wider {
-                    wider.add_record(record, &self.objects);
-                }
-                if let Some(declaration) = texts.iter().flatten().nth(1) {
-                    self.declared.add(declaration, self.wider.as_mut());
-                }
-                if let Err(reason) = self.objects.add(record) {
-                    self.unread.get_or_insert(reason);
-                }
-                continue;
-            }
-            if let Some(wider) = &mut self.wider {
-                if indexes.is_empty() {
-                    indexes = self.names.iter().map(|name| wider.index_of(name)).collect();
-                }
-                for (index, text) in indexes.iter().zip(texts).filter_map(|(index, text)| index.zip(text)) {
-                    wider.add_value(index, text, &self.objects);
-                }
-                if !self.infers_fields {
-                    continue;
-                }
-            }
-            if self.fields.len() < texts.len() {
-                self.fields.resize_with(texts.len(), FieldTypes::default);
-            }
-            for (field, text) in self.fields.iter_mut().zip(texts) {
-                if let Some(text) = text {
-                    field.add(without_plus_sign(text, format), &format.nan_display, notation);
-                }
-            }
-        }
+        rows.end = rows.start + rows.len().min(max_records - self.records);
+        self.records += rows.len();
+        let (blank, names, format) =
+            (Arc::clone(&self.blank), Arc::clone(&self.names), Arc::clone(&self.format));
+        let examine = move || {
+            let mut evidence = Evidence::clone(&blank);
+            evidence.examine(&batch, rows, &names, &format);
+            Ok(evidence)
+        };
+        let pool = cpu.clone();
+        let examining = tokio::spawn(async move { pool.run_opening(examine).await });
+        self.examining.push_back(AbortOnDropHandle::new(examining));
+        self.merge_all_but(cpu.jobs_ahead()).await
     }
 
-    fn finish(mut self) -> Result<FileSample> {
+    async fn merge_all_but(&mut self, rest: usize) -> Result<()> {
+        while self.examining.len() > rest {
+            let Some(examining) = self.examining.pop_front() else { break };
+            let ended =
+                examining.await.map_err(|e| Error::internal(format!("examining records failed: {e}")))?;
+            self.evidence.merge(ended?);
+        }
+        Ok(())
+    }
+
+    async fn finish(mut self) -> Result<FileSample> {
+        self.merge_all_but(0).await?;
+        let Evidence { objects, declared, mut fields, unread, wider, .. } = self.evidence;
         // A record with more fields than the header is malformed, and adds no column.
         if self.format.parse_header && !self.names.is_empty() {
-            self.fields.truncate(self.names.len());
+            fields.truncate(self.names.len());
         }
         let matching = match self.format.is_positional() {
             true => Matching::ByPosition,
             false => Matching::ByName { case_sensitive: self.case_sensitive },
         };
         let mut columns = match self.format.kind.is_json() {
-            true => self.objects.finish()?,
-            false => text::columns(&self.names, &self.fields, matching),
+            true => objects.finish()?,
+            false => text::columns(&self.names, &fields, matching),
         };
         if self.format.change_format.is_some() {
-            self.declared.apply(self.format, &self.names, &mut columns)?;
+            declared.apply(&self.format, &self.names, &mut columns)?;
         }
         let member = self.member.map(|member| member.label.to_string());
-        match self.unread {
+        match unread {
             Some(reason) if columns.is_empty() => {
                 let error = Error::bad_data(format!("no record can be read; {reason}"));
                 Err(member.into_iter().fold(error, Error::context))
@@ -145,7 +119,7 @@ impl<'a> Sampler<'a> {
                 columns,
                 records: self.records,
                 member,
-                wider: self.wider.map_or_else(Vec::new, WiderTypes::finish),
+                wider: wider.map_or_else(Vec::new, WiderTypes::finish),
             }),
         }
     }
@@ -195,11 +169,11 @@ pub(super) async fn text_columns(
             let previous =
                 std::mem::replace(&mut sampler, Sampler::new(format, case_sensitive, depth, member));
             if previous.member.is_some() {
-                samples.push(previous.finish()?);
+                samples.push(previous.finish().await?);
             }
         }
-        sampler.add(&batch, depth.records);
+        sampler.add(batch, depth.records, &resources.cpu).await?;
     }
-    samples.push(sampler.finish()?);
+    samples.push(sampler.finish().await?);
     Ok(samples)
 }

@@ -93,6 +93,23 @@ async fn only_the_first_records_of_a_file_count() {
 }
 
 #[tokio::test]
+async fn batches_that_are_examined_apart_merge_in_order() {
+    let files = Files::new();
+    let record = |n: usize| match n {
+        1500 => "{\"id\":0.5,\"Late\":\"2024-05-01\"}\n".to_owned(),
+        7500 => "{\"last\":1,\"late\":\"2024-05-01 10:00:00\",\"KIND\":true}\n".to_owned(),
+        9500 => "{\"kind\":1,\"KIND\":false}\n".to_owned(),
+        _ => format!("{{\"id\":{n},\"kind\":2}}\n"),
+    };
+    let task = files.put("a", (0..10_000).map(record).collect::<String>().into_bytes()).await;
+    let found = files.infer(&[task], &FileFormat::defaults(FormatKind::Ndjson), usize::MAX).await.unwrap();
+    assert_eq!(
+        found,
+        ["id DOUBLE [a]", "kind BIGINT [a]", "Late TIMESTAMP [a]", "last BIGINT [a]", "KIND_2 BOOLEAN [a]"]
+    );
+}
+
+#[tokio::test]
 async fn compressed_ndjson_merges_over_files() {
     let files = Files::new();
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());

@@ -3,9 +3,10 @@
 //! A type is inferred only if every value in the column parses as that type without changing its meaning. Digits with leading
 //! zeros, integers beyond 64 bits, codes such as `12E3`, and times with nanoseconds remain strings.
 
+use stevedore_decode::Padded;
 use stevedore_decode::header::column_names;
 use stevedore_decode::parse::binary::is_bytea;
-use stevedore_decode::parse::inference::{Numbers, time_type};
+use stevedore_decode::parse::inference::{Numbers, iso_time_type, time_type};
 use stevedore_decode::parse::notation::Notation;
 use stevedore_types::sql_type::SqlType;
 
@@ -19,7 +20,7 @@ const MAX_NUMBER_LENGTH: usize = 64;
 const MAX_DIGITS: usize = 18;
 
 /// The type of the values of a field so far.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct FieldTypes {
     ty: ColumnType,
     /// The type if all values are dates. A pattern such as DDMMYYYY also matches some values of a column of numbers.
@@ -27,8 +28,28 @@ pub(super) struct FieldTypes {
 }
 
 impl FieldTypes {
+    /// Like [`Self::add`] in the default notation. Returns false, and adds nothing, unless the value is a short number or an
+    /// ISO time.
+    #[inline]
+    pub(super) fn add_if_usual(&mut self, field: Padded<'_>) -> bool {
+        if self.ty.is_string() {
+            return false;
+        }
+        let length = field.bytes().len();
+        if let Some(number) = Numbers::of_short_field(field) {
+            self.ty.add_number(number, length);
+            return true;
+        }
+        iso_time_type(field.bytes()).map(|ty| self.ty.add_time(ty)).is_some()
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        self.ty.add(other.ty);
+        self.dates.add(other.dates);
+    }
+
     /// Adds a value that is not NULL.
-    pub(super) fn add(&mut self, text: &str, nan: &str, notation: Notation) {
+    pub(super) fn add(&mut self, text: &str, nan: &str, notation: &Notation) {
         if notation.has_patterns() {
             self.dates.add_text(text);
         }
@@ -36,14 +57,14 @@ impl FieldTypes {
             return;
         }
         if notation.has_patterns() && !self.dates.is_string() {
-            self.dates.add(time_type(text.as_bytes(), notation).unwrap_or(SqlType::String).into());
+            self.dates.add(time_type(text.as_bytes(), *notation).unwrap_or(SqlType::String).into());
         }
         if !self.ty.is_string() {
             let ty = match text.starts_with('{') {
                 true => {
                     Arrays::of(text, |element| type_of(element, nan, notation.nested())).map(ColumnType::from)
                 }
-                false => type_of(text, nan, notation),
+                false => type_of(text, nan, *notation),
             };
             self.ty.add(ty.unwrap_or_else(|| SqlType::String.into()));
         }
@@ -119,7 +140,7 @@ mod tests {
 
     fn column(values: &[&str]) -> String {
         let mut field = FieldTypes::default();
-        values.iter().for_each(|value| field.add(value, "NaN", Notation::default()));
+        values.iter().for_each(|value| field.add(value, "NaN", &Notation::default()));
         field.ty.sql_type().map_or("-".to_owned(), |ty| ty.to_string())
     }
 
@@ -146,7 +167,7 @@ mod tests {
             (&["7", "NULL"], "BIGINT"),
         ] {
             let mut field = FieldTypes::default();
-            values.iter().for_each(|value| field.add(value, "NaN", Notation::default()));
+            values.iter().for_each(|value| field.add(value, "NaN", &Notation::default()));
             assert_eq!(field.ty.values().lasting_type.map(|ty| ty.to_string()).as_deref(), Some(expected));
         }
         assert_eq!(column(&["7", "NULL"]), "VARCHAR");

@@ -101,6 +101,15 @@ impl WiderTypes {
         }
     }
 
+    /// `other` must be for the same table.
+    pub(super) fn merge(&mut self, other: Self) {
+        for ((column, ty), (_, needed)) in self.columns.iter_mut().zip(other.columns) {
+            if needed != column.ty {
+                widen(&column.ty, ty, &needed);
+            }
+        }
+    }
+
     pub(super) fn finish(self) -> Vec<(String, SqlType)> {
         self.columns
             .into_iter()

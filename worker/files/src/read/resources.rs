@@ -127,8 +127,8 @@ impl CpuPool {
         self.run_in(|jobs| &mut jobs.decoding, job, not_decoded).await
     }
 
-    /// Runs a job that opens a file, with the highest priority.
-    pub(super) async fn run_opening<T: Send + 'static>(
+    /// Runs a job that opens or examines a file, with the highest priority.
+    pub(crate) async fn run_opening<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
@@ -147,6 +147,16 @@ impl CpuPool {
             |reason| Error::internal(format!("encoding rows failed: {reason}")),
         )
         .await
+    }
+
+    /// Whether [`Self::start_writing`] is useful: there are other threads, and no job needs a standby thread.
+    pub(crate) fn shares_jobs(&self) -> bool {
+        self.threads > 1 && self.standby.is_none()
+    }
+
+    /// Like [`Self::run_writing`], for a job that reports its own result and does not panic.
+    pub(crate) fn start_writing(&self, job: impl FnOnce() + Send + 'static) {
+        self.submit(|jobs| &mut jobs.writing, Box::new(job));
     }
 
     async fn run_in<T: Send + 'static>(

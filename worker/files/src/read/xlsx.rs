@@ -1,12 +1,15 @@
 //! Reads Excel workbooks. A file is fetched whole, one thread turns its sheets into blocks of text, and the blocks are decoded like
 //! those of a CSV file.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, LazyLock};
 
-use stevedore_decode::limits::TextLimits;
+use bytes::Bytes;
+use stevedore_decode::limits::{DecompressLimits, TextLimits};
 use stevedore_decode::sniff::Detection;
 use stevedore_decode::text::{MemberBlock, text_decoder};
-use stevedore_decode::xlsx::{self, Package, WorkbookLimits};
+use stevedore_decode::xlsx::{self, Package, Validation, WorkbookLimits};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 use stevedore_types::file_format::FileFormat;
@@ -19,6 +22,29 @@ use super::{Checksums, FileJob, FileTotals, version_of};
 
 /// Workbooks up to this size are fetched concurrently for detection.
 const SMALL_BYTES: u64 = 1 << 20;
+
+/// The number of workbooks whose validation is remembered.
+const REMEMBERED_WORKBOOKS: usize = 16;
+
+/// A hash of a workbook with a secret key, and the limits that it was checked against.
+type WorkbookIdentity = (u64, u64, DecompressLimits, TextLimits);
+
+/// A load opens a workbook several times: to detect its format, to infer its columns and to read it. It is parsed for
+/// validation only the first time.
+fn validate(file: &[u8], limits: WorkbookLimits) -> Result<Arc<Validation>> {
+    static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    static LATEST: parking_lot::Mutex<VecDeque<(WorkbookIdentity, Arc<Validation>)>> =
+        parking_lot::Mutex::new(VecDeque::new());
+    let identity = (HASHER.hash_one(file), limits.memory_bytes, limits.decompress, limits.text);
+    if let Some((_, validation)) = LATEST.lock().iter().find(|(known, _)| *known == identity) {
+        return Ok(Arc::clone(validation));
+    }
+    let validation = Arc::new(Validation::of(file, limits)?);
+    let mut latest = LATEST.lock();
+    latest.truncate(REMEMBERED_WORKBOOKS - 1);
+    latest.push_front((identity, Arc::clone(&validation)));
+    Ok(validation)
+}
 
 /// A validated workbook, with the memory to read it.
 struct Fetched {
@@ -44,6 +70,7 @@ async fn fetch(
     resources: &WorkerResources,
     priority: &Arc<ReadPriority>,
     checksums: Checksums,
+    open: impl FnOnce(&Validation, &Bytes) -> Result<Package> + Send + 'static,
 ) -> Result<Fetched> {
     let WorkerResources { cpu, memory, settings } = resources;
     let limits = limits_of(settings, memory.bytes());
@@ -52,16 +79,17 @@ async fn fetch(
     limits.check_memory(file_bytes)?;
     let for_file = memory.reserve_base(file_bytes, priority).await;
     let file = store.open(&task.path, &version_of(task)).await?.read_all(task.size).await?;
-    let (package, checksum) =
-        cpu.run(move || Ok((Package::new(&file, limits)?, checksums.of(&file)))).await?;
+    let opening = move || Ok((open(&*validate(&file, limits)?, &file)?, checksums.of(&file)));
+    let (package, checksum) = cpu.run(opening).await?;
     let for_strings = memory.reserve_base(package.memory_bytes().saturating_sub(file_bytes), priority).await;
     Ok(Fetched { package, checksum, memory: [for_file, for_strings] })
 }
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let decoder = text_decoder(Arc::clone(&job.spec))?;
+    let open = |validation: &Validation, file: &Bytes| validation.open(file);
     let Fetched { package, checksum, memory } =
-        fetch(&job.task, &job.store, &job.resources, &job.priority, job.checksums).await?;
+        fetch(&job.task, &job.store, &job.resources, &job.priority, job.checksums, open).await?;
     let (sender, blocks) = mpsc::channel::<MemberBlock>(1);
     let spec = Arc::clone(&job.spec);
     let splitting = tokio::task::spawn_blocking(move || {
@@ -100,7 +128,10 @@ pub(crate) async fn detect(
     let _guard = if task.size > SMALL_BYTES { Some(ONE_AT_A_TIME.lock().await) } else { None };
     let priority = Arc::new(ReadPriority::default());
     priority.prioritize();
+    let format = asked.clone();
+    let open =
+        move |validation: &Validation, file: &Bytes| validation.open_for_detection(file, format.as_ref());
     let Fetched { package, memory: _memory, .. } =
-        fetch(task, store, resources, &priority, Checksums::Never).await?;
+        fetch(task, store, resources, &priority, Checksums::Never, open).await?;
     resources.cpu.run(move || xlsx::detect_sheets(package, asked.as_ref(), max_sheets)).await
 }

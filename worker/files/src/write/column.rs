@@ -15,7 +15,7 @@ use super::storage_arrays::to_storage;
 
 pub(super) struct TableColumn {
     field: FieldRef,
-    writer: ColumnWriter,
+    pub(super) writer: ColumnWriter,
     nans: NanCounts,
 }
 

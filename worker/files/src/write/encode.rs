@@ -2,7 +2,7 @@
 //!
 //! Each chunk of batches is offered to all CPU threads. Each thread takes the next free column, so one expensive column does
 //! not delay the others. It does not delay the next chunk either: chunks queue per column, so no thread idles at the end of a
-//! chunk.
+//! chunk. Large pages of text are compressed as jobs of their own, so even a single column can use all threads.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -62,6 +62,10 @@ impl Encoders {
         self.memory.bytes() / (2 * self.cpu.threads() as u64)
     }
 
+    pub(super) fn threads(&self) -> usize {
+        self.cpu.threads()
+    }
+
     /// Runs CPU work off the core threads once a thread is free.
     pub(super) async fn run<T: Send + 'static>(
         &self,
@@ -112,22 +116,29 @@ impl Column {
 
     /// Lets any thread take the next chunk.
     fn release(&mut self, encoder: Box<TableColumn>) {
-        (self.bytes, self.held) = encoder.sizes();
         (self.encoder, self.is_taken) = (Some(encoder), false);
+        self.update_sizes();
+    }
+
+    fn update_sizes(&mut self) {
+        if let Some(encoder) = &mut self.encoder {
+            encoder.writer.collect_compressed();
+            (self.bytes, self.held) = encoder.sizes();
+        }
     }
 }
 
 /// Rows for all columns.
 struct Chunk {
     batches: Vec<RecordBatch>,
-    /// The number of columns that have not encoded this chunk yet.
+    /// The number of columns that have not encoded this chunk yet, and of its pages that are not compressed yet.
     left: AtomicUsize,
     /// Taken by the last column to finish, or by the first to fail.
     reply: Mutex<Option<oneshot::Sender<Result<()>>>>,
 }
 
 impl Chunk {
-    fn column_done(&self) {
+    fn part_done(&self) {
         if self.left.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.send_result(Ok(()));
         }
@@ -223,34 +234,51 @@ impl RowGroup {
 
 /// Encodes all columns of a small row group on the current thread.
 pub(super) fn encode_inline(batches: &[RecordBatch], layout: &FileLayout) -> Result<Vec<RowGroupColumn>> {
-    let column = |index| encode_column(None, batches, index, layout)?.finish();
+    let column = |index| {
+        let arrays = column_of(batches, index);
+        let mut encoder = TableColumn::begin(layout, index, &arrays)?;
+        arrays.iter().try_for_each(|array| encoder.encode(array))?;
+        encoder.finish()
+    };
     (0..layout.schema().fields().len()).map(|index| column(index).map(RowGroupColumn::Encoded)).collect()
 }
 
-/// Encodes one column of some batches. If the column has no encoder yet, they are the first of their row group.
-fn encode_column(
-    encoder: Option<Box<TableColumn>>,
-    batches: &[RecordBatch],
-    index: usize,
-    layout: &FileLayout,
-) -> Result<Box<TableColumn>> {
-    let arrays: Vec<ArrayRef> = batches.iter().map(|batch| batch.column(index).clone()).collect();
-    let mut encoder = encoder.map_or_else(|| TableColumn::begin(layout, index, &arrays), Ok)?;
-    arrays.iter().try_for_each(|array| encoder.encode(array)).map(|()| encoder)
+fn column_of(batches: &[RecordBatch], index: usize) -> Vec<ArrayRef> {
+    batches.iter().map(|batch| batch.column(index).clone()).collect()
 }
 
 impl Columns {
+    /// If the column has no encoder yet, the chunk is the first of its row group.
+    fn encode(self: &Arc<Self>, index: usize, (encoder, chunk): ColumnTask) -> Result<()> {
+        let arrays = column_of(&chunk.batches, index);
+        let mut encoder = encoder.map_or_else(|| TableColumn::begin(&self.layout, index, &arrays), Ok)?;
+        if self.cpu.shares_jobs() {
+            encoder.writer.defer_compression();
+        }
+        for array in &arrays {
+            encoder.encode(array)?;
+            for page in encoder.writer.take_pending() {
+                chunk.left.fetch_add(1, Ordering::AcqRel);
+                let (columns, chunk) = (Arc::clone(self), Arc::clone(&chunk));
+                self.cpu.start_writing(move || {
+                    // The column's writer repeats a compression that fails or panics.
+                    let _ = catch_unwind(AssertUnwindSafe(|| page.compress()));
+                    columns.each[index].lock().update_sizes();
+                    chunk.part_done();
+                });
+            }
+        }
+        self.each[index].lock().release(encoder);
+        Ok(())
+    }
+
     /// Encodes a column's pending chunks, unless another thread has the column. That thread then also handles the new chunks.
-    fn encode_waiting(&self, index: usize) {
+    fn encode_waiting(self: &Arc<Self>, index: usize) {
         let column = &self.each[index];
         for (encoder, chunk) in std::iter::from_fn(|| column.lock().begin()) {
             // A panic must not leave the chunk's waiters hanging.
-            let encode = || {
-                let encoder = encode_column(encoder, &chunk.batches, index, &self.layout)?;
-                column.lock().release(encoder);
-                Ok(())
-            };
-            let encoded = catch_unwind(AssertUnwindSafe(encode));
+            let encoded =
+                catch_unwind(AssertUnwindSafe(|| self.encode(index, (encoder, Arc::clone(&chunk)))));
             if let Err(error) = encoded.unwrap_or_else(|_| Err(Error::internal("encoding a column panicked")))
             {
                 // Discard the chunks queued after this one. A caller that awaits one of them sees this error first.
@@ -258,7 +286,7 @@ impl Columns {
                 return chunk.send_result(Err(error));
             }
             // Signal only now: the row group may end when its last chunk is done, and the column must be complete by then.
-            chunk.column_done();
+            chunk.part_done();
         }
     }
 }

@@ -8,7 +8,7 @@ use iceberg::spec::{PartitionField, PartitionSpec, Schema, Struct, StructType};
 use stevedore_decode::parquet::ParquetLayout;
 use stevedore_encode::{FileLayout, PageOptions};
 use stevedore_iceberg::metrics_modes::{MetricsMode, MetricsModes};
-use stevedore_iceberg::row_source;
+use stevedore_iceberg::{row_lineage, row_source};
 use stevedore_types::Result;
 
 use super::column::TableEncoders;
@@ -91,6 +91,11 @@ impl TableLayout {
             spec.fields().iter().map(described).collect::<Option<Vec<_>>>()
         };
         (fields(schema, spec)? == fields(&self.schema, &self.spec)?).then(|| values.clone())
+    }
+
+    #[doc(hidden)]
+    pub fn has_lineage(&self) -> bool {
+        row_lineage::COLUMNS.iter().all(|(_, id, _)| self.schema.field_by_id(*id).is_some())
     }
 
     pub fn is_partitioned(&self) -> bool {

@@ -39,6 +39,10 @@ const TARGET_FILE_BYTES: usize = 256 << 20;
 /// encoding it.
 const CHUNK_ROWS: usize = 16 << 10;
 const CHUNK_BYTES: usize = 2 << 20;
+/// With many threads, more chunks are encoded at once, so that one column has a page to compress for each thread.
+const MAX_CHUNKS_ENCODED: usize = 16;
+/// A file can exceed its target by the chunks that are being encoded, so they are at most 1/N of it.
+const CHUNKS_PER_FILE: usize = 8;
 /// The chunk size multiplier for two cases: many partitions, because only a limited number of files may be started, and wide
 /// tables, whose dictionaries leave the CPU caches between chunks.
 const LARGE_CHUNKS: usize = 4;
@@ -120,6 +124,8 @@ impl WriteContext {
             Ok(bytes) => bytes,
         };
         let partitions = table.is_partitioned();
+        let most_chunks = (target_file_bytes / CHUNK_BYTES / CHUNKS_PER_FILE).clamp(2, MAX_CHUNKS_ENCODED);
+        let chunks_encoded = if partitions { 1 } else { (encoders.threads() / 2).clamp(2, most_chunks) };
         let divided_by = if partitions { PARTITIONED } else { 1 };
         Self {
             table,
@@ -134,7 +140,7 @@ impl WriteContext {
             target_file_bytes,
             row_group_rows: ROW_GROUP_ROWS,
             row_group_bytes: (ROW_GROUP_BYTES / divided_by).min(target_file_bytes),
-            chunks_encoded: if partitions { 1 } else { 2 },
+            chunks_encoded,
             sort_order_id: OnceLock::new(),
         }
     }

@@ -62,9 +62,7 @@ impl Metadata {
             Arc::new(TimestampMicrosecondArray::from_value(us, rows.len()).with_timezone("UTC"))
         };
         match self {
-            Self::Filename => {
-                Arc::new(StringArray::from_iter_values(std::iter::repeat_n(file.name.as_str(), rows.len())))
-            }
+            Self::Filename => Arc::new(StringArray::new_repeated(&file.name, rows.len())),
             Self::RowNumber => Arc::new(Int64Array::from_iter_values(
                 rows.iter().map(|row| i64::try_from(*row).unwrap_or(i64::MAX)),
             )),
@@ -113,6 +111,11 @@ impl FileColumn {
             }
             Self::Folder(column) => column.values(file, rows.len(), cast),
         }
+    }
+
+    #[doc(hidden)]
+    pub fn is_constant_in_batch(&self) -> bool {
+        !matches!(self, Self::Metadata(Metadata::RowNumber))
     }
 
     /// Whether all rows of a file have the same value.

@@ -154,7 +154,7 @@ impl FromIterator<Position> for Positions {
 pub enum ScanScope {
     /// The files with these ascending indexes, unless their statistics contradict one of the conditions.
     Files(Vec<u32>, Vec<Expr>),
-    /// Exactly these rows, which an earlier scan has returned.
+    /// Exactly these rows, even if a delete file has removed them.
     Rows(Positions),
 }
 

@@ -231,7 +231,7 @@ impl IcebergTable {
         Self { contents: Contents::Files(Arc::new(files)), ..self.clone() }
     }
 
-    /// Limits the files that have some of these rows to them. The rows must be live, since delete files are not read.
+    /// Limits the files that have some of these rows to them. Delete files are not read.
     pub(super) async fn with_rows(&self, rows: &Positions) -> Result<Self> {
         let data = self.live_files().await?.data;
         let share = self.share(data.clone());
@@ -285,6 +285,12 @@ impl IcebergTable {
     ) -> Vec<TableFile> {
         let keep = self.may_match(state, filters, &Bounds { table: self, files: &files });
         files.into_iter().zip(keep).filter_map(|(file, keep)| keep.then_some(file)).collect()
+    }
+
+    /// Whether the filters may match rows of each of these files.
+    #[doc(hidden)]
+    pub fn files_may_match(&self, state: &dyn Session, filters: &[Expr], files: &[TableFile]) -> Vec<bool> {
+        self.may_match(state, filters, &Bounds { table: self, files })
     }
 
     /// Whether the filters may match rows of each file or manifest.

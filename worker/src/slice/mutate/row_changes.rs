@@ -127,6 +127,12 @@ impl RowChanges {
         self.reserve().map_err(|e| e.context("tracking the changed rows"))
     }
 
+    /// Removes and counts all rows, without reading their files.
+    pub(super) fn remove_all(&mut self) {
+        self.done.removed = self.files.iter().map(|file| file.location.clone()).collect();
+        self.done.deleted = self.files.iter().map(|file| file.live_rows().unwrap_or(file.rows)).sum();
+    }
+
     /// Also rewrites small files that have accumulated, for tables that change too often for compaction.
     pub(super) fn merge_small_files(&mut self) {
         let mut partitions: HashMap<_, Vec<SizedFile>> = HashMap::new();

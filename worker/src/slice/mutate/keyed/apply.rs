@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, Int64Array, RecordBatch};
 use stevedore_query::scans::numbered_scan::Number;
 use stevedore_query::scans::origins::Origins;
-use stevedore_query::scans::positions::{Positions, ScanScope};
+use stevedore_query::scans::positions::{Position, Positions, ScanScope};
 use stevedore_types::Result;
 
 use super::arrivals::OutcomesByFile;
@@ -13,6 +13,7 @@ use super::columns::{integers, number};
 use super::memory::reserve;
 use super::output::OldLineage;
 use super::pass::Pass;
+use super::pass_scans::{Found, Search};
 use super::ranks::NAME_BYTES;
 use super::warnings::unordered_rows_note;
 use super::{Keyed, Output};
@@ -26,6 +27,8 @@ const LINEAGE: [Number; 3] = [Number::Origin, Number::OriginRow, Number::Added];
 pub(super) struct Replaced {
     pass: Pass,
     rows: Positions,
+    /// The same rows in order, each with the number of its key.
+    keys: Vec<(Position, usize)>,
     /// The values of [`LINEAGE`], by the number of the key.
     lineage: Vec<Option<[i64; 3]>>,
     origins: Arc<Origins>,
@@ -33,14 +36,20 @@ pub(super) struct Replaced {
 
 impl Replaced {
     fn add(&mut self, batch: &RecordBatch) -> Result<()> {
-        let rows = self.pass.rules.keyed(batch)?;
-        let [origins, positions, added] = rows.rest else { return Err(missing("the lineage of its rows")) };
+        let [files, rows, origins, positions, added] = batch.columns() else {
+            return Err(missing("the lineage of its rows"));
+        };
+        let (files, rows) = (integers(files)?.values(), integers(rows)?.values());
         let columns = [integers(origins)?, integers(positions)?, integers(added)?];
-        let mut updated = self.pass.keys.find(&rows.keys)?;
-        updated.retain(|(_, key)| self.pass.sole_winner(*key).is_some());
-        self.rows.extend(updated.iter().map(|(row, _)| rows.position(*row)));
-        for (row, key) in updated {
-            self.lineage[key] = Some(columns.map(|column| column.value(row)));
+        let mut next = 0;
+        for (index, (file, row)) in files.iter().zip(rows).enumerate() {
+            let position = Position::new(*file as u32, row.cast_unsigned());
+            if self.keys.get(next).is_none_or(|(expected, _)| *expected != position) {
+                let place = self.keys.binary_search_by_key(&position, |(position, _)| *position);
+                next = place.map_err(|_| missing("the keys of its rows"))?;
+            }
+            self.lineage[self.keys[next].1] = Some(columns.map(|column| column.value(index)));
+            next += 1;
         }
         Ok(())
     }
@@ -69,6 +78,10 @@ impl Replaced {
 impl Keyed<'_> {
     pub(super) async fn apply(&self, changes: RowChanges, mut output: Output<'_>) -> Result<RowChanges> {
         let mut rows = self.new_rows(changes, output.target, output.table).await?;
+        if let Some(winners) = self.winners_by_statistics() {
+            rows.changes.remove_all();
+            return Ok(self.write_as_new(rows, winners, &mut output).await?.changes);
+        }
         let (mut stream, is_own) = (self.read_stream().await?, |file| self.share.has(file));
         // A key can occur in several passes. They agree on its rows, so sets remove the repetitions.
         let [mut written, mut old, mut updated]: [Positions; 3] = Default::default();
@@ -93,7 +106,12 @@ impl Keyed<'_> {
             written.add(&winners);
             old.add(&outdated.in_files(is_own));
             updated.add(&replaced.rows.in_files(is_own));
-            rows = self.write(rows, winners, OldLineage::Replaced(Arc::new(replaced)), &mut output).await?;
+            rows = match self.rules.with_ties {
+                true => self.write_as_new(rows, winners, &mut output).await?,
+                false => {
+                    self.write(rows, winners, OldLineage::Replaced(Arc::new(replaced)), &mut output).await?
+                }
+            };
             self.pass_memory.free();
             let outcome_bytes: usize = outcomes.keys().map(|name| NAME_BYTES + name.len()).sum();
             reserve(&self.result_memory, written.bytes() + old.bytes() + updated.bytes() + outcome_bytes)?;
@@ -125,14 +143,21 @@ impl Keyed<'_> {
     /// Finds the keyed table's rows for the affected keys. Under WITH TIES rows have no identity, so none is updated.
     async fn outdated_rows(&self, mut pass: Pass) -> Result<(Replaced, Positions)> {
         let (target, with_ties) = (&self.target, self.rules.with_ties);
-        let is_wanted = |file, _: &_| !with_ties || self.share.has(file);
-        let scope = target.files_where(is_wanted, pass.key_conditions(&target.schema));
-        let (pass, outdated) = self.search(pass, target, scope, Pass::is_affected).await?;
-        let scope = ScanScope::Rows(if with_ties { Positions::default() } else { outdated.clone() });
-        let (batches, origins) =
-            self.read_cached(target, self.rules.select_keyed(LINEAGE.map(number)), scope).await?;
-        let replaced =
-            Replaced { lineage: vec![None; pass.keys.len()], pass, rows: Positions::default(), origins };
+        let files = (0..).zip(&target.files).filter(|(index, _)| !with_ties || self.share.has(*index));
+        let bounds = pass.key_conditions(&target.schema);
+        let search = Search { table: target, files: files.collect(), bounds, is_wanted: Pass::is_affected };
+        let found = Found { keys: (!with_ties).then(Vec::new), ..Found::default() };
+        let (pass, Found { rows: outdated, keys }) = self.search(pass, search, found).await?;
+        let updated = move |pass: &mut Pass| {
+            let mut keys = keys.unwrap_or_default();
+            keys.retain(|(_, key)| pass.sole_winner(*key).is_some());
+            keys.sort_unstable();
+            Ok((Positions::from_iter(keys.iter().map(|(position, _)| *position)), keys))
+        };
+        let (pass, (rows, keys)) = self.on_cpu(pass, updated).await?;
+        let list = [Number::File, Number::Row].into_iter().chain(LINEAGE).map(number).collect();
+        let (batches, origins) = self.read_cached(target, list, ScanScope::Rows(rows.clone())).await?;
+        let replaced = Replaced { lineage: vec![None; pass.keys.len()], pass, rows, keys, origins };
         Ok((self.fold(batches, replaced, Replaced::add).await?, outdated))
     }
 }

@@ -29,9 +29,14 @@ impl Digester {
         Self(SipHasher13::new_with_key(Uuid::new_v4().as_bytes()))
     }
 
+    #[inline]
+    pub(super) fn digest(&self, bytes: &[u8]) -> u128 {
+        self.0.hash(bytes).as_u128()
+    }
+
     /// One for each row. They are comparable between columns of the same types.
     pub(super) fn digests(&self, columns: &[ArrayRef]) -> Result<Vec<u128>> {
-        let digest = |bytes: &[u8]| self.0.hash(bytes).as_u128();
+        let digest = |bytes: &[u8]| self.digest(bytes);
         // Encoding would double the length of a UUID.
         if let [column] = columns
             && let Some(strings) = column.as_string_opt::<i32>()

@@ -54,6 +54,11 @@ impl KeyIndex {
         size_of_val(&*self.slots) * 5 / 4 + self.keys.len() + size_of_val(&*self.offsets)
     }
 
+    /// The key with this number, as [`encode`] has returned it.
+    pub(super) fn encoded(&self, key: usize) -> &[u8] {
+        &self.keys[self.offsets[key]..self.offsets[key + 1]]
+    }
+
     /// Returns each row with the number of its key.
     pub(super) fn insert(&mut self, columns: &[ArrayRef]) -> Result<Vec<(usize, usize)>> {
         let (hashes, keys) = ((self.hasher)(columns)?, encode(columns)?);
@@ -91,7 +96,7 @@ impl KeyIndex {
     /// The slot that has the key, or the empty one where it belongs.
     #[inline]
     fn slot_of(&self, hash: u32, key: &[u8]) -> usize {
-        let has_key = |end: usize| self.keys[self.offsets[end - 1]..self.offsets[end]] == *key;
+        let has_key = |end: usize| self.encoded(end - 1) == key;
         probe(&self.slots, hash, |slot| slot.hash == hash && has_key(slot.end as usize))
     }
 

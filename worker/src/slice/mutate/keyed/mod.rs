@@ -14,8 +14,10 @@ mod change_records;
 mod columns;
 mod encoding;
 mod groups;
+mod key_digests;
 mod key_index;
 mod memory;
+mod newest_files;
 mod old_rows;
 mod output;
 mod partitions;
@@ -43,7 +45,6 @@ use stevedore_types::plan_options::PlanOptions;
 
 use self::all_winners::{OwnRows, Tombstones};
 use self::columns::Rules;
-use self::output::OldLineage;
 pub(super) use self::output::Output;
 use self::placeholders::PlaceholderColumn;
 use self::scans::{Table, scan_of};
@@ -149,8 +150,7 @@ impl<'a> Keyed<'a> {
     }
 
     async fn rebuild(&self, mut changes: RowChanges, mut output: Output<'_>) -> Result<RowChanges> {
-        changes.done.removed = changes.files.iter().map(|file| file.location.clone()).collect();
-        changes.done.deleted = changes.files.iter().map(|file| file.live_rows().unwrap_or(file.rows)).sum();
+        changes.remove_all();
         if keeps_lineage(self.query)? {
             let own = self.rows_to_rebuild(output.counters).await?;
             let rows = self.new_rows(changes, output.target, output.table).await?;
@@ -158,11 +158,7 @@ impl<'a> Keyed<'a> {
         }
         let winners = self.winners_to_rebuild(output.counters).await?;
         let rows = self.new_rows(changes, output.target, output.table).await?;
-        let partial = self.partial_changes(winners.clone()).await?;
-        let (rows, mut winners) =
-            self.copy_whole_groups(rows, winners.without(&partial), &mut output).await?;
-        winners.add(&partial);
-        Ok(self.write(rows, winners, OldLineage::Unused, &mut output).await?.changes)
+        Ok(self.write_as_new(rows, winners, &mut output).await?.changes)
     }
 
     async fn winners_to_rebuild(&self, counters: &SliceCounters) -> Result<Positions> {

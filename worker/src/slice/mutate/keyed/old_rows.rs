@@ -133,7 +133,6 @@ impl MatchEncoder {
 pub(super) struct OldRows {
     encoder: Arc<MatchEncoder>,
     first_number: u64,
-    /// Empty if no row was looked up.
     rows: Vec<Option<OldRow>>,
     origins: Arc<Origins>,
 }
@@ -203,12 +202,11 @@ impl Keyed<'_> {
         mut own: OwnRows,
         output: &mut Output<'_>,
     ) -> Result<NewRows> {
-        let encoder = Arc::new(self.match_encoder());
         // Under WITH TIES, a key does not identify a row.
         if self.rules.with_ties || self.target.files.is_empty() || own.winners.is_empty() {
-            let none = OldRows { encoder, first_number: 0, rows: Vec::new(), origins: Arc::default() };
-            return self.write(rows, own.winners, OldLineage::Rebuilt(Arc::new(none)), output).await;
+            return self.write_as_new(rows, own.winners, output).await;
         }
+        let encoder = Arc::new(self.match_encoder());
         let count = encoder.numbers.count;
         let workspace = self.workspace(count + self.target.rows())?;
         let mut writers = workspace.writers(own.winners.count() + self.target.rows());

@@ -8,6 +8,7 @@ use arrow::datatypes::Int64Type;
 use stevedore_files::write::TableWriter;
 use stevedore_proto::v1::TableTarget;
 use stevedore_query::scans::numbered_scan::Number;
+use stevedore_query::scans::origins::Origins;
 use stevedore_query::scans::positions::Positions;
 use stevedore_types::Result;
 use stevedore_types::schema::TableSchema;
@@ -17,6 +18,7 @@ use super::apply::Replaced;
 use super::columns::{Rules, number};
 use super::old_rows::OldRows;
 use super::values::Values;
+use crate::slice::lineage::Lineage;
 use crate::slice::mutate::row_changes::RowChanges;
 use crate::slice::mutate::sources::SourceTranslator;
 use crate::slice::sources::SourceColumn;
@@ -29,11 +31,19 @@ pub(in crate::slice::mutate) struct Output<'a> {
     pub counters: &'a SliceCounters,
 }
 
+impl Output<'_> {
+    pub(super) fn has_lineage(&self) -> bool {
+        self.sink.layout().has_lineage()
+    }
+}
+
 /// The rows of the keyed table whose lineage the winners take.
 #[derive(Clone)]
 pub(super) enum OldLineage {
     /// The new files have no lineage columns.
     Unused,
+    /// All rows are new.
+    Absent,
     Replaced(Arc<Replaced>),
     Rebuilt(Arc<OldRows>),
 }
@@ -72,6 +82,11 @@ impl NewRows {
         let (batch, inserted) = match old {
             OldLineage::Replaced(replaced) => replaced.with_lineage(&rows.keys, &values, sources)?,
             OldLineage::Rebuilt(old) => (old.with_lineage(&rows, &values, sources)?, count),
+            OldLineage::Absent => {
+                let [origins, positions, added, updated] = [(); 4].map(|()| Int64Array::new_null(count));
+                let lineage = Lineage { origins, positions, added, updated };
+                (lineage.append_to(&values, &Origins::default(), Some(sources))?, count)
+            }
             OldLineage::Unused => (self.source_column.append_array(values, sources)?, count),
         };
         self.changes.done.inserted += inserted as u64;
@@ -96,6 +111,20 @@ impl Keyed<'_> {
             values: self.values(&self.changes.schema, table)?.with_checks(checks),
             source_column: SourceColumn::default(),
         })
+    }
+
+    /// Writes winners that replace no row, and copies their row groups if possible.
+    pub(super) async fn write_as_new(
+        &self,
+        rows: NewRows,
+        winners: Positions,
+        output: &mut Output<'_>,
+    ) -> Result<NewRows> {
+        let partial = self.partial_changes(winners.clone()).await?;
+        let (rows, mut winners) = self.copy_whole_groups(rows, winners.without(&partial), output).await?;
+        winners.add(&partial);
+        let lineage = if output.has_lineage() { OldLineage::Absent } else { OldLineage::Unused };
+        self.write(rows, winners, lineage, output).await
     }
 
     pub(super) async fn write(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
+use datafusion::logical_expr::Expr;
 use futures::TryStreamExt;
 use stevedore_query::scans::positions::{Position, Positions, ScanScope};
 use stevedore_query::scans::table_scan::DataFileInfo;
@@ -15,6 +16,36 @@ use super::scans::{Batches, Table};
 
 /// Keeps the numbers of keys within 32 bits.
 const MAX_KEYS: usize = 1 << 30;
+
+/// Where to search for which keys of a pass.
+pub(super) struct Search<'a> {
+    pub(super) table: &'a Table,
+    /// With their ascending indexes.
+    pub(super) files: Vec<(u32, &'a DataFileInfo)>,
+    /// Conditions by which statistics may exclude some of the files.
+    pub(super) bounds: Vec<Expr>,
+    pub(super) is_wanted: fn(&Pass, usize) -> bool,
+}
+
+/// The rows that a search has found.
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) rows: Positions,
+    /// Each row with the number of its key, if the caller asks for them. Only for tables with one row for each key.
+    pub(super) keys: Option<Vec<(Position, usize)>>,
+}
+
+impl Found {
+    fn add(&mut self, matches: impl Iterator<Item = (Position, usize)>) {
+        let keys = &mut self.keys;
+        let matches = matches.inspect(|found| keys.iter_mut().for_each(|keys| keys.push(*found)));
+        self.rows.extend(matches.map(|(position, _)| position));
+    }
+
+    fn bytes(&self) -> usize {
+        self.rows.bytes() + self.keys.as_deref().map_or(0, size_of_val)
+    }
+}
 
 impl Keyed<'_> {
     fn is_full(&self, pass: &Pass) -> bool {
@@ -50,10 +81,12 @@ impl Keyed<'_> {
             !pass.own_rows.covers(first, last)
                 && with_keys.as_ref().is_none_or(|files| files.contains(&index))
         };
-        let scope = changes.files_where(has_others, bounds);
-        let (pass, rivals) = self.search(pass, changes, scope, |_, _| true).await?;
+        let files =
+            Vec::from_iter((0..).zip(&changes.files).filter(|(index, file)| has_others(*index, file)));
+        let search = Search { table: changes, files, bounds, is_wanted: |_, _| true };
+        let (pass, rivals) = self.search(pass, search, Found::default()).await?;
         let (rivals, _) =
-            self.read_cached(changes, self.rules.select_ranked(), ScanScope::Rows(rivals)).await?;
+            self.read_cached(changes, self.rules.select_ranked(), ScanScope::Rows(rivals.rows)).await?;
         let mut pass = self.fold(rivals, pass, Pass::add_rivals).await?;
         if !self.placeholders.is_empty() {
             // An outdated change can supply, or take away, the value for a winner's placeholder.
@@ -68,18 +101,40 @@ impl Keyed<'_> {
         self.on_cpu(pass, |pass| Ok(pass.winners())).await
     }
 
-    /// Finds the rows that have a wanted key of the pass, other than its own. Reads only the key columns.
+    /// Adds the rows that have a wanted key of the pass, other than its own. Reads at most the key columns.
     pub(super) async fn search(
         &self,
         pass: Pass,
-        table: &Table,
-        scope: ScanScope,
-        is_wanted: fn(&Pass, usize) -> bool,
-    ) -> Result<(Pass, Positions)> {
+        search: Search<'_>,
+        mut found: Found,
+    ) -> Result<(Pass, Found)> {
+        let Search { table, files, bounds, is_wanted } = search;
         if !(0..pass.keys.len()).any(|key| is_wanted(&pass, key)) {
-            return Ok((pass, Positions::default()));
+            return Ok((pass, found));
         }
-        let add = move |(pass, found): &mut (Pass, Positions), batch: &RecordBatch| {
+        let (mut large, small): (Vec<_>, Vec<_>) =
+            files.into_iter().partition(|(_, file)| self.suits_digests(file, pass.keys.len()));
+        let mut scanned = Vec::from_iter(small.into_iter().map(|(index, _)| index));
+        if !large.is_empty() {
+            let session = self.runner.engine.session_for("", &self.query.settings)?;
+            let files = Vec::from_iter(large.iter().map(|(_, file)| file.file.clone()));
+            let mut may_match = table.table.files_may_match(&session, &bounds, &files).into_iter();
+            large.retain(|_| may_match.next() != Some(false));
+        }
+        let has_large_files = !large.is_empty();
+        let digests =
+            move |pass: &mut Pass| Ok(has_large_files.then(|| Self::wanted_digests(pass, is_wanted)));
+        let (pass, wanted) = self.on_cpu(pass, digests).await?;
+        if let Some(wanted) = wanted {
+            for (index, _) in large {
+                match self.search_digests(table, index, &wanted).await? {
+                    Some(matches) => found.add(matches.into_iter()),
+                    None => scanned.push(index),
+                }
+            }
+            scanned.sort_unstable();
+        }
+        let add = move |(pass, found): &mut (Pass, Found), batch: &RecordBatch| {
             let rows = pass.rules.keyed(batch)?;
             let range = || rows.positions().min().zip(rows.positions().max());
             if pass.own_rows.is_empty()
@@ -87,14 +142,15 @@ impl Keyed<'_> {
             {
                 let matches =
                     pass.keys.find(&rows.keys)?.into_iter().filter(|(_, key)| is_wanted(pass, *key));
-                found.extend(matches.map(|(row, _)| rows.position(row)));
+                found.add(matches.map(|(row, key)| (rows.position(row), key)));
             }
             Ok(())
         };
-        let (keys, _) = self.read_cached(table, self.rules.select_keyed([]), scope).await?;
-        let (pass, found) = self.fold(keys, (pass, Positions::default()), add).await?;
+        let (keys, _) =
+            self.read_cached(table, self.rules.select_keyed([]), ScanScope::Files(scanned, bounds)).await?;
+        let (pass, found) = self.fold(keys, (pass, found), add).await?;
         reserve(&self.pass_memory, pass.bytes() + found.bytes())?;
-        let found = found.without(&pass.own_rows);
-        Ok((pass, found))
+        let rows = found.rows.without(&pass.own_rows);
+        Ok((pass, Found { rows, ..found }))
     }
 }

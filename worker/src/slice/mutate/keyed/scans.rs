@@ -11,7 +11,7 @@ use stevedore_query::scans::origins::Origins;
 use stevedore_query::scans::positions::ScanScope;
 use stevedore_query::scans::table_files::ParquetFiles;
 use stevedore_query::scans::table_scan::{DataFileInfo, IcebergTable};
-use stevedore_types::schema::TableSchema;
+use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Result, quote};
 
 use super::Keyed;
@@ -54,6 +54,11 @@ impl Table {
             files: table.file_list().await?,
             table,
         })
+    }
+
+    /// The column that a scan selects by this name.
+    pub(super) fn column_like(&self, name: &str) -> Option<&Column> {
+        self.schema.columns.iter().find(|column| column.name.to_lowercase() == name.to_lowercase())
     }
 
     /// Includes the rows that delete files have removed.

@@ -1,11 +1,15 @@
-//! A fast path for rebuilds and for the appends of a follower: copies the column chunks of row groups in which every row wins.
+//! A fast path for winners that replace no row: copies the column chunks of row groups in which every row wins.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, DictionaryArray, Int32Array, Int64Array, RecordBatch, StringArray};
-use iceberg::spec::Struct;
+use arrow::array::{
+    ArrayRef, DictionaryArray, Int32Array, Int64Array, RecordBatch, StringArray, new_null_array,
+};
+use arrow::datatypes::DataType;
+use iceberg::spec::{PrimitiveType, Struct};
 use stevedore_decode::parquet::{ParquetLayout, RowGroupColumn};
+use stevedore_iceberg::row_lineage;
 use stevedore_query::planning::optimizer::optimizes_scans;
 use stevedore_query::scans::numbered_scan::Number;
 use stevedore_query::scans::origins::Origins;
@@ -126,6 +130,23 @@ fn encode_origins(
     layout.encode(column, &arrays)
 }
 
+/// The lineage columns of new rows are NULL.
+fn encode_absent_lineage(
+    layout: &ParquetLayout,
+    first_column: usize,
+    rows: usize,
+) -> Result<Vec<RowGroupColumn>> {
+    /// Only this many NULLs are allocated, and then repeated.
+    const STEP_ROWS: usize = 8192;
+    let encode = |(column, (_, _, ty)): (usize, &(&str, i32, PrimitiveType))| {
+        let data_type = if *ty == PrimitiveType::String { DataType::Utf8 } else { DataType::Int64 };
+        let nulls = new_null_array(&data_type, STEP_ROWS);
+        let steps = (0..rows).step_by(STEP_ROWS).map(|start| nulls.slice(0, STEP_ROWS.min(rows - start)));
+        layout.encode(column, &Vec::from_iter(steps))
+    };
+    (first_column..).zip(&row_lineage::COLUMNS).map(encode).collect()
+}
+
 impl Keyed<'_> {
     /// Returns the winners that remain to be written.
     pub(super) async fn copy_whole_groups(
@@ -183,8 +204,14 @@ impl Keyed<'_> {
         }
         if self.rules.follows_all_rows {
             let (column, runs, origins) = (group.columns.len(), candidate.origins, Arc::clone(origins));
+            let layout = Arc::clone(&layout);
             let encode = move || encode_origins(&layout, column, &runs, &origins);
             group.columns.push(self.runner.resources.cpu.run(encode).await?);
+        }
+        if output.has_lineage() {
+            let (first, rows) = (group.columns.len(), group.rows as usize);
+            let encode = move || encode_absent_lineage(&layout, first, rows);
+            group.columns.extend(self.runner.resources.cpu.run(encode).await?);
         }
         SliceCounters::add(&output.counters.rows, group.rows);
         output.sink.write_group_of(partition, group, candidate.sources).await?;
