@@ -6,6 +6,7 @@
 //! arrives, the query is also sent to the next worker and the first response wins. After the first row, silence fails the
 //! query. An older worker never receives a request that it would misinterpret.
 
+pub mod envelopes;
 mod recent_notes;
 
 use std::collections::HashMap;
@@ -16,7 +17,6 @@ use std::time::Duration;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use arrow::error::ArrowError;
-use arrow_flight::decode::FlightRecordBatchStream;
 use arrow_flight::error::FlightError;
 use arrow_flight::flight_service_client::FlightServiceClient;
 use arrow_flight::{Action, FlightData, FlightDescriptor, IpcMessage, Ticket};
@@ -41,6 +41,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use uuid::Uuid;
 
+use self::envelopes::ResultForm;
 use self::recent_notes::{Asker, RecentNotes};
 use crate::message_levels;
 use crate::node_stats::Queries;
@@ -63,6 +64,8 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes in flight across all results of one worker; each result has at most 2 MiB. With HTTP/2's usual 5 MiB, three
 /// paused clients would block every other query.
 const CONNECTION_WINDOW: u32 = 1 << 30;
+/// With the default of 16 KiB, a batch of results takes dozens of system calls.
+const FRAME_BYTES: u32 = 1 << 20;
 
 pub struct WorkerDirectory {
     replica: Replica,
@@ -179,6 +182,7 @@ impl WorkerDirectory {
             .endpoint(address)?
             .connect_timeout(CONNECT_TIMEOUT)
             .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_frame_size(FRAME_BYTES)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT);
         let channel = dialer.channel(Role::Worker, &endpoint);
@@ -354,7 +358,7 @@ impl WorkerDirectory {
         group: &WorkerGroup,
         spec: &v1::QuerySpec,
     ) -> Result<(SchemaRef, BoxStream<'static, Result<RecordBatch>>)> {
-        self.run_noting(group, spec, &Arc::default(), None).await
+        self.run_noting(group, spec, &Arc::default(), None, ResultForm::Rows).await
     }
 
     /// Keeps the notes of a statement that has neither a job nor a query, for [`Self::take_notes`].
@@ -377,6 +381,7 @@ impl WorkerDirectory {
         spec: &v1::QuerySpec,
         progress: &Arc<Mutex<v1::Progress>>,
         asker: Option<Asker>,
+        form: ResultForm,
     ) -> Result<(SchemaRef, BoxStream<'static, Result<RecordBatch>>)> {
         let in_flight = self.queries.begin(group);
         let ticket = Ticket::new(spec.encode_to_vec());
@@ -401,12 +406,12 @@ impl WorkerDirectory {
                         std::future::ready(!is_progress)
                     });
                     let data = data.map_err(|status| FlightError::Tonic(Box::new(status)));
-                    let mut stream = FlightRecordBatchStream::new_from_flight_data(data);
-                    // The schema comes first, so planning errors surface here.
-                    let first = stream.next().await.transpose().map_err(&failure)?;
-                    let schema = stream.schema().cloned().ok_or_else(|| {
+                    let result = envelopes::read(data.boxed(), form).await.map_err(&failure)?;
+                    let (schema, mut stream) = result.ok_or_else(|| {
                         Error::internal("a worker returned a query result without a schema")
                     })?;
+                    // Another worker may be tried until the first batch has arrived.
+                    let first = stream.next().await.transpose().map_err(&failure)?;
                     let batches = futures::stream::iter(first.map(Ok)).chain(stream.map_err(failure));
                     Ok((schema, batches.boxed()))
                 }

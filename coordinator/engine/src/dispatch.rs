@@ -5,6 +5,7 @@ use std::pin::Pin;
 use stevedore_bind::execution::{Execution, SessionChange};
 use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
+use stevedore_cluster::worker_directory::envelopes::ResultForm;
 use stevedore_parser::ast::{ConstraintChange, ObjectKind, ObjectRef, Statement};
 use stevedore_state::catalog::views::ViewChange;
 use stevedore_state::command::Command;
@@ -26,12 +27,17 @@ fn on_heap<F: Future>(start: impl FnOnce() -> F) -> Pin<Box<F>> {
 }
 
 impl Engine {
-    pub(crate) async fn dispatch(&self, handle: &StatementHandle, statement: Statement) -> Result<Execution> {
+    pub(crate) async fn dispatch(
+        &self,
+        handle: &StatementHandle,
+        statement: Statement,
+        form: ResultForm,
+    ) -> Result<Execution> {
         match statement {
             // Queries, and statements that change rows.
-            Statement::Query(query) => on_heap(|| self.run_query(handle, &query, None)).await,
+            Statement::Query(query) => on_heap(|| self.run_query(handle, &query, None, form)).await,
             Statement::Explain { query, analyze, verbose } => {
-                on_heap(|| self.run_query(handle, &query, Some((analyze, verbose)))).await
+                on_heap(|| self.run_query(handle, &query, Some((analyze, verbose)), form)).await
             }
             Statement::ExplainMutation { mutation, verbose } => {
                 on_heap(|| self.explain_changes(handle, &mutation, verbose)).await

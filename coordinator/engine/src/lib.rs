@@ -45,6 +45,7 @@ use stevedore_bind::name_errors::with_name_position;
 pub use stevedore_bind::results;
 use stevedore_bind::results::schema_of;
 use stevedore_cluster::security::audit::Entry;
+use stevedore_cluster::worker_directory::envelopes::ResultForm;
 use stevedore_parser::ast::Statement;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Identity;
@@ -185,8 +186,14 @@ impl Engine {
     /// # Errors
     /// If the statement is invalid or fails.
     pub async fn execute(&self, handle: &StatementHandle) -> Result<Execution> {
+        self.execute_as(handle, ResultForm::Rows).await
+    }
+
+    /// Like [`Self::execute`], but the batches of a query may have another form.
+    #[doc(hidden)]
+    pub async fn execute_as(&self, handle: &StatementHandle, form: ResultForm) -> Result<Execution> {
         let mut entry = begin_entry(&self.audit, handle);
-        match self.execute_for(handle, &mut entry).await {
+        match self.execute_for(handle, form, &mut entry).await {
             Ok((execution, is_read)) => Ok(audited::ended(entry, execution, is_read)),
             Err(error) => entry.end(Err(error)),
         }
@@ -197,6 +204,7 @@ impl Engine {
     fn execute_for<'a>(
         &'a self,
         handle: &'a StatementHandle,
+        form: ResultForm,
         entry: &'a mut Entry,
     ) -> BoxFuture<'a, Result<(Execution, bool)>> {
         Box::pin(async move {
@@ -221,9 +229,10 @@ impl Engine {
                 entry.job(handle.id.to_string());
             }
             if let Statement::Transaction(_) = statement {
-                return Ok((self.run_statement(&handle, statement).await?, false));
+                return Ok((self.run_statement(&handle, statement, form).await?, false));
             }
-            let mut execution = self.run_statement(&handle, statement).await;
+            let form = if is_recorded { ResultForm::Rows } else { form };
+            let mut execution = self.run_statement(&handle, statement, form).await;
             if is_recorded {
                 execution = self.finish(&handle, execution).boxed().await;
             }
@@ -232,14 +241,19 @@ impl Engine {
         })
     }
 
-    async fn run_statement(&self, handle: &StatementHandle, statement: Statement) -> Result<Execution> {
+    async fn run_statement(
+        &self,
+        handle: &StatementHandle,
+        statement: Statement,
+        form: ResultForm,
+    ) -> Result<Execution> {
         metrics::counter!("stevedore_statements_total", "statement" => statement.name()).increment(1);
         let started = std::time::Instant::now();
         let span = tracing::info_span!("statement", id = %handle.id, statement = statement.name());
         span.set_parent_from(&handle.traceparent);
         let checks = Checks::before(self, handle, &statement).boxed().await?;
         // Boxed, because this future contains those of all statements.
-        let running = self.dispatch(handle, statement).boxed();
+        let running = self.dispatch(handle, statement, form).boxed();
         let mut result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));
         if result.is_ok()
             && let Err(error) = checks.after(self, handle).boxed().await

@@ -12,6 +12,7 @@ mod extensions;
 mod finished;
 mod fixes;
 mod ingest;
+mod messages;
 mod metadata;
 mod new_sessions;
 mod notes;
@@ -24,17 +25,15 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use arrow_flight::encode::FlightDataEncoderBuilder;
-use arrow_flight::error::FlightError;
 use arrow_flight::sql::{Any, Command, ProstMessageExt, TicketStatementQuery};
 use arrow_flight::{FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, Ticket};
-use futures::stream::BoxStream;
-use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use moka::future::Cache;
 use moka::policy::EvictionPolicy;
 use prost::Message;
 pub use service::{FlightSqlServer, Locations};
 use stevedore_cluster::security::sign_in::{Caller, SignIn};
+use stevedore_cluster::worker_directory::envelopes::ResultForm;
 pub use stevedore_engine::CATALOG;
 use stevedore_engine::results::schema_of;
 use stevedore_engine::scripts::SCRIPT_RESULT;
@@ -52,6 +51,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
+use self::messages::encode;
 use self::new_sessions::{ASSIGNED_SESSION, needs_session};
 use crate::auth::caller_of;
 use crate::session_store::{SessionKey, SessionState, SessionStore};
@@ -155,7 +155,15 @@ impl FlightSql {
     }
 
     async fn run(&self, handle: &StatementHandle) -> std::result::Result<Execution, Status> {
-        let execution = self.engine.execute(handle).await.map_err(status_of)?;
+        self.run_as(handle, ResultForm::Rows).await
+    }
+
+    async fn run_as(
+        &self,
+        handle: &StatementHandle,
+        form: ResultForm,
+    ) -> std::result::Result<Execution, Status> {
+        let execution = self.engine.execute_as(handle, form).await.map_err(status_of)?;
         match &execution.session_change {
             Some(change @ SessionChange::SignedIn(_)) => {
                 self.sessions.update(&handle.session, |session| session.change(change))
@@ -268,16 +276,6 @@ fn info_of<M: ProstMessageExt>(
         .map_err(|e| status_of(e.into()))?
         .with_endpoint(endpoint)
         .with_descriptor(descriptor))
-}
-
-/// Encodes batches as Flight data, schema first, with every message well under the gRPC limit.
-fn encode(schema: SchemaRef, batches: BoxStream<'static, Result<RecordBatch>>) -> DoGetStream {
-    let batches = batches.map_err(|e| FlightError::Tonic(Box::new(status_of(e))));
-    let stream = FlightDataEncoderBuilder::new().with_schema(schema).build(batches).map_err(|e| match e {
-        FlightError::Tonic(status) => *status,
-        other => status_of(Error::internal(format!("encoding a result: {other}"))),
-    });
-    Box::pin(stream)
 }
 
 fn one_batch(batch: RecordBatch) -> DoGetStream {

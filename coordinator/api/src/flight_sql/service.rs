@@ -28,6 +28,7 @@ use prost::Message;
 use stevedore_cluster::config::Peer;
 use stevedore_cluster::peers::Peers;
 use stevedore_cluster::security::sign_in::{Caller, basic_text};
+use stevedore_cluster::worker_directory::envelopes::ResultForm;
 use stevedore_engine::monitor::Monitor;
 use stevedore_engine::{StatementHandle, StatementKind, TransactionRef};
 use stevedore_state::transactions::MAX_STATEMENTS;
@@ -109,7 +110,7 @@ impl FlightSql {
             let batches = futures::stream::iter(batches).boxed();
             return Ok(Response::new(encode(finished.schema.clone(), batches)));
         }
-        let execution = self.run(handle).await?;
+        let execution = self.run_as(handle, ResultForm::Envelopes).await?;
         Ok(Response::new(self.rows_and_notes(handle, execution)))
     }
 

@@ -20,6 +20,7 @@ use futures::{FutureExt, StreamExt};
 use stevedore_bind::class::Explain;
 use stevedore_bind::execution::Execution;
 use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind};
+use stevedore_cluster::worker_directory::envelopes::ResultForm;
 use stevedore_jobs::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget};
 use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::AnalyzedQuery;
@@ -119,12 +120,13 @@ impl Engine {
         handle: &StatementHandle,
         query: &AnalyzedQuery,
         explain: Explain,
+        form: ResultForm,
     ) -> Result<Execution> {
         check_parameters(handle, query.parameters)?;
         let relations = self.plan_relations(handle, query).await?;
         let spec = self.query_spec(handle, text_of(query, explain), &relations).await?;
         check_stage_reads(self, handle, &spec, &relations, None).await?;
-        let mut execution = self.relay(handle, &spec).await?;
+        let mut execution = self.relay_as(handle, &spec, form).await?;
         let moves = consumed_by_query(&relations);
         if explain.is_none() && !moves.is_empty() {
             execution.batches = self.consuming(handle, moves, execution.batches);
@@ -156,6 +158,15 @@ impl Engine {
 
     /// Runs a query on a worker, until the handle is cancelled.
     pub(crate) async fn relay(&self, handle: &StatementHandle, spec: &v1::QuerySpec) -> Result<Execution> {
+        self.relay_as(handle, spec, ResultForm::Rows).await
+    }
+
+    async fn relay_as(
+        &self,
+        handle: &StatementHandle,
+        spec: &v1::QuerySpec,
+        form: ResultForm,
+    ) -> Result<Execution> {
         let group = handle.group()?;
         let query = new_query(handle);
         let (progress, asker) = (Arc::clone(&query.progress), (handle.id, handle.user.clone()));
@@ -169,7 +180,7 @@ impl Engine {
         let running = self.list_query(query);
         let (schema, batches) = tokio::select! {
             error = &mut stopped => return Err(error),
-            answer = self.workers.run_noting(&group, spec, &progress, Some(asker)) => answer?,
+            answer = self.workers.run_noting(&group, spec, &progress, Some(asker), form) => answer?,
         };
         let batches = until_stopped(batches, stopped, running);
         Ok(Execution { schema, batches, affected: None, session_change: None })
