@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use crate::json_output;
 use crate::shell::print_message;
 
-/// The memory budget for slices and queries when there is no container limit, in bytes.
+/// A worker's memory budget for slices and queries when there is no container limit, in bytes.
 pub const DEFAULT_MEMORY: u64 = 512 << 20;
 
 /// The percentage of a container's memory limit that a worker's slices and queries share. The rest covers untracked memory: the
@@ -41,6 +41,24 @@ pub const INSTANCE_SHARE: u64 = 50;
 /// The default memory budget in bytes: `share` percent of the container limit, or [`DEFAULT_MEMORY`].
 pub fn default_memory(share: u64) -> u64 {
     container::memory().map_or(DEFAULT_MEMORY, |container| container.limit / 100 * share)
+}
+
+/// Outside a container, an embedded instance takes at most 1/N of the memory, because other programs share the machine.
+const MACHINE_SHARE_DIVISOR: u64 = 4;
+const MEMORY_PER_CORE: u64 = 1 << 30;
+
+/// The default memory budget of `stevedore local`, in bytes.
+pub(crate) fn instance_memory() -> u64 {
+    container::memory().map_or_else(memory_of_machine, |container| container.limit / 100 * INSTANCE_SHARE)
+}
+
+fn memory_of_machine() -> u64 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    share_of_machine(container::total_memory().unwrap_or(0), cores as u64)
+}
+
+fn share_of_machine(memory_bytes: u64, cores: u64) -> u64 {
+    (memory_bytes / MACHINE_SHARE_DIVISOR).min(cores * MEMORY_PER_CORE).max(DEFAULT_MEMORY)
 }
 
 /// The cluster id of an embedded instance.
@@ -98,7 +116,7 @@ impl InstanceConfig {
             admin_password: None,
             issuer: None,
             insecure: false,
-            memory_budget: default_memory(INSTANCE_SHARE).min(DEFAULT_MEMORY),
+            memory_budget: instance_memory().min(memory_of_machine()),
             limits: ReadLimits::default(),
             scheduling: Scheduling::default(),
             audit: AuditConfig::default(),
@@ -326,4 +344,17 @@ impl Instance {
 /// A metrics source that reports nothing.
 pub fn no_metrics() -> Metrics {
     Arc::new(String::new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_budget_follows_memory_and_cores() {
+        const GIB: u64 = 1 << 30;
+        assert_eq!(share_of_machine(GIB, 8), DEFAULT_MEMORY);
+        assert_eq!(share_of_machine(16 * GIB, 8), 4 * GIB);
+        assert_eq!(share_of_machine(64 * GIB, 2), 2 * GIB);
+    }
 }

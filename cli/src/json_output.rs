@@ -2,6 +2,7 @@
 //!
 //! A process runs one command, so the object is global. Without `begin`, the other functions record and print nothing.
 
+use std::cell::RefCell;
 use std::io::Write;
 
 use parking_lot::Mutex;
@@ -11,38 +12,49 @@ use stevedore_types::diagnostic::{Diagnostic, Note};
 
 static RESULT: Mutex<Option<Value>> = Mutex::new(None);
 
+tokio::task_local! {
+    static PART: RefCell<Value>;
+}
+
 /// `fields` is an object with the initial value of each of the command's own fields.
 pub(crate) fn begin(mut fields: Value) {
     fields["warnings"] = json!([]);
     *RESULT.lock() = Some(fields);
 }
 
-/// Runs a part of the command with an object of its own, and returns that object.
-pub(crate) async fn capture<T>(fields: Value, part: impl Future<Output = T>) -> (T, Value) {
-    let outer = RESULT.lock().take();
-    if outer.is_some() {
-        begin(fields);
+/// Runs a part of the command with an object of its own, and returns that object. Several parts may run at the same time.
+pub(crate) async fn capture<T>(mut fields: Value, part: impl Future<Output = T>) -> (T, Value) {
+    if !is_enabled() {
+        return (part.await, Value::Null);
     }
-    let output = part.await;
-    let captured = std::mem::replace(&mut *RESULT.lock(), outer);
-    (output, captured.unwrap_or_default())
+    fields["warnings"] = json!([]);
+    PART.scope(RefCell::new(fields), async { (part.await, PART.with(RefCell::take)) }).await
 }
 
 pub(crate) fn is_enabled() -> bool {
     RESULT.lock().is_some()
 }
 
-pub(crate) fn set(field: &str, value: impl Into<Value>) {
-    if let Some(result) = RESULT.lock().as_mut() {
-        result[field] = value.into();
+/// Changes the object of the current part, or else that of the command.
+fn edit(change: impl FnOnce(&mut Value)) {
+    if PART.try_with(|_| ()).is_ok() {
+        PART.with(|part| change(&mut part.borrow_mut()));
+    } else if let Some(result) = RESULT.lock().as_mut() {
+        change(result);
     }
+}
+
+pub(crate) fn set(field: &str, value: impl Into<Value>) {
+    edit(|result| result[field] = value.into());
 }
 
 /// Appends to an array that was passed to [`begin`].
 pub(crate) fn push(field: &str, item: Value) {
-    if let Some(items) = RESULT.lock().as_mut().and_then(|result| result[field].as_array_mut()) {
-        items.push(item);
-    }
+    edit(|result| {
+        if let Some(items) = result[field].as_array_mut() {
+            items.push(item);
+        }
+    });
 }
 
 pub(crate) fn warn(note: &Note) {

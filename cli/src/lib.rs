@@ -23,4 +23,5 @@ pub mod shell;
 mod size;
 mod source;
 mod terminal;
+mod transcript;
 pub mod transfer;

@@ -17,7 +17,7 @@ use super::tls::{TlsArgs, scheme};
 use super::vending::VendingArgs;
 use super::{address, asked_to_stop, metrics};
 use crate::config::{CoordinatorFile, IssuerFile, WorkerFile};
-use crate::instance::{INSTANCE_SHARE, Instance, InstanceConfig, default_memory};
+use crate::instance::{Instance, InstanceConfig, instance_memory};
 
 /// The Python module waits 30 seconds for its server to exit.
 const LAST_REFRESH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -75,7 +75,8 @@ pub(super) struct LocalArgs {
     /// Allow listening on non-loopback addresses without TLS or users.
     #[arg(long, env = "STEVEDORE_INSECURE")]
     insecure: bool,
-    /// Memory for loads and queries, such as 2GB [default: half the container limit, otherwise 512 MiB]
+    /// Memory for loads and queries, such as 2GB [default: half the container limit; otherwise a quarter of the memory, at most
+    /// 1 GiB per core and at least 512 MiB]
     #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse::<u64>)]
     memory_budget: Option<u64>,
     /// Memory for parsed table metadata and manifests, such as 512MiB [default: 128MiB]
@@ -118,7 +119,7 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
         admin_password: args.admin_password_file.as_deref().map(password_in).transpose()?,
         issuer: args.issuer.load(IssuerFile::default())?,
         insecure: args.insecure,
-        memory_budget: args.memory_budget.unwrap_or_else(|| default_memory(INSTANCE_SHARE)),
+        memory_budget: args.memory_budget.unwrap_or_else(instance_memory),
         limits: args.limits.or(&WorkerFile::default()),
         scheduling: Scheduling::default(),
         audit: args.audit.or(&CoordinatorFile::default()),

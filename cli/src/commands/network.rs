@@ -15,6 +15,8 @@ pub(super) struct ProcessArgs {
     pub(super) network: NetworkArgs,
     #[command(flatten)]
     pub(super) warehouse_options: WarehouseOptionArgs,
+    #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse::<u64>)]
+    pub(super) memory_budget: Option<u64>,
 }
 
 impl ProcessArgs {

@@ -206,13 +206,14 @@ impl ServerArgs {
             let (addr, ca) = (self.addr.as_deref(), self.tls_ca.as_deref());
             return run(connect(addr, ca, self.profile.as_deref(), &self.account).await?).await;
         };
-        let config = InstanceConfig {
+        let mut config = InstanceConfig {
             allowed_fs_roots: self.allow_fs.iter().cloned().chain(folders).collect(),
             warehouse: self.warehouse.clone(),
             allow_private_network: self.allow_private_network,
             ..InstanceConfig::new(data_dir)
         };
-        let ProcessArgs { network, warehouse_options } = ProcessArgs::of_environment()?;
+        let ProcessArgs { network, warehouse_options, memory_budget } = ProcessArgs::of_environment()?;
+        config.memory_budget = memory_budget.unwrap_or(config.memory_budget);
         network.install(NetworkArgs::default())?;
         let options =
             if config.warehouse.is_some() { warehouse_options.over(Default::default())? } else { Vec::new() };

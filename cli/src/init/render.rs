@@ -178,19 +178,24 @@ fn key_check(names: &Names, key: &[String]) -> Result<String> {
     let values = values.join(", ");
     let columns = columns.join(", ");
     let problem = literal(&format!("the key ({}) of {table} is not unique: (", key.join(", ")));
+    let key_value = format!("concat_ws(', ', {values})");
     // An external table has no source columns, streams or transactions.
     let files = match names.is_external {
-        true => "'the newest snapshot'",
-        false => "concat_ws(' and ', min(source$file), nullif(max(source$file), min(source$file)))",
+        true => "'the newest snapshot'".to_owned(),
+        // Keeping file names for every key would take several times as long as finding one that repeats.
+        false => format!(
+            "(
+            SELECT concat_ws(' and ', min(source$file), nullif(max(source$file), min(source$file)))
+            FROM {table} WHERE {key_value} = :duplicate.key_value)"
+        ),
     };
     let check = format!(
         "    FOR duplicate IN
-        SELECT concat_ws(', ', {values}) AS key_value,
-            {files} AS found_in
-        FROM {table} GROUP BY {columns} HAVING count(*) > 1 LIMIT 1
+        SELECT {key_value} AS key_value FROM {table} GROUP BY {columns} HAVING count(*) > 1 LIMIT 1
     DO
+        LET found_in := {files};
         THROW {problem} || duplicate.key_value || ') repeats in '
-            || duplicate.found_in || '; correct the file, or remove its rows with REVERT FILE';
+            || found_in || '; correct the file, or remove its rows with REVERT FILE';
     END FOR;"
     );
     let definition = if names.is_external {

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::interrupt::Interrupt;
 use crate::client::Client;
-use crate::shell;
+use crate::{shell, transcript};
 
 /// How long to wait for an unreachable server.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -102,6 +102,7 @@ pub(super) async fn end(
     tokio::pin!(ended);
     let bar = async {
         if progress {
+            transcript::released().await;
             shell::follow(client, job_id).await;
         }
         std::future::pending::<()>().await;

@@ -65,5 +65,11 @@ impl Default for Options {
 
 /// Prints a line to standard error. Write errors are ignored, because they must not fail completed work.
 pub(crate) fn print_message(text: &str) {
+    if !crate::transcript::hold(text) {
+        print_now(text);
+    }
+}
+
+pub(crate) fn print_now(text: &str) {
     let _ = writeln!(std::io::stderr(), "{}", stevedore_types::printable::printable(text, &['\n', '\t']));
 }

@@ -7,6 +7,7 @@ pub(crate) mod empty;
 pub(crate) mod export;
 pub(crate) mod grouping;
 pub(crate) mod pattern;
+mod side_by_side;
 mod summary;
 pub(crate) mod survey;
 pub(crate) mod target;
@@ -15,17 +16,19 @@ mod workbook;
 use std::collections::HashMap;
 use std::io::Write;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use export::{Export, ExportListing, with_trailing_slash};
 use grouping::{Grouping, TableFiles};
 use pattern::TablePattern;
+use side_by_side::TableLoad;
 use stevedore_sql::load::dialect::{Notation, Settled};
 use stevedore_sql::parse_table_name;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, ErrorKind, Result};
-use summary::Summary;
 use survey::Survey;
 use target::{fill_template, table_template, template_database};
+use tokio::sync::Mutex;
 
 use super::changes::ChangeRule;
 use super::interrupt::Interrupt;
@@ -33,9 +36,8 @@ use super::keyed::show_create;
 use super::scratch::Scratch;
 use super::upload::Uploads;
 use super::work::Work;
-use super::{Load, database, job, json_fields, print_diagnosed, resolve_target, table_name, watch};
+use super::{Load, database, job, print_diagnosed, resolve_target, table_name, watch};
 use crate::client::Client;
-use crate::json_output;
 use crate::shell::{Options, print_message};
 
 #[derive(Debug, Clone)]
@@ -71,15 +73,15 @@ pub(crate) async fn run(
         }
         return workbook.load_tables(client, load, options, out).await;
     }
-    let mut loader = Loader {
+    let loader = Loader {
         client,
         load,
         options,
         pattern: TablePattern::parse(&request.pattern)?,
         export: Export::open(client, directory, load.connection.as_deref())?,
         interrupt: Interrupt::listen(),
-        receivers: HashMap::new(),
-        dialects: None,
+        is_server_lost: AtomicBool::new(false),
+        shared: Mutex::default(),
     };
     let listing = loader.list(&request.outputs).await?;
     for error in &listing.errors {
@@ -108,6 +110,13 @@ struct Loader<'a> {
     pattern: TablePattern,
     export: Export<'a>,
     interrupt: Interrupt,
+    is_server_lost: AtomicBool,
+    /// Each table holds this while it is prepared. The lock is fair, so they are prepared in order.
+    shared: Mutex<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
     /// The files that each table has received, by database and table. A keyed table passes its files to another table.
     receivers: HashMap<(String, String), String>,
     /// By the names of the tables. Only a new table needs them.
@@ -143,9 +152,8 @@ impl Loader<'_> {
         Ok(())
     }
 
-    async fn load_tables(&mut self, tables: &[TableFiles], out: &mut (dyn Write + Send)) -> Result<()> {
-        let mut summary = Summary::default();
-        let mut is_server_lost = false;
+    async fn load_tables(&self, tables: &[TableFiles], out: &mut (dyn Write + Send)) -> Result<()> {
+        let mut loads: Vec<TableLoad<'_>> = Vec::new();
         for (index, table) in tables.iter().enumerate() {
             let directory = with_trailing_slash(&self.load.display_sources());
             let load = Load {
@@ -153,46 +161,53 @@ impl Loader<'_> {
                 table: fill_template(&self.load.table, &table.name),
                 ..self.load.clone()
             };
-            let attempt = async {
-                if self.interrupt.is_asked() {
-                    return Err(Error::cancelled("not started, because the command was interrupted"));
-                }
-                if is_server_lost {
-                    return Err(Error::unavailable("not started, because the server is unreachable"));
-                }
-                print_message(&format!("[{}/{}] {}", index + 1, tables.len(), load.table));
-                match self.load_table(&load, table, tables).await {
-                    Err(error) if empty::is_no_rows_error(&error) && !load.strict => {
-                        self.report_notes(&[Note::new(Code::EMPTY_FILE, error.to_string())])?;
-                        Ok(format!("skipped {}: its files have no rows", load.table))
-                    }
-                    Err(error) if job::is_lost(&error) && !self.interrupt.is_asked() => {
-                        is_server_lost = self.client.query("SELECT 1").await.is_err();
-                        Err(error)
-                    }
-                    result => result,
-                }
-            };
-            let (result, fields) = json_output::capture(json_fields(), Box::pin(attempt)).await;
-            summary.add(&load.table, result, fields, out);
+            loads.push((load.table.clone(), Box::pin(self.attempt(load, index, tables))));
         }
-        summary.into_result(self.load.force)
+        side_by_side::load(loads, self.load, out).await
+    }
+
+    async fn attempt(&self, load: Load, index: usize, all: &[TableFiles]) -> Result<String> {
+        match self.load_table(&load, index, all).await {
+            Err(error) if empty::is_no_rows_error(&error) && !load.strict => {
+                self.report_notes(&[Note::new(Code::EMPTY_FILE, error.to_string())])?;
+                Ok(format!("skipped {}: its files have no rows", load.table))
+            }
+            Err(error) if job::is_lost(&error) && !self.interrupt.is_asked() => {
+                if !self.is_server_lost.load(Ordering::Relaxed)
+                    && self.client.query("SELECT 1").await.is_err()
+                {
+                    self.is_server_lost.store(true, Ordering::Relaxed);
+                }
+                Err(error)
+            }
+            result => result,
+        }
     }
 
     /// Returns the report.
-    async fn load_table(&mut self, load: &Load, files: &TableFiles, all: &[TableFiles]) -> Result<String> {
-        let client = self.client;
+    async fn load_table(&self, load: &Load, index: usize, all: &[TableFiles]) -> Result<String> {
+        let (client, files) = (self.client, &all[index]);
+        let mut shared = self.shared.lock().await;
+        if self.interrupt.is_asked() {
+            return Err(Error::cancelled("not started, because the command was interrupted"));
+        }
+        if self.is_server_lost.load(Ordering::Relaxed) {
+            return Err(Error::unavailable("not started, because the server is unreachable"));
+        }
+        print_message(&format!("[{}/{}] {}", index + 1, all.len(), load.table));
         let shown = load.display_sources();
         let (load, keyed) = &resolve_target(client, load, false).await?;
         let table = table_name(&load.table, load.database.as_deref())?;
-        self.claim_receiver(&table, &shown)?;
+        shared.claim_receiver(&table, &shown)?;
         let is_new = load.create
             && show_create(client, &table).await.is_err_and(|error| error.kind() == ErrorKind::NotFound);
         if is_new && files.files.iter().all(|file| file.size == 0) {
             return Err(empty::no_rows_error(&shown));
         }
-        let dialect = if is_new { self.dialect_of(files, all).await? } else { Settled::default() };
+        let dialect =
+            if is_new { self.dialect_of(files, all, &mut shared).await? } else { Settled::default() };
         let sources = self.export.sources(&files.selection, &shown).await?;
+        drop(shared);
         let scratch = Scratch::new(client);
         let uploads = Uploads::new(client, ChangeRule::of(load));
         let work = Work::new(client, load, &table, self.options, &scratch, &uploads, &self.interrupt)
@@ -205,8 +220,13 @@ impl Loader<'_> {
         Ok(shown_report(load, &report))
     }
 
-    async fn dialect_of(&mut self, table: &TableFiles, all: &[TableFiles]) -> Result<Settled> {
-        if self.dialects.is_none() {
+    async fn dialect_of(
+        &self,
+        table: &TableFiles,
+        all: &[TableFiles],
+        shared: &mut Shared,
+    ) -> Result<Settled> {
+        if shared.dialects.is_none() {
             let Self { client, load, .. } = *self;
             // The stage of the listing has been dropped.
             let export = Export::open(client, &load.sources.concat(), load.connection.as_deref())?;
@@ -222,11 +242,13 @@ impl Loader<'_> {
                 () = self.interrupt.asked() => Err(Error::cancelled("interrupted; nothing was loaded")),
             };
             export.close().await;
-            self.dialects = Some(dialects?);
+            shared.dialects = Some(dialects?);
         }
-        Ok(self.dialects.as_mut().and_then(|dialects| dialects.remove(&table.name)).unwrap_or_default())
+        Ok(shared.dialects.as_mut().and_then(|dialects| dialects.remove(&table.name)).unwrap_or_default())
     }
+}
 
+impl Shared {
     fn claim_receiver(&mut self, table: &str, shown: &str) -> Result<()> {
         let parsed = parse_table_name(table)?;
         let key = (parsed.database.unwrap_or_else(|| "default".to_owned()), parsed.name);

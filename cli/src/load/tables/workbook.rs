@@ -13,14 +13,13 @@ use stevedore_worker::read::sheet_names;
 use super::TablesRequest;
 use super::grouping::{DEFAULT_MAX_TABLES, Grouping, ListedFile, TableFiles};
 use super::pattern::TablePattern;
-use super::summary::Summary;
+use super::side_by_side::{self, TableLoad};
 use super::target::fill_template;
 use crate::client::Client;
 use crate::instance::DEFAULT_MEMORY;
-use crate::json_output;
 use crate::load::interrupt::Interrupt;
 use crate::load::work::Detail;
-use crate::load::{Load, blocking, join_options, json_fields, print_diagnosed, run_one};
+use crate::load::{Load, blocking, join_options, print_diagnosed, run_one};
 use crate::local_files::about;
 use crate::shell::{Options, print_message};
 use crate::source::format_of;
@@ -67,8 +66,8 @@ impl Workbook {
         options: &Options,
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
-        let interrupt = Interrupt::listen();
-        let mut summary = Summary::default();
+        let interrupt = &Interrupt::listen();
+        let mut loads: Vec<TableLoad<'_>> = Vec::new();
         for (index, table) in self.tables.iter().enumerate() {
             let load = Load {
                 table: fill_template(&shared.table, &table.name),
@@ -80,19 +79,19 @@ impl Workbook {
                 ),
                 ..shared.clone()
             };
-            let attempt = async {
+            let name = load.table.clone();
+            let attempt = async move {
                 if interrupt.is_asked() {
                     return Err(Error::cancelled("not started, because the command was interrupted"));
                 }
                 print_message(&format!("[{}/{}] {}", index + 1, self.tables.len(), load.table));
                 let mut report: Vec<u8> = Vec::new();
-                run_one(client, &load, options, Detail::Sheet, &interrupt, &mut report).await?;
+                run_one(client, &load, options, Detail::Sheet, interrupt, &mut report).await?;
                 Ok(super::shown_report(&load, &report))
             };
-            let (result, fields) = json_output::capture(json_fields(), Box::pin(attempt)).await;
-            summary.add(&load.table, result, fields, out);
+            loads.push((name, Box::pin(attempt)));
         }
-        summary.into_result(shared.force)
+        side_by_side::load(loads, shared, out).await
     }
 }
 
