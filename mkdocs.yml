@@ -199,5 +199,6 @@ nav:
           - internals/code-layout.md
           - internals/how-to-add.md
           - internals/client-tests.md
+          - internals/benchmarks.md
           - internals/fuzzing.md
           - internals/rust-api.md

@@ -39,6 +39,7 @@ INCLUDED = {
     "common/iceberg/README.md": "crates/iceberg.md",
     "fuzz/README.md": "internals/fuzzing.md",
     "integration-tests/python/README.md": "internals/client-tests.md",
+    "integration-tests/python/benchmarks/README.md": "internals/benchmarks.md",
     "integration-tests/rust-api/README.md": "internals/rust-api.md",
     "coordinator/console/assets/logo.svg": "images/logo.svg",
 }
