@@ -6,6 +6,7 @@
 //! arrives, the query is also sent to the next worker and the first response wins. After the first row, silence fails the
 //! query. An older worker never receives a request that it would misinterpret.
 
+#[doc(hidden)]
 pub mod envelopes;
 mod recent_notes;
 
