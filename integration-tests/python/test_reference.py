@@ -1,18 +1,20 @@
-"""The generated pages of the manual are current, and the lists that are written by hand are complete."""
+"""The generated pages of the manual are current, and their sources are complete."""
 
 import difflib
 import re
 
 import pytest
 
+from reference import metrics
 from reference.help_text import parse_help
 from reference.markdown import REGENERATE, prose, replace_sections
 from reference.option_rows import FUNCTION_ROW
-from reference.pages import DOCS, generate_pages
+from reference.pages import generate_pages
 from reference.rust_source import ROOT, match_rows
 
-# A name in a macro of the `metrics` crate, or in a constant, which only counters use.
-METRIC = re.compile(r'(?:counter|gauge|histogram)!\(\s*"(stevedore_\w+)"|"(stevedore_\w+_total)"')
+METRIC_MACRO = re.compile(r'(counter|gauge|histogram)!\(\s*"(stevedore_\w+)"')
+# Some counters are named in a constant.
+COUNTER_NAME = re.compile(r'"(stevedore_\w+_total)"')
 
 
 def test_the_generated_pages_are_current(connection):
@@ -25,16 +27,18 @@ def test_the_generated_pages_are_current(connection):
         pytest.fail("\n".join([f"The reference is stale. Run: {REGENERATE}", *differences]), pytrace=False)
 
 
-def test_the_monitoring_page_names_every_metric():
-    """The metrics have no descriptions in the product, so that page is written by hand."""
-    metrics = set()
+def test_every_metric_is_described_with_its_type():
+    described = {signature.partition("{")[0]: kind for rows in metrics.read_groups().values() for signature, kind, _ in rows}
+    product_code = ""
     for directory in ("common", "coordinator", "worker"):
         for path in (ROOT / directory).rglob("*.rs"):
-            product_code = path.read_text("utf-8").partition("\nmod tests {")[0]
-            metrics.update(match[1] or match[2] for match in METRIC.finditer(product_code))
-    documented = re.findall(r"`(stevedore_\w+)", (DOCS / "operator/monitoring.md").read_text("utf-8"))
-    assert "stevedore_rows_loaded_total" in metrics
-    assert metrics - set(documented) == set()
+            if path != ROOT / metrics.SOURCE:
+                product_code += path.read_text("utf-8").partition("\nmod tests {")[0]
+    recorded = {(name, kind) for kind, name in METRIC_MACRO.findall(product_code)}
+    recorded |= {(name, "counter") for name in COUNTER_NAME.findall(product_code)}
+    assert ("stevedore_rows_loaded_total", "counter") in recorded
+    assert recorded - described.items() == set()
+    assert [name for name in described if f'"{name}"' not in product_code] == []
 
 
 def test_a_row_of_an_unknown_form_is_an_error():

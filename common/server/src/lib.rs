@@ -3,6 +3,7 @@
 pub mod container;
 pub mod http_port;
 mod log_filter;
+mod metric_descriptions;
 #[doc(hidden)]
 pub mod platform;
 pub mod process_metrics;

@@ -192,6 +192,7 @@ pub fn init_metrics() -> Result<PrometheusHandle> {
                 .idle_timeout(MetricKindMask::GAUGE, Some(STALE_AFTER))
                 .set_buckets(SECONDS)
                 .and_then(PrometheusBuilder::install_recorder)
+                .inspect(|_| crate::metric_descriptions::describe_all())
                 .map_err(|e| e.to_string())
         })
         .clone()

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from adbc_driver_manager.dbapi import Connection
 
-from reference import codes, commands, configuration, options, settings, system_tables
+from reference import codes, commands, configuration, metrics, options, settings, system_tables
 from reference.help_text import read_commands
 from reference.rust_source import ROOT
 
@@ -17,6 +17,7 @@ def generate_pages(connection: Connection) -> dict[Path, str]:
     errors_page = DOCS / "guide/errors.md"
     settings_page = DOCS / "guide/settings.md"
     configuration_page = DOCS / "operator/configuration.md"
+    monitoring_page = DOCS / "operator/monitoring.md"
     return {
         DOCS / "reference/commands.md": commands.render_page(help_texts),
         DOCS / "reference/options.md": options.render_page(connection),
@@ -24,4 +25,5 @@ def generate_pages(connection: Connection) -> dict[Path, str]:
         errors_page: codes.update_page(errors_page.read_text("utf-8")),
         settings_page: settings.update_page(settings_page.read_text("utf-8"), connection),
         configuration_page: configuration.update_page(configuration_page.read_text("utf-8"), help_texts),
+        monitoring_page: metrics.update_page(monitoring_page.read_text("utf-8")),
     }
