@@ -82,6 +82,7 @@ nav:
   - Concepts:
       - concepts.md
       - guide/load-history.md
+      - guide/file-states.md
       - guide/strict-tables.md
       - guide/keyed-tables.md
       - guide/deliveries.md

@@ -3,6 +3,7 @@
 //! Nothing here can fail the load, because its rows are already committed. A closed pipe is ignored, and any other printing
 //! error becomes a note.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{ErrorKind as IoKind, Write};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use futures::StreamExt;
 use serde_json::json;
 use stevedore_proto::v1;
 use stevedore_types::Result;
+use stevedore_types::file_fate::FileFate;
 
 use super::{job, print_note};
 use crate::client::Client;
@@ -131,6 +133,9 @@ impl Report<'_> {
             shell::render(&schema, rows, options, out).await?;
         }
         if options.format == Format::Table {
+            if let Some(states) = self.file_states(&files).filter(|_| !self.is_brief) {
+                writeln!(out, "{states}")?;
+            }
             writeln!(out, "{}{}", self.line(options.timing), rejected(rejected_rows, failed))?;
         }
         out.flush()?;
@@ -166,6 +171,24 @@ impl Report<'_> {
         }
         files.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(files)
+    }
+
+    /// The line `files: 1 partially loaded, 2 held`, if any file is not loaded in full. `files` includes all that have errors.
+    fn file_states(&self, files: &[v1::JobFile]) -> Option<String> {
+        let read = files.iter().map(|file| (&file.status, 1));
+        let skipped = self.job.skipped.iter().map(|(reason, count)| (reason, *count));
+        let mut counts: BTreeMap<FileFate, u64> = BTreeMap::new();
+        for (status, count) in read.chain(skipped) {
+            let fate = FileFate::from_job_status(status);
+            if let Some(fate @ (FileFate::Pending | FileFate::PartiallyLoaded | FileFate::Held)) = fate {
+                *counts.entry(fate).or_default() += count;
+            }
+        }
+        let mut states = Vec::new();
+        for (fate, count) in counts {
+            states.push(format!("{} {}", indicatif::HumanCount(count), fate.as_str().replace('_', " ")));
+        }
+        (!states.is_empty()).then(|| format!("files: {}", states.join(", ")))
     }
 
     /// The summary line: what was loaded, replaced and skipped.
@@ -275,6 +298,36 @@ mod tests {
         out.flush().unwrap();
         let mut full = Closed(IoKind::StorageFull);
         assert!(writeln!(UntilClosed { out: &mut full, closed: false }, "row").is_err());
+    }
+
+    #[test]
+    fn the_states_of_files_are_counted_if_one_needs_attention() {
+        let cases = [
+            (&["loaded"][..], &[("already_loaded", 2), ("empty", 1), ("reverted", 1)][..], None),
+            (&["loaded", "failed"], &[("changed", 2)], Some("files: 3 held")),
+            (&["partially_loaded"], &[("rejected", 2)], Some("files: 1 partially loaded, 2 held")),
+            (&["loaded"], &[("over_max_files", 1200)], Some("files: 1,200 pending")),
+        ];
+        for (statuses, skipped, expected) in cases {
+            let files: Vec<v1::JobFile> = statuses
+                .iter()
+                .map(|status| v1::JobFile { status: (*status).to_owned(), ..Default::default() })
+                .collect();
+            let job = v1::Job {
+                skipped: skipped.iter().map(|(reason, count)| ((*reason).to_owned(), *count)).collect(),
+                ..Default::default()
+            };
+            let report = Report {
+                job: &job,
+                table: "t",
+                known: 0,
+                shown: &str::to_owned,
+                tolerated: false,
+                took: Duration::ZERO,
+                is_brief: false,
+            };
+            assert_eq!(report.file_states(&files).as_deref(), expected);
+        }
     }
 
     #[test]

@@ -21,6 +21,8 @@ pub mod error;
 #[doc(hidden)]
 pub mod extra_slots;
 pub mod feature_level;
+#[doc(hidden)]
+pub mod file_fate;
 pub mod file_format;
 pub mod file_identity;
 #[doc(hidden)]

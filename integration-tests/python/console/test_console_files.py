@@ -87,6 +87,13 @@ def test_the_file_that_aborted_a_copy_is_found(console: Console, feed: LocalPipe
     failed, loaded = find(console.api, table=feed.table)
     assert (failed["name"], failed["status"], loaded["status"]) == ("a.csv", "rejected", "loaded")
     assert failed["reason"] and failed["occurred_on"] and failed["revert_name"] is None
+    assert (failed["file_state"], loaded["file_state"]) == ("held", "loaded")
+
+    held = f"SELECT file_name FROM copy_history('{feed.table}') WHERE file_state = 'held'"
+    feed.write("a.csv", 3, 4)
+    feed.sql(feed.copy_statement("ON_CHANGE = REPLACE"))
+    assert "held" not in {file["file_state"] for file in find(console.api, table=feed.table)}
+    assert feed.sql(held) == []
 
 
 def test_a_file_of_a_pipe_is_listed_once_in_each_state(console: Console, feed: LocalPipe) -> None:
@@ -101,6 +108,7 @@ def test_a_file_of_a_pipe_is_listed_once_in_each_state(console: Console, feed: L
     feed.wait_for_files({"bad.csv": "retrying"})
     bad, good = find(api, table=feed.table)
     assert (bad["status"], good["status"], good["pipe"]) == ("pending", "loaded", feed.name)
+    assert (bad["file_state"], good["file_state"]) == ("pending", "loaded")
     assert "oops" in bad["reason"] and bad["load"] == good["load"]
     assert find(api, pipe=feed.name) == [bad]
 

@@ -25,7 +25,10 @@ async fn a_dismissed_file_is_kept_and_stays_dismissed_until_it_changes() {
     site.put("a.csv", BAD);
     site.pipe("PURGE = TRUE").await;
     site.advance_until("the alert arrives", async || site.alerts().concat().contains("a.csv")).await;
+    let file_state = "SELECT file_state FROM system.pipe_files";
+    assert_eq!(site.run(file_state).await[0]["file_state"], "held");
     assert_eq!(dismiss(&site, "").await, "1");
+    assert_eq!(site.run(file_state).await[0]["file_state"], "dismissed");
     assert_eq!(site.status().await["failed_files"], "0");
     site.advance_until("the pipe recovers", async || site.alerts().concat().contains("PIPE_RECOVERED")).await;
 

@@ -74,7 +74,7 @@ async fn evolution_rewrites_a_small_table_under_a_pipe_and_a_select() {
     assert_eq!(values(&site, "hour(day)").await, ["0", "10", "0"]);
     assert_eq!(site.run("SELECT max(tests) AS n FROM t").await[0]["n"], "12000");
     assert_eq!(site.verify().await.len(), 2);
-    assert!(!site.alerts().concat().contains("cannot be loaded"), "{:?}", site.alerts());
+    assert!(!site.alerts().concat().contains("is held"), "{:?}", site.alerts());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -286,7 +286,7 @@ async fn an_old_failed_file_hides_no_new_ones_and_a_pause_resolves_nothing() {
     site.settle().await;
     site.clock.advance(HOUR);
     expect_messages(&site, &expected).await;
-    assert_contains(site.alerts().concat(), "2 files cannot be loaded");
+    assert_contains(site.alerts().concat(), "2 files are held");
     for is_paused in [true, false] {
         site.run(&format!("ALTER PIPE p SET PIPE_EXECUTION_PAUSED = {is_paused}")).await;
         site.clock.advance(HOUR);

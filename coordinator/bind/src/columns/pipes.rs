@@ -58,6 +58,7 @@ pub const PIPE_FILES: Columns = &[
     ("last_modified", Timestamp),
     ("received_on", Timestamp),
     ("next_attempt_on", Timestamp),
+    ("file_state", Text),
 ];
 
 pub const FIXES: Columns = &[

@@ -173,6 +173,7 @@ pub const LOAD_HISTORY: Columns = &[
     ("last_modified", Timestamp),
     ("loaded_on", Timestamp),
     ("snapshot_id", BigInt),
+    ("file_state", Text),
 ];
 
 /// The columns of SHOW PROBLEMS and `system.problems`.
@@ -350,6 +351,7 @@ pub const COPY_HISTORY: Columns = &[
     ("status", Text),
     ("job_id", Text),
     ("loaded_on", Timestamp),
+    ("file_state", Text),
 ];
 
 /// The columns of `system.snapshots`.

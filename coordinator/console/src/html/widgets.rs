@@ -97,7 +97,7 @@ pub(crate) fn number_cell(number: impl Into<Option<u64>>) -> Markup {
     html! { td.number { (or_dash(number.into().map(count))) } }
 }
 
-/// A number of rejected rows or failed files.
+/// A number of rejected rows or held files.
 pub(crate) fn problem_cell(number: u64) -> Markup {
     html! { td.number.problem[number > 0] { (or_dash((number > 0).then(|| count(number)))) } }
 }
@@ -120,10 +120,16 @@ pub(crate) fn badge(state: &str) -> Markup {
         | "missing_in_stage" | "overdue" | "behind" | "warning" | "warnings" => "warning",
         "aborted" | "failed" | "rejected" | "unreachable" | "disconnected" | "unreadable" | "degraded"
         | "rows_differ" | "uncounted" | "incomplete" | "stalled" | "stopped" | "failing" | "failed_files"
-        | "needs_attention" => "bad",
+        | "held" | "needs_attention" => "bad",
         _ => "neutral",
     };
-    html! { span.badge.(tone) { @if state == "ok" { "OK" } @else { (label(state)) } } }
+    let text = match state {
+        "ok" => "OK".to_owned(),
+        // The JSON API keeps the released name of this state.
+        "failed_files" => "Held files".to_owned(),
+        _ => label(state),
+    };
+    html! { span.badge.(tone) { (text) } }
 }
 
 pub(crate) fn status_badges(status: &Status) -> Markup {

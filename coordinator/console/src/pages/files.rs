@@ -1,10 +1,10 @@
 //! Finds files by name, and shows what became of them.
 
-use std::collections::BTreeSet;
-
 use maud::{Markup, html};
+use serde::Deserialize;
 use stevedore_coordinator::engine::monitor::files::{FileFilter, FileStatus, SourceFile};
 use stevedore_types::Result;
+use stevedore_types::file_fate::FileFate;
 
 use super::{PAGE_SIZE, PageResult};
 use crate::html::format::{count, label};
@@ -17,8 +17,10 @@ use crate::html::widgets::{
 use crate::request::Query;
 use crate::user::User;
 
-/// The file search returns dismissed files as rejected ones. This many of each pipe are recognized.
-pub(super) const MAX_DISMISSED: usize = 500;
+#[derive(Deserialize)]
+struct StateFilter {
+    file_state: Option<FileFate>,
+}
 
 pub(super) async fn search(user: User, here: Url, Query(filter): Query<FileFilter>) -> PageResult {
     let results = file_search(&user, &FileFilter { limit: PAGE_SIZE, ..filter }, &here).await?;
@@ -31,9 +33,9 @@ pub(super) async fn search(user: User, here: Url, Query(filter): Query<FileFilte
 
 /// The search form and its results.
 pub(super) async fn file_search(user: &User, filter: &FileFilter, here: &Url) -> Result<Markup> {
-    let page = user.monitor().find_files(&user.who(), filter).await?;
-    let dismissed = dismissed_files(user, &page.files).await?;
-    let statuses = FileStatus::ALL.iter().map(|status| (status.as_str(), label(status.as_str())));
+    let StateFilter { file_state } = here.parameters()?;
+    let page = user.monitor().find_files_in_state(&user.who(), filter, file_state).await?;
+    let states = FileFate::ALL.iter().map(|state| (state.as_str(), label(state.as_str())));
     let next_token = page.next_page_token.as_deref();
     // The search has a time limit, after which the browser continues it.
     let continuation =
@@ -41,7 +43,7 @@ pub(super) async fn file_search(user: &User, filter: &FileFilter, here: &Url) ->
     let if_empty = match continuation {
         Some(_) => "No match so far. The search continues…",
         None if !here.get("page_token").is_empty() => "No further files match.",
-        None => "No files match. A file appears here once it is queued, loaded or rejected.",
+        None => "No files match. A file appears here once it is pending, loaded or held.",
     };
     Ok(html! {
         form.fields role="search" data-instant {
@@ -51,48 +53,26 @@ pub(super) async fn file_search(user: &User, filter: &FileFilter, here: &Url) ->
                 input #name type="search" name="name" value=(here.get("name")) placeholder="Any part of a name or path"
                     spellcheck="false" autocomplete="off" autofocus[here.get("tab").is_empty()];
             }
-            (select_field("Status", "status", here.get("status"), [("", "Any".to_owned())].into_iter().chain(statuses)))
+            (select_field("State", "file_state", here.get("file_state"), [("", "Any".to_owned())].into_iter().chain(states)))
             button.primary { "Search" }
         }
         div #result.card data-continue=[continuation] {
-            (file_table(&page.files, &dismissed, if_empty, revert_button))
+            (file_table(&page.files, if_empty, revert_button))
             (pager(here, "page_token", next_token))
         }
     })
 }
 
-/// The pipe and the name of each dismissed file of the pipes that have rejected one of `files`.
-async fn dismissed_files(user: &User, files: &[SourceFile]) -> Result<Vec<(String, String)>> {
-    let mut pipes = BTreeSet::new();
-    for file in files {
-        if file.status == FileStatus::Rejected {
-            pipes.extend(file.pipe.clone());
-        }
-    }
-    let who = user.who();
-    let mut dismissed = Vec::new();
-    for pipe in pipes {
-        for (name, _) in user.monitor().dismissed(&who, &pipe, MAX_DISMISSED).await? {
-            dismissed.push((pipe.clone(), name));
-        }
-    }
-    Ok(dismissed)
-}
-
 pub(super) fn file_table(
     files: &[SourceFile],
-    dismissed: &[(String, String)],
     if_empty: &str,
     actions: impl Fn(&SourceFile) -> Markup,
 ) -> Markup {
-    let headings = ["File", "Status", "Table", "#Rows", "#Rejected", "When", "Load", "#Actions"];
+    let headings = ["File", "State", "Table", "#Rows", "#Rejected", "When", "Load", "#Actions"];
     table(&headings, files, if_empty, |file| {
         let load = file.load.as_deref().filter(|_| file.can_open_load);
         let is_ambiguous =
             files.iter().any(|other| other.name == file.name && other.location != file.location);
-        let is_dismissed = file.status == FileStatus::Rejected
-            && dismissed.iter().any(|(pipe, name)| file.pipe.as_ref() == Some(pipe) && *name == file.name);
-        let status = if is_dismissed { "dismissed" } else { file.status.as_str() };
         html! {
             td.text.muted[!file.is_latest] title=[&file.location] {
                 (file.name)
@@ -102,7 +82,7 @@ pub(super) fn file_table(
                     small { @if let Some(line) = file.line { "line " (count(line)) ": " } (reason) }
                 }
             }
-            td { (badge(status)) }
+            td { (badge(file.file_state.as_str())) }
             td { (table_link(file.database.as_deref(), file.table.as_deref())) }
             (number_cell(file.rows))
             @if let Some(id) = load.filter(|_| file.rejected_rows > 0) {

@@ -215,7 +215,7 @@ fn worker_table(details: &LoadDetails) -> Markup {
 }
 
 fn file_card(page: &LoadFilePage, here: &Url) -> Markup {
-    let rows = table(&["File", "Status", "#Size", "#Rows", "#Rejected"], &page.files, "No files.", |file| {
+    let rows = table(&["File", "State", "#Size", "#Rows", "#Rejected"], &page.files, "No files.", |file| {
         html! {
             td.text {
                 a href=(url(&["files"]).with("name", &file.name)) { (file.name) }
@@ -224,8 +224,8 @@ fn file_card(page: &LoadFilePage, here: &Url) -> Markup {
                 }
             }
             td {
-                (badge(file.status.as_str()))
-                @if let Some(reason) = file.skip_reason { " " span.muted { (label(reason.as_str())) } }
+                (badge(file.file_state.as_str()))
+                @if let Some(reason) = file.skip_reason { " " span.muted { "Skipped: " (reason.as_str().replace('_', " ")) } }
                 @if let Some(other) = &file.claimed_by { " " (load_link(other)) }
                 @if file.purged { " " span.muted { "Purged" } }
             }

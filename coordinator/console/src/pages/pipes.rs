@@ -34,7 +34,7 @@ const LIST: List<Pipe> = List {
         ("State", Sort::Status),
         ("#Lag", Sort::Number(|pipe| pipe.oldest_wait_seconds.unwrap_or(0))),
         ("#Pending", Sort::Number(|pipe| pipe.pending_files)),
-        ("#Failed", Sort::Number(|pipe| pipe.failed_files)),
+        ("#Held", Sort::Number(Pipe::held_files)),
         ("#Rows per minute", Sort::Number(|pipe| pipe.rows_per_minute)),
         ("Last load", Sort::Time(|pipe| pipe.last_load_on)),
         ("#Actions", Sort::Never),
@@ -101,7 +101,7 @@ fn cells(row: &Row<Pipe>, target: Option<&ObjectName>) -> Markup {
         td.states { (status_badges(&row.status)) }
         td.number { (lag(pipe)) }
         (number_cell(pipe.pending_files))
-        (problem_cell(pipe.failed_files))
+        (problem_cell(pipe.held_files()))
         (number_cell(pipe.rows_per_minute))
         td { (time(pipe.last_load_on)) }
         td.number { (switch(pipe)) }
@@ -128,7 +128,7 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> Pag
     let totals = [
         ("Lag", lag(&pipe)),
         ("Pending files", count(pipe.pending_files)),
-        ("Failed files", count(pipe.failed_files)),
+        ("Held files", count(pipe.held_files())),
         ("Loaded files", count(pipe.loaded_files)),
         ("Loaded rows", count(pipe.loaded_rows)),
         ("Rejected rows", count(pipe.rejected_rows)),
@@ -138,19 +138,19 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> Pag
         (figures(&totals))
         div.columns {
             (day_card("Rows loaded", &days, |day| day.loaded_rows))
-            (day_card("Failed files", &days, |day| day.failed_files))
+            (day_card("Files held", &days, |day| day.failed_files))
         }
         (file_cards)
         div.columns { (code_card("Statement", &pipe.definition)) (card("Details", facts(&pipe))) }
         (card("History", or_error(loads, |page| load_table(&page, &here))))
     };
     let question =
-        format!("Dismiss all failed files of pipe {name}? They will not be loaded unless you retry them.");
+        format!("Dismiss all held files of pipe {name}? They will not be loaded unless you retry them.");
     let actions = html! {
         (pipeline_button(&name))
-        @if pipe.failed_files + pipe.skipped_files > 0 {
-            (post_button(here.join("retry"), "Retry failed files"))
-            (confirmed_button(here.join("dismiss"), "Dismiss failed files", &question))
+        @if pipe.held_files() > 0 {
+            (post_button(here.join("retry"), "Retry held files"))
+            (confirmed_button(here.join("dismiss"), "Dismiss held files", &question))
         }
         (switch(&pipe))
     };

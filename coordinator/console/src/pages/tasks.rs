@@ -125,7 +125,7 @@ fn switch(task: &Task) -> Markup {
 
 fn run_table(runs: &[TaskRun], jobs: &[String]) -> Markup {
     let headings =
-        ["Scheduled", "State", "#Ended after", "#Rejected rows", "#Failed files", "Last job", "Message"];
+        ["Scheduled", "State", "#Ended after", "#Rejected rows", "#Held files", "Last job", "Message"];
     let groups = runs
         .chunk_by(|a, b| a.state == "SKIPPED" && b.state == a.state && b.exception_text == a.exception_text);
     table(&headings, groups, "The task has not run yet.", |group| {

@@ -78,7 +78,7 @@ fn summary(Verification { counts, differences }: &Verification) -> Markup {
         "The table has the rows of every file."
     };
     let rows = table(
-        &["File", "Status", "#Loaded", "#Rejected", "#In the table"],
+        &["File", "Finding", "#Loaded", "#Rejected", "#In the table"],
         differences,
         if_empty,
         |file| {

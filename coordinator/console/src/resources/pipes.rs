@@ -42,6 +42,10 @@ pub(crate) struct Pipe {
 }
 
 impl Pipe {
+    pub(crate) fn held_files(&self) -> u64 {
+        self.failed_files + self.skipped_files
+    }
+
     /// The first word of the state. The rest repeats the reason.
     pub(crate) fn short_state(&self) -> &str {
         self.state.split('_').next().unwrap_or_default()

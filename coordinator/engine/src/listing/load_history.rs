@@ -14,12 +14,15 @@ use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::Table;
 use stevedore_state::external_catalogs;
 use stevedore_state::jobs::{self, FileStatus, HistoryCursor, HistoryEntry, HistoryFile, SkipReason};
+use stevedore_state::view::ReadView;
 use stevedore_types::Result;
+use stevedore_types::file_fate::FileFate;
 use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 
 use super::scan::{Row, RowStream, stepwise};
+use crate::monitor::files::fates::LoadFates;
 
 /// The database of an external table is `catalog.database`.
 pub(crate) fn may_select(rights: &Rights, database: &str, table: &Table) -> Result<bool> {
@@ -86,7 +89,20 @@ fn withhold_error(entry: &mut HistoryEntry) {
     }
 }
 
-fn copy_history_row(_: &(String, Table), entry: HistoryEntry) -> Vec<Value> {
+/// The current state of each entry's file. The entries of a page belong to one job.
+fn file_fates(view: &dyn ReadView, table: &Table, page: &[HistoryEntry]) -> Result<Vec<FileFate>> {
+    let Some(first) = page.first() else { return Ok(Vec::new()) };
+    let Some(job) = jobs::job(view, first.job)? else { return Ok(Vec::new()) };
+    let fates = LoadFates::new(view, &job, Some(table))?;
+    page.iter()
+        .map(|entry| match &entry.file {
+            HistoryFile::Taken(file) => fates.of_claimed(file),
+            HistoryFile::Skipped { name, reason, .. } => fates.of_skipped(name, *reason),
+        })
+        .collect()
+}
+
+fn copy_history_row(_: &(String, Table), entry: HistoryEntry, fate: FileFate) -> Vec<Value> {
     let HistoryEntry { job, ended_on_ms, file, .. } = entry;
     let file = file_details(file);
     let version = file.version.as_ref();
@@ -102,10 +118,11 @@ fn copy_history_row(_: &(String, Table), entry: HistoryEntry) -> Vec<Value> {
         file.status.into(),
         job.to_string().into(),
         ended_on_ms.into(),
+        fate.as_str().into(),
     ]
 }
 
-fn load_history_row((database, table): &(String, Table), entry: HistoryEntry) -> Vec<Value> {
+fn load_history_row((database, table): &(String, Table), entry: HistoryEntry, fate: FileFate) -> Vec<Value> {
     let HistoryEntry { job, ended_on_ms, snapshot_id, file } = entry;
     let file = file_details(file);
     let version = file.version.as_ref();
@@ -124,6 +141,7 @@ fn load_history_row((database, table): &(String, Table), entry: HistoryEntry) ->
         version.map(|version| version.last_modified_ms).into(),
         ended_on_ms.into(),
         snapshot_id.into(),
+        fate.as_str().into(),
     ]
 }
 
@@ -159,21 +177,23 @@ fn history_rows(
     replica: &Replica,
     table: (String, Table),
     is_readable: bool,
-    to_row: fn(&(String, Table), HistoryEntry) -> Row,
+    to_row: fn(&(String, Table), HistoryEntry, FileFate) -> Row,
 ) -> RowStream<'_> {
     let mut position = Position::default();
     stepwise(move || {
         if position.is_at_end {
             return Ok(None);
         }
-        let (mut entries, after) = jobs::load_history(&*replica.local(), &table.1, position.after, PAGE)?;
+        let view = replica.local();
+        let (mut entries, after) = jobs::load_history(&*view, &table.1, position.after, PAGE)?;
         position.after = after;
         position.is_at_end = after.is_none();
         entries.retain(|entry| !position.is_repetition(entry));
         if !is_readable {
             entries.iter_mut().for_each(withhold_error);
         }
-        Ok(Some(entries.into_iter().map(|entry| to_row(&table, entry)).collect()))
+        let fates = file_fates(&*view, &table.1, &entries)?;
+        Ok(Some(entries.into_iter().zip(fates).map(|(entry, fate)| to_row(&table, entry, fate)).collect()))
     })
 }
 

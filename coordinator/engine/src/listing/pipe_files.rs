@@ -9,6 +9,7 @@ use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::pipes::{self, FileState, Pipe, PipeFile};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
+use stevedore_types::file_fate::FileFate;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 
@@ -33,6 +34,16 @@ impl Batch {
     }
 }
 
+pub(crate) fn fate_in_pipe(file: &PipeFile, is_loading: bool, is_dismissed: bool) -> FileFate {
+    if is_dismissed {
+        FileFate::Dismissed
+    } else if file.state.is_final() && !is_loading {
+        FileFate::Held
+    } else {
+        FileFate::Pending
+    }
+}
+
 fn file_row(pipe: &Pipe, file: &PipeFile, is_loading: bool, is_dismissed: bool) -> Vec<Value> {
     let is_scheduled = !is_loading && !file.state.is_final() && file.state != FileState::Pending;
     let state = if is_dismissed { "dismissed" } else { file.state.as_str() };
@@ -47,6 +58,7 @@ fn file_row(pipe: &Pipe, file: &PipeFile, is_loading: bool, is_dismissed: bool) 
         file.version().map(|version| version.last_modified_ms).into(),
         file.received_on_ms.into(),
         is_scheduled.then_some(file.due_ms).into(),
+        fate_in_pipe(file, is_loading, is_dismissed).as_str().into(),
     ]
 }
 

@@ -3,6 +3,7 @@
 //! Searches the unloaded files of pipes, and then the ledgers of tables, which outlive the records of loads.
 
 mod events;
+pub(crate) mod fates;
 mod names;
 mod of_pipes;
 mod of_tables;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::accounts::Identity;
 use stevedore_types::Result;
+use stevedore_types::file_fate::FileFate;
 
 use self::page::PageBuilder;
 use self::search::Search;
@@ -94,6 +96,22 @@ impl FileStatus {
     fn has_rows(self) -> bool {
         matches!(self, Self::Loaded | Self::PartiallyLoaded)
     }
+
+    /// Whether a load has committed the file, so that earlier failures no longer matter.
+    fn is_result(self) -> bool {
+        !matches!(self.fate(), FileFate::Pending | FileFate::Held)
+    }
+
+    fn fate(self) -> FileFate {
+        match self {
+            Self::Pending | Self::Loading => FileFate::Pending,
+            Self::Loaded => FileFate::Loaded,
+            Self::PartiallyLoaded => FileFate::PartiallyLoaded,
+            Self::Rejected | Self::Skipped => FileFate::Held,
+            Self::Reverted | Self::Removed => FileFate::Removed,
+            Self::Empty => FileFate::Empty,
+        }
+    }
 }
 
 /// One load of a file, an attempt at one, or a file that a pipe has not loaded.
@@ -130,6 +148,10 @@ pub struct SourceFile {
     /// The name with which `REVERT FILE` selects the loads of this file and of no other. Set for a file that is loaded, or
     /// reverted and not loaded again, if the user may see its URL and has DELETE on the table, which must not be external.
     pub revert_name: Option<String>,
+    /// The file's current state, as in `system.load_history`.
+    #[doc(hidden)]
+    #[schemars(with = "String")]
+    pub file_state: FileFate,
 }
 
 /// The files of pipes come first, then those of each table by path. The loads of one path are listed newest first.
@@ -144,13 +166,26 @@ pub struct FilePage {
 impl Monitor {
     /// Searches the tables that a user may see, and the pipes that they may monitor.
     pub async fn find_files(&self, who: &Identity, filter: &FileFilter) -> Result<FilePage> {
+        self.find_files_in_state(who, filter, None).await
+    }
+
+    /// Like [`Self::find_files`], but returns only the files that also have the state `fate`, if one is given.
+    #[doc(hidden)]
+    pub async fn find_files_in_state(
+        &self,
+        who: &Identity,
+        filter: &FileFilter,
+        fate: Option<FileFate>,
+    ) -> Result<FilePage> {
         let (rights, filter, stores) =
             (self.access.rights(who).await?, filter.clone(), Arc::clone(&self.stores));
         blocking(move || {
             let mut page = PageBuilder::resume(&filter, &stores)?;
-            let search = Search::new(&rights, &filter, &stores)?;
+            let search = Search::new(&rights, &filter, fate, &stores)?;
             of_pipes::find(&search, &mut page)?;
-            if filter.pipe.is_none() && filter.status != Some(FileStatus::Pending) {
+            let is_only_in_pipes =
+                filter.status == Some(FileStatus::Pending) || fate == Some(FileFate::Dismissed);
+            if filter.pipe.is_none() && !is_only_in_pipes {
                 of_tables::find(&search, &mut page)?;
             }
             page.finish(&stores)

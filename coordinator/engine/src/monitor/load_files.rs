@@ -10,10 +10,12 @@ use stevedore_state::ledger::{LoadId, Removal, TableLedger};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Diagnostic;
+use stevedore_types::file_fate::FileFate;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::privilege::Privilege;
 
 use super::Monitor;
+use super::files::fates::LoadFates;
 use super::load_targets::{may_on_table, table_with_load};
 use super::paging::{page_limit, parse_token};
 use crate::listing::jobs::require_job;
@@ -65,6 +67,10 @@ pub struct LoadFile {
     #[doc(hidden)]
     #[serde(skip)]
     pub diagnostic: Option<Diagnostic>,
+    /// The file's current state, as in `system.load_history`.
+    #[doc(hidden)]
+    #[schemars(with = "String")]
+    pub file_state: FileFate,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -182,7 +188,7 @@ fn status_of(
 }
 
 impl LoadFile {
-    fn claimed(file: FileStatus, status: LoadFileStatus, shows_errors: bool) -> Self {
+    fn claimed(file: FileStatus, status: LoadFileStatus, fate: FileFate, shows_errors: bool) -> Self {
         let first_error = Some(file.first_error).filter(|error| !error.is_empty());
         Self {
             name: file.name,
@@ -201,15 +207,16 @@ impl LoadFile {
             first_error_line: (file.first_error_line > 0).then_some(file.first_error_line),
             diagnostic: None,
             purged: file.purge.is_some_and(PurgeOutcome::is_gone),
+            file_state: fate,
         }
     }
 
-    fn skipped(SkippedFiles { reason, by, names, .. }: SkippedFiles) -> impl Iterator<Item = Self> {
-        names.into_iter().map(move |name| Self {
-            name,
+    fn skipped(name: &str, group: &SkippedFiles, fate: FileFate) -> Self {
+        Self {
+            name: name.to_owned(),
             status: LoadFileStatus::Skipped,
-            skip_reason: Some(reason.into()),
-            claimed_by: by.map(|job| job.to_string()),
+            skip_reason: Some(group.reason.into()),
+            claimed_by: group.by.map(|job| job.to_string()),
             bytes: None,
             rows: 0,
             rejected_rows: 0,
@@ -217,7 +224,8 @@ impl LoadFile {
             first_error_line: None,
             diagnostic: None,
             purged: false,
-        })
+            file_state: fate,
+        }
     }
 }
 
@@ -225,10 +233,19 @@ impl LoadFile {
 fn read_page(rights: &Rights, id: JobId, filter: &LoadFileFilter) -> Result<LoadFilePage> {
     let (view, limit, token) = (&**rights.view(), page_limit(filter.limit)?, filter.page_token.as_deref());
     let (job, spec) = require_job(rights, id)?;
+    let table = table_with_load(view, &job)?;
+    let fates = LoadFates::new(view, &job, table.as_ref())?;
     if let Some((chunk, offset)) =
         token.and_then(|token| token.split_once('.')).filter(|_| !filter.only_errors)
     {
-        return fill_with_skipped(view, id, Vec::new(), (parse_token(chunk)?, parse_token(offset)?), limit);
+        return fill_with_skipped(
+            view,
+            id,
+            &fates,
+            Vec::new(),
+            (parse_token(chunk)?, parse_token(offset)?),
+            limit,
+        );
     }
     let after = token.map(parse_token).transpose()?.map(FileIndex);
     let (claimed, next) = if filter.only_errors {
@@ -242,25 +259,27 @@ fn read_page(rights: &Rights, id: JobId, filter: &LoadFileFilter) -> Result<Load
     let is_own = spec.asked_by.map(|asked| asked.by) == rights.asked_by().map(|asked| asked.by)
         && rights.created_on_ms() <= job.created_on_ms;
     let shows_errors = is_own || may_on_table(rights, Privilege::Select, &job)?;
-    let ledger = table_with_load(view, &job)?.as_ref().map(TableLedger::of);
+    let ledger = table.as_ref().map(TableLedger::of);
     let mut files = Vec::with_capacity(claimed.len());
     for file in claimed {
         let status = status_of(view, &job, ledger, &file)?;
+        let fate = fates.of_claimed(&file)?;
         let diagnostic = match shows_errors && !file.first_error.is_empty() {
             true => jobs::file_diagnostic(view, job.id, file.file)?,
             false => None,
         };
-        files.push(LoadFile { diagnostic, ..LoadFile::claimed(file, status, shows_errors) });
+        files.push(LoadFile { diagnostic, ..LoadFile::claimed(file, status, fate, shows_errors) });
     }
     if next.is_some() || filter.only_errors {
         return Ok(LoadFilePage { files, next_page_token: next.map(|last| last.to_string()) });
     }
-    fill_with_skipped(view, id, files, (0, 0), limit)
+    fill_with_skipped(view, id, &fates, files, (0, 0), limit)
 }
 
 fn fill_with_skipped(
     view: &dyn ReadView,
     job: JobId,
+    fates: &LoadFates<'_>,
     mut files: Vec<LoadFile>,
     (mut chunk, mut offset): (u32, usize),
     limit: usize,
@@ -269,11 +288,12 @@ fn fill_with_skipped(
         let (groups, Some(found)) = jobs::skipped_files(view, job, chunk.checked_sub(1), 1)? else {
             return Ok(LoadFilePage { files, next_page_token: None });
         };
-        for file in groups.into_iter().flat_map(LoadFile::skipped).skip(offset) {
+        let names = groups.iter().flat_map(|group| group.names.iter().map(move |name| (name, group)));
+        for (name, group) in names.skip(offset) {
             if files.len() == limit {
                 break 'chunks;
             }
-            files.push(file);
+            files.push(LoadFile::skipped(name, group, fates.of_skipped(name, group.reason)?));
             offset += 1;
         }
         (chunk, offset) = (found.saturating_add(1), 0);

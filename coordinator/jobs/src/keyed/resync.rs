@@ -278,7 +278,7 @@ impl UnloadedFiles {
     pub(super) fn check(self, is_automatic: bool, sql_name: &str) -> Result<()> {
         match self {
             Self::Failed => {
-                let message = "a new full load may be incomplete: a pipe of the change table has failed or skipped files";
+                let message = "a new full load may be incomplete: a pipe of the change table has held files";
                 let hint = format!(
                     "fix or dismiss the files in system.pipe_files, or accept the load with ALTER TABLE {sql_name} REFRESH FULL"
                 );

@@ -222,7 +222,7 @@ fn message_of(warning: &Warning) -> &str {
 
 fn recovery_text(from: Kind) -> &'static str {
     match from {
-        Kind::FailedFiles => "no failed or skipped file remains",
+        Kind::FailedFiles => "no held file remains",
         Kind::Stalled => "it is no longer stalled",
         Kind::Idle => "a file has arrived",
         Kind::FailedRuns => "its latest run succeeded",

@@ -213,9 +213,9 @@ impl Check<'_> {
         let latest = examples.iter().max_by_key(|file| file.received_on_ms);
         if let Some(file) = latest.or_else(|| check.pending.iter().find(keeps_failing)) {
             let files = if count == 1 {
-                "1 file cannot be loaded:".to_owned()
+                "1 file is held:".to_owned()
             } else {
-                format!("{count} files cannot be loaded, such as")
+                format!("{count} files are held, such as")
             };
             let related = if self.has_related_snapshots(&check.pipe)? { RELATED_TABLES } else { "" };
             let finding = match fixes_of(self.view, &check.pipe)?.first() {

@@ -12,7 +12,7 @@ use crate::model::statements::{
 /// How many listings a pipe gets to load or report a file. States and alerts follow their causes asynchronously.
 pub(super) const MAX_ROUNDS: u32 = 12;
 
-const PIPE_FILES: &str = "SELECT file, state, reason FROM system.pipe_files";
+const PIPE_FILES: &str = "SELECT file, state, file_state, reason FROM system.pipe_files";
 
 impl Driver {
     pub(super) async fn observe(&self) -> Check {

@@ -13,16 +13,16 @@ fn codes_of_pipe(problems: &[Row]) -> Vec<&str> {
 /// For a pipe that has done all that it can, and whose state and files the oracle has accepted.
 pub fn check_pipe_problems(status: &Row, files: &[Row], problems: &[Row]) -> Check {
     let codes = codes_of_pipe(problems);
-    let has_file = |states: &[&str]| files.iter().any(|file| states.contains(&file["state"].as_str()));
+    let has_held_files = files.iter().any(|file| file["file_state"] == "held");
     let is_paused = status["state"] == "PAUSED";
     let is_stopped = !is_paused && status["state"] != "RUNNING";
-    let has_failed_files = !is_paused && has_file(&["failed", "skipped"]);
+    let has_failed_files = !is_paused && has_held_files;
     for (code, is_expected) in [("pipe_stalled", is_stopped), ("files_failed", has_failed_files)] {
         if is_expected && !codes.contains(&code) {
             return Rule::SilentStop.broken(format!("{code} is not among {problems:?}"));
         }
     }
-    let holds_up_files = files.iter().any(|file| file["state"] != "dismissed");
+    let holds_up_files = files.iter().any(|file| file["file_state"] != "dismissed");
     if !is_stopped && !holds_up_files && !codes.is_empty() {
         return Rule::FalseAlarm.broken(format!("the pipe has loaded everything, but has {problems:?}"));
     }

@@ -9,6 +9,7 @@ use stevedore_state::ledger::{LoadOutcome, LoadedBy, Removal, TableLedger};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_fate::FileFate;
 use stevedore_types::ids::{FileIndex, JobId};
 
 use super::FileStatus;
@@ -68,6 +69,16 @@ pub(super) fn recorded(view: &dyn ReadView, table: &Table, store: u32, path: &st
         });
     }
     Ok(events)
+}
+
+/// The current state of the file of `events[index]`. A failure no longer holds a file that a newer event has loaded.
+pub(super) fn fate_at(events: &[Event], index: usize) -> FileFate {
+    let own = events[index].status;
+    let newer = events[..index].iter().map(|event| event.status).find(|status| status.is_result());
+    match newer {
+        Some(newer) if own.fate() == FileFate::Held => newer.fate(),
+        _ => own.fate(),
+    }
 }
 
 /// The failed loads among the cluster's recent jobs. A table's history omits those that aborted before they claimed a file.

@@ -4,13 +4,14 @@ use stevedore_bind::rows::PAGE;
 use stevedore_state::catalog::Table;
 use stevedore_state::pipes::{self, FileState, Pipe, PipeFile};
 use stevedore_types::Result;
+use stevedore_types::file_fate::FileFate;
 
 use super::events::{self, Event};
 use super::names::StoreNames;
 use super::page::{PageBuilder, Position, Source};
 use super::search::Search;
 use super::{FileStatus, SourceFile};
-use crate::listing::pipe_files::Batch;
+use crate::listing::pipe_files::{Batch, fate_in_pipe};
 use crate::monitor::time;
 
 fn status_of(state: FileState) -> FileStatus {
@@ -40,7 +41,7 @@ pub(super) fn find(search: &Search<'_>, page: &mut PageBuilder) -> Result<()> {
         }
         let progress = pipes::progress(search.view, pipe.id)?;
         if FileState::ALL.iter().any(|state| progress.count(*state) > 0 && search.wants(status_of(*state)))
-            || (progress.dismissed_files > 0 && search.wants(FileStatus::Rejected))
+            || (progress.dismissed_files > 0 && search.accepts(FileStatus::Rejected, FileFate::Dismissed))
             || (progress.batch.is_some() && search.wants(FileStatus::Loading))
         {
             let mut batch = Batch::default();
@@ -86,7 +87,12 @@ impl PipeSearch<'_> {
         let Self { search, pipe, table, names, batch } = self;
         let batch = batch.job.filter(|_| batch.paths.contains(&file.path));
         let status = if batch.is_some() { FileStatus::Loading } else { status_of(file.state) };
-        if !search.wants(status) || !names.matches(file.path.as_bytes()) {
+        if !names.matches(file.path.as_bytes()) {
+            return Ok(None);
+        }
+        let is_dismissed = file.state.is_final() && pipes::is_dismissed(search.view, pipe.id, &file.path)?;
+        let fate = fate_in_pipe(file, batch.is_some(), is_dismissed);
+        if !search.accepts(status, fate) {
             return Ok(None);
         }
         let events = match table.zip(search.stores.iter().find(|(_, store)| **store == pipe.scope.store)) {
@@ -116,6 +122,7 @@ impl PipeSearch<'_> {
             reason: (!file.reason.is_empty()).then(|| file.reason.clone()),
             line: None,
             revert_name: None,
+            file_state: fate,
         }))
     }
 }

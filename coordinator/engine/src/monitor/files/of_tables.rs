@@ -9,6 +9,7 @@ use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{LatestLoads, TableLedger};
 use stevedore_state::{external_catalogs, jobs, pipes};
 use stevedore_types::Result;
+use stevedore_types::file_fate::FileFate;
 use stevedore_types::privilege::Privilege;
 
 use super::events::{self, Event};
@@ -60,11 +61,14 @@ struct StoreSearch<'a> {
 
 impl StoreSearch<'_> {
     fn run(&self, start: Position, page: &mut PageBuilder) -> Result<()> {
-        let latest = match self.search.filter.status {
-            None | Some(FileStatus::Loaded) => LatestLoads::All,
-            Some(FileStatus::PartiallyLoaded) => LatestLoads::WithErrors,
-            Some(FileStatus::Reverted | FileStatus::Removed) => LatestLoads::Removed,
-            Some(_) => LatestLoads::None,
+        let latest = if self.search.wants(FileStatus::Loaded) {
+            LatestLoads::All
+        } else if self.search.wants(FileStatus::PartiallyLoaded) {
+            LatestLoads::WithErrors
+        } else if self.search.wants(FileStatus::Reverted) || self.search.wants(FileStatus::Removed) {
+            LatestLoads::Removed
+        } else {
+            LatestLoads::None
         };
         let matches = |path: &[u8]| self.names.matches(path);
         let (ledger, mut after) = (TableLedger::of(self.table), start.path);
@@ -101,9 +105,10 @@ impl StoreSearch<'_> {
             events.insert(0, newest.clone());
         }
         for (index, event) in events.iter().enumerate().skip(first) {
-            if self.search.wants(event.status)
+            let fate = events::fate_at(&events, index);
+            if self.search.accepts(event.status, fate)
                 && !self.is_listed_elsewhere(path, event)?
-                && let Some(file) = self.names.redact(path, self.result(path, event, index == 0)?)
+                && let Some(file) = self.names.redact(path, self.result(path, event, fate, index == 0)?)
                 && !page.push(&self.source, path, index, file)
             {
                 break;
@@ -130,7 +135,7 @@ impl StoreSearch<'_> {
         Ok(false)
     }
 
-    fn result(&self, path: &str, event: &Event, is_latest: bool) -> Result<SourceFile> {
+    fn result(&self, path: &str, event: &Event, fate: FileFate, is_latest: bool) -> Result<SourceFile> {
         let Self { search, names, table, .. } = self;
         let (view, result) = (search.view, event.result.as_ref());
         let job = jobs::job(view, event.job)?;
@@ -175,6 +180,7 @@ impl StoreSearch<'_> {
             reason,
             line: report.map(|report| report.first_error_line).filter(|line| *line > 0),
             revert_name: can_revert.then(|| names.revert_name(path, &search.stores)),
+            file_state: fate,
         })
     }
 }

@@ -9,6 +9,7 @@ use stevedore_state::ledger::store_identities;
 use stevedore_state::pipes::{self, Pipe};
 use stevedore_state::view::ReadView;
 use stevedore_tables::stores::Stores;
+use stevedore_types::file_fate::FileFate;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
@@ -24,6 +25,7 @@ pub(super) struct Search<'a> {
     pub(super) rights: &'a Rights,
     pub(super) view: &'a dyn ReadView,
     pub(super) filter: &'a FileFilter,
+    fate: Option<FileFate>,
     pub(super) names: Names<'a>,
     pub(super) stores: BTreeMap<u32, StoreIdentity>,
     /// With their databases, sorted.
@@ -33,7 +35,12 @@ pub(super) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(rights: &'a Rights, filter: &'a FileFilter, stores: &Stores) -> Result<Self> {
+    pub(super) fn new(
+        rights: &'a Rights,
+        filter: &'a FileFilter,
+        fate: Option<FileFate>,
+        stores: &Stores,
+    ) -> Result<Self> {
         let (view, seen) = (&**rights.view(), Seen::by(rights));
         let allows =
             |wanted: &Option<String>, name: &str| wanted.as_deref().is_none_or(|wanted| wanted == name);
@@ -60,11 +67,17 @@ impl<'a> Search<'a> {
             }
         }
         let names = Names::new(&filter.name, rights, stores)?;
-        Ok(Self { rights, view, filter, names, stores: store_identities(view)?, tables, pipes })
+        Ok(Self { rights, view, filter, fate, names, stores: store_identities(view)?, tables, pipes })
     }
 
+    /// Whether the search returns a file with this status and the state that it usually implies.
     pub(super) fn wants(&self, status: FileStatus) -> bool {
+        self.accepts(status, status.fate())
+    }
+
+    pub(super) fn accepts(&self, status: FileStatus, fate: FileFate) -> bool {
         self.filter.status.is_none_or(|wanted| wanted == status)
+            && self.fate.is_none_or(|wanted| wanted == fate)
     }
 
     pub(super) fn can_open(&self, load: JobId) -> Result<bool> {

@@ -1,0 +1,60 @@
+//! The states of a source file that users see: in the console, the CLI and the column `file_state`.
+//!
+//! Jobs, pipes and the ledger keep finer statuses of their own, each of which maps to one of these.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FileFate {
+    /// A pipe or a later load will take it, or its load has not committed yet.
+    Pending,
+    Loaded,
+    /// Loaded without its rejected rows.
+    PartiallyLoaded,
+    /// It has no records.
+    Empty,
+    /// It does not load until someone corrects the file, the table or the statement.
+    Held,
+    /// A user has told its pipe to give up on it.
+    Dismissed,
+    /// Its rows were reverted or replaced.
+    Removed,
+}
+
+impl FileFate {
+    pub const ALL: [Self; 7] = [
+        Self::Pending,
+        Self::Loaded,
+        Self::PartiallyLoaded,
+        Self::Empty,
+        Self::Held,
+        Self::Dismissed,
+        Self::Removed,
+    ];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Loaded => "loaded",
+            Self::PartiallyLoaded => "partially_loaded",
+            Self::Empty => "empty",
+            Self::Held => "held",
+            Self::Dismissed => "dismissed",
+            Self::Removed => "removed",
+        }
+    }
+
+    /// The state in which a job leaves a file, from the name of its status or skip reason on the wire.
+    pub fn from_job_status(status: &str) -> Option<Self> {
+        match status {
+            "pending" | "claimed" | "over_max_files" => Some(Self::Pending),
+            "loaded" | "already_loaded" => Some(Self::Loaded),
+            "partially_loaded" => Some(Self::PartiallyLoaded),
+            "empty" => Some(Self::Empty),
+            "failed" | "rejected" | "changed" => Some(Self::Held),
+            "reverted" => Some(Self::Removed),
+            _ => None,
+        }
+    }
+}
