@@ -28,7 +28,8 @@ def test_the_generated_pages_are_current(connection):
 
 
 def test_every_metric_is_described_with_its_type():
-    described = {signature.partition("{")[0]: kind for rows in metrics.read_groups().values() for signature, kind, _ in rows}
+    groups = metrics.read_groups().values()
+    described = {signature.partition("{")[0]: kind for rows in groups for signature, kind, _ in rows}
     product_code = ""
     for directory in ("common", "coordinator", "worker"):
         for path in (ROOT / directory).rglob("*.rs"):
