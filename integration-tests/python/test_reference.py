@@ -30,11 +30,12 @@ def test_the_generated_pages_are_current(connection):
 def test_every_metric_is_described_with_its_type():
     groups = metrics.read_groups().values()
     described = {signature.partition("{")[0]: kind for rows in groups for signature, kind, _ in rows}
-    product_code = ""
+    sources = []
     for directory in ("common", "coordinator", "worker"):
         for path in (ROOT / directory).rglob("*.rs"):
             if path != ROOT / metrics.SOURCE:
-                product_code += path.read_text("utf-8").partition("\nmod tests {")[0]
+                sources.append(path.read_text("utf-8").partition("\nmod tests {")[0])
+    product_code = "".join(sources)
     recorded = {(name, kind) for kind, name in METRIC_MACRO.findall(product_code)}
     recorded |= {(name, "counter") for name in COUNTER_NAME.findall(product_code)}
     assert ("stevedore_rows_loaded_total", "counter") in recorded

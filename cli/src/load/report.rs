@@ -178,7 +178,7 @@ impl Report<'_> {
         let read = files.iter().map(|file| (&file.status, 1));
         let skipped = self.job.skipped.iter().map(|(reason, count)| (reason, *count));
         let mut counts: BTreeMap<FileFate, u64> = BTreeMap::new();
-        for (status, count) in read.chain(skipped) {
+        for (status, count) in read.chain(skipped).filter(|(_, count)| *count > 0) {
             let fate = FileFate::from_job_status(status);
             if let Some(fate @ (FileFate::Pending | FileFate::PartiallyLoaded | FileFate::Held)) = fate {
                 *counts.entry(fate).or_default() += count;
@@ -304,6 +304,7 @@ mod tests {
     fn the_states_of_files_are_counted_if_one_needs_attention() {
         let cases = [
             (&["loaded"][..], &[("already_loaded", 2), ("empty", 1), ("reverted", 1)][..], None),
+            (&["loaded"], &[("changed", 0), ("claimed", 0)], None),
             (&["loaded", "failed"], &[("changed", 2)], Some("files: 3 held")),
             (&["partially_loaded"], &[("rejected", 2)], Some("files: 1 partially loaded, 2 held")),
             (&["loaded"], &[("over_max_files", 1200)], Some("files: 1,200 pending")),

@@ -12,6 +12,7 @@ pub mod client_writes;
 mod core;
 mod delegates;
 mod dispatch;
+mod file_events;
 mod history;
 #[doc(hidden)]
 pub mod job_keys;

@@ -22,7 +22,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 
 use super::scan::{Row, RowStream, stepwise};
-use crate::monitor::files::fates::LoadFates;
+use crate::file_events::fates::LoadFates;
 
 /// The database of an external table is `catalog.database`.
 pub(crate) fn may_select(rights: &Rights, database: &str, table: &Table) -> Result<bool> {

@@ -2,8 +2,6 @@
 //!
 //! Searches the unloaded files of pipes, and then the ledgers of tables, which outlive the records of loads.
 
-mod events;
-pub(crate) mod fates;
 mod names;
 mod of_pipes;
 mod of_tables;
@@ -23,6 +21,7 @@ use stevedore_types::file_fate::FileFate;
 use self::page::PageBuilder;
 use self::search::Search;
 use super::Monitor;
+pub use crate::file_events::status::FileStatus;
 
 /// Which files to find.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
@@ -41,77 +40,6 @@ pub struct FileFilter {
     pub page_token: Option<String>,
     /// Files per page: 100 by default, at most 1,000.
     pub limit: Option<usize>,
-}
-
-/// What became of a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum FileStatus {
-    /// A pipe will load it, or try again.
-    Pending,
-    /// Its load has not committed yet.
-    Loading,
-    Loaded,
-    /// Some of its rows were rejected.
-    PartiallyLoaded,
-    /// An error prevented all of its rows from being loaded.
-    Rejected,
-    /// REVERT removed its rows, and later loads skip this version.
-    Reverted,
-    /// ON_CHANGE = REPLACE or REVERT … FORGET removed its rows.
-    Removed,
-    /// It has no records.
-    Empty,
-    /// It has changed since it was loaded, and the new version was not loaded.
-    Skipped,
-}
-
-impl FileStatus {
-    pub const ALL: [Self; 9] = [
-        Self::Pending,
-        Self::Loading,
-        Self::Loaded,
-        Self::PartiallyLoaded,
-        Self::Rejected,
-        Self::Reverted,
-        Self::Removed,
-        Self::Empty,
-        Self::Skipped,
-    ];
-
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Loading => "loading",
-            Self::Loaded => "loaded",
-            Self::PartiallyLoaded => "partially_loaded",
-            Self::Rejected => "rejected",
-            Self::Reverted => "reverted",
-            Self::Removed => "removed",
-            Self::Empty => "empty",
-            Self::Skipped => "skipped",
-        }
-    }
-
-    fn has_rows(self) -> bool {
-        matches!(self, Self::Loaded | Self::PartiallyLoaded)
-    }
-
-    /// Whether a load has committed the file, so that earlier failures no longer matter.
-    fn is_result(self) -> bool {
-        !matches!(self.fate(), FileFate::Pending | FileFate::Held)
-    }
-
-    fn fate(self) -> FileFate {
-        match self {
-            Self::Pending | Self::Loading => FileFate::Pending,
-            Self::Loaded => FileFate::Loaded,
-            Self::PartiallyLoaded => FileFate::PartiallyLoaded,
-            Self::Rejected | Self::Skipped => FileFate::Held,
-            Self::Reverted | Self::Removed => FileFate::Removed,
-            Self::Empty => FileFate::Empty,
-        }
-    }
 }
 
 /// One load of a file, an attempt at one, or a file that a pipe has not loaded.

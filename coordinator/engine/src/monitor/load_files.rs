@@ -15,9 +15,9 @@ use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::privilege::Privilege;
 
 use super::Monitor;
-use super::files::fates::LoadFates;
 use super::load_targets::{may_on_table, table_with_load};
 use super::paging::{page_limit, parse_token};
+use crate::file_events::fates::LoadFates;
 use crate::listing::jobs::require_job;
 
 /// Records of skipped files that are read for one page. Many have only a count.

@@ -6,11 +6,11 @@ use stevedore_state::pipes::{self, FileState, Pipe, PipeFile};
 use stevedore_types::Result;
 use stevedore_types::file_fate::FileFate;
 
-use super::events::{self, Event};
 use super::names::StoreNames;
 use super::page::{PageBuilder, Position, Source};
 use super::search::Search;
 use super::{FileStatus, SourceFile};
+use crate::file_events::{self, Event};
 use crate::listing::pipe_files::{Batch, fate_in_pipe};
 use crate::monitor::time;
 
@@ -96,7 +96,7 @@ impl PipeSearch<'_> {
             return Ok(None);
         }
         let events = match table.zip(search.stores.iter().find(|(_, store)| **store == pipe.scope.store)) {
-            Some(((_, table), (store, _))) => events::recorded(search.view, table, *store, &file.path)?,
+            Some(((_, table), (store, _))) => file_events::recorded(search.view, table, *store, &file.path)?,
             None => Vec::new(),
         };
         // The pipe removes its record only after the batch has committed.

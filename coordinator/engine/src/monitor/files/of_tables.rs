@@ -12,19 +12,19 @@ use stevedore_types::Result;
 use stevedore_types::file_fate::FileFate;
 use stevedore_types::privilege::Privilege;
 
-use super::events::{self, Event};
 use super::names::StoreNames;
 use super::of_pipes::is_attempt_at;
 use super::page::{PageBuilder, Position, Source};
 use super::search::Search;
 use super::{FileStatus, SourceFile};
+use crate::file_events::{self, Event};
 use crate::listing::load_history::may_select;
 use crate::monitor::time;
 
 const CHANGED: &str = "the file has changed since it was loaded (ON_CHANGE = REPLACE replaces its rows)";
 
 pub(super) fn find(search: &Search<'_>, page: &mut PageBuilder) -> Result<()> {
-    let failed = events::failed_loads(search.view)?;
+    let failed = file_events::failed_loads(search.view)?;
     let mut has_progressed = false;
     for (database, table) in &search.tables {
         let source = |store| Source::Table(database.clone(), table.name.clone(), table.id.0, store);
@@ -34,7 +34,7 @@ pub(super) fn find(search: &Search<'_>, page: &mut PageBuilder) -> Result<()> {
         if std::mem::replace(&mut has_progressed, true) && !page.advance(&source(0), "") {
             break;
         }
-        let mut stores = events::unrecorded(search.view, table, &failed)?;
+        let mut stores = file_events::unrecorded(search.view, table, &failed)?;
         for store in TableLedger::of(table).store_numbers(search.view)? {
             stores.entry(store).or_default();
         }
@@ -98,14 +98,14 @@ impl StoreSearch<'_> {
 
     /// Adds the events of a path from the `first` on. Returns whether the page continues.
     fn add_path(&self, path: &str, first: usize, page: &mut PageBuilder) -> Result<bool> {
-        let mut events = events::recorded(self.search.view, self.table, self.store, path)?;
+        let mut events = file_events::recorded(self.search.view, self.table, self.store, path)?;
         if let Some(newest) = self.unrecorded.get(path)
             && events.iter().all(|event| event.job != newest.job && event.on_ms < newest.on_ms)
         {
             events.insert(0, newest.clone());
         }
         for (index, event) in events.iter().enumerate().skip(first) {
-            let fate = events::fate_at(&events, index);
+            let fate = file_events::fate_at(&events, index);
             if self.search.accepts(event.status, fate)
                 && !self.is_listed_elsewhere(path, event)?
                 && let Some(file) = self.names.redact(path, self.result(path, event, fate, index == 0)?)

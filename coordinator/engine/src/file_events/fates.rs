@@ -7,7 +7,7 @@ use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::file_fate::FileFate;
 
-use super::events::{self, Event};
+use super::{Event, recorded};
 
 fn fate_when_skipped(reason: SkipReason) -> FileFate {
     match reason {
@@ -76,7 +76,7 @@ impl<'a> LoadFates<'a> {
     /// The newest committed load of a path that did not fail.
     fn latest_result(&self, path: &str) -> Result<Option<Event>> {
         let Some(table) = self.table else { return Ok(None) };
-        let events = events::recorded(self.view, table, self.job.store, path)?;
+        let events = recorded(self.view, table, self.job.store, path)?;
         Ok(events.into_iter().find(|event| event.status.is_result()))
     }
 

@@ -1,5 +1,8 @@
 //! What loads did with a path, according to the ledger and to the records of a table's recent loads.
 
+pub(crate) mod fates;
+pub(crate) mod status;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -12,7 +15,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_fate::FileFate;
 use stevedore_types::ids::{FileIndex, JobId};
 
-use super::FileStatus;
+use self::status::FileStatus;
 
 const RECENT_JOBS: usize = 10_000;
 /// Limits for [`unrecorded`], per table.
@@ -22,17 +25,17 @@ const MAX_SKIPPED_GROUPS: usize = 200;
 const MAX_LOOKED_UP_FILES: usize = 1_000;
 
 #[derive(Clone)]
-pub(super) struct Event {
-    pub(super) status: FileStatus,
-    pub(super) job: JobId,
-    pub(super) file: Option<FileIndex>,
+pub(crate) struct Event {
+    pub(crate) status: FileStatus,
+    pub(crate) job: JobId,
+    pub(crate) file: Option<FileIndex>,
     /// 0 if it is unknown.
-    pub(super) on_ms: UnixMillis,
-    pub(super) result: Option<LoadedBy>,
+    pub(crate) on_ms: UnixMillis,
+    pub(crate) result: Option<LoadedBy>,
 }
 
 /// The events that the ledger has for a path, newest first.
-pub(super) fn recorded(view: &dyn ReadView, table: &Table, store: u32, path: &str) -> Result<Vec<Event>> {
+pub(crate) fn recorded(view: &dyn ReadView, table: &Table, store: u32, path: &str) -> Result<Vec<Event>> {
     let ledger = TableLedger::of(table);
     let mut history = ledger.history(view, store, path)?;
     let mut events = Vec::new();
@@ -72,7 +75,7 @@ pub(super) fn recorded(view: &dyn ReadView, table: &Table, store: u32, path: &st
 }
 
 /// The current state of the file of `events[index]`. A failure no longer holds a file that a newer event has loaded.
-pub(super) fn fate_at(events: &[Event], index: usize) -> FileFate {
+pub(crate) fn fate_at(events: &[Event], index: usize) -> FileFate {
     let own = events[index].status;
     let newer = events[..index].iter().map(|event| event.status).find(|status| status.is_result());
     match newer {
@@ -82,14 +85,14 @@ pub(super) fn fate_at(events: &[Event], index: usize) -> FileFate {
 }
 
 /// The failed loads among the cluster's recent jobs. A table's history omits those that aborted before they claimed a file.
-pub(super) fn failed_loads(view: &dyn ReadView) -> Result<Vec<JobSummary>> {
+pub(crate) fn failed_loads(view: &dyn ReadView) -> Result<Vec<JobSummary>> {
     let recent = jobs::indexed_jobs(view, None, RECENT_JOBS)?.into_iter().filter_map(|job| job.summary);
     Ok(recent.filter(|job| job.has_failed && job.kind == JobKind::Copy).collect())
 }
 
 /// The latest events that may be missing from the ledger, by store and path: a file was skipped as empty or changed, or a load
 /// aborted on it without a worker's report, as with ON_CHANGE = ERROR.
-pub(super) fn unrecorded(
+pub(crate) fn unrecorded(
     view: &dyn ReadView,
     table: &Table,
     failed: &[JobSummary],
