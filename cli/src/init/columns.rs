@@ -31,7 +31,7 @@ impl ExportValues {
     }
 }
 
-fn is_typed(values: &Values) -> bool {
+pub(super) fn is_typed(values: &Values) -> bool {
     values.lasting_type.as_ref().is_some_and(|ty| *ty != SqlType::String)
 }
 

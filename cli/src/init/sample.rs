@@ -11,7 +11,7 @@ use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::{Error, Result};
 
 use super::choices::Choices;
-use super::columns::{Columns, ExportValues, Refinement};
+use super::columns::{Columns, ExportValues, Refinement, is_typed};
 use super::flags::{Init, Kind};
 use super::producers::{self, Envelope, encoded_values, settings};
 use super::source::data_paths;
@@ -117,7 +117,7 @@ impl Sample {
             Some(_) => fields.clone(),
             None => declared.clone(),
         };
-        notes.extend(plan.notes);
+        notes.extend(plan.notes.into_iter().filter(|note| !is_explained_by_marker(note, &profile)));
         let kept_as_text = notes.iter().filter(|note| note.diagnostic.code == Code::TEXT_BECAUSE_OF_VALUE);
         fixed.extend(kept_as_text.filter_map(|note| note.diagnostic.column.clone()));
         notes.retain(|note| !is_left_to_profile(note, &profile));
@@ -199,6 +199,15 @@ async fn read_profile(
             .diagnosed(Code::FEATURE_LEVEL)
             .hint("upgrade it, or run the stevedore init of its own version")
     })
+}
+
+/// Whether a note says that a column is text for an unknown reason, and the profile shows that it is a word for missing values.
+fn is_explained_by_marker(note: &Note, profile: &SampleProfile) -> bool {
+    let Diagnostic { code, column, option, .. } = &note.diagnostic;
+    let field = column.as_deref().and_then(|name| profile.field(name));
+    *code == Code::TEXT_BECAUSE_OF_VALUE
+        && option.is_none()
+        && field.is_some_and(|field| is_typed(&field.values) && !field.values.markers.is_empty())
 }
 
 /// Whether a note is about a word for missing values, which the profile has found in all rows and reports by column.

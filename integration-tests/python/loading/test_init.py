@@ -67,6 +67,21 @@ def test_appended_files_evolve_their_tables_and_a_second_apply_changes_nothing(p
     assert UNCHANGED in project.apply()
 
 
+def test_a_word_for_missing_values_is_found_in_any_file(project: Project) -> None:
+    days = range(1, 10)
+    for day in days:
+        # Each column has NA in another file, so detection, which reads only some files, cannot see all of them.
+        header = ",".join(f"wind_{other}" for other in days)
+        row = ",".join("NA" if other == day else "10" for other in days)
+        project.write({f"weather/{day}.csv": f"{header},remark\n{row},{'calm' if day == 3 else day}\n"})
+    project.init("--kind", "append")
+    [script] = project.scripts().values()
+    assert script.read_text().count("BIGINT NULL_IF ('NA')") == len(days)
+    assert "remark VARCHAR" in script.read_text()
+    project.apply()
+    project.expect("SELECT count(*), count(wind_3), sum(wind_3) FROM shop.weather", (9, 8, 80))
+
+
 def test_a_second_run_adds_tables_and_keeps_edits(project: Project) -> None:
     project.write({"a/1.csv": "id\n1\n", "broken/1.parquet": "PAR1 torn", "empty/1.csv": ""})
     output = project.init("--kind", "append", status=1)
