@@ -14,7 +14,7 @@ use super::values::{text_bytes, text_of};
 use crate::errors::{cut, some_names};
 
 /// The cells that a sheet can have.
-const GRID: CellRange =
+pub(super) const GRID: CellRange =
     CellRange { first_column: 0, first_row: 0, last_column: Some(16_383), last_row: Some(1_048_575) };
 
 /// Only this many sheets are searched for values, because any number of them can refer to the same large part.
@@ -68,7 +68,7 @@ pub(super) fn cell_name((row, column): (u32, u32)) -> String {
     format!("{}{}", CellRange::column_name(column), u64::from(row) + 1)
 }
 
-fn contains(range: CellRange, (row, column): (u32, u32)) -> bool {
+pub(super) fn contains(range: CellRange, (row, column): (u32, u32)) -> bool {
     (range.first_row..=range.last_row.unwrap_or(u32::MAX)).contains(&row)
         && (range.first_column..=range.last_column.unwrap_or(u32::MAX)).contains(&column)
 }

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use calamine::{CellErrorType, DataRef};
 
 use super::tags::{Tags, push_unescaped, without_entities};
+use crate::xlsx::workbook::{GRID, contains};
 
 /// Longer numbers are neither rows nor indexes that a workbook can have.
 const MAX_DIGITS: usize = 9;
@@ -72,7 +73,8 @@ impl Cursor {
             }
             Some(())
         })?;
-        self.column = position.1.checked_add(1)?;
+        contains(GRID, position).then_some(())?;
+        self.column = position.1 + 1;
         let mut cell = Cell { position, value: Value::Other(DataRef::Empty), has_formula: false };
         while has_end_tag && !tags.eat("</c>") {
             if tags.opens("<v") {

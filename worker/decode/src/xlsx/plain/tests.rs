@@ -117,6 +117,8 @@ fn unusual_and_damaged_cells_are_left_to_calamine() {
         "<c t='s'><v>0</v></c>",
         r#"<c t="s"><v>1</v></c>"#,
         "<c><v>text</v></c>",
+        r#"<c r="A1048577"><v>1</v></c>"#,
+        r#"<c r="XFE1"><v>1</v></c>"#,
         r#"<c t="str"><v><![CDATA[a]]></v></c>"#,
         r#"<c t="str"><v>_xD83D__xDE00_</v></c>"#,
     ] {
