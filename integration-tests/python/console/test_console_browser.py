@@ -153,7 +153,7 @@ def test_find_a_rejected_row_and_revert_its_file(tab, console):
     expect(tab.header).to_contain_text("Committed")
     assert console.ids(name) == [4]
     tab.open("/files?name=march")
-    expect(tab.row(name)).to_contain_text("Reverted")
+    expect(tab.row(name)).to_contain_text("Removed")
 
     tab.follow("Allow reload…", tab.row(name))
     tab.submit("Revert")

@@ -1,5 +1,6 @@
 """A question about one object reads only that object's metadata, among tables that exceed the metadata cache."""
 
+import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -12,6 +13,8 @@ from support.recorded_warehouse import RecordedWarehouse, recorded_warehouse
 
 TABLES = 30
 COLUMNS = 100
+# The cache evicts in batches, at most 0.3 s apart while it is in use.
+EVICTION_SECONDS = 0.4
 
 
 @pytest.fixture(scope="module")
@@ -37,6 +40,7 @@ def metadata_reads(warehouse: RecordedWarehouse, action: Callable[[], object]) -
     """The least of three runs, which excludes background work."""
     counts = []
     for _ in range(3):
+        time.sleep(EVICTION_SECONDS)
         warehouse.take_requests()
         action()
         counts.append(sum(request[:2] == ("GET", "metadata") for request in warehouse.take_requests()))

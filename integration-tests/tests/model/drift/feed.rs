@@ -147,9 +147,12 @@ impl Feed {
         self.truth.extend(rows);
         self.check_rows().await?;
         let warnings = self.warnings().await;
-        // A pipe logs the attempt after which it widens the column.
-        let changes_type = drift == Drift::MoreDigits || drift == Drift::AddField && self.setup.awaits_field;
-        let is_expected = |warning: &&String| changes_type && warning.starts_with("skipped_file");
+        // The attempt after which a column gets another type is logged.
+        let has_first_values = drift == Drift::AddField && self.setup.awaits_field;
+        let is_expected = |warning: &&String| match warning.starts_with("first_values") {
+            true => has_first_values,
+            false => (has_first_values || drift == Drift::MoreDigits) && warning.starts_with("skipped_file"),
+        };
         match warnings.iter().skip(earlier_warnings).find(|warning| !is_expected(warning)) {
             Some(warning) if is_harmless => Err(Violation::FalseAlarm(warning.clone())),
             _ => Ok(()),
