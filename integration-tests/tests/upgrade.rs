@@ -383,7 +383,9 @@ async fn rows_of_the_release_are_corrected_only_if_they_have_sources() {
     cluster.change_worker(0, None).await;
     run(&client, "COPY INTO old_rewrite FROM @s").await;
     cluster.change_worker(0, Some(&released())).await;
-    cluster.ready().await;
+    // The session of the previous worker can still be listed, and a worker of 0.1.0 refuses its token for good.
+    let probe = "SELECT sum(a) FROM old_rewrite";
+    wait::until("the released worker answers", async || client.query(probe).await.is_ok()).await;
     run(&client, "UPDATE old_rewrite SET a = 0 WHERE a = 1").await;
     cluster.change_worker(0, None).await;
     cluster.ready().await;
