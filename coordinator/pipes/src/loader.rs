@@ -20,6 +20,7 @@ use stevedore_state::pipes::{
 };
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::drift;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -73,7 +74,8 @@ pub(crate) struct Loader {
     abort: Option<Abort>,
     /// The last batch that this loader has started is a single delivery.
     is_one_delivery: bool,
-    /// The last [`BoundPipe::strict_digest`]. A new loader cannot know what has changed, so it retries held files once.
+    /// The [`BoundPipe::strict_digest`] for which this loader has retried the held files. Below feature level 5 the state does
+    /// not record it, so each new loader retries them.
     strict_digest: Option<String>,
     /// The paths and revisions of the held files whose fix was sought, so that a failed search is not repeated at once.
     examined: HashSet<(String, u64)>,
@@ -181,14 +183,15 @@ impl Loader {
         }
     }
 
-    fn change_in(&self, bound: &BoundPipe) -> Change {
+    fn change_in(&self, bound: &BoundPipe) -> Result<Change> {
         if bound.scope != self.pipe.scope {
-            Change::Scope
-        } else if bound.strict_digest != self.strict_digest {
-            Change::StrictRules
-        } else {
-            Change::Nothing
+            return Ok(Change::Scope);
         }
+        let retried_for = match &self.strict_digest {
+            Some(digest) => Some(digest.clone()),
+            None => pipes::strict_digest(&*self.replica.local(), &self.pipe)?,
+        };
+        Ok(if bound.strict_digest == retried_for { Change::Nothing } else { Change::StrictRules })
     }
 
     async fn bind_and_act(
@@ -213,18 +216,14 @@ impl Loader {
                 return Ok(expires_on_ms);
             }
         };
-        let action = bound_action(state, self.change_in(&bound));
+        let action = bound_action(state, self.change_in(&bound)?);
         // If the new scope cannot be recorded, the next step tries again at once.
         if action != BoundAction::AdoptScope {
             self.next_check_ms = now_ms + CHECK_INTERVAL_MS;
         }
         match action {
             BoundAction::AdoptScope => self.adopt_scope(bound, progress).await?,
-            BoundAction::RetryHeldFiles => {
-                intake::retry(&self.replica, &self.pipe, None).await?;
-                self.strict_digest = bound.strict_digest;
-                self.abort = None;
-            }
+            BoundAction::RetryHeldFiles => self.retry_held_files(bound.strict_digest).await?,
             BoundAction::RecheckStop => self.recheck_stop(&bound, now_ms).await?,
             BoundAction::RecheckAbort => self.recheck_abort(&bound).await?,
             BoundAction::Proceed => {
@@ -256,6 +255,18 @@ impl Loader {
         warn(&self.replica, &self.pipe, &bound, missing).await?;
         self.propose(PipeChange::SetScope { version: self.pipe.version, scope: bound.scope }).await?;
         std::future::pending().await
+    }
+
+    /// Records the digest last, so that a new leader repeats an interrupted retry.
+    async fn retry_held_files(&mut self, digest: Option<String>) -> Result<()> {
+        intake::retry(&self.replica, &self.pipe, None).await?;
+        if self.replica.level()? >= drift::LEVEL {
+            let step = PipeStep::RecordStrictDigest { version: self.pipe.version, digest: digest.clone() };
+            self.replica.propose(self.pipe.step(step)).await?;
+        }
+        self.strict_digest = digest;
+        self.abort = None;
+        Ok(())
     }
 
     async fn recheck_stop(&mut self, bound: &BoundPipe, now_ms: UnixMillis) -> Result<()> {

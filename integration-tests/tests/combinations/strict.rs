@@ -34,6 +34,22 @@ async fn a_held_file_among_many_is_kept_and_loads_when_the_table_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_held_file_stays_held_through_a_restart() {
+    let site = strict_site().await;
+    site.put("a.csv", "id,w\n1,x\n");
+    site.pipe("").await;
+    let record = "SELECT state, received_on, reason FROM system.pipe_files";
+    let held = site.run(record).await;
+    assert_eq!(held[0]["state"], "failed");
+
+    site.restart().await;
+    site.put("b.csv", "id,v\n2,x\n");
+    site.settle().await;
+    assert_eq!(site.ids().await, [2]);
+    assert_eq!(site.run(record).await, held);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_correction_that_undoes_a_delete_is_held_alone() {
     let site = strict_site().await;
     site.put("a.csv", "id,v\n1,x\n2,x\n");

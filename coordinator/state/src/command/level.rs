@@ -102,9 +102,10 @@ impl Command {
             Self::ChangeLedger { job: _, change: _ } | Self::RemoveLoads { job: _, round: _, step: _ } => {
                 NEW_IN_2
             }
-            Self::PipeStep { step: PipeStep::RecordFix { .. }, .. } | Self::RecordDefinition { .. } => {
-                drift::LEVEL
+            Self::PipeStep {
+                step: PipeStep::RecordFix { .. } | PipeStep::RecordStrictDigest { .. }, ..
             }
+            | Self::RecordDefinition { .. } => drift::LEVEL,
             Self::PipeStep { step: PipeStep::Dismiss(_) | PipeStep::RetryDismissed(_), .. } => {
                 DISMISSAL_LEVEL
             }

@@ -72,6 +72,10 @@ pub(super) fn empty_file(pipe: PipeId, path: &str) -> Key {
     details(pipe).u8(b'n').text(path)
 }
 
+pub(super) fn strict_digest(pipe: PipeId) -> Key {
+    details(pipe).u8(b's')
+}
+
 pub(super) fn upload(pipe: PipeId, path: &str) -> Key {
     details(pipe).u8(b'u').text(path)
 }

@@ -61,7 +61,7 @@ pub use self::reload::{
 };
 pub(crate) use self::step::run_step;
 #[doc(hidden)]
-pub use self::step::{PipeStep, warnings, was_empty};
+pub use self::step::{PipeStep, strict_digest, warnings, was_empty};
 use crate::catalog::objects::missing;
 use crate::keys::{read, read_all};
 use crate::view::ReadView;

@@ -42,6 +42,9 @@ pub enum PipeStep {
     RetryDismissed(Vec<String>),
     /// Feature level 5.
     RecordFix { path: String, fix: Box<FileFix> },
+    /// This version of the pipe has retried its held files for the definitions with this digest. `None` if its table is no
+    /// longer strict. Feature level 5.
+    RecordStrictDigest { version: u64, digest: Option<String> },
 }
 
 #[doc(hidden)]
@@ -66,6 +69,12 @@ pub fn was_empty(
 ) -> Result<bool> {
     let known: Option<(String, FileVersion)> = read(view, &keys::empty_file(pipe, path))?;
     Ok(known.is_some_and(|known| known.0 == digest && known.1.same_content(version)))
+}
+
+/// See [`PipeStep::RecordStrictDigest`]. `None` if the pipe has been altered since.
+pub fn strict_digest(view: &dyn ReadView, pipe: &Pipe) -> Result<Option<String>> {
+    let recorded: Option<(u64, Option<String>)> = read(view, &keys::strict_digest(pipe.id))?;
+    Ok(recorded.filter(|(version, _)| *version == pipe.version).and_then(|(_, digest)| digest))
 }
 
 pub(crate) fn run_step(
@@ -97,6 +106,9 @@ pub(crate) fn run_step(
         PipeStep::Dismiss(dismissals) => changes.dismiss(dismissals)?,
         PipeStep::RetryDismissed(paths) => paths.iter().try_for_each(|path| changes.retry_file(path))?,
         PipeStep::RecordFix { path, fix } => changes.record_fix(path, fix)?,
+        PipeStep::RecordStrictDigest { version, digest } => {
+            changes.writes.put(keys::strict_digest(id), &(version, digest))?;
+        }
         PipeStep::Stop { .. } if changes.progress.may_reload => {}
         PipeStep::Stop { reason } => {
             // Only a user can end this stall, so it raises an alert even if it follows another one.
