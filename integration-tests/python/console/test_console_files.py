@@ -96,6 +96,15 @@ def test_the_file_that_aborted_a_copy_is_found(console: Console, feed: LocalPipe
     assert feed.sql(held) == []
 
 
+def test_a_forced_load_that_fails_does_not_hold_a_loaded_version(console: Console, feed: LocalPipe) -> None:
+    feed.write("a.csv", 1, "oops")
+    feed.sql(feed.copy_statement("ON_ERROR = CONTINUE"))
+    console.api.error("POST", "statements", sql=feed.copy_statement("FORCE = TRUE"))
+    files = find(console.api, table=feed.table)
+    assert [file["status"] for file in files] == ["rejected", "partially_loaded"]
+    assert {file["file_state"] for file in files} == {"partially_loaded"}
+
+
 def test_a_file_of_a_pipe_is_listed_once_in_each_state(console: Console, feed: LocalPipe) -> None:
     api = console.api
     feed.write("bad.csv", "oops")

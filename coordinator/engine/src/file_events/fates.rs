@@ -49,10 +49,11 @@ impl<'a> LoadFates<'a> {
             FileStatusKind::Empty => FileFate::Empty,
         };
         let Some(other) = self.latest_result(&file.path)? else { return Ok(fate) };
-        // A load with FORCE can fail on a version whose rows the table already has.
-        let has_same_rows = other.status.has_rows()
-            && other.result.as_ref().is_some_and(|load| load.version.same_content(&file.version));
-        Ok(if has_same_rows || self.is_later(&other) { other.status.fate() } else { fate })
+        Ok(if other.supersedes(Some(&file.version), self.is_later(&other)) {
+            other.status.fate()
+        } else {
+            fate
+        })
     }
 
     pub(crate) fn of_skipped(&self, name: &str, reason: SkipReason) -> Result<FileFate> {

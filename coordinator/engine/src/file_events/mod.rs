@@ -13,6 +13,7 @@ use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_fate::FileFate;
+use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::{FileIndex, JobId};
 
 use self::status::FileStatus;
@@ -32,6 +33,16 @@ pub(crate) struct Event {
     /// 0 if it is unknown.
     pub(crate) on_ms: UnixMillis,
     pub(crate) result: Option<LoadedBy>,
+}
+
+impl Event {
+    /// Whether this, the newest result of a path, replaces the state that an attempt without rows has left. It does if it came
+    /// later, or if it has the rows of the same version, on which a load with FORCE can fail.
+    fn supersedes(&self, attempted: Option<&FileVersion>, is_later: bool) -> bool {
+        let versions = self.result.as_ref().zip(attempted);
+        let is_same_version = versions.is_some_and(|(load, attempted)| load.version.same_content(attempted));
+        is_later || (self.status.has_rows() && is_same_version)
+    }
 }
 
 /// The events that the ledger has for a path, newest first.
@@ -74,13 +85,18 @@ pub(crate) fn recorded(view: &dyn ReadView, table: &Table, store: u32, path: &st
     Ok(events)
 }
 
-/// The current state of the file of `events[index]`. A failure no longer holds a file that a newer event has loaded.
+/// The current state of the file of `events[index]`. A failure does not hold a file that another event has loaded.
 pub(crate) fn fate_at(events: &[Event], index: usize) -> FileFate {
-    let own = events[index].status;
-    let newer = events[..index].iter().map(|event| event.status).find(|status| status.is_result());
-    match newer {
-        Some(newer) if own.fate() == FileFate::Held => newer.fate(),
-        _ => own.fate(),
+    let own = &events[index];
+    let fate = own.status.fate();
+    let attempted = own.result.as_ref().map(|load| &load.version);
+    match events.iter().enumerate().find(|(_, event)| event.status.is_result()) {
+        Some((position, result))
+            if fate == FileFate::Held && result.supersedes(attempted, position < index) =>
+        {
+            result.status.fate()
+        }
+        _ => fate,
     }
 }
 

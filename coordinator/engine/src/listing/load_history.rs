@@ -15,11 +15,11 @@ use stevedore_state::catalog::Table;
 use stevedore_state::external_catalogs;
 use stevedore_state::jobs::{self, FileStatus, HistoryCursor, HistoryEntry, HistoryFile, SkipReason};
 use stevedore_state::view::ReadView;
-use stevedore_types::Result;
 use stevedore_types::file_fate::FileFate;
 use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
 
 use super::scan::{Row, RowStream, stepwise};
 use crate::file_events::fates::LoadFates;
@@ -92,7 +92,9 @@ fn withhold_error(entry: &mut HistoryEntry) {
 /// The current state of each entry's file. The entries of a page belong to one job.
 fn file_fates(view: &dyn ReadView, table: &Table, page: &[HistoryEntry]) -> Result<Vec<FileFate>> {
     let Some(first) = page.first() else { return Ok(Vec::new()) };
-    let Some(job) = jobs::job(view, first.job)? else { return Ok(Vec::new()) };
+    let job = jobs::job(view, first.job)?.ok_or_else(|| {
+        Error::internal(format!("the load history lists job {}, which has no record", first.job))
+    })?;
     let fates = LoadFates::new(view, &job, Some(table))?;
     page.iter()
         .map(|entry| match &entry.file {
