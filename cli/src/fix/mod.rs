@@ -132,11 +132,11 @@ async fn describe_absence(client: &Client, pipe: Option<&str>) -> Result<String>
         [count, _] if count != "0" => format!(
             "files that have failed, but have no fix yet: {count}; run this again shortly, or see their reasons in system.pipe_files"
         ),
-        // After a restart, a pipe tries its held files again.
+        // After its table has changed, a pipe tries its held files again.
         [_, count] if count != "0" => {
             format!("no file waits for an answer now; files that are being loaded or tried again: {count}")
         }
-        _ => "no file waits for an answer".to_owned(),
+        _ => "no file waits for an answer in the pipes on which you have MONITOR".to_owned(),
     })
 }
 

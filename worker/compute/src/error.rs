@@ -314,7 +314,7 @@ fn subquery(text: &str) -> Option<Error> {
     let is = |begins: &[&str]| begins.iter().any(|begin| text.starts_with(begin));
     if is(COLUMNS) {
         let what = "a scalar or IN subquery must return exactly one column";
-        return Some(Error::invalid(what));
+        return Some(Error::invalid(what).hint("to compare several columns, use EXISTS or NOT EXISTS"));
     }
     is(PLACES).then(unsupported_subquery)
 }

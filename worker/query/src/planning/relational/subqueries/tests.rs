@@ -94,7 +94,11 @@ async fn a_correlated_subquery_looks_a_value_up() {
 #[tokio::test]
 async fn unsupported_subquery_errors_use_sql_terms() {
     for sql in ["SELECT (SELECT x, y FROM e)", "SELECT 1 FROM p WHERE id IN (SELECT x, y FROM e)"] {
-        assert_eq!(error(sql).await, "a scalar or IN subquery must return exactly one column", "{sql}");
+        assert_eq!(
+            error(sql).await,
+            "a scalar or IN subquery must return exactly one column; to compare several columns, use EXISTS or NOT EXISTS",
+            "{sql}"
+        );
     }
     let sql = "SELECT id FROM p WHERE row_number() OVER (ORDER BY id) > 2";
     assert_eq!(
