@@ -34,7 +34,7 @@ impl FlightToken {
         Guard(self.clone())
     }
 
-    /// The token to present in calls to other workers. All workers share the same one.
+    /// The token as a caller presents it. Each worker process has its own.
     ///
     /// # Errors
     /// Unavailable, before the worker is registered.
