@@ -136,6 +136,21 @@ REDIRECTS = {
     "internals/tables/#row-changes": "crates/worker/#row-changes",
     "internals/time/": "crates/coordinator/#time-and-retries",
     "internals/transactions-and-streams/": "crates/engine/#transactions",
+    "speed/#comparison-with-other-engines": "speed/#results",
+    "speed/#concurrent-writers": "internals/benchmarks/#concurrent-writers",
+    "speed/#coordinator-limits": "internals/benchmarks/#coordinator-limits",
+    "speed/#from-s3-to-s3": "internals/benchmarks/#from-s3-to-s3",
+    "speed/#iceberg-rest-catalog": "internals/benchmarks/#iceberg-rest-catalog",
+    "speed/#keyed-tables": "internals/benchmarks/#keyed-tables",
+    "speed/#large-load-histories": "internals/benchmarks/#large-load-histories",
+    "speed/#microbenchmarks": "internals/benchmarks/#microbenchmarks",
+    "speed/#more-workers": "internals/benchmarks/#more-workers",
+    "speed/#pipes": "internals/benchmarks/#pipes",
+    "speed/#scaling": "internals/benchmarks/#scaling",
+    "speed/#small-commits": "internals/benchmarks/#small-commits",
+    "speed/#steps-of-pipelines": "internals/benchmarks/#steps-of-pipelines",
+    "speed/#transforms-bad-rows-and-detection": "internals/benchmarks/#transforms-bad-rows-and-detection",
+    "speed/#web-console": "internals/benchmarks/#web-console",
 }
 # A browser does not send the anchor to the server, so a script chooses the target.
 REDIRECT_PAGE = Template("""<!doctype html>
@@ -152,6 +167,11 @@ location.replace(target);
 <a href="$target">This page has moved.</a>
 </html>
 """)
+# For a page that still exists, but has lost sections.
+MOVED_SECTIONS_SCRIPT = Template("""<script>
+const movedSections = $sections;
+if (location.hash in movedSections) location.replace(movedSections[location.hash]);
+</script>""")
 EXAMPLE = ROOT / "deploy/example"
 EXAMPLE_PAGE = "how-to/deploy-example.md"
 CODE_BLOCK = re.compile(r"(^ *```.*?^ *```$)", re.MULTILINE | re.DOTALL)
@@ -208,9 +228,13 @@ def on_page_content(html: str, **_: object) -> str:
     return re.sub(r"<td>.*?</td>", lambda cell: cell[0].replace(r"\|", "|"), html)
 
 
-def on_post_page(html: str, page: Page, **_: object) -> None:
+def on_post_page(html: str, page: Page, **_: object) -> str:
     for url in REMOTE_RESOURCE.findall(html):
         log.warning("%s loads '%s' from another host", page.file.src_uri, url)
+    if sections := moved_sections(page.url):
+        script = MOVED_SECTIONS_SCRIPT.substitute(sections=json.dumps(sections))
+        return html.replace("</head>", f"{script}</head>", 1)
+    return html
 
 
 def on_post_build(config: MkDocsConfig) -> None:
@@ -225,9 +249,16 @@ def on_post_build(config: MkDocsConfig) -> None:
             (site / old / "index.html").write_text(render_redirect(old), encoding="utf-8")
 
 
+def path_to_root(address: str) -> str:
+    return "../" * address.count("/")
+
+
+def moved_sections(address: str) -> dict[str, str]:
+    """The former anchors of a page, and their targets relative to it."""
+    moved = {old: new for old, new in REDIRECTS.items() if old.startswith(f"{address}#")}
+    return {old.removeprefix(address): path_to_root(address) + new for old, new in moved.items()}
+
+
 def render_redirect(address: str) -> str:
-    to_root = "../" * address.count("/")
-    sections = {
-        old.removeprefix(address): to_root + new for old, new in REDIRECTS.items() if old.startswith(f"{address}#")
-    }
-    return REDIRECT_PAGE.substitute(target=to_root + REDIRECTS[address], sections=json.dumps(sections))
+    target = path_to_root(address) + REDIRECTS[address]
+    return REDIRECT_PAGE.substitute(target=target, sections=json.dumps(moved_sections(address)))

@@ -62,6 +62,7 @@ def test_a_warning_is_shown_as_a_box(page):
         ("how-to/revert-a-load/#revert-a-whole-copy", "how-to/correct-data/#revert-a-whole-copy"),
         ("how-to/catalog-trino/#limitations", "how-to/other-engines/#trino-limits"),
         ("guide/without-strict/#modified-uploads", "guide/compatibility/#modified-uploads"),
+        ("speed/#small-commits", "internals/benchmarks/#small-commits"),
     ],
 )
 def test_an_old_address_leads_to_the_same_text(page, old, new):
