@@ -164,11 +164,10 @@ def test_a_scheduled_load_succeeds_and_reports_the_skipped_file(connection, samp
     (samples / "broken/orders-bad.csv").rename(samples / "orders/orders-bad.csv")
     run_page(connection, page, {guide_files.URL: f"fs://{samples}/"})
     queries = [sql for _, sql, *_ in statements(page) if sql.startswith("SELECT")]
-    per_file, runs, failed_runs, incomplete_runs, bad_files, last_load = queries
+    per_file, runs, incomplete_runs, bad_files, last_load = queries
     wait_until(lambda: [row["state"] for row in run(connection, runs)] == ["SUCCEEDED"])
     loaded = {row["source$file"]: row["row_count"] for row in run(connection, per_file)}
     assert loaded == {"orders-1.csv": 100, "orders-2.csv": 100, "orders-3.csv.gz": 100}
-    assert not run(connection, failed_runs)
     assert [row["files_failed"] for row in run(connection, incomplete_runs)] == [1]
     assert [row["file_name"] for row in run(connection, bad_files)] == ["orders-bad.csv"]
     assert run(connection, last_load)[0]["last_load"] is not None

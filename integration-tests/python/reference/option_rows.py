@@ -34,9 +34,13 @@ def read_object_options(kind: str) -> list[Option]:
     return read_rows(f"common/types/src/options/{kind}.rs", "OPTIONS: &[OptionSpec] = &[", FUNCTION_ROW)
 
 
+def read_copy_clauses() -> list[Option]:
+    """These are written like options, but a stage cannot set them."""
+    return read_rows(COPY_SOURCE, "CLAUSES: &[OptionSpec] = &[", FUNCTION_ROW)
+
+
 def read_copy_options() -> list[Option]:
-    clauses = read_rows(COPY_SOURCE, "CLAUSES: &[OptionSpec] = &[", FUNCTION_ROW)
-    return clauses + read_rows(COPY_SOURCE, "\ncopy_options! {", MACRO_ROW)
+    return read_rows(COPY_SOURCE, "\ncopy_options! {", MACRO_ROW)
 
 
 def read_format_options() -> list[Option]:

@@ -42,12 +42,13 @@ def skip_comments(block: str, position: int) -> int:
 def string_value(literal: str) -> str:
     if literal.startswith("r"):
         return literal[2:-1]
-    if unknown := set(re.findall(r"\\(.)", literal, re.DOTALL)) - set("\\\"'"):
+    if unknown := set(re.findall(r"\\(.)", literal, re.DOTALL)) - set("\\\"'\n"):
         raise ValueError(f"the reference generator cannot read the escapes {unknown} in {literal}")
-    return re.sub(r"\\(.)", r"\1", literal[1:-1])
+    # A backslash at the end of a line continues the string.
+    return re.sub(r"\\(?:\n\s*|(.))", r"\1", literal[1:-1])
 
 
 def expand_constants(expression: str, source: str) -> str:
     """Replaces the names of the one-line constants of `source` with their values. Strings are left as they are."""
     constants = dict(re.findall(r"^(?:pub )?const (\w+): [^=\n]+ = (.*);$", source, re.MULTILINE))
-    return re.sub(rf"{STRING}|\b[A-Z_]+\b", lambda word: constants.get(word[0], word[0]), expression)
+    return re.sub(rf"{STRING}|\b[A-Z_]+\b", lambda word: constants.get(word[0], word[0]), expression, flags=re.DOTALL)

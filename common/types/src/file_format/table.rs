@@ -39,41 +39,55 @@ const TYPE: OptionSpec = option("TYPE", ValueType::Keyword(FormatKind::NAMES), "
 
 /// The options that unloading honors, or that cannot affect it.
 const GENERAL: &[Row] = rows! {
-    "COMPRESSION" => compression: keyword!(Compression), default("AUTO"), "The compression of the files; AUTO detects it.";
-    "RECORD_DELIMITER" => record_delimiter: TEXT, default(r"'\n'"), "What ends a record.";
-    "FIELD_DELIMITER" => field_delimiter: TEXT, default("','"), "What separates fields. If empty, each line is one field.";
-    "QUOTE" => quote: QUOTE, default("'\"'"), "The character that encloses a field, or NONE.";
-    "ESCAPE" => escape: ESCAPE, default("''"), "A further escape character inside quotes.";
-    "SKIP_HEADER" => skip_header: NUMBER, default("0"), "The number of lines to skip at the start of each file.";
+    "COMPRESSION" => compression: keyword!(Compression), default("AUTO"),
+        "The codec of a text file, which AUTO detects. Binary formats state their own.";
+    "RECORD_DELIMITER" => record_delimiter: TEXT, default(r"'\n'"), "One byte, or `\\r\\n`. `\\n` also accepts `\\r\\n`.";
+    "FIELD_DELIMITER" => field_delimiter: TEXT, default("','"),
+        "Up to 20 bytes, also as `\\xHH`. In TSV, the default is `\\t`. `''` reads each line as one field.";
+    "QUOTE" => quote: QUOTE, default("'\"'"), "What encloses a field: `\"`, `'`, a backtick or NONE.";
+    "ESCAPE" => escape: ESCAPE, default("''"), "`'\\\\'` enables backslash escapes.";
+    "SKIP_HEADER" => skip_header: NUMBER, default("0"),
+        "The lines to skip at the start of each file, including empty ones. A multiline field counts once.";
     "TRIM_SPACE" => trim_space: BOOL, default("FALSE"), "Removes white space around fields.";
     "NULL_DISPLAY" => null_display: TEXT, default(r"'\\N'"), "The text that means NULL.";
-    "ALLOW_QUOTED_NULLS" => allow_quoted_nulls: BOOL, default("FALSE"), "Reads NULL_DISPLAY as NULL even inside quotes.";
-    "NAN_DISPLAY" => nan_display: TEXT, default("'NaN'"), "The text that means NaN.";
-    "EMPTY_FIELD_AS" => empty_field_as: keyword!(EmptyFieldAs), default("NULL"), "The value of an empty field.";
-    "QUOTED_EMPTY_FIELD_AS" => quoted_empty_field_as: keyword!(EmptyFieldAs), default("STRING"),
-        "The value of an empty field in quotes.";
+    "ALLOW_QUOTED_NULLS" => allow_quoted_nulls: BOOL, default("FALSE"), "Applies NULL_DISPLAY and NULL_IF to quoted fields too.";
+    "NAN_DISPLAY" => nan_display: TEXT, default("'NaN'"), "Another spelling of NaN. `NaN` and `inf` are always recognized.";
+    "EMPTY_FIELD_AS" => empty_field_as: keyword!(EmptyFieldAs), default("NULL"),
+        "How to load an empty field. STRING is `''` in VARCHAR and BINARY, and otherwise NULL. FIELD_DEFAULT is the column's \
+         default, and is what TSV uses unless you set this.";
+    "QUOTED_EMPTY_FIELD_AS" => quoted_empty_field_as: keyword!(EmptyFieldAs), default("STRING"), "Like EMPTY_FIELD_AS, for `\"\"`.";
     "ERROR_ON_COLUMN_COUNT_MISMATCH" => error_on_column_count_mismatch: BOOL, default("TRUE"),
-        "Rejects a record with too many or too few fields.";
-    "BINARY_FORMAT" => binary_format: keyword!(BinaryFormat), default("HEX"), "How binary values are written as text.";
-    "ENCODING" => encoding: ENCODING, default("'UTF-8'"), "The character encoding, as a WHATWG label.";
+        "Rejects a record with too many or too few fields. FALSE gives missing trailing columns their default, and drops extra \
+         fields with a warning.";
+    "BINARY_FORMAT" => binary_format: keyword!(BinaryFormat), default("HEX"),
+        "How binary values are written as text. A query or expression decodes a CSV field only if you set this; `$1::STRING` is \
+         never decoded.";
+    "ENCODING" => encoding: ENCODING, default("'UTF-8'"), "Any WHATWG label, such as `GBK`. A byte order mark overrides it.";
     "ENCODING_ERROR_MODE" => encoding_error_mode: keyword!(EncodingErrorMode), default("STRICT"),
-        "Whether invalid bytes are an error or are replaced.";
-    "OUTPUT_HEADER" => output_header: BOOL, default("FALSE"), "Writes a header when unloading.";
-    "QUOTE_STYLE" => quote_style: keyword!(QuoteStyle), default("NECESSARY"), "Which fields get quotes when unloading.";
-    "NULL_FIELD_AS" => null_field_as: keyword!(NullFieldAs), default("NULL"), "The value of a field that is null.";
+        "Invalid bytes make a row bad, or REPLACE substitutes U+FFFD for them.";
+    "OUTPUT_HEADER" => output_header: BOOL, default("FALSE"), "When unloading, writes the column names first.";
+    "QUOTE_STYLE" => quote_style: keyword!(QuoteStyle), default("NECESSARY"),
+        "Which values an unload quotes: the ambiguous ones, all but NULL, all but NULL and numbers, or none.";
+    "NULL_FIELD_AS" => null_field_as: keyword!(NullFieldAs), default("NULL"), "How to load a JSON `null`.";
     "MISSING_FIELD_AS" => missing_field_as: keyword!(MissingFieldAs), default("ERROR"),
-        "The value of a field that a record or file lacks.";
-    "NULL_IF" => null_if: TEXTS, default("()"), "Strings that are read as NULL.";
-    "USE_LOGIC_TYPE" => use_logic_type: BOOL, default("TRUE"), "Applies the logical types of Parquet and Avro.";
+        "How to load a column that a file or record lacks. NULL is only for text formats. A strict table accepts missing optional \
+         columns without this option.";
+    "NULL_IF" => null_if: TEXTS, default("()"), "Strings that load as NULL into any type, except inside nested values.";
+    "USE_LOGIC_TYPE" => use_logic_type: BOOL, default("TRUE"),
+        "FALSE reads dates and times as their stored integers, and Avro's decimals, durations and byte UUIDs as BINARY.";
     "PARSE_HEADER" => parse_header: BOOL, default("FALSE"), level(1),
-        "Takes the names of columns from the first record that is not skipped.";
-    "COMMENT_PREFIX" => comment_prefix: TEXT, default("''"), level(1), "Skips the lines that start with this text.";
-    "DECIMAL_SEPARATOR" => decimal_separator: DECIMAL_SEPARATOR, default("'.'"), level(1), "A point or a comma.";
-    "DATE_ORDER" => date_order: keyword!(DateOrder), default("YMD"), level(1), "The order of year, month and day in dates.";
+        "Takes the names of the fields from the first line that is not skipped. A strict table expects a header unless you set \
+         FALSE.";
+    "COMMENT_PREFIX" => comment_prefix: TEXT, default("''"), level(1),
+        "Skips the lines that start with this text, except inside quotes.";
+    "DECIMAL_SEPARATOR" => decimal_separator: DECIMAL_SEPARATOR, default("'.'"), level(1),
+        "A period or a comma. A comma also allows periods or spaces between thousands.";
+    "DATE_ORDER" => date_order: keyword!(DateOrder), default("YMD"), level(1),
+        "DMY reads `31/12/2024` and `31-12-24`. MDY reads `12/31/2024 11:59 PM`.";
     "EPOCH_UNIT" => epoch_unit: keyword!(EpochUnit), default("AUTO"), level(2),
         "The unit of numbers that are loaded as timestamps.";
     "ERROR_ON_UNKNOWN_FIELD" => error_on_unknown_field: BOOL, default("FALSE"), level(2),
-        "Rejects a record with a field that matches no column.";
+        "Rejects a record with a field that matches no column, unless the COPY has a SELECT.";
     "ESCAPE_FORMULAS" => escape_formulas: BOOL, default("FALSE"), level(2),
         "When unloading, keeps a spreadsheet from evaluating strings.";
 };
@@ -86,25 +100,32 @@ pub(super) const LOAD_ONLY: &[Row] = rows! {
     "MEMBER_PATTERN" => member_pattern: TEXT, default("''"), level(2), "Selects the members of an archive.";
     "RECORD_PATH" => record_path: TEXT, default("''"), level(2), "The keys that lead to the array of records, separated by dots.";
     "ROW_TAG" => row_tag: TEXT, default("''"), level(2), "The XML element that is a row; by default each child of the root.";
-    "SHEET" => sheet: TEXT, default("''"), level(2), "The name of the worksheet.";
-    "SHEET_PATTERN" => sheet_pattern: TEXT, default("''"), level(5), "Selects several worksheets.";
-    "RANGE" => range: CELL_RANGE, level(2), "The cells to read.";
+    "SHEET" => sheet: TEXT, default("''"), level(2),
+        "The name of the sheet, even a hidden one. By default, it is the first visible sheet with values, and the warning \
+         `unread_parts` lists the others.";
+    "SHEET_PATTERN" => sheet_pattern: TEXT, default("''"), level(5), "A regular expression for the whole names of visible sheets.";
+    "RANGE" => range: CELL_RANGE, level(2),
+        "The cells to read: `'B3:F100'`, `'B3:F'`, `'B:F'`, or `'B3'` for everything below and to the right.";
     "FIELD_WIDTHS" => field_widths: WIDTHS, level(2), "The width of each field of a fixed-width record.";
     "SKIP_FOOTER" => skip_footer: NUMBER, default("0"), level(2), "The number of records to skip at the end of each file.";
     "FOOTER_PATTERN" => footer_pattern: TEXT, default("''"), level(2), "Skips the last lines as long as they match.";
-    "SKIP_RULE_LINES" => skip_rule_lines: BOOL, default("FALSE"), level(2), "Skips lines such as ----+---.";
-    "BRACKET_QUOTES" => bracket_quotes: BOOL, default("FALSE"), level(2), "Lets square brackets enclose a field.";
+    "SKIP_RULE_LINES" => skip_rule_lines: BOOL, default("FALSE"), level(2), "Skips lines such as `----+---`.";
+    "BRACKET_QUOTES" => bracket_quotes: BOOL, default("FALSE"), level(2), "Reads `[01/May/2024:10:00:00 +0000]` as one field.";
     "FIELD_GAP" => field_gap: GAP, default("0"), level(2), "The number of spaces between fixed-width fields.";
-    "SKIP_REPEATED_HEADERS" => skip_repeated_headers: BOOL, default("FALSE"), level(2), "Skips records that equal the header.";
+    "SKIP_REPEATED_HEADERS" => skip_repeated_headers: BOOL, default("FALSE"), level(2),
+        "Skips later copies of the header, and of the lines that SKIP_HEADER skips.";
     "HEADER_PREFIX" => header_prefix: TEXT, default("''"), level(2), "Takes the line that starts with this text as the header.";
     "DATE_FORMAT" => date_format: DATETIME_FORMAT, default("AUTO"), level(2), "The pattern of dates.";
-    "TIMESTAMP_FORMAT" => timestamp_format: DATETIME_FORMAT, default("AUTO"), level(2), "The pattern of timestamps.";
-    "THOUSANDS_SEPARATOR" => thousands_separator: TEXT, default("''"), level(2), "The character that groups digits.";
-    "CURRENCY_SYMBOL" => currency_symbol: TEXT, default("''"), level(2), "A symbol that is ignored beside numbers.";
+    "TIMESTAMP_FORMAT" => timestamp_format: DATETIME_FORMAT, default("AUTO"), level(2),
+        "The pattern of timestamps, such as `'DD-MON-YY HH12.MI.SS.FF AM'`.";
+    "THOUSANDS_SEPARATOR" => thousands_separator: TEXT, default("''"), level(2), "A comma, period, space, apostrophe or underscore.";
+    "CURRENCY_SYMBOL" => currency_symbol: TEXT, default("''"), level(2),
+        "One symbol, such as `$` or `EUR`, that may precede or follow a number.";
     "SKIP_NULL_RECORDS" => skip_null_records: BOOL, default("FALSE"), level(3), "Skips JSON records that are null.";
-    "FIELD_COUNT" => field_count: FIELD_COUNT, level(3), "The number of fields in every record.";
+    "FIELD_COUNT" => field_count: FIELD_COUNT, level(3), "The number of fields that every record must have.";
     "ERROR_ON_AMBIGUOUS_NUMBER" => error_on_ambiguous_number: BOOL, default("FALSE"), level(3),
-        "Rejects a number such as 1.250 unless DECIMAL_SEPARATOR is set.";
+        "Rejects a number such as `1.250` unless DECIMAL_SEPARATOR is set. A strict table does so by default if the delimiter is a \
+         semicolon.";
     "HEADER_PATTERN" => header_pattern: TEXT, default("''"), level(3),
         "Takes the first matching line as the header, and skips those above it.";
 };

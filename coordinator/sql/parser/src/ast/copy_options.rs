@@ -64,7 +64,7 @@ macro_rules! copy_options {
 copy_options! {
     "ON_ERROR" => on_error: OnError, Keyword(&["ABORT", "CONTINUE", "SKIP_FILE", "SKIP_DELIVERY"]), default("ABORT"),
         "What a bad row does to its file and to the statement.";
-    "FORCE" => force: bool, Bool, default("FALSE"), "Also loads files that are already loaded.";
+    "FORCE" => force: bool, Bool, default("FALSE"), "Loads files again, which duplicates their rows unless ON_CHANGE is REPLACE.";
     "PURGE" => purge: bool, Bool, default("FALSE"), "Deletes the loaded files after the commit.";
     "MAX_FILES" => max_files: u32, Number { min: 1, max: 15_000 }, "Loads at most this many new files.";
     "RETURN_FAILED_ONLY" => return_failed_only: bool, Bool, default("FALSE"), "Returns only files with errors.";
