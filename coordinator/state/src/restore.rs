@@ -119,6 +119,7 @@ pub fn begin(view: &dyn ReadView, now_ms: UnixMillis, cluster_id: &str) -> Resul
             writes.put(keys::link(link.table), &Link { open: None, ..link })?;
         }
         pipes::list_all_again(writes)?;
+        pipes::restore::forget_strict_digests(writes)?;
         if writes.level()? >= 2 {
             pipes::restore::leave_gap(writes, GAP)?;
         }

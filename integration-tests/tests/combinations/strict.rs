@@ -50,6 +50,22 @@ async fn a_held_file_stays_held_through_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_was_corrected_and_purged_after_the_backup_is_not_held_after_a_restore() {
+    let site = strict_site().await;
+    site.put("a.csv", "id,w\n1,x\n");
+    site.pipe("PURGE = TRUE").await;
+    assert_eq!(site.pipe_files().await, ["a.csv: failed"]);
+    site.back_up().await;
+    site.put("a.csv", "id,v\n1,x\n");
+    site.advance_until("the file is purged", async || !site.has_file("a.csv")).await;
+
+    site.restore().await;
+    site.settle().await;
+    assert_eq!(site.pipe_files().await, NONE);
+    assert_eq!(site.ids().await, [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_correction_that_undoes_a_delete_is_held_alone() {
     let site = strict_site().await;
     site.put("a.csv", "id,v\n1,x\n2,x\n");
