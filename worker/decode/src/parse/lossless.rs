@@ -11,7 +11,7 @@
 //! | TIMESTAMP | nanoseconds; a local time that the clocks skip | a local time that occurs twice |
 //!
 //! A strict table also accepts nanoseconds and binary noise, and treats every FLOAT like an inferred one. It rejects an integer
-//! whose producer has evidently dropped digits: see [`is_shortened`].
+//! whose producer has evidently dropped digits: see `is_shortened`.
 //!
 //! An out-of-range number is an error with or without LOSSLESS. Strings are checked by their parsers (`values`), and arrays of
 //! other types by the casts (`crate::cast`). Both call the functions here.
