@@ -174,8 +174,8 @@ async fn the_leader_is_killed_during_a_copy() {
     assert_answers(&cluster, leader).await;
 }
 
-/// Two slices of a hundred files. Neither is accepted while the readers are held, so only the leader, which the workers report
-/// to, knows of any progress.
+/// No slice is accepted while the second hundred files are held, so only the leader, which the workers report to, knows of any
+/// progress.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn every_coordinator_tells_how_far_running_slices_are() {
@@ -184,7 +184,8 @@ async fn every_coordinator_tells_how_far_running_slices_are() {
     let cluster = cluster_over(&s3, config).await;
     write_files(&s3, FILES..MORE_FILES);
     let (leader, _) = cluster.leader().await;
-    s3.hold(Operation::Read, "/bucket/in/", MORE_FILES / 4);
+    // By name, because a worker requests many files at once, and makes no progress until it has the first.
+    s3.hold(Operation::Read, "/bucket/in/01", 0);
     let job = submit(&cluster, leader, COPY).await;
     s3.wait_until_held(2).await;
     for follower in (0..3).filter(|coordinator| *coordinator != leader) {
@@ -194,7 +195,7 @@ async fn every_coordinator_tells_how_far_running_slices_are() {
             let request = v1::GetJobRequest { job_id: job.clone(), ..Default::default() };
             let progress = client.jobs().get_job(request).await.unwrap().into_inner().progress.unwrap();
             if progress.files_done > 0 && progress.rows > 0 && progress.bytes_done > 0 {
-                assert!(progress.files_done <= (MORE_FILES / 4) as u64, "{progress:?}");
+                assert!(progress.files_done <= (MORE_FILES / 2) as u64, "{progress:?}");
                 break;
             }
             assert!(start.elapsed() < TIMEOUT, "coordinator {follower} tells no progress: {progress:?}");
