@@ -66,10 +66,11 @@ impl LoadRules {
     }
 
     pub(crate) fn level(&self) -> u32 {
-        if !self.provisional.is_empty()
-            || self.single_file_snapshots.is_some()
-            || self.on_warning.level() == drift::LEVEL
-        {
+        self.level_of_columns_and_files().max(self.on_warning.level())
+    }
+
+    fn level_of_columns_and_files(&self) -> u32 {
+        if !self.provisional.is_empty() || self.single_file_snapshots.is_some() {
             drift::LEVEL
         } else if !self.null_markers.is_empty() {
             NULL_IF_LEVEL
@@ -82,7 +83,7 @@ impl LoadRules {
         } else if self.only_declared_defaults || !self.aliases.is_empty() {
             STRICT_LEVEL
         } else {
-            self.on_warning.level()
+            0
         }
     }
 }

@@ -22,6 +22,7 @@ const FROZEN: [&str; RELEASED_LEVEL as usize + 1] = [
     "ba0319ec43a361f439bc28076304ed6f0510210a1273092dfd25b14fa21cc8c9",
     "53823c7367ee98aeb83035e0759abe976e984a8a688d4ec11ed3591c1955f8c5",
     "dc9a29dba375c6d941a65b0f314e5b771ee1b90364bcd718bf4ba1ff844ae38f",
+    "33049b3d2e4a015eeac1307b3ad60571327802fd067877e929e0763cd9aa40f5",
 ];
 
 fn recorded(level: u32) -> Vec<u8> {

@@ -13,6 +13,9 @@ pub enum Severity {
     /// A load warning since feature level 4. So that older loads keep running, it stops a load only if its table is strict or
     /// ON_WARNING names it.
     StrictWarning,
+    /// A load warning since feature level 6. So that older loads keep running, also those of strict tables, it stops a load only
+    /// if ON_WARNING names it.
+    AdvisoryWarning,
     /// Only format detection finds it. `stevedore load` applies ON_WARNING to it.
     DetectionWarning,
     /// Information that arises while files are listed or read. ON_WARNING applies to it only if it names the code.

@@ -60,6 +60,9 @@ impl OnWarning {
 
     /// The feature level of the members that can apply it.
     pub fn level(&self) -> u32 {
+        if self.codes.iter().chain(&self.except).any(|code| code.severity() == Severity::AdvisoryWarning) {
+            return 6;
+        }
         if self.codes.iter().chain(&self.except).any(|code| LEVEL_5_CODES.contains(code)) {
             return 5;
         }
@@ -78,6 +81,9 @@ impl OnWarning {
         }
         if !self.codes.is_empty() {
             return self.codes.contains(code);
+        }
+        if code.severity() == Severity::AdvisoryWarning {
+            return false;
         }
         // Pipes that are older than this check must keep loading.
         let may_stop = code.is_warning() && *code != Code::DOUBTFUL_CHANGES;
