@@ -8,17 +8,23 @@ use serde_json::Value;
 
 use crate::avro::{AvroFile, Edit, Record};
 use crate::compression::{MAX_BYTES, read_bounded};
+use crate::invalid;
 use crate::table_metadata::{GZIP, GZIP_LEVEL};
 
 /// The `content` of a manifest entry for position deletes.
 const POSITION_DELETES: i32 = 1;
+/// Begins a Puffin file, and begins and ends its footer.
+pub const PUFFIN_MAGIC: &[u8; 4] = b"PFA1";
+/// The only flag marks a compressed footer, which Java's Iceberg does not write.
+const NO_PUFFIN_FLAGS: [u8; 4] = [0; 4];
 
 /// Where files are now.
 pub trait Relocation {
     /// The new location of a file or directory; `None` if it has not moved.
     fn moved(&self, location: &str) -> Option<String>;
 
-    /// Rewrites a position delete file, given by its new location. Returns its size, or `None` if that is unknown.
+    /// Rewrites a file of position deletes or deletion vectors, given by its new location. Returns its size, or `None` if that is
+    /// unknown.
     fn rewrite_deletes(&mut self, location: &str) -> Option<i64>;
 
     /// The size of a manifest that has been rewritten, given by its new location.
@@ -43,6 +49,25 @@ fn relocate_strings(value: &mut Value, relocation: &dyn Relocation) -> bool {
         Value::Object(fields) => fields.values_mut().fold(false, visit),
         _ => false,
     }
+}
+
+/// Rewrites the footer of a Puffin file, which names the data file of each deletion vector. The vectors keep their offsets. `None` if
+/// nothing changes.
+pub fn puffin(bytes: &[u8], relocation: &dyn Relocation) -> Result<Option<Vec<u8>>> {
+    let (blobs, footer) =
+        split_puffin(bytes).ok_or_else(|| invalid("the Puffin footer is damaged or compressed"))?;
+    let Some(footer) = json(footer, relocation)? else { return Ok(None) };
+    let length = i32::try_from(footer.len()).map_err(|_| invalid("the Puffin footer is too large"))?;
+    let parts: [&[u8]; 5] = [blobs, &footer, &length.to_le_bytes(), &NO_PUFFIN_FLAGS, PUFFIN_MAGIC];
+    Ok(Some(parts.concat()))
+}
+
+/// Returns all that precedes the JSON of the footer, and that JSON.
+fn split_puffin(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let rest = bytes.strip_suffix(PUFFIN_MAGIC)?.strip_suffix(&NO_PUFFIN_FLAGS)?;
+    let (rest, length) = rest.split_last_chunk()?;
+    let length = usize::try_from(i32::from_le_bytes(*length)).ok()?;
+    rest.split_at_checked(rest.len().checked_sub(length)?)
 }
 
 /// Rewrites a manifest and its position delete files. `None` if nothing changes, as for a manifest list.
@@ -73,8 +98,8 @@ fn edits_of_file(file: &Record<'_>, relocation: &mut dyn Relocation) -> Result<V
     if file.optional(134, "content")? != Some(POSITION_DELETES) {
         return Ok(edits);
     }
-    // A deletion vector has only positions.
-    if file.required::<&str>(101, "file_format")?.eq_ignore_ascii_case("parquet") {
+    let format: &str = file.required(101, "file_format")?;
+    if format.eq_ignore_ascii_case("parquet") || format.eq_ignore_ascii_case("puffin") {
         let size = file.required(104, "file_size_in_bytes")?;
         edits.push(Edit::number(
             104,
@@ -93,4 +118,44 @@ fn edits_of_file(file: &Record<'_>, relocation: &mut dyn Relocation) -> Result<V
         }
     }
     Ok(edits)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    struct Moved;
+
+    impl Relocation for Moved {
+        fn moved(&self, location: &str) -> Option<String> {
+            location.strip_prefix("/old/").map(|rest| format!("/new place/{rest}"))
+        }
+
+        fn rewrite_deletes(&mut self, _: &str) -> Option<i64> {
+            None
+        }
+
+        fn size(&self, _: &str) -> Option<i64> {
+            None
+        }
+    }
+
+    fn deletion_vector(data_file: &str) -> Vec<u8> {
+        let footer =
+            format!(r#"{{"blobs":[{{"offset":4,"properties":{{"referenced-data-file":"{data_file}"}}}}]}}"#);
+        let length = u32::try_from(footer.len()).unwrap().to_le_bytes();
+        [&b"PFA1bitmapPFA1"[..], footer.as_bytes(), &length, b"\0\0\0\0PFA1"].concat()
+    }
+
+    #[test]
+    fn a_deletion_vector_follows_its_data_file() {
+        let old = deletion_vector("/old/a.parquet");
+        let new = deletion_vector("/new place/a.parquet");
+        assert_eq!(puffin(&old, &Moved).unwrap().unwrap(), new);
+        assert_eq!(puffin(&new, &Moved).unwrap(), None);
+        for start in 15..old.len() {
+            assert!(puffin(&old[start..], &Moved).is_err());
+        }
+    }
 }

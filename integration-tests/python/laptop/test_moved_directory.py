@@ -67,6 +67,20 @@ def test_a_moved_directory_works_also_in_other_engines(filled):
     check_everything_works(project)
 
 
+def test_a_move_deletes_the_checksums_of_the_files_that_it_rewrites(filled):
+    before = {
+        path.relative_to(filled.path): content for path, content in contents(filled.path / "data/warehouse").items()
+    }
+    for path in before:
+        (filled.path / path).with_name(f".{path.name}.crc").touch()
+    project = moved(filled, "second")
+    project.sql("SELECT 1")
+    of_tables = [path for path in before if path.suffix in (".avro", ".parquet")]
+    changed = {path for path in of_tables if (project.path / path).read_bytes() != before[path]}
+    unchecked = {path for path in of_tables if not (project.path / path).with_name(f".{path.name}.crc").exists()}
+    assert changed and unchecked == changed
+
+
 def test_a_copy_leaves_the_original_alone(filled):
     copy = Project(shutil.copytree(filled.path, filled.path.with_name("copy")))
     before = contents(filled.path)

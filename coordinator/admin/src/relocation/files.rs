@@ -63,6 +63,13 @@ impl Files {
         Ok(())
     }
 
+    fn relocate_deletes(&self, bytes: Vec<u8>) -> Result<Option<Vec<u8>>, Box<dyn std::error::Error>> {
+        if bytes.starts_with(relocation::PUFFIN_MAGIC) {
+            return Ok(relocation::puffin(&bytes, self)?);
+        }
+        Ok(position_deletes::relocate(bytes.into(), self)?)
+    }
+
     /// `None` for a location outside the warehouse.
     fn path(&self, location: &str) -> Option<PathBuf> {
         let location = canonical_uri(location);
@@ -83,8 +90,7 @@ impl Relocation for Files {
 
     fn rewrite_deletes(&mut self, location: &str) -> Option<i64> {
         if !self.delete_sizes.contains_key(location) {
-            let rewritten =
-                edit(&self.path(location)?, |bytes| position_deletes::relocate(bytes.into(), self));
+            let rewritten = edit(&self.path(location)?, |bytes| self.relocate_deletes(bytes));
             self.failure = self.failure.take().or(rewritten.err());
             self.delete_sizes.insert(location.to_owned(), self.size(location));
         }
@@ -118,13 +124,27 @@ fn edit<E: std::fmt::Display>(
         read => read.map_err(|error| in_file(error, path))?,
     };
     match change(bytes) {
-        Ok(Some(bytes)) => return replace(path, &bytes),
+        Ok(Some(bytes)) => {
+            // This comes first, because a start that follows an interruption finds nothing left to change in the file.
+            delete_checksums(path)?;
+            replace(path, &bytes)?;
+        }
         Ok(None) => {}
         Err(error) => {
             tracing::warn!(path = %path.display(), %error, "the file is corrupt, and keeps its former locations")
         }
     }
     Ok(())
+}
+
+/// Hadoop, and so Spark, writes `.NAME.crc` beside a local file, and refuses to read a file that no longer matches it.
+fn delete_checksums(path: &Path) -> Result<()> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let checksums = path.with_file_name(format!(".{name}.crc"));
+    match std::fs::remove_file(&checksums) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(in_file(error, &checksums)),
+        _ => Ok(()),
+    }
 }
 
 /// Replaces a file atomically and durably. The rename also leaves the original of a hard link as it is.
