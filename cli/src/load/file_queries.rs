@@ -11,12 +11,13 @@ use stevedore_coordinator::api::flight_sql::CATALOG;
 use stevedore_sql::file_references::{FileReference, file_references};
 use stevedore_sql::quote;
 use stevedore_sql::script::split_script_with_positions;
+use stevedore_types::scratch_names::PREFIX;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use super::interrupt::Interrupt;
-use super::scratch::{PREFIX, is_abandoned};
+use super::scratch::is_abandoned;
 use super::tables::grouping::normalize_name;
 use super::work::Detail;
 use super::{Load, blocking, print_note, rows_of, run_one};

@@ -11,6 +11,7 @@ use stevedore_sql::load::plan::Files;
 use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::error::ResultExt;
+use stevedore_types::scratch_names::{PREFIX, creation_time};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
@@ -19,8 +20,6 @@ use super::job::is_lost;
 use super::rows_of;
 use crate::client::Client;
 
-/// The prefix of their names.
-pub(super) const PREFIX: &str = "load_";
 /// No load needs its temporary objects for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -130,8 +129,7 @@ impl<'a> Scratch<'a> {
 
 /// Whether this is the name of a load's temporary object that is older than `ABANDONED_AFTER`.
 pub(super) fn is_abandoned(name: &str, now: SystemTime) -> bool {
-    let id = name.strip_prefix(PREFIX).and_then(|id| Uuid::parse_str(id).ok());
-    let Some(made) = id.and_then(|id| id.get_timestamp()) else { return false };
+    let Some(made) = creation_time(name) else { return false };
     let (seconds, nanoseconds) = made.to_unix();
     let made = UNIX_EPOCH + Duration::new(seconds, nanoseconds);
     now.duration_since(made).is_ok_and(|age| age > ABANDONED_AFTER)

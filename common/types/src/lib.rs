@@ -48,6 +48,8 @@ pub mod rejects;
 pub mod row_action;
 pub mod scan_optimizations;
 pub mod schema;
+#[doc(hidden)]
+pub mod scratch_names;
 pub mod sealed_file;
 pub mod secret;
 #[doc(hidden)]

@@ -29,6 +29,17 @@ def test_files_can_feed_statements_except_in_a_transaction(project):
     assert project.sql("SELECT count(*) FROM t") == [(4,)]
 
 
+def test_a_subquery_does_not_read_the_outer_column_that_its_file_lacks(project):
+    project.write("renamed.csv", "member\n1\n")
+    project.write("ids.csv", "id\n1\n")
+    project.sql("CREATE TABLE t (id INT) STRICT = TRUE; INSERT INTO t VALUES (1), (2)")
+    others = "SELECT * FROM t WHERE id NOT IN (SELECT id FROM '{}')"
+    assert "no column 'id'" in project.run("sql", "-e", others.format("renamed.csv")).stderr
+    error = project.error("sql", "-e", "INSERT OVERWRITE t " + others.format("renamed.csv"))
+    assert "no column 'id'" in error and "strict" in error
+    assert project.sql(f"INSERT OVERWRITE t {others.format('ids.csv')}; FROM t")[-1] == (2,)
+
+
 def test_a_missing_file_is_an_error_and_a_table_wins_over_a_file(project):
     assert "no file matches" in project.error("sql", "-e", "SELECT count(*) FROM '*.csv'")
     project.write("orders.csv", ORDERS)

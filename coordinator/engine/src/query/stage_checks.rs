@@ -85,7 +85,12 @@ async fn find_outer_name(
 ) -> Result<Option<OuterName>> {
     let mut locations = Vec::new();
     for relation in &spec.relations {
-        if matches!(&relation.relation, Some(Relation::Stage(scan)) if !scan.files.is_empty()) {
+        let is_of_files = match &relation.relation {
+            Some(Relation::Stage(scan)) => !scan.files.is_empty(),
+            Some(Relation::Table(scan)) => scan.is_of_files,
+            _ => false,
+        };
+        if is_of_files {
             locations.push(relation.name.as_str());
         }
     }

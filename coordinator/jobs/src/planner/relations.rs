@@ -1,6 +1,7 @@
 //! Builds the worker messages for queries and the relations that they refer to.
 
 use stevedore_proto::v1;
+use stevedore_state::catalog;
 use stevedore_state::view::ReadView;
 use stevedore_tables::external::{self, ExternalTable};
 use stevedore_tables::stores::{LocationPlan, ResolvedSource, SourcePlan, Stores, access_of};
@@ -59,12 +60,13 @@ fn decode_base64(text: &str) -> Result<Vec<u8>> {
 /// Listing errors; resource exhausted if there are more files than a query may read.
 pub async fn relation(view: &dyn ReadView, stores: &Stores, plan: &RelationPlan) -> Result<v1::Relation> {
     let relation = match &plan.target {
-        RelationTarget::Table { metadata_location, empty, snapshot_id, .. } => {
+        RelationTarget::Table { table, metadata_location, empty, snapshot_id } => {
             v1::relation::Relation::Table(v1::TableScan {
                 metadata_location: metadata_location.clone(),
                 warehouse: Some(stores.table_access(view, metadata_location)?),
                 snapshot_id: snapshot_id.unwrap_or(0),
                 empty: *empty,
+                is_of_files: catalog::is_scratch_table(view, *table)?,
                 ..v1::TableScan::default()
             })
         }

@@ -1,7 +1,7 @@
 //! Read access to the catalog.
 
-use stevedore_types::Result;
 use stevedore_types::ids::{DatabaseId, TableId};
+use stevedore_types::{Result, scratch_names};
 
 use crate::catalog::objects::missing;
 use crate::catalog::{Cluster, Connection, Database, NamedFileFormat, Stage, Table};
@@ -41,6 +41,18 @@ pub fn table(view: &dyn ReadView, database: &str, name: &str) -> Result<Option<T
 /// Looks up a table by id, including dropped tables.
 pub fn table_by_id(view: &dyn ReadView, id: TableId) -> Result<Option<Table>> {
     keys::read(view, &keys::table(id))
+}
+
+/// Whether a client has created the table to stand for local files in one statement.
+#[doc(hidden)]
+pub fn is_scratch_table(view: &dyn ReadView, id: TableId) -> Result<bool> {
+    let mut databases: Vec<Database> = keys::read_all(view, &keys::database(scratch_names::PREFIX))?;
+    databases.retain(|database| scratch_names::creation_time(&database.name).is_some());
+    if databases.is_empty() {
+        return Ok(false);
+    }
+    let Some(table) = table_by_id(view, id)? else { return Ok(false) };
+    Ok(databases.iter().any(|database| database.id == table.database))
 }
 
 /// All connections, sorted by name.

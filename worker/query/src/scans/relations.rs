@@ -95,7 +95,8 @@ impl Sources {
                     let table = NumberedTable::new(table, numbers, Arc::clone(origins));
                     Arc::new(table.restricted(scan.files, SourceFilter::of_loads(scan.loads)?))
                 };
-                let columns = RelationColumns { hidden, ..all_columns(&provider.schema()) };
+                let is_of_files = scan.is_of_files;
+                let columns = RelationColumns { hidden, is_of_files, ..all_columns(&provider.schema()) };
                 Ok(Provided { columns, provider, name, spelling, is_small })
             }
             Some(relation::Relation::Rows(bytes)) => {

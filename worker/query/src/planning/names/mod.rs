@@ -38,7 +38,7 @@ pub struct RelationColumns {
     pub columns: Vec<String>,
     /// The columns that `*` excludes.
     pub hidden: BTreeSet<String>,
-    /// The columns are those of a location's files, so they can differ from one statement to the next.
+    /// The columns are those of files, so they can differ from one statement to the next.
     pub is_of_files: bool,
 }
 
