@@ -63,6 +63,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::RecordRejectedPassword { id } => crate::catalog::rejected_passwords::record(writes, id),
         Command::RaiseWorkerLevel { level } => crate::worker_level::raise(writes, *level),
         Command::RelocateWarehouse { from, to } => crate::relocation::relocate(writes, from, to),
+        Command::RecordCopiedDirectory { copy } => crate::copied_directory::record(writes, copy.as_ref()),
         Command::CreateDatabase { name, if_not_exists, or_replace, comment } => {
             objects::create_database(writes, name, *if_not_exists, *or_replace, comment)
         }

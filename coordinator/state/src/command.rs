@@ -522,6 +522,11 @@ pub enum Command {
         from: String,
         to: String,
     },
+    /// `None` lets a copy act as its original did.
+    #[doc(hidden)]
+    RecordCopiedDirectory {
+        copy: Option<crate::copied_directory::CopiedDirectory>,
+    },
     /// Records that this group has a live worker.
     NoteWorkerGroup {
         group: WorkerGroup,
@@ -544,6 +549,7 @@ impl Command {
             Self::RecordRejectedPassword { .. } => "record_rejected_password",
             Self::RaiseWorkerLevel { .. } => "raise_worker_level",
             Self::RelocateWarehouse { .. } => "relocate_warehouse",
+            Self::RecordCopiedDirectory { .. } => "record_copied_directory",
             Self::CreateDatabase { .. } => "create_database",
             Self::DropDatabase { .. } => "drop_database",
             Self::CreateTable(_) => "create_table",

@@ -19,6 +19,8 @@ pub mod catalog;
 mod changes;
 pub mod command;
 mod compat;
+#[doc(hidden)]
+pub mod copied_directory;
 mod dedup;
 pub mod event;
 pub mod event_sources;
