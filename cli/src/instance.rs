@@ -128,30 +128,6 @@ impl InstanceConfig {
 /// between two places.
 const WAREHOUSE_RECORD: &str = "warehouse-url";
 
-/// The file in the data directory that says where that directory and its separate warehouse were, on a line each.
-const ORIGIN_RECORD: &str = "warehouse-origin";
-
-/// A copy of a data directory still uses the separate warehouse of its original. It is not refused, because the original may be
-/// only a backup.
-fn warn_of_shared_warehouse(data_dir: &Path, url: &str) -> Result<()> {
-    let data_dir = data_dir.canonicalize()?;
-    let warehouse = Path::new(url).canonicalize().map_or(url.to_owned(), |path| path.display().to_string());
-    let record = data_dir.join(ORIGIN_RECORD);
-    let known = std::fs::read_to_string(&record).unwrap_or_default();
-    if let Some((original, known_warehouse)) = known.split_once('\n')
-        && known_warehouse == warehouse
-        && Path::new(original) != data_dir
-        && Path::new(original).join(ORIGIN_RECORD).exists()
-    {
-        print_message(&format!(
-            "warning: this data directory is a copy of '{original}', and both use the warehouse '{warehouse}', so each can \
-             delete the other's files; use only one of them, or copy the warehouse too and give the copy to --warehouse"
-        ));
-        return Ok(());
-    }
-    Ok(std::fs::write(record, format!("{}\n{warehouse}", data_dir.display()))?)
-}
-
 /// A running instance.
 pub struct Instance {
     /// The bound address of the client port.
@@ -270,8 +246,10 @@ impl Instance {
         .await?;
         coordinator.ready(READY_WITHIN).await?;
         if let Some(url) = warehouse.filter(|url| Path::new(url) != config.data_dir.join("warehouse")) {
-            warn_of_shared_warehouse(&config.data_dir, &url)?;
             std::fs::write(record, url)?;
+        }
+        if let Some(warning) = coordinator.shared_warehouse_warning()? {
+            print_message(&format!("warning: {warning}"));
         }
         let worker = Worker::bind(WorkerConfig {
             id: "local".to_owned(),

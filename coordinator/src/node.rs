@@ -63,6 +63,7 @@ use stevedore_server::tls::ClusterTls;
 use stevedore_server::{http_port, tls};
 use stevedore_state::catalog;
 use stevedore_state::command::Command;
+use stevedore_state::copied_directory::copied_directory;
 use stevedore_status::Dialer;
 use stevedore_status::port::{Incoming, only, tls_interceptor};
 use stevedore_storage::CredentialVendor;
@@ -183,6 +184,13 @@ impl Coordinator {
     ) -> BoxFuture<'static, Result<Self>> {
         // Boxed, or everything that it starts would be compiled in the caller's crate, which is built after all the others.
         Box::pin(Self::started(config, options, clock, metrics, asked))
+    }
+
+    /// Set for a copied data directory that uses the warehouse of its original. Commands without a server show no problems.
+    #[doc(hidden)]
+    pub fn shared_warehouse_warning(&self) -> Result<Option<String>> {
+        let copy = copied_directory(&*self.replica.local())?.filter(|copy| copy.shares_warehouse);
+        Ok(copy.map(|copy| format!("{}; {}", copy.describe(), copy.hint())))
     }
 
     async fn started(

@@ -345,11 +345,11 @@ pub fn needs(statement: &Statement) -> Needs {
         }
 
         Statement::Acknowledge(Acknowledge { kind, object, code: _ }) => match kind {
-            ObjectKind::Pipe => needs.on(P::Operate, On::Pipe(object.name.clone())),
-            ObjectKind::Task => needs.on(P::Usage, On::Task(object.name.clone())),
-            ObjectKind::Stage => needs.on(P::Ownership, On::Stage(object.name.clone())),
-            ObjectKind::Table => needs.relation(P::Alter, object),
-            ObjectKind::Stream => needs.relation(P::Drop, object),
+            Some(ObjectKind::Pipe) => needs.on(P::Operate, On::Pipe(object.name.clone())),
+            Some(ObjectKind::Task) => needs.on(P::Usage, On::Task(object.name.clone())),
+            Some(ObjectKind::Stage) => needs.on(P::Ownership, On::Stage(object.name.clone())),
+            Some(ObjectKind::Table) => needs.relation(P::Alter, object),
+            Some(ObjectKind::Stream) => needs.relation(P::Drop, object),
             _ => needs.on(P::Super, On::Everything),
         },
         Statement::AdoptFiles(adopt) => {

@@ -138,8 +138,11 @@ pub(crate) fn touch_named(entry: &mut Entry, handle: &StatementHandle, statement
         Statement::DropNotification { name, .. }
         | Statement::DescNotification { name }
         | Statement::TestNotification { name } => ("notification integration", name),
-        Statement::Acknowledge(statement) if statement.kind == ObjectKind::Integration => {
+        Statement::Acknowledge(statement) if statement.kind == Some(ObjectKind::Integration) => {
             ("notification integration", &statement.object.name)
+        }
+        Statement::Acknowledge(statement) if statement.kind.is_none() => {
+            ("coordinator", &statement.object.name)
         }
         Statement::DropWarehouse { name, .. } => ("warehouse", name),
         Statement::CreateUser(create) => ("user", &create.name),

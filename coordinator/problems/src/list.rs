@@ -5,6 +5,8 @@ use std::collections::{BTreeSet, HashMap};
 use futures::future::BoxFuture;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::accounts::{Object, Rights};
+use stevedore_state::command::Command;
+use stevedore_state::copied_directory::{PROBLEM_CODE, copied_directory};
 use stevedore_state::problems::{self, Acknowledgement, ProblemCommand, ProblemKey};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
@@ -61,6 +63,9 @@ impl Surveyor {
         Box::pin(async move {
             let replica = &self.context.replica;
             replica.require_level(problems::LEVEL, "ACKNOWLEDGE")?;
+            if object.object_type == ObjectType::Coordinator {
+                return self.allow_copy(&object.name, code).await.map(|()| 1);
+            }
             let warning_hours = if object.object_type == ObjectType::Table { u32::MAX } else { 0 };
             let coverage = Coverage { warning_hours, has_coordinators: false };
             let mut open = self.survey(replica.read().await?, coverage).await?.findings.open;
@@ -78,6 +83,25 @@ impl Surveyor {
             }
             Ok(count)
         })
+    }
+
+    /// Unlike other acknowledgements, this one lets the server delete and overwrite data, so ALL does not include it.
+    async fn allow_copy(&self, coordinator: &str, code: Option<&str>) -> Result<()> {
+        let replica = &self.context.replica;
+        if code != Some(PROBLEM_CODE) {
+            return Err(Error::invalid(format!(
+                "only the problem '{PROBLEM_CODE}' of a coordinator can be acknowledged, and only by its code"
+            ))
+            .hint("the others close when their causes are gone"));
+        }
+        let copy = copied_directory(&*replica.read().await?)?;
+        if copy.is_none_or(|copy| copy.coordinator_name != coordinator) {
+            return Err(Error::not_found(format!(
+                "coordinator '{coordinator}' has no open problem '{PROBLEM_CODE}'"
+            ))
+            .hint("SHOW PROBLEMS lists the open problems"));
+        }
+        replica.propose(Command::RecordCopiedDirectory { copy: None }).await.map(drop)
     }
 }
 

@@ -4,6 +4,7 @@
 //! in the state. Each step can be repeated, so an interrupted start leaves the rest to the next one. Nothing under a former root
 //! is read or written.
 
+mod copies;
 mod files;
 mod position_deletes;
 
@@ -28,12 +29,12 @@ use self::files::Files;
 const ROOTS_FILE: &str = "warehouse-root";
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Relocates the tables, if the warehouse is not where it was at the last start.
+/// Notices a copied data directory, and relocates the tables if the warehouse is not where it was at the last start.
 pub async fn run(replica: &Replica, warehouse: &Warehouse, data_dir: &Path) -> Result<()> {
-    let members = replica.status().borrow().membership.clone();
-    let is_alone = members.learners.is_empty() && members.voters.iter().eq([&replica.id().0]);
+    // This comes first, because the former locations of the tables may be all that leads to the original.
+    copies::detect(replica, warehouse, data_dir).await?;
     let location = warehouse.store().root();
-    if !is_alone || location.kind() != StoreKind::Fs {
+    if !is_alone(replica) || location.kind() != StoreKind::Fs {
         return Ok(());
     }
     let root = format!("/{}", location.path());
@@ -66,6 +67,11 @@ pub async fn run(replica: &Replica, warehouse: &Warehouse, data_dir: &Path) -> R
         })?;
     }
     write_roots(&roots_file, &BTreeSet::from([root])).await
+}
+
+fn is_alone(replica: &Replica) -> bool {
+    let members = replica.status().borrow().membership.clone();
+    members.learners.is_empty() && members.voters.iter().eq([&replica.id().0])
 }
 
 async fn relocate(replica: &Replica, tables: Tables, files: Files, data_dir: &Path) -> Result<()> {

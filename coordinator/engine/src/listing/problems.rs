@@ -65,17 +65,20 @@ impl Listings {
         let view = self.context.replica.read().await?;
         let (database, name) = qualified(handle, &statement.object);
         let object_type = match statement.kind {
-            ObjectKind::Pipe => ObjectType::Pipe,
-            ObjectKind::Task => ObjectType::Task,
-            ObjectKind::Stage => require_stage(&*view, &name).map(|_| ObjectType::Stage)?,
-            ObjectKind::Integration => require_integration(&*view, &name).map(|_| ObjectType::Integration)?,
+            None => ObjectType::Coordinator,
+            Some(ObjectKind::Pipe) => ObjectType::Pipe,
+            Some(ObjectKind::Task) => ObjectType::Task,
+            Some(ObjectKind::Stage) => require_stage(&*view, &name).map(|_| ObjectType::Stage)?,
+            Some(ObjectKind::Integration) => {
+                require_integration(&*view, &name).map(|_| ObjectType::Integration)?
+            }
             // Tables and streams share their names.
             _ if streams::stream(&*view, &database, &name)?.is_some() => ObjectType::Stream,
             _ => ObjectType::Table,
         };
         let object = ProblemObject {
             object_type,
-            database: statement.kind.is_in_database().then_some(database),
+            database: statement.kind.is_some_and(ObjectKind::is_in_database).then_some(database),
             name,
         };
         let count = self.surveyor.acknowledge(&object, statement.code.as_deref()).await?;

@@ -66,6 +66,9 @@ async fn drop_identifiers(context: &Context, table: TableId) -> Result<()> {
         let finished = CommitRunner::new(context, Locking::Table(table)).run(&mut operation).await?;
         return finished.or_conflict(&record.name).map(drop);
     }
+    if external::refusal_in_copy(&*context.replica.local(), table)?.is_some() {
+        return Ok(());
+    }
     let in_catalog = async {
         let observed = external::observe(context, &record, &record.name).await?;
         let Some(pending) = observed.committer.plan_drop_identifiers(observed.table.metadata()).await? else {

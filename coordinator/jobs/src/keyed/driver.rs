@@ -16,6 +16,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TableId;
 use tokio_util::sync::CancellationToken;
 
+use super::external::refusal_in_copy;
 use super::refresher::refresh_automatically;
 use super::resync::is_postponed;
 
@@ -58,7 +59,7 @@ async fn refresh_if_due(context: &Context, table: TableId, turns: &Turns) -> Res
     let replica = &context.replica;
     let view = replica.local();
     let Some(keyed) = keyed::keyed_table(&*view, table)? else { return Ok(NEVER) };
-    if keyed::record(&*view, table)?.dropped_on_ms.is_some() {
+    if keyed::record(&*view, table)?.dropped_on_ms.is_some() || refusal_in_copy(&*view, table)?.is_some() {
         return Ok(NEVER);
     }
     let due_ms = due_ms(&keyed.options, &keyed::status(&*view, table)?).unwrap_or(NEVER);

@@ -2,10 +2,26 @@
 
 use iceberg::spec::FormatVersion;
 use stevedore_state::catalog::Table;
+use stevedore_state::copied_directory::copied_directory;
+use stevedore_state::keyed;
+use stevedore_state::view::ReadView;
 use stevedore_tables::catalog::{Observed, RestCatalog, TableCatalog};
 use stevedore_tables::context::Context;
 use stevedore_tables::external::{Drift, ExternalTable, LastRefresh};
+use stevedore_types::ids::TableId;
 use stevedore_types::{Error, ErrorKind, Result};
+
+/// Why a keyed table must not be written: it is external, and belongs to the original of this data directory.
+pub(super) fn refusal_in_copy(view: &dyn ReadView, table: TableId) -> Result<Option<Error>> {
+    let Some(copy) = copied_directory(view)? else { return Ok(None) };
+    if !keyed::record(view, table)?.is_external() {
+        return Ok(None);
+    }
+    let name = keyed::full_name(view, table)?;
+    let cause =
+        format!("the external table '{name}' is not refreshed, because this data directory is a copy");
+    Ok(Some(Error::conflict(cause).hint(copy.hint())))
+}
 
 /// The version with the last settled commit.
 pub(super) async fn observe(context: &Context, table: &Table, sql_name: &str) -> Result<Observed> {

@@ -53,6 +53,10 @@ fn run_with_retries(
     mut request: Request,
 ) -> BoxFuture<'_, Result<RowCounts>> {
     Box::pin(async move {
+        // This is not recorded as a failure, because the problem of the copy has the remedy.
+        if let Some(refusal) = external::refusal_in_copy(&*context.replica.local(), table)? {
+            return Err(refusal);
+        }
         let _lock = locks::to_change_rows(context, table).await;
         let is_own = !keyed::record(&*context.replica.local(), table)?.is_external();
         let mut runs = 1;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use stevedore_cluster::workers::Workers;
 use stevedore_proto::v1::coordinator_message::Message;
+use stevedore_state::copied_directory::copied_directory;
 use stevedore_state::external_catalogs::{self, ExternalName};
 use stevedore_state::jobs::{self, Job};
 use stevedore_state::view::ReadView;
@@ -120,6 +121,10 @@ async fn delete_old_records(context: Context, folder: &'static str) {
 /// waits for that, since the catalog may be gone; its owner removes what remains as orphan files.
 pub(super) fn sweep(context: &Context, view: &dyn ReadView, job: Job, kept: HashSet<String>) -> Result<()> {
     if job.slices == 0 || (!job.phase.is_committed() && external_catalogs::was_sent(view, job.id)?) {
+        return Ok(());
+    }
+    // The original may have committed a job that has been aborted in its copy.
+    if copied_directory(view)?.is_some() {
         return Ok(());
     }
     let Context { replica, stores, .. } = context.clone();

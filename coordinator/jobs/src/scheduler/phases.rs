@@ -8,9 +8,11 @@ use stevedore_cluster::supervisor::blocking;
 use stevedore_cluster::worker_level;
 use stevedore_cluster::workers::WorkerCapacity;
 use stevedore_state::command::{Command, NewSlice};
+use stevedore_state::copied_directory::{CopiedDirectory, copied_directory};
 use stevedore_state::jobs::{Job, JobKind, JobPhase, PurgeOutcome};
 use stevedore_state::{external_catalogs, jobs};
 use stevedore_tables::context::Context;
+use stevedore_tables::stores::LocationPlan;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
@@ -189,6 +191,15 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
     }
 }
 
+/// Whether the original of a copied data directory may load the same files. Personal stages hold the uploads of clients.
+fn is_shared(place: &LocationPlan, copy: &CopiedDirectory) -> bool {
+    match place {
+        LocationPlan::Connection { .. } | LocationPlan::Inline { .. } => true,
+        LocationPlan::Internal(_) => copy.shares_warehouse,
+        LocationPlan::User(_) | LocationPlan::LaterUser { .. } => false,
+    }
+}
+
 /// Purging: deletes the files that were fully loaded and are unchanged, and records that chunk by chunk. Files that the
 /// store refuses to delete are kept. On the last attempt, so are files that could not be deleted for any other reason.
 ///
@@ -201,13 +212,23 @@ pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()
         return context.replica.propose(Command::EndPurge { job: job.id }).await.map(|_| ());
     };
     let source = context.stores.resolve(&*context.replica.local(), &plan.source)?;
+    let copy =
+        copied_directory(&*context.replica.local())?.filter(|copy| is_shared(&plan.source.place, copy));
     let mut after = None;
     loop {
         let (page, next) = jobs::purgeable_files(&*context.replica.local(), job, after, PURGE_CHUNK)?;
         let store = &source.store;
         let mut refusals = Vec::new();
-        let (page, kept) = unread_files::split_off_unread(&*context.replica.local(), job, page)?;
+        let (mut page, kept) = unread_files::split_off_unread(&*context.replica.local(), job, page)?;
         let mut purged: Vec<_> = kept.iter().map(|file| (file.file, PurgeOutcome::Kept)).collect();
+        if let Some(copy) = &copy {
+            for file in page.drain(..) {
+                purged.push((file.file, PurgeOutcome::Kept));
+                let cause =
+                    format!("this data directory is a copy, and its original may still need '{}'", file.name);
+                refusals.push(Error::conflict(cause).hint(copy.hint()));
+            }
+        }
         let mut deletions = futures::stream::iter(page)
             .map(|file| async move {
                 let deleted = store.delete_if_unchanged(&file.path, &file.version).await;

@@ -3,11 +3,13 @@
 use stevedore_pipes::keyed_status::{Health, WITHHELD};
 use stevedore_state::accounts::Object;
 use stevedore_state::alerts::Sender;
+use stevedore_state::copied_directory::copied_directory;
 use stevedore_state::keyed::KeyedTable;
 use stevedore_state::{external_catalogs, problems, streams};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{ErrorKind, Result};
 
+use super::copied_directory::problem_key;
 use super::{Check, SLACK_MS, TABLE_REPLACED};
 use crate::finding::{Delay, Finding, format_duration};
 use crate::problem::ProblemKind;
@@ -49,7 +51,11 @@ impl Check<'_> {
         let Health { status, lag_ms, .. } = Health::read(self.view, keyed, true, self.now_ms)?;
         let refresh = format!("ALTER TABLE {} REFRESH", target.sql_name);
         let mut explanation = None;
-        if let Some(failure) = status.failure {
+        if let Some(copy) = copied_directory(self.view)?
+            && external_catalogs::link(self.view, keyed.table)?.is_some()
+        {
+            explanation = Some(problem_key(&copy));
+        } else if let Some(failure) = status.failure {
             // Another engine has changed its rows.
             let needs_rebuild = failure.error.kind() == ErrorKind::Conflict
                 && !failure.error.is_retryable()

@@ -2,6 +2,7 @@
 //!
 //! Each kind of object has rules for the errors that it knows of, and one for work that has waited too long for any reason.
 
+mod copied_directory;
 mod keyed;
 mod pipes;
 pub(crate) mod processes;
@@ -92,6 +93,7 @@ pub(crate) fn apply(facts: &Facts) -> Result<Findings> {
     let lacks_consumers = !facts.scope.is_whole && facts.backlogs.values().any(is_old);
     let all_tasks = if lacks_consumers { &stevedore_state::tasks::tasks(view)? } else { &facts.scope.tasks };
     // Later rules refer to the problems that earlier ones have found.
+    check.copied_directory()?;
     check.pipes()?;
     check.stages()?;
     check.tasks(all_tasks)?;

@@ -6,6 +6,7 @@ use super::{ObjectKind, ObjectRef};
 pub struct Acknowledge {
     /// `None` for ALL.
     pub code: Option<String>,
-    pub kind: ObjectKind,
+    /// `None` for a coordinator, which no statement defines.
+    pub kind: Option<ObjectKind>,
     pub object: ObjectRef,
 }

@@ -20,20 +20,26 @@ impl Parser<'_> {
         self.pos += 1;
         let code = if self.eat_kw("ALL") { None } else { Some(self.problem_code()?) };
         self.expect_kw("ON").map_err(|error| error.hint(SYNTAX))?;
+        if self.eat_kw("COORDINATOR") {
+            let object = ObjectRef { database: None, name: self.object_name("the name of a coordinator")? };
+            return Ok(Statement::Acknowledge(Acknowledge { code, kind: None, object }));
+        }
         let is_named = |kind: &ObjectKind| self.eat_kws(&kind.keyword().split(' ').collect::<Vec<_>>());
         let Some(kind) = KINDS
             .into_iter()
             .find(is_named)
             .or_else(|| self.eat_kw("INTEGRATION").then_some(ObjectKind::Integration))
         else {
-            return Err(self.expected("TABLE, STREAM, PIPE, TASK, STAGE or NOTIFICATION INTEGRATION"));
+            return Err(
+                self.expected("TABLE, STREAM, PIPE, TASK, STAGE, NOTIFICATION INTEGRATION or COORDINATOR")
+            );
         };
         let what = format!("the name of a {kind}");
         let object = match kind.is_in_database() {
             true => self.object_ref(&what)?,
             false => ObjectRef { database: None, name: self.object_name(&what)? },
         };
-        Ok(Statement::Acknowledge(Acknowledge { code, kind, object }))
+        Ok(Statement::Acknowledge(Acknowledge { code, kind: Some(kind), object }))
     }
 
     /// A word or a string.
