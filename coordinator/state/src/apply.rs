@@ -64,6 +64,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::RaiseWorkerLevel { level } => crate::worker_level::raise(writes, *level),
         Command::RelocateWarehouse { from, to } => crate::relocation::relocate(writes, from, to),
         Command::RecordCopiedDirectory { copy } => crate::copied_directory::record(writes, copy.as_ref()),
+        Command::ProtectPaths { paths } => crate::protected_paths::add(writes, paths),
         Command::CreateDatabase { name, if_not_exists, or_replace, comment } => {
             objects::create_database(writes, name, *if_not_exists, *or_replace, comment)
         }

@@ -527,6 +527,10 @@ pub enum Command {
     RecordCopiedDirectory {
         copy: Option<crate::copied_directory::CopiedDirectory>,
     },
+    #[doc(hidden)]
+    ProtectPaths {
+        paths: std::collections::BTreeSet<String>,
+    },
     /// Records that this group has a live worker.
     NoteWorkerGroup {
         group: WorkerGroup,
@@ -550,6 +554,7 @@ impl Command {
             Self::RaiseWorkerLevel { .. } => "raise_worker_level",
             Self::RelocateWarehouse { .. } => "relocate_warehouse",
             Self::RecordCopiedDirectory { .. } => "record_copied_directory",
+            Self::ProtectPaths { .. } => "protect_paths",
             Self::CreateDatabase { .. } => "create_database",
             Self::DropDatabase { .. } => "drop_database",
             Self::CreateTable(_) => "create_table",

@@ -41,6 +41,8 @@ pub mod problems;
 #[doc(hidden)]
 pub mod procedures;
 #[doc(hidden)]
+pub mod protected_paths;
+#[doc(hidden)]
 pub mod rebuilds;
 #[doc(hidden)]
 pub mod redefine;

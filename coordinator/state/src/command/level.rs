@@ -53,6 +53,7 @@ impl Command {
             Self::RaiseWorkerLevel { level: _ } => NEW_IN_3,
             Self::RelocateWarehouse { from: _, to: _ } => crate::relocation::LEVEL,
             Self::RecordCopiedDirectory { copy: _ } => crate::copied_directory::LEVEL,
+            Self::ProtectPaths { paths: _ } => crate::protected_paths::LEVEL,
             Self::CreateDatabase { name: _, if_not_exists: _, or_replace: _, comment: _ }
             | Self::DropDatabase { name: _, if_exists: _ }
             | Self::DropTable { database: _, name: _, if_exists: _ }
