@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
+use stevedore_storage::protect_local_path;
 use stevedore_types::{Error, Result};
 
 /// Reads a TOML file.
@@ -29,9 +30,10 @@ impl CommonKeys {
     const NAMES: [&str; 2] = ["private_endpoints", "hide_pipe_names"];
 }
 
-/// Reads the file of a coordinator or worker, if it has one.
+/// Reads the file of a coordinator or worker, if it has one, and hides it from `fs://`.
 pub(crate) fn read_server<T: DeserializeOwned + Default>(path: Option<&Path>) -> Result<(T, CommonKeys)> {
     let Some(path) = path else { return Ok(Default::default()) };
+    protect_local_path(path);
     read_with(path, |text| {
         let mut table = toml::de::DeTable::parse(text)?;
         for name in CommonKeys::NAMES {

@@ -27,6 +27,7 @@ use stevedore_api::worker_service::WorkerSessions;
 use stevedore_api::{databend, iceberg, scaling};
 use stevedore_cluster::config::{CoordinatorConfig, Stopping};
 use stevedore_cluster::connection_leases::ConnectionLeases;
+use stevedore_cluster::member_files::MemberFiles;
 use stevedore_cluster::members::bootstrap::{Placement, find_placement};
 use stevedore_cluster::members::cluster_marker::ClusterMarker;
 use stevedore_cluster::node_stats::NodeStats;
@@ -255,6 +256,7 @@ impl Coordinator {
         }
         sealing::take_over(&replica, &keys)?;
         stevedore_admin::relocation::run(&replica, stores.warehouse(), &config.data_dir).await?;
+        let member_files = MemberFiles::open(replica.clone(), &config).await?;
         let leases = Arc::new(ConnectionLeases::new(replica.clone()));
         stores.set_lease_arbiter(leases.clone());
         let mut committer = Committer::for_cluster(stores.warehouse().store(), replica.clone());
@@ -302,6 +304,8 @@ impl Coordinator {
         let driver = Driver::with_outages(context.clone(), workers.clone(), outages);
 
         let mut tasks = JoinSet::new();
+        let hiding = shutdown.clone().run_until_cancelled_owned(member_files.clone().keep_in_sync());
+        tasks.spawn(hiding.map(|_| Ok(())));
         let journal = config.data_dir.join("unused-files");
         tasks.spawn(maintenance::delete_unused(context.clone(), journal, shutdown.clone()));
         let watched = context.clone();
@@ -408,15 +412,18 @@ impl Coordinator {
                 only(tls::Role::Coordinator, cluster_tls).with_token(options.cluster_token.clone()),
             ))
             .add_service(InterceptedService::new(
-                WorkerServiceServer::new(WorkerSessions::new(
-                    replica.clone(),
-                    workers.clone(),
-                    driver,
-                    progress,
-                    config.scheduling.clone(),
-                    tokens,
-                    closing.clone(),
-                ))
+                WorkerServiceServer::new(
+                    WorkerSessions::new(
+                        replica.clone(),
+                        workers.clone(),
+                        driver,
+                        progress,
+                        config.scheduling.clone(),
+                        tokens,
+                        closing.clone(),
+                    )
+                    .with_member_files(member_files),
+                )
                 .max_encoding_message_size(MAX_MESSAGE_BYTES)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES),
                 only(tls::Role::Worker, cluster_tls).with_token(options.cluster_token.clone()),

@@ -240,7 +240,7 @@ impl Played {
             memory_budget: 1 << 30,
             slots: 1,
             group: String::new(),
-            feature_level: 0,
+            ..Default::default()
         };
         let message = Some(worker_message::Message::Register(register));
         outbox.send(v1::WorkerMessage { message }).await.unwrap();

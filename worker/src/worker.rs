@@ -17,7 +17,7 @@ use stevedore_server::http_port::Probes;
 use stevedore_server::tls::{ClusterTls, ServerTls};
 use stevedore_status::port::{Incoming, tls_interceptor};
 use stevedore_status::{BearerToken, Dialer};
-use stevedore_storage::Stores;
+use stevedore_storage::{Stores, protect_credential_files, protect_local_path, protected_local_paths};
 use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::secret::Secret;
 use stevedore_types::worker_group::WorkerGroup;
@@ -112,6 +112,8 @@ impl Worker {
         let stages = Arc::new(StageFiles::new(stores.clone(), resources.clone()));
         let folder = WorkFolder::new(config.data_dir.join("spill"));
         folder.take().await;
+        protect_local_path(folder.path());
+        protect_credential_files();
         let engine = Arc::new(QueryEngine::new(EngineConfig {
             cores,
             memory_bytes: usize::try_from(memory / 2).unwrap_or(usize::MAX),
@@ -143,6 +145,7 @@ impl Worker {
             slots: u32::try_from(slots).unwrap_or(u32::MAX),
             group: config.group.to_string(),
             feature_level: KNOWN_LEVEL,
+            protected_paths: protected_local_paths().into_iter().collect(),
         };
         let token = runner.token.clone();
         let session = SessionConfig {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use console::Term;
+use stevedore_storage::protect_local_path;
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 
@@ -24,6 +25,7 @@ pub(super) struct AccountArgs {
 
 /// Reads a password from a file, without the trailing line break.
 pub(super) fn password_in(file: &Path) -> Result<Secret<String>> {
+    protect_local_path(file);
     secret_in(file, "password file")
 }
 

@@ -16,7 +16,7 @@ use stevedore_server::tls::{REVOKED_FILE, Role, fingerprint};
 use stevedore_types::{Error, Result};
 
 const CA_CERTIFICATE: &str = "ca.crt";
-const CA_KEY: &str = "ca.key";
+pub(super) const CA_KEY: &str = "ca.key";
 /// Lists every key that was issued a certificate here, with its process name. Renewal leaves older certificates valid.
 const ISSUED_FILE: &str = "issued.txt";
 const CA_DAYS: u32 = 3650;

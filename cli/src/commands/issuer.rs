@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use stevedore_coordinator::config::IssuerConfig;
+use stevedore_storage::protect_local_path;
 use stevedore_types::{Error, Result};
 
 use crate::config::IssuerFile;
@@ -70,14 +71,19 @@ impl IssuerArgs {
             return Err(Error::invalid("the issuer's roles claim is set, but no group is mapped to a role")
                 .hint("map groups to roles in [issuer.roles] or with --issuer-role GROUP=ROLE"));
         }
+        let jwks_file = self.issuer_jwks_file.or(file.jwks_file);
+        let ca = self.issuer_ca.or(file.ca);
+        for path in jwks_file.iter().chain(&ca) {
+            protect_local_path(path);
+        }
         Ok(Some(IssuerConfig {
             url,
             audience,
             user_claim: self.issuer_user_claim.or(file.user_claim).unwrap_or_else(|| USER_CLAIM.to_owned()),
             roles_claim: roles_claim.unwrap_or_else(|| ROLES_CLAIM.to_owned()),
             roles,
-            jwks_file: self.issuer_jwks_file.or(file.jwks_file),
-            ca: self.issuer_ca.or(file.ca),
+            jwks_file,
+            ca,
         }))
     }
 }

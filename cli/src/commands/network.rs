@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser};
 use stevedore_storage::egress::Network;
+use stevedore_storage::protect_local_path;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
@@ -55,6 +56,7 @@ impl NetworkArgs {
             network = network.with_proxy(&proxy, &no_proxy)?;
         }
         if let Some(path) = self.ca_bundle.or(of_file.ca_bundle) {
+            protect_local_path(&path);
             let pem = std::fs::read(&path).map_err(Error::from);
             network = pem
                 .and_then(|pem| network.with_authorities(&pem))

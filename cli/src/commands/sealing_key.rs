@@ -1,9 +1,11 @@
 //! A coordinator's sealing keys, either configured directly or printed by a command, such as a key service client.
 
+use std::path::PathBuf;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use clap::Args;
+use stevedore_storage::protect_local_path;
 use stevedore_types::secret::SealingKey;
 use stevedore_types::{Error, Result};
 use tokio::process::Command;
@@ -33,6 +35,7 @@ impl SealingKeyArgs {
             }
             Self { sealing_key, sealing_key_command: None } => Ok(sealing_key),
             Self { sealing_key: None, sealing_key_command: Some(command) } => {
+                files_named_by(&command).iter().for_each(|file| protect_local_path(file));
                 let text = printed(&command, RESPONSE_TIMEOUT).await;
                 text.map(Some).map_err(|e| e.context("sealing_key_command"))
             }
@@ -46,6 +49,14 @@ impl SealingKeyArgs {
 }
 
 /// Runs a command with a shell or, where there is none, as in the container image, as a program with arguments.
+/// The script that a command runs and the files that it reads, as in `cat key`, `kms --in=key` or `kms fileb://key`.
+fn files_named_by(command: &str) -> Vec<PathBuf> {
+    let words = shlex::split(command).unwrap_or_default();
+    let parts = words.iter().flat_map(|word| word.split(['=', '<', '|', ';', '&', '(', ')']));
+    let paths = parts.map(|part| part.split_once("://").map_or(part, |(_, path)| path));
+    paths.map(PathBuf::from).filter(|path| path.is_file()).collect()
+}
+
 async fn output(shell: &str, command: &str) -> Result<Output> {
     let run = |program: &str, arguments: &[String]| {
         Command::new(program).args(arguments).stdin(Stdio::null()).kill_on_drop(true).output()
@@ -88,6 +99,17 @@ mod tests {
 
     async fn failure(command: &str) -> String {
         printed(command, Duration::from_secs(1)).await.unwrap_err().to_string()
+    }
+
+    #[test]
+    fn the_files_of_a_command_are_found_among_its_words() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for command in
+            ["cat 'KEY'", "base64 <KEY|head", "kms --in=KEY /", "kms --blob fileb://KEY", "echo $(cat KEY)"]
+        {
+            let command = command.replace("KEY", file.path().to_str().unwrap());
+            assert_eq!(files_named_by(&command), [file.path()], "{command}");
+        }
     }
 
     #[tokio::test]

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use stevedore_server::tls::{CertificateFiles, Certificates, ClusterTls, Role, ServerTls};
+use stevedore_server::tls::{CertificateFiles, Certificates, ClusterTls, REVOKED_FILE, Role, ServerTls};
+use stevedore_storage::protect_local_path;
 use stevedore_types::{Error, Result};
 
+use super::certs::CA_KEY;
 use crate::config::TlsFile;
 
 #[derive(Debug, Args)]
@@ -94,9 +96,24 @@ fn load(
             return Err(Error::invalid(format!("{option}_key is set, but {option}_cert is not")));
         }
     };
+    protect(&files);
     let certificates = Certificates::load(files)?;
     tokio::spawn(certificates.clone().keep_fresh());
     Ok(Some(certificates))
+}
+
+/// Certificates are no secret, but whoever overwrites one decides whom the server trusts.
+fn protect(files: &CertificateFiles) {
+    protect_local_path(&files.certificate);
+    protect_local_path(&files.key);
+    if let Some(authorities) = &files.authorities {
+        protect_local_path(authorities);
+        protect_local_path(&authorities.with_file_name(REVOKED_FILE));
+        // `stevedore certs` keeps it there, or beside the directory that it makes for each process.
+        for folder in authorities.ancestors().skip(1).take(2) {
+            protect_local_path(&folder.join(CA_KEY));
+        }
+    }
 }
 
 fn optional_without_certificate() -> Error {

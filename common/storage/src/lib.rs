@@ -62,6 +62,8 @@ use failure::StoreLabel;
 pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
 use fs::FsBackend;
 pub use fs::protected::protect_local_path;
+#[doc(hidden)]
+pub use fs::protected::{enters_allowed_directory, protect_credential_files, protected_local_paths};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use http::HttpBackend;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use stevedore_cluster::config::Scheduling;
+use stevedore_cluster::member_files::MemberFiles;
 use stevedore_cluster::peers::Progress;
 use stevedore_cluster::proposal::ReportStaged;
 use stevedore_cluster::replica::Replica;
@@ -48,6 +49,7 @@ pub struct WorkerSessions {
     scheduling: Scheduling,
     tokens: FlightTokens,
     closing: CancellationToken,
+    member_files: Option<Arc<MemberFiles>>,
 }
 
 impl WorkerSessions {
@@ -62,7 +64,13 @@ impl WorkerSessions {
         tokens: FlightTokens,
         closing: CancellationToken,
     ) -> Self {
-        Self { replica, workers, driver, progress, scheduling, tokens, closing }
+        Self { replica, workers, driver, progress, scheduling, tokens, closing, member_files: None }
+    }
+
+    /// Hides the files of the workers that register.
+    #[doc(hidden)]
+    pub fn with_member_files(self, files: Arc<MemberFiles>) -> Self {
+        Self { member_files: Some(files), ..self }
     }
 
     fn not_leader(&self) -> v1::CoordinatorMessage {
@@ -426,6 +434,9 @@ impl WorkerService for WorkerSessions {
             return Err(status_of(Error::invalid("a worker needs an id and at least one slot")));
         } else {
             let group = self.known_group(&register.group).await.map_err(status_of)?;
+            if let Some(files) = &self.member_files {
+                files.add_worker(register.protected_paths).await.map_err(status_of)?;
+            }
             let id = WorkerId(register.worker_id);
             // Older coordinators and workers use one shared token.
             let knows_own = register.feature_level > 0 && !register.incarnation.is_empty();

@@ -4,12 +4,12 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use stevedore_storage::{Warehouse, protect_local_path};
+use stevedore_storage::{Warehouse, protect_credential_files, protect_local_path};
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
-/// The files that the coordinator and a co-located worker store there.
-const OWN_FILES: [&str; 9] = [
+/// The files that the coordinator, a co-located worker and the Python module store there.
+const OWN_FILES: [&str; 16] = [
     "raft",
     "audit",
     "sealing.key",
@@ -19,13 +19,30 @@ const OWN_FILES: [&str; 9] = [
     "worker",
     "warehouse",
     "warehouse-root",
+    "warehouse-url",
+    "warehouse-origin",
+    "last-start",
+    "founding",
+    "first-user-owed",
+    "server.address",
+    "server.log",
 ];
+/// Begins the name under which a removed coordinator keeps its former state.
+pub(crate) const REMOVED_STATE_PREFIX: &str = "raft-of-removed-";
 
-/// Creates the directory, and hides the server's files in it from `fs://`.
+/// Creates the directory, and hides the server's files in it and the machine's credentials from `fs://`.
 pub fn prepare(folder: &Path) -> Result<()> {
-    std::fs::create_dir_all(folder)
-        .map_err(|e| Error::from(e).context(format!("data directory '{}'", folder.display())))?;
+    let in_folder =
+        |e: std::io::Error| Error::from(e).context(format!("data directory '{}'", folder.display()));
+    std::fs::create_dir_all(folder).map_err(in_folder)?;
     OWN_FILES.iter().for_each(|name| protect_local_path(&folder.join(name)));
+    for entry in std::fs::read_dir(folder).map_err(in_folder)? {
+        let entry = entry.map_err(in_folder)?;
+        if entry.file_name().to_string_lossy().starts_with(REMOVED_STATE_PREFIX) {
+            protect_local_path(&entry.path());
+        }
+    }
+    protect_credential_files();
     Ok(())
 }
 

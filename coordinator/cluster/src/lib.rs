@@ -10,6 +10,7 @@ pub mod config;
 pub mod connection_leases;
 pub mod data_folder;
 pub mod leadership;
+pub mod member_files;
 pub mod members;
 pub mod message_levels;
 pub mod node_metrics;

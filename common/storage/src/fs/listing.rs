@@ -48,7 +48,7 @@ pub(super) fn page(backend: &FsBackend, request: &PageRequest) -> Result<Directo
         let name = name.to_string_lossy();
         if name.starts_with(start)
             && is_listed(start, &name)
-            && (!has_protected || backend.allowed(&entry.path()))
+            && !(has_protected && is_protected(backend, &entry))
         {
             selector.offer(&name, entry);
         }
@@ -89,6 +89,11 @@ fn open_directory(real: &Path, name: &str) -> Result<Option<ReadDir>> {
         Err(e) if matches!(e.kind(), IoKind::NotFound | IoKind::NotADirectory) => Ok(None),
         Err(e) => Err(explain(e, name.trim_end_matches('/'))),
     }
+}
+
+/// A link is judged by its target, in [`classify`].
+fn is_protected(backend: &FsBackend, entry: &DirEntry) -> bool {
+    !entry.file_type().is_ok_and(|ty| ty.is_symlink()) && !backend.allowed(&entry.path())
 }
 
 /// Returns `None` for an entry that listings skip. The path of a directory gets a trailing slash.
@@ -149,7 +154,7 @@ impl Walk<'_> {
             if (child.starts_with(UNFINISHED) && !asked_for) || !wanted {
                 continue;
             }
-            if has_protected && !self.backend.allowed(&entry.path()) {
+            if has_protected && is_protected(self.backend, &entry) {
                 continue;
             }
             children.extend(classify(self.backend, entry, path));

@@ -72,11 +72,7 @@ impl FsBackend {
     /// Checks the scope for a file that need not exist. The file itself may be a link, which writes and deletes do not follow.
     fn check_scope(&self, path: &str, needed: Access) -> Result<()> {
         let Some(scope) = &self.scope else { return Ok(()) };
-        let named = Path::new("/").join(path);
-        let resolve =
-            |folder: &Path| Some(folder.canonicalize().ok()?.join(named.strip_prefix(folder).ok()?));
-        let real = named.ancestors().skip(usize::from(!path.ends_with('/'))).find_map(resolve);
-        if real.is_some_and(|real| scope.allows_resolved(&real, needed)) {
+        if resolve_directories(path).is_some_and(|real| scope.allows_resolved(&real, needed)) {
             Ok(())
         } else {
             Err(scope.refusal(path))
@@ -124,6 +120,10 @@ impl FsBackend {
         let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
         self.check_writable(path)?;
         self.resolve_ancestor(path)?;
+        // A new directory must not take the name of a protected file that does not exist yet.
+        if !resolve_directories(path).is_some_and(|real| self.is_under_root(&real)) {
+            return Err(self.refused(path));
+        }
         let named = Path::new("/").join(folder);
         std::fs::create_dir_all(&named).map_err(|e| explain(e, folder))?;
         let real = named.canonicalize().map_err(|e| explain(e, folder))?;
@@ -139,10 +139,11 @@ impl FsBackend {
         self.check_writable(path)?;
         // A scope may have a file without its directory.
         let resolved = Self { scope: None, ..self.clone() }.resolve(folder);
-        match resolved {
-            Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => Ok(None),
-            folder => Ok(Some(folder?.join(name))),
-        }
+        let file = match resolved {
+            Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => return Ok(None),
+            folder => folder?.join(name),
+        };
+        if self.is_under_root(&file) { Ok(Some(file)) } else { Err(self.refused(path)) }
     }
 
     fn open_now(&self, path: String, version: FileVersion) -> Result<FsFile> {
@@ -164,8 +165,9 @@ impl FsBackend {
         opened_path::find(file, opened_as).is_some_and(|real| self.allowed(&real))
     }
 
+    /// `None` unless all files of the directory are allowed.
     fn open_folder(&self, path: &str) -> Option<File> {
-        let real = self.resolve(path).ok()?;
+        let real = self.resolve(path).ok().filter(|real| !protected::is_parent(real))?;
         let folder = open(&real, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()).ok()?;
         Some(File::from(folder)).filter(|folder| self.is_within_roots(folder, &real))
     }
@@ -189,6 +191,13 @@ impl FsBackend {
         }
         read
     }
+}
+
+/// Resolves the directories of a path as far as they exist.
+fn resolve_directories(path: &str) -> Option<PathBuf> {
+    let named = Path::new("/").join(path);
+    let resolve = |folder: &Path| Some(folder.canonicalize().ok()?.join(named.strip_prefix(folder).ok()?));
+    named.ancestors().skip(usize::from(!path.ends_with('/'))).find_map(resolve)
 }
 
 /// Reads the given version of a regular file directly in `folder`.

@@ -6,6 +6,7 @@ mod conditional_deletes;
 mod directories;
 mod faults;
 mod identities;
+mod protected;
 mod quirks;
 
 use std::net::SocketAddr;

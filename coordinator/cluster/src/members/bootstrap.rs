@@ -173,7 +173,8 @@ async fn hello<'a>(
 
 /// Moves the store of a removed coordinator aside, replacing any store that was moved aside earlier.
 fn set_aside(raft: &Path, id: NodeId) -> Result<PathBuf> {
-    let aside = raft.with_file_name(format!("raft-of-removed-{id}"));
+    let aside = raft.with_file_name(format!("{}{id}", crate::data_folder::REMOVED_STATE_PREFIX));
+    stevedore_storage::protect_local_path(&aside);
     let failed = |e: std::io::Error| Error::from(e).context(format!("moving '{}' aside", raft.display()));
     if aside.exists() {
         std::fs::remove_dir_all(&aside).map_err(failed)?;
