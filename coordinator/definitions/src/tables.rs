@@ -13,6 +13,7 @@ use stevedore_state::keyed::{KeyedDefinition, KeyedOptions};
 use stevedore_tables::committer::layout::cluster_key;
 use stevedore_tables::committer::options::{self, LOAD_FORMAT, as_properties};
 use stevedore_tables::committer::redefine::TableEdits;
+use stevedore_types::merged_type::MAX_DIGITS;
 use stevedore_types::quote::{identifier, literal};
 use stevedore_types::schema::checks::{self, Check};
 use stevedore_types::schema::evolution::extends_to;
@@ -20,6 +21,7 @@ use stevedore_types::schema::field_options::{FieldOptions, aliases_clause, is_pr
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, converts_to, default_property, inferred_type_property,
 };
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use crate::stored::STREAMS_END;
@@ -150,10 +152,15 @@ impl Declared<'_> {
         let dropped = undeclared.into_values().filter(|(_, column)| !is_inferred(metadata, column));
         if let Some((_, Column { name, .. })) = dropped.min_by_key(|(position, _)| *position) {
             let (table, column) = (self.target.in_sql(), identifier(name));
-            return Err(self.target.refusal(
+            let refusal = self.target.refusal(
                 &format!("the statement lacks column '{name}', whose values would be lost"),
                 &format!("ALTER {table} DROP COLUMN {column}, or ALTER {table} RENAME COLUMN {column} TO …"),
-            ));
+            );
+            let hint = format!(
+                "to keep the column, write it as SHOW CREATE TABLE does; otherwise, {}",
+                refusal.hint_text().unwrap_or_default()
+            );
+            return Err(refusal.hint(hint));
         }
         let Some(name) = misplaced else { return Ok(()) };
         Err(self
@@ -175,9 +182,7 @@ impl Declared<'_> {
         let mut change =
             ColumnChange { name: old.name.clone(), ty: None, nullable: None, default: None, comment: None };
         let mut parts = Vec::new();
-        let has_evolved =
-            (is_inferred || options::takes_new_columns(&self.options)) && extends_to(&new.ty, &old.ty);
-        if old.ty != new.ty && !has_evolved {
+        if old.ty != new.ty && !self.may_have_evolved(&new.ty, &old.ty, is_inferred) {
             let from_to = format!("column '{}' from {} to {}", old.name, old.ty, new.ty);
             if !extends_to(&old.ty, &new.ty) && !converts_to(&old.ty, &new.ty) {
                 let refusal = self.needs_rebuild(&format!("changing {from_to} could lose values"));
@@ -224,6 +229,23 @@ impl Declared<'_> {
             difference.edits.modified.push(change);
         }
         Ok(())
+    }
+
+    /// Whether schema evolution can turn the `declared` type into the `current` one.
+    fn may_have_evolved(&self, declared: &SqlType, current: &SqlType, is_inferred: bool) -> bool {
+        let evolves = options::takes_new_columns(&self.options);
+        if extends_to(declared, current) {
+            return is_inferred || evolves;
+        }
+        let is_widened = match current {
+            SqlType::Decimal(MAX_DIGITS, _) => {
+                declared.is_integer() || matches!(declared, SqlType::Decimal(..))
+            }
+            SqlType::Timestamp => *declared == SqlType::Date,
+            _ => false,
+        };
+        let may_rewrite = evolves && options::evolution_rewrite_limit(&self.options) > 0;
+        may_rewrite && is_widened && converts_to(declared, current)
     }
 
     fn compare_field_options(&self, current: &FieldOptions, difference: &mut Difference) -> Result<()> {

@@ -1,4 +1,4 @@
-"""Over several deliveries, a pipe, tasks, a procedure and a webhook give the rows and messages of earlier releases."""
+"""Over several deliveries, a pipe, tasks, a procedure, a webhook and a script give the rows and messages of earlier releases."""
 
 import subprocess
 
@@ -70,6 +70,20 @@ def load_moved_prices(connection, inbox):
     return loaded
 
 
+def apply_after_evolution(server, connection, inbox, version):
+    """Returns the exit code of `stevedore apply` for a script that nobody has changed, while files have added columns."""
+    script = inbox / "offices.sql"
+    # Strict tables came later.
+    strict = "" if version == OLDEST else "STRICT = TRUE"
+    script.write_text(f"CREATE OR ALTER TABLE offices (id BIGINT) {strict} ENABLE_SCHEMA_EVOLUTION = TRUE;")
+    apply = [server.program, "apply", script, "--addr", server.address]
+    subprocess.run(apply, timeout=120, check=True)
+    for number, text in enumerate(["id,floor\n1,4\n", "id\n2\n", "id,note\n3,late\n"]):
+        put(inbox / f"offices/{number}.csv", text)
+        run(connection, f"COPY INTO offices FROM 'fs://{inbox}/offices/' {CSV}")
+    return subprocess.run(apply, timeout=120).returncode
+
+
 def observe(directory, version=None):
     inbox, observed = directory / "in", {}
     with local_server(directory, version) as server, server.connect() as connection:
@@ -79,6 +93,7 @@ def observe(directory, version=None):
                 run(connection, statement.format(hook=hook.option, inbox=inbox))
             observed["check after requested short rows"] = load_short_rows(server, connection, inbox)
             observed["loads of a moved directory"] = load_moved_prices(connection, inbox)
+            observed["apply after evolution"] = apply_after_evolution(server, connection, inbox, version)
             states = [execute_task(connection, "noting")[0]]
             for number, text in enumerate(ORDERS, 1):
                 put(inbox / f"orders/{number}.csv", text)
@@ -90,7 +105,7 @@ def observe(directory, version=None):
             execute_task(connection, "failing")
             hook.expect("TASK_FAILED", errorKind="not_found")
             observed["types of the messages"] = sorted(set(hook.types()))
-        for table in ("orders", "invoices", "progress", "visits", "prices"):
+        for table in ("orders", "invoices", "progress", "visits", "prices", "offices"):
             observed[f"rows of {table}"] = outcome(connection, f"SELECT * FROM {table}")
     return observed
 

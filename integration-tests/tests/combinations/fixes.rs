@@ -78,6 +78,29 @@ async fn evolution_rewrites_a_small_table_under_a_pipe_and_a_select() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn automatic_fixes_outlast_the_definition_and_report_a_view_that_they_break() {
+    let columns = "id INT, rate INT, day DATE";
+    let site = site_with(columns, REWRITES).await;
+    site.run("CREATE VIEW overdue AS SELECT day + 30 AS due FROM t").await;
+    site.run("CREATE VIEW rates AS SELECT rate + 1 AS next FROM t").await;
+    site.put("a.csv", "id,rate,day\n1,5,2026-03-01\n");
+    site.pipe("").await;
+    site.put("b.csv", "id,rate,day,note\n2,1.5,2026-03-02 10:30:00,late\n");
+    site.advance_until("the file loads", async || site.ids().await == [1, 2]).await;
+
+    let broken = "SELECT cause FROM system.problems WHERE code = 'broken_dependent'";
+    site.advance_until("the view is reported", async || !site.run(broken).await.is_empty()).await;
+    let cause = site.run(broken).await.remove(0)["cause"].clone();
+    assert_contains(&cause, "view 'default.overdue'");
+    assert!(!cause.contains("rates"), "{cause}");
+
+    let definition = |columns| format!("CREATE OR ALTER TABLE t ({columns}) STRICT = TRUE {REWRITES}");
+    assert_eq!(site.run(&definition(columns)).await[0]["action"], "unchanged");
+    // A widened column is still a declared one.
+    assert_contains(site.try_run(&definition("id INT, day DATE")).await.unwrap_err(), "lacks column 'rate'");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_table_above_its_limit_and_a_key_are_not_rewritten_unasked() {
     let site =
         site_with("id INT NOT NULL, rate INT", &format!("{EVOLVES} EVOLUTION_REWRITE_LIMIT = 1")).await;

@@ -45,11 +45,13 @@ impl Work<'_> {
             };
             // If the search fails, the load still has its own error.
             let Ok((Some(outcome), files)) = self.unless_interrupted(search).await else { break };
-            let LoadFix::Applied(note) = outcome else {
+            let LoadFix::Applied { change, warnings } = outcome else {
                 let hint = outcome.hint().as_deref().map(hints::with_flags);
                 return ended.map_err(|error| hint.into_iter().fold(error, Error::hint));
             };
-            print_diagnosed(note.diagnostic.code, &note.text);
+            for note in [change].into_iter().chain(warnings) {
+                print_diagnosed(note.diagnostic.code, &note.text);
+            }
             ended = self.run_job(plan, &files, ready, out).await;
         }
         ended

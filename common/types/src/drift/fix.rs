@@ -211,7 +211,13 @@ impl PipeFix {
 #[serde(rename_all = "snake_case")]
 pub enum LoadFix {
     /// Schema evolution has changed the table, so the COPY can run again.
-    Applied(Note),
+    Applied {
+        #[serde(flatten)]
+        change: Note,
+        /// About other objects that the change affects. Clients of 0.6.0 ignore them.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<Note>,
+    },
     /// `table` is a name in SQL.
     Held { table: String, fix: Fix },
     /// Nothing in the file's content explains the failure.

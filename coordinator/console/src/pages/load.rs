@@ -113,7 +113,7 @@ pub(super) async fn fix(user: User, Path(id): Path<String>) -> ActionResult {
     let statement =
         fixable_copy(&details).ok_or_else(|| Error::conflict(format!("load {id} has no bad file")))?;
     let outcome = user.fix_failed_job(statement, job).await?;
-    if matches!(outcome, LoadFix::Applied(_)) {
+    if matches!(outcome, LoadFix::Applied { .. }) {
         return retry(user, Path(id)).await;
     }
     let fix = outcome.script().ok_or_else(|| {

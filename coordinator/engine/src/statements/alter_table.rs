@@ -22,7 +22,7 @@ use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
 use stevedore_tables::committer::{Committer, PendingCommit, check_column_name, options};
 use stevedore_tables::context::Context;
 use stevedore_types::schema::aliases::Aliases;
-use stevedore_types::schema::{Column, ColumnChange, TableSchema};
+use stevedore_types::schema::{Column, ColumnChange, TableSchema, inferred_type_property};
 use stevedore_types::{ErrorKind, Result};
 
 use super::external_tables;
@@ -54,6 +54,8 @@ pub(crate) enum TableEdit {
     },
     ModifyColumns(Vec<ColumnChange>),
     SetProperties(HashMap<String, String>),
+    /// Records that schema evolution has added these columns.
+    MarkInferred(Vec<String>),
 }
 
 impl TableEdit {
@@ -67,7 +69,8 @@ impl TableEdit {
             | Self::AddField(_)
             | Self::DropColumn(_)
             | Self::ModifyColumns(_)
-            | Self::SetProperties(_) => Vec::new(),
+            | Self::SetProperties(_)
+            | Self::MarkInferred(_) => Vec::new(),
         }
     }
 
@@ -98,6 +101,12 @@ impl TableEdit {
             }
             Self::SetProperties(properties) => {
                 committer.plan_set_properties(base, properties.clone(), &[]).await
+            }
+            Self::MarkInferred(names) => {
+                let schema = TableSchema::from_metadata(base)?;
+                let columns = names.iter().filter_map(|name| schema.column(name));
+                let marks = columns.map(|column| (inferred_type_property(column.id), column.ty.to_string()));
+                committer.plan_set_properties(base, marks.collect(), &[]).await
             }
         }
     }

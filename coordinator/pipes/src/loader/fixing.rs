@@ -44,8 +44,8 @@ impl Loader {
                 if is_held_for_change(file) { Hold::Changed } else { Hold::Failed(file.reason.clone()) };
             let entry = FileEntry { path: file.path.clone(), version };
             match self.binder.find_fix(&self.pipe, &entry, &hold).await {
-                Ok(LoadFix::Applied(note)) => {
-                    warn(&self.replica, &self.pipe, bound, [note]).await?;
+                Ok(LoadFix::Applied { change, warnings }) => {
+                    warn(&self.replica, &self.pipe, bound, [change].into_iter().chain(warnings)).await?;
                     return Ok(Fixing::TableChanged);
                 }
                 Ok(LoadFix::Held { table, mut fix }) => {

@@ -94,7 +94,7 @@ impl Engine {
                 if exists { continue } else { return Err(error) }
             };
             match self.fix_for_copy(handle, copy, file, fixes::Tables::Strict).boxed().await {
-                LoadFix::Applied(note) => changes.push(note),
+                LoadFix::Applied { change, warnings } => changes.extend([change].into_iter().chain(warnings)),
                 outcome => return Err(outcome.hint().into_iter().fold(error, Error::hint)),
             }
         }

@@ -3,6 +3,7 @@
 //! Pipes, COPY and `stevedore load` all come here, with the handle of their COPY. So the file is read, and the table changed, with
 //! the privileges of that statement.
 
+mod automatic;
 mod last_file;
 mod rehearsal;
 mod sample;
@@ -22,11 +23,9 @@ use stevedore_parser::ast::{CopyInto, ObjectRef, Statement};
 use stevedore_pipes::bound::Hold;
 use stevedore_state::worker_level::worker_level;
 use stevedore_tables::committer::options::is_strict;
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
-use stevedore_types::drift::{self, Change, Fix, LoadFix, table_statements};
+use stevedore_types::drift::{self, Change, Fix, LoadFix};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
-use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
@@ -168,19 +167,12 @@ impl Engine {
         };
         let table = table_in_sql(handle, copy);
         if fix.questions.is_empty() && may_apply {
-            match self.run_all(handle, table_statements(&table, &fix.changes)).await {
-                Ok(()) => return Ok(LoadFix::Applied(change_note(&fix.changes, &rehearsal))),
+            match automatic::apply(&rehearsal, &fix.changes).boxed().await {
+                Ok(applied) => return Ok(applied),
                 Err(error) => tracing::warn!(table, %error, "schema evolution could not change a table"),
             }
         }
         Ok(LoadFix::Held { table, fix })
-    }
-
-    async fn run_all(&self, handle: &StatementHandle, statements: Vec<String>) -> Result<()> {
-        for sql in statements {
-            self.execute(&other_statement(handle, sql)).await?;
-        }
-        Ok(())
     }
 }
 
@@ -200,22 +192,4 @@ fn other_statement(handle: &StatementHandle, sql: String) -> StatementHandle {
     };
     other.settings.remove(stevedore_bind::session::settings::IDEMPOTENCY_KEY);
     other
-}
-
-fn change_note(changes: &[Change], rehearsal: &Rehearsal<'_>) -> Note {
-    let file = rehearsal.file_name();
-    let options = FieldOptions::from_properties(rehearsal.metadata.properties(), &rehearsal.schema);
-    let mut parts = Vec::new();
-    for change in changes {
-        match change {
-            Change::AddColumn { column, ty } => parts.push(format!("added '{column}' ({ty})")),
-            Change::SetType { column, ty } if options.is_provisional(column) => {
-                parts.push(format!("'{column}' became {ty}, the type of its first values"));
-            }
-            Change::SetType { column, ty } => parts.push(format!("widened '{column}' to {ty}")),
-            _ => {}
-        }
-    }
-    let diagnostic = Diagnostic::from(Code::SCHEMA_CHANGED).with_file(file);
-    Note::new(diagnostic, format!("the schema changed: {}", parts.join(", "))).naming_file(file)
 }

@@ -1,0 +1,61 @@
+//! Applies a fix that has no question, as schema evolution.
+
+use stevedore_types::Result;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::drift::{Change, LoadFix, table_statements};
+use stevedore_types::schema::field_options::FieldOptions;
+
+use super::rehearsal::Rehearsal;
+use super::{other_statement, table_in_sql};
+use crate::statements::alter_table::TableEdit;
+
+/// Runs ordinary statements, so that they are authorized and audited like those of a user.
+pub(super) async fn apply(rehearsal: &Rehearsal<'_>, changes: &[Change]) -> Result<LoadFix> {
+    let Rehearsal { engine, handle, .. } = *rehearsal;
+    let mut warnings = Vec::new();
+    for sql in table_statements(&table_in_sql(handle, rehearsal.copy), changes) {
+        let statement = other_statement(handle, sql);
+        engine.execute(&statement).await?;
+        warnings.extend(engine.workers.take_notes(statement.id, &statement.user));
+    }
+    // Nobody reads the notes of these statements, so the load reports what they have broken.
+    warnings.retain(|note| note.diagnostic.code == Code::BROKEN_DEPENDENT);
+    if let Err(error) = mark_added_columns(rehearsal, changes).await {
+        tracing::warn!(%error, "new columns count as declared, so CREATE OR ALTER TABLE must name them");
+    }
+    Ok(LoadFix::Applied { change: change_note(changes, rehearsal), warnings })
+}
+
+/// CREATE OR ALTER TABLE keeps such a column although its statement lacks it.
+async fn mark_added_columns(rehearsal: &Rehearsal<'_>, changes: &[Change]) -> Result<()> {
+    let mut names = Vec::new();
+    for change in changes {
+        if let Change::AddColumn { column, .. } = change {
+            names.push(column.clone());
+        }
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    let statement = other_statement(rehearsal.handle, rehearsal.handle.sql.clone());
+    let edit = TableEdit::MarkInferred(names);
+    rehearsal.engine.alter_columns(&statement, &rehearsal.copy.table, false, edit).await.map(drop)
+}
+
+fn change_note(changes: &[Change], rehearsal: &Rehearsal<'_>) -> Note {
+    let file = rehearsal.file_name();
+    let options = FieldOptions::from_properties(rehearsal.metadata.properties(), &rehearsal.schema);
+    let mut parts = Vec::new();
+    for change in changes {
+        match change {
+            Change::AddColumn { column, ty } => parts.push(format!("added '{column}' ({ty})")),
+            Change::SetType { column, ty } if options.is_provisional(column) => {
+                parts.push(format!("'{column}' became {ty}, the type of its first values"));
+            }
+            Change::SetType { column, ty } => parts.push(format!("widened '{column}' to {ty}")),
+            _ => {}
+        }
+    }
+    let diagnostic = Diagnostic::from(Code::SCHEMA_CHANGED).with_file(file);
+    Note::new(diagnostic, format!("the schema changed: {}", parts.join(", "))).naming_file(file)
+}
