@@ -531,6 +531,15 @@ async fn record() {
     let sql = "CREATE OR ALTER TABLE unexamined (id INT)".to_owned();
     let definition = FixRequest::RecordDefinition { sql, database: "default".to_owned() };
     client.fix_request::<()>(&definition).await.unwrap();
+    let sql = "CREATE OR ALTER TABLE unexamined (id BIGINT)".to_owned();
+    let database = "default".to_owned();
+    for request in [
+        FixRequest::RecordCopiedDefinition { sql: sql.clone(), database: database.clone() },
+        FixRequest::RecordDefinition { sql, database: database.clone() },
+        FixRequest::RecordDefinition { sql: "CREATE OR ALTER STAGE raw".to_owned(), database },
+    ] {
+        client.fix_request::<()>(&request).await.unwrap();
+    }
     record_problems(&client).await;
     // Its worker never returns.
     cluster.kill_worker(1);

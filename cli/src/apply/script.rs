@@ -7,12 +7,12 @@ use stevedore_sql::ast::{
     AlterTaskAction, CreateMode, ObjectKind as Kind, PipeStatement, ProcedureRef, ProcedureStatement,
     Statement,
 };
-use stevedore_sql::definition_text::Edit;
 use stevedore_sql::script::{split_script, split_script_with_positions, token_ranges};
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
 use super::objects::Object;
+use super::server_changes::ServerChanges;
 use super::template::{SECRET_MARKER, Variables};
 
 pub(super) const DEFAULT_DATABASE: &str = "default";
@@ -52,8 +52,8 @@ pub(crate) struct Step {
     pub(super) effect: Effect,
     /// Its file has the [`KEEP_DIRECTIVE`].
     pub(super) keeps_server_changes: bool,
-    /// How its table or pipe was changed on the server since a script last defined it.
-    pub(super) server_changes: Vec<Edit>,
+    /// How its object was changed on the server since a script last defined it.
+    pub(super) server_changes: ServerChanges,
     /// The statement as written, if `sql` includes those changes.
     pub(super) written_sql: Option<String>,
 }
@@ -171,7 +171,7 @@ fn append_steps(file: &str, text: &str, variables: &Variables, steps: &mut Vec<S
             database,
             effect,
             keeps_server_changes,
-            server_changes: Vec::new(),
+            server_changes: ServerChanges::default(),
             written_sql: None,
         });
     }

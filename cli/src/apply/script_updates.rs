@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
+use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::Statement;
-use stevedore_sql::definition_text::{Edit, edited};
+use stevedore_sql::definition_text::{self, Edit, edited};
 use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
 use super::script::{KEEP_DIRECTIVE, Step};
-use super::server_changes::{applied_statement, changes_since, tracked_object};
+use super::server_changes::{self, current_statement, is_stage, tracked_object};
 use super::template::escape_placeholders;
 use crate::client::Client;
+use crate::load::print_note;
 
 /// What would change in one script that defines tables or pipes.
 pub(crate) struct ScriptUpdate {
@@ -21,17 +23,18 @@ pub(crate) struct ScriptUpdate {
     pub(crate) keeps_server_changes: bool,
     /// By the line on which their statement starts.
     edits: BTreeMap<u32, Vec<Edit>>,
+    /// They tell the server that the edits came from it.
+    records: Vec<FixRequest>,
 }
 
 pub(crate) async fn find_updates(client: &Client, steps: &[Step]) -> Result<Vec<ScriptUpdate>> {
     let mut updates: Vec<ScriptUpdate> = Vec::new();
-    for step in steps.iter().filter(|step| tracked_object(step).is_some()) {
-        let applied = applied_statement(client, step).await?;
-        let mut edits = changes_since(client, step, applied.as_deref().unwrap_or(&step.sql)).await?;
-        if applied.is_none() {
-            // What the server lacks may be an edit that has not been applied yet.
-            edits.retain(|edit| edit.text.is_some());
-        }
+    for step in steps.iter().filter(|step| tracked_object(step).is_some() && !is_stage(step)) {
+        let (mut edits, base) = match server_changes::find(client, step).await? {
+            Some(changes) => (changes.unopposed, changes.base),
+            None => (stated_differences(client, step).await?, None),
+        };
+        let copied = base.map(|base| edited(&base, &edits)).transpose()?;
         if matches!(&step.statement, Statement::CreateTable(table) if table.is_enabled("enable_schema_evolution"))
         {
             edits.iter_mut().for_each(Edit::make_column_optional);
@@ -42,6 +45,7 @@ pub(crate) async fn find_updates(client: &Client, steps: &[Step]) -> Result<Vec<
                 file,
                 keeps_server_changes: step.keeps_server_changes,
                 edits: BTreeMap::new(),
+                records: Vec::new(),
             });
         }
         if let Some(update) = updates.last_mut().filter(|_| !edits.is_empty()) {
@@ -51,9 +55,22 @@ pub(crate) async fn find_updates(client: &Client, steps: &[Step]) -> Result<Vec<
                 ));
             }
             update.edits.insert(step.line, edits);
+            if let Some(sql) = copied {
+                update
+                    .records
+                    .push(FixRequest::RecordCopiedDefinition { sql, database: step.database.clone() });
+            }
         }
     }
     Ok(updates)
+}
+
+/// For a script that was never applied. What the server lacks may be an edit of it, and is no change.
+async fn stated_differences(client: &Client, step: &Step) -> Result<Vec<Edit>> {
+    let Some(current) = current_statement(client, step).await else { return Ok(Vec::new()) };
+    let mut edits = definition_text::server_changes(&step.sql, &step.sql, &current)?;
+    edits.retain(|edit| edit.text.is_some());
+    Ok(edits)
 }
 
 impl ScriptUpdate {
@@ -62,8 +79,18 @@ impl ScriptUpdate {
     }
 
     /// Blocks on file I/O.
-    pub(crate) fn copy_changes(&self) -> Result<()> {
-        self.rewrite(|text| with_edits(text, &self.edits))
+    pub(crate) async fn copy_changes(&self, client: &Client) -> Result<()> {
+        self.rewrite(|text| with_edits(text, &self.edits))?;
+        for record in &self.records {
+            if client.fix_request::<()>(record).await.is_err() {
+                print_note(&format!(
+                    "apply {} before its objects are changed again on the server",
+                    self.file
+                ));
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Blocks on file I/O.

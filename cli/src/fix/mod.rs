@@ -104,7 +104,7 @@ pub(crate) async fn run(client: &Client, request: &Request<'_>, steps: &[Step]) 
         json_output::push("fixes", entry);
     }
     for update in find_updates(client, steps).await? {
-        update_script(&update, request, !changed_pipes.is_empty()).await?;
+        update_script(client, &update, request, !changed_pipes.is_empty()).await?;
     }
     let mut result = Ok(());
     for stage in &stages {
@@ -220,7 +220,12 @@ async fn confirm(question: &str) -> Result<bool> {
     Ok(matches!(read_answer(&format!("{question} [yes, No]")).await?.as_str(), "y" | "yes"))
 }
 
-async fn update_script(update: &ScriptUpdate, request: &Request<'_>, has_applied: bool) -> Result<()> {
+async fn update_script(
+    client: &Client,
+    update: &ScriptUpdate,
+    request: &Request<'_>,
+    has_applied: bool,
+) -> Result<()> {
     let file = &update.file;
     let changes = update.changes();
     let mut is_copied = false;
@@ -231,7 +236,7 @@ async fn update_script(update: &ScriptUpdate, request: &Request<'_>, has_applied
             || request.copies_changes
             || (request.may_ask() && confirm("Copy them into the script?").await?);
         if is_copied {
-            update.copy_changes()?;
+            update.copy_changes(client).await?;
         }
         print_line(if is_copied {
             "  copied them into the script"

@@ -67,6 +67,8 @@ pub use self::query::load_plan::PlanningServer;
 use self::statements::checks::Checks;
 #[doc(hidden)]
 pub use self::statements::copy::for_pipe::PipeBinder;
+#[doc(hidden)]
+pub use self::statements::create_or_alter::applied::DefinitionRecord;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
 
 #[doc(hidden)]

@@ -1,28 +1,51 @@
-//! The statements with which scripts have last defined tables and pipes. Feature level 5.
+//! The statements with which scripts have last defined tables, pipes and stages. Feature level 5.
 //!
 //! They are kept by name, because a script knows nothing else of its objects. So a record also applies to a table that was swapped
 //! in or created again, and it outlives a dropped one.
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::Result;
+use stevedore_types::{Result, drift};
 
 use crate::keys::{Key, read};
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
 
+/// The feature level of the records of stages and of copied changes.
+pub const COPIES_LEVEL: u32 = 6;
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DefinedObject {
-    Table { database: String, name: String },
+    Table {
+        database: String,
+        name: String,
+    },
     Pipe(String),
+    Stage(String),
+    /// Its statement with the changes of the server that were copied into its script since. It is a record of its own, because
+    /// the script may still be applied without them, from another checkout.
+    Copied(Box<DefinedObject>),
 }
 
 impl DefinedObject {
-    fn key(&self) -> Key {
+    pub fn level(&self) -> u32 {
         match self {
-            Self::Table { database, name } => Key::new(b"Dt").text(database).end().text(name),
-            Self::Pipe(name) => Key::new(b"Dp").text(name),
+            Self::Table { .. } | Self::Pipe(_) => drift::LEVEL,
+            Self::Stage(_) | Self::Copied(_) => COPIES_LEVEL,
+        }
+    }
+
+    fn key(&self) -> Key {
+        self.append_to(Key::new(b"D"))
+    }
+
+    fn append_to(&self, key: Key) -> Key {
+        match self {
+            Self::Table { database, name } => key.text("t").text(database).end().text(name),
+            Self::Pipe(name) => key.text("p").text(name),
+            Self::Stage(name) => key.text("s").text(name),
+            Self::Copied(object) => object.append_to(key.text("c")),
         }
     }
 }
@@ -33,5 +56,9 @@ pub fn applied_definition(view: &dyn ReadView, object: &DefinedObject) -> Result
 
 pub(crate) fn record(writes: &mut WriteSet<'_>, object: &DefinedObject, sql: &str) -> Outcome<CommandResult> {
     writes.put(object.key(), &sql)?;
+    let copied = DefinedObject::Copied(Box::new(object.clone()));
+    if applied_definition(writes.view(), &copied)?.is_some() {
+        writes.delete(copied.key());
+    }
     Ok(CommandResult::Done)
 }

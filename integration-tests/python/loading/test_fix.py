@@ -63,6 +63,44 @@ def test_an_answer_loads_the_file_and_edits_the_script(project):
     assert "alter " not in project.apply()
 
 
+def rename_amount(project, number, field):
+    """Delivers a file with a new name for the column, and gives the answer that makes it an alias."""
+    project.write({f"orders/{number}.csv": f"id,{field}\n{number},{number}0\n"})
+    query = f"SELECT fix, answer_number FROM system.fixes WHERE statements LIKE '%ALIASES%{field}%'"
+    [(fix, answer)] = wait_for(lambda: project.sql(query))
+    project.stevedore("fix", "feeds", "--answer", f"{fix}={answer}")
+    project.expect(f"SELECT amount FROM shop.orders WHERE id = {number}", (number * 10,))
+
+
+def test_two_answers_about_one_column_survive_apply_from_any_checkout(project):
+    script = project.scripts()["orders"]
+    unedited = script.read_text()
+    rename_amount(project, 2, "amount_eur")
+    rename_amount(project, 3, "amount_net")
+    edited = script.read_text()
+    assert "ALIASES ('amount_eur', 'amount_net')" in edited
+    for text in (unedited, edited):
+        script.write_text(text)
+        assert "alter " not in project.apply()
+
+    # The user's own edit wins, but not unannounced.
+    project.sql(ALIAS)
+    edit(script, "'amount_net'", "'net'")
+    assert "undoes changes that were made on the server: column amount ALIASES ('total')" in project.apply()
+
+
+def test_apply_names_the_options_of_a_stage_that_it_undoes(project):
+    [script] = project.directory.glob("feeds/*/stages/*.sql")
+    project.sql("ALTER STAGE shop_export SET COPY_OPTIONS = (PURGE = TRUE) IGNORE_PATTERN = 'old/.*'")
+    output = project.apply()
+    assert "undoes changes that were made on the server: PURGE = TRUE, IGNORE_PATTERN = 'old/.*'" in output
+
+    edit(script, "MONITOR_FILES = TRUE", "")
+    output = project.apply()
+    assert "alter      stage" in output
+    assert "undoes changes" not in output
+
+
 def test_apply_changes_only_what_the_script_has_changed(project):
     scripts = project.scripts()
     project.sql(ALIAS)

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use stevedore_engine::monitor::Monitor;
-use stevedore_engine::{Engine, StatementHandle};
+use stevedore_engine::{DefinitionRecord, Engine, StatementHandle};
 use stevedore_types::Result;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,6 +32,15 @@ pub enum FixRequest {
         sql: String,
         database: String,
     },
+    /// The same for the applied statement with the changes that were copied into its script since.
+    GetCopiedDefinition {
+        sql: String,
+        database: String,
+    },
+    RecordCopiedDefinition {
+        sql: String,
+        database: String,
+    },
 }
 
 impl FixRequest {
@@ -46,10 +55,20 @@ impl FixRequest {
                 json!(engine.profile_sample(&handle, location, pattern, &format, records_per_file).await?)
             }
             Self::GetDefinition { sql, database } => {
-                json!(engine.applied_definition(&StatementHandle { sql, database, ..handle }).await?)
+                let handle = StatementHandle { sql, database, ..handle };
+                json!(engine.applied_definition(&handle, DefinitionRecord::Applied).await?)
             }
             Self::RecordDefinition { sql, database } => {
-                json!(engine.record_definition(&StatementHandle { sql, database, ..handle }).await?)
+                let handle = StatementHandle { sql, database, ..handle };
+                json!(engine.record_definition(&handle, DefinitionRecord::Applied).await?)
+            }
+            Self::GetCopiedDefinition { sql, database } => {
+                let handle = StatementHandle { sql, database, ..handle };
+                json!(engine.applied_definition(&handle, DefinitionRecord::Copied).await?)
+            }
+            Self::RecordCopiedDefinition { sql, database } => {
+                let handle = StatementHandle { sql, database, ..handle };
+                json!(engine.record_definition(&handle, DefinitionRecord::Copied).await?)
             }
         })
     }

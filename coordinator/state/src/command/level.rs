@@ -106,8 +106,8 @@ impl Command {
             }
             Self::PipeStep {
                 step: PipeStep::RecordFix { .. } | PipeStep::RecordStrictDigest { .. }, ..
-            }
-            | Self::RecordDefinition { .. } => drift::LEVEL,
+            } => drift::LEVEL,
+            Self::RecordDefinition { object, sql: _ } => object.level(),
             Self::PipeStep { step: PipeStep::Dismiss(_) | PipeStep::RetryDismissed(_), .. } => {
                 DISMISSAL_LEVEL
             }

@@ -1,4 +1,4 @@
-//! Keeps the statement with which `stevedore apply` has last defined a table or pipe, so that it can tell an edit of its script from a
+//! Keeps the statement with which `stevedore apply` has last defined a table, pipe or stage, so that it can tell an edit of its script from a
 //! change on the server. Both calls take that statement, and need its privileges.
 
 use futures::future::BoxFuture;
@@ -9,28 +9,55 @@ use stevedore_parser::ast::{ObjectKind, Statement};
 use stevedore_parser::stored_text::normalized;
 use stevedore_state::applied_definitions::{DefinedObject, applied_definition};
 use stevedore_state::command::Command;
-use stevedore_state::pipes;
-use stevedore_types::{Error, Result, drift};
+use stevedore_state::{catalog, pipes};
+use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
+
+/// Which statement of an object is meant.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DefinitionRecord {
+    Applied,
+    /// See [`DefinedObject::Copied`].
+    Copied,
+}
+
+impl DefinitionRecord {
+    fn of(self, object: DefinedObject) -> DefinedObject {
+        match self {
+            Self::Applied => object,
+            Self::Copied => DefinedObject::Copied(Box::new(object)),
+        }
+    }
+}
 
 #[doc(hidden)]
 impl Engine {
     pub fn applied_definition<'a>(
         &'a self,
         handle: &'a StatementHandle,
+        record: DefinitionRecord,
     ) -> BoxFuture<'a, Result<Option<String>>> {
         Box::pin(async move {
             let Some(object) = self.existing_defined_object(handle).await? else { return Ok(None) };
-            applied_definition(&*self.replica.read().await?, &object)
+            applied_definition(&*self.replica.read().await?, &record.of(object))
         })
     }
 
-    pub fn record_definition<'a>(&'a self, handle: &'a StatementHandle) -> BoxFuture<'a, Result<()>> {
+    pub fn record_definition<'a>(
+        &'a self,
+        handle: &'a StatementHandle,
+        record: DefinitionRecord,
+    ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            self.replica.require_level(drift::LEVEL, "keeping changes that were made on the server")?;
             let Some(object) = self.existing_defined_object(handle).await? else { return Ok(()) };
-            let sql = normalized(&handle.sql);
+            let sql = match object {
+                DefinedObject::Stage(_) => normalized(&stevedore_parser::mask_for_record(&handle.sql)),
+                _ => normalized(&handle.sql),
+            };
+            let object = record.of(object);
+            self.replica.require_level(object.level(), "keeping changes that were made on the server")?;
             if applied_definition(&*self.replica.local(), &object)?.as_ref() != Some(&sql) {
                 self.replica.propose(Command::RecordDefinition { object, sql }).await?;
             }
@@ -41,20 +68,23 @@ impl Engine {
     /// `None` if it does not exist, because then anybody who could create it would be authorized.
     async fn existing_defined_object(&self, handle: &StatementHandle) -> Result<Option<DefinedObject>> {
         let (statement, handle) = self.parsed(handle, &mut Entry::default()).await?;
-        let is_definition = matches!(statement, Statement::CreateOrAlter { .. })
-            && !stevedore_parser::has_secret(&handle.sql);
-        match statement.defined().filter(|_| is_definition) {
-            Some((ObjectKind::Table, table, _)) => {
+        let has_secret = stevedore_parser::has_secret(&handle.sql);
+        match statement.defined().filter(|_| matches!(statement, Statement::CreateOrAlter { .. })) {
+            Some((ObjectKind::Table, table, _)) if !has_secret => {
                 let (database, name) = qualified(&handle, &table);
                 let exists = self.table_to_alter(&handle, &table, true).await?.is_some();
                 Ok(exists.then_some(DefinedObject::Table { database, name }))
             }
-            Some((ObjectKind::Pipe, pipe, _)) => {
+            Some((ObjectKind::Pipe, pipe, _)) if !has_secret => {
                 let found = pipes::pipe(&*self.replica.read().await?, &pipe.name)?;
                 Ok(found.map(|pipe| DefinedObject::Pipe(pipe.name)))
             }
+            Some((ObjectKind::Stage, stage, _)) => {
+                let found = catalog::stage(&*self.replica.read().await?, &stage.name)?;
+                Ok(found.map(|stage| DefinedObject::Stage(stage.name)))
+            }
             _ => Err(Error::invalid(
-                "only CREATE OR ALTER of a table or pipe is recorded, and only without secrets",
+                "only CREATE OR ALTER of a stage, or of a table or pipe without secrets, is recorded",
             )),
         }
     }

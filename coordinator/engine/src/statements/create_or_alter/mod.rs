@@ -1,6 +1,6 @@
 //! CREATE OR ALTER and its dry run. [`stevedore_definitions`] decides what changes; this module binds and proposes.
 
-mod applied;
+pub(crate) mod applied;
 mod objects;
 mod rewrite;
 mod tables;

@@ -1,4 +1,5 @@
-//! Compares and edits the text of CREATE TABLE, CREATE PIPE and COPY, keeping its comments and layout.
+//! Compares and edits the text of CREATE TABLE, CREATE PIPE and COPY, keeping its comments and layout. It only compares that of
+//! CREATE STAGE.
 
 mod edit;
 mod outline;
@@ -21,7 +22,7 @@ enum Key {
     Attribute(String, &'static str),
     /// By its condition.
     Check(String),
-    /// Of the table or pipe, including PARTITION BY and CLUSTER BY.
+    /// Of the table, pipe or stage, including PARTITION BY and CLUSTER BY.
     Option(String),
     /// A COPY up to its first option.
     CopySource,
@@ -119,6 +120,31 @@ pub fn server_changes(applied: &str, script: &str, server: &str) -> Result<Vec<E
             edits.push(edit);
         }
     }
+    Ok(edits)
+}
+
+/// What was changed on the server in parts that the `script` has changed in another way. Arguments are as in [`server_changes`].
+///
+/// # Errors
+/// One of the texts cannot be split into tokens.
+pub fn conflicting_changes(applied: &str, script: &str, server: &str) -> Result<Vec<Edit>> {
+    let mut conflicts = server_changes(applied, applied, server)?;
+    if !conflicts.is_empty() {
+        let differences = server_changes(script, script, server)?;
+        let unopposed = server_changes(applied, script, server)?;
+        conflicts.retain(|edit| differences.contains(edit) && !unopposed.contains(edit));
+    }
+    Ok(conflicts)
+}
+
+/// The parts of the `server`'s definition that the `script` does not mention at all.
+///
+/// # Errors
+/// One of the texts cannot be split into tokens.
+pub fn unmentioned_parts(script: &str, server: &str) -> Result<Vec<Edit>> {
+    let declared = Outline::new(script)?;
+    let mut edits = server_changes(script, script, server)?;
+    edits.retain(|edit| declared.find(&edit.key).is_none());
     Ok(edits)
 }
 

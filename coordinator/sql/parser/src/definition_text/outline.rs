@@ -42,11 +42,13 @@ impl Outline {
         // SETTINGS (…) may precede it.
         let start = outer(&tokens).find(|at| tokens[*at].is_word("CREATE") || tokens[*at].is_word("COPY"));
         let statement = without_trailing(&tokens[start.unwrap_or_default()..], ";");
-        let kind =
-            statement.iter().find(|token| ["COPY", "PIPE", "TABLE"].iter().any(|word| token.is_word(word)));
+        let kind = statement
+            .iter()
+            .find(|token| ["COPY", "PIPE", "STAGE", "TABLE"].iter().any(|word| token.is_word(word)));
         match kind {
             Some(token) if token.is_word("COPY") => outline.add_copy(text, statement),
             Some(token) if token.is_word("PIPE") => outline.add_pipe(text, statement),
+            Some(token) if token.is_word("STAGE") => outline.add_stage(text, statement),
             Some(_) => outline.add_table(text, statement),
             None => {}
         }
@@ -135,9 +137,7 @@ impl Outline {
         let Some(copy) = copy else { return };
         let head = &tokens[..copy - 1];
         self.options_end = span_of(head).end;
-        for option in assignments(head) {
-            self.add(Key::Option(word_of(text, &option[0])), option, identity_of(text, option));
-        }
+        self.add_assignments(text, head, Key::Option);
         self.add_copy(text, &tokens[copy..]);
     }
 
@@ -146,20 +146,33 @@ impl Outline {
         let is_option = |at: &usize| is_assignment(tokens, *at) && !tokens[*at].is_word("CONNECTION");
         let first = outer(tokens).find(is_option).unwrap_or(tokens.len());
         self.add(Key::CopySource, &tokens[..first], identity_of(text, &tokens[..first]));
-        for option in assignments(&tokens[first..]) {
+        self.add_load_options(text, &tokens[first..], Key::CopyOption);
+    }
+
+    fn add_stage(&mut self, text: &str, tokens: &[Token]) {
+        self.options_end = span_of(tokens).end;
+        self.add_load_options(text, tokens, Key::Option);
+    }
+
+    /// The options of a COPY or stage. Those within FILE_FORMAT and COPY_OPTIONS change independently.
+    fn add_load_options(&mut self, text: &str, tokens: &[Token], key_of: fn(String) -> Key) {
+        for option in assignments(tokens) {
             match option {
                 [name, _, open, list @ .., close] if name.is_word("FILE_FORMAT") && open.is_sym("(") => {
                     self.format_list = Some(open.end..close.start);
-                    for option in assignments(list) {
-                        self.add(
-                            Key::FormatOption(word_of(text, &option[0])),
-                            option,
-                            identity_of(text, option),
-                        );
-                    }
+                    self.add_assignments(text, list, Key::FormatOption);
                 }
-                _ => self.add(Key::CopyOption(word_of(text, &option[0])), option, identity_of(text, option)),
+                [name, _, open, list @ .., _] if name.is_word("COPY_OPTIONS") && open.is_sym("(") => {
+                    self.add_assignments(text, list, Key::CopyOption);
+                }
+                _ => self.add_assignments(text, option, key_of),
             }
+        }
+    }
+
+    fn add_assignments(&mut self, text: &str, tokens: &[Token], key_of: fn(String) -> Key) {
+        for option in assignments(tokens) {
+            self.add(key_of(word_of(text, &option[0])), option, identity_of(text, option));
         }
     }
 }

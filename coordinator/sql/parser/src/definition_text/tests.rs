@@ -121,3 +121,29 @@ fn the_default_write_mode_of_a_keyed_table_is_no_change() {
         assert_eq!(server_changes(script, script, &server).unwrap().len(), changes);
     }
 }
+
+fn described(edits: Result<Vec<Edit>>) -> Vec<String> {
+    edits.unwrap().iter().map(Edit::to_string).collect()
+}
+
+#[test]
+fn a_conflict_is_a_part_that_both_have_changed_differently() {
+    for (script, server, expected) in [
+        ("a BIGINT", "a VARCHAR NULL", vec!["column a VARCHAR"]),
+        ("a BIGINT", "a BIGINT NULL", vec![]),
+        ("a BIGINT", "a INT NULL", vec![]),
+        ("a INT COMMENT 'x'", "a VARCHAR NULL", vec![]),
+    ] {
+        let conflicts = conflicting_changes(&table("a INT"), &table(script), &table(server));
+        assert_eq!(described(conflicts), expected, "{script}; {server}");
+    }
+}
+
+#[test]
+fn the_options_of_a_stage_change_one_by_one() {
+    let script = "CREATE OR ALTER STAGE s URL = 'fs:///a/' COPY_OPTIONS = (on_change = skip MAX_FILES = 5)";
+    let server =
+        "CREATE STAGE s URL = 'fs:///a/' COPY_OPTIONS = (MAX_FILES = 5 PURGE = TRUE ON_CHANGE = REPLACE)";
+    assert_eq!(described(server_changes(script, script, server)), ["PURGE = TRUE", "ON_CHANGE = REPLACE"]);
+    assert_eq!(described(unmentioned_parts(script, server)), ["PURGE = TRUE"]);
+}
