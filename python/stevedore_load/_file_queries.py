@@ -5,10 +5,11 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from adbc_driver_manager import dbapi
@@ -29,15 +30,20 @@ _MAY_NAME_FILE = re.compile(r"\b(?:from|join|using|desc|describe|table)[\s(]*(?:
 def hold_files(statement: str, sql_command: list[str], environment: dict[str, str]) -> Iterator[str]:
     """Yields the statement with tables in place of its files."""
     with subprocess.Popen(
-        [*sql_command, "--hold-files", f"--execute={statement}"],
+        [*sql_command, "--hold-files"],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
         encoding="utf-8",
         env=environment,
     ) as process:
+        assert process.stdin
         assert process.stdout
         try:
+            # A command line has limited room, and every user of the machine can read it.
+            with suppress(BrokenPipeError):
+                process.stdin.write(json.dumps(statement) + "\n")
+                process.stdin.flush()
             with show_progress("reading files"):
                 result = next(read_events([process.stdout.readline()]), {})
             if not result.get("ok"):

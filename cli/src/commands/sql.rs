@@ -46,8 +46,8 @@ pub(super) struct SqlArgs {
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
     /// For the Python module: print the statement as JSON, with tables in place of its files, and keep those until standard
-    /// input ends.
-    #[arg(long, hide = true, requires = "execute")]
+    /// input ends. Without `-e`, the first line of standard input is the statement, as a JSON string.
+    #[arg(long, hide = true)]
     hold_files: bool,
     /// For the Python module: its connection has an open transaction.
     #[arg(long, hide = true, requires = "hold_files")]
@@ -85,6 +85,12 @@ impl SqlArgs {
             (None, Some(file)) => std::fs::read_to_string(file)
                 .map(Some)
                 .map_err(|e| Error::from(e).context(format!("file '{}'", file.display()))),
+            (None, None) if self.hold_files => {
+                let mut line = String::new();
+                std::io::stdin().read_line(&mut line)?;
+                serde_json::from_str(&line)
+                    .map_err(|error| Error::invalid(format!("the statement is not valid text: {error}")))
+            }
             (None, None) if !std::io::stdin().is_terminal() => {
                 let mut text = String::new();
                 std::io::stdin().read_to_string(&mut text)?;

@@ -72,6 +72,16 @@ def test_python_reads_files_from_its_current_directory(project, module, monkeypa
         assert not connection.sql("SHOW DATABASES LIKE 'load%'").rows()
 
 
+def test_python_passes_no_statement_on_a_command_line(project, module, monkeypatch):
+    project.write("orders.csv", ORDERS)
+    # One argument can have 128 KiB.
+    long_text = "é\n" * 100_000
+    with module.connect(data_dir=project.path / "data") as connection:
+        monkeypatch.chdir(project.path)
+        assert connection.sql(f"SELECT 'table', length('{long_text}')").fetchall() == [("table", 200_000)]
+        assert connection.sql(f"SELECT count('{long_text}') FROM 'orders.csv'").fetchall() == [(2,)]
+
+
 def test_an_output_file_has_the_format_of_its_name_or_is_refused(project):
     project.run("sql", "-e", "SELECT 1 AS a", "-o", "a.csv.gz")
     assert gzip.decompress((project.path / "a.csv.gz").read_bytes()) == b"a\n1\n"
