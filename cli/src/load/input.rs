@@ -6,6 +6,7 @@
 use std::os::unix::fs::MetadataExt;
 
 use stevedore_types::error::ResultExt;
+use stevedore_types::uploaded_file::UNNAMED_INPUT;
 use stevedore_types::{Error, Result};
 use tempfile::{Builder, TempPath};
 use tokio::sync::oneshot;
@@ -14,8 +15,6 @@ use super::Load;
 use super::upload::Sending;
 use crate::local_files::LocalFile;
 
-/// The default for `--name`.
-const NAME: &str = "stdin";
 /// Takes the place of a local directory.
 pub(super) const INPUT_PREFIX: &str = "-/";
 
@@ -47,7 +46,7 @@ impl Input {
         if metadata.len() == 0 {
             return Err(Error::bad_data("standard input is empty"));
         }
-        let name = load.name.as_deref().unwrap_or(NAME);
+        let name = load.name.as_deref().unwrap_or(&UNNAMED_INPUT[INPUT_PREFIX.len()..]);
         let path = file.into_temp_path();
         let local = LocalFile {
             path: path.to_path_buf(),

@@ -300,7 +300,7 @@ async fn resolve_target<'a>(
     if load.replace && !is_strict && load.on_warning.is_none() {
         redirected.on_warning = Some(replacement::default_on_warning());
     }
-    // The server cannot apply its default to uploads, because each version has its own path.
+    // Spares the upload of a changed file, which the server would refuse. Before 0.7.0, it would load it.
     let has_names = load.sources != ["-"] || load.name.is_some();
     if is_strict && has_names && load.on_change.is_none() && !redirected.force {
         redirected.on_change = Some(OnChange::Error);

@@ -10,6 +10,10 @@ use sha2::{Digest, Sha256};
 /// The directory for uploads in the user's stage.
 pub const UPLOAD_FOLDER: &str = "stevedore-load/";
 
+/// Takes the place of the local path for standard input without a name.
+#[doc(hidden)]
+pub const UNNAMED_INPUT: &str = "-/stdin";
+
 /// The longest part of a file's name that is kept, in bytes.
 const MAX_NAME_BYTES: usize = 150;
 
@@ -57,6 +61,33 @@ pub fn split_upload_path(path: &str) -> Option<(&str, &str)> {
 pub fn local_part_of_upload(path: &str) -> Option<String> {
     let (prefix, name) = split_upload_path(path)?;
     Some(format!("{}{name}", &prefix[UPLOAD_FOLDER.len()..prefix.rfind('/')? + 1]))
+}
+
+/// The name by which a keyed table orders an upload.
+#[doc(hidden)]
+pub fn order_name_of_upload(path: &str) -> Option<String> {
+    let local = local_part_of_upload(path)?;
+    let Some((file, frame)) = local.split_once(FRAME_SEPARATOR) else { return Some(local) };
+    let file: String = file.chars().map(original_of).collect();
+    Some(format!("{file}{FRAME_SEPARATOR}{frame}"))
+}
+
+/// Joins the name of a loaded file and that of a data frame that directly follows it. `~` sorts after the characters of plain
+/// names.
+#[doc(hidden)]
+pub const FRAME_SEPARATOR: &str = "~frame-";
+
+/// Characters that the name of an upload cannot have, and what stands for them before [`FRAME_SEPARATOR`].
+const SUBSTITUTES: [(char, char); 3] = [('/', '\u{2215}'), ('%', '\u{2052}'), ('\\', '\u{2216}')];
+
+/// The character as it must be written before [`FRAME_SEPARATOR`].
+#[doc(hidden)]
+pub fn substitute_for(letter: char) -> char {
+    SUBSTITUTES.iter().find(|(original, _)| *original == letter).map_or(letter, |(_, substitute)| *substitute)
+}
+
+fn original_of(letter: char) -> char {
+    SUBSTITUTES.iter().find(|(_, substitute)| *substitute == letter).map_or(letter, |(original, _)| *original)
 }
 
 /// The hash of the content in the path of an upload.

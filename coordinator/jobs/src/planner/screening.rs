@@ -11,8 +11,8 @@ use stevedore_cluster::replica::Replica;
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{ClaimRule, LoadOptions, SkipReason};
 use stevedore_state::ledger::{
-    Comparison, FileLoad, LedgerEntry, LoadId, LoadOutcome, LoadedBy, TableLedger, Unread, Verdict, Verdicts,
-    VersionStatus,
+    Comparison, FileLoad, LedgerEntry, LoadId, LoadOutcome, LoadedBy, StoreLedger, TableLedger, Unread,
+    Verdict, Verdicts, VersionStatus,
 };
 use stevedore_state::pipes;
 use stevedore_state::result::ClaimOutcome;
@@ -25,7 +25,7 @@ use stevedore_types::location::{is_temporary, signatures};
 use stevedore_types::quote::literal;
 use stevedore_types::schema::{TableSchema, checks};
 use stevedore_types::store_kind::StoreKind;
-use stevedore_types::uploaded_file::UPLOAD_FOLDER;
+use stevedore_types::uploaded_file::{UNNAMED_INPUT, UPLOAD_FOLDER, split_upload_path, upload_prefix};
 use stevedore_types::{Error, Result};
 
 use self::tallies::{DELIVERED_AGAIN, FORCED, OF_REPLACED_TABLE, SIGNED_AGAIN, Tallies};
@@ -149,6 +149,8 @@ pub struct Screening<'a> {
     /// That of this load; `None` if the ledger records no rejections.
     fingerprint: Option<String>,
     uploads: Option<EarlierUploads>,
+    /// The uploads of all users, under ON_CHANGE = ERROR.
+    unchangeable_uploads: Option<StoreLedger>,
     readiness: Option<Readiness>,
     /// Buckets of the same name at other endpoints, from which the table has loaded files.
     namesakes: Vec<Namesake>,
@@ -198,6 +200,10 @@ impl<'a> Screening<'a> {
             Some(pipe) if pipes::progress(view, pipe)?.may_reload => CopiedFiles::default(),
             _ => CopiedFiles::open(view, replica.clock(), table, source, options.on_change)?,
         };
+        let mut unchangeable_uploads = None;
+        if options.on_change == Some(OnChange::Error) && !rule.force {
+            unchangeable_uploads = Some(StoreLedger::of_uploads(view, table)?);
+        }
         drop(state);
         let fingerprint = if has_rejections && !rule.force { fingerprint.await? } else { None };
         Ok(Self {
@@ -211,6 +217,7 @@ impl<'a> Screening<'a> {
             aliases,
             fingerprint: fingerprint.map(|fingerprint| with_rejects(fingerprint, options)),
             uploads,
+            unchangeable_uploads,
             readiness: Readiness::of(source, options, replica.clock(), is_strict(&table.options)),
             namesakes,
             replaced,
@@ -260,7 +267,10 @@ impl<'a> Screening<'a> {
             comparisons.extend(self.compare(file, &mut verdict).await?);
         }
         let superseded = self.superseded(file, &verdict).await?;
-        let status = if superseded.is_some() { VersionStatus::New } else { verdict.status };
+        let mut status = if superseded.is_some() { VersionStatus::New } else { verdict.status };
+        if status == VersionStatus::New && self.is_refused_upload(&file.path)? {
+            status = VersionStatus::Changed;
+        }
         let outcome =
             self.rule.decide(self.options.on_change, status, &verdict.entry.claims, &file.version, taken);
         let mut notes = Vec::new();
@@ -279,6 +289,19 @@ impl<'a> Screening<'a> {
         let mut screened = Screened { outcome, skip, earlier_load, status, comparisons, superseded, notes };
         self.tally(&file.path, &mut screened, verdict.current())?;
         Ok(screened)
+    }
+
+    /// Whether ON_CHANGE = ERROR refuses an upload, because another version of its local file is loaded. The client decides that
+    /// too, but an older one does not see that a table with newer options is strict.
+    fn is_refused_upload(&self, path: &str) -> Result<bool> {
+        let (Some(uploads), Some((prefix, _))) = (&self.unchangeable_uploads, split_upload_path(path)) else {
+            return Ok(false);
+        };
+        if prefix == upload_prefix(UNNAMED_INPUT) {
+            return Ok(false);
+        }
+        let loads = uploads.loads_under(&*self.replica.local(), prefix)?;
+        Ok(loads.iter().any(FileLoad::is_live))
     }
 
     /// A pipe does not wait for one file that the store fails to deliver.

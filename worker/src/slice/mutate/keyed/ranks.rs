@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use arrow::array::StringArray;
 use stevedore_query::scans::positions::Position;
-use stevedore_types::uploaded_file::local_part_of_upload;
+use stevedore_types::uploaded_file::order_name_of_upload;
 
 use super::encoding::{Arena, Span};
 
@@ -14,7 +14,7 @@ pub(super) const NAME_BYTES: usize = 100;
 
 /// The part of a loaded file's name that orders its changes.
 pub(super) fn compared_name(name: &str) -> String {
-    local_part_of_upload(name).unwrap_or_else(|| name.to_owned())
+    order_name_of_upload(name).unwrap_or_else(|| name.to_owned())
 }
 
 /// Numbers the names of loaded files. An unknown name is empty, and so the least.
