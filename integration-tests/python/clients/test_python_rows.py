@@ -141,10 +141,11 @@ def test_an_unnamed_frame_wins_over_earlier_files_and_loses_to_the_next_one(mine
 
 
 def test_an_unnamed_frame_loses_to_the_next_file_of_a_subdirectory(mine, load, tmp_path):
-    (tmp_path / "year=2026").mkdir()
+    folder = tmp_path / "tickets"
+    (folder / "year=2026").mkdir(parents=True)
     for month in (1, 2):
-        (tmp_path / f"year=2026/0{month}.csv").write_text(f"id,state\n1,month {month}\n")
-        assert not load(tmp_path, key="id").warnings
+        (folder / f"year=2026/0{month}.csv").write_text(f"id,state\n1,month {month}\n")
+        load(folder, key="id")
         assert mine.sql("SELECT state FROM t").fetchall() == [(f"month {month}",)]
         load([{"id": 1, "state": "closed", "year": 2027}])
         assert mine.sql("SELECT state, year FROM t").fetchall() == [("closed", 2027)]

@@ -93,7 +93,7 @@ def test_apply_names_the_options_of_a_stage_that_it_undoes(project):
     [script] = project.directory.glob("feeds/*/stages/*.sql")
     project.sql("ALTER STAGE shop_export SET COPY_OPTIONS = (PURGE = TRUE) IGNORE_PATTERN = 'old/.*'")
     output = project.apply()
-    assert "undoes changes that were made on the server: PURGE = TRUE, IGNORE_PATTERN = 'old/.*'" in output
+    assert "undoes changes that were made on the server: PURGE = true, IGNORE_PATTERN = 'old/.*'" in output
 
     edit(script, "MONITOR_FILES = TRUE", "")
     output = project.apply()

@@ -78,7 +78,7 @@ def apply_after_evolution(server, connection, inbox, version):
     script.write_text(f"CREATE OR ALTER TABLE offices (id BIGINT) {strict} ENABLE_SCHEMA_EVOLUTION = TRUE;")
     apply = [server.program, "apply", script, "--addr", server.address]
     subprocess.run(apply, timeout=120, check=True)
-    for number, text in enumerate(["id,floor\n1,4\n", "id\n2\n", "id,note\n3,late\n"]):
+    for number, text in enumerate(["id,floor\n1,top\n", "id\n2\n", "id,note\n3,late\n"]):
         put(inbox / f"offices/{number}.csv", text)
         run(connection, f"COPY INTO offices FROM 'fs://{inbox}/offices/' {CSV}")
     return subprocess.run(apply, timeout=120).returncode
