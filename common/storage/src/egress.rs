@@ -30,6 +30,7 @@ use stevedore_types::error::{Error, Result};
 pub use super::error_chain::root_cause;
 use super::error_chain::{carried, find_source};
 use super::listing_response;
+use super::response_document::{Document, MissingDocument};
 use super::retry::{Attempts, Failure};
 use super::service::{Service, ServiceError};
 use crate::reply::{MAX_BODY_BYTES, read_body, read_error};
@@ -387,13 +388,23 @@ impl PolicyService {
     }
 }
 
-/// Rewrites the names in a listing response so that `object_store` accepts them.
-async fn listed(answer: HttpResponse) -> Result<HttpResponse, HttpError> {
+/// Reads a response with a success status. Returns the store's error if the body is not the expected document.
+async fn read_document(
+    expected: Document,
+    request: &HttpRequest,
+    answer: HttpResponse,
+) -> Result<Result<HttpResponse, ServiceError>, HttpError> {
     let (mut head, body) = answer.into_parts();
-    let body = listing_response::checked(read_body(body, MAX_BODY_BYTES).await?);
-    let body = body.map_err(|cut| HttpError::new(HttpErrorKind::Unknown, cut))?;
-    head.headers.remove(CONTENT_LENGTH);
-    Ok(HttpResponse::from_parts(head, body.into()))
+    let mut body = read_body(body, MAX_BODY_BYTES).await?;
+    if !expected.matches(&body) {
+        let answer = HttpResponse::from_parts(head, body.into());
+        return Ok(Err(read_error(Service::General, request, answer).await.0));
+    }
+    if expected == Document::Listing {
+        body = listing_response::checked(body).map_err(|cut| HttpError::new(HttpErrorKind::Unknown, cut))?;
+        head.headers.remove(CONTENT_LENGTH);
+    }
+    Ok(Ok(HttpResponse::from_parts(head, body.into())))
 }
 
 /// The library would read the response to a POST without a limit.
@@ -413,7 +424,7 @@ impl HttpService for PolicyService {
             .check_destination(host, port)
             .await
             .map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
-        let is_listing = listing_response::is_asked_for(request.method(), request.uri().query());
+        let document = Document::expected_by(&request);
         request.headers_mut().entry(ACCEPT_ENCODING).or_insert_with(|| self.accept_encoding.clone());
         let (started, mut busy_attempts) = (std::time::Instant::now(), Attempts::default());
         let mut attempt = 1;
@@ -444,7 +455,20 @@ impl HttpService for PolicyService {
                         }
                     }
                 }
-                Ok(answer) if is_listing => return listed(answer).await,
+                Ok(answer) if let Some(expected) = document => {
+                    let last = match read_document(expected, &request, answer).await? {
+                        Ok(answer) => return Ok(answer),
+                        Err(last) => last,
+                    };
+                    let failure = Failure::of_class(last.class, last.retry_after).unwrap_or(Failure::Broken);
+                    let Some(pause) = busy_attempts.pause(failure, started.elapsed()) else {
+                        return Err(HttpError::new(
+                            HttpErrorKind::Unknown,
+                            MissingDocument { expected, last },
+                        ));
+                    };
+                    tokio::time::sleep(pause).await;
+                }
                 Ok(answer) if request.method() == http::Method::POST => return bounded(answer).await,
                 other => return other,
             }

@@ -6,6 +6,7 @@ use stevedore_types::error::{Error, Result};
 
 use super::egress::{ConnectFailed, EgressRefused, StillBusy, connection_hint};
 use super::listing_response::CutOff;
+use super::response_document::MissingDocument;
 use super::service::{Class, Service, ServiceError};
 use crate::error_chain::{find_source, root_cause};
 use crate::xml::xml_text;
@@ -69,6 +70,11 @@ impl StoreLabel {
         if let Some(busy) = find_source::<StillBusy>(error) {
             return Error::unavailable(format!("{place} {busy}{}", of_file()))
                 .hint("run the statement again later");
+        }
+        if let Some(missing) = find_source::<MissingDocument>(error) {
+            return Error::storage(format!("{place} {missing}"))
+                .retryable(true)
+                .hint("run the statement again; if it keeps failing, check ENDPOINT_URL of the connection and any proxy");
         }
         if find_source::<CutOff>(error).is_some() {
             return Error::storage(format!(

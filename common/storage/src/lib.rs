@@ -28,6 +28,7 @@ mod object;
 mod pinned;
 pub mod queue;
 mod reply;
+mod response_document;
 mod retry;
 mod retry_after;
 #[doc(hidden)]

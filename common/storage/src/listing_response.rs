@@ -9,7 +9,6 @@ use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
-use http::Method;
 use object_store::path::{Path, PathPart};
 use quick_xml::escape::{escape, unescape};
 
@@ -29,12 +28,6 @@ impl fmt::Display for CutOff {
 }
 
 impl std::error::Error for CutOff {}
-
-/// Whether a request is a list request.
-pub(crate) fn is_asked_for(method: &Method, query: Option<&str>) -> bool {
-    let mut parts = query.unwrap_or_default().split('&');
-    *method == Method::GET && parts.any(|part| part == "list-type=2" || part == "comp=list")
-}
 
 /// Rewrites a listing response so that the library accepts it.
 ///

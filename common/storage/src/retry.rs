@@ -42,7 +42,7 @@ impl Failure {
             .filter(|failure| *failure != Self::Broken || !is_left_to_caller)
     }
 
-    fn of_class(class: Class, retry_after: Option<Duration>) -> Option<Self> {
+    pub(crate) fn of_class(class: Class, retry_after: Option<Duration>) -> Option<Self> {
         match class {
             Class::Throttled | Class::Unavailable => Some(Self::Busy { retry_after }),
             Class::Temporary => Some(Self::Broken),

@@ -29,6 +29,11 @@ enum Quirk {
     Broken,
     /// Too large to be copied in one request.
     NoCopy,
+    /// The first requests, if they are copies or listings, return status 200 with this body.
+    FalseSuccess {
+        body: &'static str,
+        requests: usize,
+    },
 }
 
 impl Odd {
@@ -70,6 +75,12 @@ impl Odd {
         )
         .next()
         .map_or(String::new(), |(key, _)| key.into_owned());
+        if let Quirk::FalseSuccess { body, requests } = quirk
+            && count <= requests
+            && (query.contains("list-type=2") || head.headers.contains_key("x-amz-copy-source"))
+        {
+            return Response::new(Body::from(body));
+        }
         if head.method == "DELETE" && query.is_empty() {
             if quirk == Quirk::NoDeletion {
                 return refusal(403, "AccessDenied");
@@ -92,6 +103,10 @@ impl Odd {
             let source = head.headers.get("x-amz-copy-source").map(|source| source.to_str().unwrap());
             if source.is_some() && quirk == Quirk::NoCopy {
                 return refusal(400, "InvalidRequest");
+            }
+            if let Some(source) = source {
+                objects.insert(key, objects[source.strip_prefix("bucket/").unwrap()].clone());
+                return Response::new(Body::from("<CopyObjectResult></CopyObjectResult>"));
             }
             objects.insert(key, Bytes::copy_from_slice(body));
             return status(200).header(header::ETAG, "\"1\"").body(Body::empty()).unwrap();
@@ -135,6 +150,31 @@ async fn a_listing_that_is_cut_off_is_an_error_and_not_the_end() {
     let odd = Odd::start(Quirk::CutOff, &["a.csv"]).await;
     let error = names(&odd.store(), "", ListOptions::default()).await.unwrap_err();
     assert!(error.to_string().contains("returned a truncated listing") && !error.is_retryable(), "{error}");
+}
+
+#[tokio::test]
+async fn an_error_with_status_200_is_retried() {
+    let quirk = Quirk::FalseSuccess { body: "<Error><Code>ServiceUnavailable</Code></Error>", requests: 1 };
+    let odd = Odd::start(quirk, &["a.csv"]).await;
+    assert_eq!(names(&odd.store(), "", ListOptions::default()).await.unwrap(), ["a.csv"]);
+    let odd = Odd::start(quirk, &["a.csv"]).await;
+    odd.store().rename("a.csv", "b.csv").await.unwrap();
+    assert_eq!(*odd.objects.lock().unwrap(), BTreeMap::from([("b.csv".to_owned(), Bytes::from("a.csv\n"))]));
+}
+
+#[tokio::test]
+async fn status_200_without_a_result_neither_ends_a_listing_nor_deletes_the_source_of_a_copy() {
+    for (body, cause) in [("<Error><Code>InternalError</Code></Error>", ": InternalError"), ("  ", "")] {
+        let odd = Odd::start(Quirk::FalseSuccess { body, requests: usize::MAX }, &["a.csv"]).await;
+        let store = odd.store();
+        let (listed, renamed) =
+            tokio::join!(names(&store, "", ListOptions::default()), store.rename("a.csv", "b.csv"));
+        for (error, operation) in [(listed.unwrap_err(), "listing"), (renamed.unwrap_err(), "copy")] {
+            let expected = format!("status 200 without the result of a {operation}{cause}");
+            assert!(error.to_string().contains(&expected) && error.is_retryable(), "{error}");
+        }
+        assert!(odd.objects.lock().unwrap().contains_key("a.csv"));
+    }
 }
 
 #[tokio::test]
