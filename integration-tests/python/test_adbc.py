@@ -85,6 +85,23 @@ def test_parameters_are_bound(connection, database):
     assert run(connection, "SELECT name FROM t WHERE name = ?", ["it's"]) == [{"name": "it's"}]
 
 
+def test_each_parameter_takes_exactly_one_value(connection, database):
+    run(connection, "CREATE TABLE t AS SELECT 'a' AS name")
+    with connection.cursor() as cursor:
+        for execute, statement, values in [
+            (cursor.execute, "DELETE FROM t WHERE name = ?", "abc"),
+            (cursor.execute, "DELETE FROM t WHERE name <> '?'", ["a"]),
+            (cursor.execute, "SELECT name FROM t WHERE name IN (?)", ["a", "b"]),
+            (cursor.execute, "SELECT name FROM t WHERE name IN (?, ?)", ["a"]),
+            (cursor.executemany, "DELETE FROM t WHERE name = ?", [("a", "b"), ("c", "d")]),
+            (cursor.executemany, "INSERT INTO t VALUES (?)", [("a", "b"), ("c", "d")]),
+        ]:
+            with pytest.raises(adbc_driver_manager.ProgrammingError, match="wrong number of parameters"):
+                execute(statement, values)
+        cursor.execute("SELECT name FROM t")
+        assert cursor.fetchall() == [("a",)]
+
+
 def test_a_parameter_has_the_type_of_its_value(connection, database):
     run(connection, "CREATE TABLE t (due DATE, ts TIMESTAMP)")
     run(connection, "INSERT INTO t VALUES ('2026-01-01', '2026-01-01')")

@@ -85,6 +85,20 @@ impl Engine {
         stevedore_parser::parse_in_catalog(&handle.sql, &handle.variables, &facts, catalog)
     }
 
+    /// Checks that a client binds exactly one value to each parameter. The execution reports an invalid statement.
+    #[doc(hidden)]
+    pub fn check_bound_values(&self, handle: &StatementHandle, values: usize) -> Result<()> {
+        let Ok((statement, _)) = self.parse(handle) else { return Ok(()) };
+        let parameters = statement.parameters();
+        if values == parameters {
+            return Ok(());
+        }
+        Err(Error::invalid(format!(
+            "wrong number of parameters: the statement has {parameters}, but the client has bound {values}"
+        ))
+        .hint("bind one value to each ?; in Python, write a single value as [value]"))
+    }
+
     /// Checks that a session may use this setting and value.
     ///
     /// # Errors

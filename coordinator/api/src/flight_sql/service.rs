@@ -423,6 +423,7 @@ impl FlightSqlService for FlightSql {
     ) -> Result<DoPutPreparedStatementResult> {
         let caller = caller_of(request.extensions());
         let handle = ok_or_status(self.returned(&query.prepared_statement_handle, &caller))?;
+        let metadata = request.metadata().clone();
         let batches = read_parameters(request).await?;
         let rows: usize = batches.iter().map(|batch| batch.num_rows()).sum();
         if rows > 1 {
@@ -434,6 +435,11 @@ impl FlightSqlService for FlightSql {
         let Some(batch) = batches.iter().find(|batch| batch.num_rows() == 1) else {
             return Ok(DoPutPreparedStatementResult { prepared_statement_handle: None });
         };
+        if let Err(error) = self.engine.check_bound_values(&handle, batch.num_columns()) {
+            // Like any other error of the statement, it fails the session's transaction.
+            let handle = self.resume_prepared(&query.prepared_statement_handle, &metadata, &caller).await?;
+            return ok_or_status(self.engine.or_fail(&handle, Err(error)).await);
+        }
         let ipc = ok_or_status(row_ipc(batch, 0))?;
         self.prepared.bind(handle.id, ipc.clone());
         let bound = handle.with_parameters(&ipc).encode();
@@ -452,6 +458,10 @@ impl FlightSqlService for FlightSql {
         let given = request.metadata().contains_key(ASSIGNED_SESSION);
         ok_or_status(check_begin(&handle, session_id(request.metadata(), &caller), given))?;
         let batches = read_parameters(request).await?;
+        if let Some(batch) = batches.iter().find(|batch| batch.num_rows() > 0) {
+            let checked = self.engine.check_bound_values(&handle, batch.num_columns());
+            ok_or_status(self.engine.or_fail(&handle, checked).await)?;
+        }
         match batches.iter().map(|batch| batch.num_rows()).sum::<usize>() {
             0 => self.run_update(&self.prepared.resolve(handle).fresh(0)).await,
             1 => self.run_for_each(&handle, &batches).await,
