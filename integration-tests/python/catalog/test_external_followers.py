@@ -1,5 +1,6 @@
 """A follower in Iceberg's Java catalog equals its table after every correction, also if Spark compacts it."""
 
+import json
 from collections import Counter
 
 import pyarrow.parquet as pq
@@ -250,3 +251,39 @@ def test_drop_table_removes_the_definition_that_another_engine_has_left(follower
     follower.sql(f"DROP TABLE {follower.full_name}")
     follower.sql(f"CREATE TABLE {follower.full_name} FROM CHANGES {follower.own}")
     follower.assert_equal()
+
+
+def with_lower_case_names(part):
+    if isinstance(part, dict):
+        return {key: value.lower() if key == "name" else with_lower_case_names(value) for key, value in part.items()}
+    return list(map(with_lower_case_names, part)) if isinstance(part, list) else part
+
+
+@pytest.mark.parametrize("rules", ["", "ON (OrderId) SEQUENCE BY (Region)"], ids=["follower", "keyed"])
+def test_lower_case_names_as_in_glue_cause_no_rebuild(undefined, rules):
+    def store_in_lower_case(request):
+        request.body = json.dumps(with_lower_case_names(request.json())).encode()
+        request.headers["content-length"] = str(len(request.body))
+        return undefined.proxy.forward(request)
+
+    undefined.proxy.on(lambda request: request.method == "POST" and request.body, store_in_lower_case)
+    own, name = undefined.own, undefined.full_name
+    undefined.sql(f"CREATE TABLE {own} (OrderId INT NOT NULL, Region VARCHAR, Items ARRAY(TUPLE(Sku TINYINT)))")
+    undefined.sql(f"CREATE TABLE {name} FROM CHANGES {own} {rules} PARTITION BY (Region) MAX_DELAY = 1 HOUR")
+    changes = [
+        ("ADD COLUMN ShippedOn DATE", "[(1,)], '2026-01-01'"),
+        ("MODIFY COLUMN Items ARRAY(TUPLE(Sku INT, UnitPrice INT))", "[(2, 20)], NULL"),
+        ("RENAME COLUMN ShippedOn TO SentOn", "[(3, 30)], NULL"),
+        ("RENAME COLUMN SentOn TO SENTON", "[(4, 40)], NULL"),
+    ]
+    for id, (change, values) in enumerate(changes):
+        undefined.sql(f"ALTER TABLE {own} {change}")
+        for key in (id, id + 10):
+            undefined.sql(f"INSERT INTO {own} VALUES ({key}, 'r{key}', {values})")
+            undefined.refresh()
+    table = undefined.table()
+    assert sum(int(snapshot.summary["added-records"] or 0) for snapshot in table.snapshots()) == 8
+    rows = {row["orderid"]: row for row in table.scan().to_arrow().to_pylist()}
+    assert (str(rows[0]["senton"]), rows[13]["items"]) == ("2026-01-01", [{"sku": 4, "unitprice": 40}])
+    [row] = undefined.sql(f"VERIFY {name}")
+    assert list(row.values()) == [8, 0, 0, 0]

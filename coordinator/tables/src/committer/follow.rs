@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 use stevedore_iceberg::converted_fields::predecessors;
 use stevedore_iceberg::name_mapping::after_adding;
 use stevedore_state::keyed::KeyedDefinition;
-use stevedore_types::schema::evolution::extends_to;
+use stevedore_types::schema::evolution::{extends_to, field_position};
 use stevedore_types::schema::special_names::origin_column;
 use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, converts_to, new_iceberg_field, type_property,
 };
+use stevedore_types::sql_type::SqlType::{self, Array, Map, Tuple};
 use stevedore_types::{Error, Result};
 
 use super::alter::check_partition_names;
@@ -187,6 +188,26 @@ fn schema_of(fields: Vec<NestedFieldRef>, identifiers: Vec<i32>) -> Result<Schem
     schema.map_err(|e| Error::invalid(format!("the columns are not valid: {}", e.message())))
 }
 
+/// Returns `ty` with the letter case that its nested fields have in `stored`.
+fn with_spelling_of(stored: &SqlType, ty: &SqlType) -> SqlType {
+    match (stored, ty) {
+        (Array(stored), Array(element)) => Array(Box::new(with_spelling_of(stored, element))),
+        (Map(stored_key, stored_value), Map(key, value)) => {
+            Map(Box::new(with_spelling_of(stored_key, key)), Box::new(with_spelling_of(stored_value, value)))
+        }
+        (Tuple(stored), Tuple(fields)) => {
+            let mut spelled = fields.clone();
+            for (name, stored) in stored {
+                if let Some(position) = field_position(fields, name) {
+                    spelled[position] = (name.clone(), with_spelling_of(stored, &fields[position].1));
+                }
+            }
+            Tuple(spelled)
+        }
+        _ => ty.clone(),
+    }
+}
+
 /// Builds the new fields of a keyed table from its current ones.
 struct Fields<'a> {
     keyed: &'a TableMetadata,
@@ -215,11 +236,12 @@ impl<'a> Fields<'a> {
     }
 
     fn follow(&mut self, source: &Column, former_name: Option<&String>) -> Result<NestedFieldRef> {
-        let fits =
-            |name: &&String| self.unused.get(*name).is_some_and(|(old, _)| extends_to(&old.ty, &source.ty));
-        let Some((old, field)) = former_name.filter(fits).and_then(|name| self.unused.remove(name)) else {
-            return if former_name.is_some() { self.replace(source) } else { self.add(source, true) };
+        let Some(former_name) = former_name else { return self.add(source, true) };
+        let Some((old, field)) = self.take_unused(former_name, &source.ty) else {
+            return self.replace(source);
         };
+        let name = if source.name == *former_name { old.name.clone() } else { source.name.clone() };
+        let source = &Column { name, ty: with_spelling_of(&old.ty, &source.ty), ..source.clone() };
         if old.ty != source.ty {
             check_widening(self.keyed, &old, &source.ty)?;
             self.set.insert(type_property(old.id), source.ty.to_string());
@@ -237,6 +259,18 @@ impl<'a> Fields<'a> {
             doc: source.comment.clone(),
             ..widened(field, &old.ty, &source.ty, &mut self.last_id)?
         }))
+    }
+
+    /// Removes the column with this name, if its type extends to `ty`. AWS Glue returns all names in lower case.
+    fn take_unused(&mut self, name: &str, ty: &SqlType) -> Option<(Column, &'a NestedFieldRef)> {
+        let lower_case = name.to_lowercase();
+        let in_any_case = || self.unused.iter().find(|(other, _)| other.to_lowercase() == lower_case);
+        let (name, (old, _)) = self.unused.get_key_value(name).or_else(in_any_case)?;
+        if !extends_to(&old.ty, &with_spelling_of(&old.ty, ty)) {
+            return None;
+        }
+        let name = name.clone();
+        self.unused.remove(&name)
     }
 
     /// A new field for a column that the table has had.

@@ -90,7 +90,8 @@ impl ExternalTable {
             .fields()
             .iter()
             .filter(|field| field.id > base.last_column_id());
-        let ids = added.filter_map(|field| Some((field.id, assigned.field_id_by_name(&field.name)?)));
+        let ids = added
+            .filter_map(|field| Some((field.id, assigned.field_by_name_case_insensitive(&field.name)?.id)));
         let moves = assigned_ids::moves(self.metadata(), ids);
         if moves.is_empty() {
             return Ok(self);
