@@ -63,6 +63,20 @@ def test_cells_keep_their_values_and_types(loads, epoch, iso_dates):
     assert loads.rows() == [(*same.values(), 13.05, at, "13:45:00", "36:00:00")]
 
 
+@pytest.mark.parametrize("comment", ["", "<!-- not plain -->"])
+def test_a_unit_in_a_number_format_does_not_make_a_date(loads, comment):
+    def prepare(book):
+        for cell, code in zip(book["Orders"][2], ["#,##0.00 EUR", "0.00 kg", "yyyy-mm-dd 00:00"], strict=True):
+            cell.number_format = code
+
+    content = workbook(prepare, Orders=[("price", "weight", "day"), (12.5, 0.25, 45413)])
+    with zipfile.ZipFile(io.BytesIO(content)) as archive:
+        parts = {name: archive.read(name).decode() for name in archive.namelist()}
+    loads.write({"a.xlsx": zip_of(parts | {SHEET: comment + parts[SHEET]})})
+    loads.loaded()
+    assert loads.rows() == [(12.5, 0.25, date(2024, 5, 1))]
+
+
 LAYOUTS = {
     "title": ([["Orders of May"], [], *TABLE], "SKIP_HEADER = 2"),
     "parameters": ([["Period:", "May"], ["Printed:", date(2024, 6, 1)], [], *TABLE], "RANGE = 'A4'"),

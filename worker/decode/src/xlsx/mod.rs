@@ -4,7 +4,9 @@
 //! `validation` checks the file and bounds its memory, `workbook` streams rows through `plain` or calamine, `lines` lays them
 //! out as a table, and `values` formats their cells. Only the compressed file, its shared strings and its styles are held in memory.
 
+mod iso_times;
 pub(crate) mod lines;
+mod number_formats;
 mod package;
 mod plain;
 mod signature;

@@ -3,7 +3,7 @@
 //! Calamine has no memory limits and stops reading a part before its checksum. So each part is streamed here first, and calamine
 //! gets an archive of only the parts that passed. Images, pivot caches and the like are dropped without being decompressed.
 
-use std::io::{BufReader, Cursor, Read, Write};
+use std::io::{BufReader, BufWriter, Cursor, Read, Write};
 
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
@@ -13,6 +13,7 @@ use stevedore_types::{Error, Result};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
+use super::number_formats::{copy_without_units, defines_number_with_unit};
 use super::package::{Package, WorkbookLimits, damaged};
 use super::plain::{self, PlainParts, SheetSurvey};
 use super::signature::{require_zip, unsupported};
@@ -46,6 +47,8 @@ pub struct Validation {
 #[derive(Debug)]
 enum Part {
     ForCalamine,
+    /// Calamine gets it after [`copy_without_units`].
+    StylesWithUnits,
     PlainSheet(SheetSurvey),
     /// With their number.
     PlainStrings(usize),
@@ -98,7 +101,7 @@ impl Validation {
         let (mut needed, mut present) = (0, 0);
         for (_, part) in &validation.parts {
             match part {
-                Part::ForCalamine => {}
+                Part::ForCalamine | Part::StylesWithUnits => {}
                 Part::PlainSheet(sheet) => needed = sheet.strings.max(needed),
                 Part::PlainStrings(count) => present = *count,
             }
@@ -127,7 +130,9 @@ impl Validation {
             usage.bytes += stored.min(file_bytes);
             let content = &mut source.by_index(index).map_err(damaged)?;
             let part = validate(FoundPart { name: &name, root, size, content }, &mut usage);
-            parts.push((index, part.map_err(|e| e.context(format!("part '{}'", cut(&name))))?));
+            let part = part.map_err(|e| e.context(format!("part '{}'", cut(&name))))?;
+            let has_units = root == b"styleSheet" && usage.has_number_with_unit;
+            parts.push((index, if has_units { Part::StylesWithUnits } else { part }));
         }
         if usage.sheets == 0 {
             return Err(Error::bad_data("it is a ZIP archive or a document, but not an Excel workbook")
@@ -160,6 +165,14 @@ impl Validation {
             match part {
                 Part::ForCalamine => {
                     copy.raw_copy_file(stored).map_err(damaged)?;
+                    continue;
+                }
+                Part::StylesWithUnits => {
+                    let options =
+                        SimpleFileOptions::default().compression_method(CompressionMethod::Deflated);
+                    copy.start_file(String::from_utf8_lossy(stored.name_raw()), options).map_err(damaged)?;
+                    drop(stored);
+                    copy_without_units(source.by_index(*index).map_err(damaged)?, BufWriter::new(&mut copy))?;
                     continue;
                 }
                 Part::PlainSheet(sheet) => {
@@ -264,6 +277,7 @@ struct Usage {
     sheets: u64,
     largest_relationship: u64,
     has_merged_cells: bool,
+    has_number_with_unit: bool,
     awaits_calculation: bool,
 }
 
@@ -295,7 +309,7 @@ impl Usage {
                     return Err(damaged("an element is nested too deeply, or its name is too long"));
                 }
                 Event::Start(tag) => {
-                    self.awaits_calculation |= requests_calculation(&tag);
+                    self.add_attributes(&tag);
                     open_cells += usize::from(is_cell(tag.local_name().as_ref()));
                     starts.push(start);
                 }
@@ -305,7 +319,7 @@ impl Usage {
                     self.add_element(name.as_ref(), end - starts.pop().unwrap_or(start));
                 }
                 Event::Empty(tag) => {
-                    self.awaits_calculation |= requests_calculation(&tag);
+                    self.add_attributes(&tag);
                     self.add_element(tag.local_name().as_ref(), end - start);
                 }
                 Event::Eof if starts.is_empty() => return Ok(()),
@@ -314,6 +328,11 @@ impl Usage {
             }
             limits.check_memory(self.total())?;
         }
+    }
+
+    fn add_attributes(&mut self, tag: &BytesStart<'_>) {
+        self.awaits_calculation |= requests_calculation(tag);
+        self.has_number_with_unit |= defines_number_with_unit(tag);
     }
 
     fn add_element(&mut self, name: &[u8], bytes: u64) {

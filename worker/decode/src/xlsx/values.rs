@@ -5,6 +5,7 @@ use std::fmt::Write;
 use calamine::{CellErrorType, DataRef, ExcelDateTime};
 use stevedore_types::clock::DAY_MS;
 
+use super::iso_times::IsoTime;
 use crate::cast::temporal::{push_date, push_digits};
 use crate::parse::datetime::DAYS;
 
@@ -51,7 +52,11 @@ impl ValueWriter {
             | DataRef::Error(CellErrorType::Other(text)) => {
                 write_text(text, out);
             }
-            DataRef::DateTimeIso(text) => write_text(text.strip_suffix("T00:00:00").unwrap_or(text), out),
+            DataRef::DateTimeIso(text) => {
+                if write_iso_time(text, out).is_none() {
+                    write_text(text, out);
+                }
+            }
             DataRef::Bool(value) => _ = write!(out, "{value}"),
             DataRef::Int(number) => _ = write!(out, "{number}"),
             DataRef::Error(error) => _ = write!(out, "{error}"),
@@ -94,7 +99,7 @@ impl ValueWriter {
     fn write_time(self, time: &ExcelDateTime, out: &mut String) -> Option<()> {
         let days = Some(time.as_f64()).filter(|days| days.abs() < MAX_DAYS)?;
         let ms = (days * DAY_MS as f64).round() as i64;
-        let (day, ms_of_day) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
+        let day = ms.div_euclid(DAY_MS);
         if time.is_duration() || day == 0 {
             write_clock(ms, out);
             return Some(());
@@ -105,14 +110,29 @@ impl ValueWriter {
             FALSE_LEAP_DAY => return None,
             _ => EPOCH_1900,
         };
-        let days = i32::try_from(epoch + day - EPOCH_1970).ok().filter(|days| DAYS.contains(days))?;
-        push_date(days.into(), out);
-        if ms_of_day > 0 {
-            out.push(' ');
-            write_clock(ms_of_day, out);
-        }
-        Some(())
+        write_timestamp((epoch - EPOCH_1970) * DAY_MS + ms, out)
     }
+}
+
+/// Writes nothing for text that is not understood.
+fn write_iso_time(text: &str, out: &mut String) -> Option<()> {
+    match IsoTime::parse(text)? {
+        IsoTime::Timestamp(ms) => write_timestamp(ms, out)?,
+        IsoTime::Clock(ms) => write_clock(ms, out),
+    }
+    Some(())
+}
+
+/// `ms` counts from 1970. Writes nothing outside the years 1 to 9999.
+fn write_timestamp(ms: i64, out: &mut String) -> Option<()> {
+    let days = i32::try_from(ms.div_euclid(DAY_MS)).ok().filter(|days| DAYS.contains(days))?;
+    push_date(days.into(), out);
+    let ms_of_day = ms.rem_euclid(DAY_MS);
+    if ms_of_day > 0 {
+        out.push(' ');
+        write_clock(ms_of_day, out);
+    }
+    Some(())
 }
 
 fn write_shortest(number: f64, out: &mut String) {
@@ -176,6 +196,28 @@ mod tests {
             assert_eq!(written(ValueWriter::default(), &DataRef::Float(number)), text);
             let with_comma = ValueWriter { has_decimal_comma: true, is_1904: false };
             assert_eq!(written(with_comma, &DataRef::Float(number)), text.replace('.', ","));
+        }
+    }
+
+    #[test]
+    fn iso_times_are_written_like_serial_numbers() {
+        for (iso, text) in [
+            ("2014-01-16T15:59:59.99999979045242400", "2014-01-16 16:00:00"),
+            ("2009-05-07T11:01:02.25000024400651375", "2009-05-07 11:01:02.250"),
+            ("1969-12-31T23:59:59.99999979045242400", "1970-01-01"),
+            ("2024-05-01T00:00:00", "2024-05-01"),
+            ("10:59:59.9999999999984025", "11:00:00"),
+            ("12:00:00.000", "12:00:00"),
+            ("PT0H11M0.000S", "00:11:00"),
+            ("PT1392H", "1392:00:00"),
+            ("-PT90.5S", "-00:01:30.500"),
+        ] {
+            assert_eq!(written(ValueWriter::default(), &DataRef::DateTimeIso(iso.to_owned())), text);
+        }
+        for kept in
+            ["2024-05-01", "2024-05-01T10:00:00.123456", "2024-05-01T10:00:00Z", "10:61:00", "PT", "P1M"]
+        {
+            assert_eq!(written(ValueWriter::default(), &DataRef::DateTimeIso(kept.to_owned())), kept);
         }
     }
 
