@@ -3,6 +3,8 @@
 import json
 
 import duckdb
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 PARQUET = "FILE_FORMAT = (TYPE = PARQUET)"
@@ -11,6 +13,7 @@ DOCUMENTS = [
     {"a": "two", "c": [1, None, {"z": 2.5, "y": True}]},
     {"a": 3, 'é"': {}},
     [1, "mixed"],
+    {"": 1, "a": [{"": 2}]},
     "text",
 ]
 
@@ -47,3 +50,29 @@ def test_a_declared_tuple_gets_the_encoding(events, source):
     events.create("id INT, v TUPLE(metadata BINARY, value BINARY)")
     events.sql(f"COPY INTO t FROM {source.format(events.location)} {PARQUET}")
     assert events.sql("SELECT count(v.metadata) FROM t") == [(len(DOCUMENTS),)]
+
+
+def test_spark_4_0_names_the_type_only_in_its_own_schema(loads, tmp_path):
+    def struct(**types):
+        return {"type": "struct", "fields": [{"name": name, "type": type} for name, type in types.items()]}
+
+    parts = pa.struct({"value": pa.binary(), "metadata": pa.binary()})
+    true = {"value": b"\x04", "metadata": b"\x01\x00\x00"}
+    columns = {
+        "v": pa.array([true], parts),
+        "plain": pa.array([true], parts),
+        "list": pa.array([[true]], pa.list_(parts)),
+        "map": pa.array([[("k", {"only": true})]], pa.map_(pa.string(), pa.struct({"only": parts}))),
+    }
+    schema = struct(
+        v="variant",
+        plain=struct(value="binary", metadata="binary"),
+        list={"type": "array", "elementType": "variant"},
+        map={"type": "map", "keyType": "string", "valueType": struct(only="variant")},
+    )
+    table = pa.table(columns, metadata={"org.apache.spark.sql.parquet.row.metadata": json.dumps(schema)})
+    pq.write_table(table, tmp_path / "spark.parquet")
+    loads.write({"spark.parquet": (tmp_path / "spark.parquet").read_bytes()})
+    loads.create("v VARIANT, plain VARIANT, list VARIANT, map VARIANT")
+    [row] = loads.copied("TYPE = PARQUET")
+    assert list(map(json.loads, row)) == [True, {"value": "04", "metadata": "010000"}, [True], {"k": {"only": True}}]

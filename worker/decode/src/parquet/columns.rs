@@ -14,7 +14,7 @@ use stevedore_types::error::{Error, Result};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
 
-use super::writer;
+use super::{spark_schema, writer};
 use crate::cast;
 use crate::cast::binary_variant::VARIANT_EXTENSION;
 use crate::changes::columnar::flatten_columns;
@@ -77,6 +77,11 @@ pub(super) fn resolve(
             let mut variants = Vec::new();
             if format.use_logic_type {
                 find_variants(parquet.root_schema(), &mut 0, &mut variants);
+                spark_schema::find_variants(
+                    metadata.file_metadata(),
+                    reader.schema().fields(),
+                    &mut variants,
+                );
             }
             let mut leaf = 0;
             let columns = reader

@@ -35,6 +35,7 @@ mod passthrough;
 mod reader;
 mod row_group;
 mod runs;
+mod spark_schema;
 mod value_counts;
 mod writer;
 mod years;

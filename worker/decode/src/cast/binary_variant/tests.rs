@@ -2,7 +2,8 @@
 
 use arrow::array::{BinaryArray, Int64Array, StructArray};
 use arrow::buffer::NullBuffer;
-use parquet_variant::VariantBuilder;
+use chrono::DateTime;
+use parquet_variant::{Variant, VariantBuilder};
 use proptest::prelude::*;
 
 use super::*;
@@ -64,6 +65,15 @@ fn shredded_rows_are_joined_and_only_the_invalid_one_is_rejected() {
     let texts = json(&group(columns, Some(vec![true, true, true, true, false, true].into())));
     assert_eq!(texts[..5], [r#"{"a":1,"b":true}"#, "{}", "true", "null", "NULL"]);
     assert!(texts[5].contains("is not valid"), "{}", texts[5]);
+}
+
+#[test]
+fn keys_may_be_empty_and_in_any_order() {
+    let true_and_false = [0x02, 2, 0, 1, 0, 1, 2, 0x04, 0x08];
+    // DuckDB 1.5.2 claims that these are sorted.
+    assert_eq!(json_of_bytes(&[0x11, 2, 0, 1, 2, b'b', b'a'], &true_and_false), r#"{"a":false,"b":true}"#);
+    assert_eq!(json_of_bytes(&[0x01, 2, 0, 1, 1, b'b'], &true_and_false), r#"{"":false,"b":true}"#);
+    assert!(json_of_bytes(&[0x01, 2, 0, 1, 2, b'a', b'a'], &true_and_false).contains("a key twice"));
 }
 
 #[test]
