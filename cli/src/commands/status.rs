@@ -86,7 +86,9 @@ impl Report {
         }
         lines.extend(waiting_jobs(&self.jobs));
         let is_new = |problem: &&Problem| {
+            // The status lacks the problem of a copied data directory, which is the only one of a process with a remedy.
             self.cluster.is_none()
+                || problem.remedy.is_some()
                 || !matches!(problem.object_type, ObjectType::Coordinator | ObjectType::Worker)
         };
         match &self.problems {
@@ -140,7 +142,7 @@ fn problem_line(problem: &Problem) -> String {
         (ProblemKind::Stalled, _) => format!("Pipe '{name}' is stalled: {cause}"),
         (ProblemKind::Failing, _) => format!("Task '{name}' is failing: {cause}"),
         (ProblemKind::FailedFiles | ProblemKind::Idle, _) => format!("Pipe '{name}': {cause}"),
-        (ProblemKind::Warning, object @ (ObjectType::Stage | ObjectType::Pipe)) => {
+        (ProblemKind::Warning, object @ (ObjectType::Stage | ObjectType::Pipe | ObjectType::Coordinator)) => {
             format!("Warning for {} '{name}': {cause}", object.as_str())
         }
         (ProblemKind::Warning, _) => format!("Warning for table {table}: {cause}"),

@@ -1,11 +1,12 @@
 """A copy of a data directory has the pipes and followers of its original."""
 
 import shutil
+import subprocess
 
 import pytest
 
 from laptop.conftest import Project
-from stevedore_server import Server, error_of, run
+from stevedore_server import Server, binary, error_of, run
 from support.coordinator_cluster import wait_for
 
 pytestmark = pytest.mark.own_server
@@ -51,6 +52,8 @@ def test_a_copy_loads_but_purges_nothing_until_an_administrator_allows_it(tmp_pa
         assert (
             problem["severity"] == "warning" and "original" in problem["cause"] and "warehouse" not in problem["cause"]
         )
+        status = subprocess.check_output([binary(), "status", "--addr", server.address], text=True)
+        assert f"Warning for coordinator 'local': {problem['cause']} [{problem['remedy']}]" in status
         assert "only by its code" in error_of(copy, "ACKNOWLEDGE ALL ON COORDINATOR local")
         run(copy, problem["remedy"])
 
