@@ -1,4 +1,4 @@
-"""Over several deliveries, a pipe, tasks, a procedure, a webhook and a script give the rows and messages of earlier releases."""
+"""Over several deliveries, a pipe, tasks, a procedure, a webhook and a script give the results of earlier releases."""
 
 import subprocess
 
@@ -71,7 +71,7 @@ def load_moved_prices(connection, inbox):
 
 
 def apply_after_evolution(server, connection, inbox, version):
-    """Returns the exit code of `stevedore apply` for a script that nobody has changed, while files have added columns."""
+    """Returns the exit code of `stevedore apply` for an unchanged script, after files have added columns."""
     script = inbox / "offices.sql"
     # Strict tables came later.
     strict = "" if version == OLDEST else "STRICT = TRUE"
