@@ -48,7 +48,6 @@ impl SealingKeyArgs {
     }
 }
 
-/// Runs a command with a shell or, where there is none, as in the container image, as a program with arguments.
 /// The script that a command runs and the files that it reads, as in `cat key`, `kms --in=key` or `kms fileb://key`.
 fn files_named_by(command: &str) -> Vec<PathBuf> {
     let words = shlex::split(command).unwrap_or_default();
@@ -57,6 +56,7 @@ fn files_named_by(command: &str) -> Vec<PathBuf> {
     paths.map(PathBuf::from).filter(|path| path.is_file()).collect()
 }
 
+/// Runs a command with a shell or, where there is none, as in the container image, as a program with arguments.
 async fn output(shell: &str, command: &str) -> Result<Output> {
     let run = |program: &str, arguments: &[String]| {
         Command::new(program).args(arguments).stdin(Stdio::null()).kill_on_drop(true).output()
