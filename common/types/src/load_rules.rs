@@ -15,6 +15,7 @@ pub const LEVEL: u32 = 3;
 pub const STRICT_LEVEL: u32 = 4;
 pub const RELOAD_LEVEL: u32 = 4;
 pub const EMPTY_FILE_LEVEL: u32 = 4;
+pub const PADDING_LEVEL: u32 = 6;
 const REFUSED_DEFAULTS_LEVEL: u32 = 5;
 /// The value of ON_ERROR.
 pub const SKIP_DELIVERY: &str = "skip_delivery";
@@ -51,6 +52,9 @@ pub struct LoadRules {
     /// In a reload: the field ids of the columns that order changes and whose DEFAULT reads the clock. No row may take it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refused_defaults: Vec<i32>,
+    /// The table's earlier files had no spaces beside their delimiters, so a file that has them loses them. Older workers ignore it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub removes_padding: bool,
 }
 
 impl LoadRules {

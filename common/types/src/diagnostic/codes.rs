@@ -179,6 +179,7 @@ codes! {
     REPEATED_SNAPSHOT = "repeated_snapshot", StrictWarning, "A snapshot has a second file, although earlier ones had one each.";
     REMOVED_PART = "removed_part", Warning, "A snapshot was written again, and keeps the rows of a file that is gone.";
     DOUBTFUL_DIALECT = "doubtful_dialect", StrictWarning, "Values may keep escapes, line endings or words that mean NULL.";
+    PADDED_FIELDS = "padded_fields", AdvisoryWarning, lasting(6), "A file has spaces beside its delimiters, and TRIM_SPACE is not set.";
     UNSAFE_CHANGES = "unsafe_changes", StrictWarning, lasting(5),
         "Change files show a setting of their producer under which changes are lost or misordered.";
     DOUBTFUL_CHANGES = "doubtful_changes", Warning, lasting(5), "Change files have loaded, but rows or values may be wrong.";

@@ -22,6 +22,7 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
 use stevedore_types::location::{is_temporary, signatures};
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::quote::literal;
 use stevedore_types::schema::{TableSchema, checks};
 use stevedore_types::store_kind::StoreKind;
@@ -75,6 +76,9 @@ pub(crate) fn fingerprint_with(
         traceparent: _,
         evolution,
     } = plan;
+    // It changes with the table's rows, and loading those must not make rejected files count as new.
+    let mut settings = settings.clone();
+    PlanOptions::update(&mut settings, |options| options.load_rules.removes_padding = false)?;
     let options =
         (case_sensitive, disable_variant_check, lossless, on_error, evolution, source.folder_columns);
     // With schema evolution, a load writes all columns, including those that it adds.

@@ -45,6 +45,7 @@ mod merges;
 mod missing_files;
 pub mod options;
 mod overwrite;
+mod padding;
 mod pending;
 mod promotions;
 #[doc(hidden)]

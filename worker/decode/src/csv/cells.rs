@@ -92,7 +92,8 @@ impl CsvCells<'_> {
         let delimiter = self.dialect.delimiter.len();
         let (mut position, mut start) = (0, self.tokens.field(row, 0, delimiter).0);
         self.dialect.walk(self.bytes, start, |end| {
-            visit(position, self.bytes.get(start..end).unwrap_or_default());
+            let field = self.bytes.get(start..end).unwrap_or_default();
+            visit(position, self.dialect.without_padding(field, position));
             (position, start) = (position + 1, end + delimiter);
         });
     }
@@ -249,7 +250,7 @@ impl Cells for CsvCells<'_> {
     #[inline(always)]
     fn peek<'s>(&'s self) -> impl Fn(usize) -> PeekedField<'s> {
         let Self { bytes, dialect, tokens, rules, .. } = *self;
-        let is_rewritten = dialect.trim || dialect.backslash && tokens.some_escapes;
+        let is_rewritten = dialect.trim || dialect.is_padded || dialect.backslash && tokens.some_escapes;
         let is_special = if is_rewritten { &[true; 256] } else { &rules.begins_special };
         let empty_is_null = self.is_null(b"") || matches!(self.empty(rules.empty), Cell::Null);
         let (field, quote) =
@@ -288,7 +289,7 @@ impl Cells for CsvCells<'_> {
             // The options may allow a record to have fewer fields than the table.
             return Cell::Default;
         }
-        self.resolve(&self.bytes[start..end as usize], scratch)
+        self.resolve(self.dialect.without_padding(&self.bytes[start..end as usize], self.position), scratch)
     }
 
     #[inline(always)]

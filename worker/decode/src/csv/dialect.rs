@@ -44,6 +44,8 @@ pub(crate) struct Dialect {
     /// Whether a backslash may escape a delimiter outside quotes: TSV, and CSV with ESCAPE.
     pub(crate) backslash: bool,
     pub(crate) trim: bool,
+    /// Whether one space after a delimiter belongs to the delimiter.
+    pub(crate) is_padded: bool,
     /// Whether an empty line is a record.
     pub(crate) has_blank_records: bool,
     /// The comment prefix, or empty if there are no comments.
@@ -112,6 +114,7 @@ impl Dialect {
             escape: format.escape.and_then(ascii).filter(|_| csv && has_fields),
             backslash: has_fields && (!csv || format.escape.is_some()),
             trim: format.trim_space || format.field_gap > 0,
+            is_padded: false,
             has_blank_records: format.kind == FormatKind::Tsv,
             comment: if has_directives { b"#".to_vec() } else { format.comment_prefix.as_bytes().to_vec() },
             header_prefix: format.header_prefix.as_bytes().to_vec(),
@@ -138,6 +141,7 @@ impl Dialect {
             escape: None,
             backslash: false,
             trim: false,
+            is_padded: false,
             has_blank_records: false,
             comment: Vec::new(),
             header_prefix: Vec::new(),
@@ -176,6 +180,26 @@ impl Dialect {
             .position(stops)
             .filter(|at| inner[*at] == b']' && self.record_end != b']')
             .map(|at| at + 2)
+    }
+
+    fn skips_space_before_quotes(&self) -> bool {
+        self.trim || self.is_padded
+    }
+
+    /// Removes the space that the delimiter before a field has left.
+    #[inline(always)]
+    pub(crate) fn without_padding<'a>(&self, field: &'a [u8], position: usize) -> &'a [u8] {
+        if !self.is_padded {
+            return field;
+        }
+        let trimmed = field.trim_ascii_start();
+        if self.quote.is_some() && trimmed.first() == self.quote.as_ref() {
+            trimmed
+        } else if position > 0 {
+            field.strip_prefix(b" ").unwrap_or(field)
+        } else {
+            field
+        }
     }
 
     /// Whether the byte is whitespace that TRIM_SPACE removes and is not a delimiter.
@@ -237,7 +261,7 @@ impl Dialect {
     /// Whether the record at `start` has a field with a quote after whitespace, which TRIM_SPACE would treat as an opening
     /// quote.
     pub(crate) fn has_quote_after_space(&self, bytes: &[u8], start: usize) -> bool {
-        let Some(quote) = self.quote.filter(|_| !self.trim) else { return false };
+        let Some(quote) = self.quote.filter(|_| !self.skips_space_before_quotes()) else { return false };
         let (mut found, mut field_start) = (false, start);
         self.walk(bytes, start, |end| {
             let field = &bytes[field_start..end];
@@ -277,7 +301,8 @@ impl Dialect {
             let mut from = field_start + self.bracketed(&bytes[field_start..]).unwrap_or(0);
             if let Some(quote) = self.quote {
                 let mut open = field_start;
-                while self.trim && open < bytes.len() && self.is_space_at(bytes, open) {
+                while self.skips_space_before_quotes() && open < bytes.len() && self.is_space_at(bytes, open)
+                {
                     open += 1;
                 }
                 if bytes.get(open) == Some(&quote) {

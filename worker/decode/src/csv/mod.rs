@@ -10,6 +10,7 @@ pub(crate) mod dialect;
 mod fixed_width;
 pub mod header;
 pub(crate) mod hints;
+pub(crate) mod padding;
 pub(crate) mod report_lines;
 mod separators;
 pub(crate) mod tokens;

@@ -16,6 +16,7 @@ use crate::csv::cells::{CsvCells, FieldRules};
 use crate::csv::dialect::Dialect;
 use crate::csv::header::{Header, Layout};
 use crate::csv::hints::RecordHints;
+use crate::csv::padding::{padding_note, unpadding_dialect};
 use crate::csv::tokens::{Problem, Tokeniser, Tokens};
 use crate::fault::{Fault, FaultKind};
 use crate::findings::Finding;
@@ -80,9 +81,19 @@ impl CsvDecoder {
         Ok(Some(layout))
     }
 
+    /// Reports spaces beside the delimiters, and returns the dialect that removes them if the load does that.
+    fn handle_padding(&self, block: &TextBlock, layout: &Layout) -> Option<Dialect> {
+        let spec = &self.plan.spec;
+        let unpadding = unpadding_dialect(&self.dialect, block.header.as_ref()?, &block.bytes, spec)?;
+        if let Some(note) = padding_note(&unpadding, layout, spec) {
+            spec.report_note(note);
+        }
+        spec.contract.rules.removes_padding.then_some(unpadding)
+    }
+
     /// Reports what was skipped or may have been misread in a run of records, which ends before `next_line`.
-    fn report(&self, tokens: &mut Tokens, bytes: &[u8], layout: &Layout, next_line: u64) {
-        let (spec, dialect) = (&self.plan.spec, &self.dialect);
+    fn report(&self, dialect: &Dialect, tokens: &mut Tokens, bytes: &[u8], layout: &Layout, next_line: u64) {
+        let spec = &self.plan.spec;
         let Some(findings) = &spec.findings else { return };
         if let Some(comment) = tokens.comment_like_row.take() {
             findings.add_line(Finding::CommentLikeRow, &bytes[comment]);
@@ -101,7 +112,7 @@ impl CsvDecoder {
             findings.add_note(Note::new(Code::SHORT_ROWS, text));
         }
         for (position, name) in &layout.presumed_empty {
-            if self.has_value(tokens, bytes, *position) {
+            if self.has_value(dialect, tokens, bytes, *position) {
                 findings.add(Finding::UnmatchedField, name);
             }
         }
@@ -120,15 +131,8 @@ impl CsvDecoder {
     }
 
     /// Whether a well-formed record has a value at this position.
-    fn has_value(&self, tokens: &Tokens, bytes: &[u8], position: usize) -> bool {
-        let cells = CsvCells {
-            bytes,
-            tokens,
-            dialect: &self.dialect,
-            rules: &self.fields,
-            position,
-            is_string: true,
-        };
+    fn has_value(&self, dialect: &Dialect, tokens: &Tokens, bytes: &[u8], position: usize) -> bool {
+        let cells = CsvCells { bytes, tokens, dialect, rules: &self.fields, position, is_string: true };
         let is_valid = |row: &usize| tokens.problems.binary_search_by_key(row, |(row, _)| *row).is_err();
         let mut scratch = Vec::new();
         (0..tokens.rows()).filter(is_valid).any(|row| match cells.text(row, &mut scratch) {
@@ -203,9 +207,11 @@ impl BlockDecoder for CsvDecoder {
             layout.notes.iter().for_each(|note| self.plan.spec.report_note(note.clone()));
         }
         self.report_repeated_header(&block);
+        let unpadding = self.handle_padding(&block, &layout);
+        let dialect = unpadding.as_ref().unwrap_or(&self.dialect);
         let width = layout.width;
         let has_several_fields = layout.expected.map_or(width, |expected| expected.fields) > 1;
-        let mut tokeniser = Tokeniser::new(&self.dialect, bytes, block.first_line, has_several_fields)
+        let mut tokeniser = Tokeniser::new(dialect, bytes, block.first_line, has_several_fields)
             .below(block.header.as_deref())
             .skipping_empty_rows(self.plan.spec.contract.is_strict());
         let rows_at_once = (FIELD_BATCH_SIZE / (width + 1)).min(block.max_records()).clamp(1, 256);
@@ -217,14 +223,14 @@ impl BlockDecoder for CsvDecoder {
         batches.hints = Some(RecordHints {
             block: &block,
             located: (block.first_line, 0),
-            dialect: &self.dialect,
+            dialect,
             format: &self.plan.spec.format,
             fields: layout.expected.map(|expected| expected.fields),
         });
         let mut change_values = ChangeValues::default();
         loop {
             tokeniser.fill(&mut tokens, rows_at_once.min(batches.remaining_rows()));
-            self.report(&mut tokens, bytes, &layout, tokeniser.line());
+            self.report(dialect, &mut tokens, bytes, &layout, tokeniser.line());
             if tokens.rows() == 0 {
                 break;
             }
@@ -237,7 +243,7 @@ impl BlockDecoder for CsvDecoder {
                         let expected = layout.expected.map_or(0, |expected| expected.fields);
                         let (start, _) = tokens.field(*row, 0, self.dialect.delimiter.len());
                         let mut fault = Fault::column_count(expected, *found);
-                        if self.dialect.has_quote_after_space(bytes, start) {
+                        if dialect.has_quote_after_space(bytes, start) {
                             let advice =
                                 "a quote after whitespace starts a quoted field only with TRIM_SPACE = TRUE";
                             fault.advise(advice, Some("TRIM_SPACE = TRUE"));
@@ -262,7 +268,7 @@ impl BlockDecoder for CsvDecoder {
             let cells = |position, is_string| CsvCells {
                 bytes,
                 tokens: &tokens,
-                dialect: &self.dialect,
+                dialect,
                 rules: &self.fields,
                 position,
                 is_string,

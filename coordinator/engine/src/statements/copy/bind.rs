@@ -22,6 +22,7 @@ use stevedore_tables::stores::SourcePlan;
 use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::load_rules::PADDING_LEVEL;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
@@ -176,7 +177,25 @@ impl Engine {
         table: &ResolvedTable,
         schema: &TableSchema,
     ) -> Result<()> {
-        set_field_options(plan, &*self.tables.metadata_of(table).await?, schema)
+        let metadata = self.tables.metadata_of(table).await?;
+        set_field_options(plan, &metadata, schema)?;
+        if self.removes_padding(plan, &metadata).await? {
+            PlanOptions::update(&mut plan.settings, |options| options.load_rules.removes_padding = true)?;
+        }
+        Ok(())
+    }
+
+    /// A feed that has always been padded keeps its spaces, or its new keys would differ from the stored ones.
+    async fn removes_padding(&self, plan: &CopyPlan, metadata: &TableMetadata) -> Result<bool> {
+        let format = &plan.format;
+        let is_open = format.kind.is_delimited() && format.parse_header && !format.is_explicit("TRIM_SPACE");
+        if !is_open || !plan.rules()?.is_strict() || self.replica.level()? < PADDING_LEVEL {
+            return Ok(false);
+        }
+        Ok(self.committer.has_unpadded_strings(metadata).await.unwrap_or_else(|error| {
+            tracing::info!(%error, "it is unknown whether a table's strings are padded");
+            false
+        }))
     }
 
     /// The columns that a COPY of these files would add or widen, with field ids that the table does not use.
