@@ -172,7 +172,10 @@ impl Columns {
 
     fn add_notes(&mut self, doubts: &Doubts<'_>, empty: &[String]) {
         let lists: [(Vec<&str>, &str); 6] = [
-            (self.optional.iter().map(String::as_str).collect(), "some files lack {}, and load NULL there"),
+            (
+                self.optional.iter().map(String::as_str).collect(),
+                "some files lack {}, and load NULL there; if one was renamed, keep only its new name, with the old one in ALIASES",
+            ),
             (
                 empty.iter().map(String::as_str).collect(),
                 "the sample has no value for {}; a PROVISIONAL column takes the type of its first values",

@@ -497,7 +497,10 @@ impl<'a> Designer<'a> {
             };
             let column = sample.column(name).ok_or_else(|| missing("the files have no column"))?;
             if sample.columns.optional.contains(&column.name) {
-                return Err(missing("some files lack the column"));
+                return Err(missing("some files lack the column").hint(format!(
+                    "choose other columns with {flag}; if it was renamed, run init on files that have '{name}', and add its \
+                     other name to the column's ALIASES"
+                )));
             }
             if !keys::is_comparable(column) {
                 return Err(Error::invalid(format!(

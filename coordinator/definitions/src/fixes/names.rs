@@ -112,23 +112,24 @@ pub(super) fn decide(profile: &Profile, situation: &Situation<'_>, fix: &mut Fix
     Some(())
 }
 
-/// The missing columns and new fields for which a question would propose an alias first.
-pub(super) fn likely_pairs(profile: &Profile, situation: &Situation<'_>) -> Vec<(String, String)> {
+/// The missing columns and new fields that have similar names and types. Nobody confirms these, and a place alone proves too little.
+pub(super) fn similar_pairs(profile: &Profile, situation: &Situation<'_>) -> Vec<(String, String)> {
     let names = &profile.names;
     let new: Vec<&Field> = profile.fields.iter().filter(|field| names.new.contains(&field.name)).collect();
-    let is_only_change = names.needed.len() == 1 && new.len() == 1;
     let mut pairs = best_pairs(profile, situation, &new);
-    // JSON may omit any field, so its place proves nothing.
-    pairs.retain(|pair| pair.similarity >= SIMILAR_PERCENT || !situation.format.kind.is_json());
-    pairs.retain(|pair| pair.is_likely(is_only_change, situation));
+    pairs.retain(Pair::is_similar);
     pairs.iter().map(|pair| (pair.column.name.clone(), pair.field.name.clone())).collect()
 }
 
 impl Pair<'_> {
+    fn is_similar(&self) -> bool {
+        self.similarity >= SIMILAR_PERCENT && (self.has_same_kind || self.column.ty == SqlType::String)
+    }
+
     /// A wrong alias puts values into the wrong column, whereas a missed one only splits them between two. So it needs evidence.
     fn is_likely(&self, is_only_change: bool, situation: &Situation<'_>) -> bool {
         if self.similarity >= SIMILAR_PERCENT {
-            return self.has_same_kind || self.column.ty == SqlType::String;
+            return self.is_similar();
         }
         // A field that the statement does not read may have been there all along.
         let is_surely_new = situation.takes_new_columns || self.similarity > 0;

@@ -9,9 +9,9 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 
 use super::Situation;
-use super::names::likely_pairs;
+use super::names::similar_pairs;
 
-/// A field replaces another only if no file has both, and the old name does not return.
+/// A field replaces another only if their names are similar, no file has both, and the old name does not return.
 pub fn find_renames(sample: &SampleProfile, kind: FormatKind) -> Vec<Rename> {
     let mut chains: Vec<Vec<String>> = Vec::new();
     for next in 1..sample.layouts.len() {
@@ -63,8 +63,9 @@ fn renames_between(
         evolves: true,
         may_rewrite: true,
         key_columns: &[],
+        partition_columns: &[],
         retired_columns: &[],
         stubborn_columns: &[],
     };
-    likely_pairs(&Profile { fields, names, ..Profile::default() }, &situation)
+    similar_pairs(&Profile { fields, names, ..Profile::default() }, &situation)
 }
