@@ -100,7 +100,7 @@ pub(crate) async fn run(client: &Client, request: &Request<'_>, steps: &[Step]) 
         entry["pipe"] = json!(shared.pipe);
         entry["table"] = json!(shared.table);
         entry["files"] = json!(shared.files);
-        entry["likeliest_statements"] = json!(shared.statements(&[])?);
+        entry["likeliest_statements"] = json!(shared.recommended_statements()?.unwrap_or_default());
         json_output::push("fixes", entry);
     }
     for update in find_updates(client, steps).await? {
@@ -188,6 +188,13 @@ impl Prompt {
                     break;
                 }
             }
+        }
+        if !request.may_ask() && !fix.has_recommendation() {
+            let numbers = vec!["N"; questions.len()].join(",");
+            print_line(&format!(
+                "  no answer is recommended; correct the file, or choose with --answer {id}={numbers}"
+            ));
+            return Ok(None);
         }
         if !request.may_ask() {
             let likeliest = vec!["1"; questions.len().max(1)].join(",");

@@ -128,6 +128,7 @@ fn table_prompt(stage: &str, table: &MissingTable) -> Prompt {
             table.name
         ),
         answers: vec![Answer::new(format!("yes: {action}"), Vec::new()), Answer::new(IGNORE, Vec::new())],
+        lacks_recommendation: false,
     };
     prompt(stage, &table.name, question, action)
 }
@@ -136,6 +137,7 @@ fn other_files_prompt(stage: &str, cause: &str) -> Prompt {
     let question = Question {
         text: format!("{cause}. Do these files matter?"),
         answers: vec![Answer::new(IGNORE, Vec::new())],
+        lacks_recommendation: false,
     };
     prompt(stage, cause, question, acknowledgement(stage))
 }

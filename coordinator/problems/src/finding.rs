@@ -81,7 +81,7 @@ pub(crate) struct Finding {
     pub(crate) kind: ProblemKind,
     pub(crate) cause: Cause,
     pub(crate) remedy: Option<String>,
-    /// The remedy is that of a fix. It quotes files, and needs the same privilege as a guarded cause.
+    /// It has a fix, whose recommendation is the remedy. That quotes files, and needs the same privilege as a guarded cause.
     pub(crate) has_fix: bool,
     /// `None` if the state does not show it.
     pub(crate) since_ms: Option<UnixMillis>,
@@ -127,8 +127,8 @@ impl Finding {
         Self { remedy: remedy.into(), ..self }
     }
 
-    pub(crate) fn with_fix(self, remedy: String) -> Self {
-        Self { remedy: Some(remedy), has_fix: true, ..self }
+    pub(crate) fn with_fix(self, remedy: Option<String>) -> Self {
+        Self { remedy, has_fix: true, ..self }
     }
 
     pub(crate) fn since(self, since_ms: impl Into<Option<UnixMillis>>) -> Self {
@@ -195,11 +195,13 @@ impl Finding {
             _ => None,
         };
         let mut remedy = self.remedy.clone();
+        let mut has_fix = self.has_fix;
         if let (Cause::Guarded { privilege, object, .. }, Some(rights)) = (&self.cause, rights)
             && self.has_fix
             && !rights.may(*privilege, object)?
         {
             remedy = None;
+            has_fix = false;
         }
         Ok(Problem {
             kind: self.kind,
@@ -210,7 +212,7 @@ impl Finding {
             severity: self.severity(),
             since: since_ms.and_then(DateTime::from_timestamp_millis),
             cause: self.cause_text(rights)?,
-            has_fix: self.has_fix && remedy.is_some(),
+            has_fix,
             remedy: remedy.or_else(|| acknowledge.clone().filter(|_| self.kind == ProblemKind::Warning)),
             acknowledge,
             load,

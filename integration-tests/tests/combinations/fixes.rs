@@ -281,3 +281,74 @@ async fn a_provisional_column_that_cannot_be_converted_keeps_its_values_as_text(
     site.advance_until("the file loads", async || site.ids().await == [1]).await;
     assert_eq!(column_type(&site, "t", "removed").await, "VARCHAR");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_word_in_a_sequence_has_no_remedy_but_a_notation_in_a_key_has() {
+    let site = site_with("id INT, day DATE NOT NULL, version INT NOT NULL", REWRITES).await;
+    site.run("CREATE TABLE latest FROM CHANGES t ON (day) SEQUENCE BY (version)").await;
+    site.put("a.csv", "id,day,version\n1,2026-03-31,9\n");
+    site.pipe("").await;
+    site.put("b.csv", "id,day,version\n2,2026-03-31,pending\n");
+    assert_eq!(problem(&site).await["remedy"], "NULL");
+    let answers = site.run("SELECT answer, statements FROM system.fixes ORDER BY answer_number").await;
+    assert_contains(&answers[0]["statements"], "DISMISS");
+    assert_contains(&answers[1]["answer"], "9 wins over 10");
+    let error = site.try_run("COPY INTO t FROM @s").await.unwrap_err();
+    assert_contains(error, "Correct the file, or keep it as written");
+    site.run(&answers[0]["statements"]).await;
+
+    site.put("c.csv", "id,day,version\n3,31/03/2026,10\n");
+    assert_contains(follow_remedy(&site).await, "DATE_ORDER = DMY");
+    site.run("ALTER TABLE latest REFRESH").await;
+    assert_eq!(site.run("SELECT sum(id) AS ids FROM latest").await[0]["ids"], "3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_word_in_a_partition_column_has_no_remedy() {
+    let site = Site::start().await;
+    site.run("CREATE OR REPLACE TABLE t (id INT, day DATE) PARTITION BY (day) STRICT = TRUE").await;
+    site.put("a.csv", "id,day\n1,unknown\n");
+    site.pipe("").await;
+    assert_eq!(problem(&site).await["remedy"], "NULL");
+}
+
+/// Loads the `earlier` files one by one, and then `m.csv`, which lacks `discount` and adds `rebate`. Returns whether that is held.
+async fn asks_about_rename(site: &Site, copy_options: &str, earlier: &[(&str, &str)]) -> bool {
+    let copy = format!("COPY INTO t FROM @s {copy_options}");
+    for (name, content) in earlier {
+        site.put(name, content);
+        site.run(&copy).await;
+    }
+    site.put("m.csv", "id,rebate\n99,35\n");
+    site.try_run(&copy).await.map_err(|error| assert_contains(error, "Was that renamed?")).is_err()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rename_is_asked_unless_the_newest_files_lacked_the_field() {
+    const FILLED: &str = "id,discount\n1,15\n";
+    const EMPTY: &str = "id,discount\n2,\n";
+    const LACKING: &str = "id\n3\n";
+    let site = Site::start().await;
+    for (options, earlier, is_asked) in [
+        ("", [("a.csv", FILLED), ("b.csv", LACKING)], false),
+        ("", [("a.csv", FILLED), ("b.csv", EMPTY)], true),
+        ("", [("b.csv", FILLED), ("a.csv", LACKING)], true),
+        ("", [("a.csv", FILLED), ("z.csv", LACKING)], true),
+        ("PURGE = TRUE", [("a.csv", FILLED), ("b.csv", EMPTY)], true),
+        ("PURGE = TRUE", [("a.csv", LACKING), ("b.csv", "id\n4\n")], false),
+    ] {
+        site.run("REMOVE @s").await;
+        site.run(&format!(
+            "CREATE OR REPLACE TABLE t (id INT, discount INT DEFAULT NULL) STRICT = TRUE {EVOLVES}"
+        ))
+        .await;
+        assert_eq!(asks_about_rename(&site, options, &earlier).await, is_asked, "{options} {earlier:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_snapshot_under_a_later_name_does_not_hide_a_rename() {
+    let site = site_with("id INT NOT NULL, discount INT DEFAULT NULL", EVOLVES).await;
+    site.run("CREATE TABLE latest FROM CHANGES t SEQUENCE BY (id) WITH TIES").await;
+    assert!(asks_about_rename(&site, "", &[("a.csv", "id,discount\n2,15\n"), ("b.csv", "id\n1\n")]).await);
+}

@@ -66,6 +66,9 @@ pub struct Question {
     pub text: String,
     /// The likeliest is first. One of them dismisses the file.
     pub answers: Vec<Answer>,
+    /// Even the first answer may do harm, so nothing suggests or chooses it. Feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_recommendation: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +96,7 @@ impl Question {
     /// Appends the answer that dismisses the file.
     pub fn new(text: impl Into<String>, mut answers: Vec<Answer>) -> Self {
         answers.push(Answer::new("dismiss the file: none of its rows is loaded", vec![Change::Dismiss]));
-        Self { text: text.into(), answers }
+        Self { text: text.into(), answers, lacks_recommendation: false }
     }
 }
 
@@ -135,6 +138,11 @@ impl Fix {
     /// Whether the likeliest answers give up on the file.
     pub fn dismisses(&self) -> bool {
         self.questions.iter().any(|question| question.answers.first().is_some_and(Answer::dismisses))
+    }
+
+    /// Whether the first answers may be suggested as a remedy.
+    pub fn has_recommendation(&self) -> bool {
+        self.questions.iter().all(|question| !question.lacks_recommendation)
     }
 
     /// Whether both offer the same choices, although their questions may quote other values.
@@ -185,6 +193,11 @@ impl PipeFix {
         format!("{:08x}", Checksum::of(identity.to_string().as_bytes()) as u32)
     }
 
+    /// The statements of the first answers, unless one of those may do harm.
+    pub fn recommended_statements(&self) -> Result<Option<Vec<String>>> {
+        self.fix.has_recommendation().then(|| self.statements(&[])).transpose()
+    }
+
     /// The statements for these [answers](Fix::changes_for), in the order in which they must run.
     pub fn statements(&self, answers: &[usize]) -> Result<Vec<String>> {
         let changes = self.fix.changes_for(answers)?;
@@ -227,6 +240,13 @@ pub enum LoadFix {
 impl LoadFix {
     /// The questions and their likeliest answers, for the error of the COPY. `None` if no change loads the file.
     pub fn hint(&self) -> Option<String> {
+        if let Self::Held { fix, .. } = self
+            && let Some(question) = fix.questions.iter().find(|question| question.lacks_recommendation)
+        {
+            let answers = question.answers.iter().filter(|answer| !answer.dismisses());
+            let choices: String = answers.map(|answer| format!(", or {}", answer.text)).collect();
+            return Some(format!("{} Correct the file{choices}", question.text));
+        }
         let (summary, options, statements) = self.likeliest()?;
         let mut steps = Vec::from_iter(options.map(|options| format!("add {options} to the file format")));
         if !statements.is_empty() {
@@ -249,6 +269,9 @@ impl LoadFix {
     /// The summary, the format options and the statements.
     fn likeliest(&self) -> Option<(String, Option<String>, Vec<String>)> {
         let Self::Held { table, fix } = self else { return None };
+        if !fix.has_recommendation() {
+            return None;
+        }
         let changes = fix.changes_for(&[]).ok().filter(|changes| *changes != [Change::Dismiss])?;
         Some((fix.summary(), format_options(&changes), table_statements(table, &changes)))
     }

@@ -12,3 +12,5 @@ pub use self::statements::{copy_clauses, table_statements};
 
 /// The feature level of workers that profile files, and of the state that stores fixes.
 pub const LEVEL: u32 = 5;
+/// The feature level of the state that stores questions without a recommendation.
+pub const RECOMMENDATION_LEVEL: u32 = 6;

@@ -48,7 +48,9 @@ pub struct Situation<'a> {
     pub may_rewrite: bool,
     /// The columns by which a keyed table identifies or orders its changes.
     pub key_columns: &'a [String],
-    /// The columns without a value in the file that loaded last.
+    /// The columns by which the table, or a keyed table that follows it, is partitioned or clustered.
+    pub partition_columns: &'a [String],
+    /// The columns that the feed's newest files did not have either.
     pub retired_columns: &'a [String],
     /// The columns whose values have not loaded under a milder change than to VARCHAR.
     pub stubborn_columns: &'a [String],

@@ -10,8 +10,8 @@ use stevedore_types::sql_type::SqlType;
 
 use super::*;
 
-/// The likeliest statements, after the number of questions. `traits` has the words for what is true of the table.
-fn outcome(columns: &str, traits: &str, profile: &Profile) -> String {
+/// `traits` has the words for what is true of the table.
+fn fix_for(columns: &str, traits: &str, profile: &Profile) -> Option<Fix> {
     let Statement::CreateTable(create) =
         stevedore_parser::parse(&format!("CREATE TABLE t ({columns})")).unwrap()
     else {
@@ -30,10 +30,16 @@ fn outcome(columns: &str, traits: &str, profile: &Profile) -> String {
         evolves: traits.contains("evolves"),
         may_rewrite: traits.contains("rewrites"),
         key_columns: &named("key="),
+        partition_columns: &named("partition="),
         retired_columns: &named("retired="),
         stubborn_columns: &[],
     };
-    let Some(fix) = decide(profile, &situation) else { return "none".to_owned() };
+    decide(profile, &situation)
+}
+
+/// The likeliest statements, after the number of questions.
+fn outcome(columns: &str, traits: &str, profile: &Profile) -> String {
+    let Some(fix) = fix_for(columns, traits, profile) else { return "none".to_owned() };
     let changes = fix.changes_for(&[]).unwrap();
     let mut steps = Vec::from_iter(copy_clauses(&changes));
     steps.extend(table_statements("t", &changes));
@@ -195,6 +201,32 @@ fn rejected_values() {
 }
 
 #[test]
+fn a_key_or_partition_column_becomes_text_only_by_the_last_answer() {
+    let base = Misfits { column: "a".to_owned(), ..Misfits::default() };
+    let word = Misfits { has_text: true, ..base.clone() };
+    let marker = Misfits { markers: ["NA".to_owned()].into(), ..base.clone() };
+    let notation = Misfits { notations: vec!["DATE_ORDER = DMY".to_owned()], ..word.clone() };
+    let too_fine =
+        Misfits { digits: Some(Digits { whole: 1, scale: 30, are_integers: false }), ..base.clone() };
+    for (columns, traits, misfits, first, has_recommendation, effect) in [
+        ("a INT", "key=a", &word, "1: dismiss", false, "9 wins over 10"),
+        ("a BIGINT", "key=a", &too_fine, "1: dismiss", false, "9 wins over 10"),
+        ("a INT NOT NULL", "key=a", &marker, "1: dismiss", false, "different keys"),
+        ("a DATE", "key=a", &notation, "1: FILE_FORMAT = (DATE_ORDER = DMY)", false, "different keys"),
+        ("a DATE", "partition=a", &word, "1: dismiss", false, "different partitions"),
+        ("a DATE", "partition=a", &marker, "1: MODIFY a NULL_IF ('NA')", true, "different partitions"),
+    ] {
+        let profile = Profile { misfits: vec![misfits.clone()], ..Profile::default() };
+        assert_eq!(outcome(columns, traits, &profile), first, "{columns} {misfits:?}");
+        let fix = fix_for(columns, traits, &profile).unwrap();
+        assert_eq!(fix.has_recommendation(), has_recommendation, "{columns} {misfits:?}");
+        let last = fix.questions[0].answers.last().unwrap();
+        assert_eq!(last.changes, [Change::SetType { column: "a".to_owned(), ty: SqlType::String }]);
+        assert!(last.text.contains(effect), "{}", last.text);
+    }
+}
+
+#[test]
 fn first_values_give_a_provisional_column_its_type() {
     let dates = Values { lasting_type: Some(SqlType::Date), ..Values::default() };
     let marked = Values { markers: ["NA".to_owned()].into(), ..dates.clone() };
@@ -213,16 +245,18 @@ fn first_values_give_a_provisional_column_its_type() {
 }
 
 #[test]
-fn a_field_is_renamed_only_if_its_old_name_ends_where_the_new_one_begins() {
+fn a_field_is_renamed_only_if_its_old_name_ends_where_a_similar_one_begins() {
     for (layouts, expected) in [
-        ("id,total id,sum", "total,sum"),
-        ("id,total id,sum id,amount", "total,sum,amount"),
-        ("id,total id,sum id,total", ""),
-        ("id,total id,total,sum id,sum", ""),
+        ("id,total id,totals", "total,totals"),
+        ("id,total id,totals id,totals_eur", "total,totals,totals_eur"),
+        ("id,total id,totals id,total", ""),
+        ("id,total id,total,totals id,totals", ""),
+        ("id,total id,rank", ""),
+        ("id,total rank,id", ""),
     ] {
         let field = |name: String| Field { name, ty: Some(SqlType::Int32), ..Field::default() };
         let sample = SampleProfile {
-            fields: words("id,total,sum,amount").into_iter().map(field).collect(),
+            fields: words("id,total,totals,totals_eur,rank").into_iter().map(field).collect(),
             layouts: layouts.split(' ').map(words).collect(),
             ..SampleProfile::default()
         };

@@ -71,6 +71,7 @@ impl<'a> Groups<'a> {
             self.with_damaged_numbers.push(case);
         } else if situation.stubborn_columns.contains(&column.name)
             || (found.digits.is_some() && wider.is_none())
+            || (!found.has_text && !found.markers.is_empty() && needs_values(column, situation))
         {
             self.with_text.push(case);
         } else if !found.has_text {
@@ -99,19 +100,18 @@ impl<'a> Groups<'a> {
         }
         if let cases @ [_, ..] = self.with_markers.as_slice() {
             let changes = cases.iter().map(|case| set_null_if(case, situation)).collect();
-            let mut answers = vec![Answer::new("load it as NULL, in no other column", changes)];
-            // A column cannot get two types.
-            if cases.iter().all(|(_, found)| found.digits.is_none() && !found.has_times) {
-                answers.extend(as_text(cases));
-            }
+            let answers = vec![Answer::new("load it as NULL, in no other column", changes)];
             let markers = cases.iter().map(|(column, found)| {
                 let markers: Vec<String> = found.markers.iter().map(|marker| format!("'{marker}'")).collect();
                 format!("{} in '{}' ({})", markers.join(" and "), column.name, column.ty)
             });
-            questions.push(Question::new(
-                format!("it has {}. Is that a missing value?", listed(markers)),
-                answers,
-            ));
+            let text = format!("it has {}. Is that a missing value?", listed(markers));
+            let mut question = Question::new(text, answers);
+            // A column cannot get two types.
+            if cases.iter().all(|(_, found)| found.digits.is_none() && !found.has_times) {
+                offer_text(&mut question, cases, situation);
+            }
+            questions.push(question);
         }
         if !self.too_narrow.is_empty() {
             questions.push(widening_question(&self.too_narrow));
@@ -122,23 +122,31 @@ impl<'a> Groups<'a> {
                 describe_values(cases)
             );
             // Whatever loads such a file makes different ids equal.
-            let mut question = Question::new(text, Vec::from_iter(as_text(cases)));
-            question.answers.reverse();
+            let mut question = Question::new(text, Vec::new());
+            question.answers.extend(as_text(cases, situation));
+            question.lacks_recommendation = harm_of_text(cases, situation).is_some();
             questions.push(question);
         }
         for (cases, options) in
             [(&self.with_number_notation, &NUMBER_OPTIONS), (&self.with_date_notation, &DATE_OPTIONS)]
         {
             if !cases.is_empty() {
-                let mut answers = notation_answers(cases, options, situation);
-                answers.extend(as_text(cases));
                 let text = format!("it has {}. Is that another notation, or text?", describe_values(cases));
-                questions.push(Question::new(text, answers));
+                let mut question = Question::new(text, notation_answers(cases, options, situation));
+                offer_text(&mut question, cases, situation);
+                // Only trying the notations shows whether exactly one of them fits.
+                question.lacks_recommendation = harm_of_text(cases, situation).is_some();
+                questions.push(question);
             }
         }
         if let cases @ [_, ..] = self.with_text.as_slice() {
             let text = format!("it has {}. Is that text, or is the file wrong?", describe_values(cases));
-            questions.push(Question::new(text, vec![as_text(cases)?]));
+            let mut question = Question::new(text, Vec::new());
+            if !offer_text(&mut question, cases, situation) {
+                return None;
+            }
+            question.lacks_recommendation = harm_of_text(cases, situation).is_some();
+            questions.push(question);
         }
         Some(())
     }
@@ -215,8 +223,41 @@ fn notation_answers(cases: &[Case<'_>], allowed: &[&str], situation: &Situation<
     answers
 }
 
+/// No answer may make such a column NULL.
+fn needs_values(column: &Column, situation: &Situation<'_>) -> bool {
+    !column.nullable && situation.key_columns.contains(&column.name)
+}
+
+/// Adds the answer that makes the columns VARCHAR, if they can become that. It follows the dismissal if it changes the meaning of
+/// loaded rows.
+fn offer_text(question: &mut Question, cases: &[Case<'_>], situation: &Situation<'_>) -> bool {
+    let Some(answer) = as_text(cases, situation) else { return false };
+    if harm_of_text(cases, situation).is_some() {
+        question.answers.push(answer);
+    } else {
+        question.answers.insert(question.answers.len() - 1, answer);
+    }
+    true
+}
+
+/// What VARCHAR does to the first of the columns that identifies, orders or groups rows.
+fn harm_of_text(cases: &[Case<'_>], situation: &Situation<'_>) -> Option<String> {
+    let mut names = cases.iter().map(|(column, _)| &column.name);
+    if let Some(name) = names.clone().find(|name| situation.key_columns.contains(name)) {
+        return Some(format!(
+            "'{name}' is a key or sequence, and is then compared as text, also in loaded rows: 9 wins over 10, and two notations \
+             of one value are different keys"
+        ));
+    }
+    let name = names.find(|name| situation.partition_columns.contains(name))?;
+    Some(format!(
+        "'{name}' partitions or sorts the rows, and is then compared as text: 10 comes before 9, and two notations of one \
+         value are different partitions"
+    ))
+}
+
 /// `None` if one of the columns cannot become VARCHAR.
-fn as_text(cases: &[Case<'_>]) -> Option<Answer> {
+fn as_text(cases: &[Case<'_>], situation: &Situation<'_>) -> Option<Answer> {
     let mut changes = Vec::new();
     for (column, _) in cases {
         if !converts_to(&column.ty, &SqlType::String) {
@@ -224,7 +265,11 @@ fn as_text(cases: &[Case<'_>]) -> Option<Answer> {
         }
         changes.push(set_type(column, SqlType::String));
     }
-    Some(Answer::new(format!("keep it as written: make the column VARCHAR{REWRITE}"), changes))
+    let mut text = format!("keep it as written: make the column VARCHAR{REWRITE}");
+    if let Some(harm) = harm_of_text(cases, situation) {
+        text += &format!(". {harm}");
+    }
+    Some(Answer::new(text, changes))
 }
 
 fn set_type(column: &Column, ty: SqlType) -> Change {

@@ -132,6 +132,12 @@ impl FileColumns {
         widening.map(|(_, file)| file).or_else(|| self.files.get(&self.index_of(column)?)).map(String::as_str)
     }
 
+    /// Whether a file has a field of this name, with or without values.
+    #[doc(hidden)]
+    pub fn contains(&self, name: &str) -> bool {
+        self.index_of(name).is_some()
+    }
+
     fn index_of(&self, column: &str) -> Option<usize> {
         self.index_by_name.get(column).or_else(|| self.index_by_name.get(&folded(column))).copied()
     }

@@ -52,6 +52,9 @@ impl Loader {
                     if serde_json::json!(fix).to_string().len() > CHUNK_BYTES {
                         fix = Fix::dismissal(&file.reason);
                     }
+                    if self.replica.level()? < drift::RECOMMENDATION_LEVEL {
+                        fix.questions.iter_mut().for_each(|question| question.lacks_recommendation = false);
+                    }
                     let fix = Box::new(FileFix { version: entry.version, table, fix });
                     self.replica
                         .propose(self.pipe.step(PipeStep::RecordFix { path: entry.path, fix }))
@@ -81,10 +84,10 @@ impl Loader {
         if !followers.iter().any(|keyed| keyed.definition.with_ties) {
             return Ok(());
         }
-        let fixes = fixes_of(&*self.replica.local(), &self.pipe)?;
+        let mut fixes = fixes_of(&*self.replica.local(), &self.pipe)?;
+        fixes.retain(|shared| shared.fix.dismisses() && shared.fix.has_recommendation());
         let mut superseded = Vec::new();
-        for name in fixes.into_iter().filter(|shared| shared.fix.dismisses()).flat_map(|shared| shared.files)
-        {
+        for name in fixes.into_iter().flat_map(|shared| shared.files) {
             if self.binder.is_superseded(&self.pipe, &name).await? {
                 superseded.push(name);
             }

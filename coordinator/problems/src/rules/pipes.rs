@@ -221,7 +221,7 @@ impl Check<'_> {
             let finding = match fixes_of(self.view, &check.pipe)?.first() {
                 Some(shared) => {
                     let cause = format!("{files} '{}': {}{related}", shared.files[0], shared.fix.summary());
-                    let remedy = shared.statements(&[])?.join("; ");
+                    let remedy = shared.recommended_statements()?.map(|statements| statements.join("; "));
                     check.failure(FILES_FAILED, ProblemKind::FailedFiles, cause).with_fix(remedy)
                 }
                 None => check.without_fix(&files, file, related),

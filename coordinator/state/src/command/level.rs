@@ -104,6 +104,9 @@ impl Command {
             Self::ChangeLedger { job: _, change: _ } | Self::RemoveLoads { job: _, round: _, step: _ } => {
                 NEW_IN_2
             }
+            Self::PipeStep { step: PipeStep::RecordFix { fix, .. }, .. } if !fix.fix.has_recommendation() => {
+                drift::RECOMMENDATION_LEVEL
+            }
             Self::PipeStep {
                 step: PipeStep::RecordFix { .. } | PipeStep::RecordStrictDigest { .. }, ..
             } => drift::LEVEL,

@@ -4,8 +4,8 @@
 //! the privileges of that statement.
 
 mod automatic;
-mod last_file;
 mod rehearsal;
+mod retired_columns;
 mod sample;
 mod search;
 mod superseded;

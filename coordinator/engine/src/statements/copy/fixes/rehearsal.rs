@@ -43,7 +43,7 @@ pub(super) struct Rehearsal<'a> {
     pub(super) metadata: TableMetadataRef,
     pub(super) schema: TableSchema,
     pub(super) file: &'a FileEntry,
-    source: ResolvedSource,
+    pub(super) source: ResolvedSource,
     /// The columns that schema evolution would add or widen, for each set of changed options. Finding them reads the whole file.
     evolved: Mutex<HashMap<Option<String>, Vec<Column>>>,
 }

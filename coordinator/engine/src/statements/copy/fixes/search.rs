@@ -2,16 +2,18 @@
 
 use stevedore_definitions::fixes::{Situation, decide, layout_question};
 use stevedore_jobs::planner::table_size::TableSize;
-use stevedore_state::keyed::keyed_tables_of;
+use stevedore_state::keyed::{KeyedDefinition, keyed_tables_of};
+use stevedore_tables::committer::layout::used_columns;
 use stevedore_tables::committer::options::{evolution_may_rewrite, is_strict, takes_new_columns};
 use stevedore_types::drift::{Answer, Change, Fix, Profile};
+use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::super::evolution::takes_appended_columns;
-use super::last_file::columns_without_values;
 use super::rehearsal::Rehearsal;
+use super::retired_columns::find_retired_columns;
 
 /// A row shows only its first bad value, so one row can take a round for each of its columns.
 const MAX_ROUNDS: usize = 300;
@@ -63,11 +65,13 @@ async fn fix_table(
 ) -> Result<Option<Fix>> {
     let Rehearsal { engine, bound, metadata, schema, .. } = rehearsal;
     let options = &bound.table.options;
-    let mut key_ids = Vec::new();
+    let mut key_columns = Vec::new();
+    let mut partition_columns = used_columns(metadata);
     for keyed in keyed_tables_of(&*engine.replica.local(), bound.table.id)? {
-        key_ids.extend(keyed.definition.key.into_iter().chain(keyed.definition.sequence));
+        let KeyedDefinition { key, sequence, partition, .. } = keyed.definition;
+        key_columns.extend(column_names(schema, &[key, sequence].concat()));
+        partition_columns.extend(column_names(schema, &partition));
     }
-    let key_columns = schema.columns.iter().filter(|column| key_ids.contains(&column.id));
     let situation = Situation {
         table: schema,
         field_options: &FieldOptions::from_properties(metadata.properties(), schema),
@@ -75,8 +79,9 @@ async fn fix_table(
         takes_new_columns: takes_appended_columns(rehearsal.copy),
         evolves: is_strict(options) && takes_new_columns(options),
         may_rewrite: evolution_may_rewrite(options, TableSize::at(metadata, None).bytes),
-        key_columns: &key_columns.map(|column| column.name.clone()).collect::<Vec<_>>(),
-        retired_columns: &columns_without_values(rehearsal, &profile.names.optional).await,
+        key_columns: &key_columns,
+        partition_columns: &partition_columns,
+        retired_columns: &find_retired_columns(rehearsal, &profile.names).await,
         stubborn_columns: &[],
     };
     let mut stubborn = Vec::new();
@@ -96,8 +101,8 @@ async fn fix_table(
         }
         remove_refused_answers(rehearsal, &mut fix).await?;
         let Some(changes) = table_changes(&fix) else {
-            // Only another notation may load it.
-            return Ok(Some(fix).filter(has_format_answers));
+            // Only another notation may load it. The plain dismissal would be recommended.
+            return Ok(Some(fix).filter(|fix| has_format_answers(fix) || !fix.has_recommendation()));
         };
         if changes == tried {
             let known = stubborn.len();
@@ -122,6 +127,11 @@ async fn fix_table(
         tried = changes;
     }
     Ok(None)
+}
+
+fn column_names(schema: &TableSchema, ids: &[i32]) -> Vec<String> {
+    let columns = schema.columns.iter().filter(|column| ids.contains(&column.id));
+    columns.map(|column| column.name.clone()).collect()
 }
 
 /// A PROVISIONAL column that cannot be converted, for example because a keyed table's DELETE WHEN reads it.
@@ -205,6 +215,9 @@ async fn try_formats(rehearsal: &Rehearsal<'_>, mut fix: Fix, settled: usize) ->
         let notations = kept.iter().filter(|answer| answer.changes_format()).count();
         if notations > 1 && !kept[notations].dismisses() {
             kept[..=notations].rotate_right(1);
+        }
+        if notations == 1 {
+            fix.questions[number].lacks_recommendation = false;
         }
         fix.questions[number].answers = kept;
     }
