@@ -9,6 +9,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{Answer, LoadFix, PipeFix, copy_clauses};
 
 use super::producer::{Drift, Format, Producer, TrueRow};
+use super::scripts::{Editing, Script};
 
 const POINT: &str = "DECIMAL_SEPARATOR = '.'";
 
@@ -41,6 +42,23 @@ pub struct Setup {
     pub awaits_field: bool,
     /// The format options for a table that is not strict.
     pub lenient_options: Option<&'static str>,
+    pub editing: Editing,
+}
+
+impl Setup {
+    fn copy(self, format_option: &str) -> String {
+        let Self { format, select, has_markers, lenient_options, .. } = self;
+        let source = match select {
+            Select::None => "FROM @s",
+            Select::Star => "FROM (SELECT * FROM @s WHERE tax::DOUBLE > 0)",
+            Select::Listed => "(id, net, tax, note) FROM (SELECT id, net, tax, trim(note::VARCHAR) FROM @s)",
+        };
+        let markers = if has_markers { "MARKER_FILE = '_SUCCESS' ON_CHANGE = REPLACE" } else { "" };
+        format!(
+            "COPY INTO t {source} FILE_FORMAT = (TYPE = {format:?} {}) {markers}",
+            lenient_options.unwrap_or(format_option)
+        )
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -49,6 +67,7 @@ pub enum Violation {
     FalseAlarm(String),
     NotHeld,
     BadRemedy(String),
+    BadApply(String),
 }
 
 /// The last delivery that had rows.
@@ -62,6 +81,7 @@ struct Loaded {
 
 pub struct Feed {
     site: Site,
+    script: Script,
     setup: Setup,
     producer: Producer,
     truth: Vec<TrueRow>,
@@ -73,39 +93,28 @@ impl Feed {
     pub async fn start(setup: Setup) -> Self {
         let site = Site::start().await;
         let awaited = if setup.awaits_field { ", extra VARCHAR DEFAULT NULL PROVISIONAL" } else { "" };
-        site.run(&format!(
-            "CREATE OR REPLACE TABLE t (id BIGINT NOT NULL, net DECIMAL(10, 2), tax DECIMAL(10, 2), note VARCHAR{awaited}) \
+        let table = format!(
+            "CREATE OR ALTER TABLE t (id BIGINT NOT NULL, net DECIMAL(10, 2), tax DECIMAL(10, 2), note VARCHAR{awaited}) \
              STRICT = {} ENABLE_SCHEMA_EVOLUTION = {} EVOLUTION_REWRITE_LIMIT = {}",
-            setup.lenient_options.is_none(), setup.evolves, if setup.rewrites { 1 << 30 } else { 0 }
-        )).await;
-        let feed = Self {
+            setup.lenient_options.is_none(),
+            setup.evolves,
+            if setup.rewrites { 1 << 30 } else { 0 }
+        );
+        let copy = setup.copy("");
+        let piped = (setup.route == Route::Pipe).then_some(copy.as_str());
+        let script = Script::deploy(&site, setup.editing, &table, piped).await;
+        if setup.route == Route::Task {
+            site.run(&format!("CREATE TASK k AS {copy}")).await;
+        }
+        Self {
             site,
+            script,
             setup,
             producer: Producer::new(setup.format),
             truth: Vec::new(),
             deliveries: 0,
             last: Loaded::default(),
-        };
-        match setup.route {
-            Route::Pipe => drop(feed.site.run(&create_pipe("", &feed.copy(""))).await),
-            Route::Task => drop(feed.site.run(&format!("CREATE TASK k AS {}", feed.copy(""))).await),
-            Route::Copy | Route::Upload => {}
         }
-        feed
-    }
-
-    fn copy(&self, format_option: &str) -> String {
-        let Setup { format, select, has_markers, lenient_options, .. } = self.setup;
-        let source = match select {
-            Select::None => "FROM @s",
-            Select::Star => "FROM (SELECT * FROM @s WHERE tax::DOUBLE > 0)",
-            Select::Listed => "(id, net, tax, note) FROM (SELECT id, net, tax, trim(note::VARCHAR) FROM @s)",
-        };
-        let markers = if has_markers { "MARKER_FILE = '_SUCCESS' ON_CHANGE = REPLACE" } else { "" };
-        format!(
-            "COPY INTO t {source} FILE_FORMAT = (TYPE = {format:?} {}) {markers}",
-            lenient_options.unwrap_or(format_option)
-        )
     }
 
     pub async fn deliver(&mut self, drift: Drift) -> Result<(), Violation> {
@@ -145,6 +154,7 @@ impl Feed {
             self.last = Loaded { directory, name, content, rows: rows.len() };
         }
         self.truth.extend(rows);
+        self.script.apply_again(&self.site).await.map_err(Violation::BadApply)?;
         self.check_rows().await?;
         let warnings = self.warnings().await;
         // The attempt after which a column gets another type is logged.
@@ -176,7 +186,7 @@ impl Feed {
     }
 
     /// Follows the typed fix, once.
-    async fn resolve(&self, drift: Drift, name: &str) -> Result<(), String> {
+    async fn resolve(&mut self, drift: Drift, name: &str) -> Result<(), String> {
         let is_pipe = self.setup.route == Route::Pipe;
         let is_wrong =
             matches!(drift, Drift::ShortenedId | Drift::RepeatName | Drift::ErrorPage | Drift::Copy);
@@ -203,10 +213,11 @@ impl Feed {
             Route::Pipe => {
                 self.run_all(shared.statements(&[])).await?;
                 self.load(name).await?;
-                self.run_all(Ok(vec![create_pipe("", &self.copy(""))])).await
+                self.script.apply_again(&self.site).await?;
+                self.run_all(Ok(vec![create_pipe("", &self.setup.copy(""))])).await
             }
             Route::Copy | Route::Task => {
-                self.run_all(Ok(vec![self.copy(option).replace("@s", &format!("@s/{name}"))])).await
+                self.run_all(Ok(vec![self.setup.copy(option).replace("@s", &format!("@s/{name}"))])).await
             }
         }
     }
@@ -219,7 +230,7 @@ impl Feed {
             self.site.advance_until("the file has a fix", async || !listed().await.is_empty()).await;
             return Ok(listed().await.remove(0));
         }
-        let request = FixRequest::FixCopy { sql: self.copy(""), file: name.to_owned() };
+        let request = FixRequest::FixCopy { sql: self.setup.copy(""), file: name.to_owned() };
         match client.fix_request(&request).await {
             Ok(Some(LoadFix::Held { table, fix })) => {
                 Ok(PipeFix { pipe: String::new(), table, files: vec![name.to_owned()], fix })
@@ -250,7 +261,9 @@ impl Feed {
     async fn load(&self, name: &str) -> Result<(), String> {
         let site = &self.site;
         match self.setup.route {
-            Route::Copy => site.try_run(&self.copy("")).await.map(drop).map_err(|error| error.to_string()),
+            Route::Copy => {
+                site.try_run(&self.setup.copy("")).await.map(drop).map_err(|error| error.to_string())
+            }
             Route::Pipe => {
                 site.settle().await;
                 self.pipe_reason(name).await.map_or(Ok(()), Err)

@@ -1,10 +1,13 @@
 //! A model test of strict tables, whose producer drifts.
 //!
 //! Every loaded value must be what its file said, in the column that the file meant. Any other file must be held, with a fix whose
-//! likeliest answers then load it. A harmless variation must load without a warning.
+//! likeliest answers then load it. A harmless variation must load without a warning. Afterwards, `apply` must neither fail
+//! nor undo what an answer or schema evolution has changed.
 
+mod changes;
 mod feed;
 mod producer;
+mod scripts;
 mod snapshots;
 
 use rand::rngs::StdRng;
@@ -14,6 +17,7 @@ use stevedore_integration_tests::settings::{number, seed};
 
 use self::feed::{Feed, Route, Select, Setup, Violation};
 use self::producer::{Drift, Format};
+use self::scripts::{EDITINGS, Editing};
 
 const FORMATS: [Format; 4] = [Format::Csv, Format::Ndjson, Format::Parquet, Format::Xlsx];
 const WAYS: [(Route, Select); 8] = [
@@ -41,6 +45,7 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
         has_markers: route != Route::Upload && random.random(),
         awaits_field: random.random(),
         lenient_options: None,
+        editing: EDITINGS[seed as usize % EDITINGS.len()],
     };
     let mut drifts = vec![
         Reorder,
@@ -57,7 +62,7 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
     ];
     drifts.extend(["id", "net", "net"].map(Rename));
     if setup.format == Format::Csv {
-        drifts.extend([DecimalComma, Semicolons, Marker]);
+        drifts.extend([DecimalComma, Semicolons, PaddedDelimiter, Marker]);
     }
     if matches!(setup.format, Format::Csv | Format::Xlsx) && select != Select::Listed {
         drifts.push(RepeatName);
@@ -116,6 +121,7 @@ async fn the_model_finds_the_swap_the_null_and_the_zero_of_other_tables() {
             has_markers: false,
             awaits_field: false,
             lenient_options: Some(options),
+            editing: Editing::Never,
         };
         let result = Box::pin(run(setup, &[drift])).await;
         assert!(

@@ -38,6 +38,8 @@ pub enum Drift {
     Marker,
     DecimalComma,
     Semicolons,
+    /// `a, b` instead of `a,b`.
+    PaddedDelimiter,
     ErrorPage,
     EmptyDay,
     Copy,
@@ -123,7 +125,11 @@ impl Producer {
     }
 
     fn csv_lines(&self, rows: &[TrueRow], drift: Drift) -> Vec<String> {
-        let delimiter = if drift == Drift::Semicolons { ";" } else { "," };
+        let delimiter = match drift {
+            Drift::Semicolons => ";",
+            Drift::PaddedDelimiter => ", ",
+            _ => ",",
+        };
         let line =
             |cell: &dyn Fn(&Field) -> String| Vec::from_iter(self.fields.iter().map(cell)).join(delimiter);
         let value = |row: &TrueRow, field: &Field| match &row[field.column] {
