@@ -498,8 +498,8 @@ impl<'a> Designer<'a> {
             let column = sample.column(name).ok_or_else(|| missing("the files have no column"))?;
             if sample.columns.optional.contains(&column.name) {
                 return Err(missing("some files lack the column").hint(format!(
-                    "choose other columns with {flag}; if it was renamed, run init on files that have '{name}', and add its \
-                     other name to the column's ALIASES"
+                    "choose other columns with {flag}; if it was renamed, run init on a glob of the files that have '{name}', \
+                     then add its other name to ALIASES, and remove the pipe's PATTERN"
                 )));
             }
             if !keys::is_comparable(column) {
