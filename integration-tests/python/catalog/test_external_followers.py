@@ -268,11 +268,11 @@ def test_lower_case_names_as_in_glue_cause_no_rebuild(undefined, rules):
 
     undefined.proxy.on(lambda request: request.method == "POST" and request.body, store_in_lower_case)
     own, name = undefined.own, undefined.full_name
-    undefined.sql(f"CREATE TABLE {own} (OrderId INT NOT NULL, Region VARCHAR, Items ARRAY(TUPLE(Sku TINYINT)))")
+    undefined.sql(f"CREATE TABLE {own} (OrderId INT NOT NULL, Region TEXT NOT NULL, Items ARRAY(TUPLE(Sku INT)))")
     undefined.sql(f"CREATE TABLE {name} FROM CHANGES {own} {rules} PARTITION BY (Region) MAX_DELAY = 1 HOUR")
     changes = [
-        ("ADD COLUMN ShippedOn DATE", "[(1,)], '2026-01-01'"),
-        ("MODIFY COLUMN Items ARRAY(TUPLE(Sku INT, UnitPrice INT))", "[(2, 20)], NULL"),
+        ("ADD COLUMN ShippedOn DATE", "[], '2026-01-01'"),
+        ("MODIFY COLUMN Items ARRAY(TUPLE(Sku BIGINT, UnitPrice INT))", "[(2, 20)], NULL"),
         ("RENAME COLUMN ShippedOn TO SentOn", "[(3, 30)], NULL"),
         ("RENAME COLUMN SentOn TO SENTON", "[(4, 40)], NULL"),
     ]
@@ -285,5 +285,8 @@ def test_lower_case_names_as_in_glue_cause_no_rebuild(undefined, rules):
     assert sum(int(snapshot.summary["added-records"] or 0) for snapshot in table.snapshots()) == 8
     rows = {row["orderid"]: row for row in table.scan().to_arrow().to_pylist()}
     assert (str(rows[0]["senton"]), rows[13]["items"]) == ("2026-01-01", [{"sku": 4, "unitprice": 40}])
+    for correction in (f"ALTER TABLE {own} MODIFY COLUMN SENTON VARCHAR", f"DELETE FROM {own} WHERE OrderId = 1"):
+        undefined.sql(correction)
+        undefined.refresh()
     [row] = undefined.sql(f"VERIFY {name}")
-    assert list(row.values()) == [8, 0, 0, 0]
+    assert list(row.values()) == [7, 0, 0, 0]

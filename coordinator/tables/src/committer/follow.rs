@@ -240,7 +240,14 @@ impl<'a> Fields<'a> {
         let Some((old, field)) = self.take_unused(former_name, &source.ty) else {
             return self.replace(source);
         };
-        let name = if source.name == *former_name { old.name.clone() } else { source.name.clone() };
+        let name = if source.name == *former_name {
+            old.name.clone()
+        } else if old.name == *former_name {
+            source.name.clone()
+        } else {
+            // The catalog would convert it too, and may then refuse a schema that it already has.
+            source.name.to_lowercase()
+        };
         let source = &Column { name, ty: with_spelling_of(&old.ty, &source.ty), ..source.clone() };
         if old.ty != source.ty {
             check_widening(self.keyed, &old, &source.ty)?;
