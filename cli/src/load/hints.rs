@@ -49,7 +49,9 @@ fn flags(list: &str) -> String {
 
 /// Replaces the copy options in `text` with their flags.
 pub(super) fn with_copy_flags(text: &str) -> String {
-    text.replace("ON_CHANGE = REPLACE", "--on-change replace").replace("FORCE = TRUE", "--force")
+    text.replace("ON_CHANGE = REPLACE", "--on-change replace")
+        .replace("ON_CHANGE = APPEND", "--on-change append")
+        .replace("FORCE = TRUE", "--force")
 }
 
 /// Replaces the options that handle bad rows and warnings with their flags.

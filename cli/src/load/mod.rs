@@ -23,6 +23,7 @@ mod links;
 mod loaded_files;
 mod manifest;
 mod older_servers;
+mod overwrites;
 mod plan;
 mod rejects;
 mod rejects_file;

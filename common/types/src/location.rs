@@ -361,6 +361,19 @@ pub fn directory_of(path: &str) -> &str {
     split_directory(path).0
 }
 
+/// Whether a file is directly in a Hive partition directory, such as `month=2/`.
+#[doc(hidden)]
+pub fn is_in_partition(path: &str) -> bool {
+    path.rsplit('/').nth(1).is_some_and(|directory| directory.contains('='))
+}
+
+/// For a file that is named like the output of a Spark or Hadoop job: the path of the marker that such a job writes.
+#[doc(hidden)]
+pub fn job_marker_of(path: &str) -> Option<String> {
+    let (directory, name) = split_directory(path);
+    name.starts_with("part-").then(|| format!("{directory}_SUCCESS"))
+}
+
 /// Splits a path after its last slash, into its directory and its name.
 #[doc(hidden)]
 pub fn split_directory(path: &str) -> (&str, &str) {

@@ -170,6 +170,8 @@ codes! {
     TEXT_COMPARISON = "text_comparison", StrictWarning, lasting(4),
         "A SELECT compares two untyped fields, and as text 9 is greater than 10.";
     REWRITTEN_DELIVERY = "rewritten_delivery", StrictWarning, "A loaded delivery was written again under new file names.";
+    OVERWRITTEN_DIRECTORY = "overwritten_directory", AdvisoryWarning,
+        "New files have replaced all loaded files of a directory, whose rows are still in the table.";
     UNCALCULATED_FORMULAS = "uncalculated_formulas", StrictWarning,
         "A workbook was never calculated, and all formulas of the sheet store 0.";
     UNFINISHED_FILE = "unfinished_file", StrictWarning, "A file with a temporary name is selected without being named.";

@@ -29,6 +29,9 @@ const MAX_FILES_FOR_WARNINGS: usize = 10;
 /// Without a declared key, the values of a column must differ in at least this many rows before it is taken for one.
 const MIN_DISTINCT_VALUES: usize = 20;
 const MAX_PROBABLE_KEYS: usize = 3;
+/// The rows at the start of a file, and the columns, that are looked for among earlier rows.
+const COMPARED_ROWS: u64 = 20;
+const COMPARED_COLUMNS: usize = 16;
 const PAGE: usize = 1_000;
 
 fn note_about(code: Code, file: &str, problem: &str) -> Note {
@@ -114,6 +117,57 @@ pub(crate) async fn unrelated_versions(
         }
     }
     Ok(notes)
+}
+
+/// Whether at least half of the first rows of a file are among the `earlier_rows` that the `loads` have in the table.
+pub(crate) async fn repeats_rows(
+    sampler: &RowSampler<'_>,
+    counter: &RowCounter<'_>,
+    file: &FileEntry,
+    loads: &[LoadId],
+    earlier_rows: u64,
+) -> Result<bool> {
+    let mut columns = TableSchema::from_metadata(sampler.metadata)?.columns;
+    columns.retain(|column| has_literals(column) && !stored_default::facts(column).is_generated());
+    let sample = match sampler.first_rows(file, COMPARED_ROWS).await {
+        // The load reports a bad file.
+        Err(error) if error.kind() != ErrorKind::Unavailable => return Ok(false),
+        sample => sample?,
+    };
+    let mut conditions = BTreeSet::new();
+    for batch in &sample {
+        for row in 0..batch.num_rows() {
+            let Some(condition) = equals_row(&columns, batch, row) else { return Ok(false) };
+            // Rows that repeat within one file are likely to repeat in unrelated ones.
+            if !conditions.insert(condition) {
+                return Ok(false);
+            }
+        }
+    }
+    let comparable = earlier_rows.min(conditions.len() as u64);
+    if comparable == 0 {
+        return Ok(false);
+    }
+    let found = counter.count_where(&Vec::from_iter(conditions).join(" OR "), loads).await?;
+    Ok(found * 2 >= comparable)
+}
+
+/// A condition for the rows that have the values of one sampled row. `None` if it has none to compare.
+fn equals_row(columns: &[Column], batch: &RecordBatch, row: usize) -> Option<String> {
+    let mut comparisons = Vec::new();
+    for column in columns {
+        let Some(values) = batch.column_by_name(&column.name).filter(|values| values.is_valid(row)) else {
+            continue;
+        };
+        let value = array_value_to_string(values, row).ok()?;
+        comparisons.push(format!(
+            "{} = {}",
+            quote::name(&column.name.to_lowercase()),
+            quote::worker_literal(&value)
+        ));
+    }
+    comparisons.truncate(COMPARED_COLUMNS);
+    (!comparisons.is_empty()).then(|| format!("({})", comparisons.join(" AND ")))
 }
 
 fn loaded_files(replica: &Replica, job: &Job, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<FileStatus>> {

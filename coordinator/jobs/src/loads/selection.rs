@@ -13,6 +13,7 @@ use stevedore_tables::file_versions::{FileVersions, local_store};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::JobId;
+use stevedore_types::location::directory_of;
 use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
@@ -140,6 +141,10 @@ impl<'a> Selection<'a> {
         let candidates = self.candidates(&ledgers, files)?;
         let mut selected = Selected::new();
         for FileToRevert { name, location } in files {
+            if name.ends_with('/') {
+                selected.extend(self.of_directory(name, deliveries)?);
+                continue;
+            }
             let addressed = addresses::resolve(self.view, self.table, name)?;
             let similar = candidates.get(file_name(name)).map(Vec::as_slice).unwrap_or_default();
             let loads = match location.as_ref().or(addressed.as_ref()) {
@@ -156,6 +161,24 @@ impl<'a> Selection<'a> {
             }
             let loads = self.of_deliveries(name, loads, deliveries)?;
             selected.extend(loads.into_iter().map(|load| (load.by.id(), (name.clone(), load))));
+        }
+        Ok(selected)
+    }
+
+    /// The loads of one job whose files are directly in a directory. `/` is the one that their names are relative to.
+    fn of_directory(&self, directory: &str, deliveries: Option<Deliveries>) -> Result<Selected> {
+        let Some(Deliveries::OfJob(job)) = deliveries else {
+            return Err(Error::not_found(format!("'{directory}' is a directory, not a file"))
+                .diagnosed(Code::MISSING_TABLE)
+                .hint("add OF JOB with the source$job of its rows, or name its files"));
+        };
+        let wanted = directory.trim_start_matches('/');
+        let mut selected = self.of_job(job)?;
+        selected.retain(|_, (name, _)| directory_of(name) == wanted);
+        if selected.is_empty() {
+            return Err(Error::not_found(format!("job {job} has not loaded a file in '{directory}'"))
+                .diagnosed(Code::MISSING_TABLE)
+                .hint("write the directory as source$file shows it"));
         }
         Ok(selected)
     }

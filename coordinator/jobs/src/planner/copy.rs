@@ -8,7 +8,7 @@
 //! Memory use does not grow with the number of files, because the listing is claimed as it streams in. No view of the state
 //! is held in the meantime, since a view would pin overwritten data in memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use futures::stream::FuturesOrdered;
@@ -33,6 +33,7 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::load_rules::LoadRules;
+use stevedore_types::location::directory_of;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
@@ -58,6 +59,8 @@ pub struct Claimed {
     pub(super) took: Duration,
     /// Notes about the files, for the user.
     pub(crate) notes: Vec<Note>,
+    /// The directories in which the listing has shown a loaded file.
+    pub(crate) intact_directories: HashSet<String>,
 }
 
 impl Claimed {
@@ -88,7 +91,9 @@ pub(crate) async fn claim_files(
 ) -> Result<Claimed> {
     let started = Instant::now();
     ties::check(&*replica.local(), job, rules)?;
-    let mut notes = claim(replica, job, source, rules, selected, fingerprint).await?;
+    let mut intact_directories = HashSet::new();
+    let mut notes =
+        claim(replica, job, source, rules, selected, fingerprint, &mut intact_directories).await?;
     notes.extend(name_order::check(replica, job, &source.identity).await?);
     notes.extend(check_contents(replica, job, source, rules, sampler).await?);
     // These notes are about files that are new to the table.
@@ -96,7 +101,7 @@ pub(crate) async fn claim_files(
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;
-    Ok(Claimed { files, took: started.elapsed(), notes })
+    Ok(Claimed { files, took: started.elapsed(), notes, intact_directories })
 }
 
 /// Applies ON_WARNING to the claimed files that are copies of others or rewrite a delivery, and returns the notes on them.
@@ -362,6 +367,7 @@ async fn claim(
     rules: &LoadRules,
     selected: Option<Vec<FileEntry>>,
     fingerprint: impl Future<Output = Result<Option<String>>>,
+    intact_directories: &mut HashSet<String>,
 ) -> Result<Vec<Note>> {
     let (table, rule) = {
         let view = replica.local();
@@ -421,6 +427,11 @@ async fn claim(
             let Some(taken) = admitted else { continue };
             let mut screened = screening.screen(&file, taken).await.map_err(|error| error.with_file(name))?;
             let skip = screened.skip;
+            if skip == Some(SkipReason::AlreadyLoaded)
+                && !intact_directories.contains(directory_of(&file.path))
+            {
+                intact_directories.insert(directory_of(&file.path).to_owned());
+            }
             if rules.is_reload {
                 // The table has accepted the file before.
                 screened.notes.clear();

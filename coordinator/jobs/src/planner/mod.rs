@@ -21,6 +21,7 @@ pub mod level;
 mod moved_folder;
 mod name_order;
 mod other_routes;
+pub(crate) mod overwrites;
 pub mod plan;
 pub mod planning;
 #[doc(hidden)]

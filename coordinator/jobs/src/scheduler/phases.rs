@@ -27,7 +27,7 @@ use crate::loads::rollbacks;
 use crate::planner::plan::JobPlan;
 use crate::planner::row_sample::RowSampler;
 use crate::planner::snapshots::Snapshots;
-use crate::planner::{adoption, copy, planning, slice_commands, slots};
+use crate::planner::{adoption, copy, overwrites, planning, slice_commands, slots};
 
 /// Files deleted between two progress records.
 const PURGE_CHUNK: usize = 100;
@@ -94,6 +94,12 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 };
                 claimed.notes.extend(notes);
             }
+            let intact = &claimed.intact_directories;
+            let check = || overwrites::check_job(context, job, &spec, &plan, &source, intact).boxed();
+            let Some(note) = worker_requests::retry(context, job, &spec.group, check).await? else {
+                return Ok(());
+            };
+            claimed.notes.extend(note);
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }
         plan @ (JobPlan::Query(_)

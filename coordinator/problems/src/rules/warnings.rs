@@ -53,7 +53,8 @@ impl Check<'_> {
         if let Some(name) = &warning.failed_task {
             return Ok(self.found(&Subject::Task(name.clone()), &[TASK_FAILED]).is_none());
         }
-        if warning.code == Code::REMOVED_PART {
+        let is_about_gone_file = [Code::REMOVED_PART, Code::OVERWRITTEN_DIRECTORY].contains(&warning.code);
+        if is_about_gone_file && !is_about_unloaded_file(warning) {
             return self.has_left_table(warning);
         }
         if !is_about_unloaded_file(warning) {
