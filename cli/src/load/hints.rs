@@ -9,6 +9,8 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind};
 
+use super::Load;
+
 /// Matches consecutive format options with their values.
 static OPTIONS: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let mut names: Vec<&str> =
@@ -65,11 +67,25 @@ fn with_policy_flags(text: &str) -> String {
 }
 
 /// What to add to a note or an error, because SQL has no such remedy.
-pub(super) fn for_code(code: &str) -> &'static str {
-    match code == Code::DUPLICATE_CONTENT.as_str() {
-        true => "; if all files of the table have moved, --replace loads them again, in place of its rows",
-        false => "",
+pub(super) fn for_code(code: &str, load: &Load) -> &'static str {
+    if code != Code::DUPLICATE_CONTENT.as_str() {
+        ""
+    } else if load.replace {
+        "; remove the copy, or skip it with --exclude"
+    } else {
+        "; if all files of the table have moved, --replace loads them again, in place of its rows"
     }
+}
+
+/// Applies [`for_code`] to the error of a load that a warning has stopped.
+pub(super) fn with_code_hint(error: Error, load: &Load) -> Error {
+    let aborted = error.diagnostic().filter(|found| found.code == Code::WARNING_ABORT);
+    let more = aborted.and_then(|found| found.value.as_deref()).map_or("", |code| for_code(code, load));
+    if more.is_empty() {
+        return error;
+    }
+    let hint = format!("{}{more}", error.hint_text().unwrap_or("nothing was loaded"));
+    error.hint(hint)
 }
 
 /// Applies [`with_flags`] to an error about the contents of a file.

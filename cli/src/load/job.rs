@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use stevedore_coordinator::api::job_service::TRANSACTION;
 use stevedore_proto::v1::{self, JobPhase};
 use stevedore_status::error_of_status;
-use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 
@@ -174,14 +173,7 @@ pub(super) async fn failure(client: &Client, job: &v1::Job) -> Error {
     match client.job_diagnostics(job).await.error {
         Some(error) => {
             let error = error.without_position();
-            let error = super::hints::error_with_flags(super::changes::error_with_flag(error));
-            let aborted = error.diagnostic().filter(|found| found.code == Code::WARNING_ABORT);
-            match aborted.and_then(|found| found.value.as_deref()).map_or("", super::hints::for_code) {
-                "" => error,
-                more => {
-                    error.clone().hint(format!("{}{more}", error.hint_text().unwrap_or("nothing was loaded")))
-                }
-            }
+            super::hints::error_with_flags(super::changes::error_with_flag(error))
         }
         None => Error::internal(format!("job {} was aborted without a reason", job.job_id)),
     }

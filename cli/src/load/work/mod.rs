@@ -346,6 +346,10 @@ impl<'a> Work<'a> {
             all_records: has_one_try && !self.load.dry_run,
             ..plan::request(self.load, files, self.table)
         };
+        if self.load.replace && known.is_none() {
+            // A new table has nothing to replace, and FORCE would let copies in.
+            request.force = false;
+        }
         if let Some(dialect) = self.dialect {
             dialect.apply(&mut request.format_options, &mut request.header);
         }
@@ -387,7 +391,9 @@ impl<'a> Work<'a> {
                 self.note_reserved_names(&plan);
                 self.created.store(true, Ordering::Relaxed);
             } else {
-                plan = self.plan(&LoadRequest { new_table: false, ..request.clone() }).await?;
+                plan = self
+                    .plan(&LoadRequest { new_table: false, force: self.load.force, ..request.clone() })
+                    .await?;
                 self.print_plan(&plan, ready);
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
@@ -661,7 +667,7 @@ impl<'a> Work<'a> {
         json_output::set("job_id", job_id);
         let job = job::end(self.client, job_id, transaction, self.interrupt, self.options.progress).await?;
         if !job::is_committed(&job) {
-            return Err(job::failure(self.client, &job).await);
+            return Err(hints::with_code_hint(job::failure(self.client, &job).await, self.load));
         }
         let listed = job.progress.unwrap_or_default().files_total + job.skipped.values().sum::<u64>();
         if listed == 0 {
@@ -711,7 +717,7 @@ impl<'a> Work<'a> {
             }
             let shown = ready.shown(&note.text);
             let text = self.detail.explain(&shown, hints::with_flags(&hints::with_copy_flags(&shown)));
-            let text = text + hints::for_code(note.diagnostic.code.as_str());
+            let text = text + hints::for_code(note.diagnostic.code.as_str(), self.load);
             print_diagnosed(ready.shown_in(&note.diagnostic), &text);
             if let Some(keyed) = self.keyed {
                 keyed.after_note(&note.diagnostic.code);

@@ -19,12 +19,15 @@ use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
 use stevedore_state::external_catalogs;
 use stevedore_state::jobs::deliveries::DeliveryStep;
-use stevedore_state::jobs::{self, ClaimRule, Job, JobFile, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
+use stevedore_state::jobs::{
+    self, ClaimRule, Job, JobFile, JobKind, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles,
+};
 use stevedore_state::ledger::{
     Comparison, LedgerChange, LoadId, LoadStep, LoadedBy, StoreLedger, TableLedger,
 };
 use stevedore_state::pipes::batch_files;
 use stevedore_state::result::ClaimOutcome;
+use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
 use stevedore_storage::{DataFiles, FileTally};
 use stevedore_tables::stores::ResolvedSource;
@@ -116,17 +119,21 @@ async fn check_contents(
     let on_warning = &rules.on_warning;
     let of_other_routes = other_routes::check(replica, job, source).await?;
     let is_forced = jobs::job_spec(&*replica.local(), job)?.is_some_and(|spec| spec.force);
-    let Some(ledger) = TableLedger::of_job(&record_of(&*replica.local(), job)?).filter(|_| !is_forced) else {
-        return Ok(Vec::new());
-    };
     let on_change = jobs::load_options(&*replica.local(), job)?.on_change;
+    let record = record_of(&*replica.local(), job)?;
+    let Some(ledger) = TableLedger::of_job(&record) else { return Ok(Vec::new()) };
+    if is_forced && !(on_change == Some(OnChange::Append) && follows_delete(&*replica.local(), &record)?) {
+        return Ok(Vec::new());
+    }
     let members = jobs::deliveries::members(&*replica.local(), job)?;
     let mut duplicates =
         Duplicates::open(replica, ledger, source, on_change, on_warning)?.in_job(job, &members);
     duplicates.sampler = sampler;
+    if is_forced {
+        duplicates.ignore_loaded_files();
+    }
     let mut reruns = Reruns::default();
     if (rules.is_strict() || rules.skips_deliveries) && on_change != Some(OnChange::Append) {
-        let record = record_of(&*replica.local(), job)?;
         reruns = Reruns::of_job(replica, source, &record).await?;
     }
     if rules.is_strict() && on_change == Some(OnChange::Replace) {
@@ -175,6 +182,19 @@ async fn check_contents(
     let of_copies = copies
         .noted(Code::DUPLICATE_CONTENT, other_routes::COPY_NOTE, |path| source.name_of(path).to_owned());
     Ok(of_copies.into_iter().chain(of_reruns).chain(duplicates.notes()).collect())
+}
+
+/// Whether a job's transaction has deleted rows of its table, as that of `stevedore load --replace` does. FORCE then only brings
+/// back files whose rows are gone, and does not ask for two copies of them.
+fn follows_delete(view: &dyn ReadView, job: &Job) -> Result<bool> {
+    let Some(transaction) = job.transaction else { return Ok(false) };
+    for entry in transactions::transaction_jobs(view, transaction)? {
+        let other = jobs::job(view, entry.job)?;
+        if other.is_some_and(|other| other.kind == JobKind::Delete && other.table == job.table) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(super) fn record_of(view: &dyn ReadView, job: JobId) -> Result<Job> {

@@ -106,6 +106,11 @@ impl<'a> Duplicates<'a> {
         Self { job: Some(job), deliveries, ..self }
     }
 
+    /// Compares the files of the load only with each other.
+    pub(super) fn ignore_loaded_files(&mut self) {
+        self.ledger = None;
+    }
+
     /// Takes the load's next file, and returns a note if it is a duplicate.
     pub(super) async fn check(&mut self, index: FileIndex, file: &FileEntry) -> Result<Option<Note>> {
         let Some(content) = self.content_of(index, file).await? else { return Ok(None) };
