@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::diagnostic::Code;
 pub use crate::diagnostic::warnings::{OnWarning, WarningAction};
 use crate::drift;
+use crate::file_identity::FileEntry;
 use crate::schema::aliases::Aliases;
 use crate::schema::field_options::{NULL_IF_LEVEL, NullMarkers};
 
@@ -16,6 +17,7 @@ pub const STRICT_LEVEL: u32 = 4;
 pub const RELOAD_LEVEL: u32 = 4;
 pub const EMPTY_FILE_LEVEL: u32 = 4;
 pub const PADDING_LEVEL: u32 = 6;
+pub const CORRECTION_LEVEL: u32 = 6;
 const REFUSED_DEFAULTS_LEVEL: u32 = 5;
 /// The value of ON_ERROR.
 pub const SKIP_DELIVERY: &str = "skip_delivery";
@@ -55,6 +57,16 @@ pub struct LoadRules {
     /// The table's earlier files had no spaces beside their delimiters, so a file that has them loses them. Older workers ignore it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub removes_padding: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub correction: Option<Correction>,
+}
+
+/// ALTER PIPE … REPLACE FILES: the job loads these files instead of those of a listing, and reverts others in the same commit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Correction {
+    pub files: Vec<FileEntry>,
+    /// Names, as REVERT FILE takes them.
+    pub replaced: Vec<String>,
 }
 
 impl LoadRules {
@@ -74,7 +86,9 @@ impl LoadRules {
     }
 
     fn level_of_columns_and_files(&self) -> u32 {
-        if !self.provisional.is_empty() || self.single_file_snapshots.is_some() {
+        if self.correction.is_some() {
+            CORRECTION_LEVEL
+        } else if !self.provisional.is_empty() || self.single_file_snapshots.is_some() {
             drift::LEVEL
         } else if !self.null_markers.is_empty() {
             NULL_IF_LEVEL

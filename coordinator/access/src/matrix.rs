@@ -149,6 +149,7 @@ const EXAMPLES: &[&str] = &[
     "ALTER PIPE p DISMISS",
     "ALTER PIPE p ADOPT FILES",
     "ALTER PIPE p RELOAD",
+    "ALTER PIPE p REPLACE FILES = ('a') WITH ('b')",
     "DESC PIPE p",
     "DROP PIPE p",
     "DROP WAREHOUSE w",
@@ -332,7 +333,8 @@ fn number(statement: &Statement) -> usize {
         | Statement::AdoptFiles(_)
         | Statement::DismissFiles(_)
         | Statement::ModifyCopy(_)
-        | Statement::ReloadFiles(_) => 100,
+        | Statement::ReloadFiles(_)
+        | Statement::ReplaceFiles(_) => 100,
         Statement::Keyed(_) => 101,
         Statement::CreateOrAlter { .. } => 102,
         Statement::ShowCreate { .. } => 103,

@@ -359,6 +359,9 @@ pub fn needs(statement: &Statement) -> Needs {
         Statement::ReloadFiles(reload) => {
             needs.existing(P::Ownership, On::Pipe(reload.pipe.clone()), reload.if_exists)
         }
+        Statement::ReplaceFiles(replace) => {
+            needs.existing(P::Operate, On::Pipe(replace.pipe.clone()), replace.if_exists)
+        }
         Statement::ModifyCopy(modify) => {
             needs.existing(P::Ownership, On::Pipe(modify.pipe.clone()), modify.if_exists)
         }

@@ -183,7 +183,7 @@ impl<'a> Class<'a> {
             Statement::ReloadFiles(reload) if reload.dry_run => listing(FILES_RELOADED),
             Statement::ReloadFiles(_) => command(ResultKind::RowsAndChanges(FILES_RELOADED)),
             Statement::AdoptIntoTable(_) => command(ResultKind::RowsAndChanges(FILES_ADOPTED)),
-            Statement::ModifyCopy(_) => command(ResultKind::Nothing),
+            Statement::ModifyCopy(_) | Statement::ReplaceFiles(_) => command(ResultKind::Nothing),
             Statement::DismissFiles(_) => command(ResultKind::RowsAndChanges(FILES_DISMISSED)),
             Statement::Pipe(statement) => match statement {
                 PipeStatement::Describe { .. } | PipeStatement::Show { .. } => listing(PIPES),

@@ -74,7 +74,7 @@ fn is_write(statement: &Statement) -> bool {
         Statement::WithSettings { statement, .. } => is_write(statement),
         Statement::ConsumeStream { .. } => true,
         // The transaction rejects these, so that a rollback cannot seem to undo them.
-        Statement::TruncateTable { .. } => true,
+        Statement::TruncateTable { .. } | Statement::ReplaceFiles(_) => true,
         Statement::Revert(_) | Statement::RevertDeliveries(..) => Class::of(statement).is_job,
         Statement::ReloadFiles(reload) => !reload.dry_run,
         _ if statement.runs_script() => true,

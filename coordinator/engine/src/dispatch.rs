@@ -269,6 +269,9 @@ impl Engine {
             Statement::ReloadFiles(reload) => {
                 on_heap(|| crate::statements::copy::reload::run(self, handle, &reload)).await
             }
+            Statement::ReplaceFiles(replace) => {
+                on_heap(|| crate::statements::copy::correction::run(self, handle, &replace)).await
+            }
             Statement::Pipe(statement) => on_heap(|| self.run_pipe_statement(handle, statement)).await,
             Statement::CreateNotification { options, mode } => {
                 self.proposer.command(handle, self.bind_webhook(handle, &options, &[], mode).await?).await

@@ -72,7 +72,7 @@ async fn note_immediate(
     statement: &Statement,
 ) -> Result<()> {
     let truncated = match statement {
-        Statement::Revert(_) | Statement::RevertDeliveries(..) => None,
+        Statement::Revert(_) | Statement::RevertDeliveries(..) | Statement::ReplaceFiles(_) => None,
         Statement::ReloadFiles(reload) if !reload.dry_run => None,
         Statement::TruncateTable { table } => {
             let (database, name) = qualified(handle, table);

@@ -255,7 +255,7 @@ pub async fn retry(replica: &Replica, pipe: &Pipe, names: Option<&[String]>) -> 
 }
 
 /// The records for a name in FILES. A name that ends in `/` is a directory.
-pub(crate) async fn records_named(replica: &Replica, pipe: &Pipe, name: &str) -> Result<Vec<PipeFile>> {
+pub async fn records_named(replica: &Replica, pipe: &Pipe, name: &str) -> Result<Vec<PipeFile>> {
     if name.ends_with('/') {
         let directory = Selection::of(&pipe.scope)?.path_of_directory(name)?;
         return records_under(replica, pipe, directory).await;

@@ -184,6 +184,9 @@ pub struct PipeFix {
     /// At least one. The questions quote the first.
     pub files: Vec<String>,
     pub fix: Fix,
+    /// Whether the cluster has ALTER PIPE … REPLACE FILES. Otherwise a correction takes two commits.
+    #[serde(default)]
+    pub can_replace_files: bool,
 }
 
 impl PipeFix {
@@ -200,7 +203,7 @@ impl PipeFix {
 
     /// The statements for these [answers](Fix::changes_for), in the order in which they must run.
     pub fn statements(&self, answers: &[usize]) -> Result<Vec<String>> {
-        let changes = self.fix.changes_for(answers)?;
+        let mut changes = self.fix.changes_for(answers)?;
         let pipe = quote::identifier(&self.pipe);
         let files: Vec<String> = self.files.iter().map(|file| quote::literal(file)).collect();
         if changes == [Change::Dismiss] {
@@ -210,10 +213,26 @@ impl PipeFix {
         if let Some(clauses) = copy_clauses(&changes) {
             statements.push(format!("ALTER PIPE {pipe} MODIFY COPY {clauses}"));
         }
+        let mut replaced = Vec::new();
+        for change in &changes {
+            if let Change::RevertFiles(names) = change {
+                replaced.extend(names.iter().map(|name| quote::literal(name)));
+            }
+        }
+        if self.can_replace_files {
+            changes.retain(|change| !matches!(change, Change::RevertFiles(_)));
+        }
         statements.extend(table_statements(&self.table, &changes));
-        // Only a change of definitions makes the pipe try its files again.
-        if changes.iter().any(|change| matches!(change, Change::RevertFiles(_))) {
-            statements.push(format!("ALTER PIPE {pipe} RETRY FILES = ({})", files.join(", ")));
+        if replaced.is_empty() {
+            return Ok(statements);
+        }
+        let files = files.join(", ");
+        if self.can_replace_files {
+            statements
+                .push(format!("ALTER PIPE {pipe} REPLACE FILES = ({}) WITH ({files})", replaced.join(", ")));
+        } else {
+            // Only a change of definitions makes the pipe try its files again.
+            statements.push(format!("ALTER PIPE {pipe} RETRY FILES = ({files})"));
         }
         Ok(statements)
     }

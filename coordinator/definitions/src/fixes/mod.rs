@@ -117,7 +117,7 @@ pub fn repeated_snapshot_question(loaded: Vec<String>, is_older: bool) -> Questi
     let names = quoted_names(loaded.iter().map(String::as_str));
     let answers = vec![
         Answer::new(
-            format!("it is a correction: the rows of {names} are removed, and then it loads"),
+            format!("it is a correction: its rows replace those of {names}"),
             vec![Change::RevertFiles(loaded)],
         ),
         Answer::new(

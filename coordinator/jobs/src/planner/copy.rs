@@ -446,6 +446,14 @@ async fn claim(
             };
             let Some(taken) = admitted else { continue };
             let mut screened = screening.screen(&file, taken).await.map_err(|error| error.with_file(name))?;
+            if let ClaimOutcome::ClaimedBy(other) = screened.outcome
+                && other != job
+                && rules.correction.is_some()
+            {
+                // The pipe tries a held file again after each change of its table, and would only hold it again.
+                replica.wait_for_job(other).await?;
+                screened = screening.screen(&file, taken).await.map_err(|error| error.with_file(name))?;
+            }
             let skip = screened.skip;
             if skip == Some(SkipReason::AlreadyLoaded)
                 && !intact_directories.contains(directory_of(&file.path))

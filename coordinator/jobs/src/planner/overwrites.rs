@@ -124,7 +124,11 @@ impl<'a> Check<'a> {
         let options = jobs::load_options(view, job)?;
         let adds_on_purpose = spec.force || spec.purge || options.on_change == Some(OnChange::Append);
         let checks_reruns = options.marker_file.is_some() && (rules.is_strict() || rules.skips_deliveries);
-        if adds_on_purpose || checks_reruns || source.store.root().kind().is_http() {
+        if adds_on_purpose
+            || checks_reruns
+            || rules.correction.is_some()
+            || source.store.root().kind().is_http()
+        {
             return Ok(None);
         }
         let Some(id) = spec.table else { return Ok(None) };

@@ -124,7 +124,12 @@ impl<'a> Snapshots<'a> {
                 files.push(file);
             }
         }
-        let deliveries = self.deliveries(files).await?;
+        let mut deliveries = self.deliveries(files).await?;
+        if let Some(correction) = &rules.correction {
+            for delivery in deliveries.values_mut() {
+                delivery.loaded.retain(|name| !correction.replaced.contains(name));
+            }
+        }
         let repeating = deliveries.values().filter(|delivery| !delivery.repetitions().is_empty()).count();
         let mut findings = Findings::default();
         let mut notes = Vec::new();

@@ -59,7 +59,7 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
             });
             let selected = match rules.is_reload {
                 true => Some(ReloadPlan::load(context, job).await?.into_reloaded_files()),
-                false => None,
+                false => rules.correction.as_ref().map(|correction| correction.files.clone()),
             };
             // The claim decides whether the files get order names.
             worker_level::raise(&context.replica, &context.directory).await?;

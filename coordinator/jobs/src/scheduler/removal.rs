@@ -11,7 +11,7 @@ use stevedore_cluster::supervisor::blocking;
 use stevedore_parser::ast::{Deliveries, OnUpdated};
 use stevedore_proto::v1;
 use stevedore_state::command::{CHUNK_BYTES, Command};
-use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec, RemovalStep};
+use stevedore_state::jobs::{self, FileStatusKind, Job, JobKind, JobPhase, JobSpec, RemovalStep};
 use stevedore_state::ledger::{FileLoad, Removal};
 use stevedore_state::result::CommandResult;
 use stevedore_storage::FileTally;
@@ -29,7 +29,7 @@ use crate::loads::corrections;
 use crate::loads::reload::ReloadPlan;
 use crate::loads::removal_plan::{RemovalPlan, Targets};
 use crate::loads::selection::Selection;
-use crate::planner::plan::{CopyPlan, JobPlan, RevertPlan};
+use crate::planner::plan::{CopyPlan, FileToRevert, JobPlan, LoadsToRevert, RevertPlan};
 use crate::planner::reruns::Reruns;
 use crate::planner::row_sample::RowSampler;
 use crate::planner::screening::NOW_EMPTY;
@@ -60,14 +60,17 @@ pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Res
         _ => (None, None),
     };
     let superseded = superseded_files(context, job, &job_plan).await?;
-    let select = || select(context, job, spec, table, revert.clone(), deliveries, superseded.clone());
+    let corrected = corrected_files(&context.replica, job, &job_plan)?;
+    let others = OtherFiles { superseded: superseded.clone(), corrected: corrected.clone() };
+    let select = || select(context, job, spec, table, revert.clone(), deliveries, others.clone());
     let lock = match current {
         None if revert.is_none() && select().await?.loads.is_empty() => return Ok(true),
         None => Some(locks::after_row_changes(context, table).await?),
         Some(_) => None,
     };
     let round = current.map_or(0, |removal| removal.round) + 1;
-    let removal = if revert.as_ref().is_some_and(|plan| !plan.options.forget) {
+    // A corrected file may still exist, and must not load again.
+    let removal = if !corrected.is_empty() || revert.as_ref().is_some_and(|plan| !plan.options.forget) {
         Removal::Reverted
     } else {
         Removal::Forgotten
@@ -108,6 +111,27 @@ pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Res
         run(context, job.id, round, plan).await?;
     }
     Ok(false)
+}
+
+/// The files that a COPY replaces, although it has none of their names.
+#[derive(Clone)]
+struct OtherFiles {
+    superseded: Vec<Superseded>,
+    corrected: Vec<FileToRevert>,
+}
+
+/// The files that ALTER PIPE … REPLACE FILES names as loaded. They keep their rows unless one of the corrections has loaded.
+fn corrected_files(replica: &Replica, job: &Job, plan: &JobPlan) -> Result<Vec<FileToRevert>> {
+    let JobPlan::Copy(plan) = plan else { return Ok(Vec::new()) };
+    let Some(correction) = plan.rules()?.correction else { return Ok(Vec::new()) };
+    let files = jobs::file_statuses(&*replica.local(), job, None, correction.files.len())?;
+    if !files
+        .iter()
+        .any(|file| matches!(file.status, FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded))
+    {
+        return Ok(Vec::new());
+    }
+    Ok(correction.replaced.into_iter().map(|name| FileToRevert { name, location: None }).collect())
 }
 
 /// A loaded file that a rerun of its delivery has removed.
@@ -188,16 +212,19 @@ async fn select(
     table: TableId,
     revert: Option<RevertPlan>,
     deliveries: Option<Deliveries>,
-    superseded: Vec<Superseded>,
+    others: OtherFiles,
 ) -> Result<Targets> {
     let (job, store) = (job.clone(), spec.store.clone());
     Targets::select(context.replica.read().await?, table, move |selection| match (revert, store) {
         (Some(revert), _) => selection.reverted(&revert.loads, deliveries),
         (None, Some(store)) => {
             let mut selected = selection.replaced_by(&job, &store)?;
-            for Superseded { path, name, .. } in superseded {
+            for Superseded { path, name, .. } in others.superseded {
                 let loads = selection.at(&store, &path)?.into_iter().filter(FileLoad::is_live);
                 selected.extend(loads.map(|load| (load.by.id(), (name.clone(), load))));
+            }
+            if !others.corrected.is_empty() {
+                selected.extend(selection.reverted(&LoadsToRevert::Files(others.corrected), None)?);
             }
             Ok(selected)
         }

@@ -280,6 +280,7 @@ impl Resolver<'_> {
             | S::DismissFiles(_)
             | S::ModifyCopy(_)
             | S::ReloadFiles(_)
+            | S::ReplaceFiles(_)
             | S::IntegrationGrant(_)
             | S::CreateNotification { .. }
             | S::AlterNotification { .. }

@@ -232,9 +232,13 @@ impl Feed {
         }
         let request = FixRequest::FixCopy { sql: self.setup.copy(""), file: name.to_owned() };
         match client.fix_request(&request).await {
-            Ok(Some(LoadFix::Held { table, fix })) => {
-                Ok(PipeFix { pipe: String::new(), table, files: vec![name.to_owned()], fix })
-            }
+            Ok(Some(LoadFix::Held { table, fix })) => Ok(PipeFix {
+                pipe: String::new(),
+                table,
+                files: vec![name.to_owned()],
+                fix,
+                can_replace_files: false,
+            }),
             other => Err(format!("no fix: {other:?}")),
         }
     }

@@ -1,6 +1,7 @@
 //! COPY INTO a table.
 
 mod bind;
+pub(crate) mod correction;
 mod empty_files;
 mod evolution;
 mod explain;

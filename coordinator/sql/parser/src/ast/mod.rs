@@ -54,7 +54,7 @@ pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
 pub use mutation::Replace;
 pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
 #[doc(hidden)]
-pub use pipe::{AdoptFiles, Adopted, DismissFiles, ModifyCopy, ReloadFiles};
+pub use pipe::{AdoptFiles, Adopted, DismissFiles, ModifyCopy, ReloadFiles, ReplaceFiles};
 pub use pipe::{CreatePipe, PipeFiles, PipeOption, PipeStatement};
 #[doc(hidden)]
 pub use problem::Acknowledge;
@@ -425,6 +425,8 @@ pub enum Statement {
     ModifyCopy(ModifyCopy),
     #[doc(hidden)]
     ReloadFiles(ReloadFiles),
+    #[doc(hidden)]
+    ReplaceFiles(ReplaceFiles),
     /// Compares the files at a location with the ledger and the rows of a table.
     Verify {
         table: ObjectRef,
@@ -662,9 +664,11 @@ impl Statement {
             Self::DropTable { .. } => "DROP TABLE",
             Self::OptimizeTable { .. } | Self::RewriteTable { .. } => "OPTIMIZE TABLE",
             Self::Revert(_) | Self::RevertDeliveries(..) => "REVERT",
-            Self::AdoptFiles(_) | Self::DismissFiles(_) | Self::ModifyCopy(_) | Self::ReloadFiles(_) => {
-                "ALTER PIPE"
-            }
+            Self::AdoptFiles(_)
+            | Self::DismissFiles(_)
+            | Self::ModifyCopy(_)
+            | Self::ReloadFiles(_)
+            | Self::ReplaceFiles(_) => "ALTER PIPE",
             Self::Verify { .. } => "VERIFY",
             Self::TruncateTable { .. } => "TRUNCATE TABLE",
             Self::DescTable { .. } => "DESC TABLE",

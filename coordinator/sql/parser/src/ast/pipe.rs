@@ -120,6 +120,17 @@ pub struct ReloadFiles {
     pub dry_run: bool,
 }
 
+/// ALTER PIPE … REPLACE FILES.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplaceFiles {
+    pub pipe: String,
+    pub if_exists: bool,
+    /// Files that the table has loaded.
+    pub loaded: Vec<String>,
+    /// Files that the pipe holds.
+    pub corrections: Vec<String>,
+}
+
 /// ALTER PIPE … ADOPT.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AdoptFiles {

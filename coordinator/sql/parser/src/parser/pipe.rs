@@ -9,7 +9,7 @@ use stevedore_types::{Error, Result};
 
 use crate::ast::{
     AdoptFiles, Adopted, CopyInto, CopyOptions, CreatePipe, DismissFiles, GivenName, ModifyCopy, OnError,
-    PipeFiles, PipeOption, PipeStatement, ReloadFiles, Statement, duration_text,
+    PipeFiles, PipeOption, PipeStatement, ReloadFiles, ReplaceFiles, Statement, duration_text,
 };
 use crate::statement_text::text_of;
 use crate::syntax::Parser;
@@ -107,6 +107,9 @@ impl Parser<'_> {
         if self.eat_kw("RELOAD") {
             return self.reload(name, if_exists);
         }
+        if self.eat_kw("REPLACE") {
+            return self.replace_files(name, if_exists);
+        }
         if self.eat_kws(&["MODIFY", "COPY"]) {
             let (Some(first), Some(last)) = (self.rest().first(), self.rest().last()) else {
                 return Err(self.expected("options of a COPY"));
@@ -117,7 +120,7 @@ impl Parser<'_> {
         }
         let is_set = self.eat_kw("SET");
         if !is_set && !self.eat_kw("UNSET") {
-            return Err(self.expected("ADOPT, DISMISS, MODIFY COPY, RELOAD, SET, UNSET, REFRESH or RETRY").hint(
+            return Err(self.expected("ADOPT, DISMISS, MODIFY COPY, RELOAD, REPLACE FILES, SET, UNSET, REFRESH or RETRY").hint(
                 "SET PIPE_EXECUTION_PAUSED pauses or resumes a pipe; CREATE OR ALTER PIPE changes its COPY",
             ));
         }
@@ -154,6 +157,16 @@ impl Parser<'_> {
         }
         let dry_run = self.eat_kws(&["DRY", "RUN"]);
         Ok(Statement::ReloadFiles(ReloadFiles { pipe, if_exists, pattern, dry_run }))
+    }
+
+    /// `FILES = (…) WITH (…)`.
+    fn replace_files(&mut self, pipe: String, if_exists: bool) -> Result<Statement> {
+        self.expect_kw("FILES")?;
+        self.expect_equals()?;
+        let loaded = self.files()?;
+        self.expect_kw("WITH")?;
+        let corrections = self.files()?;
+        Ok(Statement::ReplaceFiles(ReplaceFiles { pipe, if_exists, loaded, corrections }))
     }
 
     /// `[FILES = (…)]`.

@@ -79,6 +79,7 @@ fn errors_point_at_their_cause() {
         ("ALTER PIPE p RETRY FILES = ^('../a')", "not a relative path"),
         ("ALTER PIPE p RELOAD PATTERN = ^1", "a regular expression"),
         ("ALTER PIPE p RELOAD ^FILES = ('a')", "FILES"),
+        ("ALTER PIPE p REPLACE FILES = ('a')^", "WITH"),
         ("ALTER PIPE p DISMISS FILES = ^('../a/')", "not a relative path"),
     ] {
         let error = parse(&marked.replace('^', "")).unwrap_err().to_string();
