@@ -27,6 +27,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::copy::for_pipe::{PipeBinder, pipe_scope, refresh_pipe, start_pipe};
+use super::copy::format_answers::record_if_answer;
 use crate::core::Engine;
 use crate::listing::tasks::time_of_text;
 
@@ -223,19 +224,21 @@ impl Engine {
         modify: &ModifyCopy,
     ) -> Result<Execution> {
         let view = handle.state(&self.replica).await?;
-        let Some(mut pipe) = find_pipe(&*view, &modify.pipe, modify.if_exists)? else {
+        let Some(earlier) = find_pipe(&*view, &modify.pipe, modify.if_exists)? else {
             return Ok(Execution::nothing());
         };
+        let mut pipe = earlier.clone();
         pipe.definition.statement = with_copy_options(&pipe.definition.statement, &modify.clauses)?;
         let redefinition = StatementHandle {
             id: derived_id(handle.id, b"MODIFY COPY"),
             key: String::new(),
             sql: Definition::pipe_statement(&*view, &pipe)?,
-            database: pipe.definition.database,
-            settings: pipe.definition.settings,
+            database: pipe.definition.database.clone(),
+            settings: pipe.definition.settings.clone(),
             ..handle.clone()
         };
         drop(view);
+        Box::pin(record_if_answer(self, &earlier, &pipe)).await?;
         self.execute(&redefinition).await.map_err(Error::without_position)?;
         Ok(Execution::nothing())
     }

@@ -4,6 +4,8 @@
 
 pub mod addresses;
 pub(crate) mod corrections;
+#[doc(hidden)]
+pub mod earlier_formats;
 pub mod inventory;
 pub mod reload;
 pub mod removal_plan;

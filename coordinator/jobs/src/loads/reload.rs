@@ -10,6 +10,7 @@ use stevedore_cluster::supervisor::blocking;
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobPhase};
 use stevedore_state::ledger::{FileLoad, LoadId, LoadOutcome, TableLedger, VersionStatus, latest_live};
+use stevedore_state::pipes::OptionChange;
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::seals::Seals;
 use stevedore_tables::context::Context;
@@ -20,6 +21,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
 
+use super::earlier_formats::EarlierFormats;
 use super::inventory::{Inventory, InventoryFile};
 use super::removal_plan::{RemovalPlan, Targets};
 use super::row_counts::{RowCounter, RowCounts};
@@ -32,6 +34,8 @@ const NO_RECORDS: &str =
     "the pipe's WHERE excludes its directory, or its format finds no records; REVERT FILE removes the rows";
 const DISCARD_EDITS: &str = "to accept that, run REVERT FILE … FORGET ON_UPDATED = DELETE and ALTER PIPE … REFRESH, \
                              or for all files the pipe's COPY with FORCE = TRUE ON_CHANGE = REPLACE";
+const REREAD: &str = "if it was misread, run REVERT FILE … FORGET and ALTER PIPE … REFRESH, \
+                      or for all files the pipe's COPY with FORCE = TRUE ON_CHANGE = REPLACE";
 
 /// Why a file keeps its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,8 +81,13 @@ impl Obstacle {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Decision {
-    Reload { file: FileEntry, replaced: LoadId },
+    Reload {
+        file: FileEntry,
+        replaced: LoadId,
+    },
     Keep(Obstacle),
+    /// An answer has changed this option for later files. Feature level 6.
+    KeepFormat(OptionChange),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -121,6 +130,7 @@ impl ReloadPlan {
         source: &ResolvedSource,
         pattern: Option<&str>,
         orders_by_file_time: bool,
+        earlier_formats: &EarlierFormats,
     ) -> Result<Self> {
         let pattern = pattern.map(StagePattern::new).transpose()?;
         let inventory = Inventory::list(&context.replica, "RELOAD", table, source, pattern).await?;
@@ -140,11 +150,15 @@ impl ReloadPlan {
                 Ok((load, version)) if orders_by_file_time && !is_same_second(&load.by.version, version) => {
                     Decision::Keep(Obstacle::TimeChanged)
                 }
-                Ok((load, version)) => {
-                    plan.may_purge = plan.may_purge && TableLedger::of(&table).had_purge(&*view, &load.by)?;
-                    let file = FileEntry { path: path.clone(), version: version.clone() };
-                    Decision::Reload { file, replaced: load.by.id() }
-                }
+                Ok((load, version)) => match earlier_formats.change_since(&load.by) {
+                    Some(change) => Decision::KeepFormat(change),
+                    None => {
+                        plan.may_purge =
+                            plan.may_purge && TableLedger::of(&table).had_purge(&*view, &load.by)?;
+                        let file = FileEntry { path: path.clone(), version: version.clone() };
+                        Decision::Reload { file, replaced: load.by.id() }
+                    }
+                },
                 Err(obstacle) => Decision::Keep(obstacle),
             };
             let rows = live_loads(file).map(|load| counts_of(load).rows).sum();
@@ -182,7 +196,7 @@ impl ReloadPlan {
     pub(crate) fn into_reloaded_files(self) -> Vec<FileEntry> {
         let reloaded = self.files.into_iter().filter_map(|planned| match planned.decision {
             Decision::Reload { file, .. } => Some(file),
-            Decision::Keep(_) => None,
+            Decision::Keep(_) | Decision::KeepFormat(_) => None,
         });
         reloaded.collect()
     }
@@ -191,7 +205,7 @@ impl ReloadPlan {
     pub(crate) fn check_unchanged(&self, targets: &Targets, removal: &RemovalPlan) -> Result<()> {
         let replaced = self.files.iter().filter_map(|planned| match &planned.decision {
             Decision::Reload { replaced, .. } => Some(*replaced),
-            Decision::Keep(_) => None,
+            Decision::Keep(_) | Decision::KeepFormat(_) => None,
         });
         let replaced: HashSet<LoadId> = replaced.collect();
         for removed in &removal.loads {
@@ -230,7 +244,7 @@ impl ReloadPlan {
             )));
         }
         let result_of = |planned: PlannedFile| match &planned.decision {
-            Decision::Keep(_) => planned.into_preview(),
+            Decision::Keep(_) | Decision::KeepFormat(_) => planned.into_preview(),
             Decision::Reload { file, .. } => {
                 let status = statuses.remove(&file.path);
                 planned.into_result(status)
@@ -253,6 +267,13 @@ impl PlannedFile {
                     _ => detail.to_owned(),
                 };
                 self.unchanged(status, Some(detail))
+            }
+            Decision::KeepFormat(OptionChange { ref option, ref before, ref after }) => {
+                let detail = format!(
+                    "it was loaded with {option} = {before}, and an answer has set {after} only for later files; \
+                     {REREAD}"
+                );
+                self.unchanged("earlier_format", Some(detail))
             }
         }
     }

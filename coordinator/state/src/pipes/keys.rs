@@ -59,6 +59,10 @@ pub(super) fn file(pipe: PipeId, path: &str) -> Key {
     details(pipe).u8(b'f').text(path)
 }
 
+pub(super) fn format_answers(pipe: PipeId) -> Key {
+    details(pipe).u8(b'g')
+}
+
 pub(super) fn fix(pipe: PipeId, path: &str) -> Key {
     details(pipe).u8(b'h').text(path)
 }

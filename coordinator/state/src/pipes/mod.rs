@@ -12,6 +12,7 @@ mod define;
 mod dismissal;
 mod files;
 mod fixes;
+mod format_answers;
 mod keys;
 mod progress;
 mod reload;
@@ -48,6 +49,8 @@ pub use self::files::{
 };
 #[doc(hidden)]
 pub use self::fixes::{FileFix, file_fix};
+#[doc(hidden)]
+pub use self::format_answers::{FORMAT_ANSWER_LEVEL, FormatAnswer, OptionChange, format_answers};
 #[doc(hidden)]
 pub use self::keys::pipes as definitions_prefix;
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
 use super::progress::Changes;
-use super::{Dismissal, FileFix, Pipe, PipeId, Scope, Stall, StallCause, define, keys};
+use super::{Dismissal, FileFix, OptionChange, Pipe, PipeId, Scope, Stall, StallCause, define, keys};
 use crate::command::Command;
 use crate::keys::read;
 use crate::result::CommandResult;
@@ -45,6 +45,8 @@ pub enum PipeStep {
     /// This version of the pipe has retried its held files for the definitions with this digest. `None` if its table is no
     /// longer strict. Feature level 5.
     RecordStrictDigest { version: u64, digest: Option<String> },
+    /// An answer is about to change the pipe's format for its later files. Feature level 6.
+    RecordFormatAnswer(Vec<OptionChange>),
 }
 
 #[doc(hidden)]
@@ -106,6 +108,7 @@ pub(crate) fn run_step(
         PipeStep::Dismiss(dismissals) => changes.dismiss(dismissals)?,
         PipeStep::RetryDismissed(paths) => paths.iter().try_for_each(|path| changes.retry_file(path))?,
         PipeStep::RecordFix { path, fix } => changes.record_fix(path, fix)?,
+        PipeStep::RecordFormatAnswer(options) => changes.record_format_answer(options)?,
         PipeStep::RecordStrictDigest { version, digest } => {
             changes.writes.put(keys::strict_digest(id), &(version, digest))?;
         }

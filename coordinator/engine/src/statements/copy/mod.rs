@@ -7,6 +7,7 @@ mod evolution;
 mod explain;
 mod fixes;
 pub(crate) mod for_pipe;
+pub(crate) mod format_answers;
 mod load_options;
 mod local_files;
 mod policy;

@@ -9,6 +9,7 @@ use stevedore_bind::results::Value;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_iceberg::converted_fields::current_id;
+use stevedore_jobs::loads::earlier_formats::EarlierFormats;
 use stevedore_jobs::loads::reload::{FileResult, ReloadPlan};
 use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::{CopyInto, CopySource, ReloadFiles};
@@ -81,7 +82,7 @@ async fn prepare(
         wait_for_batch(engine, pipe).await?;
     }
     let bound = BoundReload::bind(engine, handle, pipe).await?;
-    let plan = bound.survey(engine, reload).await?;
+    let plan = bound.survey(engine, pipe, reload).await?;
     Ok((bound, plan))
 }
 
@@ -115,13 +116,23 @@ impl BoundReload {
         Ok(Self { owner, copy, order })
     }
 
-    async fn survey(&self, engine: &Engine, reload: &ReloadFiles) -> Result<ReloadPlan> {
+    async fn survey(&self, engine: &Engine, pipe: &Pipe, reload: &ReloadFiles) -> Result<ReloadPlan> {
         let source = engine.stores.resolve(&*engine.replica.local(), &self.copy.plan.source)?;
         let context = engine.context();
         let group = self.owner.group()?;
         let pattern = reload.pattern.as_deref();
-        ReloadPlan::survey(&context, &group, &self.copy.table, &source, pattern, self.order.reads_file_time)
-            .await
+        let answers = pipes::format_answers(&*engine.replica.local(), pipe.id)?;
+        let formats = EarlierFormats::new(&answers, &self.copy.plan.format);
+        ReloadPlan::survey(
+            &context,
+            &group,
+            &self.copy.table,
+            &source,
+            pattern,
+            self.order.reads_file_time,
+            &formats,
+        )
+        .await
     }
 
     async fn create_job(self, engine: &Engine, handle: &StatementHandle, plan: ReloadPlan) -> Result<()> {
