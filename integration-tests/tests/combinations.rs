@@ -16,6 +16,7 @@ mod pipe_reload;
 mod problems;
 mod purge;
 mod reloads;
+mod rewritten_directories;
 mod selection;
 mod snapshots;
 mod stage_monitor;

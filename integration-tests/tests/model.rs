@@ -8,12 +8,14 @@
 //! state its effect in [`oracle`].
 
 mod content;
+mod date_orders;
 mod drift;
 mod driver;
 mod generator;
 mod operations;
 mod oracle;
 mod partitions;
+mod rewrites;
 mod sftp;
 mod shrinker;
 mod statements;

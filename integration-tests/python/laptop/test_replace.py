@@ -66,6 +66,45 @@ def test_a_replacement_is_one_commit_or_none(loads):
     assert loads.sql("SELECT count(*) FROM system.transactions WHERE phase = 'open'") == [(0,)]
 
 
+@pytest.mark.parametrize("uploads", [False, True])
+def test_a_strict_replacement_refuses_a_copy(server, connection, database, folder, tmp_path, uploads):
+    loads = Loads(server, connection, database, (tmp_path if uploads else folder) / database)
+    loads.write({"a.csv": csv([1, 2]), "a (1).csv": csv([1, 2])})
+    assert "in the same load" in loads.failed("--strict", "--replace")
+    loads.loaded("--strict", path="a.csv")
+    error = loads.failed("--replace")
+    assert "in the same load" in error
+    assert "--replace loads them again" not in error
+    loads.loaded("--replace", "--exclude", "a.csv")
+    assert len(loads.rows()) == 2
+    loads.sql("TRUNCATE TABLE t")
+    assert "in the same load" in loads.failed("--replace")
+
+
+@pytest.mark.parametrize("uploads", [False, True])
+@pytest.mark.parametrize("directory", ["month=2/", ""])
+def test_an_overwritten_directory_is_reported_with_its_revert(
+    server, connection, database, folder, tmp_path, uploads, directory
+):
+    loads = Loads(server, connection, database, (tmp_path if uploads else folder) / database)
+    loads.write({f"{directory}part-a.csv": csv([1]), "_SUCCESS": ""})
+    loads.loaded("--strict")
+    loads.write({f"{directory}part-b.csv": csv([2])})
+    assert "overwritten_directory" not in loads.loaded()
+    for path in loads.folder.rglob("*.csv"):
+        path.unlink()
+    loads.write({f"{directory}part-c.csv": csv([3])})
+    assert "seems rewritten" in loads.failed("--on-warning", "abort (overwritten_directory)")
+    assert "warning[overwritten_directory]" in loads.loaded()
+    [(message,)] = loads.sql(
+        "SELECT message FROM system.load_warnings WHERE database = current_database() "
+        "AND code = 'overwritten_directory'"
+    )
+    for statement in message.split(", run ")[1].split("; "):
+        loads.sql(statement)
+    assert [row[0] for row in loads.rows()] == [3]
+
+
 def test_a_replacement_can_add_columns(loads):
     loads.write({"a.csv": csv([1])})
     loads.loaded("--strict", "--evolve")

@@ -163,3 +163,48 @@ async fn a_strict_table_accepts_new_keys_and_its_keyed_table_keeps_the_order() {
     let rows: Vec<String> = rows.iter().map(|row| format!("{} {}", row["id"], row["v"])).collect();
     assert_eq!(rows, ["101 new"]);
 }
+
+/// A strict pipe that has loaded `a.csv`, and then `b.csv` after the answer that sets `option`.
+async fn site_after_answer(column: &str, values: [&str; 2], option: &str) -> Site {
+    let site = Site::start().await;
+    site.run(&format!("CREATE OR REPLACE TABLE t (id INT, v {column}) STRICT = TRUE")).await;
+    site.put("a.csv", format!("id,v\n1,\"{}\"\n", values[0]));
+    site.pipe("FILE_FORMAT = (TYPE = CSV)").await;
+    site.put("b.csv", format!("id,v\n2,\"{}\"\n", values[1]));
+    super::fixes::problem(&site).await;
+    let answers = site.run("SELECT statements FROM system.fixes").await;
+    let answer = answers.iter().find(|answer| answer["statements"].contains(option)).unwrap();
+    site.run(&answer["statements"]).await;
+    site.settle().await;
+    site
+}
+
+async fn first_value(site: &Site) -> String {
+    site.run("SELECT v FROM t WHERE id = 1").await[0]["v"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_decimal_separator_spares_earlier_files_unless_they_are_forgotten() {
+    let values = ["1.250", "1.002,5"];
+    let site = site_after_answer("DOUBLE", values, "DECIMAL_SEPARATOR = ','").await;
+    let rows = site.run(RELOAD).await;
+    assert_eq!(statuses(&rows), ["a.csv: earlier_format", "b.csv: reloaded"]);
+    assert_contains(&rows[0]["detail"], "REVERT FILE … FORGET");
+    assert_eq!(first_value(&site).await, "1.25");
+
+    site.run("REVERT FILE 'a.csv' IN t FORGET").await;
+    site.settle().await;
+    assert_eq!(first_value(&site).await, "1250.0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_date_order_is_harmless_and_its_correction_by_hand_applies() {
+    let site = site_after_answer("DATE", ["2026-03-04", "25/04/2026"], "DMY").await;
+    site.put("c.csv", "id,v\n3,05/06/2026\n");
+    site.settle().await;
+    assert_eq!(statuses(&site.run(RELOAD).await), ["a.csv: reloaded", "b.csv: reloaded", "c.csv: reloaded"]);
+
+    site.run("ALTER PIPE p MODIFY COPY FILE_FORMAT = (DATE_ORDER = MDY)").await;
+    site.run(RELOAD).await;
+    assert_eq!(site.run("SELECT v FROM t WHERE id = 3").await[0]["v"], "2026-05-06");
+}

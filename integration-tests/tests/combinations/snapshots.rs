@@ -95,3 +95,30 @@ async fn a_rerun_with_fewer_parts_is_reported() {
     site.run(revert).await;
     assert_eq!(newest_ids(&site).await, ["3", "4"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_correction_that_cannot_load_leaves_the_earlier_rows() {
+    let site = site_with("SINGLE_FILE_SNAPSHOTS = TRUE").await;
+    site.put("2 (1).csv", "day,id\n2,3\n");
+    let remedy = problem(&site).await["remedy"].clone();
+    assert_eq!(remedy, "ALTER PIPE p REPLACE FILES = ('2.csv') WITH ('2 (1).csv')");
+
+    site.put("2 (1).csv", "day,id\n2,3\n2,x\n");
+    assert_contains(site.try_run(&remedy).await.unwrap_err(), "invalid value 'x'");
+    site.run("REMOVE '@s/2 (1).csv'").await;
+    assert_contains(site.try_run(&remedy).await.unwrap_err(), "keeps the earlier rows");
+    site.settle().await;
+    assert_eq!(newest_ids(&site).await, ["2"]);
+    assert_eq!(site.pipe_files().await, NONE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrected_file_stays_reverted_after_a_restore() {
+    let site = site_with("SINGLE_FILE_SNAPSHOTS = TRUE").await;
+    site.back_up().await;
+    site.put("2 (1).csv", "day,id\n2,3\n");
+    follow_remedy(&site).await;
+    site.restore().await;
+    assert_eq!(site.verify().await, ["1.csv: ok", "2 (1).csv: ok", "2.csv: reverted"]);
+    assert_eq!(site.ids().await, [1, 3]);
+}

@@ -1,6 +1,6 @@
 //! A producer of daily snapshots that also corrects them. The keyed table must always show exactly one file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -18,6 +18,8 @@ enum Step {
     Overwrite,
     /// A day is sent again under another name.
     Resend,
+    /// Such a file is deleted before its question is answered.
+    Withdraw,
     Restart,
 }
 
@@ -50,25 +52,43 @@ impl Model {
             Step::Restart => return self.site.restart().await,
             Step::NextDay => (last_day + 1, format!("{}.csv", last_day + 1)),
             Step::Overwrite => (earlier_day, self.days[&earlier_day].0.clone()),
-            Step::Resend => (earlier_day, format!("{earlier_day} ({version}).csv")),
+            Step::Resend | Step::Withdraw => (earlier_day, format!("{earlier_day} ({version}).csv")),
         };
         self.deliver(day, &name, version).await;
         if matches!(step, Step::Resend) {
             self.check().await;
             self.follow_remedy().await;
+        } else if matches!(step, Step::Withdraw) {
+            let remedy = self.remedy().await;
+            self.site.run(&format!("REMOVE '@s/{name}'")).await;
+            self.site.try_run(&remedy).await.unwrap_err();
+            self.site.settle().await;
+            return;
         }
         self.days.insert(day, (name, version));
     }
 
-    async fn follow_remedy(&self) {
+    async fn remedy(&self) -> String {
         let site = &self.site;
         let has_fix = async || !site.run("SELECT * FROM system.fixes").await.is_empty();
         site.advance_until("the file has a fix", has_fix).await;
         let problems = site.run("SELECT remedy FROM system.problems WHERE code = 'files_failed'").await;
-        for sql in problems[0]["remedy"].split("; ") {
-            site.run(sql).await;
-        }
-        site.settle().await;
+        problems[0]["remedy"].clone()
+    }
+
+    async fn follow_remedy(&self) {
+        let remedy = self.remedy().await;
+        let before = self.commits().await;
+        self.site.run(&remedy).await;
+        self.site.settle().await;
+        assert_eq!(self.commits().await.difference(&before).count(), 1, "a reader could see neither version");
+    }
+
+    /// Those that have changed rows.
+    async fn commits(&self) -> BTreeSet<String> {
+        let rows =
+            self.site.run("SELECT snapshot_id FROM system.snapshots('t') WHERE operation <> 'replace'").await;
+        rows.iter().map(|row| row["snapshot_id"].clone()).collect()
     }
 
     async fn check(&self) {
@@ -94,8 +114,11 @@ async fn a_snapshot_is_never_doubled_or_mixed() {
         let mut random = StdRng::seed_from_u64(seed);
         let mut model = Model::start().await;
         for version in 0..STEPS {
-            let choices: &[Step] =
-                if version == 0 { &[NextDay] } else { &[NextDay, Overwrite, Resend, Resend, Restart] };
+            let choices: &[Step] = if version == 0 {
+                &[NextDay]
+            } else {
+                &[NextDay, Overwrite, Resend, Resend, Withdraw, Restart]
+            };
             let step = *choices.choose(&mut random).unwrap();
             println!("seed {seed}, step {version}: {step:?}");
             model.take(step, version, &mut random).await;

@@ -1,0 +1,107 @@
+//! Directories whose loaded files are replaced by files of other names.
+
+use stevedore_integration_tests::objectstore::Operation;
+use stevedore_integration_tests::site::Site;
+
+use super::{NONE, assert_contains};
+
+const COPY: &str = "COPY INTO t FROM @s";
+
+async fn warnings(site: &Site) -> Vec<String> {
+    let rows =
+        site.run("SELECT message FROM system.load_warnings WHERE code = 'overwritten_directory'").await;
+    rows.iter().map(|row| row["message"].clone()).collect()
+}
+
+fn revert_in(message: &str) -> &str {
+    let start = message.find("REVERT FILE").unwrap();
+    let end = message.find("FORGET").unwrap() + "FORGET".len();
+    &message[start..end]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_strict_pipe_loads_the_new_file_and_its_problem_ends_with_the_revert() {
+    let site = Site::start().await;
+    site.run("CREATE OR REPLACE TABLE t (id INT, month INT) STRICT = TRUE").await;
+    site.put("month=1/a.csv", "id\n1\n");
+    site.put("month=2/a.csv", "id\n2\n");
+    site.pipe("").await;
+    site.run("REMOVE @s").await;
+    site.put("month=2/b.csv", "id\n2\n3\n");
+    site.settle().await;
+    assert_eq!(site.ids().await, [1, 2, 2, 3]);
+
+    let query = "SELECT cause FROM system.problems WHERE code = 'overwritten_directory'";
+    site.run(revert_in(&site.run(query).await[0]["cause"])).await;
+    assert_eq!(site.ids().await, [1, 2, 3]);
+    site.advance_until("the problem ends", async || site.run(query).await.is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rerun_job_is_held_if_on_warning_names_the_code() {
+    let site = Site::start().await;
+    let copy = format!("{COPY} ON_WARNING = ABORT (overwritten_directory)");
+    site.deliver("part-0-a.csv", [1]);
+    site.put("_SUCCESS", "");
+    site.run(&copy).await;
+    site.run("REMOVE @s/part").await;
+    site.deliver("part-0-b.csv", [2]);
+    let error = site.try_run(&copy).await.unwrap_err().to_string();
+    assert_eq!(site.ids().await, [1]);
+
+    site.run(revert_in(&error)).await;
+    site.run(&copy).await;
+    assert_eq!(site.ids().await, [2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_that_accounts_for_the_earlier_rows_is_quiet() {
+    let site = Site::start().await;
+    for (case, options, between) in [
+        (1, "PURGE = TRUE", "SELECT 1"),
+        (2, "ON_CHANGE = APPEND", "SELECT 1"),
+        (3, "", "DELETE FROM t WHERE id = 3"),
+    ] {
+        let copy = format!("{COPY} HIVE_PARTITIONING = FALSE {options}");
+        site.deliver(&format!("case={case}/a.csv"), [case]);
+        site.run(&copy).await;
+        site.run("REMOVE @s").await;
+        site.run(between).await;
+        site.deliver(&format!("case={case}/b.csv"), [case, 9]);
+        site.run(&copy).await;
+        assert_eq!(warnings(&site).await, NONE, "{case}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_inbox_with_a_long_history_costs_no_request() {
+    let site = Site::start().await;
+    for id in 10..30 {
+        site.deliver(&format!("{id}.csv"), [id]);
+    }
+    site.run(COPY).await;
+    site.run("REMOVE @s").await;
+    site.deliver("30.csv", [30]);
+    let listings = site.s3.count(Operation::List, "");
+    let reads = site.s3.count(Operation::Read, "in/");
+    site.run(COPY).await;
+    assert_eq!((listings(), reads()), (1, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_is_reverted_only_for_one_job() {
+    let site = Site::start().await;
+    site.deliver("a.csv", [1]);
+    site.deliver("d/a.csv", [2]);
+    site.deliver("d/e/a.csv", [3]);
+    site.run(COPY).await;
+    let job = site.run("SELECT DISTINCT source$job AS job FROM t").await[0]["job"].clone();
+    site.deliver("d/b.csv", [4]);
+    site.run(COPY).await;
+
+    assert_contains(site.try_run("REVERT FILE 'd/' IN t").await.unwrap_err(), "add OF JOB");
+    let error = site.try_run(&format!("REVERT FILE 'e/' IN t OF JOB '{job}'")).await.unwrap_err();
+    assert_contains(error, "has not loaded a file in 'e/'");
+    site.run(&format!("REVERT FILE 'd/' IN t OF JOB '{job}'")).await;
+    assert_eq!(site.ids().await, [1, 3, 4]);
+}
