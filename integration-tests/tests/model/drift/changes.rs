@@ -69,7 +69,8 @@ impl Model {
         if matches!(step, Step::WordInKey(_) | Step::WordInSequence(_)) {
             self.check().await;
             self.site.put(&name, file(Step::Nothing, version));
-            self.site.settle().await;
+            let is_loaded = async || self.site.pipe_files().await.is_empty();
+            self.site.advance_until("the correction loads", is_loaded).await;
         }
         self.versions.extend(DAYS.map(|day| (day, version)));
         self.check().await;
