@@ -57,7 +57,7 @@ impl Script {
         }
         let output = self.run(site, &["apply"]).await?;
         self.applied = self.definitions(site).await;
-        if self.applied != before {
+        if !is_kept(&before, &self.applied) {
             return Err(format!("apply has changed\n{before}\nto\n{}\n{output}", self.applied));
         }
         Ok(())
@@ -80,4 +80,11 @@ impl Script {
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         if output.status.success() { Ok(text) } else { Err(format!("{arguments:?} has failed: {text}")) }
     }
+}
+
+/// A column that schema evolution has added is copied with DEFAULT NULL, so that it stays optional once the script declares it.
+fn is_kept(before: &str, after: &str) -> bool {
+    const OPTIONAL: &str = " DEFAULT NULL";
+    before.replace(OPTIONAL, "") == after.replace(OPTIONAL, "")
+        && after.matches(OPTIONAL).count() >= before.matches(OPTIONAL).count()
 }
