@@ -30,9 +30,10 @@ impl Committer {
     }
 }
 
+/// A column that is always blank is skipped, because files without padding have those too.
 fn greatest_strings(file: &DataFile) -> impl Iterator<Item = &String> {
     file.upper_bounds().values().filter_map(|bound| match bound.literal() {
-        PrimitiveLiteral::String(text) => Some(text),
+        PrimitiveLiteral::String(text) if !text.trim().is_empty() => Some(text),
         _ => None,
     })
 }
