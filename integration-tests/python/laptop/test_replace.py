@@ -98,7 +98,7 @@ def test_an_overwritten_directory_is_reported_with_its_revert(
     assert "warning[overwritten_directory]" in loads.loaded()
     [(message,)] = loads.sql(
         "SELECT message FROM system.load_warnings WHERE database = current_database() "
-        "AND code = 'overwritten_directory'"
+        "AND code = 'overwritten_directory' ORDER BY time DESC LIMIT 1"
     )
     for statement in message.split(", run ")[1].split("; "):
         loads.sql(statement)
