@@ -120,7 +120,7 @@ pub(crate) async fn unrelated_versions(
 }
 
 /// Whether at least half of the first rows of a file are among the `earlier_rows` that the `loads` have in the table.
-pub(crate) async fn repeats_rows(
+pub(super) async fn repeats_rows(
     sampler: &RowSampler<'_>,
     counter: &RowCounter<'_>,
     file: &FileEntry,

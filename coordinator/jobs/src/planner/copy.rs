@@ -295,7 +295,7 @@ impl Unsent {
 
 /// What the screening has found out, to be recorded in the ledger so that each file is examined only once.
 #[derive(Default)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     /// Earlier loads under other names, by listed path.
     loads: Vec<(String, LoadedBy)>,
     comparisons: Vec<(LoadId, Comparison)>,
@@ -316,7 +316,7 @@ impl Findings {
     }
 
     /// Applies ON_WARNING to the notes on a file that is to be loaded. Returns whether it is skipped.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &mut self,
         on_warning: &OnWarning,
         (path, name): (&str, &str),
@@ -334,11 +334,11 @@ impl Findings {
         self.loads.push((path.to_owned(), load));
     }
 
-    pub(super) async fn propose_if_full(&mut self, replica: &Replica, job: JobId) -> Result<()> {
+    pub(crate) async fn propose_if_full(&mut self, replica: &Replica, job: JobId) -> Result<()> {
         if self.bytes >= CHUNK_BYTES { self.propose(replica, job).await } else { Ok(()) }
     }
 
-    pub(super) async fn propose(&mut self, replica: &Replica, job: JobId) -> Result<()> {
+    pub(crate) async fn propose(&mut self, replica: &Replica, job: JobId) -> Result<()> {
         let Self { loads, comparisons, superseded, skipped, .. } = std::mem::take(self);
         if !skipped.is_empty() {
             replica.propose(Command::LoadStep { job, step: LoadStep::SkipListed(skipped) }).await?;

@@ -21,7 +21,6 @@ pub mod level;
 mod moved_folder;
 mod name_order;
 mod other_routes;
-pub(crate) mod overwrites;
 pub mod plan;
 pub mod planning;
 #[doc(hidden)]

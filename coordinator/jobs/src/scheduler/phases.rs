@@ -23,11 +23,11 @@ use super::{
     table_commits, transaction_commits, unload, unread_files, worker_requests,
 };
 use crate::loads::reload::ReloadPlan;
-use crate::loads::rollbacks;
+use crate::loads::{overwrites, rollbacks};
 use crate::planner::plan::JobPlan;
 use crate::planner::row_sample::RowSampler;
 use crate::planner::snapshots::Snapshots;
-use crate::planner::{adoption, copy, overwrites, planning, slice_commands, slots};
+use crate::planner::{adoption, copy, planning, slice_commands, slots};
 
 /// Files deleted between two progress records.
 const PURGE_CHUNK: usize = 100;

@@ -25,11 +25,11 @@ use stevedore_types::location::{directory_of, is_in_partition, job_marker_of};
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 use stevedore_types::{ErrorKind, Result, quote};
 
-use super::copy::Findings;
-use super::plan::CopyPlan;
-use super::row_sample::RowSampler;
-use crate::loads::corrections::repeats_rows;
-use crate::loads::row_counts::RowCounter;
+use super::corrections::repeats_rows;
+use super::row_counts::RowCounter;
+use crate::planner::copy::Findings;
+use crate::planner::plan::CopyPlan;
+use crate::planner::row_sample::RowSampler;
 
 const PAGE: usize = 1_000;
 /// Bounds the memory for a very large job, whose later files are not examined.
@@ -100,7 +100,9 @@ pub(crate) async fn check_job(
     }
     let mut findings = Findings::default();
     for overwrite in &overwrites {
-        let note = Note::new(Code::OVERWRITTEN_DIRECTORY, check.describe(overwrite)?);
+        let text =
+            format!("{}, and load again (in a pipe, with ALTER PIPE … RETRY)", check.describe(overwrite)?);
+        let note = Note::new(Code::OVERWRITTEN_DIRECTORY, text);
         for path in &overwrite.directory.new_paths {
             findings.apply(&on_warning, (path, source.name_of(path)), std::slice::from_ref(&note))?;
             findings.propose_if_full(&context.replica, job).await?;
