@@ -275,6 +275,11 @@ ALTER TABLE follower REFRESH
 CREATE FILE FORMAT dms TYPE = CSV CHANGE_FORMAT = DMS CHANGE_VERSION = 2 CHANGE_TIME_FIELD = 'at'
 CREATE FILE FORMAT sheets TYPE = XLSX SHEET_PATTERN = 'Q[1-4]'
 COPY INTO daily FROM @raw/nd/ FILE_FORMAT = (TYPE = NDJSON) SINGLE_FILE_SNAPSHOTS = TRUE
+CREATE TABLE dated (id INT, day DATE) STRICT = TRUE
+CREATE PIPE answered AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO dated FROM @raw/dated/ FILE_FORMAT = (TYPE = CSV DATE_ORDER = MDY) SETTLE_TIME = 0
+until name IN (SELECT pipe FROM system.fixes) AND name = 'answered'
+ALTER PIPE answered MODIFY COPY FILE_FORMAT = (DATE_ORDER = DMY)
+until name = 'answered' AND loaded_files = 2
 ";
 
 /// Enough files that later listing pages are not sent once the first is known to be loaded.
@@ -304,6 +309,8 @@ fn write_files(folder: &Path) {
     files::write(&folder.join("delivered/1.csv"), "1,1,a\n");
     files::write(&folder.join("delivered/2.csv"), "-2,1,a\n");
     files::write(&folder.join("delivered/_SUCCESS"), "");
+    files::write(&folder.join("dated/1.csv"), "id,day\n1,03/04/2026\n");
+    files::write(&folder.join("dated/2.csv"), "id,day\n2,25/04/2026\n");
     files::write(&folder.join("empty/1.csv"), "");
     files::write(&folder.join("header/1.csv"), "id\n");
     files::write(&folder.join("nd/1.ndjson"), "{\"id\": 1, \"name\": \"a\"}\n{\"id\": 2, \"size\": 1.5}\n");
