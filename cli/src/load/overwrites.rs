@@ -8,7 +8,7 @@ use std::path::Path;
 use stevedore_proto::v1;
 use stevedore_sql::quote::literal;
 use stevedore_types::Result;
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::location::{directory_of, is_in_partition, job_marker_of};
 use stevedore_types::uploaded_file::{split_upload_path, upload_prefix};
@@ -52,7 +52,9 @@ pub(super) async fn check(
              (--on-change append accepts that); to remove them, run REVERT FILE {} IN {table} FORGET",
             names.join(", ")
         );
-        notes.push(Note::new(Code::OVERWRITTEN_DIRECTORY, text));
+        // The problem closes once this file is reverted.
+        let file = paths.first().cloned();
+        notes.push(Note::new(Diagnostic { file, ..Diagnostic::from(Code::OVERWRITTEN_DIRECTORY) }, text));
     }
     match holding.zip(notes.first()) {
         Some((rule, note)) => Err(rule.abort_error(note).hint("nothing was loaded")),

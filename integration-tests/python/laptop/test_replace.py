@@ -8,6 +8,7 @@ import pyarrow.parquet
 import pytest
 
 from formats.test_excel import workbook
+from support.coordinator_cluster import wait_for
 from support.load_fixture import Loads
 
 
@@ -100,8 +101,11 @@ def test_an_overwritten_directory_is_reported_with_its_revert(
         "SELECT message FROM system.load_warnings WHERE database = current_database() "
         "AND code = 'overwritten_directory' ORDER BY time DESC LIMIT 1"
     )
+    problems = "SELECT 1 FROM system.problems WHERE database = current_database() AND code = 'overwritten_directory'"
+    assert loads.sql(problems)
     for statement in message.split(", run ")[1].split("; "):
         loads.sql(statement)
+    wait_for(lambda: not loads.sql(problems))
     assert [row[0] for row in loads.rows()] == [3]
 
 

@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 
 use stevedore_state::alerts::Kind;
-use stevedore_state::ledger::{StoreLedger, ledger_entry};
+use stevedore_state::ledger::{FileLoad, StoreLedger, TableLedger, ledger_entry};
 use stevedore_state::pipes::{self, FileState};
 use stevedore_state::problems::{self, ProblemKey, Subject};
 use stevedore_state::warnings::Warning;
 use stevedore_state::{catalog, keyed};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::uploaded_file::upload_prefix;
 
 use super::Check;
 use super::keyed::with_alert;
@@ -84,17 +85,35 @@ impl Check<'_> {
             .is_some_and(|load| load.loaded_on_ms >= warning.time_ms && Some(load.job) != warning.job))
     }
 
-    /// Whether the rows that the file of a pipe's warning had then have been reverted or replaced.
+    /// Whether the rows that the warning's file had then have been reverted or replaced.
     fn has_left_table(&self, warning: &Warning) -> Result<bool> {
-        let (Some((_, pipe)), Some(file)) = (&warning.pipe, &warning.file) else { return Ok(false) };
-        let (Some(pipe), Some(table)) =
-            (pipes::pipe(self.view, pipe)?, catalog::table_by_id(self.view, warning.table)?)
-        else {
-            return Ok(false);
-        };
-        let ledger = StoreLedger::open(self.view, &table, std::slice::from_ref(&pipe.scope.store))?;
-        let loads = ledger.loads(self.view, &format!("{}{file}", pipe.scope.folder))?;
+        let Some(loads) = self.loads_of_file(warning)? else { return Ok(false) };
         Ok(!loads.iter().any(|load| load.is_live() && load.by.loaded_on_ms < warning.time_ms))
+    }
+
+    /// `None` if it is unknown where the warning's file was.
+    fn loads_of_file(&self, warning: &Warning) -> Result<Option<Vec<FileLoad>>> {
+        let view = self.view;
+        let (Some(file), Some(table)) = (&warning.file, catalog::table_by_id(view, warning.table)?) else {
+            return Ok(None);
+        };
+        if let Some((_, pipe)) = &warning.pipe {
+            let Some(pipe) = pipes::pipe(view, pipe)? else { return Ok(None) };
+            let ledger = StoreLedger::open(view, &table, std::slice::from_ref(&pipe.scope.store))?;
+            return ledger.loads(view, &format!("{}{file}", pipe.scope.folder)).map(Some);
+        }
+        // `stevedore load` names an upload by its local path.
+        if file.starts_with('/') {
+            return StoreLedger::of_uploads(view, &table)?.loads_under(view, &upload_prefix(file)).map(Some);
+        }
+        let Some(job) = warning.job else { return Ok(None) };
+        let Some(details) = TableLedger::of(&table).details(view, job)? else { return Ok(None) };
+        let path = format!("{}{file}", details.naming.folder);
+        let mut loads = Vec::new();
+        for ledger in StoreLedger::all(view, &table)? {
+            loads.extend(ledger.loads(view, &path)?);
+        }
+        Ok(Some(loads))
     }
 
     fn report_warnings(&mut self, summary: Summary) -> Result<()> {
