@@ -96,6 +96,7 @@ def test_an_overwritten_directory_is_reported_with_its_revert(
         path.unlink()
     loads.write({f"{directory}part-c.csv": csv([3])})
     assert "seems rewritten" in loads.failed("--on-warning", "abort (overwritten_directory)")
+    loads.sql("ACKNOWLEDGE ALL ON TABLE t")
     assert "warning[overwritten_directory]" in loads.loaded()
     [(message,)] = loads.sql(
         "SELECT message FROM system.load_warnings WHERE database = current_database() "
