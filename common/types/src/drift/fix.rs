@@ -259,19 +259,18 @@ pub enum LoadFix {
 impl LoadFix {
     /// The questions and their likeliest answers, for the error of the COPY. `None` if no change loads the file.
     pub fn hint(&self) -> Option<String> {
-        if let Self::Held { fix, .. } = self
+        if let Self::Held { table, fix } = self
             && let Some(question) = fix.questions.iter().find(|question| question.lacks_recommendation)
         {
-            let answers = question.answers.iter().filter(|answer| !answer.dismisses());
-            let choices: String = answers.map(|answer| format!(", or {}", answer.text)).collect();
-            return Some(format!("{} Correct the file{choices}", question.text));
+            let mut hint = format!("{} Correct the file", question.text);
+            for Answer { text, changes } in question.answers.iter().filter(|answer| !answer.dismisses()) {
+                let steps = describe_steps(format_options(changes), &table_statements(table, changes));
+                hint += &format!(", or {text}; for that, {steps}");
+            }
+            return Some(hint);
         }
         let (summary, options, statements) = self.likeliest()?;
-        let mut steps = Vec::from_iter(options.map(|options| format!("add {options} to the file format")));
-        if !statements.is_empty() {
-            steps.push(format!("run {}", statements.join("; ")));
-        }
-        Some(format!("{summary} For the likeliest answer, {}", steps.join(", and ")))
+        Some(format!("{summary} For the likeliest answer, {}", describe_steps(options, &statements)))
     }
 
     /// As [`Self::hint`], but as lines of SQL that precede the COPY.
@@ -294,4 +293,12 @@ impl LoadFix {
         let changes = fix.changes_for(&[]).ok().filter(|changes| *changes != [Change::Dismiss])?;
         Some((fix.summary(), format_options(&changes), table_statements(table, &changes)))
     }
+}
+
+fn describe_steps(format_options: Option<String>, statements: &[String]) -> String {
+    let mut steps = Vec::from_iter(format_options.map(|options| format!("add {options} to the file format")));
+    if !statements.is_empty() {
+        steps.push(format!("run {}", statements.join("; ")));
+    }
+    steps.join(", and ")
 }

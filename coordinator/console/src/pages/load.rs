@@ -116,9 +116,10 @@ pub(super) async fn fix(user: User, Path(id): Path<String>) -> ActionResult {
     if matches!(outcome, LoadFix::Applied { .. }) {
         return retry(user, Path(id)).await;
     }
-    let fix = outcome.script().ok_or_else(|| {
-        Error::conflict("no change of the table or its format loads this file")
-            .hint("only files for strict tables get fixes")
+    let fix = outcome.script().ok_or_else(|| match outcome.hint() {
+        Some(choices) => Error::conflict("no change is recommended for this file").hint(choices),
+        None => Error::conflict("no change of the table or its format loads this file")
+            .hint("only files for strict tables get fixes"),
     })?;
     let sql = format!("{fix}{}", statement.sql);
     Ok(url(&["sql"]).with("sql", &script_of(&Statement { sql, ..statement.clone() })).redirect())
