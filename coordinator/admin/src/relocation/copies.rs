@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use stevedore_cluster::members;
@@ -17,6 +18,7 @@ use stevedore_types::{Error, Result};
 use super::{blocking, current_state, files, is_alone};
 
 const LAST_START_FILE: &str = "last-start";
+const ORIGIN_FILE: &str = "warehouse-origin";
 
 /// Where a data directory was started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,9 +48,12 @@ impl Place {
             ..self.clone()
         };
         // Version 0.6.0 writes this file if the warehouse is outside the data directory.
-        if let Ok(origin) = std::fs::read_to_string(Path::new(&self.data_dir).join("warehouse-origin"))
+        if let Ok(origin) = std::fs::read_to_string(Path::new(&self.data_dir).join(ORIGIN_FILE))
             && let Some((data_dir, warehouse)) = origin.split_once('\n')
         {
+            if was_started_as_copy(Path::new(&self.data_dir)) {
+                return Ok(None);
+            }
             let scheme = if warehouse.starts_with('/') { "file://" } else { "" };
             return Ok(Some(at(data_dir, format!("{scheme}{}", warehouse.trim_end_matches('/')))));
         }
@@ -103,6 +108,16 @@ impl Place {
             }
         }
     }
+}
+
+/// Whether version 0.6.0 has already run this copy, whose work an upgrade must not stop. It writes both files at each start of an
+/// original, but only the second at that of a copy.
+fn was_started_as_copy(data_dir: &Path) -> bool {
+    let modified = |name: &str| data_dir.join(name).metadata().and_then(|file| file.modified()).ok();
+    let (Some(origin), Some(start)) = (modified(ORIGIN_FILE), modified("warehouse-url")) else {
+        return false;
+    };
+    start > origin + Duration::from_secs(1)
 }
 
 /// Records a copy in the state. A member of a larger cluster is never one: it replaces its original.
