@@ -88,6 +88,7 @@ def load(
     evolve: bool = False,
     use_session: bool | None = None,
     replace: bool = False,
+    edition: int | None = None,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
     return _connection().load(
@@ -122,6 +123,7 @@ def load(
         evolve=evolve,
         use_session=use_session,
         replace=replace,
+        edition=edition,
     )
 
 

@@ -141,11 +141,14 @@ class Connection(AdbcDelegate):
         evolve: bool = False,
         use_session: bool | None = None,
         replace: bool = False,
+        edition: int | None = None,
     ) -> Loaded:
         """Loads files, a data frame or dicts into a table, in one commit; the table is created if it does not exist.
 
         `into` is `table` or `database.table`. The other arguments are those of `stevedore load`; without them the
         files' format is detected, and a bad row fails the load.
+
+        `edition=2` gives the table the recommended defaults: it is strict, evolves, and infers exact types.
 
         Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
         is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
@@ -170,6 +173,7 @@ class Connection(AdbcDelegate):
         options |= {"--rescued-data-column": rescued_data_column, "--delete-when": delete_when}
         options |= {"--key": _columns(key), "--sequence-by": _columns(sequence_by)}
         options |= {"--tables": tables, "--max-tables": None if max_tables is None else str(max_tables)}
+        options |= {"--edition": None if edition is None else str(edition)}
         switches = {"--force": force, "--with-ties": with_ties, "--no-create": no_create, "--dry-run": dry_run}
         switches |= {"--allow-unrelated-files": allow_unrelated_files, "--strict": strict, "--evolve": evolve}
         switches |= {"--replace": replace}

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use serde_json::json;
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
@@ -103,6 +104,9 @@ pub(super) struct LoadArgs {
     #[arg(long, value_enum, default_value = "auto", num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
     #[arg(overrides_with = "header")]
     header: HeaderArg,
+    /// Give the table this edition. 2 is the newest, and recommended: it is strict, evolves, and infers exact types.
+    #[arg(long, value_name = "N", value_parser = Edition::parse)]
+    edition: Option<Edition>,
     /// Make the table strict: this and later loads refuse a file whose values could be changed, lost or misplaced.
     #[arg(long)]
     strict: bool,
@@ -263,6 +267,7 @@ impl LoadArgs {
             evolve: self.evolve,
             replace: self.replace,
             sorts_last: self.sorts_last,
+            edition: self.edition,
         }
     }
 }

@@ -3,6 +3,7 @@
 use stevedore_sql::load::Column;
 use stevedore_sql::load::plan::Files;
 use stevedore_sql::quote::{self, literal};
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
@@ -40,6 +41,7 @@ pub(super) struct NewTable<'a> {
 
 /// The content of a table's script.
 pub(super) struct Feed {
+    pub(super) edition: Edition,
     pub(super) files: Files,
     pub(super) format: String,
     pub(super) columns: Vec<Column>,
@@ -68,6 +70,7 @@ pub(super) struct Feed {
 impl Feed {
     pub(super) fn new(files: Files, format: String, columns: Vec<Column>) -> Self {
         Self {
+            edition: Edition::NEWEST,
             files,
             format,
             columns,
@@ -119,6 +122,7 @@ pub(super) async fn design(
 ) -> Result<Decision<Feed>> {
     let sample = &table.sample;
     let feed = Feed {
+        edition: sample.edition,
         optional: sample.columns.optional.clone(),
         attributes: sample.columns.attributes.clone(),
         notes: sample.notes.clone(),

@@ -15,9 +15,6 @@ use crate::apply::{KEEP_DIRECTIVE, WEBHOOK_VARIABLE, escape_placeholders};
 const EXTERNAL_ENCODING: &str = "STORAGE_SERIALIZATION_POLICY = COMPATIBLE";
 /// Stevedore does not compact external tables, so they get fewer commits.
 const EXTERNAL_DELAY: &str = "MAX_DELAY = 1 MINUTE";
-const REWRITE_LIMIT: &str = "EVOLUTION_REWRITE_LIMIT = 10000000000";
-/// In Iceberg's format version 3, files could not be reverted or replaced.
-const KEEP_FORMAT: &str = "ALLOW_FORMAT_UPGRADE = FALSE";
 
 const FLAGS_DIRECTIVE: &str = "-- stevedore: init";
 
@@ -231,8 +228,7 @@ fn loaded_table(names: &Names, feed: &Feed) -> Result<String> {
         columns.push(line + &feed.attributes.clauses(&column.name));
     }
     let comments = ["Up to 10 GB, the table is rewritten if a number or date needs a wider type.".to_owned()];
-    let mut options =
-        format!("STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE {REWRITE_LIMIT}\n    {KEEP_FORMAT}");
+    let mut options = feed.edition.recommended_options().to_owned();
     // A follower copies row groups only if they have its own encodings.
     if names.is_external && feed.keyed_clauses.is_empty() {
         options += &format!(" {EXTERNAL_ENCODING}");

@@ -7,6 +7,7 @@ use stevedore_sql::load::{Column, FormatOptions, Header, join_options};
 use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::SampleProfile;
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::{Error, Result};
 
@@ -34,6 +35,8 @@ const ALL_RECORDS: u64 = 1 << 40;
 pub(super) struct Sample {
     /// In the stage that exists while the command runs.
     files: Files,
+    /// The newest that the cluster has.
+    pub(super) edition: Edition,
     pub(super) format: FormatOptions,
     /// The planner's, until [`Self::refine`].
     pub(super) columns: Columns,
@@ -67,6 +70,7 @@ impl Sample {
             header: init.header,
             types: (!init.types.is_empty()).then(|| init.types.join(",")),
             strict: true,
+            edition: Edition::NEWEST,
             new_table: true,
             ..LoadRequest::new(files.clone(), "sampled".to_owned())
         };
@@ -83,11 +87,18 @@ impl Sample {
             dialect.apply(&mut request.format_options, &mut request.header);
             notes.extend(dialect.notes.iter().filter(|_| init.header == Header::Auto).cloned());
         }
-        let plan = match export.plan(&request).await {
+        let mut planned = export.plan(&request).await;
+        if planned.as_ref().is_err_and(|error| error.has_code(&Code::FEATURE_LEVEL)) {
+            request.edition = Edition::First;
+            planned = export.plan(&request).await;
+        }
+        let edition = request.edition;
+        let plan = match planned {
             Ok(plan) => plan,
             Err(error) => {
                 // A header without rows is a guess, which a strict table refuses.
                 request.strict = false;
+                request.edition = Edition::First;
                 match export.plan(&request).await {
                     Ok(plan) if lacks_rows(client, &files, &plan).await => plan,
                     _ => {
@@ -135,7 +146,7 @@ impl Sample {
         }
         let columns = Columns { list, ..Columns::default() };
         let mut sample =
-            Self { files, format: plan.format, columns, profile, fixed, has_rows, producer, notes };
+            Self { files, edition, format: plan.format, columns, profile, fixed, has_rows, producer, notes };
         let lacks_schemas =
             sample.format.kind.is_json() && envelope.is_some_and(|envelope| !envelope.has("schema"));
         if lacks_schemas && sample.is_checked(ChangeFormat::Debezium) {

@@ -56,6 +56,7 @@ use stevedore_sql::load::plan::{Audience, ColumnTypes};
 use stevedore_sql::load::{Column, Request};
 use stevedore_sql::quote;
 use stevedore_types::diagnostic::{Diagnostic, Note};
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY};
@@ -131,6 +132,8 @@ pub struct Load {
     /// Whether a keyed table must order `name` after the files that it has loaded.
     #[doc(hidden)]
     pub sorts_last: bool,
+    #[doc(hidden)]
+    pub edition: Option<Edition>,
 }
 
 impl Load {
@@ -182,8 +185,14 @@ impl Load {
             .replace(", strict: false, evolve: false", "")
             .replace(", replace: false, sorts_last: false", "");
         let load = load.replace(", except: [], is_strict: false, harmless: []", "");
+        let load = load.replace(", edition: None", "");
         let digest = hex::encode(&Sha256::digest(load)[..8]);
         format!("/* stevedore load {digest} */ ")
+    }
+
+    /// Whether a table that this load creates is strict.
+    fn asks_for_strict(&self) -> bool {
+        self.strict || self.edition > Some(Edition::First)
     }
 
     fn tolerates_errors(&self) -> bool {

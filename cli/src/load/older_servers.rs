@@ -1,6 +1,7 @@
 //! Recognizes, by their frozen texts, the errors with which older releases refuse newer features.
 
 use stevedore_types::diagnostic::Code;
+use stevedore_types::edition::Edition;
 use stevedore_types::{Error, ErrorKind};
 
 /// Up to 0.3.0.
@@ -18,4 +19,16 @@ pub(super) fn lacks(error: &Error, word: &str) -> bool {
     error.has_code(&Code::FEATURE_LEVEL)
         || matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported)
             && error.message().contains(word)
+}
+
+/// Up to 0.6.0. `edition` is what the refused statement has asked for.
+pub(super) fn lacks_edition(error: &Error, edition: Edition) -> bool {
+    !edition.is_first()
+        && (lacks(error, "argument edition") || lacks(error, "option EDITION") || lacks_planner(error))
+}
+
+pub(super) fn edition_error(edition: Edition) -> Error {
+    Error::not_supported(format!("edition {edition} in this cluster"))
+        .diagnosed(Code::FEATURE_LEVEL)
+        .hint("upgrade all coordinators and workers to 0.7.0, or use --strict and --evolve instead")
 }

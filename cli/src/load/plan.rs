@@ -29,6 +29,7 @@ pub(super) fn request(load: &Load, files: &Files, table: &str) -> LoadRequest {
         force: load.force,
         strict: load.strict,
         evolve: load.evolve,
+        edition: load.edition.unwrap_or_default(),
         max_files: MAX_FILES,
         ..LoadRequest::new(files.clone(), table.to_owned())
     }
@@ -38,6 +39,9 @@ pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest) -> Result<
     let plan: Plan = match server.client.query(&format!("SELECT details FROM {}", request.call())).await {
         Ok(batches) => serde_json::from_str(&rows_of(&batches)?.concat().concat())
             .map_err(|error| Error::internal(format!("the server's plan cannot be read: {error}"))),
+        Err(error) if older_servers::lacks_edition(&error, request.edition) => {
+            Err(older_servers::edition_error(request.edition))
+        }
         Err(error) if older_servers::lacks_planner(&error) => plan::plan(server, request).await,
         Err(error) => Err(error.without_position()),
     }?;

@@ -17,6 +17,8 @@ pub mod datetime_pattern;
 pub mod diagnostic;
 #[doc(hidden)]
 pub mod drift;
+#[doc(hidden)]
+pub mod edition;
 pub mod error;
 #[doc(hidden)]
 pub mod extra_slots;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::diagnostic::Code;
 pub use crate::diagnostic::warnings::{OnWarning, WarningAction};
 use crate::drift;
+use crate::edition::{self, Edition};
 use crate::file_identity::FileEntry;
 use crate::schema::aliases::Aliases;
 use crate::schema::field_options::{NULL_IF_LEVEL, NullMarkers};
@@ -59,6 +60,9 @@ pub struct LoadRules {
     pub removes_padding: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub correction: Option<Correction>,
+    /// That of the table.
+    #[serde(skip_serializing_if = "Edition::is_first")]
+    pub edition: Edition,
 }
 
 /// ALTER PIPE … REPLACE FILES: the job loads these files instead of those of a listing, and reverts others in the same commit.
@@ -86,7 +90,9 @@ impl LoadRules {
     }
 
     fn level_of_columns_and_files(&self) -> u32 {
-        if self.correction.is_some() {
+        if !self.edition.is_first() {
+            edition::LEVEL
+        } else if self.correction.is_some() {
             CORRECTION_LEVEL
         } else if !self.provisional.is_empty() || self.single_file_snapshots.is_some() {
             drift::LEVEL

@@ -8,7 +8,7 @@ use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::keyed::{self, KeyedTable};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, external_catalogs};
-use stevedore_tables::committer::options::{STRICT, is_load_option};
+use stevedore_tables::committer::options::{EDITION, STRICT, is_load_option};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -108,7 +108,9 @@ pub enum Redirection {
 fn can_run_on_keyed_table(statement: &Statement) -> bool {
     match statement {
         Statement::Verify { .. } => true,
-        Statement::AlterTableSetOptions { options, .. } => options.iter().all(|(name, _)| name != STRICT),
+        Statement::AlterTableSetOptions { options, .. } => {
+            options.iter().all(|(name, _)| name != STRICT && name != EDITION)
+        }
         _ => false,
     }
 }

@@ -12,6 +12,7 @@ use stevedore_state::{keyed, problems, streams};
 use stevedore_tables::committer::options::LOAD_FORMAT;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::options::table;
 use stevedore_types::quote::identifier;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{TableSchema, checks};
@@ -39,7 +40,9 @@ pub fn lost_properties(name: &str, old: Described<'_>, new: Described<'_>) -> Re
         lost.push("CLUSTER BY".to_owned());
     }
     for (option, value) in &old.table.options {
-        if option == LOAD_FORMAT || new.table.options.contains_key(option) {
+        let is_implied =
+            table::value(&new.table.options, option).is_some_and(|new| new.eq_ignore_ascii_case(value));
+        if option == LOAD_FORMAT || new.table.options.contains_key(option) || is_implied {
             continue;
         }
         lost.push(format!("{} = {}", option.to_uppercase(), value.to_uppercase()));

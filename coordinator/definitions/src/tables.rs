@@ -11,7 +11,7 @@ use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::catalog::{Table, quoted_name};
 use stevedore_state::keyed::{KeyedDefinition, KeyedOptions};
 use stevedore_tables::committer::layout::cluster_key;
-use stevedore_tables::committer::options::{self, LOAD_FORMAT, as_properties};
+use stevedore_tables::committer::options::{self, EDITION, LOAD_FORMAT, as_properties};
 use stevedore_tables::committer::redefine::TableEdits;
 use stevedore_types::merged_type::MAX_DIGITS;
 use stevedore_types::quote::{identifier, literal};
@@ -88,7 +88,9 @@ impl Declared<'_> {
     /// The table's options afterwards. The format that `stevedore load` has remembered stays.
     pub fn options_of(&self, table: &Table) -> BTreeMap<String, String> {
         let mut options = table.options.clone();
-        options.retain(|name, _| name == LOAD_FORMAT);
+        // UNSET EDITION stores the first edition, which a definition need not state.
+        let is_in_first_edition = options::edition(&options).is_first();
+        options.retain(|name, _| name == LOAD_FORMAT || (name == EDITION && is_in_first_edition));
         options.extend(self.options.clone());
         options
     }

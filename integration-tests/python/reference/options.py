@@ -102,6 +102,8 @@ def render_row(option: Option) -> list[str]:
     default = code(option.default)
     if option.strict_default:
         default += f"; strict: {code(option.strict_default)}"
+    if option.edition_default:
+        default += f"; edition 2: {code(option.edition_default)}"
     return [code(option.name), describe_type(option.value_type), default, prose(option.description)]
 
 

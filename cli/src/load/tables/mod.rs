@@ -168,7 +168,7 @@ impl Loader<'_> {
 
     async fn attempt(&self, load: Load, index: usize, all: &[TableFiles]) -> Result<String> {
         match self.load_table(&load, index, all).await {
-            Err(error) if empty::is_no_rows_error(&error) && !load.strict => {
+            Err(error) if empty::is_no_rows_error(&error) && !load.asks_for_strict() => {
                 self.report_notes(&[Note::new(Code::EMPTY_FILE, error.to_string())])?;
                 Ok(format!("skipped {}: its files have no rows", load.table))
             }

@@ -198,6 +198,7 @@ codes! {
     SIMILAR_TABLE = "similar_table", Warning, "Bulk ingestion created a table whose name differs from another only in case.";
 
     // Notes of CREATE OR REPLACE and DROP.
+    EDITION_CHANGED = "edition_changed", Information, "What a table's new edition changes about later loads.";
     DISCARDED_STATE = "discarded_state", Warning, "OR REPLACE or SWAP WITH discarded rows, options or other state.";
     OUTDATED_COPY = "outdated_copy", Warning, "After SWAP WITH, a table may lack the latest changes of the one whose name it took.";
     OTHER_DATABASE = "other_database", Warning, "A statement affects an object of another database.";

@@ -56,6 +56,8 @@ pub struct OptionSpec {
     pub default: Option<&'static str>,
     /// The default for a strict table, if it differs.
     pub strict_default: Option<&'static str>,
+    /// The default for a table of edition 2, if it differs.
+    pub edition_default: Option<&'static str>,
     /// The feature level that every member needs before the option can be used.
     pub level: u32,
     /// Members of all levels behave as if the option were FALSE, so only TRUE needs `level`.
@@ -70,6 +72,7 @@ pub const fn option(name: &'static str, value_type: ValueType, description: &'st
         value_type,
         default: None,
         strict_default: None,
+        edition_default: None,
         level: 0,
         needs_level_only_if_true: false,
         description,
@@ -83,6 +86,10 @@ impl OptionSpec {
 
     pub const fn strict_default(self, value: &'static str) -> Self {
         Self { strict_default: Some(value), ..self }
+    }
+
+    pub const fn edition_default(self, value: &'static str) -> Self {
+        Self { edition_default: Some(value), ..self }
     }
 
     pub const fn level(self, level: u32) -> Self {

@@ -7,6 +7,8 @@
 use stevedore_types::Error;
 use stevedore_types::spellings::{GLOBAL_NAMES, NO_TABLE_STAGES};
 
+use crate::edition_comment::{self, EditionComment};
+
 /// The kind and value of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Tok {
@@ -120,6 +122,10 @@ pub(crate) fn tokenize(text: &str) -> Result<Vec<Token>, Box<LexError>> {
         if lexer.rest().is_empty() {
             mark_key_operators(&mut tokens);
             return Ok(tokens);
+        }
+        if let Some(comment) = edition_comment::read(lexer.rest()) {
+            lexer.edition(&comment, &mut tokens);
+            continue;
         }
         let at = (lexer.pos, lexer.line, lexer.column);
         match lexer.token(tokens.last()) {
@@ -235,7 +241,7 @@ impl<'a> Lexer<'a> {
             *at = (self.pos, self.line, self.column);
             if self.rest().starts_with("--") {
                 self.take_while(|c| c != '\n');
-            } else if self.rest().starts_with("/*") {
+            } else if self.rest().starts_with("/*") && edition_comment::read(self.rest()).is_none() {
                 let Some(length) = self.rest().get(2..).and_then(|rest| rest.find("*/")) else {
                     self.pos = self.text.len();
                     return Err((Error::invalid("the comment /* is not closed with */"), true));
@@ -247,6 +253,16 @@ impl<'a> Lexer<'a> {
             } else {
                 return Ok(());
             }
+        }
+    }
+
+    /// The three tokens cover the whole comment, so text that is cut or edited at their ends stays valid.
+    fn edition(&mut self, comment: &EditionComment<'_>, tokens: &mut Vec<Token>) {
+        let parts = [Tok::Word("EDITION".to_owned()), Tok::Sym("="), Tok::Number(comment.number.to_owned())];
+        for (tok, length) in parts.into_iter().zip(comment.lengths) {
+            let (start, line, column) = (self.pos, self.line, self.column);
+            self.bump_by(length);
+            tokens.push(Token { tok, start, end: self.pos, line, column });
         }
     }
 

@@ -18,6 +18,8 @@ pub mod connection;
 #[doc(hidden)]
 pub mod definition_text;
 #[doc(hidden)]
+pub mod edition_comment;
+#[doc(hidden)]
 pub mod file_references;
 #[doc(hidden)]
 pub mod legacy;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::{FormatVersion, TableMetadata};
+use stevedore_types::options::table;
 use stevedore_types::{Error, Result};
 
 use super::options::ALLOW_FORMAT_UPGRADE;
@@ -21,7 +22,7 @@ pub fn admit(
     if base.format_version() == FormatVersion::V3 || new.format_version() != FormatVersion::V3 {
         return Ok(None);
     }
-    if options.get(ALLOW_FORMAT_UPGRADE).is_some_and(|value| value == "false") {
+    if !table::is_enabled(options, ALLOW_FORMAT_UPGRADE) {
         return Err(Error::invalid(format!(
             "other engines cannot upgrade it to format version 3, because that would end {CONSEQUENCE} in Stevedore"
         ))

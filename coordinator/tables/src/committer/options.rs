@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use stevedore_cluster::config::Scheduling;
 use stevedore_proto::v1::DeleteFiles;
 use stevedore_state::jobs::JobKind;
+#[doc(hidden)]
+pub use stevedore_types::options::table::{EDITION, edition};
 use stevedore_types::options::{OptionSpec, ValueType, find_option, names_of, table};
 use stevedore_types::{Error, Result};
 
@@ -149,7 +151,7 @@ pub fn is_automatic(options: &BTreeMap<String, String>) -> bool {
 
 /// Whether loads add the columns that their files have and the table lacks.
 pub fn takes_new_columns(options: &BTreeMap<String, String>) -> bool {
-    options.get(SCHEMA_EVOLUTION).is_some_and(|value| value == "true")
+    table::is_enabled(options, SCHEMA_EVOLUTION)
 }
 
 /// Whether schema evolution may rewrite a table of this size.
@@ -161,12 +163,13 @@ pub fn evolution_may_rewrite(options: &BTreeMap<String, String>, table_bytes: u6
 
 #[doc(hidden)]
 pub fn evolution_rewrite_limit(options: &BTreeMap<String, String>) -> u64 {
-    number(options, EVOLUTION_REWRITE_LIMIT).unwrap_or_default()
+    let limit = table::value(options, EVOLUTION_REWRITE_LIMIT);
+    limit.and_then(|bytes| bytes.parse().ok()).unwrap_or_default()
 }
 
 #[doc(hidden)]
 pub fn is_strict(options: &BTreeMap<String, String>) -> bool {
-    options.get(STRICT).is_some_and(|value| value == "true")
+    table::is_enabled(options, STRICT)
 }
 
 pub(super) fn allows_external_rewrites(options: &BTreeMap<String, String>) -> bool {
@@ -176,7 +179,7 @@ pub(super) fn allows_external_rewrites(options: &BTreeMap<String, String>) -> bo
 /// Whether an option affects only the loading of files, which a keyed table leaves to its change table.
 #[doc(hidden)]
 pub fn is_load_option(name: &str) -> bool {
-    [SCHEMA_EVOLUTION, EVOLUTION_REWRITE_LIMIT, STRICT, LOAD_FORMAT, RECOMPRESS].contains(&name)
+    [EDITION, SCHEMA_EVOLUTION, EVOLUTION_REWRITE_LIMIT, STRICT, LOAD_FORMAT, RECOMPRESS].contains(&name)
 }
 
 fn number<T: std::str::FromStr>(options: &BTreeMap<String, String>, name: &str) -> Option<T> {
@@ -269,6 +272,19 @@ mod tests {
                 assert_eq!(effect(&checked(&stated).unwrap()), effect(&checked(&table).unwrap()), "{name}");
             }
         }
+    }
+
+    #[test]
+    fn a_stated_option_wins_over_the_edition() {
+        let effect = |options: &[(&str, &str)]| {
+            let options = options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+            let flags = [is_strict, takes_new_columns, allows_external_rewrites].map(|flag| flag(&options));
+            (flags, table::is_enabled(&options, ALLOW_FORMAT_UPGRADE), evolution_rewrite_limit(&options))
+        };
+        assert_eq!(effect(&[(EDITION, "1")]), ([false, false, true], true, 0));
+        assert_eq!(effect(&[(EDITION, "2")]), ([true, true, false], false, 10_000_000_000));
+        let stated = [(EDITION, "2"), (STRICT, "false"), (EVOLUTION_REWRITE_LIMIT, "5")];
+        assert_eq!(effect(&stated), ([false, true, true], false, 5));
     }
 
     #[test]

@@ -8,6 +8,7 @@
 
 mod accounts;
 mod awkward_names;
+mod editions;
 mod names;
 mod pipes;
 mod powers;
@@ -58,6 +59,7 @@ impl Checks {
         }
         notes.extend(advice("lost sources", tables::lost_sources(engine, handle, statement).await));
         notes.extend(advice("reinserted rows", tables::reinserted_rows(engine, handle, statement)));
+        notes.extend(advice("edition", editions::changes(engine, handle, statement).boxed().await));
         notes.extend(advice("append-only streams", streams::notes(engine, handle, statement).await));
         notes.extend(advice("unknown rows", pipes::unknown_rows(engine, handle, statement).await));
         notes

@@ -8,9 +8,10 @@ use stevedore_state::catalog::Table;
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::level::feature_level;
 use stevedore_state::view::ReadView;
-use stevedore_tables::committer::options::{LOAD_FORMAT, is_strict};
+use stevedore_tables::committer::options::{LOAD_FORMAT, edition, is_strict};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::load_rules::{OnWarning, WarningAction};
 
@@ -20,6 +21,7 @@ const DELIVERY_LEVEL: u32 = 3;
 /// What a table contributes to its loads.
 #[derive(Debug, Default)]
 pub(super) struct Policy {
+    edition: Edition,
     is_strict: bool,
     /// A keyed table WITH TIES follows it, so each delivery is a snapshot.
     takes_snapshots: bool,
@@ -35,6 +37,7 @@ impl Policy {
         snapshots.retain(|keyed| keyed.definition.with_ties);
         let is_strict = is_strict(&table.options);
         Ok(Self {
+            edition: edition(&table.options),
             is_strict,
             takes_snapshots: !snapshots.is_empty(),
             has_snapshots_in_parts: feature_level(view)? >= DELIVERY_LEVEL
@@ -73,6 +76,7 @@ impl Policy {
         format: Option<&FileFormat>,
     ) -> CopyOptions {
         let mut options = stated_options(copy, stage);
+        options.edition = self.edition;
         let has_on_error = options.on_error.is_some();
         if options.is_of_pipe {
             options.force = Some(false);

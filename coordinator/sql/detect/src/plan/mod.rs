@@ -31,6 +31,7 @@ pub use statements::{Layout, Plan};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::STRICT_LEVEL;
 use stevedore_types::{Error, Result};
@@ -100,6 +101,11 @@ impl<'a> Planner<'a> {
 
     async fn plan(&self) -> Result<Plan> {
         let Self { request, settings, .. } = self;
+        if settings.feature_level.is_some_and(|level| request.edition > Edition::newest_at(level)) {
+            return Err(Error::not_supported(format!("edition {} in this cluster", request.edition))
+                .diagnosed(Code::FEATURE_LEVEL)
+                .hint("upgrade all coordinators and workers"));
+        }
         let types = ColumnTypes::parse(request.types.as_slice(), request.audience)?;
         let known = if request.new_table { None } else { table_columns(self.server, &request.table).await? };
         let target = if known.is_some() { Target::existing(self).await? } else { Target::to_create(request) };
@@ -108,6 +114,12 @@ impl<'a> Planner<'a> {
             self.note(&format!(
                 "the table exists, and is not strict; ALTER TABLE {} SET STRICT = TRUE changes that",
                 request.table
+            ));
+        }
+        if request.edition > target.edition && self.is_reviewed() {
+            self.note(&format!(
+                "the table exists, and is in edition {}; ALTER TABLE {} SET EDITION = {} changes that",
+                target.edition, request.table, request.edition
             ));
         }
         let mut detected = self.detect(known.as_deref()).await?;
@@ -139,9 +151,12 @@ impl<'a> Planner<'a> {
         let mut table_options =
             Vec::from_iter(request.partition_by.as_ref().map(|by| format!("PARTITION BY ({by})")));
         for (option, is_set) in [("STRICT", request.strict), ("ENABLE_SCHEMA_EVOLUTION", request.evolve)] {
-            if is_set {
+            if is_set && request.edition.is_first() {
                 table_options.push(format!("{option} = TRUE"));
             }
+        }
+        if !request.edition.is_first() {
+            table_options.push(format!("EDITION = {}", request.edition));
         }
         table_options.extend(load_format.take_if(|_| known.is_none() && settings.feature_level.is_some()));
 

@@ -2,6 +2,7 @@
 
 use stevedore_parser::ast::{FunctionArg, TableFunction};
 use stevedore_parser::quote::literal;
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, Result};
@@ -40,6 +41,8 @@ pub struct LoadRequest {
     pub strict: bool,
     /// Whether a new table gets ENABLE_SCHEMA_EVOLUTION.
     pub evolve: bool,
+    /// That of a new table.
+    pub edition: Edition,
     /// Plans as if the table did not exist.
     pub new_table: bool,
     /// Infers the types from all records, however large the files are.
@@ -65,6 +68,7 @@ impl LoadRequest {
             force: false,
             strict: false,
             evolve: false,
+            edition: Edition::First,
             new_table: false,
             all_records: false,
             max_files: MAX_FILES,
@@ -91,6 +95,7 @@ impl LoadRequest {
             let mode = OnChange::ALL.into_iter().find(|mode| name.eq_ignore_ascii_case(mode.as_str()));
             mode.ok_or_else(|| invalid("on_change", "'skip', 'replace', 'append' or 'error'"))
         };
+        let edition = call.named("edition").and_then(FunctionArg::count);
         let max_files = call.named("max_file_count").and_then(FunctionArg::count);
         Ok(Self {
             files: Files { location: text("location").unwrap_or_default(), choice },
@@ -112,6 +117,7 @@ impl LoadRequest {
             force: flag("force") == Some(true),
             strict: flag("strict") == Some(true),
             evolve: flag("evolve") == Some(true),
+            edition: edition.map_or(Ok(Edition::First), |number| Edition::parse(&number.to_string()))?,
             new_table: flag("new_table") == Some(true),
             all_records: flag("all_records") == Some(true),
             max_files: max_files.map_or(MAX_FILES, |count| usize::try_from(count).unwrap_or(usize::MAX)),
@@ -149,7 +155,11 @@ impl LoadRequest {
         let texts =
             texts.into_iter().filter_map(|(name, text)| Some(format!("{name} => {}, ", literal(&text?))));
         let flags = flags.into_iter().filter_map(|(name, flag)| Some(format!("{name} => {}, ", flag?)));
-        format!("plan_load({}max_file_count => {})", texts.chain(flags).collect::<String>(), self.max_files)
+        let mut arguments: String = texts.chain(flags).collect();
+        if !self.edition.is_first() {
+            arguments += &format!("edition => {}, ", self.edition);
+        }
+        format!("plan_load({arguments}max_file_count => {})", self.max_files)
     }
 
     pub(super) fn for_detection(&self) -> Request<'_> {

@@ -3,6 +3,7 @@
 use stevedore_parser::Statement;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
 
@@ -12,6 +13,7 @@ use crate::{Detected, FormatOptions, Header, remembered};
 #[derive(Default)]
 pub(super) struct Target {
     is_new: bool,
+    pub(super) edition: Edition,
     pub(super) is_strict: bool,
     /// Whether a NOT NULL column has no DEFAULT.
     pub(super) has_required_columns: bool,
@@ -20,7 +22,8 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn to_create(request: &LoadRequest) -> Self {
-        Self { is_new: true, is_strict: request.strict, ..Self::default() }
+        let is_strict = request.strict || !request.edition.is_first();
+        Self { is_new: true, edition: request.edition, is_strict, ..Self::default() }
     }
 
     pub(super) async fn existing(planner: &Planner<'_>) -> Result<Self> {
@@ -31,6 +34,7 @@ impl Target {
         let is_strict = create.is_enabled("strict");
         Ok(Self {
             is_new: false,
+            edition: create.edition(),
             is_strict,
             has_required_columns: create
                 .columns

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{self, LoadRules, OnWarning, SKIP_DELIVERY};
 use stevedore_types::options::ValueType::{
@@ -43,6 +44,10 @@ macro_rules! copy_options {
             #[doc(hidden)]
             #[serde(skip)]
             pub is_of_pipe: bool,
+            /// That of the table. Set when the statement is bound.
+            #[doc(hidden)]
+            #[serde(skip)]
+            pub edition: Edition,
             /// Notes about options of other systems that the statement set and that have no effect. Not stored.
             #[serde(skip)]
             pub warnings: Vec<String>,
@@ -309,6 +314,7 @@ impl CopyOptions {
             skips_deliveries: self.skips_deliveries,
             only_declared_defaults: self.implicit_defaults == Some(false),
             single_file_snapshots: self.single_file_snapshots,
+            edition: self.edition,
             ..LoadRules::default()
         }
     }

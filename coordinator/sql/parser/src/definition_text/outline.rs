@@ -239,7 +239,10 @@ fn span_of(tokens: &[Token]) -> Range<usize> {
 }
 
 fn word_of(text: &str, token: &Token) -> String {
-    text[token.start..token.end].to_ascii_uppercase()
+    match &token.tok {
+        Tok::Word(word) => word.to_ascii_uppercase(),
+        _ => text[token.start..token.end].to_ascii_uppercase(),
+    }
 }
 
 fn identity_of(text: &str, tokens: &[Token]) -> String {
@@ -248,6 +251,8 @@ fn identity_of(text: &str, tokens: &[Token]) -> String {
         words.push(match &token.tok {
             Tok::Word(word) | Tok::Quoted(word) => word.to_lowercase(),
             Tok::Str(value) => format!("{value:?}"),
+            Tok::Number(number) => number.clone(),
+            Tok::Sym(symbol) => (*symbol).to_owned(),
             _ => text[token.start..token.end].to_owned(),
         });
     }

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::OptionValue;
 use stevedore_types::options::{OptionSpec, ValueType, find_option, names_of, table};
 use stevedore_types::schema::checks::Check;
@@ -537,6 +538,10 @@ impl<'a> Parser<'a> {
             }
             return Ok(Statement::AlterTableSetOptions { table, if_exists, options });
         }
+        if self.unset_edition() {
+            let options = vec![(table::EDITION.to_owned(), Edition::First.to_string())];
+            return Ok(Statement::AlterTableSetOptions { table, if_exists, options });
+        }
         for (words, what) in [
             (&["UNSET"][..], "UNSET OPTIONS"),
             (&["FLASHBACK"], "FLASHBACK"),
@@ -552,6 +557,20 @@ impl<'a> Parser<'a> {
             }
         }
         Err(self.expected("ADD COLUMN, ADD CONSTRAINT, SET OPTIONS, DROP, RENAME or MODIFY"))
+    }
+
+    /// `UNSET [OPTIONS] EDITION`, with or without parentheses, at the end of the statement.
+    fn unset_edition(&mut self) -> bool {
+        let start = self.pos;
+        if self.eat_kw("UNSET") {
+            self.eat_kw("OPTIONS");
+            let has_parentheses = self.eat_sym("(");
+            if self.eat_kw("EDITION") && (!has_parentheses || self.eat_sym(")")) && self.at_end() {
+                return true;
+            }
+        }
+        self.pos = start;
+        false
     }
 
     /// After ADD COLUMN: `column.[field.]name type`. Returns `None` if the name has no dot.
