@@ -9,12 +9,14 @@ use arrow::array::RecordBatch;
 use stevedore_sql::ast::{ObjectKind as Kind, Statement};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result, quote};
+use strum::IntoStaticStr;
 
 use super::objects::{Object, References, body_statements};
 use super::script::{DEFAULT_DATABASE, Effect, Step};
 use crate::client::{Client, single_value};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(super) enum Action {
     Create,
     Alter,
@@ -26,13 +28,7 @@ pub(super) enum Action {
 
 impl Action {
     pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::Create => "create",
-            Self::Alter => "alter",
-            Self::Drop => "drop",
-            Self::Unchanged => "unchanged",
-            Self::Run => "run",
-        }
+        self.into()
     }
 }
 

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_types::drift::{Change, Fix, PipeFix, Question};
 use stevedore_types::quote::{identifier, literal};
+use stevedore_types::wording::and_more;
 use stevedore_types::{Error, Result};
 
 use crate::apply::{KEEP_DIRECTIVE, ScriptUpdate, Step, Variables, find_updates, print_line};
@@ -142,11 +143,7 @@ async fn describe_absence(client: &Client, pipe: Option<&str>) -> Result<String>
 
 impl Prompt {
     fn for_held_files(shared: &PipeFix) -> Result<Self> {
-        let more = if shared.files.len() > 1 {
-            format!(" and {} more", shared.files.len() - 1)
-        } else {
-            String::new()
-        };
+        let more = and_more(" ", shared.files.len() as u64 - 1);
         Ok(Self {
             id: shared.id(),
             subject: format!("pipe {} holds '{}'{more}", shared.pipe, shared.files[0]),

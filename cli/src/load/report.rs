@@ -16,6 +16,7 @@ use serde_json::json;
 use stevedore_proto::v1;
 use stevedore_types::Result;
 use stevedore_types::file_fate::FileFate;
+use stevedore_types::wording::plural;
 
 use super::{job, print_note};
 use crate::client::Client;
@@ -243,7 +244,7 @@ fn rejected(rows: u64, files: u64) -> String {
 
 /// `1 row`, `1,000 rows`.
 pub(crate) fn counted(count: u64, what: &str) -> String {
-    format!("{} {what}{}", indicatif::HumanCount(count), if count == 1 { "" } else { "s" })
+    format!("{} {}", indicatif::HumanCount(count), plural(count, what))
 }
 
 fn batch_of(files: &[v1::JobFile], tolerated: bool) -> Result<RecordBatch> {

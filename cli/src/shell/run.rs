@@ -8,6 +8,7 @@ use stevedore_proto::v1;
 use stevedore_sql::ast::{Statement as Parsed, TransactionControl};
 use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::diagnostic::{Diagnostic, Note};
+use stevedore_types::wording::counted;
 use stevedore_types::{Error, Result};
 
 use super::interrupt::ScriptState;
@@ -196,10 +197,7 @@ fn skipped_text(skipped: impl IntoIterator<Item = (String, u64)>) -> String {
     let mut parts: Vec<String> = skipped
         .into_iter()
         .filter(|(_, count)| *count > 0)
-        .map(|(reason, count)| {
-            let files = if count == 1 { "file" } else { "files" };
-            format!("{count} {files} {}", reason.replace('_', " "))
-        })
+        .map(|(reason, count)| format!("{} {}", counted(count, "file"), reason.replace('_', " ")))
         .collect();
     parts.sort();
     if parts.is_empty() { String::new() } else { format!(" skipped: {}", parts.join(", ")) }

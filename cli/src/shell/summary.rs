@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use indicatif::HumanCount;
+use stevedore_types::wording::counted;
 
 use super::output::screen::Seen;
 
@@ -57,8 +58,7 @@ fn listed(names: &[String]) -> String {
     let told = names.iter().take(NAMES).map(String::as_str).collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(NAMES) {
         0 => told,
-        1 => format!("{told} and 1 more column"),
-        others => format!("{told} and {others} more columns"),
+        others => format!("{told} and {}", counted(others as u64, "more column")),
     }
 }
 

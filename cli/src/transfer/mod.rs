@@ -26,6 +26,7 @@ use stevedore_proto::v1;
 use stevedore_sql::ast::{LocationRef, Statement};
 use stevedore_types::backoff::Backoff;
 use stevedore_types::{Error, Result};
+use strum::IntoStaticStr;
 use tokio::io::AsyncReadExt;
 
 use crate::client::Client;
@@ -40,7 +41,8 @@ const BACKOFF: Backoff = Backoff::unbounded(Duration::from_millis(200));
 const PIECE_BYTES: usize = 256 << 10;
 
 /// The outcome of a file's transfer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 enum Outcome {
     /// The file was transferred.
     Success,
@@ -50,10 +52,7 @@ enum Outcome {
 
 impl Outcome {
     fn as_str(self) -> &'static str {
-        match self {
-            Self::Success => "SUCCESS",
-            Self::Skipped => "SKIPPED",
-        }
+        self.into()
     }
 }
 

@@ -4,12 +4,14 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 use crate::diagnostic::{Attached, Code, Diagnostic};
 
 /// The category of an error, coarse enough to map to gRPC codes and exit codes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum ErrorKind {
     /// The statement, option, URL or message is invalid and must be changed.
     InvalidInput,
@@ -44,22 +46,7 @@ pub enum ErrorKind {
 impl ErrorKind {
     /// The name used on the wire and in logs (`snake_case`).
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::InvalidInput => "invalid_input",
-            Self::NotFound => "not_found",
-            Self::AlreadyExists => "already_exists",
-            Self::Conflict => "conflict",
-            Self::Unauthenticated => "unauthenticated",
-            Self::PermissionDenied => "permission_denied",
-            Self::Unsupported => "unsupported",
-            Self::BadData => "bad_data",
-            Self::Storage => "storage",
-            Self::Unavailable => "unavailable",
-            Self::ResourceExhausted => "resource_exhausted",
-            Self::Cancelled => "cancelled",
-            Self::OutcomeUnknown => "outcome_unknown",
-            Self::Internal => "internal",
-        }
+        self.into()
     }
 
     /// The inverse of [`ErrorKind::as_str`]; an unknown name is [`ErrorKind::Internal`].

@@ -3,9 +3,12 @@
 //! Jobs, pipes and the ledger keep finer statuses of their own, each of which maps to one of these.
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[derive(IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum FileFate {
     /// A pipe or a later load will take it, or its load has not committed yet.
     Pending,
@@ -23,26 +26,10 @@ pub enum FileFate {
 }
 
 impl FileFate {
-    pub const ALL: [Self; 7] = [
-        Self::Pending,
-        Self::Loaded,
-        Self::PartiallyLoaded,
-        Self::Empty,
-        Self::Held,
-        Self::Dismissed,
-        Self::Removed,
-    ];
+    pub const ALL: [Self; 7] = *Self::VARIANTS.as_array().unwrap();
 
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Loaded => "loaded",
-            Self::PartiallyLoaded => "partially_loaded",
-            Self::Empty => "empty",
-            Self::Held => "held",
-            Self::Dismissed => "dismissed",
-            Self::Removed => "removed",
-        }
+        self.into()
     }
 
     /// The state in which a job leaves a file, from the name of its status or skip reason on the wire.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::clock::UnixMillis;
 
@@ -69,8 +70,9 @@ pub struct FileEntry {
 }
 
 /// ON_CHANGE: what a COPY does with a file whose content has changed since it was loaded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, IntoStaticStr, VariantArray)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum OnChange {
     Skip,
     /// Loads it, and removes the rows of its earlier versions in the same commit.
@@ -81,15 +83,10 @@ pub enum OnChange {
 }
 
 impl OnChange {
-    pub const ALL: [Self; 4] = [Self::Skip, Self::Replace, Self::Append, Self::Error];
+    pub const ALL: [Self; 4] = *Self::VARIANTS.as_array().unwrap();
 
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Skip => "skip",
-            Self::Replace => "replace",
-            Self::Append => "append",
-            Self::Error => "error",
-        }
+        self.into()
     }
 
     /// Whether a changed file is loaded.

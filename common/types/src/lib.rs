@@ -65,6 +65,8 @@ pub mod storage_type;
 pub mod store_kind;
 pub mod unloaded_file;
 pub mod uploaded_file;
+#[doc(hidden)]
+pub mod wording;
 pub mod worker_group;
 
 pub use error::{Error, ErrorKind, Result};

@@ -1,27 +1,26 @@
 //! The message queues from which pipes receive events.
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::storage_type::StorageType;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantArray)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum QueueKind {
     Sqs,
     AzureQueue,
+    #[strum(serialize = "PUBSUB")]
     PubSub,
 }
 
 impl QueueKind {
-    pub const ALL: [Self; 3] = [Self::Sqs, Self::AzureQueue, Self::PubSub];
+    pub const ALL: [Self; 3] = *Self::VARIANTS.as_array().unwrap();
 
     /// The TYPE of a notification integration.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Sqs => "SQS",
-            Self::AzureQueue => "AZURE_QUEUE",
-            Self::PubSub => "PUBSUB",
-        }
+        self.into()
     }
 
     /// The type of the connection that provides the credentials.

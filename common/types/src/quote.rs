@@ -20,6 +20,11 @@ pub fn name(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
+/// Quotes the name of a column or an alias in the SQL that workers run, where these are in lower case.
+pub fn worker_name(text: &str) -> String {
+    name(&text.to_lowercase())
+}
+
 /// Whether `text` is one word, which case folding does not change.
 pub fn is_plain(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')

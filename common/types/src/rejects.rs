@@ -1,5 +1,7 @@
 //! The table that receives the rejected rows of a COPY (the option REJECTS).
 
+use strum::IntoStaticStr;
+
 use crate::sql_type::SqlType;
 
 /// The names and types of its columns. All are nullable.
@@ -16,8 +18,9 @@ pub const COLUMNS: [(&str, SqlType); 9] = [
 ];
 
 /// Why a row or a file was rejected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
 #[non_exhaustive]
+#[strum(serialize_all = "snake_case")]
 pub enum RejectCode {
     /// A value cannot be converted to its type, or would be changed by the conversion.
     InvalidValue,
@@ -44,17 +47,6 @@ pub enum RejectCode {
 impl RejectCode {
     /// The value of the column `error_code`. Users' queries depend on these names.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::InvalidValue => "invalid_value",
-            Self::NullValue => "null_value",
-            Self::ColumnCount => "column_count",
-            Self::MissingField => "missing_field",
-            Self::UnknownField => "unknown_field",
-            Self::MalformedRecord => "malformed_record",
-            Self::InvalidEncoding => "invalid_encoding",
-            Self::ExpressionError => "expression_error",
-            Self::FileError => "file_error",
-            Self::CheckViolation => "check_violation",
-        }
+        self.into()
     }
 }

@@ -258,7 +258,7 @@ impl fmt::Display for SqlType {
                     if is_plain_identifier(name) {
                         write!(f, "{name} {ty}")?;
                     } else {
-                        write!(f, "\"{}\" {ty}", name.replace('"', "\"\""))?;
+                        write!(f, "{} {ty}", crate::quote::name(name))?;
                     }
                 }
                 f.write_str(")")

@@ -5,11 +5,13 @@
 
 use std::fmt;
 
+use strum::VariantArray;
+
 use crate::storage_type::{ConnectionKey, KeyValue, StorageTraits};
 use crate::{Error, Result};
 
 /// A kind of store, by protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, VariantArray)]
 pub enum StoreKind {
     S3,
     Azblob,
@@ -26,20 +28,8 @@ pub enum StoreKind {
     Memory,
 }
 
-/// Every kind that a URI can name, in the order in which messages list them. Omitting one is a compile error.
-const NAMED: [StoreKind; StoreKind::Memory as usize] = [
-    StoreKind::S3,
-    StoreKind::Azblob,
-    StoreKind::Gcs,
-    StoreKind::Oss,
-    StoreKind::Cos,
-    StoreKind::Hf,
-    StoreKind::Ipfs,
-    StoreKind::Https,
-    StoreKind::Http,
-    StoreKind::Fs,
-    StoreKind::Sftp,
-];
+/// Every kind that a URI can name, in the order in which messages list them.
+const NAMED: [StoreKind; StoreKind::Memory as usize] = *StoreKind::VARIANTS.first_chunk().unwrap();
 
 /// Schemes that are recognized but not implemented.
 const NOT_BUILT: &[&str] = &["azfs", "obs", "webhdfs", "hdfs"];

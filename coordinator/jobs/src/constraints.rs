@@ -248,7 +248,7 @@ fn columns_to_read(
     if fields.is_empty() {
         fields.extend(existing.fields().first());
     }
-    Ok(fields.iter().map(|field| (field.id, quote::name(&field.name.to_lowercase()))).collect())
+    Ok(fields.iter().map(|field| (field.id, quote::worker_name(&field.name))).collect())
 }
 
 /// The change of a table in the cluster's own catalog.

@@ -9,6 +9,7 @@ use stevedore_state::pipes::{
     self, ALERT_AT_ATTEMPT, Dismissal, FileState, Origin, Pipe, PipeFile, PipeStep,
 };
 use stevedore_state::view::ReadView;
+use stevedore_types::wording::and_more;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::bound::Binder;
@@ -220,11 +221,9 @@ async fn propose_between_batches(replica: &Replica, pipe: &Pipe, dismissals: Vec
 }
 
 fn list_names(pipe: &Pipe, paths: &[String]) -> Option<String> {
-    let names: Vec<&str> = paths.iter().take(MAX_LISTED_NAMES).map(|path| pipe.scope.name_of(path)).collect();
-    let list = names.join(", ");
-    match paths.len() - names.len() {
-        0 if names.is_empty() => None,
-        0 => Some(list),
-        more => Some(format!("{list}, and {more} more")),
+    if paths.is_empty() {
+        return None;
     }
+    let names: Vec<&str> = paths.iter().take(MAX_LISTED_NAMES).map(|path| pipe.scope.name_of(path)).collect();
+    Some(names.join(", ") + &and_more(", ", (paths.len() - names.len()) as u64))
 }

@@ -9,6 +9,7 @@ use stevedore_state::tasks::Run;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::wording::and_more;
 
 use crate::problem::{ObjectType, Problem, ProblemKind, Severity};
 use crate::target::Target;
@@ -251,11 +252,7 @@ impl Finding {
                     last = last.seen_by(rights, may(Privilege::Select, &self.target.object)?)?;
                 }
                 let file = last.file.map(|file| format!("file '{file}': ")).unwrap_or_default();
-                let more = if summary.count > 1 {
-                    format!(", and {} more", summary.count - 1)
-                } else {
-                    String::new()
-                };
+                let more = and_more(", ", summary.count.saturating_sub(1));
                 format!("{file}{} ({}{more})", last.message, last.code.as_str())
             }
         })

@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 pub const DEFAULT_WARNING_HOURS: u32 = 24;
 
@@ -33,6 +34,8 @@ pub enum ProblemKind {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum ObjectType {
     Coordinator,
     Worker,
@@ -48,23 +51,15 @@ pub enum ObjectType {
 
 impl ObjectType {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Coordinator => "coordinator",
-            Self::Worker => "worker",
-            Self::Warehouse => "warehouse",
-            Self::Integration => "integration",
-            Self::Pipe => "pipe",
-            Self::Task => "task",
-            Self::Stream => "stream",
-            Self::Table => "table",
-            Self::Stage => "stage",
-        }
+        self.into()
     }
 }
 
 /// After an `error`, rows have stopped or soon will. After a `warning`, they may be incomplete or wrong.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Severity {
     #[default]
     Error,
@@ -73,10 +68,7 @@ pub enum Severity {
 
 impl Severity {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Error => "error",
-            Self::Warning => "warning",
-        }
+        self.into()
     }
 }
 

@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use stevedore_types::Error;
 use stevedore_types::ids::NodeId;
+use strum::IntoStaticStr;
 use tokio::sync::broadcast;
 
 use crate::state_store::Membership;
 
 /// The Raft role of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Role {
     /// Follows a leader, or waits for one.
     #[default]
@@ -22,12 +24,7 @@ pub enum Role {
 impl Role {
     /// The name for logs and metrics.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Follower => "follower",
-            Self::PreCandidate => "pre_candidate",
-            Self::Candidate => "candidate",
-            Self::Leader => "leader",
-        }
+        self.into()
     }
 }
 

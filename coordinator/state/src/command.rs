@@ -38,6 +38,7 @@ use stevedore_types::ids::{
 use stevedore_types::secret::Sealed;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
+use strum::IntoStaticStr;
 
 use crate::accounts::sponsors::AccessChange;
 use crate::accounts::{AccountCommand, Grantee};
@@ -119,9 +120,10 @@ impl Envelope {
 }
 
 /// A change to the replicated state.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[allow(clippy::large_enum_variant, reason = "released variants cannot be boxed")]
+#[strum(serialize_all = "snake_case")]
 pub enum Command {
     /// Does nothing. Used as a barrier.
     Noop,
@@ -547,55 +549,9 @@ impl Command {
     /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Noop => "noop",
-            Self::Bootstrap { .. } => "bootstrap",
-            Self::RaiseLevel { .. } => "raise_level",
-            Self::RecordRejectedPassword { .. } => "record_rejected_password",
-            Self::RaiseWorkerLevel { .. } => "raise_worker_level",
-            Self::RelocateWarehouse { .. } => "relocate_warehouse",
-            Self::RecordCopiedDirectory { .. } => "record_copied_directory",
-            Self::ProtectPaths { .. } => "protect_paths",
-            Self::CreateDatabase { .. } => "create_database",
-            Self::DropDatabase { .. } => "drop_database",
-            Self::CreateTable(_) => "create_table",
-            Self::DropTable { .. } => "drop_table",
-            Self::UndropTable { .. } => "undrop_table",
-            Self::RenameTable { .. } => "rename_table",
-            Self::CommitTable(_) => "commit_table",
-            Self::CreateConnection { .. } => "create_connection",
-            Self::AlterConnection { .. } => "alter_connection",
-            Self::DropConnection { .. } => "drop_connection",
-            Self::CreateStage { .. } => "create_stage",
-            Self::AlterStage { .. } => "alter_stage",
-            Self::DropStage { .. } => "drop_stage",
-            Self::CreateFileFormat { .. } => "create_file_format",
-            Self::DropFileFormat { .. } => "drop_file_format",
-            Self::CreateJob { .. } => "create_job",
-            Self::CreateQueryJob { .. } => "create_query_job",
-            Self::ClaimFiles { .. } => "claim_files",
-            Self::SkipFiles { .. } => "skip_files",
-            Self::PlanSlices { .. } => "plan_slices",
-            Self::ReserveColumns { .. } => "reserve_columns",
-            Self::ReopenSlices { .. } => "reopen_slices",
-            Self::SealJob { .. } => "seal_job",
-            Self::LeaseSlice { .. } => "lease_slice",
-            Self::ReleaseSlice { .. } => "release_slice",
-            Self::StageReport { .. } => "stage_report",
-            Self::FailSlice { .. } => "fail_slice",
-            Self::BeginCommit { .. } => "begin_commit",
-            Self::CommitJob(_) => "commit_job",
-            Self::CommitJobs(_) => "commit_jobs",
-            Self::RecordPurged { .. } => "record_purged",
-            Self::EndPurge { .. } => "end_purge",
-            Self::EndJob { .. } => "end_job",
-            Self::SettleLedger { .. } => "settle_ledger",
-            Self::SweepLedger { .. } => "sweep_ledger",
-            Self::TrimJobs { .. } => "trim_jobs",
-            Self::ForgetJobs { .. } => "forget_jobs",
             Self::ChangeLedger { .. } | Self::LoadStep { .. } => "change_ledger",
             Self::PipeStep { .. } => "change_pipe",
             Self::CreateLoadJob { .. } => "create_job",
-            Self::RemoveLoads { .. } => "remove_loads",
             Self::Procedure(command) => command.name(),
             Self::Keyed(command) => command.name(),
             Self::Pipe(command) => command.name(),
@@ -604,7 +560,6 @@ impl Command {
             Self::Imports(ImportCommand::Record { .. }) => "record_imports",
             Self::Vacuum(_) => "vacuum_table",
             Self::View(command) => command.change.name(),
-            Self::Redefine(_) => "redefine",
             Self::External(command) => command.name(),
             Self::CommitWithWarnings { .. } => "commit_tables",
             Self::Catalog(command) => command.name(),
@@ -613,10 +568,7 @@ impl Command {
             Self::Transaction(command) => command.name(),
             Self::Session(command) => command.name(),
             Self::Problem(command) => command.name(),
-            Self::RecordDefinition { .. } => "record_definition",
             Self::Rebuild(command) => command.name(),
-            Self::AdmitTable { .. } => "admit_table",
-            Self::NoteOutsideJob { .. } => "note_outside_job",
             Self::Member(command) => command.name(),
             Self::Account(command) => command.name(),
             Self::Sealing(command) => command.name(),
@@ -624,8 +576,7 @@ impl Command {
             Self::Owned { owner: _, command }
             | Self::Sponsored { changes: _, command }
             | Self::Diagnosed { diagnostics: _, command } => command.name(),
-            Self::NoteWorkerGroup { .. } => "note_worker_group",
-            Self::ForgetWorkerGroup { .. } => "forget_worker_group",
+            _ => self.into(),
         }
     }
 

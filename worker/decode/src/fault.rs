@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::diagnostic::{Code, Diagnostic, FailedCast};
 use stevedore_types::rejects::RejectCode;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::wording::counted;
 use stevedore_types::{Error, Result};
 
 use crate::errors::cut;
@@ -131,10 +132,7 @@ impl Fault {
 
     pub(crate) fn column_count(expected: usize, found: usize) -> Self {
         let kind = if found < expected { FaultKind::TooFewFields } else { FaultKind::TooManyFields };
-        Self::new(
-            kind,
-            format!("expected {expected} column{}, found {found}", if expected == 1 { "" } else { "s" }),
-        )
+        Self::new(kind, format!("expected {}, found {found}", counted(expected as u64, "column")))
     }
 
     /// The error of an expression whose cast has this fault.

@@ -7,6 +7,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_proto::v1::{QuerySpec, TableTarget};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::checks::{Check, applicable};
+use stevedore_types::wording::counted;
 use stevedore_types::{Error, Result, quote};
 
 use super::insert::Insert;
@@ -86,9 +87,9 @@ impl SliceRunner {
 }
 
 fn has_nulls(table: &str, column: &str, count: usize) -> Error {
-    let rows = if count == 1 { "row" } else { "rows" };
+    let rows = counted(count as u64, "row");
     Error::bad_data(format!(
-        "column '{column}' cannot be changed to NOT NULL: it is NULL in {count} {rows} of table '{table}'"
+        "column '{column}' cannot be changed to NOT NULL: it is NULL in {rows} of table '{table}'"
     ))
     .about(column)
     .hint(format!("update or delete the rows WHERE {} IS NULL first", quote::identifier(column)))

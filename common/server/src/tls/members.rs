@@ -3,7 +3,6 @@
 //! A cluster certificate is signed by one of the cluster's CAs and states its role in a URI: `stevedore://CLUSTER/coordinator`,
 //! `stevedore://CLUSTER/worker`, or both.
 
-use std::fmt;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -20,6 +19,7 @@ use rustls::{
     SignatureScheme,
 };
 use stevedore_types::error::{Error, Result};
+use strum::VariantArray;
 use webpki::EndEntityCert;
 
 use super::revoked::fingerprint_of;
@@ -28,7 +28,8 @@ use super::{Certificates, ClientTls, ServerTls};
 const SCHEME: &str = "stevedore://";
 
 /// The role of a process in its cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum Role {
     /// Holds the catalog and the jobs.
     Coordinator,
@@ -37,24 +38,9 @@ pub enum Role {
 }
 
 impl Role {
-    const ALL: [Self; 2] = [Self::Coordinator, Self::Worker];
-
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Coordinator => "coordinator",
-            Self::Worker => "worker",
-        }
-    }
-
     /// The URI that identifies this role of a cluster in a certificate.
     pub fn uri(self, cluster: &str) -> String {
-        format!("{SCHEME}{cluster}/{}", self.as_str())
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
+        format!("{SCHEME}{cluster}/{self}")
     }
 }
 
@@ -63,7 +49,7 @@ pub(super) fn memberships(certificate: &CertificateDer<'_>) -> Vec<(String, Role
     let Ok(parsed) = EndEntityCert::try_from(certificate) else { return Vec::new() };
     let membership = |uri: &str| {
         let (cluster, role) = uri.strip_prefix(SCHEME)?.rsplit_once('/')?;
-        let role = Role::ALL.into_iter().find(|known| known.as_str() == role)?;
+        let role = *Role::VARIANTS.iter().find(|known| known.to_string() == role)?;
         Some((cluster.to_owned(), role))
     };
     parsed.valid_uri_names().filter_map(membership).collect()
@@ -118,7 +104,7 @@ impl ClusterTls {
     /// Internal, if rustls rejects the settings.
     pub fn server(&self) -> Result<ServerTls> {
         let mut config = ServerConfig::builder_with_protocol_versions(&[&TLS13])
-            .with_client_cert_verifier(Arc::new(self.verifier(&Role::ALL)?))
+            .with_client_cert_verifier(Arc::new(self.verifier(Role::VARIANTS)?))
             .with_cert_resolver(self.certificates.clone());
         // Disable session resumption, so that a client presents its certificate on every connection.
         config.session_storage = Arc::new(NoServerSessionStorage {});

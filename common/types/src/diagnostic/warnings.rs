@@ -11,8 +11,9 @@ use crate::{Error, Result};
 const LEVEL_5_CODES: [Code; 4] =
     [Code::FIRST_VALUES, Code::REPEATED_SNAPSHOT, Code::DOUBTFUL_DIALECT, Code::UNSAFE_CHANGES];
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum WarningAction {
     #[default]
     Continue,
@@ -160,16 +161,6 @@ fn codes_for_on_warning() -> Vec<Code> {
 
 fn list<'a>(codes: impl IntoIterator<Item = &'a Code>) -> String {
     codes.into_iter().map(Code::as_str).collect::<Vec<_>>().join(", ")
-}
-
-impl fmt::Display for WarningAction {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Continue => "CONTINUE",
-            Self::SkipFile => "SKIP_FILE",
-            Self::Abort => "ABORT",
-        })
-    }
 }
 
 /// The option's value in SQL.

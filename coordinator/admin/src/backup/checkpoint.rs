@@ -103,7 +103,7 @@ pub(crate) struct PipeState {
     pub(crate) id: PipeId,
     pub(crate) name: String,
     pub(crate) is_paused: bool,
-    /// Of what decides which files it loads, and how.
+    /// A SHA-256 hash of the statement, settings and location, which shows whether the pipe was altered after a backup.
     pub(crate) digest: [u8; 32],
 }
 

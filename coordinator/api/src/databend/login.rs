@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use stevedore_cluster::security::sign_in::{Caller, SESSION_LIFE_MS, SessionToken};
 use stevedore_engine::{DATABEND_VERSION, Engine, WAREHOUSE};
 use stevedore_state::accounts::Rights;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result, quote};
 use uuid::Uuid;
 
 use super::AppState;
@@ -61,7 +61,7 @@ async fn check(engine: &Engine, session: &mut Session) -> Result<()> {
     let database = Some(&client.database).filter(|name| *name != DEFAULT);
     for (verb, name) in [("SET ROLE", client.roles.current.as_ref()), ("USE", database)] {
         let Some(name) = name else { continue };
-        let sql = format!("{verb} \"{}\"", name.replace('"', "\"\""));
+        let sql = format!("{verb} {}", quote::name(name));
         engine.execute(&client.statement(sql, None)).boxed().await?;
     }
     Ok(())

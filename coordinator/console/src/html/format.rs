@@ -1,6 +1,7 @@
 //! Numbers, sizes, durations and names as people read them.
 
 use bytesize::ByteSize;
+use stevedore_types::wording::plural;
 
 /// `1,234,567`.
 pub(crate) fn count(number: u64) -> String {
@@ -13,7 +14,7 @@ pub(crate) fn count(number: u64) -> String {
 
 /// `1 file`, `2 files`.
 pub(crate) fn counted(number: u64, noun: &str) -> String {
-    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
+    format!("{} {}", count(number), plural(number, noun))
 }
 
 /// `2.5M`, for the round numbers of an axis.

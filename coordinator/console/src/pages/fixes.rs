@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use serde::Deserialize;
 use stevedore_types::drift::PipeFix;
+use stevedore_types::wording::and_more;
 use stevedore_types::{Error, Result};
 
 use super::{ActionResult, PageResult};
@@ -85,10 +86,8 @@ fn with_answer(answers: &[usize], question: usize, answer: usize) -> Vec<usize> 
 
 fn fix_card(shared: &PipeFix, answers: &[usize]) -> Result<Markup> {
     let statements = shared.statements(answers)?.join(";\n");
-    let mut title = format!("{}: {}", shared.pipe, shared.files[0]);
-    if shared.files.len() > 1 {
-        title += &format!(" and {} more", shared.files.len() - 1);
-    }
+    let more = and_more(" ", shared.files.len() as u64 - 1);
+    let title = format!("{}: {}{more}", shared.pipe, shared.files[0]);
     let content = html! {
         div.fix {
             @if shared.fix.questions.is_empty() { p { (shared.fix.summary()) } }

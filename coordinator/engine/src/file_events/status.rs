@@ -3,10 +3,13 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_types::file_fate::FileFate;
+use strum::{IntoStaticStr, VariantArray};
 
 /// What became of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum FileStatus {
     /// A pipe will load it, or try again.
     Pending,
@@ -28,30 +31,10 @@ pub enum FileStatus {
 }
 
 impl FileStatus {
-    pub const ALL: [Self; 9] = [
-        Self::Pending,
-        Self::Loading,
-        Self::Loaded,
-        Self::PartiallyLoaded,
-        Self::Rejected,
-        Self::Reverted,
-        Self::Removed,
-        Self::Empty,
-        Self::Skipped,
-    ];
+    pub const ALL: [Self; 9] = *Self::VARIANTS.as_array().unwrap();
 
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Loading => "loading",
-            Self::Loaded => "loaded",
-            Self::PartiallyLoaded => "partially_loaded",
-            Self::Rejected => "rejected",
-            Self::Reverted => "reverted",
-            Self::Removed => "removed",
-            Self::Empty => "empty",
-            Self::Skipped => "skipped",
-        }
+        self.into()
     }
 
     pub(crate) fn has_rows(self) -> bool {

@@ -12,6 +12,7 @@ use stevedore_state::accounts::{Identity, Rights};
 use stevedore_state::activity::{Loaded, Series};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
+use strum::IntoStaticStr;
 
 use super::{Monitor, time};
 
@@ -21,8 +22,9 @@ pub struct ActivityFilter {
     pub period: Period,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Period {
     /// 60 buckets of one minute.
     Hour,
@@ -37,12 +39,7 @@ pub enum Period {
 
 impl Period {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Hour => "hour",
-            Self::Day => "day",
-            Self::Week => "week",
-            Self::Month => "month",
-        }
+        self.into()
     }
 
     fn series(self) -> Series {

@@ -12,6 +12,7 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
+use strum::IntoStaticStr;
 
 use super::load_files::SkipReason;
 use super::load_targets::{may_on_table, table_with_load};
@@ -52,8 +53,9 @@ pub struct PhaseTime {
     pub duration_ms: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Step {
     /// Listing and claiming files, and planning slices.
     Claiming,
@@ -69,13 +71,7 @@ pub enum Step {
 
 impl Step {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Claiming => "claiming",
-            Self::Waiting => "waiting",
-            Self::Running => "running",
-            Self::Committing => "committing",
-            Self::Purging => "purging",
-        }
+        self.into()
     }
 }
 
@@ -101,8 +97,9 @@ pub struct SkippedCount {
 }
 
 /// Whether REVERT JOB can remove the rows of a load.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum RevertState {
     /// The user can revert it.
     Possible,
@@ -116,12 +113,7 @@ pub enum RevertState {
 
 impl RevertState {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Possible => "possible",
-            Self::PartlyReverted => "partly_reverted",
-            Self::Reverted => "reverted",
-            Self::Impossible => "impossible",
-        }
+        self.into()
     }
 
     pub fn is_possible(self) -> bool {

@@ -13,6 +13,7 @@ use stevedore_types::diagnostic::Diagnostic;
 use stevedore_types::file_fate::FileFate;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::privilege::Privilege;
+use strum::IntoStaticStr;
 
 use super::Monitor;
 use super::load_targets::{may_on_table, table_with_load};
@@ -73,8 +74,9 @@ pub struct LoadFile {
     pub file_state: FileFate,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum LoadFileStatus {
     /// Not read to the end yet.
     Pending,
@@ -100,24 +102,14 @@ pub enum LoadFileStatus {
 
 impl LoadFileStatus {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Read => "read",
-            Self::Loaded => "loaded",
-            Self::PartiallyLoaded => "partially_loaded",
-            Self::Failed => "failed",
-            Self::Empty => "empty",
-            Self::NotLoaded => "not_loaded",
-            Self::Reverted => "reverted",
-            Self::Removed => "removed",
-            Self::Skipped => "skipped",
-        }
+        self.into()
     }
 }
 
 /// Why a listed file was not read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum SkipReason {
     /// It was loaded before.
     AlreadyLoaded,
@@ -137,15 +129,7 @@ pub enum SkipReason {
 
 impl SkipReason {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::AlreadyLoaded => "already_loaded",
-            Self::Changed => "changed",
-            Self::Claimed => "claimed",
-            Self::Empty => "empty",
-            Self::OverMaxFiles => "over_max_files",
-            Self::Rejected => "rejected",
-            Self::Reverted => "reverted",
-        }
+        self.into()
     }
 }
 

@@ -15,6 +15,7 @@ use stevedore_state::accounts::{Grantee, Identity, Rights, Seen};
 use stevedore_state::jobs::{self, IndexedJob, Job, JobKind, JobPhase, JobSpec, JobSummary};
 use stevedore_state::pipes::{self, PipeId};
 use stevedore_types::Result;
+use strum::IntoStaticStr;
 
 use super::load_targets::TableNames;
 use super::paging::{page_limit, parse_token};
@@ -44,8 +45,9 @@ pub struct LoadFilter {
     pub limit: Option<usize>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum LoadState {
     /// Not ended.
     Running,
@@ -55,10 +57,7 @@ pub enum LoadState {
 
 impl LoadState {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Failed => "failed",
-        }
+        self.into()
     }
 }
 
@@ -176,8 +175,9 @@ pub struct Load {
 }
 
 /// The statement of a job. `copy` is COPY INTO a table, and `unload` is COPY INTO a location.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum LoadKind {
     Copy,
     Revert,
@@ -193,18 +193,7 @@ pub enum LoadKind {
 
 impl LoadKind {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Copy => "copy",
-            Self::Revert => "revert",
-            Self::Insert => "insert",
-            Self::CreateTableAs => "create_table_as",
-            Self::Unload => "unload",
-            Self::Delete => "delete",
-            Self::Update => "update",
-            Self::Merge => "merge",
-            Self::Compact => "compact",
-            Self::AlterTable => "alter_table",
-        }
+        self.into()
     }
 }
 
@@ -225,8 +214,9 @@ impl From<JobKind> for LoadKind {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum LoadPhase {
     /// Files are being listed and claimed.
     Claiming,
@@ -248,16 +238,7 @@ pub enum LoadPhase {
 
 impl LoadPhase {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Claiming => "claiming",
-            Self::Running => "running",
-            Self::Committing => "committing",
-            Self::InDoubt => "in_doubt",
-            Self::Purging => "purging",
-            Self::Committed => "committed",
-            Self::Aborted => "aborted",
-            Self::Cancelled => "cancelled",
-        }
+        self.into()
     }
 }
 

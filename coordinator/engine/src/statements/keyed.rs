@@ -116,7 +116,7 @@ impl KeyedStatements<'_> {
                 Err(error) => return Err(error),
             }
         }
-        // A restore finds the definition only there.
+        // Restoring an older backup can find the new table's key and options only in a checkpoint, so wait until one has them.
         engine.replica.wait_for_checkpoint().await;
         // Otherwise a retried CREATE OR ALTER would report the table as unchanged.
         if let Err(error) = engine.proposer.record(key_of(handle), CommandResult::Done).await {

@@ -52,7 +52,7 @@ pub(super) enum FloorEffect {
 }
 
 fn quoted_name(column: &Column) -> String {
-    quote::name(&column.name.to_lowercase())
+    quote::worker_name(&column.name)
 }
 
 fn typed_literal(text: &str, column: &Column) -> String {

@@ -160,11 +160,7 @@ fn equals_row(columns: &[Column], batch: &RecordBatch, row: usize) -> Option<Str
             continue;
         };
         let value = array_value_to_string(values, row).ok()?;
-        comparisons.push(format!(
-            "{} = {}",
-            quote::name(&column.name.to_lowercase()),
-            quote::worker_literal(&value)
-        ));
+        comparisons.push(format!("{} = {}", quote::worker_name(&column.name), quote::worker_literal(&value)));
     }
     comparisons.truncate(COMPARED_COLUMNS);
     (!comparisons.is_empty()).then(|| format!("({})", comparisons.join(" AND ")))
@@ -225,7 +221,7 @@ fn distinct_literals(column: &Column, sample: &[RecordBatch]) -> Option<BTreeSet
             literals.insert(if values.is_null(row) {
                 "NULL".to_owned()
             } else {
-                format!("'{}'", text.replace('\'', "''"))
+                quote::worker_literal(&text)
             });
         }
     }
@@ -233,5 +229,5 @@ fn distinct_literals(column: &Column, sample: &[RecordBatch]) -> Option<BTreeSet
 }
 
 fn is_among(column: &Column, literals: BTreeSet<String>) -> String {
-    format!("{} IN ({})", quote::name(&column.name.to_lowercase()), Vec::from_iter(literals).join(", "))
+    format!("{} IN ({})", quote::worker_name(&column.name), Vec::from_iter(literals).join(", "))
 }

@@ -19,6 +19,7 @@ use stevedore_tables::file_versions::display_name;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::wording::counted;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
@@ -191,8 +192,7 @@ impl RemovalPlan {
             self.loads.iter().filter(|load| count(load) > 0).map(|load| &*load.name).collect();
         let mut files = FileTally::default();
         names.into_iter().for_each(|name| files.add(display_name(name)));
-        let noun = if rows == 1 { "row" } else { "rows" };
-        (rows > 0).then(|| format!("{rows} {noun} of {}", files.examples(str::to_owned)))
+        (rows > 0).then(|| format!("{} of {}", counted(rows, "row"), files.examples(str::to_owned)))
     }
 
     fn check_sources(&self, verb: &str, remedy: &str) -> Result<()> {

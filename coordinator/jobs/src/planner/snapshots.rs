@@ -247,19 +247,15 @@ impl<'a> Snapshots<'a> {
         for name in &self.sequence {
             let column = row.column_by_name(name).filter(|column| column.is_valid(0))?;
             let value = array_value_to_string(column, 0).ok()?;
-            let value = if column.data_type().is_integer() {
-                value
-            } else {
-                format!("'{}'", value.replace('\'', "''"))
-            };
-            comparisons.push(format!("{} = {value}", quoted_name(name)));
+            let value = if column.data_type().is_integer() { value } else { quote::worker_literal(&value) };
+            comparisons.push(format!("{} = {value}", quote::name(name)));
         }
         Some(comparisons.join(" AND "))
     }
 
     /// Whether the other recent snapshots have one file each. There must be one, unless the job `has_others`.
     async fn had_single_files(&self, condition: &str, has_others: bool) -> Result<bool> {
-        let columns: Vec<String> = self.sequence.iter().map(|name| quoted_name(name)).collect();
+        let columns: Vec<String> = self.sequence.iter().map(|name| quote::name(name)).collect();
         let sql = format!(
             "SELECT count(DISTINCT \"source$file\") AS n FROM \"{RELATION}\" WHERE NOT ({condition}) \
              GROUP BY {} ORDER BY {} DESC LIMIT {EARLIER_SNAPSHOTS}",
@@ -287,10 +283,6 @@ impl<'a> Snapshots<'a> {
         .await?;
         Ok(rows)
     }
-}
-
-fn quoted_name(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// The path of another file in the stage of `file`.

@@ -8,6 +8,7 @@ use stevedore_state::warnings::Warning;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::derived_id;
+use stevedore_types::wording::counted;
 use uuid::Uuid;
 
 use super::message::{Message, timestamp};
@@ -99,7 +100,6 @@ impl Alerts<'_> {
     }
 
     fn headline(&self) -> String {
-        let counted = |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
         let count = self.count();
         let rows = self.group.map_or(0, |group| group.rejected_rows);
         let what = match self.kind {

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::wording::first_quoted;
 use stevedore_types::{Error, Result};
 
 use crate::format::FormatOptions;
@@ -275,14 +276,8 @@ fn reject_mismatched(
     };
     let mut message = format!("the files differ: '{}' {finding}", file.name);
     if !others.is_empty() {
-        let names: Vec<String> =
-            others.iter().take(MAX_NAMED).map(|file| format!("'{}'", file.name)).collect();
-        let more = if others.len() > MAX_NAMED {
-            format!(" and {} more", others.len() - MAX_NAMED)
-        } else {
-            String::new()
-        };
-        message.push_str(&format!("; also affected: {}{more}", names.join(", ")));
+        let names = first_quoted(others.iter().map(|file| &file.name), MAX_NAMED);
+        message.push_str(&format!("; also affected: {names}"));
     }
     let names: HashSet<&str> = mismatched.iter().map(|file| file.name.as_str()).collect();
     let usual = all.iter().find(|other| !names.contains(other.name.as_str())).unwrap_or(file);

@@ -21,6 +21,7 @@ pub mod definition_text;
 pub mod edition_comment;
 #[doc(hidden)]
 pub mod file_references;
+mod keywords;
 #[doc(hidden)]
 pub mod legacy;
 mod lexer;

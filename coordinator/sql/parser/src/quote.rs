@@ -1,7 +1,8 @@
 //! Quotes user input for generated statements.
 
-use sqlparser::keywords::ALL_KEYWORDS;
 pub use stevedore_types::quote::{literal, name};
+
+use crate::keywords::is_keyword;
 
 fn is_plain(text: &str) -> bool {
     stevedore_types::quote::is_plain(text) && !text.starts_with('_')
@@ -9,10 +10,7 @@ fn is_plain(text: &str) -> bool {
 
 /// Like [`name`], but omits the quotes where no statement needs them.
 pub fn identifier(text: &str) -> String {
-    let word = text.to_ascii_uppercase();
-    let is_keyword =
-        ALL_KEYWORDS.contains(&word.as_str()) || crate::completion::keywords().contains(word.as_str());
-    if is_plain(text) && !is_keyword { text.to_owned() } else { name(text) }
+    if is_plain(text) && !is_keyword(&text.to_ascii_uppercase()) { text.to_owned() } else { name(text) }
 }
 
 /// Quotes `database` or `catalog.database` as one name, because a database of the cluster can also contain a dot.

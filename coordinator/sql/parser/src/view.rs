@@ -9,6 +9,7 @@
 
 use std::collections::HashMap;
 
+use stevedore_types::quote::worker_name;
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
@@ -82,9 +83,8 @@ impl ViewQuery {
     /// Restricts the view to the given columns. Each pair is a name in the query and its name in the view.
     #[must_use]
     pub fn with_columns<'a>(self, columns: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
-        let quoted = |name: &str| format!("\"{}\"", name.to_lowercase().replace('"', "\"\""));
         let items: Vec<String> = columns
-            .map(|(source, name)| format!("\"view\".{} AS {}", quoted(source), quoted(name)))
+            .map(|(source, name)| format!("\"view\".{} AS {}", worker_name(source), worker_name(name)))
             .collect();
         Self { sql: format!("SELECT {} FROM ({}) AS \"view\"", items.join(", "), self.sql), ..self }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
+use strum::IntoStaticStr;
 use uuid::Uuid;
 
 use super::{Grantee, NewToken, Object, PasswordHash, define, grants, tokens};
@@ -12,8 +13,9 @@ use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
 
 /// A change to users, roles, grants, tokens or sessions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum AccountCommand {
     CreateUser {
         name: String,
@@ -103,21 +105,7 @@ pub enum UserChange {
 impl AccountCommand {
     /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
-        match self {
-            Self::CreateUser { .. } => "create_user",
-            Self::AlterUser { .. } => "alter_user",
-            Self::DropUser { .. } => "drop_user",
-            Self::CreateRole { .. } => "create_role",
-            Self::DropRole { .. } => "drop_role",
-            Self::GrantRole { .. } => "grant_role",
-            Self::RevokeRole { .. } => "revoke_role",
-            Self::Grant { .. } => "grant",
-            Self::Revoke { .. } => "revoke",
-            Self::GiveOwnership { .. } => "give_ownership",
-            Self::CreateToken { .. } => "create_token",
-            Self::DropToken { .. } => "drop_token",
-            Self::CloseSession { .. } => "close_session",
-        }
+        self.into()
     }
 }
 

@@ -5,6 +5,7 @@ use stevedore_types::Result;
 use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId, StreamId, TableId, TaskId};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
+use strum::IntoStaticStr;
 
 use crate::catalog::views::{self, ViewId};
 use crate::external_catalogs::ExternalObject;
@@ -45,14 +46,17 @@ pub enum Object {
 }
 
 /// The type of an [`Object`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Kind {
     /// The cluster.
+    #[strum(serialize = "cluster")]
     Everything,
     Database,
     Table,
     Stream,
     Stage,
+    #[strum(serialize = "file format")]
     FileFormat,
     Connection,
     Warehouse,
@@ -70,22 +74,7 @@ pub enum Kind {
 impl Kind {
     /// The lower-case name used in statements and messages.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Everything => "cluster",
-            Self::Database => "database",
-            Self::Table => "table",
-            Self::Stream => "stream",
-            Self::Stage => "stage",
-            Self::FileFormat => "file format",
-            Self::Connection => "connection",
-            Self::Warehouse => "warehouse",
-            Self::Task => "task",
-            Self::Pipe => "pipe",
-            Self::Integration => "integration",
-            Self::Procedure => "procedure",
-            Self::View => "view",
-            Self::Catalog => "catalog",
-        }
+        self.into()
     }
 
     /// The privileges that can be granted on this kind of object, other than ownership.

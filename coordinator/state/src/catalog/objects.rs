@@ -7,6 +7,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId};
 use stevedore_types::secret::Sealed;
+use stevedore_types::wording::first_quoted;
 
 use crate::accounts::sponsors::ReferenceKind;
 use crate::accounts::{self, Object};
@@ -222,15 +223,8 @@ fn users_of_connection(writes: &WriteSet<'_>, name: &str) -> Outcome<Vec<String>
 
 fn named_by(stages: &[String]) -> String {
     const SHOWN: usize = 5;
-    let list: Vec<String> = stages.iter().take(SHOWN).map(|stage| format!("'{stage}'")).collect();
-    let more = stages.len().saturating_sub(SHOWN);
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    format!(
-        "stage{} {}{more} use{} it",
-        if stages.len() > 1 { "s" } else { "" },
-        list.join(", "),
-        if stages.len() > 1 { "" } else { "s" }
-    )
+    let names = first_quoted(stages.iter(), SHOWN);
+    if stages.len() > 1 { format!("stages {names} use it") } else { format!("stage {names} uses it") }
 }
 
 pub(crate) fn drop_connection(

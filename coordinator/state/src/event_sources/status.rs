@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
+use strum::{IntoStaticStr, VariantArray};
 
 /// For each outcome, so that frequent messages do not displace rare ones.
 const MAX_SAMPLES: usize = 3;
@@ -11,6 +12,8 @@ const MAX_SAMPLE_BYTES: usize = 200;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[derive(IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum MessageOutcome {
     /// A pipe selects at least one of the message's files.
     Matched,
@@ -24,18 +27,10 @@ pub enum MessageOutcome {
 }
 
 impl MessageOutcome {
-    pub const ALL: [Self; 6] =
-        [Self::Matched, Self::Unmatched, Self::Test, Self::Ignored, Self::Unreadable, Self::Unauthorized];
+    pub const ALL: [Self; 6] = *Self::VARIANTS.as_array().unwrap();
 
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Matched => "matched",
-            Self::Unmatched => "unmatched",
-            Self::Test => "test",
-            Self::Ignored => "ignored",
-            Self::Unreadable => "unreadable",
-            Self::Unauthorized => "unauthorized",
-        }
+        self.into()
     }
 }
 

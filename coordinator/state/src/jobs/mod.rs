@@ -62,6 +62,7 @@ use stevedore_types::file_identity::{FileVersion, StoreIdentity};
 use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, TableId, TransactionId, WorkerId};
 use stevedore_types::schema::Column;
 use stevedore_types::worker_group::WorkerGroup;
+use strum::IntoStaticStr;
 pub use summary::{IndexedJob, JobSummary, indexed_jobs, indexed_live_jobs};
 pub use trim::{expired_jobs, has_details_to_trim};
 
@@ -81,8 +82,9 @@ pub const MAX_NEW_COLUMNS: usize = 1_000;
 pub const MAX_SKIPPED_NAMES: u64 = 1000;
 
 /// What kind of statement a job runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum JobKind {
     /// COPY INTO a table.
     Copy,
@@ -110,18 +112,7 @@ impl JobKind {
 
     /// The name on the wire.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Copy => "copy",
-            Self::Insert => "insert",
-            Self::CreateTableAs => "create_table_as",
-            Self::Unload => "unload",
-            Self::Delete => "delete",
-            Self::Update => "update",
-            Self::Merge => "merge",
-            Self::Compact => "compact",
-            Self::Revert => "revert",
-            Self::AlterTable => "alter_table",
-        }
+        self.into()
     }
 }
 
@@ -232,8 +223,9 @@ impl JobSpec {
 }
 
 /// The phases of a job, in order. A job never returns to an earlier phase.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum JobPhase {
     /// Files are being listed and claimed, and slices planned.
     Claiming,
@@ -269,21 +261,14 @@ impl JobPhase {
 
     /// The name on the wire.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Claiming => "claiming",
-            Self::Running => "running",
-            Self::Committing => "committing",
-            Self::Purging => "purging",
-            Self::Committed => "committed",
-            Self::Aborted => "aborted",
-            Self::Cancelled => "cancelled",
-        }
+        self.into()
     }
 }
 
 /// Why a listed file was not claimed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum SkipReason {
     /// Already loaded.
     AlreadyLoaded,
@@ -309,15 +294,7 @@ impl SkipReason {
 
     /// The name on the wire.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::AlreadyLoaded => "already_loaded",
-            Self::Changed => "changed",
-            Self::Claimed => "claimed",
-            Self::Empty => "empty",
-            Self::OverMaxFiles => "over_max_files",
-            Self::Rejected => "rejected",
-            Self::Reverted => "reverted",
-        }
+        self.into()
     }
 }
 
@@ -666,8 +643,9 @@ pub(crate) struct FilePart {
 }
 
 /// The status of a job's file, as shown to users.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum FileStatusKind {
     /// Not reported yet, or the job ended first.
     Pending,
@@ -684,13 +662,7 @@ pub enum FileStatusKind {
 impl FileStatusKind {
     /// The name on the wire.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Loaded => "loaded",
-            Self::PartiallyLoaded => "partially_loaded",
-            Self::Failed => "failed",
-            Self::Empty => "empty",
-        }
+        self.into()
     }
 }
 

@@ -5,6 +5,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::drift;
 use stevedore_types::file_identity::FileVersion;
 use stevedore_types::{Error, Result};
+use strum::{IntoStaticStr, VariantArray};
 
 use super::progress::Changes;
 use super::{AlertKind, PipeId, keys};
@@ -27,6 +28,8 @@ const WAIT_SAMPLE: usize = 200;
 /// The numbers are stored in keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[derive(IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum FileState {
     Pending = 0,
     /// It must stay unchanged for SETTLE_TIME.
@@ -40,8 +43,7 @@ pub enum FileState {
 }
 
 impl FileState {
-    pub const ALL: [Self; 6] =
-        [Self::Pending, Self::Settling, Self::Waiting, Self::Retrying, Self::Failed, Self::Skipped];
+    pub const ALL: [Self; 6] = *Self::VARIANTS.as_array().unwrap();
 
     /// Whether the pipe has given up on this version of the file.
     pub fn is_final(self) -> bool {
@@ -49,14 +51,7 @@ impl FileState {
     }
 
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Settling => "settling",
-            Self::Waiting => "waiting",
-            Self::Retrying => "retrying",
-            Self::Failed => "failed",
-            Self::Skipped => "skipped",
-        }
+        self.into()
     }
 }
 

@@ -28,6 +28,7 @@ use stevedore_types::ids::{TaskId, TaskRun, derived_id};
 use stevedore_types::secret::Sealed;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
+use strum::IntoStaticStr;
 use uuid::Uuid;
 
 /// When a task runs.
@@ -143,8 +144,9 @@ impl Task {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum RunState {
     /// Waiting to start.
     Scheduled,
@@ -163,14 +165,7 @@ pub enum RunState {
 impl RunState {
     /// The name shown in TASK_HISTORY.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Scheduled => "SCHEDULED",
-            Self::Executing => "EXECUTING",
-            Self::Succeeded => "SUCCEEDED",
-            Self::Failed => "FAILED",
-            Self::Cancelled => "CANCELLED",
-            Self::Skipped => "SKIPPED",
-        }
+        self.into()
     }
 
     /// Whether the state is final.

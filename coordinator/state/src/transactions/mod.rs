@@ -24,6 +24,7 @@ use stevedore_types::Error;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, TableId, TransactionId};
+use strum::IntoStaticStr;
 use uuid::Uuid;
 
 use crate::catalog::{self, Table};
@@ -44,8 +45,9 @@ pub const MAX_TABLES: u32 = 40;
 /// Maximum number of streams that a transaction may consume.
 pub const MAX_STREAMS: usize = 100;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum TransactionPhase {
     /// Statements may join it.
     Open,
@@ -54,18 +56,14 @@ pub enum TransactionPhase {
     /// Its changes are in the tables.
     Committed,
     /// None of its changes took effect.
+    #[strum(serialize = "rolled back")]
     RolledBack,
 }
 
 impl TransactionPhase {
     /// The name that users see.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Open => "open",
-            Self::Failed => "failed",
-            Self::Committed => "committed",
-            Self::RolledBack => "rolled back",
-        }
+        self.into()
     }
 }
 

@@ -6,6 +6,7 @@ use futures::TryStreamExt;
 use iceberg::spec::{ManifestContentType, TableMetadata};
 use stevedore_iceberg::source_bounds;
 use stevedore_iceberg::table_file::TableFile;
+use stevedore_types::wording::counted;
 use stevedore_types::{Error, Result};
 
 use super::Committer;
@@ -43,8 +44,7 @@ impl LostSources {
                  ALLOW_EXTERNAL_REWRITES = TRUE",
             ));
         }
-        let files =
-            if data_files == 1 { "1 data file".to_owned() } else { format!("{data_files} data files") };
+        let files = counted(data_files as u64, "data file");
         Ok(format!(
             "another engine replaced {files} in snapshot {snapshot_id} and dropped the sources of the rows, which ends \
              {CONSEQUENCE} for their files; OPTIMIZE TABLE keeps the sources, and ALLOW_EXTERNAL_REWRITES = FALSE refuses \

@@ -26,6 +26,7 @@ use datafusion::logical_expr::{
 };
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
+use strum::VariantArray;
 
 use super::kernel::scalar_of;
 use super::numbers::decimals::{Decimals, Digits, MAX_DIGITS, Rounding};
@@ -39,7 +40,7 @@ pub const ROUNDED_SCALE: u32 = 18;
 const QUOTIENT_DIGITS: u32 = 11;
 
 /// An overflow-checked operation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, VariantArray)]
 pub enum Arithmetic {
     Add,
     Subtract,
@@ -57,16 +58,7 @@ pub enum Arithmetic {
 }
 
 impl Arithmetic {
-    pub const ALL: [Self; 8] = [
-        Self::Add,
-        Self::Subtract,
-        Self::Multiply,
-        Self::Divide,
-        Self::Remainder,
-        Self::RoundedProduct,
-        Self::LongQuotient,
-        Self::Negate,
-    ];
+    pub const ALL: [Self; 8] = *Self::VARIANTS.as_array().unwrap();
 
     /// The operation for a binary operator.
     pub fn of(op: Operator) -> Option<Self> {

@@ -45,6 +45,7 @@ pub use non_tabular::NonTabular;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use strum::IntoStaticStr;
 
 use crate::sniff::guesses::guess;
 use crate::xml::tokens::declared_label;
@@ -74,7 +75,8 @@ pub struct Head<'a> {
 }
 
 /// How certain a detection result is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Confidence {
     /// Another interpretation is nearly as good.
     Unsure,
@@ -86,16 +88,13 @@ pub enum Confidence {
 
 impl Confidence {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Unsure => "unsure",
-            Self::Likely => "likely",
-            Self::Sure => "sure",
-        }
+        self.into()
     }
 }
 
 /// Whether the first record of a table names its columns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum FoundHeader {
     /// The first record is data, or the format has no header.
     No,
@@ -107,11 +106,7 @@ pub enum FoundHeader {
 
 impl FoundHeader {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::No => "no",
-            Self::Likely => "likely",
-            Self::Yes => "yes",
-        }
+        self.into()
     }
 }
 

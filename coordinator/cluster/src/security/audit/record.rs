@@ -4,6 +4,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, ErrorKind};
+use strum::IntoStaticStr;
 
 /// The maximum length of a statement's text, in bytes.
 const MAX_TEXT: usize = 4 * 1024;
@@ -21,8 +22,9 @@ const STATEMENT_KEYWORDS: [&str; 41] = [
 ];
 
 /// The outcome of a request.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Outcome {
     /// It was allowed, and has completed.
     #[default]
@@ -38,12 +40,7 @@ pub enum Outcome {
 impl Outcome {
     /// The name in records.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Done => "done",
-            Self::Submitted => "submitted",
-            Self::Failed => "failed",
-            Self::Refused => "refused",
-        }
+        self.into()
     }
 }
 

@@ -2,11 +2,11 @@
 
 use stevedore_parser::ast::{Assignment, Change, MergeAction, Mutation};
 use stevedore_parser::subqueries_reading;
-use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Result, quote};
 
-use super::changes_sql::{assigned, quoted, value_of};
+use super::changes_sql::{assigned, value_of};
 
 /// Returns a query for the rows of each clause, and one for each value that is assigned from one of the relations.
 pub(super) fn queries(mutation: &Mutation, schema: &TableSchema, relations: &[&str]) -> Result<Vec<String>> {
@@ -15,7 +15,7 @@ pub(super) fn queries(mutation: &Mutation, schema: &TableSchema, relations: &[&s
         for (column, value) in assigned(schema, set, &mutation.table)? {
             let new_value = value_of(column, value);
             if !subqueries_reading(&format!("SELECT {new_value}"), relations).is_empty() {
-                let old_value = format!("{}.{}", mutation.alias, quoted(&column.name));
+                let old_value = format!("{}.{}", mutation.alias, quote::worker_name(&column.name));
                 queries.push(format!("{rows} AND ({})", differs(column, &new_value, &old_value)));
             }
         }

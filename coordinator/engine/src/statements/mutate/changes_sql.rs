@@ -4,12 +4,7 @@ use stevedore_bind::names::target_columns;
 use stevedore_parser::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef};
 use stevedore_types::row_action::RowAction;
 use stevedore_types::schema::{Column, TableSchema};
-use stevedore_types::{Error, Result};
-
-/// Quotes a name in the form that workers match.
-pub(super) fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.to_lowercase().replace('"', "\"\""))
-}
+use stevedore_types::{Error, Result, quote};
 
 /// The expression for a column's value; `None` means its default.
 fn given<'a>(column: &'a Column, value: Option<&'a str>) -> &'a str {
@@ -18,7 +13,7 @@ fn given<'a>(column: &'a Column, value: Option<&'a str>) -> &'a str {
 
 /// The value cast to the column's type, so that the values of several clauses can form one column.
 pub(super) fn value_of(column: &Column, value: Option<&str>) -> String {
-    format!("__cast({}, '{}')", given(column, value), column.ty.to_string().replace('\'', "''"))
+    format!("__cast({}, {})", given(column, value), quote::worker_literal(&column.ty.to_string()))
 }
 
 /// The assigned values, by column.
@@ -62,7 +57,7 @@ pub(crate) fn changes_sql(mutation: &Mutation, schema: &TableSchema, rows: Sourc
             let new = |column: &Column| match set.iter().find(|(known, _)| known.id == column.id) {
                 // The writer casts the value, and can report which column it does not fit.
                 Some((_, value)) => given(column, *value).to_owned(),
-                None => format!("{alias}.{}", quoted(&column.name)),
+                None => format!("{alias}.{}", quote::worker_name(&column.name)),
             };
             let new = values(schema, &mut |column| Ok(new(column)))?;
             format!(
@@ -148,7 +143,7 @@ impl Merge<'_> {
 
     /// The value of a column in the row that an action produces.
     fn value(&self, action: &MergeAction, column: &Column) -> Result<String> {
-        let same = || format!("{}.{}", self.source_alias, quoted(&column.name));
+        let same = || format!("{}.{}", self.source_alias, quote::worker_name(&column.name));
         Ok(match action {
             MergeAction::Delete => "NULL".to_owned(),
             MergeAction::UpdateAll | MergeAction::InsertAll => value_of(column, Some(&same())),
@@ -156,7 +151,7 @@ impl Merge<'_> {
                 let set = assigned(self.schema, set, self.table)?;
                 match set.iter().find(|(known, _)| known.id == column.id) {
                     Some((_, value)) => value_of(column, *value),
-                    None => format!("{}.{}", self.alias, quoted(&column.name)),
+                    None => format!("{}.{}", self.alias, quote::worker_name(&column.name)),
                 }
             }
             MergeAction::Insert { columns, values } => {

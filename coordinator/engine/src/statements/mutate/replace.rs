@@ -12,10 +12,11 @@ use stevedore_parser::ast::{
 };
 use stevedore_state::jobs::JobSpec;
 use stevedore_types::ids::JobId;
+use stevedore_types::quote::{self, worker_name};
 use stevedore_types::schema::Column;
 use stevedore_types::{Error, Result};
 
-use super::changes_sql::{quoted, value_of};
+use super::changes_sql::value_of;
 use super::rows_changed;
 use crate::core::Engine;
 
@@ -90,7 +91,7 @@ fn as_merge(replace: &Replace, names: &[String], columns: &[&Column], keys: &[&C
          WHERE __reject_duplicate(__col_number, {key}) IS NULL) AS unique_rows) AS s"
     );
     let matches = |key: &&Column| {
-        format!("t.{} = CASE WHEN s.__col_deletes THEN s.{} END", quoted(&key.name), value_name(key))
+        format!("t.{} = CASE WHEN s.__col_deletes THEN s.{} END", worker_name(&key.name), value_name(key))
     };
     let on = keys.iter().map(matches).collect::<Vec<_>>().join(" AND ");
     let insert = MergeAction::Insert {
@@ -124,7 +125,7 @@ fn cast_rows(replace: &Replace, names: &[String], columns: &[&Column]) -> Result
             Error::invalid(format!("'{name}' in DELETE WHEN must name exactly one column of the source"));
         return Err(error.about(name).hint(format!("its columns are {}", names.join(", "))));
     }
-    let alias = |(index, name)| if is_tested(name) { quoted(name) } else { format!("__col_{index}") };
+    let alias = |(index, name)| if is_tested(name) { worker_name(name) } else { format!("__col_{index}") };
     let aliases: Vec<String> = names.iter().enumerate().map(alias).collect();
     // In a source that is wider than the target, the tested columns that the target lacks are not stored.
     let is_flag =
@@ -139,7 +140,7 @@ fn cast_rows(replace: &Replace, names: &[String], columns: &[&Column]) -> Result
         InsertSource::Select(query) => format!("({}) AS given ({})", query.sql, aliases.join(", ")),
         InsertSource::Values { query, .. } => {
             let typed = |(alias, column): (&String, &&Column)| {
-                format!("{alias} \"{}\"", column.ty.to_string().replace('"', "\"\""))
+                format!("{alias} {}", quote::name(&column.ty.to_string()))
             };
             format!("({}) AS __col_values ({})", query.sql, list(aliases.iter().zip(columns).map(typed)))
         }

@@ -80,21 +80,13 @@ impl fmt::Display for SchemaSample {
     }
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum ColumnMatchMode {
     #[default]
     CaseInsensitive,
     CaseSensitive,
-}
-
-impl fmt::Display for ColumnMatchMode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::CaseInsensitive => "case_insensitive",
-            Self::CaseSensitive => "case_sensitive",
-        })
-    }
 }
 
 /// The units of durations in milliseconds, longest first.

@@ -1,18 +1,21 @@
 //! The objects that CREATE statements define.
 
-use std::fmt;
+use strum::IntoStaticStr;
 
 use super::{
     CatalogStatement, CreateMode, KeyedAction, ObjectRef, PipeStatement, ProcedureStatement, Statement,
     WebhookAction,
 };
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, IntoStaticStr, strum::Display)]
+#[strum(serialize_all = "snake_case")]
 pub enum ObjectKind {
     Catalog,
     Connection,
     Database,
+    #[strum(serialize = "file format")]
     FileFormat,
+    #[strum(serialize = "notification integration")]
     Integration,
     Pipe,
     Procedure,
@@ -29,23 +32,7 @@ pub enum ObjectKind {
 impl ObjectKind {
     /// As in statements, in lower case.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Catalog => "catalog",
-            Self::Connection => "connection",
-            Self::Database => "database",
-            Self::FileFormat => "file format",
-            Self::Integration => "notification integration",
-            Self::Pipe => "pipe",
-            Self::Procedure => "procedure",
-            Self::Role => "role",
-            Self::Stage => "stage",
-            Self::Stream => "stream",
-            Self::Table => "table",
-            Self::Task => "task",
-            Self::Token => "token",
-            Self::User => "user",
-            Self::View => "view",
-        }
+        self.into()
     }
 
     pub fn keyword(self) -> String {
@@ -54,12 +41,6 @@ impl ObjectKind {
 
     pub fn is_in_database(self) -> bool {
         matches!(self, Self::Stream | Self::Table | Self::View)
-    }
-}
-
-impl fmt::Display for ObjectKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

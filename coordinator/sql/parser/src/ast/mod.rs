@@ -80,6 +80,7 @@ use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::spellings::missing_feature;
 use stevedore_types::{Error, Result};
 pub use stream::{CreateStream, StreamStart};
+use strum::IntoStaticStr;
 #[doc(hidden)]
 pub use table::{ConstraintChange, NewField};
 pub use table::{CreateTable, Insert, InsertSource, OptimizeWhat, PartitionField, PartitionTransform};
@@ -150,7 +151,8 @@ pub enum CreateMode {
 }
 
 /// A statement that controls the session's transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, IntoStaticStr)]
+#[strum(serialize_all = "UPPERCASE")]
 pub enum TransactionControl {
     /// BEGIN, START TRANSACTION.
     Begin,
@@ -161,11 +163,7 @@ pub enum TransactionControl {
 impl TransactionControl {
     /// The name to use in messages.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Begin => "BEGIN",
-            Self::Commit => "COMMIT",
-            Self::RollBack => "ROLLBACK",
-        }
+        self.into()
     }
 }
 

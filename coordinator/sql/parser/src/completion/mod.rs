@@ -6,11 +6,10 @@
 
 mod words;
 
-pub use words::keywords;
-
 use stevedore_types::options::{names_of, pipe};
 
 use crate::ast::{CopyOptions, ObjectRef};
+pub use crate::keywords::keywords;
 use crate::lexer::{Tok, Token, is_name_part, tokenize};
 use crate::statement_text::split;
 

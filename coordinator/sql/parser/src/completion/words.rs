@@ -1,7 +1,5 @@
 //! Keyword lists for completion.
 
-use std::collections::BTreeSet;
-
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::options::{find_option, names_of, pipe, table};
 
@@ -176,12 +174,6 @@ pub(super) const AWAIT_OPERAND: &[&str] = &[
 pub(super) const CLAUSES: &[&str] =
     &["BY", "FROM", "HAVING", "INTO", "JOIN", "LIMIT", "ON", "SELECT", "SET", "UPDATE", "USING", "WHERE"];
 
-/// The options that count as keywords. SHOW CREATE quotes a name that is one, so adding an option here would change its output.
-const OPTION_KEYWORDS: &str = "ALLOW_UNRELATED_FILES COMPRESSION ESCAPE FIELD_DELIMITER FILES FILE_FORMAT FORCE FORMAT_NAME \
-    LOSSLESS MANIFEST MARKER_FILE MATCH_BY_COLUMN_NAME MAX_FILES NULL_DISPLAY ON_ERROR ON_WARNING \
-    PARSE_HEADER PATTERN PURGE QUOTE RECORD_DELIMITER RESCUED_DATA_COLUMN RETURN_FAILED_ONLY \
-    SCHEMA_EVOLUTION SETTLE_TIME SKIP_HEADER TYPE VALIDATION_MODE";
-
 /// Options of CREATE STAGE and CREATE CONNECTION.
 pub(super) const STORAGE_OPTIONS: &[&str] =
     &["COMMENT", "CONNECTION", "COPY_OPTIONS", "ENCRYPTION", "FILE_FORMAT", "STORAGE_TYPE", "URL"];
@@ -223,15 +215,3 @@ pub(super) const TYPES: &[&str] = &[
 
 /// Keywords that can follow a column's type.
 pub(super) const COLUMN: &[&str] = &["CHECK", "COMMENT", "DEFAULT", "NOT NULL", "NULL"];
-
-/// The keywords of the dialect, in alphabetical order.
-pub fn keywords() -> BTreeSet<&'static str> {
-    let lists =
-        [STATEMENTS, OPERANDS, AWAIT_OPERAND, CLAUSES, &[OPTION_KEYWORDS], STORAGE_OPTIONS, TYPES, COLUMN];
-    let after_words = AFTER.iter().map(|(_, words)| *words);
-    let after_operands = CLAUSES.iter().flat_map(|clause| <[_; 2]>::from(after_operand(clause)));
-    let phrases = lists.into_iter().chain(after_words).chain(after_operands).flatten();
-    let words = phrases.flat_map(|phrase| phrase.trim_end_matches('(').split(' '));
-    // `test` is a common name, which SHOW CREATE must keep writing without quotes.
-    words.filter(|word| *word != "TEST").collect()
-}

@@ -3,7 +3,7 @@
 //! The statement is split into clauses. Their expressions, conditions and sources are combined into one SELECT over the target,
 //! so they have the same meaning as in a query. Errors are reported at their positions in the original text.
 
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 
 use crate::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef, Statement};
 use crate::lexer::{Tok, Token};
@@ -182,7 +182,7 @@ impl<'a> Parser<'a> {
         target: &MutationTarget,
         change: impl FnOnce(&mut Pieces) -> Result<Change>,
     ) -> Result<Statement> {
-        let alias = format!("\"{}\"", target.alias.to_lowercase().replace('"', "\"\""));
+        let alias = quote::worker_name(&target.alias);
         let named = (&target.table, alias.as_str());
         let mut pieces = analyze_mutation(self.text, &made.tokens, &made.items, statement, named)?;
         let change = change(&mut pieces)?;

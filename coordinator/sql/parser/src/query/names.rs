@@ -18,7 +18,7 @@ use stevedore_walk::walk_mut;
 /// Returns a double-quoted identifier that prints exactly as built here.
 pub(super) fn quoted(name: &str) -> Ident {
     // The library does not escape quotes that already look escaped. An identifier without a quote style is printed verbatim.
-    Ident { value: format!("\"{}\"", name.replace('"', "\"\"")), quote_style: None, span: Span::empty() }
+    Ident { value: crate::quote::name(name), quote_style: None, span: Span::empty() }
 }
 
 /// Whether a name is already rendered.

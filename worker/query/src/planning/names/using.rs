@@ -11,12 +11,12 @@ use datafusion::sql::sqlparser::ast::{
 };
 use stevedore_compute::error::ambiguous_column;
 use stevedore_types::schema::SOURCE_COLUMNS;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 
 use super::key_position::KeyPosition;
 use super::last_part;
 use super::scope::{Column, Visibility, find_columns};
-use crate::planning::relational::syntax::{self, escaped};
+use crate::planning::relational::syntax;
 
 pub(super) fn merges_keys(from: &mut TableWithJoins) -> bool {
     let is_inside = |factor: &mut TableFactor| match factor {
@@ -71,7 +71,7 @@ pub(super) fn merge_keys(
             JoinType::Inner | JoinType::Left => left.source(),
             JoinType::Right => right.source(),
             JoinType::Full => {
-                let [left, right, name] = [left.source(), right.source(), name].map(escaped);
+                let [left, right, name] = [left.source(), right.source(), name].map(quote::name);
                 items.push(format!("coalesce({left}.{name}, {right}.{name}) AS {name}"));
                 merged
             }

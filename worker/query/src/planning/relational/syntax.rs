@@ -31,11 +31,6 @@ pub(crate) fn select_all(relation: TableFactor) -> Result<Box<Query>> {
     Ok(query)
 }
 
-/// A name as SQL text. An [`Ident`] does not escape quotes that already look escaped.
-pub(crate) fn escaped(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
-
 pub(crate) fn column_name(expr: &Expr) -> Option<&str> {
     match expr {
         Expr::Identifier(name) => Some(&name.value),

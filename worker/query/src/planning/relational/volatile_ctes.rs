@@ -10,7 +10,7 @@ use datafusion::logical_expr::planner::{
 };
 use datafusion::logical_expr::{Expr, Volatility};
 use datafusion::sql::sqlparser::ast::{self, ObjectName, Query, Statement, TableFactor, VisitorMut, With};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 use stevedore_walk::walk_mut;
 
 use super::nodes::{has_expression, has_node};
@@ -40,8 +40,9 @@ impl Marker<'_> {
             let references = self.references.remove(&cte.alias.name.value).unwrap_or(0);
             // A recursive step reads its tables in each iteration.
             if self.is_volatile && (references > 1 || with.recursive) {
+                // An `Ident` would not escape quotes that already look escaped.
                 let mut subquery =
-                    syntax::parse(&format!("SELECT * FROM {}", syntax::escaped(&cte.alias.name.value)))?;
+                    syntax::parse(&format!("SELECT * FROM {}", quote::name(&cte.alias.name.value)))?;
                 subquery.with = Some(With {
                     with_token: with.with_token.clone(),
                     recursive: with.recursive,

@@ -19,7 +19,7 @@ const POSITION_COLUMNS: usize = 2;
 const ZERO: &str = "CAST(0 AS BIGINT)";
 
 pub(super) fn quoted(column: &Column) -> String {
-    quote::name(&column.name.to_lowercase())
+    quote::worker_name(&column.name)
 }
 
 pub(super) fn number(number: Number) -> String {

@@ -11,7 +11,7 @@ use sqlparser::ast::{
 };
 use sqlparser::tokenizer::Span;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, quote};
 
 use super::relations::STREAM_STATUS;
 use super::{Rewriter, functions, legacy, operators};
@@ -340,7 +340,7 @@ fn elements(root: &mut Expr, chain: &mut Vec<AccessExpr>) -> Result<Expr> {
 pub(crate) fn literal(text: &str) -> Value {
     // As with names, the library does not reliably escape embedded quotes. A placeholder is printed verbatim.
     if text.contains('\'') {
-        Value::Placeholder(format!("'{}'", text.replace('\'', "''")))
+        Value::Placeholder(quote::worker_literal(text))
     } else {
         Value::SingleQuotedString(text.to_owned())
     }
