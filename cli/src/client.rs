@@ -20,7 +20,9 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use serde::de::DeserializeOwned;
-use stevedore_coordinator::api::flight_sql::{DEFERRED, FIXES, FixRequest, GET_PROBLEMS, GET_QUERY_PROGRESS};
+use stevedore_coordinator::api::flight_sql::{
+    DEFERRED, DESCRIBE_TABLE, FIXES, FixRequest, GET_PROBLEMS, GET_QUERY_PROGRESS,
+};
 use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter};
 use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
@@ -29,16 +31,18 @@ use stevedore_proto::v1::job_service_client::JobServiceClient;
 use stevedore_proto::v1::ledger_service_client::LedgerServiceClient;
 use stevedore_proto::v1::stage_service_client::StageServiceClient;
 use stevedore_server::tls::{Authorities, ClientTls, HTTP_2};
+use stevedore_sql::load::plan::TableDescription;
 use stevedore_status::{diagnosed_error_of, diagnostic_of, dial, error_of_status, is_broken};
 use stevedore_types::diagnostic::{Note, older_releases};
 use stevedore_types::secret::Secret;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
 pub use crate::compat::in_client::*;
+use crate::load::older_servers;
 use crate::session::{Session, handshake};
 
 /// Maximum message size, in bytes.
@@ -300,7 +304,8 @@ impl Client {
 
     /// Returns the id of a new transaction, and a client whose statements run in it.
     pub(crate) async fn begin_transaction(&self) -> Result<(Uuid, Self)> {
-        let answer = self.act("BeginTransaction", ActionBeginTransactionRequest {}.as_any()).await?;
+        let answer =
+            self.act("BeginTransaction", ActionBeginTransactionRequest {}.as_any().encode_to_vec()).await?;
         let result = Any::decode(answer.body).ok().and_then(|any| any.unpack().ok().flatten());
         let id = result
             .and_then(|result: ActionBeginTransactionResult| Uuid::from_slice(&result.transaction_id).ok())
@@ -311,12 +316,12 @@ impl Client {
     pub(crate) async fn end_transaction(&self, id: Uuid, end: EndTransaction) -> Result<()> {
         let request =
             ActionEndTransactionRequest { transaction_id: id.as_bytes().to_vec().into(), action: end.into() };
-        self.act("EndTransaction", request.as_any()).await.map(drop)
+        self.act("EndTransaction", request.as_any().encode_to_vec()).await.map(drop)
     }
 
     /// Runs an idempotent action of Flight SQL.
-    async fn act(&self, name: &str, request: Any) -> Result<arrow_flight::Result> {
-        let action = Action::new(name, request.encode_to_vec());
+    async fn act(&self, name: &str, body: Vec<u8>) -> Result<arrow_flight::Result> {
+        let action = Action::new(name, body);
         let call = || async { self.flight().do_action(action.clone()).await?.into_inner().message().await };
         Ok(retry_while_unreachable(call).await?.unwrap_or_default())
     }
@@ -406,6 +411,26 @@ impl Client {
         serde_json::from_slice(&body)
             .map(Some)
             .map_err(|e| Error::internal(format!("invalid JSON in {FIXES}: {e}")))
+    }
+
+    /// `table` is a SQL name.
+    pub(crate) async fn describe_table(&self, table: &str) -> Result<TableDescription> {
+        match self.act(DESCRIBE_TABLE, table.into()).await {
+            Ok(answer) => serde_json::from_slice(&answer.body)
+                .map_err(|e| Error::internal(format!("invalid JSON in {DESCRIBE_TABLE}: {e}"))),
+            Err(error) if error.kind() != ErrorKind::NotFound && self.lacks_action(DESCRIBE_TABLE).await => {
+                older_servers::describe_table(self, table).await.map_err(Error::without_position)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// `None` if the user sees no table of this SQL name.
+    pub(crate) async fn find_table(&self, table: &str) -> Result<Option<TableDescription>> {
+        match self.describe_table(table).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            description => description.map(Some),
+        }
     }
 
     async fn lacks_action(&self, name: &str) -> bool {

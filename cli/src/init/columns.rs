@@ -1,13 +1,12 @@
 //! Turns the planner's columns into columns that last, from the profile of the sample. Does no I/O.
 
-use stevedore_sql::load::{Column, FormatOptions};
+use stevedore_sql::load::FormatOptions;
 use stevedore_types::drift::{Field, Rename, SampleProfile, Values};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::merged_type::merged;
+use stevedore_types::schema::Column;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
-
-const TEXT: &str = "VARCHAR";
 
 /// How the tables of one export write booleans and missing values.
 #[derive(Debug, Default)]
@@ -71,7 +70,7 @@ impl Refinement<'_> {
             if field.values.has_escapes && self.may_keep_escapes() {
                 doubts.with_escapes.push(&field.name);
             }
-            let is_as_profiled = field.ty.as_ref().map_or(TEXT.to_owned(), SqlType::to_string) == column.ty;
+            let is_as_profiled = *field.ty.as_ref().unwrap_or(&SqlType::String) == column.ty;
             if !is_as_profiled || self.fixed.iter().any(|name| column.has_name(name)) {
                 continue;
             }
@@ -85,7 +84,7 @@ impl Refinement<'_> {
                 columns.attributes.null_markers.set(&column.name, values.markers.iter().cloned().collect());
             }
             match self.lasting_type(values) {
-                Some(ty) => column.ty = ty.to_string(),
+                Some(ty) => column.ty = ty,
                 None if values.has_empty_strings => doubts.without_values.push(&field.name),
                 None => empty.push(column.name.clone()),
             }
@@ -149,11 +148,11 @@ impl Columns {
         let Some((name, aliases)) = rename.names.split_last() else { return };
         let parts: Vec<Column> = self.list.extract_if(.., |column| is_part(column)).collect();
         let typed = parts.iter().filter(|part| !empty.contains(&part.name));
-        let ty = typed.map(|part| SqlType::parse(&part.ty).ok()).fold(None, merged);
+        let ty = typed.map(|part| Some(part.ty.clone())).fold(None, merged);
         let stated = parts.iter().find(|part| fixed.iter().any(|name| part.has_name(name)));
         empty.retain(|own| parts.iter().all(|part| part.name != *own) || own == name && ty.is_none());
-        let ty = stated.map_or_else(|| ty.unwrap_or(SqlType::String).to_string(), |part| part.ty.clone());
-        self.list.insert(place, Column { name: name.clone(), ty });
+        let ty = stated.map_or(ty.unwrap_or(SqlType::String), |part| part.ty.clone());
+        self.list.insert(place, Column::new(name, ty));
 
         let markers = rename.names.iter().flat_map(|name| self.attributes.null_markers.of_column(name));
         let mut markers: Vec<String> = markers.cloned().collect();
@@ -221,10 +220,7 @@ mod tests {
     }
 
     fn definitions(profile: &SampleProfile, fixed: &[String]) -> String {
-        let column = |field: &Field| Column {
-            name: field.name.clone(),
-            ty: field.ty.clone().unwrap_or(SqlType::String).to_string(),
-        };
+        let column = |field: &Field| Column::new(&field.name, field.ty.clone().unwrap_or(SqlType::String));
         let export = &ExportValues::from_profiles([profile].into_iter());
         let format = &FormatOptions::of_kind(FormatKind::Csv);
         let planned: Vec<Column> = profile.fields.iter().map(column).collect();

@@ -1,7 +1,8 @@
 //! Recognizes the columns that mark a change as a delete, by their names and types.
 
-use stevedore_sql::load::Column;
 use stevedore_sql::quote;
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
 
 use super::choices::{Answer, Proposal};
 
@@ -25,13 +26,13 @@ pub(super) fn propose(columns: &[Column]) -> Option<Proposal> {
     let column = find_column(columns, &MARKERS)?;
     let name = quote::name(&column.name);
     let is_time = column.name.to_lowercase().ends_with("_at");
-    let condition = match column.ty.as_str() {
-        "BOOLEAN" => name,
+    let condition = match &column.ty {
+        SqlType::Boolean => name,
         // A sample without deletes shows no type.
-        "VARCHAR" if is_time => format!("length({name}) > 0"),
-        "VARCHAR" => format!("lower({name}) IN ('true', 't', 'yes', 'y', '1')"),
-        "TIMESTAMP" | "DATE" if is_time => format!("{name} IS NOT NULL"),
-        ty if ty.ends_with("INT") => format!("{name} <> 0"),
+        SqlType::String if is_time => format!("length({name}) > 0"),
+        SqlType::String => format!("lower({name}) IN ('true', 't', 'yes', 'y', '1')"),
+        SqlType::Timestamp | SqlType::Date if is_time => format!("{name} IS NOT NULL"),
+        ty if ty.is_integer() => format!("{name} <> 0"),
         _ => return None,
     };
     Some(Proposal {

@@ -1,11 +1,12 @@
 //! Decides the columns, the keyed table and the load rules of one table from its kind, its sample and the user's choices.
 
-use stevedore_sql::load::Column;
 use stevedore_sql::load::plan::Files;
 use stevedore_sql::quote::{self, literal};
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::ChangeFormat;
+use stevedore_types::schema::Column;
 use stevedore_types::schema::field_options::FieldOptions;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::choices::{Choices, Decision};
@@ -96,20 +97,20 @@ impl Feed {
     }
 
     /// As the first column, it keeps its place in the SELECT when columns are added.
-    fn add_computed_column(&mut self, name: &str, ty: &str, expression: String) -> Result<()> {
+    fn add_computed_column(&mut self, name: &str, ty: SqlType, expression: String) -> Result<()> {
         self.add_column(name, ty)?;
         self.columns.rotate_right(1);
         self.computed = Some(expression);
         Ok(())
     }
 
-    fn add_column(&mut self, name: &str, ty: &str) -> Result<()> {
+    fn add_column(&mut self, name: &str, ty: SqlType) -> Result<()> {
         if self.columns.iter().any(|column| column.has_name(name)) {
             return Err(Error::invalid(format!(
                 "the files have a column '{name}', but the script needs that name"
             )));
         }
-        self.columns.push(Column { name: name.to_owned(), ty: ty.to_owned() });
+        self.columns.push(Column::new(name, ty));
         Ok(())
     }
 }
@@ -376,7 +377,7 @@ impl<'a> Designer<'a> {
         let is_overwritten = self.is_overwritten_directory();
         let mut sequence_by = self.choose_sequence(ordered)?;
         if is_overwritten {
-            self.feed.add_computed_column(SNAPSHOT_COLUMN, "INT", "0".to_owned())?;
+            self.feed.add_computed_column(SNAPSHOT_COLUMN, SqlType::Int32, "0".to_owned())?;
             self.feed.required.push(SNAPSHOT_COLUMN.to_owned());
             self.feed
                 .keyed_comments
@@ -415,7 +416,7 @@ impl<'a> Designer<'a> {
         let mut options = KeyOptions { sequence_by, with_ties: true, ..KeyOptions::default() };
         // Its present file would be held otherwise.
         if choices.allow_empty || !sample.has_rows && choices.sequence_by.is_empty() {
-            self.feed.add_column(EMPTY_COLUMN, "BOOLEAN")?;
+            self.feed.add_column(EMPTY_COLUMN, SqlType::Boolean)?;
             self.feed.add_rule(
                 &format!("EMPTY_FILE_COLUMN = {EMPTY_COLUMN}"),
                 "A snapshot without rows empties the table.",
@@ -458,7 +459,7 @@ impl<'a> Designer<'a> {
             None => {
                 let columns = self.resolve_columns("--sequence-by", &self.table.choices.sequence_by)?;
                 for column in columns.iter().filter_map(|name| self.table.sample.column(name)) {
-                    if column.ty == "VARCHAR" {
+                    if column.ty == SqlType::String {
                         self.feed.notes.push(format!(
                             "the sequence '{}' is VARCHAR, in which 10 sorts before 9",
                             column.name

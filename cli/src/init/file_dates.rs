@@ -7,6 +7,7 @@ use chrono::{NaiveDate, NaiveDateTime};
 use regex::Regex;
 use stevedore_sql::load::plan::escaped;
 use stevedore_sql::quote::literal;
+use stevedore_types::sql_type::SqlType;
 
 /// Each element with its strftime directive and its digits, from the most significant one.
 const ELEMENTS: [(&str, &str, usize); 6] = [
@@ -107,8 +108,8 @@ impl DatePattern {
         self.fields.is_sorted_by_key(|(index, _)| *index)
     }
 
-    pub(super) fn sql_type(&self) -> &'static str {
-        if self.fields.len() > DATE_ELEMENTS { "TIMESTAMP" } else { "DATE" }
+    pub(super) fn sql_type(&self) -> SqlType {
+        if self.fields.len() > DATE_ELEMENTS { SqlType::Timestamp } else { SqlType::Date }
     }
 
     /// The expression for a file in `directory` of a stage. Digits in the directory itself do not count.
@@ -117,7 +118,7 @@ impl DatePattern {
         if directory.contains(|c: char| c.is_ascii_digit()) {
             path = format!("substr({path}, {})", directory.chars().count() + 1);
         }
-        let function = self.sql_type().to_lowercase();
+        let function = self.sql_type().to_string().to_lowercase();
         format!(
             "to_{function}(regexp_extract({path}, {}, 1), {})",
             literal(self.regex.as_str()),

@@ -1,7 +1,8 @@
 //! Proposes a key from the values in the files, and checks a stated one against them.
 
-use stevedore_sql::load::Column;
 use stevedore_sql::quote;
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::choices::{Answer, Proposal};
@@ -16,7 +17,8 @@ const KEY_ENDINGS: [&str; 6] = ["id", "key", "code", "sku", "number", "_no"];
 
 /// Whether a keyed table accepts the column in its key or sequence.
 pub(super) fn is_comparable(column: &Column) -> bool {
-    !["FLOAT", "DOUBLE", "VARIANT", "ARRAY", "MAP", "TUPLE"].iter().any(|ty| column.ty.starts_with(ty))
+    use SqlType::{Array, Float32, Float64, Map, Tuple, Variant};
+    !matches!(column.ty, Float32 | Float64 | Variant | Array(_) | Map(..) | Tuple(_))
 }
 
 /// The source's comparable columns that every file has.
@@ -48,7 +50,7 @@ pub(super) async fn propose(
     path: &str,
 ) -> Result<Proposal> {
     let may_identify = |column: &&Column| {
-        !matches!(column.ty.as_str(), "TIMESTAMP" | "BOOLEAN" | "BINARY")
+        !matches!(column.ty, SqlType::Timestamp | SqlType::Boolean | SqlType::Binary)
             && !column.has_name("op")
             && !sequence.iter().any(|name| column.has_name(name))
     };

@@ -40,7 +40,6 @@ use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::client::Client;
-use crate::load::keyed::show_create;
 use crate::load::selection::Exclusions;
 use crate::load::tables::export::Export;
 use crate::load::tables::grouping::TableFiles;
@@ -328,13 +327,9 @@ impl<'a> Generator<'a> {
             self.output.table_path(table).exists()
         })?;
         for name in names.change_table.iter().chain([&names.table]) {
-            match show_create(self.client, name).await {
-                Ok(_) => {
-                    return Err(Error::already_exists(format!("{name} already exists, and init defines only new tables"))
-                        .hint("choose another --into, skip its files with --exclude, or write its script from SHOW CREATE TABLE"));
-                }
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
+            if self.client.find_table(name).await?.is_some() {
+                return Err(Error::already_exists(format!("{name} already exists, and init defines only new tables"))
+                    .hint("choose another --into, skip its files with --exclude, or write its script from SHOW CREATE TABLE"));
             }
         }
         Ok(())

@@ -271,7 +271,8 @@ fn pipe(names: &Names, feed: &Feed) -> Result<String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_sql::load::Column;
+    use stevedore_types::schema::Column;
+    use stevedore_types::sql_type::SqlType;
 
     use super::*;
     use crate::apply::{Variables, read};
@@ -279,7 +280,7 @@ mod tests {
 
     fn render(into: &str, kind: Kind, text: &str) -> String {
         let files = Files { location: format!("@s/{text}/"), choice: Choice::All };
-        let columns = vec![Column { name: text.to_owned(), ty: "INT".to_owned() }];
+        let columns = vec![Column::new(text, SqlType::Int32)];
         let feed = Feed {
             keyed_clauses: "WITH TIES".to_owned(),
             notes: vec![text.to_owned()],

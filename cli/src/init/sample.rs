@@ -3,12 +3,13 @@
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::dialect::Settled;
 use stevedore_sql::load::plan::{Audience, ColumnTypes, Files, LoadRequest, MAX_FILES, Plan};
-use stevedore_sql::load::{Column, FormatOptions, Header, join_options};
+use stevedore_sql::load::{FormatOptions, Header, join_options};
 use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::SampleProfile;
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::ChangeFormat;
+use stevedore_types::schema::Column;
 use stevedore_types::{Error, Result};
 
 use super::choices::Choices;

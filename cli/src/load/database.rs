@@ -7,7 +7,6 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 
 use super::Load;
-use super::keyed::show_create;
 use crate::client::Client;
 use crate::shell::print_message;
 
@@ -19,7 +18,7 @@ pub(super) async fn ensure(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     // CREATE DATABASE needs a privilege, so it runs only if the database is missing.
-    let missing = match show_create(client, &quote::table_name(database, "t")).await {
+    let missing = match client.describe_table(&quote::table_name(database, "t")).await {
         Err(error) if error.has_code(&Code::MISSING_DATABASE) => error,
         _ => return Ok(()),
     };

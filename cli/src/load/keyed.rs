@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use indicatif::HumanCount;
-use stevedore_sql::ast::{CreateKeyed, KeyedAction, ObjectRef};
-use stevedore_sql::load::plan::{Plan, stored_envelope};
+use stevedore_sql::ast::{KeyedAction, ObjectRef};
+use stevedore_sql::load::plan::{Plan, TableDescription, TableKey, stored_envelope};
 use stevedore_sql::{Statement, quote};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::diagnostic::warnings::WarningAction;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::schema::checks::Check;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::uploaded_file::{local_part_of_upload, upload_prefix};
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -86,9 +87,12 @@ impl KeyOptions {
 
     pub(crate) fn parsed_condition(&self) -> Result<Option<Check>> {
         let Some(text) = &self.delete_when else { return Ok(None) };
-        let parsed = parse(&format!("CREATE TABLE t FROM CHANGES c ON (k) DELETE WHEN {text}"))
-            .map_err(|error| error.without_position().context("--delete-when"))?;
-        Ok(parsed.and_then(|table| table.delete_when))
+        let parsed =
+            stevedore_sql::parse(&format!("CREATE TABLE t FROM CHANGES c ON (k) DELETE WHEN {text}"))
+                .map_err(|error| error.without_position().context("--delete-when"))?;
+        let Statement::Keyed(statement) = parsed else { return Ok(None) };
+        let KeyedAction::Create(create) = statement.action else { return Ok(None) };
+        Ok(create.delete_when)
     }
 
     /// The delete condition in a form that ignores spacing and the case of names.
@@ -97,18 +101,17 @@ impl KeyOptions {
     }
 
     /// The first flag that contradicts a table's definition. A flag that is omitted contradicts nothing.
-    fn conflict(&self, table: &CreateKeyed) -> Result<Option<&'static str>> {
+    fn conflict(&self, table: &Self) -> Result<Option<&'static str>> {
         let lower = |names: &[String]| names.iter().map(|name| name.to_lowercase()).collect::<Vec<_>>();
         let mut keys = [lower(&self.key), lower(&table.key)];
         keys.iter_mut().for_each(|key| key.sort());
-        let condition = table.delete_when.as_ref().map(|check| &check.sql);
         let flags = [
             ("--key", !self.key.is_empty() && keys[0] != keys[1]),
             (
                 "--sequence-by",
-                !self.sequence_by.is_empty() && lower(&self.sequence_by) != lower(&table.sequence),
+                !self.sequence_by.is_empty() && lower(&self.sequence_by) != lower(&table.sequence_by),
             ),
-            ("--delete-when", self.condition()?.is_some_and(|own| Some(&own) != condition)),
+            ("--delete-when", self.delete_when.is_some() && self.condition()? != table.condition()?),
             ("--with-ties", self.with_ties && !table.with_ties),
         ];
         Ok(flags.into_iter().find_map(|(flag, differs)| differs.then_some(flag)))
@@ -136,13 +139,15 @@ pub(super) struct Keyed<'a> {
 
 impl<'a> Keyed<'a> {
     /// Returns the load to run, and the keyed table if the load is redirected to a change table.
-    pub(super) async fn resolve(client: &'a Client, load: &'a Load) -> Result<(Load, Option<Self>)> {
-        let table = table_name(&load.table, load.database.as_deref())?;
-        let sql = show_create(client, &table).await;
-        // An ordinary load finds and reports its own errors.
-        if load.key.is_none() && !sql.as_ref().is_ok_and(|sql| matches!(parse(sql), Ok(Some(_)))) {
+    pub(super) async fn resolve(
+        client: &'a Client,
+        load: &'a Load,
+        existing: Option<&TableDescription>,
+    ) -> Result<(Load, Option<Self>)> {
+        if load.key.is_none() && existing.is_none_or(|table| table.key.is_none()) {
             return Ok((load.clone(), None));
         }
+        let table = table_name(&load.table, load.database.as_deref())?;
         let flags = load.key.clone().unwrap_or_default();
         let changes = short_name(&new_change_table(&stevedore_sql::parse_table_name(&table)?));
         let mut keyed = Self {
@@ -151,48 +156,49 @@ impl<'a> Keyed<'a> {
             flags,
             table,
             changes,
-            exists: AtomicBool::new(sql.is_ok()),
+            exists: AtomicBool::new(existing.is_some()),
             is_by_name: false,
             with_ties: false,
             follows_all_rows: false,
             warnings: RefreshWarnings::default(),
             may_be_stale: AtomicBool::new(false),
         };
-        let definition = match sql {
-            Ok(sql) => keyed.check_existing(&sql)?,
-            Err(error) if error.kind() == ErrorKind::NotFound => keyed.check_new()?,
-            Err(error) => return Err(error),
+        let definition = match existing {
+            Some(table) => keyed.check_existing(table)?,
+            None => keyed.check_new()?,
         };
-        keyed.changes = short_name(&definition.changes);
+        keyed.changes = short_name(&definition.change_table);
         keyed.follows_all_rows = definition.follows_all_rows();
-        keyed.is_by_name = definition.sequence.is_empty() && !keyed.follows_all_rows;
+        keyed.is_by_name = definition.sequence_by.is_empty() && !keyed.follows_all_rows;
         keyed.with_ties = definition.with_ties || keyed.follows_all_rows;
-        keyed.check_change_table().await?;
         // Those of earlier loads are not shown.
         keyed.warnings.take_new(client, &keyed.table).await;
         Ok((keyed.redirected()?, Some(keyed)))
     }
 
-    /// Otherwise the load would try to create a change table that the user cannot see.
-    async fn check_change_table(&self) -> Result<()> {
+    pub(super) async fn find_change_table(&self) -> Result<Option<TableDescription>> {
         let (name, changes) = (&self.load.table, &self.changes);
-        if self.exists.load(Ordering::Relaxed)
-            && show_create(self.client, changes).await.is_err_and(|error| error.kind() == ErrorKind::NotFound)
-        {
+        let description = self.client.find_table(changes).await?;
+        // Otherwise the load would try to create a change table that the user cannot see.
+        if description.is_none() && self.exists.load(Ordering::Relaxed) {
             return Err(Error::denied(format!(
                 "loading into '{name}' needs INSERT on its change table {changes}"
             )));
         }
-        Ok(())
+        Ok(description)
     }
 
-    fn check_existing(&self, sql: &str) -> Result<CreateKeyed> {
+    fn check_existing(&self, table: &TableDescription) -> Result<TableKey> {
         let name = &self.load.table;
-        let Some(definition) = parse(sql)? else {
+        let Some(definition) = table.key.clone() else {
             return Err(Error::invalid(format!("table '{name}' already exists, and is not a keyed table"))
                 .hint("give --into the name of a new table"));
         };
-        if let Some(flag) = self.flags.conflict(&definition)? {
+        let TableKey { columns: key, sequence_by, delete_when, with_ties, .. } = definition.clone();
+        let defined = KeyOptions { key, sequence_by, delete_when, with_ties };
+        if let Some(flag) = self.flags.conflict(&defined)? {
+            let sql =
+                format!("FROM CHANGES {} {}", short_name(&definition.change_table), defined.clauses(None));
             return Err(Error::invalid(format!("{flag} differs from the definition of '{name}': {sql}"))
                 .hint(format!("omit {flag}, or change the definition with CREATE OR REPLACE TABLE")));
         }
@@ -202,7 +208,7 @@ impl<'a> Keyed<'a> {
         Ok(definition)
     }
 
-    fn check_new(&self) -> Result<CreateKeyed> {
+    fn check_new(&self) -> Result<TableKey> {
         if !self.load.create {
             return Err(self.load.missing_table());
         }
@@ -212,8 +218,8 @@ impl<'a> Keyed<'a> {
             ));
         }
         self.flags.condition()?;
-        parse(&self.create_statement())
-            .map_err(Error::without_position)?
+        let statement = stevedore_sql::parse(&self.create_statement()).map_err(Error::without_position)?;
+        TableKey::from_statement(statement)
             .ok_or_else(|| Error::internal("the statement creates no keyed table"))
     }
 
@@ -364,20 +370,21 @@ impl<'a> Keyed<'a> {
             return Err(Error::invalid(format!("the files have no column '{name}'")).hint(hint));
         }
         for column in columns.iter_mut().filter(|column| names().any(|name| column.has_name(name))) {
-            if matches!(column.ty.as_str(), "FLOAT" | "DOUBLE") {
-                let Column { name, ty } = column;
+            if matches!(column.ty, SqlType::Float32 | SqlType::Float64) {
+                let Column { name, ty, .. } = column;
                 return Err(Error::invalid(format!(
                     "column '{name}' is {ty}, so it cannot be a key or sequence"
                 ))
                 .hint(format!("give it an exact type, such as --types '{name}=DECIMAL(38,9)'")));
             }
-            if column.ty == "VARCHAR" && self.flags.sequence_by.iter().any(|name| column.has_name(name)) {
+            if column.ty == SqlType::String && self.flags.sequence_by.iter().any(|name| column.has_name(name))
+            {
                 print_note(&format!(
                     "sequence column '{}' is VARCHAR, in which 10 sorts before 9; --types sets another type",
                     column.name
                 ));
             }
-            column.ty.push_str(" NOT NULL");
+            column.nullable = false;
         }
         Ok(())
     }
@@ -389,13 +396,9 @@ impl<'a> Keyed<'a> {
             Ok(_) => self.announce(),
             // Another load created the table first.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                let definition = match show_create(self.client, &self.table).await {
-                    Err(error) if error.kind() == ErrorKind::NotFound => {
-                        return Err(self.load.hidden_table());
-                    }
-                    sql => self.check_existing(&sql?)?,
-                };
-                if short_name(&definition.changes) != self.changes {
+                let table = self.client.find_table(&self.table).await?;
+                let definition = self.check_existing(&table.ok_or_else(|| self.load.hidden_table())?)?;
+                if short_name(&definition.change_table) != self.changes {
                     return Err(error);
                 }
             }
@@ -518,23 +521,6 @@ fn is_upload_from(upload: &str, root: &str) -> bool {
     let parts: Vec<&str> = local.split_inclusive('/').collect();
     (0..parts.len())
         .any(|first| upload.starts_with(&upload_prefix(&format!("{root}{}", parts[first..].concat()))))
-}
-
-pub(crate) async fn show_create(client: &Client, table: &str) -> Result<String> {
-    let batches =
-        client.query(&format!("SHOW CREATE TABLE {table}")).await.map_err(Error::without_position)?;
-    Ok(rows_of(&batches)?.concat().pop().unwrap_or_default())
-}
-
-/// Returns `None` unless the statement creates a keyed table.
-fn parse(sql: &str) -> Result<Option<CreateKeyed>> {
-    let statement = match stevedore_sql::parse(sql)? {
-        Statement::WithSettings { statement, .. } => *statement,
-        statement => statement,
-    };
-    let Statement::Keyed(statement) = statement else { return Ok(None) };
-    let KeyedAction::Create(create) = statement.action else { return Ok(None) };
-    Ok(Some(*create))
 }
 
 /// A change table must be in the cluster's own catalog.

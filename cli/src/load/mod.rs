@@ -22,7 +22,7 @@ mod last_name;
 mod links;
 mod loaded_files;
 mod manifest;
-mod older_servers;
+pub(crate) mod older_servers;
 mod overwrites;
 mod plan;
 mod rejects;
@@ -51,15 +51,16 @@ pub(crate) use report::{counted, json_fields};
 use scratch::Scratch;
 use sha2::{Digest, Sha256};
 pub use stevedore_sql::load::Header;
+use stevedore_sql::load::Request;
 pub(crate) use stevedore_sql::load::join_options;
 use stevedore_sql::load::plan::{Audience, ColumnTypes};
-use stevedore_sql::load::{Column, Request};
 use stevedore_sql::quote;
 use stevedore_types::diagnostic::{Diagnostic, Note};
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY};
+use stevedore_types::schema::Column;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 use upload::Uploads;
@@ -296,8 +297,12 @@ async fn resolve_target<'a>(
     load: &'a Load,
     watches_markers: bool,
 ) -> Result<(Load, Option<Keyed<'a>>)> {
-    let (mut redirected, keyed) = Keyed::resolve(client, load).await?;
+    let mut description = client.find_table(&table_name(&load.table, load.database.as_deref())?).await?;
+    let (mut redirected, keyed) = Keyed::resolve(client, load, description.as_ref()).await?;
     let table = table_name(&redirected.table, redirected.database.as_deref())?;
+    if let Some(keyed) = &keyed {
+        description = keyed.find_change_table().await?;
+    }
     if load.replace {
         replacement::check_table(load, &table, keyed.is_some())?;
         redirected.force = true;
@@ -306,7 +311,8 @@ async fn resolve_target<'a>(
     if let Some(name) = load.name.as_deref().filter(|_| load.sorts_last && keyed.is_some()) {
         redirected.name = Some(last_name::after_loaded_files(client, &table, name).await?);
     }
-    let is_strict = table_options::apply(client, &redirected, &table, watches_markers).await?;
+    let is_strict =
+        table_options::apply(client, &redirected, &table, description.as_ref(), watches_markers).await?;
     if load.replace && !is_strict && load.on_warning.is_none() {
         redirected.on_warning = Some(replacement::default_on_warning());
     }

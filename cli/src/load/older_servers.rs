@@ -1,8 +1,19 @@
-//! Recognizes, by their frozen texts, the errors with which older releases refuse newer features.
+//! Reads the frozen texts of older releases: their tables, and the errors with which they refuse newer features.
 
+use stevedore_sql::load::plan::{TableDescription, table_from_rows};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::edition::Edition;
-use stevedore_types::{Error, ErrorKind};
+use stevedore_types::{Error, ErrorKind, Result};
+
+use super::rows_of;
+use crate::client::Client;
+
+/// Up to 0.6.0.
+pub(crate) async fn describe_table(client: &Client, table: &str) -> Result<TableDescription> {
+    let described = rows_of(&client.query(&format!("DESC TABLE {table}")).await?)?;
+    let shown = rows_of(&client.query(&format!("SHOW CREATE TABLE {table}")).await?)?;
+    table_from_rows(&described, &shown)
+}
 
 /// Up to 0.3.0.
 pub(super) fn lacks_planner(error: &Error) -> bool {

@@ -1,7 +1,7 @@
 //! The planner's queries over the client's connection.
 
 use futures::future::BoxFuture;
-use stevedore_sql::load::plan::{Files, Listing, Rows, Server, Settings};
+use stevedore_sql::load::plan::{Files, Listing, Rows, Server, Settings, TableDescription};
 use stevedore_types::{Error, Result};
 
 use super::scratch::Scratch;
@@ -28,6 +28,10 @@ impl Server for Remote<'_> {
         Box::pin(async move {
             rows_of(&self.scratch.query_with_format(options, sql).await.map_err(Error::without_position)?)
         })
+    }
+
+    fn find_table<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Option<TableDescription>>> {
+        Box::pin(self.client.find_table(table))
     }
 
     /// The stages of a load declare no options.

@@ -1,37 +1,31 @@
 //! `--edition`, `--strict` and `--evolve` for a table that exists. The planner gives them to a new one.
 
-use std::collections::BTreeMap;
-
-use stevedore_sql::Statement;
+use stevedore_sql::load::plan::TableDescription;
 use stevedore_types::options::table::{self, EDITION};
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
-use super::keyed::show_create;
 use super::{Load, older_servers, print_message, print_note};
 use crate::client::Client;
 
 const STRICT: &str = "strict";
 
 /// Sets the options that the table lacks, and returns whether it is strict. `table` is a SQL name.
-pub(super) async fn apply(client: &Client, load: &Load, table: &str, watches_markers: bool) -> Result<bool> {
+pub(super) async fn apply(
+    client: &Client,
+    load: &Load,
+    table: &str,
+    existing: Option<&TableDescription>,
+    watches_markers: bool,
+) -> Result<bool> {
     if load.asks_for_strict() && watches_markers {
         return Err(marker_error());
     }
-    let definition = match show_create(client, table).await {
-        Ok(definition) => definition,
-        // The load creates the table, or finds and reports the error itself.
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(load.asks_for_strict()),
-        // Taking a strict table for an ordinary one would append the rows of changed files.
-        Err(error) => return Err(error),
-    };
-    let Ok(Statement::CreateTable(create)) = stevedore_sql::parse(&definition) else {
-        return Ok(load.asks_for_strict());
-    };
-    let mut options: BTreeMap<String, String> = create.table_options().into_iter().collect();
-    if table::is_enabled(&options, STRICT) && watches_markers {
+    let Some(existing) = existing else { return Ok(load.asks_for_strict()) };
+    let mut options = existing.options.clone();
+    if existing.is_strict() && watches_markers {
         return Err(marker_error());
     }
-    let current = table::edition(&options);
+    let current = existing.edition();
     let wanted = load.edition.unwrap_or(current);
     if wanted < current {
         return Err(Error::invalid(format!("table {} is in edition {current}, not {wanted}", load.table))

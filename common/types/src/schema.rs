@@ -59,12 +59,41 @@ pub struct Column {
     /// SQL type.
     pub ty: SqlType,
     /// Whether NULL is allowed.
+    #[serde(default = "nullable_by_default")]
     pub nullable: bool,
     /// SQL text of the default, applied on write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+}
+
+/// The load plans of releases up to 0.6.0 state only names and types.
+fn nullable_by_default() -> bool {
+    true
+}
+
+#[doc(hidden)]
+impl Column {
+    /// A nullable column of a table that does not exist yet.
+    pub fn new(name: impl Into<String>, ty: SqlType) -> Self {
+        Self { id: 0, name: name.into(), ty, nullable: true, default: None, comment: None }
+    }
+
+    pub fn has_name(&self, name: &str) -> bool {
+        self.name.to_lowercase() == name.to_lowercase()
+    }
+
+    /// `"a" INT NOT NULL`.
+    pub fn definition(&self) -> String {
+        let constraint = if self.nullable { "" } else { " NOT NULL" };
+        format!("{} {}{constraint}", crate::quote::name(&self.name), self.ty)
+    }
+
+    /// `"a" INT NOT NULL, "b" DATE`.
+    pub fn in_sql(columns: &[Self]) -> String {
+        columns.iter().map(Self::definition).collect::<Vec<_>>().join(", ")
+    }
 }
 
 /// The changes that ALTER TABLE MODIFY COLUMN makes to a column. `None` leaves a property unchanged.

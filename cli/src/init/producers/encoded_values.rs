@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use stevedore_sql::load::Column;
 use stevedore_sql::quote;
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::settings::rows_if_readable;
@@ -67,7 +68,7 @@ pub(in crate::init) async fn check(
             .collect();
         let Some(encoded) = recognize(name, &values) else { continue };
         if declared.iter().any(|name| column.has_name(name)) {
-            has_binary_decimals |= encoded == Encoded::Base64 && column.ty.starts_with("DECIMAL");
+            has_binary_decimals |= encoded == Encoded::Base64 && matches!(column.ty, SqlType::Decimal(..));
         } else {
             let (meaning, ty) = encoded.describe();
             findings.push(format!("{:.40} in '{name}' looks like {meaning}", values[0]));

@@ -3,6 +3,7 @@
 use stevedore_sql::load::plan::{Files, Plan};
 use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind};
 
 use crate::client::Client;
@@ -10,7 +11,7 @@ use crate::client::Client;
 /// Files that cannot be read count as having rows, so that the load reports their error.
 pub(crate) async fn lacks_rows(client: &Client, files: &Files, plan: &Plan) -> bool {
     let Some(columns) = &plan.new_columns else { return false };
-    if !plan.format.kind.is_text() || columns.iter().any(|column| !column.ty.starts_with("VARCHAR")) {
+    if !plan.format.kind.is_text() || columns.iter().any(|column| column.ty != SqlType::String) {
         return false;
     }
     for group in files.groups() {

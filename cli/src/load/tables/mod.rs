@@ -25,14 +25,13 @@ use side_by_side::TableLoad;
 use stevedore_sql::load::dialect::{Notation, Settled};
 use stevedore_sql::parse_table_name;
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 use survey::Survey;
 use target::{fill_template, table_template, template_database};
 use tokio::sync::Mutex;
 
 use super::changes::ChangeRule;
 use super::interrupt::Interrupt;
-use super::keyed::show_create;
 use super::scratch::Scratch;
 use super::upload::Uploads;
 use super::work::Work;
@@ -199,8 +198,7 @@ impl Loader<'_> {
         let (load, keyed) = &resolve_target(client, load, false).await?;
         let table = table_name(&load.table, load.database.as_deref())?;
         shared.claim_receiver(&table, &shown)?;
-        let is_new = load.create
-            && show_create(client, &table).await.is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        let is_new = load.create && client.find_table(&table).await?.is_none();
         if is_new && files.files.iter().all(|file| file.size == 0) {
             return Err(empty::no_rows_error(&shown));
         }

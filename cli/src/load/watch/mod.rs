@@ -76,8 +76,8 @@ pub(crate) async fn run(
     })
     .await?;
     // Only the table can be created, not its database.
-    match client.query(&format!("DESC TABLE {table}")).await {
-        Err(error) if !error.has_code(&Code::MISSING_TABLE) => return Err(error.without_position()),
+    match client.describe_table(&table).await {
+        Err(error) if !error.has_code(&Code::MISSING_TABLE) => return Err(error),
         Err(_) if !load.create => return Err(load.missing_table()),
         Ok(_) if let Some(keyed) = keyed => keyed.create().await?,
         _ => {}

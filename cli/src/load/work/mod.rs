@@ -17,7 +17,7 @@ use staging::{is_unseen, nothing_found};
 use stevedore_proto::v1;
 use stevedore_sql::load::Header;
 use stevedore_sql::load::dialect::{Settled, grade_doubt};
-use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan, table_columns};
+use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan};
 use stevedore_status::error_of_status;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::diagnostic::Code;
@@ -282,11 +282,11 @@ impl<'a> Work<'a> {
         input: Option<&Input>,
         out: &mut (dyn Write + Send),
     ) -> Result<Tried> {
-        let known = table_columns(&self.server(), self.table).await?;
-        if known.is_none() && !self.load.create {
+        let table_exists = self.client.find_table(self.table).await?.is_some();
+        if !table_exists && !self.load.create {
             return Err(self.load.missing_table());
         }
-        let (files, ready) = self.unless_interrupted(self.files(sources, input, known.is_some())).await?;
+        let (files, ready) = self.unless_interrupted(self.files(sources, input, table_exists)).await?;
         if let Some(on_warning) = &self.load.on_warning {
             on_warning
                 .check(&stored_notes::of_upload(&ready, self.load))
@@ -297,7 +297,7 @@ impl<'a> Work<'a> {
             self.report(&job, &ready, out).await;
             return Ok(Tried::Done);
         }
-        let ended = self.load_files(&files, known.as_deref(), &ready, out).await;
+        let ended = self.load_files(&files, table_exists, &ready, out).await;
         let Err(error) = ended else { return Ok(Tried::Done) };
         if error.kind() == ErrorKind::BadData
             && self.may_have_side_files(&files)
@@ -329,7 +329,7 @@ impl<'a> Work<'a> {
     async fn load_files(
         &self,
         files: &Files,
-        known: Option<&[Column]>,
+        table_exists: bool,
         ready: &Ready,
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
@@ -342,11 +342,11 @@ impl<'a> Work<'a> {
             || is_external
             || self.keyed.is_some_and(Keyed::is_external);
         let mut request = LoadRequest {
-            new_table: known.is_none(),
+            new_table: !table_exists,
             all_records: has_one_try && !self.load.dry_run,
             ..plan::request(self.load, files, self.table)
         };
-        if self.load.replace && known.is_none() {
+        if self.load.replace && !table_exists {
             // A new table has nothing to replace, and FORCE would let copies in.
             request.force = false;
         }
@@ -402,7 +402,7 @@ impl<'a> Work<'a> {
                 self.load.table
             ));
         }
-        if self.load.replace && known.is_some() && self.load.format_options.is_some() {
+        if self.load.replace && table_exists && self.load.format_options.is_some() {
             print_note(
                 "--replace keeps the column types; to infer them with these options, drop the table first",
             );
@@ -421,7 +421,7 @@ impl<'a> Work<'a> {
             }
             ended => ended,
         };
-        let ended = if plan.is_strict || known.is_some() {
+        let ended = if plan.is_strict || table_exists {
             self.fix_and_load_again(ended, &plan, files, ready, out).await
         } else {
             ended
@@ -466,7 +466,7 @@ impl<'a> Work<'a> {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(error.without_position()),
             }
-            if table_columns(&self.server(), self.table).await?.is_some() {
+            if self.client.find_table(self.table).await?.is_some() {
                 return Ok(false);
             }
         }

@@ -306,6 +306,10 @@ pub use self::fixes::FixRequest;
 #[doc(hidden)]
 pub const FIXES: &str = "Fixes";
 
+/// The action that takes the SQL name of a table, and returns its `TableDescription` in JSON.
+#[doc(hidden)]
+pub const DESCRIBE_TABLE: &str = "DescribeTable";
+
 /// The schema to advertise when the statement is prepared, if it returns rows.
 fn advertised_schema(description: &Description) -> Option<&SchemaRef> {
     match description.kind {

@@ -30,7 +30,7 @@ use stevedore_cluster::peers::Peers;
 use stevedore_cluster::security::sign_in::{Caller, basic_text};
 use stevedore_cluster::worker_directory::envelopes::ResultForm;
 use stevedore_engine::monitor::Monitor;
-use stevedore_engine::{StatementHandle, StatementKind, TransactionRef};
+use stevedore_engine::{PlanningServer, StatementHandle, StatementKind, TransactionRef};
 use stevedore_state::transactions::MAX_STATEMENTS;
 use stevedore_status::status_of;
 use stevedore_types::{Error, Result as StevedoreResult};
@@ -45,9 +45,9 @@ use super::metadata::TypeCase;
 use super::new_sessions::{ASSIGNED_SESSION, assign_session};
 use super::prepared::{for_description, parameter_schema, read_parameters, row_ipc, rows_ipc, schema_bytes};
 use super::{
-    DEFERRED, DoGetStream, FIXES, FixRequest, FlightSql, GET_PROBLEMS, GET_QUERY_PROGRESS, advertised_schema,
-    autocommit, check_begin, command_of, encode, info_of, metadata, named_transaction, one_batch,
-    statement_info, unsupported, with_key,
+    DEFERRED, DESCRIBE_TABLE, DoGetStream, FIXES, FixRequest, FlightSql, GET_PROBLEMS, GET_QUERY_PROGRESS,
+    advertised_schema, autocommit, check_begin, command_of, encode, info_of, metadata, named_transaction,
+    one_batch, statement_info, unsupported, with_key,
 };
 use crate::auth::caller_of;
 use crate::session_store::{DriverTransaction, SessionKey};
@@ -591,6 +591,7 @@ impl FlightSqlService for FlightSql {
             action(CLOSE_SESSION, "Closes the session."),
             action(GET_PROBLEMS, "Returns the pipes, tasks and loads that need attention, as JSON."),
             action(FIXES, "Finds and lists the fixes of held files, for the command line."),
+            action(DESCRIBE_TABLE, "Returns the columns and options of a table, for the command line."),
             action(GET_QUERY_PROGRESS, "Returns the progress of a query by its FlightInfo."),
         ])
     }
@@ -630,6 +631,13 @@ impl FlightSqlService for FlightSql {
                 let (session, _) = self.session(&metadata, &caller).await?;
                 let handle = session.statement(String::new(), None);
                 ok_or_status(request.run(&self.engine, handle).await)?.to_string().into_bytes()
+            }
+            DESCRIBE_TABLE => {
+                let (session, _) = self.session(&metadata, &caller).await?;
+                let server = PlanningServer::new(&self.engine, &session.statement(String::new(), None));
+                let table =
+                    ok_or_status(server.describe_table(&String::from_utf8_lossy(&action.body)).await)?;
+                serde_json::json!(table).to_string().into_bytes()
             }
             SET_SESSION_OPTIONS => {
                 ok_or_status(self.set_options(&metadata, &caller, unpack(&action.body)?).await)?

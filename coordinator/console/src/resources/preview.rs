@@ -100,7 +100,7 @@ pub(crate) async fn preview(user: &User, stage: &str, selection: &Selection) -> 
         notes: planner.notes().into_iter().map(|note| note.text).collect(),
         columns: columns
             .into_iter()
-            .map(|column| Column { name: column.name, data_type: column.ty })
+            .map(|column| Column { name: column.name, data_type: column.ty.to_string() })
             .collect(),
         rows,
         error,

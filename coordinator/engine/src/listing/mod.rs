@@ -18,6 +18,7 @@ mod accounts;
 mod audit_log;
 mod damage;
 mod definitions;
+mod description;
 pub(crate) mod external_catalogs;
 pub(crate) mod files;
 pub(crate) mod fixes;

@@ -7,19 +7,22 @@ use arrow::util::display::array_value_to_string;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use stevedore_access::Needs;
+use stevedore_bind::audited::begin_entry;
 use stevedore_bind::formats::{copy_options_of, declared_format};
 use stevedore_bind::names::{location_of, qualified};
 use stevedore_bind::results::ColumnKind::Text;
 use stevedore_bind::results::{Columns, batch_of};
 use stevedore_bind::session::handle::{NO_SESSION, StatementHandle};
 use stevedore_cluster::security::audit::Entry;
-use stevedore_detect::plan::{Files, Layout, Listing, LoadRequest, Rows, Server, Settings, plan};
+use stevedore_detect::plan::{
+    Files, Layout, Listing, LoadRequest, Rows, Server, Settings, TableDescription, plan,
+};
 use stevedore_parser::ast::{Statement, TableFunction};
 use stevedore_state::catalog::Stage;
 use stevedore_state::external_catalogs;
 use stevedore_tables::stores::SourcePlan;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::paged_scan::Reader;
 use crate::core::Engine;
@@ -83,6 +86,23 @@ impl<'a> PlanningServer<'a> {
         batch_of(COLUMNS, &[row])
     }
 
+    /// Is authorized and audited as DESC TABLE. `table` is a SQL name.
+    #[doc(hidden)]
+    pub fn describe_table<'s>(&'s self, table: &'s str) -> BoxFuture<'s, Result<TableDescription>> {
+        Box::pin(async move {
+            let handle = self.statement(format!("DESC TABLE {table}"));
+            let mut entry = begin_entry(&self.engine.audit, &handle);
+            let description = match self.engine.parsed(&handle, &mut entry).await {
+                Ok((Statement::DescTable { table }, handle)) => {
+                    self.engine.listings.describe_table(&handle, &table).await
+                }
+                Ok(_) => Err(Error::invalid(format!("{table} is not the name of a table"))),
+                Err(error) => Err(error),
+            };
+            entry.end(description).map_err(Error::without_position)
+        })
+    }
+
     fn statement(&self, sql: String) -> StatementHandle {
         StatementHandle { sql, ..self.caller.clone() }.fresh(0)
     }
@@ -130,6 +150,15 @@ impl Server for PlanningServer<'_> {
                 }
             }
             Ok(rows)
+        })
+    }
+
+    fn find_table<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Option<TableDescription>>> {
+        Box::pin(async move {
+            match self.describe_table(table).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+                description => description.map(Some),
+            }
         })
     }
 

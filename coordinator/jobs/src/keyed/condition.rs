@@ -11,7 +11,7 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::checks::{Check, CheckColumn};
 
 /// The condition with the names that its columns have in this version of the change table.
-pub(super) fn with_current_names(condition: &DeleteWhen, changes: &TableMetadata) -> DeleteWhen {
+pub fn with_current_names(condition: &DeleteWhen, changes: &TableMetadata) -> DeleteWhen {
     renamed(condition, changes).unwrap_or_else(|| condition.clone())
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use iceberg::spec::TableMetadata;
 use stevedore_iceberg::converted_fields::current_id;
 use stevedore_parser::ast::{CreateKeyed, CreateTable, KeyedOption, duration_text};
 use stevedore_parser::quote::identifier;
@@ -19,7 +20,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result, quote};
 
-use super::condition::with_current_names;
+pub use super::condition::with_current_names;
 use super::field_ids::with_known_ids;
 use super::guards::check_columns;
 use crate::constraints::{RunOnWorker, compile_request};
@@ -177,13 +178,8 @@ pub async fn clauses(
     let changes = keyed::record(&*context.replica.local(), definition.change_table)?;
     let metadata = context.committer.head(&changes.metadata_location).await?;
     let list = |clause: &str, ids: &[i32]| {
-        let name = |id: &i32| {
-            let id = current_id(&metadata, *id);
-            let mut schemas = std::iter::once(metadata.current_schema()).chain(metadata.schemas_iter());
-            identifier(schemas.find_map(|schema| schema.name_by_field_id(id)).unwrap_or("?"))
-        };
-        (!ids.is_empty())
-            .then(|| format!("{clause} ({})", ids.iter().map(name).collect::<Vec<_>>().join(", ")))
+        let names: Vec<String> = current_names(&metadata, ids).iter().map(|name| identifier(name)).collect();
+        (!names.is_empty()).then(|| format!("{clause} ({})", names.join(", ")))
     };
     let KeyedOptions { max_delay_ms, change_retention_ms, error_integration, warehouse } = options;
     let clauses = [
@@ -204,4 +200,14 @@ pub async fn clauses(
         (!warehouse.is_default()).then(|| format!("WAREHOUSE = {}", quote::literal(warehouse.as_str()))),
     ];
     Ok(clauses.into_iter().flatten().collect::<Vec<_>>().join(" "))
+}
+
+/// The names that the fields of a definition have in this version of the change table.
+pub fn current_names(changes: &TableMetadata, ids: &[i32]) -> Vec<String> {
+    let mut names = Vec::new();
+    for id in ids.iter().map(|id| current_id(changes, *id)) {
+        let mut schemas = std::iter::once(changes.current_schema()).chain(changes.schemas_iter());
+        names.push(schemas.find_map(|schema| schema.name_by_field_id(id)).unwrap_or("?").to_owned());
+    }
+    names
 }

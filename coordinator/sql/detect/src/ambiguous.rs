@@ -4,12 +4,12 @@
 //! existing table, the column's type shows what its values are.
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
 
-use crate::columns::Column;
 use crate::format::{FormatOptions, options};
 use crate::report::FileReport;
 
-pub(crate) const TEXT: &str = "VARCHAR";
 const NUMBER_OPTIONS: &[&str] = &["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"];
 
 /// The option that would convert the column that a note keeps as text, and its value.
@@ -28,7 +28,7 @@ fn position(note: &Note, format: &FormatOptions, columns: &[Column]) -> Option<u
 }
 
 fn is_typed(note: &Note, format: &FormatOptions, columns: &[Column]) -> bool {
-    position(note, format, columns).is_some_and(|at| columns[at].ty != TEXT)
+    position(note, format, columns).is_some_and(|at| columns[at].ty != SqlType::String)
 }
 
 /// Adds the options that the typed columns of a table need.
@@ -88,7 +88,7 @@ fn converted(note: &Note, format: &FormatOptions) -> Option<Note> {
 pub(crate) fn keep_as_text(columns: &mut [Column], format: &FormatOptions, notes: &[Note]) {
     for note in notes.iter().filter(|note| declined(note).is_some()) {
         if let Some(at) = position(note, format, columns) {
-            TEXT.clone_into(&mut columns[at].ty);
+            columns[at].ty = SqlType::String;
         }
     }
 }

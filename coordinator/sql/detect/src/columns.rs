@@ -1,42 +1,12 @@
-//! The columns of the table that files are loaded into.
+//! Checks the columns that are inferred for a new table.
 
 use std::collections::HashMap;
 
-use serde::{Deserialize, Serialize};
-use stevedore_parser::quote;
+use stevedore_types::schema::Column;
 use stevedore_types::{Error, Result};
 
-/// A column of a table, or as `infer_schema` reports it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Column {
-    pub name: String,
-    pub ty: String,
-}
-
-impl Column {
-    /// Reads rows that start with a name and a type.
-    pub fn list(rows: Vec<Vec<String>>) -> Vec<Self> {
-        let column = |row: Vec<String>| {
-            let mut cells = row.into_iter();
-            Some(Self { name: cells.next()?, ty: cells.next()? })
-        };
-        rows.into_iter().filter_map(column).collect()
-    }
-
-    /// `"a" INT, "b" DATE`.
-    pub fn in_sql(columns: &[Self]) -> String {
-        let list: Vec<String> =
-            columns.iter().map(|column| format!("{} {}", quote::name(&column.name), column.ty)).collect();
-        list.join(", ")
-    }
-
-    pub fn has_name(&self, name: &str) -> bool {
-        self.name.to_lowercase() == name.to_lowercase()
-    }
-}
-
 /// Checks that a table can have the columns that were inferred from the files of `shown`.
-pub fn check_new_columns(columns: &[Column], shown: &str) -> Result<()> {
+pub(crate) fn check_new_columns(columns: &[Column], shown: &str) -> Result<()> {
     if columns.is_empty() {
         return Err(
             Error::bad_data(format!("the files of '{shown}' have no columns")).hint("create the table first")
@@ -66,18 +36,14 @@ fn find_case_conflict(columns: &[Column]) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use stevedore_types::sql_type::SqlType;
 
-    fn columns(columns: &[(&str, &str)]) -> Vec<Column> {
-        columns.iter().map(|(name, ty)| Column { name: (*name).into(), ty: (*ty).into() }).collect()
-    }
+    use super::*;
 
     #[test]
     fn two_columns_of_one_name_are_found() {
-        assert_eq!(
-            find_case_conflict(&columns(&[("a", "INT"), ("b", "INT"), ("A", "INT")])),
-            Some(("a", "A"))
-        );
-        assert_eq!(find_case_conflict(&columns(&[("a", "INT"), ("b", "INT")])), None);
+        let columns = ["a", "b", "A"].map(|name| Column::new(name, SqlType::Int32));
+        assert_eq!(find_case_conflict(&columns), Some(("a", "A")));
+        assert_eq!(find_case_conflict(&columns[..2]), None);
     }
 }

@@ -6,14 +6,16 @@
 
 use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::columns::Column;
 use crate::compare::{self, Expected, HeaderChoice};
 use crate::format::{FormatOptions, Header};
 use crate::notes::{self, REGIONAL_OPTIONS};
 use crate::report::FileReport;
 use crate::source::Source;
+use crate::table::TableDescription;
 use crate::{ambiguous, dialect, remembered};
 
 /// Number of files that the format is detected from.
@@ -80,25 +82,25 @@ impl Examined {
 }
 
 /// Detects the format of a set of files.
-pub struct Detector<'a, S> {
+pub(crate) struct FormatDetector<'a, S> {
     source: &'a S,
     request: Request<'a>,
     max_files: usize,
-    /// The existing table, as a SQL name, and its columns.
-    table: Option<(&'a str, &'a [Column])>,
-    /// The names of those columns.
+    /// `None` if the table does not exist.
+    table: Option<&'a TableDescription>,
+    /// The names of its columns.
     known: Option<Vec<String>>,
 }
 
-impl<'a, S: Source> Detector<'a, S> {
-    /// `table` is the SQL name and the columns of the table, if it exists. Files beyond `max_files` are not checked.
-    pub fn new(
+impl<'a, S: Source> FormatDetector<'a, S> {
+    /// Files beyond `max_files` are not checked.
+    pub(crate) fn new(
         source: &'a S,
         request: Request<'a>,
-        table: Option<(&'a str, &'a [Column])>,
+        table: Option<&'a TableDescription>,
         max_files: usize,
     ) -> Self {
-        let known = table.map(|(_, columns)| columns.iter().map(|column| column.name.clone()).collect());
+        let known = table.map(|table| table.columns.iter().map(|column| column.name.clone()).collect());
         Self { source, request, max_files, table, known }
     }
 
@@ -106,12 +108,9 @@ impl<'a, S: Source> Detector<'a, S> {
     ///
     /// # Errors
     /// Invalid options; a file that is not a table, or that differs from the others.
-    pub async fn format(&self) -> Result<Detected> {
+    pub(crate) async fn format(&self) -> Result<Detected> {
         let mut asked = self.requested_format().await?.map(with_implied_header);
-        let earlier = match self.table {
-            Some((table, _)) => remembered::read(&self.source.table_definition(table).await?),
-            None => Ok(None),
-        };
+        let earlier = self.table.map_or(Ok(None), TableDescription::remembered_format);
         if let Ok(Some(earlier)) = &earlier
             && dialect::is_dialect(earlier)
             && asked.as_ref().is_none_or(|asked| asked.kind.is_delimited())
@@ -127,7 +126,7 @@ impl<'a, S: Source> Detector<'a, S> {
         let files = if checked.is_empty() { &first } else { &checked };
         let is_asked = |option| asked.as_ref().is_some_and(|asked| asked.has_option(option));
         let earlier = earlier?;
-        if let Some((_, known)) = self.table {
+        if let Some(TableDescription { columns: known, .. }) = self.table {
             if format.has_option("BRACKET_QUOTES")
                 && !is_asked("BRACKET_QUOTES")
                 && has_split_times(files, known)
@@ -168,7 +167,7 @@ impl<'a, S: Source> Detector<'a, S> {
         }
         let mut notes = notes::guesses(&format, &first, header);
         match self.table {
-            Some((_, known)) => {
+            Some(TableDescription { columns: known, .. }) => {
                 let for_table = |note| ambiguous::note_for(note, &format, known, earlier.as_ref());
                 notes = notes.into_iter().filter_map(for_table).collect();
             }
@@ -452,7 +451,7 @@ fn has_split_times(files: &[FileReport], columns: &[Column]) -> bool {
     let is_generated = columns.iter().zip(1..).all(|(column, n)| column.name == format!("c{n}"));
     files.iter().filter(|file| !file.is_empty()).all(|file| {
         let time = file.first_record.iter().position(|field| field.starts_with('['));
-        time.and_then(|time| columns.get(time)).is_some_and(|column| column.ty == "VARCHAR")
+        time.and_then(|time| columns.get(time)).is_some_and(|column| column.ty == SqlType::String)
             && (file.field_count + 1 == columns.len() || is_generated && file.field_count < columns.len())
     })
 }

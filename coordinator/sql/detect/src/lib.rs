@@ -7,6 +7,7 @@
 mod ambiguous;
 mod columns;
 mod compare;
+mod compat;
 mod detector;
 #[doc(hidden)]
 pub mod dialect;
@@ -19,9 +20,10 @@ pub mod plan;
 pub mod remembered;
 mod report;
 mod source;
+mod table;
 
-pub use columns::{Column, check_new_columns};
-pub use detector::{Detected, Detector, FIRST_FILES, Request};
+pub use compat::{Column, Detector, check_new_columns};
+pub use detector::{Detected, FIRST_FILES, Request};
 pub use format::{FormatOptions, Header, join_options, options};
 pub use report::{FileReport, member_pattern, name_patterns};
 pub use source::{Messages, Source};

@@ -14,7 +14,6 @@ use crate::format::{FormatOptions, join_options};
 use crate::report::FileReport;
 use crate::source::Messages;
 
-const TABLE_OPTION: &str = "load_format";
 const DATES: &[&str] = &["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
 const CHANGES: &[&str] = &["CHANGE_VERSION", "CHANGE_TIME_FIELD"];
 const NUMBERS: &[&str] = &["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"];
@@ -102,15 +101,6 @@ pub(crate) fn overriding(format: FormatOptions, remembered: &FormatOptions) -> F
     let defaults = FileFormat::defaults(format.kind);
     let options = ["FIELD_DELIMITER", "ENCODING"].into_iter().filter(|option| remembered.has_option(option));
     options.fold(format, |format, option| format.or(option, &defaults.option_text(option)))
-}
-
-/// Reads the options from a CREATE TABLE statement.
-pub(crate) fn read(definition: &str) -> Result<Option<FormatOptions>> {
-    let Ok(Statement::CreateTable(create)) = stevedore_parser::parse(definition) else { return Ok(None) };
-    let Some((_, text)) = create.options.iter().find(|(name, _)| name == TABLE_OPTION) else {
-        return Ok(None);
-    };
-    FormatOptions::parse(text, None).map_err(|error| error.context("the table's LOAD_FORMAT"))
 }
 
 /// `1.250` in a comma-separated file says nothing about `1.250` in a semicolon-separated one.

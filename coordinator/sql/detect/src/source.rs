@@ -55,8 +55,10 @@ pub trait Source: Messages + Sync {
         self.sample(Some(format), max_files)
     }
 
-    /// The result of SHOW CREATE TABLE. `table` is a SQL name.
-    fn table_definition(&self, table: &str) -> impl Future<Output = Result<String>> + Send;
+    /// The result of SHOW CREATE TABLE for a SQL name. Only [`crate::Detector`] asks for it.
+    fn table_definition(&self, _table: &str) -> impl Future<Output = Result<String>> + Send {
+        async { Ok(String::new()) }
+    }
 
     /// The error if there is no file.
     fn not_found(&self) -> Error;

@@ -3,9 +3,10 @@
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{ChangeFormat, FormatKind};
+use stevedore_types::schema::Column;
 
 use super::Planner;
-use crate::{Column, FormatOptions, Messages, join_options};
+use crate::{FormatOptions, Messages, join_options};
 
 const OPTION: &str = "CHANGE_FORMAT";
 const OPTION_LEVEL: u32 = 4;

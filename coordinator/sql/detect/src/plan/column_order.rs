@@ -2,11 +2,12 @@
 
 use std::collections::HashSet;
 
+use stevedore_types::schema::Column;
 use stevedore_types::{Error, Result};
 
 use super::{MAX_FILES, Planner};
 use crate::compare::mismatch;
-use crate::{Column, Detected, FileReport, Header, Messages, Source};
+use crate::{Detected, FileReport, Header, Messages, Source};
 
 pub(super) async fn check(files: &Planner<'_>, detected: &Detected, known: &[Column]) -> Result<()> {
     let format = &detected.format;

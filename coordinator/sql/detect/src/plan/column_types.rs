@@ -1,10 +1,10 @@
 //! Column types that replace the inferred ones.
 
+use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::Audience;
-use crate::Column;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct ColumnTypes {
@@ -32,7 +32,7 @@ impl ColumnTypes {
                     error.without_position().context(format!("{argument} for column '{name}'"))
                 })?;
                 columns.retain(|column| !column.has_name(name));
-                columns.push(Column { name: name.to_owned(), ty: ty.to_string() });
+                columns.push(Column::new(name, ty));
                 match after.strip_prefix(',') {
                     Some(next) => rest = next,
                     None => break,
@@ -69,7 +69,8 @@ impl ColumnTypes {
     /// A note for an existing table that has other types.
     pub(super) fn difference(&self, table: &str, known: &[Column]) -> Result<Option<String>> {
         let stated = self.apply(known.to_vec())?.into_iter().zip(known);
-        let changed: Vec<Column> = stated.filter(|(new, old)| new != *old).map(|(new, _)| new).collect();
+        let changed: Vec<Column> =
+            stated.filter(|(new, old)| new != *old).map(|(new, _)| Column::new(new.name, new.ty)).collect();
         Ok((!changed.is_empty()).then(|| {
             format!(
                 "{} applies only to a new table; to change this one, run: {}",

@@ -5,21 +5,22 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::{Audience, Choice, Files, Planner, exclusion, is_manifest_name, table_definition};
+use super::{Audience, Choice, Files, Planner, TableDescription, exclusion, is_manifest_name};
 use crate::compare::mismatch;
+use crate::detector::FormatDetector;
 use crate::notes::suggested;
-use crate::{Column, Detected, Detector, FileReport, FormatOptions, Messages, Request, Source};
+use crate::{Detected, FileReport, FormatOptions, Messages, Request, Source};
 
 const QUERY_CONCURRENCY: usize = 4;
 
 impl Planner<'_> {
-    /// Completes the user's options. `known` holds the columns of an existing table.
-    pub async fn detect(&self, known: Option<&[Column]>) -> Result<Detected> {
+    /// Completes the user's options. `table` is `None` for a new one.
+    pub async fn detect(&self, table: Option<&TableDescription>) -> Result<Detected> {
+        let known = table.map(|table| table.columns.as_slice());
         let stated = self.with_stage_format()?;
         let format_options = &self.with_change_format(stated, known.unwrap_or_default()).await?;
         let request = Request { format_options, ..self.request.for_detection() };
-        let table = known.map(|columns| (self.request.table.as_str(), columns));
-        let detected = Detector::new(self, request, table, self.request.max_files).format().await;
+        let detected = FormatDetector::new(self, request, table, self.request.max_files).format().await;
         let detected = detected.map_err(|error| match self.findings().mismatch.take() {
             Some(mismatch) if error.kind() == ErrorKind::BadData => error.diagnosed(mismatch),
             _ => error,
@@ -145,10 +146,6 @@ impl Source for Planner<'_> {
         let queries: Vec<_> =
             groups.iter().map(|files| self.infer_format(files, Some(format), max_files)).collect();
         futures::stream::iter(queries).buffered(QUERY_CONCURRENCY).try_concat().await
-    }
-
-    async fn table_definition(&self, table: &str) -> Result<String> {
-        table_definition(self.server, table).await
     }
 
     fn not_found(&self) -> Error {

@@ -2,17 +2,16 @@
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::{Depth, Planner, infer_columns};
-use crate::ambiguous::TEXT;
 use crate::notes::suggested;
-use crate::{Column, Detected, FormatOptions};
+use crate::{Detected, FormatOptions};
 
 const SEPARATOR: &str = "DECIMAL_SEPARATOR";
 const REPEATED_HEADERS: &str = "SKIP_REPEATED_HEADERS";
-const FRACTIONS: &str = "DOUBLE";
 
 impl Planner<'_> {
     async fn infer(&self, format: &FormatOptions, depth: Depth) -> Result<Vec<Column>> {
@@ -31,7 +30,7 @@ impl Planner<'_> {
         let format = &mut detected.format;
         if !format.has_header()
             || format.has_option(REPEATED_HEADERS)
-            || columns.iter().take(fields).any(|column| column.ty != TEXT)
+            || columns.iter().take(fields).any(|column| column.ty != SqlType::String)
         {
             return Ok(columns);
         }
@@ -49,7 +48,7 @@ impl Planner<'_> {
             detected.notes.iter().any(|note| note.diagnostic.column.as_ref() == Some(&column.name))
         };
         let mut texts: Vec<&Column> =
-            columns.iter().filter(|column| column.ty == TEXT && !is_noted(column)).collect();
+            columns.iter().filter(|column| column.ty == SqlType::String && !is_noted(column)).collect();
         if texts.is_empty()
             || !detected.format.kind.is_delimited()
             || self.listing.files.len() <= detected.sample.len().max(1)
@@ -58,7 +57,7 @@ impl Planner<'_> {
         }
         let mut numbers =
             self.infer(&detected.format, Depth::First { files: 1, records: 1_000 }).await.unwrap_or_default();
-        numbers.retain(|column| SqlType::parse(&column.ty).is_ok_and(|ty| ty.is_numeric()));
+        numbers.retain(|column| column.ty.is_numeric());
         texts.retain(|column| numbers.iter().any(|number| number.name == column.name));
         for Column { name, .. } in texts {
             let text = format!(
@@ -72,7 +71,8 @@ impl Planner<'_> {
 
     /// Whether [`Self::check_later_points`] can miss the points in the numbers of new columns.
     pub(super) fn may_hide_points(&self, columns: &[Column], is_sampled: bool) -> bool {
-        self.request.types.is_some() || is_sampled && columns.iter().all(|column| column.ty != FRACTIONS)
+        self.request.types.is_some()
+            || is_sampled && columns.iter().all(|column| column.ty != SqlType::Float64)
     }
 
     /// Looks for a column in which every point could separate thousands, and that no note covers.
@@ -87,7 +87,9 @@ impl Planner<'_> {
     ) -> Result<()> {
         let format = &detected.format;
         let has_comma = format.get(SEPARATOR) == Some("','");
-        if !is_separator_open(detected, has_comma) || columns.iter().all(|column| column.ty != FRACTIONS) {
+        if !is_separator_open(detected, has_comma)
+            || columns.iter().all(|column| column.ty != SqlType::Float64)
+        {
             return Ok(());
         }
         let other = format.clone().without(SEPARATOR).or(SEPARATOR, if has_comma { "'.'" } else { "','" });
@@ -95,7 +97,7 @@ impl Planner<'_> {
             detected.notes.iter().any(|note| note.diagnostic.column.as_ref() == Some(&column.name))
         };
         let mut ambiguous: Vec<&Column> =
-            columns.iter().filter(|column| column.ty == FRACTIONS && !is_noted(column)).collect();
+            columns.iter().filter(|column| column.ty == SqlType::Float64 && !is_noted(column)).collect();
         let (inferred, fractional) = (self.infer(&other, depth).await?, ambiguous.len());
         ambiguous.retain(|column| inferred.contains(column));
         let Some(Column { name, .. }) = ambiguous.first() else { return Ok(()) };
@@ -120,7 +122,7 @@ impl Planner<'_> {
 pub(super) fn needs_number_check(detected: &Detected, columns: &[Column]) -> bool {
     !detected.format.has_option(SEPARATOR)
         && is_separator_open(detected, false)
-        && columns.iter().any(|column| SqlType::parse(&column.ty).is_ok_and(|ty| ty.is_numeric()))
+        && columns.iter().any(|column| column.ty.is_numeric())
 }
 
 /// Whether a point may separate thousands, and neither an option nor a note says how it is read.

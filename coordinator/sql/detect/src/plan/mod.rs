@@ -26,7 +26,8 @@ pub use files::{Choice, Files, MAX_NAMES, MAX_PATTERN, escaped, extension, is_ma
 use futures::future::BoxFuture;
 pub use request::{Audience, LoadRequest};
 pub use sampling::{Depth, infer_columns};
-pub use server::{Listing, Rows, Server, Settings, table_columns, table_definition};
+pub(crate) use server::read_column;
+pub use server::{Listing, Rows, Server, Settings};
 pub use statements::{Layout, Plan};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
@@ -34,10 +35,15 @@ use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::STRICT_LEVEL;
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use self::target::Target;
-use crate::{Column, Detected, FormatOptions, Messages, Source, ambiguous, check_new_columns};
+use crate::columns::check_new_columns;
+pub use crate::older_releases::table_from_rows;
+pub use crate::table::{TableDescription, TableKey};
+use crate::{Detected, FormatOptions, Messages, Source, ambiguous};
 
 /// The most files that are examined while a user waits.
 pub const MAX_FILES: usize = 1_000;
@@ -107,8 +113,12 @@ impl<'a> Planner<'a> {
                 .hint("upgrade all coordinators and workers"));
         }
         let types = ColumnTypes::parse(request.types.as_slice(), request.audience)?;
-        let known = if request.new_table { None } else { table_columns(self.server, &request.table).await? };
-        let target = if known.is_some() { Target::existing(self).await? } else { Target::to_create(request) };
+        let table = if request.new_table { None } else { self.server.find_table(&request.table).await? };
+        let known = table.as_ref().map(|table| &table.columns);
+        let target = match &table {
+            Some(table) => Target::existing(table)?,
+            None => Target::to_create(request),
+        };
         let other_options = self.copy_options(&target)?;
         if request.strict && !target.is_strict && self.is_reviewed() {
             self.note(&format!(
@@ -122,9 +132,9 @@ impl<'a> Planner<'a> {
                 target.edition, request.table, request.edition
             ));
         }
-        let mut detected = self.detect(known.as_deref()).await?;
-        self.check_column_order(&detected, known.as_deref().unwrap_or_default()).await?;
-        let (new_columns, is_sampled) = match &known {
+        let mut detected = self.detect(table.as_ref()).await?;
+        self.check_column_order(&detected, known.map_or(&[], Vec::as_slice)).await?;
+        let (new_columns, is_sampled) = match known {
             Some(known) => {
                 types.difference(&request.table, known)?.inspect(|note| self.note(note));
                 self.note_unknown_fields(&detected.format, known).await;
@@ -137,7 +147,7 @@ impl<'a> Planner<'a> {
         };
         let unchecked = match &new_columns {
             Some(columns) => Some(columns).filter(|columns| self.may_hide_points(columns, is_sampled)),
-            None => known.as_ref(),
+            None => known,
         };
         let rejects_ambiguous_numbers = settings.feature_level >= Some(NUMBER_CHECK_LEVEL)
             && unchecked.is_some_and(|columns| later_records::needs_number_check(&detected, columns));
@@ -247,7 +257,7 @@ impl<'a> Planner<'a> {
     /// Warns of the first file's fields that the table lacks. The load reports those of other files, and unreadable files.
     async fn note_unknown_fields(&self, format: &FormatOptions, known: &[Column]) {
         let is_positional = format.kind.is_delimited() && !format.has_header();
-        if !self.is_reviewed() || is_positional || matches!(known, [only] if only.ty == "VARIANT") {
+        if !self.is_reviewed() || is_positional || matches!(known, [only] if only.ty == SqlType::Variant) {
             return;
         }
         let depth = Depth::First { files: 1, records: 1_000 };

@@ -2,9 +2,10 @@
 
 use stevedore_types::Result;
 use stevedore_types::file_format::Compression;
+use stevedore_types::schema::Column;
 
-use super::{Audience, Files, Listing, LoadRequest, MAX_FILES, Server};
-use crate::{Column, FormatOptions};
+use super::{Audience, Files, Listing, LoadRequest, MAX_FILES, Server, read_column};
+use crate::FormatOptions;
 
 /// Up to this much text, types are inferred from all records.
 const MAX_TEXT_BYTES: u64 = 256 << 20;
@@ -66,5 +67,5 @@ pub async fn infer_columns(
             "SELECT column_name, type FROM infer_schema({arguments}, file_format => {format}) ORDER BY order_id"
         )
     };
-    server.query_with_format(&format.in_sql(), &sql).await.map(Column::list)
+    server.query_with_format(&format.in_sql(), &sql).await?.iter().map(|row| read_column(row)).collect()
 }

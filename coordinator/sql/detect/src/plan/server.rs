@@ -4,10 +4,11 @@ use futures::future::BoxFuture;
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
 use stevedore_types::file_format::FormatKind;
-use stevedore_types::{ErrorKind, Result};
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
-use super::Files;
-use crate::Column;
+use super::{Files, TableDescription};
 
 pub type Rows = Vec<Vec<String>>;
 
@@ -24,6 +25,9 @@ pub trait Server: Sync {
     ) -> BoxFuture<'a, Result<Rows>> {
         self.query(sql(&literal(options)))
     }
+
+    /// `None` if the user sees no table of this SQL name.
+    fn find_table<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Option<TableDescription>>>;
 
     /// `table` is a SQL name.
     fn settings<'a>(&'a self, files: &'a Files, table: Option<&'a str>) -> BoxFuture<'a, Result<Settings>>;
@@ -55,14 +59,8 @@ pub struct Listing {
     pub notes: Vec<String>,
 }
 
-/// `None` if the table does not exist.
-pub async fn table_columns(server: &dyn Server, table: &str) -> Result<Option<Vec<Column>>> {
-    match server.query(format!("DESC TABLE {table}")).await {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        rows => Ok(Some(Column::list(rows?))),
-    }
-}
-
-pub async fn table_definition(server: &dyn Server, table: &str) -> Result<String> {
-    Ok(server.query(format!("SHOW CREATE TABLE {table}")).await?.concat().pop().unwrap_or_default())
+/// Reads a row that starts with a name and a type.
+pub(crate) fn read_column(row: &[String]) -> Result<Column> {
+    let [name, ty, ..] = row else { return Err(Error::internal("a column has no type")) };
+    Ok(Column::new(name, SqlType::parse(ty).map_err(|error| error.context(format!("column '{name}'")))?))
 }

@@ -2,14 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 use stevedore_parser::ast::CopyOptions;
-use stevedore_parser::quote::{self, literal};
+use stevedore_parser::quote::literal;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::OnWarning;
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
 
 use super::Files;
-use crate::{Column, FormatOptions, dialect, options, remembered};
+use crate::{FormatOptions, dialect, options, remembered};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Layout {
@@ -90,7 +92,7 @@ impl Plan {
             (stated, default) => stated.or(default),
         };
         if let (Some(columns), Some(name)) = (&mut self.new_columns, &options.rescued_data_column) {
-            columns.push(Column { name: name.clone(), ty: "VARIANT".to_owned() });
+            columns.push(Column::new(name, SqlType::Variant));
             self.rejects_late_fields = false;
         }
         self
@@ -140,11 +142,7 @@ impl Plan {
 
     /// Has no IF NOT EXISTS, which would silently ignore a type that the user corrects after a failed load.
     pub fn create_table(&self, layout: Layout) -> Option<String> {
-        let columns = self
-            .new_columns
-            .as_ref()?
-            .iter()
-            .map(|column| format!("{} {}", quote::name(&column.name), column.ty));
+        let columns = self.new_columns.as_ref()?.iter().map(Column::definition);
         let mut clauses = vec![format!("CREATE TABLE {} {}", self.table, layout.list(columns, ","))];
         clauses.extend_from_slice(&self.table_options);
         Some(layout.clauses(&clauses))

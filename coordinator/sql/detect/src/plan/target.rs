@@ -1,13 +1,12 @@
 //! What the definition of the table changes about a plan.
 
-use stevedore_parser::Statement;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
 
-use super::{LoadRequest, Planner, table_definition};
+use super::{LoadRequest, Planner, TableDescription};
 use crate::{Detected, FormatOptions, Header, remembered};
 
 #[derive(Default)]
@@ -26,21 +25,16 @@ impl Target {
         Self { is_new: true, edition: request.edition, is_strict, ..Self::default() }
     }
 
-    pub(super) async fn existing(planner: &Planner<'_>) -> Result<Self> {
-        let definition = table_definition(planner.server, &planner.request.table).await?;
-        let Ok(Statement::CreateTable(create)) = stevedore_parser::parse(&definition) else {
-            return Ok(Self::default());
-        };
-        let is_strict = create.is_enabled("strict");
+    pub(super) fn existing(table: &TableDescription) -> Result<Self> {
         Ok(Self {
             is_new: false,
-            edition: create.edition(),
-            is_strict,
-            has_required_columns: create
+            edition: table.edition(),
+            is_strict: table.is_strict(),
+            has_required_columns: table
                 .columns
                 .iter()
                 .any(|column| !column.nullable && column.default.is_none()),
-            remembered: if is_strict { remembered::read(&definition)? } else { None },
+            remembered: if table.is_strict() { table.remembered_format()? } else { None },
         })
     }
 
