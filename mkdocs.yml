@@ -84,6 +84,7 @@ nav:
       - guide/load-history.md
       - guide/file-states.md
       - guide/strict-tables.md
+      - guide/editions.md
       - guide/keyed-tables.md
       - guide/deliveries.md
       - Problems and warnings: guide/problems.md

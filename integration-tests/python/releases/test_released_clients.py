@@ -1,9 +1,10 @@
-"""The `stevedore load` of every release keeps the rules of a strict table whose definition it cannot parse."""
+"""Released clients with tables of the newest edition, and this client with a server that has no editions."""
 
 import subprocess
 
 import pytest
 
+from stevedore_server import Server
 from support.init_fixture import TIMEOUT_SECONDS, start_project
 from support.releases.binaries import COMMITS, unpack_binary
 
@@ -54,3 +55,47 @@ def test_a_changed_file_is_not_doubled(project, release, tmp_path):
         assert load(file, "1,11,\n", "--on-change", "replace").returncode == 0
         assert load(file, "1,12,\n", "--on-change", "append").returncode == 0
         assert amounts() == [11, 12, 20, 30]
+
+
+@pytest.mark.parametrize("release", ["0.5.0", "0.6.0"])
+def test_a_released_client_sees_that_the_edition_is_strict(project, release, tmp_path):
+    program = unpack_binary(release, tmp_path)
+    name = "watched_" + release.replace(".", "_")
+    project.sql(f"CREATE TABLE {name} (id INT) EDITION = 2")
+    # The client refuses these flags by itself, after it has read the table's definition.
+    command = [program, "load", tmp_path, "--into", name, "--watch", "--marker-file", "_SUCCESS"]
+    command += ["--addr", project.server.address]
+    refused = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+    assert "--marker-file for a strict table" in refused.stderr
+
+
+def test_the_shown_definition_recreates_the_table(project):
+    for options in ("EDITION = 2", "EDITION = 2 STRICT = TRUE", "STRICT = FALSE EDITION = 2 COMMENT = 'c'"):
+        project.sql(f"CREATE OR REPLACE TABLE shown (id INT) {options}")
+        stored = project.sql("SELECT table_options FROM system.tables WHERE name = 'shown'")
+        [(_, definition)] = project.sql("SHOW CREATE TABLE shown")
+        project.sql("DROP TABLE shown")
+        project.stevedore("sql", "-e", f"{definition}; SELECT 1")
+        assert project.sql("SELECT table_options FROM system.tables WHERE name = 'shown'") == stored
+
+
+def test_an_older_server_gets_the_options_that_it_knows(project, tmp_path):
+    project.write({"older/1.csv": "id,amount\n1,10.50\n"})
+    program = unpack_binary("0.6.0", tmp_path)
+    with Server(tmp_path / "data", allow_fs=[project.directory], program=str(program)) as older:
+
+        def stevedore(*arguments):
+            command = [project.server.program, *arguments, "--addr", older.address]
+            return subprocess.run(
+                command, cwd=project.directory, capture_output=True, text=True, timeout=TIMEOUT_SECONDS
+            )
+
+        written = stevedore("init", "export/older", "--into", "older", "--kind", "append", "--output", "older")
+        assert written.returncode == 0, written.stderr
+        [script] = (project.directory / "older").glob("*/tables/*.sql")
+        assert "STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE" in script.read_text()
+        assert stevedore("apply", "older").returncode == 0
+        for table in ("older", "absent"):
+            refused = stevedore("load", "export/older", "--into", table, "--edition", "2")
+            assert refused.returncode == 1
+            assert "edition 2 in this cluster" in refused.stderr
