@@ -5,6 +5,8 @@ use stevedore_cluster::workers::WorkerCapacity;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::storage_type::StorageType;
 
+pub use crate::selector::claims::list_and_claim;
+
 #[deprecated(since = "0.3.0", note = "use `for_table`")]
 pub fn for_load(
     fleet: WorkerCapacity,

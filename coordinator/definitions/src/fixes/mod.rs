@@ -112,6 +112,33 @@ pub fn reused_name_question(purges: bool) -> Question {
     )
 }
 
+/// The question for a file in a partition whose loaded files are `gone`. If the COPY already `replaces` such files, it has found
+/// that this one is a doubtful correction.
+pub fn overwritten_partition_question(gone: Vec<String>, replaces: bool) -> Question {
+    let correction = if replaces {
+        let names = quoted_names(gone.iter().map(String::as_str));
+        Answer::new(
+            format!("it is a correction: its rows replace those of {names}"),
+            vec![Change::RevertFiles(gone)],
+        )
+    } else {
+        Answer::new(
+            "it is a correction: from now on, new files replace the rows of the vanished files of their partition, and a \
+             changed file replaces its earlier rows",
+            vec![Change::SetOnChange(OnChange::Replace)],
+        )
+    };
+    let addition = Answer::new(
+        "it has new rows: from now on, vanished and changed files keep their rows, so a row that is delivered again is doubled",
+        vec![Change::SetOnChange(OnChange::Append)],
+    );
+    let doubt = if replaces { ", and it does not match their rows in the table" } else { "" };
+    let text = format!(
+        "the loaded files of its partition are gone{doubt}. Does it correct the earlier rows, or add to them?"
+    );
+    Question { lacks_recommendation: replaces, ..Question::new(text, vec![correction, addition]) }
+}
+
 /// The question for a file whose snapshot the `loaded` files have already delivered. If it `is_older`, it hardly corrects them.
 pub fn repeated_snapshot_question(loaded: Vec<String>, is_older: bool) -> Question {
     let names = quoted_names(loaded.iter().map(String::as_str));

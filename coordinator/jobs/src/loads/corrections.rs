@@ -91,7 +91,9 @@ pub(crate) async fn unrelated_versions(
         }
     }
     let counter = RowCounter::new(sampler.context, &job.group, &targets.table);
-    let files = loaded_files(replica, job, |name| by_name.contains_key(name) || successors.contains(name))?;
+    let files = loaded_files(replica, job, |file| {
+        by_name.contains_key(&*file.name) || successors.contains(&*file.name)
+    })?;
     for file in files.into_iter().take(if can_stop { usize::MAX } else { MAX_FILES_FOR_WARNINGS }) {
         let earlier = by_name.get(file.name.as_str()).filter(|_| !has_deliveries).unwrap_or(&all);
         let sample = match sampler
@@ -120,7 +122,7 @@ pub(crate) async fn unrelated_versions(
 }
 
 /// Whether at least half of the first rows of a file are among the `earlier_rows` that the `loads` have in the table.
-pub(super) async fn repeats_rows(
+pub(crate) async fn repeats_rows(
     sampler: &RowSampler<'_>,
     counter: &RowCounter<'_>,
     file: &FileEntry,
@@ -166,16 +168,20 @@ fn equals_row(columns: &[Column], batch: &RecordBatch, row: usize) -> Option<Str
     (!comparisons.is_empty()).then(|| format!("({})", comparisons.join(" AND ")))
 }
 
-fn loaded_files(replica: &Replica, job: &Job, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<FileStatus>> {
+/// The wanted files of a job that have not failed.
+pub(crate) fn loaded_files(
+    replica: &Replica,
+    job: &Job,
+    is_wanted: impl Fn(&FileStatus) -> bool,
+) -> Result<Vec<FileStatus>> {
     let mut files = Vec::new();
     let mut after = None;
     loop {
         let page = jobs::file_statuses(&*replica.local(), job, after, PAGE)?;
         let Some(last) = page.last() else { return Ok(files) };
         after = Some(last.file);
-        files.extend(
-            page.into_iter().filter(|file| file.status != FileStatusKind::Failed && is_wanted(&file.name)),
-        );
+        files
+            .extend(page.into_iter().filter(|file| file.status != FileStatusKind::Failed && is_wanted(file)));
     }
 }
 

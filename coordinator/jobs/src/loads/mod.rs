@@ -7,7 +7,6 @@ pub(crate) mod corrections;
 #[doc(hidden)]
 pub mod earlier_formats;
 pub mod inventory;
-pub(crate) mod overwrites;
 pub mod reload;
 pub mod removal_plan;
 pub(crate) mod rollbacks;

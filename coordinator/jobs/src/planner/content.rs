@@ -62,7 +62,7 @@ pub(super) async fn may_continue(
 }
 
 /// Feeds a file's bytes to a hash.
-pub(super) async fn hash<H: Send + 'static>(
+pub(crate) async fn hash<H: Send + 'static>(
     store: &Store,
     file: &FileEntry,
     mut hash: H,

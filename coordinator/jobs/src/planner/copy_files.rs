@@ -2,18 +2,44 @@
 
 use std::collections::HashMap;
 
+use stevedore_iceberg::order_name;
 use stevedore_proto::v1;
 use stevedore_state::jobs::{self, ErrorMode, OnError};
+use stevedore_state::keyed;
+use stevedore_state::ledger::FileNaming;
 use stevedore_state::view::ReadView;
 use stevedore_status::file_note;
 use stevedore_tables::stores::{ResolvedSource, Stores};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileVersion;
-use stevedore_types::ids::{FileIndex, SliceKey};
+use stevedore_types::ids::{FileIndex, JobId, SliceKey};
 use stevedore_types::{Error, Result};
 
-use super::name_order::OrderNames;
 use super::plan::CopyPlan;
+
+/// The [order names](order_name) of a load's files.
+struct OrderNames {
+    base: String,
+    /// Keeps the whole path.
+    naming: FileNaming,
+}
+
+impl OrderNames {
+    /// Returns `None` if they are the files' names.
+    fn of_job(view: &dyn ReadView, job: JobId) -> Result<Option<Self>> {
+        let Some(load) = jobs::job(view, job)? else { return Ok(None) };
+        let Some(base) = keyed::base_folder(view, &load)?.and_then(|base| base.folder) else {
+            return Ok(None);
+        };
+        let FileNaming { folder, is_url } = jobs::load_options(view, job)?.naming;
+        let naming = FileNaming { folder: String::new(), is_url };
+        Ok((folder != base).then_some(Self { base, naming }))
+    }
+
+    fn of_path(&self, path: &str) -> String {
+        order_name::from_path(&self.base, self.naming.name_of(path))
+    }
+}
 
 /// The files of a slice of a COPY.
 pub(super) fn copy_source(

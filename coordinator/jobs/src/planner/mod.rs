@@ -4,7 +4,7 @@
 //! planner lists files and reads table metadata, but never decodes rows.
 
 pub(crate) mod adoption;
-mod content;
+pub(crate) mod content;
 #[doc(hidden)]
 pub mod copied_files;
 pub mod copy;
@@ -12,15 +12,11 @@ mod copy_files;
 pub mod copy_questions;
 #[doc(hidden)]
 pub mod deliveries;
-pub(crate) mod duplicates;
 mod earlier_uploads;
 pub mod evolution;
 #[doc(hidden)]
 pub mod keyed;
 pub mod level;
-mod moved_folder;
-mod name_order;
-mod other_routes;
 pub mod plan;
 pub mod planning;
 #[doc(hidden)]
@@ -29,7 +25,6 @@ pub mod query_inputs;
 pub mod readiness;
 pub mod relations;
 pub(crate) mod removal_slices;
-pub(crate) mod reruns;
 #[doc(hidden)]
 pub mod row_sample;
 #[doc(hidden)]
@@ -38,17 +33,11 @@ pub mod slice_commands;
 pub mod slices;
 pub mod slots;
 #[doc(hidden)]
-pub mod snapshots;
-#[doc(hidden)]
 pub mod source_ledger;
 pub mod spec;
 pub mod splitting;
 #[doc(hidden)]
 pub mod spread;
-mod symlinks;
 pub(crate) mod table_query;
 #[doc(hidden)]
 pub mod table_size;
-mod ties;
-#[doc(hidden)]
-pub mod validation;

@@ -1,6 +1,6 @@
 //! Predicts what a COPY would do with a listed file, from the local copy of the ledger, and collects notes for the user.
 //!
-//! Shared by the load, EXPLAIN and VALIDATION_MODE. Writes nothing: a file that appears new here must still be claimed in the
+//! Used by the [selector](crate::selector) and by VERIFY. Writes nothing: a file that appears new here must still be claimed in the
 //! replicated state, which is authoritative.
 
 mod tallies;
@@ -109,7 +109,7 @@ pub(crate) fn with_rejects(fingerprint: String, options: &LoadOptions) -> String
 }
 
 /// The error of ON_CHANGE = ERROR.
-pub fn changed_error(name: &str, is_external: bool) -> Error {
+pub(crate) fn changed_error(name: &str, is_external: bool) -> Error {
     let hint = match is_external {
         true => "nothing was loaded; ON_CHANGE = APPEND adds its rows, and SKIP ignores the file",
         false => {
@@ -136,7 +136,7 @@ pub struct Screened {
     /// The load whose file PURGE had left, and this one has overwritten. The ledger does not record that yet.
     pub superseded: Option<LoadId>,
     /// The notes on a file that is empty or to be loaded, for ON_WARNING.
-    pub(super) notes: Vec<Note>,
+    pub(crate) notes: Vec<Note>,
 }
 
 /// Screens the files of one listing.

@@ -13,7 +13,7 @@ use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::command::{Command, WantedColumn};
-use stevedore_state::jobs::{self, JobColumns};
+use stevedore_state::jobs::{self, JobColumns, JobSpec};
 use stevedore_state::result::{ColumnsOutcome, CommandResult};
 use stevedore_state::transactions;
 use stevedore_tables::committer::{Evolution, assign_ids};
@@ -28,12 +28,13 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 pub(super) use self::settle::{external_schema_id, is_unsettled, settle};
-use super::worker_requests;
 use crate::planner::evolution::{
     FileColumns, Inspection, inspect_files, inspects_on_demand, is_unexamined, widened_column,
 };
 use crate::planner::plan::{CopyPlan, EvolutionPlan, JobPlan};
 use crate::planner::spec::skips_unreadable;
+use crate::selector::{Load, Reader};
+use crate::worker_requests;
 
 /// Claimed files read from the state at a time.
 const PAGE: usize = 1_000;
@@ -236,6 +237,19 @@ pub(super) async fn metadata_of(context: &Context, job: JobId) -> Result<TableMe
     };
     let table = table.ok_or_else(|| Error::not_found(format!("the table of job {job} no longer exists")))?;
     context.committer.load(&table.metadata_location).await
+}
+
+/// A COPY into the current version of its table, for the selector.
+pub(super) async fn load_of(context: &Context, job: JobId, spec: &JobSpec, plan: &CopyPlan) -> Result<Load> {
+    let source = context.stores.resolve(&*context.replica.local(), &plan.source)?;
+    let reader = Reader {
+        context: context.clone(),
+        group: spec.group.clone(),
+        table_name: spec.table_name.clone(),
+        plan: plan.clone(),
+        metadata: metadata_of(context, job).await?,
+    };
+    Load::from_job(&context.replica, job, source, Some(reader))
 }
 
 /// Returns `None` if the table's schema no longer matches the metadata.

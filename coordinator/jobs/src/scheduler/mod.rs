@@ -39,4 +39,3 @@ pub mod unload;
 #[doc(hidden)]
 pub mod unread_files;
 mod waits;
-mod worker_requests;

@@ -2,9 +2,8 @@
 //!
 //! Each can be repeated from its start, because earlier progress is recorded in the state.
 
-use futures::{FutureExt, StreamExt};
+use futures::StreamExt;
 use stevedore_cluster::pause_point::pause_point;
-use stevedore_cluster::supervisor::blocking;
 use stevedore_cluster::worker_level;
 use stevedore_cluster::workers::WorkerCapacity;
 use stevedore_state::command::{Command, NewSlice};
@@ -20,14 +19,11 @@ use stevedore_types::{Error, Result};
 use super::job_change::JobChange;
 use super::{
     column_rewrite, columns, deliveries, external_commits, external_rejects, rejected_files, removal,
-    table_commits, transaction_commits, unload, unread_files, worker_requests,
+    table_commits, transaction_commits, unload, unread_files,
 };
-use crate::loads::reload::ReloadPlan;
-use crate::loads::{overwrites, rollbacks};
 use crate::planner::plan::JobPlan;
-use crate::planner::row_sample::RowSampler;
-use crate::planner::snapshots::Snapshots;
-use crate::planner::{adoption, copy, planning, slice_commands, slots};
+use crate::planner::{adoption, planning, slice_commands, slots};
+use crate::selector::claims;
 
 /// Files deleted between two progress records.
 const PURGE_CHUNK: usize = 100;
@@ -45,34 +41,10 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
             if adoption::run(&context.replica, &source, job).await? {
                 return Ok(());
             }
-            let fingerprint = rejected_files::fingerprint(context, job, &plan);
-            let rules = plan.rules()?;
-            let metadata =
-                if rules.is_strict() { Some(columns::metadata_of(context, job).await?) } else { None };
-            let sampler = metadata.as_deref().map(|metadata| RowSampler {
-                context,
-                group: &spec.group,
-                table_name: &spec.table_name,
-                plan: &plan,
-                source: &source,
-                metadata,
-            });
-            let selected = match rules.is_reload {
-                true => Some(ReloadPlan::load(context, job).await?.into_reloaded_files()),
-                false => rules.correction.as_ref().map(|correction| correction.files.clone()),
-            };
             // The claim decides whether the files get order names.
             worker_level::raise(&context.replica, &context.directory).await?;
-            let mut claimed = copy::claim_files(
-                &context.replica,
-                &source,
-                job,
-                &rules,
-                selected,
-                sampler.as_ref(),
-                fingerprint,
-            )
-            .await?;
+            let load = columns::load_of(context, job, &spec, &plan).await?;
+            let claimed = claims::claim_files(&load, job).await?;
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
                 columns::reserve(context, job, &source, &plan, evolution).await?;
             }
@@ -80,26 +52,6 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 true => fleet,
                 false => slots::for_table(fleet, &*columns::metadata_of(context, job).await?),
             };
-            match rollback_note(context, job).await {
-                Ok(note) => claimed.notes.extend(note),
-                Err(error) => tracing::debug!(%job, %error, "the table was not checked for rollbacks"),
-            }
-            rules.on_warning.check(&claimed.notes)?;
-            if let (Some(sampler), Some(table), false) = (&sampler, spec.table, claimed.is_empty())
-                && let Some(snapshots) = Snapshots::of_table(sampler, table)?
-            {
-                let check = || snapshots.check_job(job, &rules).boxed();
-                let Some(notes) = worker_requests::retry(context, job, &spec.group, check).await? else {
-                    return Ok(());
-                };
-                claimed.notes.extend(notes);
-            }
-            let intact = &claimed.intact_directories;
-            let check = || overwrites::check_job(context, job, &spec, &plan, &source, intact).boxed();
-            let Some(note) = worker_requests::retry(context, job, &spec.group, check).await? else {
-                return Ok(());
-            };
-            claimed.notes.extend(note);
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }
         plan @ (JobPlan::Query(_)
@@ -130,16 +82,6 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
                 .map(|_| ())
         }
     }
-}
-
-async fn rollback_note(context: &Context, job: JobId) -> Result<Option<Note>> {
-    let record = jobs::job(&*context.replica.local(), job)?;
-    let Some(table) = record.filter(|job| job.files > 0 || !job.skipped.is_empty()).and_then(|job| job.table)
-    else {
-        return Ok(None);
-    };
-    let (metadata, view) = (columns::metadata_of(context, job).await?, context.replica.local());
-    blocking(move || rollbacks::note(&*view, table, &metadata)).await?
 }
 
 /// Committing: adds the rows of the accepted slices to their table, which ends the job.

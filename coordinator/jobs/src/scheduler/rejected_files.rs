@@ -7,7 +7,7 @@ use stevedore_state::ledger::LedgerChange;
 use stevedore_tables::committer::Evolution;
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
-use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::ids::FileIndex;
 use stevedore_types::schema::TableSchema;
 
 use super::columns;
@@ -16,15 +16,6 @@ use crate::planner::screening;
 
 /// Files read from the state, and recorded, at a time.
 const PAGE: usize = 1_000;
-
-/// The fingerprint of a job's load into the current version of its table; `None` below feature level 2.
-pub(super) async fn fingerprint(context: &Context, job: JobId, plan: &CopyPlan) -> Result<Option<String>> {
-    if context.replica.level()? < 2 {
-        return Ok(None);
-    }
-    let metadata = columns::metadata_of(context, job).await?;
-    screening::fingerprint(plan, &metadata).map(Some)
-}
 
 /// The fingerprint with the columns that the job's rows were validated against, including those that it adds. `None` if no later
 /// load can have it.

@@ -23,17 +23,17 @@ use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 use stevedore_types::{Error, Result, quote};
 
+use super::columns;
 use super::unread_files::lacks_rows;
-use super::{columns, worker_requests};
 use crate::loads::corrections;
 use crate::loads::reload::ReloadPlan;
 use crate::loads::removal_plan::{RemovalPlan, Targets};
 use crate::loads::selection::Selection;
 use crate::planner::plan::{CopyPlan, FileToRevert, JobPlan, LoadsToRevert, RevertPlan};
-use crate::planner::reruns::Reruns;
 use crate::planner::row_sample::RowSampler;
 use crate::planner::screening::NOW_EMPTY;
 use crate::planner::spec::{columns_changed, written_table};
+use crate::{selector, worker_requests};
 
 /// A conflict at the commit takes two rounds: one that discards the slices, and one that plans them again.
 const MAX_ROUNDS: u32 = 20;
@@ -59,7 +59,7 @@ pub(super) async fn prepare(context: &Context, job: &Job, spec: &JobSpec) -> Res
         JobPlan::RevertDeliveries(plan, deliveries) => (Some(RevertPlan::clone(plan)), Some(*deliveries)),
         _ => (None, None),
     };
-    let superseded = superseded_files(context, job, &job_plan).await?;
+    let superseded = superseded_files(context, job, spec, &job_plan).await?;
     let corrected = corrected_files(&context.replica, job, &job_plan)?;
     let others = OtherFiles { superseded: superseded.clone(), corrected: corrected.clone() };
     let select = || select(context, job, spec, table, revert.clone(), deliveries, others.clone());
@@ -134,28 +134,30 @@ fn corrected_files(replica: &Replica, job: &Job, plan: &JobPlan) -> Result<Vec<F
     Ok(correction.replaced.into_iter().map(|name| FileToRevert { name, location: None }).collect())
 }
 
-/// A loaded file that a rerun of its delivery has removed.
+/// A loaded file that is gone, because its delivery or its partition was written again.
 #[derive(Clone)]
 struct Superseded {
     path: String,
     name: String,
-    /// The name of a file of the rerun.
+    /// The name of a new file.
     successor: String,
 }
 
-async fn superseded_files(context: &Context, job: &Job, plan: &JobPlan) -> Result<Vec<Superseded>> {
-    let source = match plan {
-        JobPlan::Copy(plan) if plan.rules()?.is_strict() => {
-            context.stores.resolve(&*context.replica.local(), &plan.source)?
-        }
-        _ => return Ok(Vec::new()),
-    };
-    let reruns = Reruns::of_job(&context.replica, &source, job).await?;
-    let files = reruns.superseded.into_iter().map(|(path, successor)| Superseded {
-        name: source.name_of(&path).to_owned(),
-        successor: source.name_of(&successor).to_owned(),
-        path,
-    });
+async fn superseded_files(
+    context: &Context,
+    job: &Job,
+    spec: &JobSpec,
+    plan: &JobPlan,
+) -> Result<Vec<Superseded>> {
+    let JobPlan::Copy(plan) = plan else { return Ok(Vec::new()) };
+    let load = columns::load_of(context, job.id, spec, plan).await?;
+    let source = &load.source;
+    let files =
+        selector::superseded_files(&load, job).await?.into_iter().map(|(path, successor)| Superseded {
+            name: source.name_of(&path).to_owned(),
+            successor: source.name_of(&successor).to_owned(),
+            path,
+        });
     Ok(files.collect())
 }
 

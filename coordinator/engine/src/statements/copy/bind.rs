@@ -13,8 +13,10 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::keyed::guards::check_placeholders;
 use stevedore_jobs::planner::evolution::{Inspection, inspect_files};
 use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
+use stevedore_jobs::selector::{Load, Purpose, Reader};
 use stevedore_parser::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
-use stevedore_state::jobs::{ErrorMode, OnError as StateOnError};
+use stevedore_state::catalog::Table;
+use stevedore_state::jobs::{ClaimRule, ErrorMode, OnError as StateOnError};
 use stevedore_state::streams;
 use stevedore_tables::committer::options::takes_new_columns;
 use stevedore_tables::committer::{Evolution, assign_ids};
@@ -23,6 +25,7 @@ use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::load_rules::PADDING_LEVEL;
+use stevedore_types::location::Location;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
@@ -32,7 +35,7 @@ use stevedore_types::{Error, Result};
 
 use super::empty_files::bind_empty_file_column;
 use super::evolution::{evolution_plan, has_open_select};
-use super::load_options::{apply_store_defaults, manifest_scope};
+use super::load_options::{apply_store_defaults, manifest_scope, selection_options};
 use super::policy::Policy;
 use super::rescue::bind_rescued_column;
 use crate::core::Engine;
@@ -61,6 +64,28 @@ fn on_error_of(on_error: OnError) -> StateOnError {
     StateOnError { mode, limit }
 }
 
+/// Why a COPY would fail, each error with the part of the statement that it is about. A COPY reports the first, and EXPLAIN all.
+#[derive(Debug, Default)]
+pub(super) struct Problems(pub(super) Vec<(&'static str, Error)>);
+
+impl Problems {
+    pub(super) fn add(&mut self, part: &'static str, error: Error) {
+        self.0.push((part, error));
+    }
+
+    pub(super) fn check<T>(&mut self, part: &'static str, result: Result<T>) -> Option<T> {
+        result.map_err(|error| self.add(part, error)).ok()
+    }
+}
+
+/// What a COPY names. A part is `None` if it has a problem.
+pub(super) struct CopyParts {
+    table: Option<ResolvedTable>,
+    pub(super) source: Option<SourcePlan>,
+    pub(super) format: Option<FileFormat>,
+    pub(super) options: CopyOptions,
+}
+
 impl Engine {
     /// Binds a COPY to the objects that it names, and builds its plan.
     pub(crate) async fn bind_copy_plan(
@@ -68,90 +93,145 @@ impl Engine {
         handle: &StatementHandle,
         copy: &CopyInto,
     ) -> Result<BoundCopy> {
+        let mut problems = Problems::default();
+        let parts = self.resolve_copy(handle, copy, &mut problems).await?;
+        let bound = self.plan_copy(handle, copy, parts, &mut problems).await?;
+        match problems.0.into_iter().next() {
+            Some((_, error)) => Err(error),
+            None => bound.ok_or_else(|| Error::internal("a COPY has neither a plan nor a problem")),
+        }
+    }
+
+    /// The first step of binding: finds the table, the files, their format and the options.
+    pub(super) async fn resolve_copy(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+        problems: &mut Problems,
+    ) -> Result<CopyParts> {
         let view = handle.state(&self.replica).await?;
-        let (database, _) = qualified(handle, &copy.table);
-        let table = self.tables.resolve_table(&*view, handle, &copy.table).await?;
-        stevedore_state::keyed::check_writable(&*view, table.id)?;
-        let (mut source, stage) = self.stores.plan(
-            &*view,
-            &handle.user,
-            copy.location(),
-            copy.files.clone(),
-            copy.pattern.clone(),
-        )?;
+        let table = problems.check("table", self.tables.resolve_table(&*view, handle, &copy.table).await);
+        let mut policy = Policy::default();
+        if let Some(table) = &table {
+            problems.check("table", stevedore_state::keyed::check_writable(&*view, table.id));
+            policy = Policy::of_table(&*view, table)?;
+        }
+        let planned =
+            self.stores.plan(&*view, &handle.user, copy.location(), copy.files.clone(), copy.pattern.clone());
+        let (source, stage) = problems.check("location", planned).unzip();
+        let stage = stage.flatten();
         let stage_options =
-            stage.as_ref().map(|stage| copy_options_of(&stage.copy_options)).transpose()?.unwrap_or_default();
-        let policy = Policy::of_table(&*view, &table)?;
-        let format = policy.format(declared_format(&*view, copy.file_format.as_ref(), stage.as_ref())?)?;
-        let mut options = policy.options(copy, stage_options, Some(&format));
-        let root = self.stores.resolve(&*view, &source)?.spec.root;
-        apply_store_defaults(&mut options, copy, &root);
-        self.check_load_options(handle, copy, &table, &options).await?;
-        if options.purge() && !copy.options.purge() {
+            stage.as_ref().and_then(|stage| problems.check("stage", copy_options_of(&stage.copy_options)));
+        let declared = declared_format(&*view, copy.file_format.as_ref(), stage.as_ref());
+        let format = problems.check("file format", declared.and_then(|format| policy.format(format)));
+        let mut options = policy.options(copy, stage_options.unwrap_or_default(), format.as_ref());
+        let resolved = source
+            .as_ref()
+            .and_then(|source| problems.check("location", self.stores.resolve(&*view, source)));
+        if let Some(resolved) = &resolved {
+            apply_store_defaults(&mut options, copy, &resolved.spec.root);
+        }
+        if let Some(table) = &table {
+            problems.check("options", self.check_load_options(handle, copy, table, &options).await);
+        }
+        if let (Some(resolved), true) = (&resolved, options.purge()) {
+            problems.check("options", self.check_purge(handle, copy, &resolved.spec.root).await);
+        }
+        problems.check("options", require_known_options(&self.replica, &options));
+        let format =
+            format.and_then(|format| problems.check("file format", with_name_matching(format, &options)));
+        Ok(CopyParts { table, source, format, options })
+    }
+
+    async fn check_purge(&self, handle: &StatementHandle, copy: &CopyInto, root: &Location) -> Result<()> {
+        if !copy.options.purge() {
             let mut needs = Needs::default();
             needs.files(copy.location(), Privilege::Write);
             self.access.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
                 error.context("the stage's COPY_OPTIONS delete loaded files (PURGE = FALSE keeps them)")
             })?;
         }
-        if options.purge() && root.kind().traits().is_read_only {
+        if root.kind().traits().is_read_only {
             return Err(Error::not_supported(format!("PURGE in '{root}', where files cannot be deleted"))
                 .hint("omit PURGE: a table loads each file only once"));
         }
-        require_known_options(&self.replica, &options)?;
-        source.folder_columns = source.folder_columns.filter(|_| options.hive_partitioning());
-        let format = with_name_matching(format, &options)?;
-        check_placeholders(&*view, table.id, &format)?;
-        let schema = self.tables.schema_of(&table).await?;
-        let mut columns = target_columns(&schema, copy.columns.as_deref(), &copy.table)?;
-        bind_empty_file_column(&mut columns, &options, &schema)?;
-        let transform = match &copy.source {
-            CopySource::Location(_) => None,
-            CopySource::Transform(transform) => {
-                if transform.parameters > 0 {
-                    return Err(Error::not_supported_yet("parameters in the transform of COPY INTO"));
-                }
-                if let Some(count) = transform.expression_count()
-                    && count != columns.len()
-                {
-                    return Err(Error::invalid(format!(
-                        "the transform has {count} expressions, but the target has {} columns",
-                        columns.len()
-                    ))
-                    .hint(format!(
-                        "list the target columns: COPY INTO {} (…) FROM (…)",
-                        copy.table.in_sql()
-                    )));
-                }
-                Some(TransformPlan { sql: transform.sql.clone(), relation: transform.relation.clone() })
-            }
+        Ok(())
+    }
+
+    /// The second step of binding. Returns `None` if a part is missing; a plan that has problems must not run.
+    pub(super) async fn plan_copy(
+        &self,
+        handle: &StatementHandle,
+        copy: &CopyInto,
+        CopyParts { table, source, format, options }: CopyParts,
+        problems: &mut Problems,
+    ) -> Result<Option<BoundCopy>> {
+        let Some(table) = table else { return Ok(None) };
+        if let Some(format) = &format {
+            problems.check("table", check_placeholders(&*self.replica.local(), table.id, format));
+        }
+        let Some(schema) = problems.check("table", self.tables.schema_of(&table).await) else {
+            return Ok(None);
         };
+        let mut columns = bind_columns(copy, &schema, problems);
+        problems.check("options", bind_empty_file_column(&mut columns, &options, &schema));
+        let transform = bind_transform(copy, columns.len(), problems);
+        let (Some(mut source), Some(format)) = (source, format) else { return Ok(None) };
+        if !options.hive_partitioning() {
+            source.folder_columns = None;
+        }
         let evolves_select = self.evolves_select(handle, copy, &table, &schema, &options).await?;
-        let evolution = evolution_plan(&table, copy, &format, &options, evolves_select)?;
+        let evolution = evolution_plan(&table, copy, &format, &options, evolves_select);
+        let evolution = problems.check("options", evolution).flatten();
         let mut plan =
             CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
-        if plan.lossless && legacy::is_legacy_table(&*view, table.id)? {
+        if plan.lossless && legacy::is_legacy_table(&*self.replica.local(), table.id)? {
             PlanOptions { has_padded_directories: true, ..PlanOptions::default() }.add_to(&mut plan.settings);
         }
-        self.bind_field_options(&mut plan, &table, &schema).await?;
-        bind_rescued_column(&mut plan, copy, &schema)?;
-        if plan.evolution.is_some() {
-            // Its files may add columns.
-            self.require_alter(handle, copy).await.map_err(|error| {
-                error.context("every load with schema evolution needs ALTER, even if its files add no column")
-            })?;
+        problems.check("table", self.bind_field_options(&mut plan, &table, &schema).await);
+        problems.check("options", bind_rescued_column(&mut plan, copy, &schema));
+        if plan.evolution.is_some()
+            && let Err(error) = self.require_alter(handle, copy).await
+        {
+            let context = "every load with schema evolution needs ALTER, even if its files add no column";
+            problems.add("table", error.context(context));
         }
-        Ok(BoundCopy {
-            table_name: format!("{database}.{}", table.name),
-            table,
-            options,
-            plan,
-            manifest: manifest_scope(copy),
+        let (database, _) = qualified(handle, &copy.table);
+        let table_name = format!("{database}.{}", table.name);
+        Ok(Some(BoundCopy { table_name, table, options, plan, manifest: manifest_scope(copy) }))
+    }
+
+    /// The input of the selector, for a COPY that does not run.
+    pub(super) async fn previewed_load(
+        &self,
+        handle: &StatementHandle,
+        bound: &BoundCopy,
+        purpose: Purpose,
+    ) -> Result<Load> {
+        let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
+        Ok(Load {
+            purpose,
+            replica: self.replica.clone(),
+            table: Table::clone(&bound.table),
+            rule: ClaimRule { force: bound.options.force(), max_files: bound.options.max_files },
+            options: selection_options(bound, &source),
+            source,
+            rules: bound.plan.rules()?,
+            error_mode: bound.plan.on_error.mode,
+            purges: bound.options.purge(),
+            transaction: handle.transaction_id(),
+            reader: Some(Reader {
+                context: self.context(),
+                group: handle.group()?,
+                table_name: bound.table_name.clone(),
+                plan: bound.plan.clone(),
+                metadata: self.tables.metadata_of(&bound.table).await?,
+            }),
         })
     }
 
     /// Whether a COPY with a SELECT adds columns. It did not in 0.5.0, so it must keep working without ALTER.
-    pub(super) async fn evolves_select(
+    async fn evolves_select(
         &self,
         handle: &StatementHandle,
         copy: &CopyInto,
@@ -171,7 +251,7 @@ impl Engine {
         self.access.require(handle, &needs, &mut Entry::default()).await.map(drop)
     }
 
-    pub(super) async fn bind_field_options(
+    async fn bind_field_options(
         &self,
         plan: &mut CopyPlan,
         table: &ResolvedTable,
@@ -231,6 +311,37 @@ impl Engine {
     }
 }
 
+/// The target columns that exist.
+fn bind_columns<'a>(copy: &CopyInto, schema: &'a TableSchema, problems: &mut Problems) -> Vec<&'a Column> {
+    if let Some(columns) =
+        problems.check("columns", target_columns(schema, copy.columns.as_deref(), &copy.table))
+    {
+        return columns;
+    }
+    let names = copy.columns.iter().flat_map(|names| names.chunks(1));
+    names
+        .filter_map(|name| problems.check("columns", target_columns(schema, Some(name), &copy.table)))
+        .flatten()
+        .collect()
+}
+
+fn bind_transform(copy: &CopyInto, targets: usize, problems: &mut Problems) -> Option<TransformPlan> {
+    let CopySource::Transform(transform) = &copy.source else { return None };
+    if transform.parameters > 0 {
+        problems.add("transform", Error::not_supported_yet("parameters in the transform of COPY INTO"));
+    }
+    // A problem with the column list would only be repeated.
+    if let Some(count) = transform.expression_count()
+        && count != targets
+        && (copy.columns.is_none() || problems.0.is_empty())
+    {
+        let message = format!("the transform has {count} expressions, but the target has {targets} columns");
+        let hint = format!("list the target columns: COPY INTO {} (…) FROM (…)", copy.table.in_sql());
+        problems.add("transform", Error::invalid(message).hint(hint));
+    }
+    Some(TransformPlan { sql: transform.sql.clone(), relation: transform.relation.clone() })
+}
+
 pub(super) fn set_field_options(
     plan: &mut CopyPlan,
     metadata: &TableMetadata,
@@ -246,7 +357,7 @@ pub(super) fn set_field_options(
 }
 
 /// The plan of a bound COPY that does not change the table's schema.
-pub(crate) fn copy_plan(
+fn copy_plan(
     handle: &StatementHandle,
     source: SourcePlan,
     format: FileFormat,

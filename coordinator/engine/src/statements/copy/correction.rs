@@ -7,9 +7,9 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::ReplaceFiles;
 use stevedore_pipes::intake;
 use stevedore_state::accounts::Object;
-use stevedore_state::jobs::{self, FileStatusKind, Job, JobSpec, LoadOptions};
+use stevedore_state::jobs::{self, FileStatusKind, Job};
 use stevedore_state::pipes::{Pipe, PipeChange};
-use stevedore_types::file_identity::{FileEntry, OnChange};
+use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
 use stevedore_types::load_rules::{CORRECTION_LEVEL, Correction};
 use stevedore_types::plan_options::PlanOptions;
@@ -19,7 +19,6 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::bind::BoundCopy;
 use super::for_pipe::{owners_handle, pipe_copy};
 use crate::core::Engine;
-use crate::jobs::{recorded_session, recorded_text};
 use crate::statements::pipes::find_pipe;
 
 const UNCHANGED: &str = "nothing was changed, so the table keeps the earlier rows";
@@ -60,20 +59,7 @@ async fn create_job(
         options.load_rules.correction = Some(Correction { files, replaced: replace.loaded.clone() });
         options.load_rules.skips_deliveries = false;
     })?;
-    let (spec, options) = engine.copy_job(&owner, copy).await?;
-    let spec = JobSpec {
-        statement: recorded_text(&handle.sql),
-        max_files: None,
-        asked_by: handle.asked_by.clone(),
-        ..spec
-    };
-    let options = LoadOptions {
-        on_change: Some(OnChange::Replace),
-        settle_time_ms: None,
-        marker_file: None,
-        session: Some(recorded_session(handle)),
-        ..options
-    };
+    let (spec, options) = engine.replacing_job(handle, &owner, copy).await?;
     engine.create_job_with(JobId(handle.id), spec, Some(options)).await?;
     Ok(())
 }

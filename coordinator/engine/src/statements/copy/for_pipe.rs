@@ -270,7 +270,7 @@ pub(crate) async fn bind_pipe_copy(
     copy: &CopyInto,
 ) -> Result<BoundPipe> {
     let bound = engine.bind_copy_plan(handle, copy).await?;
-    engine.previewed_options(handle, &bound.options).await?;
+    engine.existing_rejects(handle, &bound.options).await?;
     let source = engine.stores.resolve(&*engine.replica.local(), &bound.plan.source)?;
     let scope = Scope {
         ledger: (bound.table.uuid, bound.table.ledger_generation),

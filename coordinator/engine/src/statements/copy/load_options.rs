@@ -12,6 +12,7 @@ use stevedore_state::accounts::sponsors::{self, Access, ReferenceKind};
 use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{LoadOptions, RejectsTable};
+use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::location::Location;
@@ -22,6 +23,7 @@ use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result, quote, rejects};
 use uuid::Uuid;
 
+use super::bind::BoundCopy;
 use crate::core::Engine;
 
 const SFTP_SETTLE_TIME_MS: u64 = 60_000;
@@ -44,12 +46,14 @@ pub(super) fn manifest_scope(copy: &CopyInto) -> Option<ManifestScope> {
     })
 }
 
-/// The options that select files, and need no binding.
-pub(super) fn selection_options(options: &CopyOptions) -> LoadOptions {
+/// The options that select files, apart from REJECTS.
+pub(super) fn selection_options(bound: &BoundCopy, source: &ResolvedSource) -> LoadOptions {
     LoadOptions {
-        on_change: options.on_change,
-        settle_time_ms: options.settle_time_ms,
-        marker_file: options.marker_file.clone(),
+        naming: source.naming(),
+        on_change: bound.options.on_change,
+        settle_time_ms: bound.options.settle_time_ms,
+        marker_file: bound.options.marker_file.clone(),
+        manifest: bound.manifest,
         ..LoadOptions::default()
     }
 }
@@ -132,19 +136,6 @@ impl Engine {
         }
     }
 
-    /// The options that decide which files a COPY would load. Creates nothing.
-    pub(super) async fn previewed_options(
-        &self,
-        handle: &StatementHandle,
-        options: &CopyOptions,
-    ) -> Result<LoadOptions> {
-        let rejects = match &options.rejects {
-            Some(name) => self.existing_rejects(handle, name, options).await?,
-            None => None,
-        };
-        Ok(LoadOptions { rejects, ..selection_options(options) })
-    }
-
     /// Creates the rejects table if it is missing.
     pub(super) async fn bind_rejects(
         &self,
@@ -152,23 +143,23 @@ impl Engine {
         options: &CopyOptions,
     ) -> Result<Option<RejectsTable>> {
         let Some(name) = &options.rejects else { return Ok(None) };
-        if let rejects @ Some(_) = self.existing_rejects(handle, name, options).await? {
+        if let rejects @ Some(_) = self.existing_rejects(handle, options).await? {
             return Ok(rejects);
         }
         // The result that is recorded under the handle's id must be that of the COPY.
         let handle = StatementHandle { id: Uuid::now_v7(), key: String::new(), ..handle.clone() };
         self.create_table(&handle, &definition(name)).await.map_err(in_rejects)?;
-        let created = self.existing_rejects(&handle, name, options).await?;
+        let created = self.existing_rejects(&handle, options).await?;
         created.map(Some).ok_or_else(|| in_rejects(Error::invalid(format!("'{name}' is not a table"))))
     }
 
     /// Checks that the user may add rows to the table or, if it is missing, create it.
-    async fn existing_rejects(
+    pub(super) async fn existing_rejects(
         &self,
         handle: &StatementHandle,
-        name: &ObjectRef,
         options: &CopyOptions,
     ) -> Result<Option<RejectsTable>> {
+        let Some(name) = &options.rejects else { return Ok(None) };
         let rights = self.access.rights(&handle.who).await?;
         let (database, table) = qualified(handle, name);
         let table = catalog::table(&**rights.view(), &database, &table)?;

@@ -26,6 +26,7 @@ use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, Job, JobKind, JobSpec, LoadOptions};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::drift::LoadFix;
+use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -137,19 +138,16 @@ impl Engine {
     }
 
     async fn copy_job(&self, handle: &StatementHandle, bound: BoundCopy) -> Result<(JobSpec, LoadOptions)> {
-        let BoundCopy { table_name, table, options, plan, manifest } = bound;
-        let source = self.stores.resolve(&*self.replica.local(), &plan.source)?;
+        let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         if !source.declared_aliases().is_empty() {
             self.replica.require_level(2, "ENDPOINT_ALIASES")?;
         }
-        let rejects = self.bind_rejects(handle, &options).await?;
         let load_options = LoadOptions {
-            naming: source.naming(),
-            rejects,
-            manifest,
+            rejects: self.bind_rejects(handle, &bound.options).await?,
             session: Some(recorded_session(handle)),
-            ..selection_options(&options)
+            ..selection_options(&bound, &source)
         };
+        let BoundCopy { table_name, table, options, plan, .. } = bound;
         let (table, on_error) = (self.tables.open_for_load(table).await?, plan.on_error);
         let plan = self.store_plan(JobId(handle.id), JobPlan::Copy(Box::new(plan))).await?;
         let spec = JobSpec {
@@ -174,5 +172,23 @@ impl Engine {
             asked_by: handle.asked_by.clone(),
         };
         Ok((spec, load_options))
+    }
+
+    /// A pipe's COPY, bound for its `owner`, as the job of a statement that has chosen the files and replaces their earlier rows.
+    async fn replacing_job(
+        &self,
+        handle: &StatementHandle,
+        owner: &StatementHandle,
+        bound: BoundCopy,
+    ) -> Result<(JobSpec, LoadOptions)> {
+        let (mut spec, mut options) = self.copy_job(owner, bound).await?;
+        spec.statement = recorded_text(&handle.sql);
+        spec.max_files = None;
+        spec.asked_by.clone_from(&handle.asked_by);
+        options.on_change = Some(OnChange::Replace);
+        options.settle_time_ms = None;
+        options.marker_file = None;
+        options.session = Some(recorded_session(handle));
+        Ok((spec, options))
     }
 }

@@ -15,10 +15,8 @@ use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::{CopyInto, CopySource, ReloadFiles};
 use stevedore_parser::{ValueFacts, stored_default};
 use stevedore_state::accounts::Object;
-use stevedore_state::jobs::{JobSpec, LoadOptions};
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::pipes::{self, Pipe};
-use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::JobId;
 use stevedore_types::load_rules::RELOAD_LEVEL;
 use stevedore_types::plan_options::PlanOptions;
@@ -29,7 +27,6 @@ use stevedore_types::{Error, Result};
 use super::bind::BoundCopy;
 use super::for_pipe::{owners_handle, pipe_copy};
 use crate::core::Engine;
-use crate::jobs::{recorded_session, recorded_text};
 use crate::query::run_cancellable;
 use crate::statements::pipes::find_pipe;
 
@@ -148,22 +145,9 @@ impl BoundReload {
         if let Some(timeout) = handle.settings.get(statement_timeout::SETTING) {
             copy.plan.settings.insert(statement_timeout::SETTING.to_owned(), timeout.clone());
         }
-        let (spec, options) = engine.copy_job(&owner, copy).await?;
-        let spec = JobSpec {
-            statement: recorded_text(&handle.sql),
-            force: true,
-            purge: spec.purge && may_purge,
-            max_files: None,
-            asked_by: handle.asked_by.clone(),
-            ..spec
-        };
-        let options = LoadOptions {
-            on_change: Some(OnChange::Replace),
-            settle_time_ms: None,
-            marker_file: None,
-            session: Some(recorded_session(handle)),
-            ..options
-        };
+        let (mut spec, options) = engine.replacing_job(handle, &owner, copy).await?;
+        spec.force = true;
+        spec.purge &= may_purge;
         engine.create_job_with(id, spec, Some(options)).await?;
         Ok(())
     }

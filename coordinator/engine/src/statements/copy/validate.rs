@@ -7,17 +7,15 @@ use arrow::datatypes::SchemaRef;
 use stevedore_bind::execution::Execution;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::copy_questions::{CopyQuestion, copy_check};
-use stevedore_jobs::planner::row_sample::RowSampler;
-use stevedore_jobs::planner::validation::ValidatedFiles;
+use stevedore_jobs::selector::Purpose;
+use stevedore_jobs::selector::validation::ValidatedFiles;
 use stevedore_parser::ast::{CopyInto, ValidationMode};
 use stevedore_proto::v1;
-use stevedore_state::jobs::{ClaimRule, LoadOptions};
 use stevedore_types::Result;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::schema::Column;
 
 use super::bind::BoundCopy;
-use super::load_options::selection_options;
 use crate::core::Engine;
 
 fn question_of(mode: ValidationMode) -> CopyQuestion {
@@ -77,27 +75,11 @@ impl Engine {
         bound: &BoundCopy,
         all: bool,
     ) -> Result<ValidatedFiles> {
-        let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
-        let rule = ClaimRule { force: all || bound.options.force(), max_files: bound.options.max_files };
-        let options = LoadOptions {
-            on_change: bound.options.on_change.filter(|_| !all),
-            manifest: bound.manifest,
-            ..selection_options(&bound.options)
-        };
-        let on_warning = bound.plan.rules()?.on_warning;
-        let context = self.context();
-        let group = handle.group()?;
-        let metadata = self.tables.metadata_of(&bound.table).await?;
-        let sampler = RowSampler {
-            context: &context,
-            group: &group,
-            table_name: &bound.table_name,
-            plan: &bound.plan,
-            source: &source,
-            metadata: &metadata,
-        };
-        let sampler = on_warning.is_strict.then_some(&sampler);
-        ValidatedFiles::select(&self.replica, &bound.table, &source, rule, &options, &on_warning, sampler)
-            .await
+        let mut load = self.previewed_load(handle, bound, Purpose::Validation).await?;
+        if all {
+            load.rule.force = true;
+            load.options.on_change = None;
+        }
+        ValidatedFiles::select(&load).await
     }
 }

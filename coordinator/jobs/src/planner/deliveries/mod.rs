@@ -25,7 +25,7 @@ use uuid::Uuid;
 
 use self::survey::{Standing, Survey};
 pub use self::withholding::Fault;
-pub(crate) use self::withholding::{Faults, propose, withhold};
+pub(crate) use self::withholding::{Faults, by_fault, propose, withhold};
 use super::screening::{NOW_EMPTY, Screened};
 
 /// Members in one command.
@@ -93,7 +93,7 @@ impl<'a> Deliveries<'a> {
     }
 
     /// Takes the verdict on the last admitted file.
-    pub(super) fn screened(&mut self, path: &str, screened: &Screened, on_warning: &OnWarning) {
+    pub(crate) fn screened(&mut self, path: &str, screened: &Screened, on_warning: &OnWarning) {
         let replaces = self.survey.options.on_change == Some(OnChange::Replace);
         let cause = match screened.skip {
             Some(SkipReason::Rejected) => "it failed in an earlier load (see the rejects table)",
@@ -105,12 +105,12 @@ impl<'a> Deliveries<'a> {
     }
 
     /// The last admitted file is being claimed.
-    pub(super) fn sent(&mut self, path: &str) {
+    pub(crate) fn sent(&mut self, path: &str) {
         self.sent.push_back((self.current, path.to_owned()));
     }
 
     /// Takes the outcomes of the claims in the order in which they were sent.
-    pub(super) fn claimed(&mut self, outcome: &ClaimOutcome) {
+    pub(crate) fn claimed(&mut self, outcome: &ClaimOutcome) {
         let Some((delivery, path)) = self.sent.pop_front() else { return };
         match outcome {
             ClaimOutcome::Claimed(file) => self.members.extend(delivery.map(|number| (number, *file))),
@@ -144,8 +144,8 @@ impl<'a> Deliveries<'a> {
         notes
     }
 
-    /// Withholds the files of the deliveries that have failed already, and records the others.
-    pub(super) async fn record(mut self, job: JobId, on_warning: &OnWarning) -> Result<()> {
+    /// Returns the claimed files of each delivery, and why some deliveries have failed already.
+    pub(crate) fn end(mut self, on_warning: &OnWarning) -> (Members, Faults) {
         for (delivery, path) in std::mem::take(&mut self.survey.unfinished) {
             self.fail(Some(delivery), &path, "its name is temporary, so its upload may not have finished");
         }
@@ -154,11 +154,16 @@ impl<'a> Deliveries<'a> {
                 self.fail(Some(delivery), &path, UNSELECTED);
             }
         }
+        (self.members, self.faults)
+    }
+
+    /// Withholds the files of the deliveries that have failed already, and records the others.
+    pub(crate) async fn record(self, job: JobId, on_warning: &OnWarning) -> Result<()> {
         let (replica, listing) = (self.survey.replica, Uuid::new_v4());
-        let claimed = self.members.iter().map(|(_, file)| *file).collect();
-        withhold(replica, job, claimed, &self.members, &self.faults).await?;
-        self.members.retain(|(number, _)| !self.faults.contains_key(number));
-        for (chunk, members) in (0..).zip(self.members.chunks(CHUNK)) {
+        let (mut members, faults) = self.end(on_warning);
+        withhold(replica, job, members.iter().map(|(_, file)| *file).collect(), &members, &faults).await?;
+        members.retain(|(number, _)| !faults.contains_key(number));
+        for (chunk, members) in (0..).zip(members.chunks(CHUNK)) {
             propose(replica, job, DeliveryStep::Record { listing, chunk, members: members.to_vec() }).await?;
         }
         propose(replica, job, DeliveryStep::Complete { listing }).await

@@ -63,7 +63,7 @@ pub(crate) async fn withhold(
 }
 
 /// A file without a delivery, and thus without a fault, was claimed from the listing of an earlier leader.
-fn by_fault<'a>(
+pub(crate) fn by_fault<'a>(
     mut files: BTreeSet<FileIndex>,
     members: &Members,
     faults: &'a Faults,

@@ -26,7 +26,7 @@ use super::{
 use crate::planner::evolution::{FileColumns, change_notes, inspect_files};
 use crate::planner::plan::{CopyPlan, JobPlan};
 use crate::planner::spec::columns_changed;
-use crate::scheduler::worker_requests;
+use crate::worker_requests;
 
 /// Whether a job whose slices are accepted must pass [`settle`] before it commits.
 pub(crate) fn is_unsettled(view: &dyn ReadView, job: &Job) -> Result<bool> {

@@ -11,8 +11,8 @@ use stevedore_types::ids::{FileIndex, JobId};
 
 use super::{Outcomes, name_of};
 use crate::planner::deliveries::{Fault, Faults};
-use crate::planner::duplicates::{duplicate_note, in_same_load};
 use crate::planner::plan::JobPlan;
+use crate::selector::duplicates::{duplicate_note, in_same_load};
 
 /// Adds the deliveries that ON_WARNING skips to `faults`.
 pub(super) async fn settle(

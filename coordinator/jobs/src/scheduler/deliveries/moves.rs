@@ -9,8 +9,8 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::{FileIndex, JobId};
 
 use super::{name_of, warn_and_skip};
-use crate::planner::duplicates::duplicate_note;
 use crate::planner::plan::JobPlan;
+use crate::selector::duplicates::duplicate_note;
 
 /// Returns whether any file was skipped.
 pub(super) async fn skip_duplicates(

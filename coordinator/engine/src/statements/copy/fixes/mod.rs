@@ -17,13 +17,15 @@ use futures::future::BoxFuture;
 use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_definitions::fixes::{repeated_snapshot_question, reused_name_question};
-use stevedore_jobs::planner::snapshots::Repetition;
+use stevedore_definitions::fixes::{
+    overwritten_partition_question, repeated_snapshot_question, reused_name_question,
+};
+use stevedore_jobs::selector::snapshots::Repetition;
 use stevedore_parser::ast::{CopyInto, ObjectRef, Statement};
 use stevedore_pipes::bound::Hold;
 use stevedore_state::worker_level::worker_level;
 use stevedore_tables::committer::options::is_strict;
-use stevedore_types::drift::{self, Change, Fix, LoadFix};
+use stevedore_types::drift::{self, Change, Fix, LoadFix, Question};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
@@ -143,12 +145,12 @@ impl Engine {
         let fix = match hold {
             Hold::Failed(reason) => {
                 let mut fix = search::find_fix(&rehearsal, reason).boxed().await?;
-                if let Some(Repetition { loaded, is_older }) = rehearsal.repeated_snapshot().boxed().await? {
+                if let Some(question) = question_about_loaded_rows(&rehearsal, fix.is_some()).boxed().await? {
                     if fix.is_none() && search::is_loadable(&rehearsal).boxed().await? {
                         fix = Some(Fix::default());
                     }
                     if let Some(fix) = fix.as_mut().filter(|fix| !fix.dismisses()) {
-                        fix.questions.insert(0, repeated_snapshot_question(loaded, is_older));
+                        fix.questions.insert(0, question);
                     }
                 }
                 fix.unwrap_or_else(|| Fix::dismissal(reason))
@@ -174,6 +176,22 @@ impl Engine {
         }
         Ok(LoadFix::Held { table, fix })
     }
+}
+
+/// Asks what becomes of the loaded rows that keep a file out of the table, if there are any. With `has_misfit`, the file has failed
+/// for its content.
+async fn question_about_loaded_rows(rehearsal: &Rehearsal<'_>, has_misfit: bool) -> Result<Option<Question>> {
+    if let Some(Repetition { loaded, is_older }) = rehearsal.repeated_snapshot().boxed().await? {
+        return Ok(Some(repeated_snapshot_question(loaded, is_older)));
+    }
+    let options = &rehearsal.bound.options;
+    let replaces = options.on_change == Some(OnChange::Replace);
+    // The error of any other COPY names the options.
+    if !options.is_of_pipe || replaces && has_misfit {
+        return Ok(None);
+    }
+    let gone = rehearsal.overwritten_files().boxed().await?;
+    Ok(if gone.is_empty() { None } else { Some(overwritten_partition_question(gone, replaces)) })
 }
 
 fn table_in_sql(handle: &StatementHandle, copy: &CopyInto) -> String {

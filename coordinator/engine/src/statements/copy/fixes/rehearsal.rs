@@ -16,8 +16,8 @@ use stevedore_jobs::keyed::type_change::check_followers;
 use stevedore_jobs::planner::copy_questions::file_profile;
 use stevedore_jobs::planner::evolution::{Inspection, inspect_files};
 use stevedore_jobs::planner::plan::{ColumnRewritePlan, CopyPlan};
-use stevedore_jobs::planner::row_sample::RowSampler;
-use stevedore_jobs::planner::snapshots::{Repetition, Snapshots};
+use stevedore_jobs::selector::snapshots::{Repetition, Snapshots};
+use stevedore_jobs::selector::{self, Purpose};
 use stevedore_parser::ast::{CopyInto, FileFormatRef, Statement};
 use stevedore_parser::definition_text::with_copy_options;
 use stevedore_tables::committer::redefine::TableEdits;
@@ -71,18 +71,18 @@ impl<'a> Rehearsal<'a> {
         if !self.bound.plan.rules()?.holds_repeated_snapshots() {
             return Ok(None);
         }
-        let sampler = RowSampler {
-            context: &self.engine.context(),
-            group: &self.handle.group()?,
-            table_name: &self.bound.table_name,
-            plan: &self.bound.plan,
-            source: &self.source,
-            metadata: &self.metadata,
-        };
+        let load = self.engine.previewed_load(self.handle, &self.bound, Purpose::Explanation).await?;
+        let Some(sampler) = load.sampler() else { return Ok(None) };
         match Snapshots::of_table(&sampler, self.bound.table.id)? {
             Some(snapshots) => snapshots.repetition_by(self.file).await,
             None => Ok(None),
         }
+    }
+
+    /// The names of the loaded files that have vanished from this file's partition, if they hold it.
+    pub(super) async fn overwritten_files(&self) -> Result<Vec<String>> {
+        let load = self.engine.previewed_load(self.handle, &self.bound, Purpose::Explanation).await?;
+        selector::overwritten_by(&load, self.file).await
     }
 
     /// A format in the COPY replaces that of its stage, so options that are added to such a format must repeat it.

@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// While there is no worker, the job waits, as its slices would. If a worker disconnects during the request, the request is
 /// retried. Returns `None` if the job has ended in the meantime.
-pub(super) async fn retry<T, F: Future<Output = Result<T>>>(
+pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(
     context: &Context,
     job: JobId,
     group: &WorkerGroup,

@@ -8,40 +8,36 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use futures::TryStreamExt;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_state::jobs::{self, FileStatusKind, Job};
 use stevedore_state::ledger::StoreLedger;
 use stevedore_storage::{ListOptions, MarkerFiles};
-use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::location::directory_of;
 use stevedore_types::{Error, Result};
 
-use super::spec::written_table;
+use super::{Load, SelectedFiles};
 
 /// Files read from the state at a time.
 const PAGE: usize = 1_000;
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reruns {
+pub(super) struct Reruns {
     /// The path of each superseded file, with that of a new file of its delivery.
-    pub(crate) superseded: BTreeMap<String, String>,
+    pub(super) superseded: BTreeMap<String, String>,
     /// The paths of the job's files in those deliveries.
-    new_paths: HashSet<String>,
+    pub(super) new_paths: HashSet<String>,
 }
 
 impl Reruns {
-    /// Examines the deliveries in which a job has files that have not failed.
-    pub(crate) async fn of_job(replica: &Replica, source: &ResolvedSource, job: &Job) -> Result<Self> {
+    /// Examines the deliveries of the files. Once those `are_read`, their markers must still exist.
+    pub(super) async fn find(load: &Load, files: &SelectedFiles, are_read: bool) -> Result<Self> {
+        let Load { replica, table, source, .. } = load;
         let mut reruns = Self::default();
-        let marker_file = jobs::load_options(&*replica.local(), job.id)?.marker_file;
-        let can_list = !source.store.root().kind().is_http();
-        let Some((marker_file, table)) = marker_file.zip(job.table).filter(|_| can_list) else {
+        let (Some(marker_file), false) = (&load.options.marker_file, source.store.root().kind().is_http())
+        else {
             return Ok(reruns);
         };
-        let table = written_table(&*replica.local(), table)?;
-        for (directory, new_paths) in paths_by_delivery(replica, source, job, &marker_file).await? {
-            let ledger =
-                StoreLedger::open(&*replica.local(), &table, std::slice::from_ref(&source.identity))?;
+        for (directory, new_paths) in paths_by_delivery(load, files, marker_file, are_read).await? {
+            let ledger = StoreLedger::open(&*replica.local(), table, std::slice::from_ref(&source.identity))?;
             let mut gone = loaded_times(replica, ledger, directory.clone()).await?;
             if gone.is_empty() {
                 continue;
@@ -77,25 +73,25 @@ fn is_same_time(loaded_ms: i64, listed_ms: i64) -> bool {
 }
 
 async fn paths_by_delivery(
-    replica: &Replica,
-    source: &ResolvedSource,
-    job: &Job,
+    load: &Load,
+    files: &SelectedFiles,
     marker_file: &str,
+    are_read: bool,
 ) -> Result<BTreeMap<String, Vec<String>>> {
-    let mut markers = MarkerFiles::new(source.store.clone(), &source.prefix, marker_file);
+    let mut markers = MarkerFiles::new(load.source.store.clone(), &load.source.prefix, marker_file);
     let mut deliveries: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut after = None;
     loop {
-        let page = jobs::file_statuses(&*replica.local(), job, after, PAGE)?;
-        let Some(last) = page.last() else { return Ok(deliveries) };
-        after = Some(last.file);
-        for file in page {
-            if matches!(file.status, FileStatusKind::Failed | FileStatusKind::Empty) {
+        let page = files.page(&*load.replica.local(), after, PAGE)?;
+        let Some((last, _)) = page.last() else { return Ok(deliveries) };
+        after = Some(*last);
+        for (index, file) in page {
+            if files.is_withheld(&*load.replica.local(), index)? {
                 continue;
             }
             match markers.directory_of(&file.path).await? {
                 Some(directory) => deliveries.entry(directory.to_owned()).or_default().push(file.path),
-                None if file.status == FileStatusKind::Pending => {}
+                None if !are_read => {}
                 None => {
                     let error =
                         Error::conflict("its MARKER_FILE was deleted during the load").in_file(&file.name);

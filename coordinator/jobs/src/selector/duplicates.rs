@@ -6,22 +6,22 @@ use std::collections::{HashMap, HashSet};
 
 use sha2::{Digest, Sha256};
 use stevedore_cluster::replica::Replica;
-use stevedore_state::jobs::deliveries::Members;
+use stevedore_state::jobs::deliveries::members;
 use stevedore_state::ledger::TableLedger;
 use stevedore_state::ledger::contents::{Content, Original};
 use stevedore_storage::FileTally;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
 use stevedore_types::checksum::Checksum;
-use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::uploaded_file::{split_upload_path, upload_path};
 
-use super::content::hash;
-use super::row_sample::RowSampler;
+use super::{Load, SelectedFiles};
+use crate::planner::content::hash;
+use crate::planner::row_sample::RowSampler;
 
 /// Later files of a load are compared with the first ones and with the ledger, but not with each other.
 const MAX_REMEMBERED: usize = 200_000;
@@ -38,13 +38,14 @@ const MAX_EMPTY_ARRAY_BYTES: u64 = 8;
 pub(super) struct Duplicates<'a> {
     replica: &'a Replica,
     source: &'a ResolvedSource,
-    /// `None` if it has no indexed file.
+    /// `None` if it has no indexed file, or if FORCE compares the files of the load only with each other.
     ledger: Option<TableLedger>,
     replaces: bool,
     /// Whether uploads of `stevedore load` are compared with files that are read in place.
     compares_routes: bool,
-    /// `None` in a validation.
     job: Option<JobId>,
+    /// In a preview, which has no claims: the selected files, if they replace their earlier versions.
+    selected: HashMap<&'a str, FileIndex>,
     read_budget: u64,
     /// The paths of this load by content and partition.
     seen: HashMap<(Content, String), (FileIndex, String)>,
@@ -56,10 +57,10 @@ pub(super) struct Duplicates<'a> {
     pub(super) undecided: Vec<(FileIndex, FileIndex)>,
     /// Files with the content of a file that the job replaces, which may also fail.
     pub(super) moves: Vec<(FileIndex, FileIndex)>,
-    /// The paths of loaded files whose rows this load removes with their delivery.
-    pub(super) superseded: HashSet<String>,
+    /// The paths of loaded files that have vanished, and whose rows this load removes.
+    superseded: HashSet<String>,
     /// Files without rows do not count as copies of each other. Without a sampler, only `[]` is known to have none.
-    pub(super) sampler: Option<&'a RowSampler<'a>>,
+    sampler: Option<RowSampler<'a>>,
     has_rows: HashMap<Content, bool>,
     notes: Vec<Note>,
     others: FileTally,
@@ -67,18 +68,34 @@ pub(super) struct Duplicates<'a> {
 
 impl<'a> Duplicates<'a> {
     pub(super) fn open(
-        replica: &'a Replica,
-        ledger: TableLedger,
-        source: &'a ResolvedSource,
-        on_change: Option<OnChange>,
-        on_warning: &OnWarning,
+        load: &'a Load,
+        files: &'a SelectedFiles,
+        superseded: HashSet<String>,
     ) -> Result<Self> {
+        let Load { replica, source, .. } = load;
+        let on_warning = &load.rules.on_warning;
+        let replaces = load.options.on_change == Some(OnChange::Replace);
+        let mut deliveries = HashMap::new();
+        let mut selected = HashMap::new();
+        match files {
+            SelectedFiles::Claimed(job) => {
+                deliveries.extend(
+                    members(&*replica.local(), *job)?.into_iter().map(|(delivery, file)| (file, delivery)),
+                );
+            }
+            SelectedFiles::Listed(files) if replaces => {
+                selected.extend(files.iter().map(|file| file.path.as_str()).zip((0..).map(FileIndex)));
+            }
+            SelectedFiles::Listed(_) => {}
+        }
+        let ledger = TableLedger::of(&load.table);
+        let has_originals = !load.rule.force && ledger.has_contents(&*replica.local())?;
         let is_local = source.is_internal() || source.identity.kind == StoreKind::Fs.as_str();
         Ok(Self {
             replica,
             source,
-            ledger: ledger.has_contents(&*replica.local())?.then_some(ledger),
-            replaces: on_change == Some(OnChange::Replace),
+            ledger: has_originals.then_some(ledger),
+            replaces,
             compares_routes: is_local
                 && on_warning.is_strict
                 && on_warning.applies_to(&Code::DUPLICATE_CONTENT),
@@ -87,28 +104,19 @@ impl<'a> Duplicates<'a> {
                 false if is_local => READ_BUDGET,
                 false => 0,
             },
-            job: None,
+            job: load.job(),
+            selected,
             seen: HashMap::new(),
             sizes: HashMap::new(),
-            deliveries: HashMap::new(),
+            deliveries,
             undecided: Vec::new(),
             moves: Vec::new(),
-            superseded: HashSet::new(),
-            sampler: None,
+            superseded,
+            sampler: if on_warning.is_strict { load.sampler() } else { None },
             has_rows: HashMap::new(),
             notes: Vec::new(),
             others: FileTally::default(),
         })
-    }
-
-    pub(super) fn in_job(self, job: JobId, members: &Members) -> Self {
-        let deliveries = members.iter().map(|(delivery, file)| (*file, *delivery)).collect();
-        Self { job: Some(job), deliveries, ..self }
-    }
-
-    /// Compares the files of the load only with each other.
-    pub(super) fn ignore_loaded_files(&mut self) {
-        self.ledger = None;
     }
 
     /// Takes the load's next file, and returns a note if it is a duplicate.
@@ -184,9 +192,16 @@ impl<'a> Duplicates<'a> {
             {
                 return false;
             }
-            let claim = original.claims.iter().find(|claim| is_replaceable && Some(claim.job) == self.job);
-            self.moves.extend(claim.map(|claim| (index, claim.file)));
-            claim.is_none()
+            let claim = original.claims.iter().find(|claim| Some(claim.job) == self.job);
+            let new_version =
+                claim.map(|claim| claim.file).or(self.selected.get(original.path.as_str()).copied());
+            match new_version {
+                Some(new_version) if is_replaceable => {
+                    self.moves.push((index, new_version));
+                    false
+                }
+                _ => true,
+            }
         })
     }
 
@@ -207,7 +222,7 @@ impl<'a> Duplicates<'a> {
 
     /// Whether a file certainly has no rows.
     async fn is_empty(&self, file: &FileEntry) -> bool {
-        match self.sampler {
+        match &self.sampler {
             Some(sampler) if file.version.size <= MAX_EMPTY_BYTES => {
                 let rows = sampler.first_rows(file, 1).await;
                 rows.is_ok_and(|rows| rows.iter().all(|batch| batch.num_rows() == 0))

@@ -10,20 +10,19 @@ use arrow::array::{Array, RecordBatch};
 use arrow::util::display::array_value_to_string;
 use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_state::catalog::Table;
-use stevedore_state::jobs::{self, JobFile};
+use stevedore_state::jobs::JobFile;
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::ledger::{LoadedBy, StoreLedger};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
-use stevedore_types::ids::{JobId, TableId};
-use stevedore_types::load_rules::LoadRules;
+use stevedore_types::ids::TableId;
 use stevedore_types::{Error, ErrorKind, Result, drift, quote};
 
-use super::copy::{Findings, record_of};
-use super::removal_slices::RELATION;
-use super::row_sample::RowSampler;
-use super::spec::written_table;
-use super::table_query::{current_version, query_table};
+use super::{SelectedFiles, Selector};
+use crate::planner::removal_slices::RELATION;
+use crate::planner::row_sample::RowSampler;
+use crate::planner::spec::written_table;
+use crate::planner::table_query::{current_version, query_table};
 
 const CONCURRENT_SAMPLES: usize = 8;
 const SNAPSHOTS_PER_QUERY: usize = 100;
@@ -40,6 +39,13 @@ pub struct Repetition {
     pub loaded: Vec<String>,
     /// The other file was written before them.
     pub is_older: bool,
+}
+
+#[derive(Default)]
+pub(super) struct SnapshotFindings {
+    /// The paths of the files that are held.
+    pub(super) held: Vec<(String, Note)>,
+    pub(super) warnings: Vec<Note>,
 }
 
 /// One snapshot for which a job has files.
@@ -100,27 +106,24 @@ impl<'a> Snapshots<'a> {
         }))
     }
 
-    /// Applies ON_WARNING to the job's files that are held, and returns the warnings about the others.
-    pub(crate) async fn check_job(&self, job: JobId, rules: &LoadRules) -> Result<Vec<Note>> {
-        let replica = &self.sampler.context.replica;
-        let options = jobs::load_options(&*replica.local(), job)?;
+    pub(super) async fn check(
+        &self,
+        selector: &Selector<'_>,
+        selected: &SelectedFiles,
+    ) -> Result<SnapshotFindings> {
+        let load = selector.load;
+        let rules = &load.rules;
+        let mut found = SnapshotFindings::default();
         let is_single = rules.single_file_snapshots == Some(true) || rules.holds_repeated_snapshots();
-        // A marker or manifest states which files belong together.
-        let has_deliveries = options.marker_file.is_some() || options.manifest.is_some();
-        if rules.is_reload || has_deliveries && !is_single || replica.level()? < drift::LEVEL {
-            return Ok(Vec::new());
+        if rules.is_reload || load.has_deliveries() && !is_single || load.replica.level()? < drift::LEVEL {
+            return Ok(found);
         }
-        let count = record_of(&*replica.local(), job)?.files as usize;
-        let is_whole_job = is_single || count <= MAX_FILES_FOR_WARNINGS;
-        let claimed = jobs::job_files(
-            &*replica.local(),
-            job,
-            None,
-            if is_whole_job { count } else { MAX_FILES_FOR_WARNINGS },
-        )?;
+        let limit = if is_single { u32::MAX as usize } else { MAX_FILES_FOR_WARNINGS };
+        let page = selected.page(&*load.replica.local(), None, limit + 1)?;
+        let is_whole_job = page.len() <= limit;
         let mut files = Vec::new();
-        for (_, file) in claimed {
-            if jobs::on_warning::listing_note(&*replica.local(), job, &file.path)?.is_none() {
+        for (_, file) in page.into_iter().take(limit) {
+            if !selector.is_held(&file.path)? {
                 files.push(file);
             }
         }
@@ -131,8 +134,6 @@ impl<'a> Snapshots<'a> {
             }
         }
         let repeating = deliveries.values().filter(|delivery| !delivery.repetitions().is_empty()).count();
-        let mut findings = Findings::default();
-        let mut notes = Vec::new();
         for (condition, delivery) in &deliveries {
             let repetitions = delivery.repetitions();
             let may_be_unusual = rules.single_file_snapshots.is_none()
@@ -143,19 +144,16 @@ impl<'a> Snapshots<'a> {
                 for (file, first) in repetitions {
                     if rules.holds_repeated_snapshots() {
                         let text = format!("its snapshot already has the file '{first}'");
-                        let note = Note::new(Code::REPEATED_SNAPSHOT, text);
-                        findings.apply(&rules.on_warning, (&file.path, &file.name), &[note])?;
-                        findings.propose_if_full(replica, job).await?;
+                        found.held.push((file.path.clone(), Note::new(Code::REPEATED_SNAPSHOT, text)));
                     } else {
-                        notes.push(self.doubling_note(file, first));
+                        found.warnings.push(self.doubling_note(file, first));
                     }
                 }
-            } else if is_whole_job && options.on_change != Some(OnChange::Append) {
-                notes.extend(self.removed_parts(delivery).await?);
+            } else if is_whole_job && load.options.on_change != Some(OnChange::Append) {
+                found.warnings.extend(self.removed_parts(delivery).await?);
             }
         }
-        findings.propose(replica, job).await?;
-        Ok(notes)
+        Ok(found)
     }
 
     fn doubling_note(&self, file: &JobFile, first: &str) -> Note {

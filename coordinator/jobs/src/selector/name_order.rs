@@ -5,84 +5,81 @@
 //!
 //! It also warns about names that sort against time within one load, in which a refresh cannot tell new changes from old ones.
 
-use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_iceberg::order_name;
-use stevedore_state::Command;
-use stevedore_state::catalog::Table;
-use stevedore_state::jobs::{self, Job, JobFile};
-use stevedore_state::keyed::{self, BaseFolder, KeyedCommand};
-use stevedore_state::ledger::{FileLoad, FileNaming, StoreLedger};
+use stevedore_state::jobs::{JobFile, LoadOptions};
+use stevedore_state::keyed::{self, BaseFolder};
+use stevedore_state::ledger::{FileLoad, StoreLedger};
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_level::worker_level;
 use stevedore_tables::file_versions::display_name;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{OnChange, StoreIdentity};
-use stevedore_types::ids::JobId;
 use stevedore_types::uploaded_file::{local_part_of_upload, split_upload_path};
 use stevedore_types::{Error, Result};
 
 use super::moved_folder::FormerFeed;
+use super::{Load, SelectedFiles, Selector};
 
 const PAGE: usize = 1_000;
 /// Bounds the search for the folders of earlier loads.
 const MAX_SEARCHED_LOADS: usize = 10_000;
 const REASON: &str = "a keyed table without SEQUENCE BY orders changes by file name";
 
-/// Checks the files that a job has claimed. The error names the file, so a pipe continues with the others.
-pub(super) async fn check(replica: &Replica, job: JobId, store: &StoreIdentity) -> Result<Vec<Note>> {
-    let view = replica.local();
-    let Some(load) = jobs::job(&*view, job)? else { return Ok(Vec::new()) };
-    let Some(table) = load.table else { return Ok(Vec::new()) };
-    let mut by_name = keyed::ranking_tables_of(&*view, table)?;
+/// The error names the file, so a pipe continues with the others.
+pub(super) async fn check(selector: &mut Selector<'_>, files: &SelectedFiles) -> Result<()> {
+    let load = selector.load;
+    let view = load.replica.local();
+    let mut by_name = keyed::ranking_tables_of(&*view, load.table.id)?;
     by_name.retain(|keyed| keyed.definition.sequence.is_empty() || !keyed.definition.with_ties);
     if by_name.is_empty() {
-        return Ok(Vec::new());
+        return Ok(());
     }
-    let table = keyed::record(&*view, table)?;
-    let mut notes = Vec::from_iter(record_base_folder(replica, &load, &table, store).await?);
+    let store = load.source.identity.clone();
+    let recorded = keyed::base_folders(&*view, &load.table)?;
+    let mut base = recorded.iter().find(|base| base.store == store).cloned();
+    if base.is_none() {
+        base = new_base_folder(load, files, recorded).await?;
+        selector.base_folder.clone_from(&base);
+    }
+    if selector.base_folder.as_ref().is_some_and(|base| base.folder.is_none()) {
+        let text = "earlier files were loaded from several directories, so changes with equal sequences are ordered by file \
+                    name without the directory; to order them by path, truncate the change table and load them again";
+        selector.notes.push(Note::new(Code::OUTDATED_CHANGES, text));
+    }
     by_name.retain(|keyed| keyed.definition.sequence.is_empty());
     if by_name.is_empty() {
-        return Ok(notes);
+        return Ok(());
     }
-    let (with_ties, store) = (by_name.iter().any(|keyed| keyed.definition.with_ties), store.clone());
-    let ledgers = StoreLedger::all(&*view, &table)?;
-    let has_base_folder =
-        keyed::base_folder(&*replica.local(), &load)?.is_some_and(|base| base.folder.is_some());
+    let with_ties = by_name.iter().any(|keyed| keyed.definition.with_ties);
+    let has_base_folder = base.is_some_and(|base| base.folder.is_some());
+    let ledgers = StoreLedger::all(&*view, &load.table)?;
+    let files = files.clone();
+    let options = load.options.clone();
     let misleading = blocking(move || {
-        EarlierLoads { view: &*view, ledgers, with_ties, has_base_folder }.check(job, &store)?;
-        misleading_name_note(&*view, job)
+        EarlierLoads { view: &*view, ledgers, with_ties, has_base_folder }.check(&files, &options, &store)?;
+        misleading_name_note(&*view, &files)
     });
-    notes.extend(misleading.await??);
-    Ok(notes)
+    selector.notes.extend(misleading.await??);
+    Ok(())
 }
 
-/// Records the base folder for the store of a load, unless it has one.
-async fn record_base_folder(
-    replica: &Replica,
-    load: &Job,
-    table: &Table,
-    store: &StoreIdentity,
-) -> Result<Option<Note>> {
-    let view = replica.local();
-    let first = jobs::job_files(&*view, load.id, None, 1)?;
-    let reads_in_place = first.first().is_some_and(|(_, file)| !is_upload(&file.path));
-    if !reads_in_place
-        || worker_level(&*view)? < order_name::LEVEL
-        || keyed::base_folder(&*view, load)?.is_some()
-    {
+/// The base folder for a store that is not among the `recorded` ones. `None` if the load gives no order names.
+async fn new_base_folder(
+    load: &Load,
+    files: &SelectedFiles,
+    recorded: Vec<BaseFolder>,
+) -> Result<Option<BaseFolder>> {
+    let view = load.replica.local();
+    let reads_in_place = files.page(&*view, None, 1)?.first().is_some_and(|(_, file)| !is_upload(&file.path));
+    if !reads_in_place || worker_level(&*view)? < order_name::LEVEL {
         return Ok(None);
     }
-    let own = jobs::load_options(&*view, load.id)?.naming.folder;
-    let ledger = StoreLedger::open(&*view, table, std::slice::from_ref(store))?;
-    let recorded = keyed::base_folders(&*view, table)?;
+    let store = load.source.identity.clone();
+    let own = load.options.naming.folder.clone();
+    let ledger = StoreLedger::open(&*view, &load.table, std::slice::from_ref(&store))?;
     let folder = blocking(move || choose_base_folder(&*view, &ledger, recorded, own)).await??;
-    let is_mixed = folder.is_none();
-    let base = Box::new(BaseFolder { store: store.clone(), folder });
-    replica.propose(Command::Keyed(KeyedCommand::SetBaseFolder { job: load.id, base })).await?;
-    let text = "earlier files were loaded from several directories, so changes with equal sequences are ordered by file \
-                name without the directory; to order them by path, truncate the change table and load them again";
-    Ok(is_mixed.then(|| Note::new(Code::OUTDATED_CHANGES, text)))
+    Ok(Some(BaseFolder { store, folder }))
 }
 
 /// The folder of the earlier loads, whose rows have only a name. If they have several, no order name is comparable with all of
@@ -134,30 +131,6 @@ fn loaded_folders(
     Ok(found)
 }
 
-/// The [order names](order_name) of a load's files.
-pub(super) struct OrderNames {
-    base: String,
-    /// Keeps the whole path.
-    naming: FileNaming,
-}
-
-impl OrderNames {
-    /// Returns `None` if they are the files' names.
-    pub(super) fn of_job(view: &dyn ReadView, job: JobId) -> Result<Option<Self>> {
-        let Some(load) = jobs::job(view, job)? else { return Ok(None) };
-        let Some(base) = keyed::base_folder(view, &load)?.and_then(|base| base.folder) else {
-            return Ok(None);
-        };
-        let FileNaming { folder, is_url } = jobs::load_options(view, job)?.naming;
-        let naming = FileNaming { folder: String::new(), is_url };
-        Ok((folder != base).then_some(Self { base, naming }))
-    }
-
-    pub(super) fn of_path(&self, path: &str) -> String {
-        order_name::from_path(&self.base, self.naming.name_of(path))
-    }
-}
-
 /// A file as a keyed table orders it.
 struct OrderedFile {
     name: String,
@@ -182,25 +155,25 @@ impl OrderedFile {
     }
 }
 
-/// The greatest name among the files of a job that are wanted.
+/// The greatest name among the files that are wanted.
 fn last_file(
     view: &dyn ReadView,
-    job: JobId,
+    files: &SelectedFiles,
     is_wanted: impl Fn(&OrderedFile) -> bool,
 ) -> Result<Option<OrderedFile>> {
     let mut last: Option<OrderedFile> = None;
-    let mut page = jobs::job_files(view, job, None, PAGE)?;
+    let mut page = files.page(view, None, PAGE)?;
     while let Some(after) = page.last().map(|(index, _)| *index) {
-        let files = page.into_iter().map(|(_, file)| OrderedFile::from_job_file(file));
-        last = files.filter(&is_wanted).chain(last).max_by(|a, b| a.name.cmp(&b.name));
-        page = jobs::job_files(view, job, Some(after), PAGE)?;
+        let ordered = page.into_iter().map(|(_, file)| OrderedFile::from_job_file(file));
+        last = ordered.filter(&is_wanted).chain(last).max_by(|a, b| a.name.cmp(&b.name));
+        page = files.page(view, Some(after), PAGE)?;
     }
     Ok(last)
 }
 
-fn misleading_name_note(view: &dyn ReadView, job: JobId) -> Result<Option<Note>> {
-    let Some(last) = last_file(view, job, |_| true)? else { return Ok(None) };
-    let Some(newer) = last_file(view, job, |file| file.is_newer_than(&last))? else { return Ok(None) };
+fn misleading_name_note(view: &dyn ReadView, files: &SelectedFiles) -> Result<Option<Note>> {
+    let Some(last) = last_file(view, files, |_| true)? else { return Ok(None) };
+    let Some(newer) = last_file(view, files, |file| file.is_newer_than(&last))? else { return Ok(None) };
     let text = format!(
         "changes from '{}' lose to those from '{}', which seems older but sorts later; use names that sort by time, or define the keyed table with SEQUENCE BY",
         newer.name, last.name
@@ -218,10 +191,9 @@ struct EarlierLoads<'a> {
 }
 
 impl EarlierLoads<'_> {
-    fn check(&self, job: JobId, store: &StoreIdentity) -> Result<()> {
-        let options = jobs::load_options(self.view, job)?;
+    fn check(&self, files: &SelectedFiles, options: &LoadOptions, store: &StoreIdentity) -> Result<()> {
         let replaces = options.on_change == Some(OnChange::Replace);
-        let mut page = jobs::job_files(self.view, job, None, PAGE)?;
+        let mut page = files.page(self.view, None, PAGE)?;
         // Only the client knows the directory of an upload.
         if let Some((_, file)) = page.first().filter(|(_, file)| !is_upload(&file.path))
             && !self.allows_folder(store, &options.naming.folder)?
@@ -242,7 +214,7 @@ impl EarlierLoads<'_> {
                     }
                 }
             }
-            page = jobs::job_files(self.view, job, Some(last), PAGE)?;
+            page = files.page(self.view, Some(last), PAGE)?;
         }
         Ok(())
     }

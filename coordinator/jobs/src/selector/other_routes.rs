@@ -6,22 +6,19 @@
 
 use std::collections::{HashMap, HashSet};
 
-use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_state::catalog::{self, Table};
-use stevedore_state::jobs;
+use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{FileLoad, StoreLedger, known_stores};
 use stevedore_state::view::ReadView;
 use stevedore_tables::file_versions::{local_store, prefix_of_uploads};
-use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::checksum::Checksum;
 use stevedore_types::file_identity::{FileEntry, StoreIdentity};
-use stevedore_types::ids::JobId;
 use stevedore_types::location::internal_identity;
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER, content_of_upload, name_in_upload, split_upload_path};
 use stevedore_types::{Error, Result};
 
-use super::content::hash;
+use super::{Load, SelectedFiles};
+use crate::planner::content::hash;
 
 /// The number of claimed files that are compared in one pass over the other routes.
 const PAGE: usize = 50_000;
@@ -46,12 +43,16 @@ pub(super) const COPY_NOTE: &str =
 ///
 /// # Errors
 /// A retryable conflict if another job has claimed or loaded one of the local files by the other route.
-pub(super) async fn check(replica: &Replica, job: JobId, source: &ResolvedSource) -> Result<HashSet<String>> {
-    if !source.is_internal() && source.identity != local_store()? {
+pub(super) async fn check(load: &Load, files: &SelectedFiles) -> Result<HashSet<String>> {
+    let source = &load.source;
+    if load.rule.force || !source.is_internal() && source.identity != local_store()? {
         return Ok(HashSet::new());
     }
-    let (view, store) = (replica.read().await?, source.identity.clone());
-    let candidates = blocking(move || candidates(&*view, job, &store)).await??;
+    let view = load.replica.read().await?;
+    let (table, store, files) = (load.table.clone(), source.identity.clone(), files.clone());
+    let is_pipe = load.options.pipe.is_some();
+    let candidates =
+        blocking(move || candidates(&Routes::open(&*view, &table, &store, is_pipe)?, &files)).await??;
     let (mut copies, mut bytes) = (HashSet::new(), 0);
     for of_file in candidates.chunk_by(|a, b| a.file.path == b.file.path) {
         let (file, mut checksum) = (&of_file[0].file, None);
@@ -91,15 +92,10 @@ fn base_name(path: &str) -> String {
 }
 
 /// Sorted by path. Blocks.
-fn candidates(view: &dyn ReadView, job: JobId, store: &StoreIdentity) -> Result<Vec<Candidate>> {
-    let table = jobs::job_spec(view, job)?.filter(|spec| !spec.force).and_then(|spec| spec.table);
-    let Some(table) = table.map(|id| catalog::table_by_id(view, id)).transpose()?.flatten() else {
-        return Ok(Vec::new());
-    };
-    let routes = Routes::open(view, &table, store, jobs::load_options(view, job)?.pipe.is_some())?;
+fn candidates(routes: &Routes<'_>, selected: &SelectedFiles) -> Result<Vec<Candidate>> {
     let (mut found, mut after) = (Vec::new(), None);
     while !routes.others.is_empty() {
-        let page = jobs::job_files(view, job, after, PAGE)?;
+        let page = selected.page(routes.view, after, PAGE)?;
         let Some((last, _)) = page.last() else { break };
         after = Some(*last);
         let files: Vec<FileEntry> =

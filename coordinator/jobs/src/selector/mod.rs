@@ -1,0 +1,235 @@
+//! Decides which files a load takes, skips or holds, for COPY, pipes, EXPLAIN and VALIDATION_MODE.
+//!
+//! The [`listing`] judges each file by the ledger, and [`Selector::check`] then examines the selected files together. Neither
+//! changes anything: a job proposes the result in [`claims`], and a [`Preview`] only returns it. A new check belongs in one of
+//! those two steps, where it reaches every route.
+
+pub(crate) mod claims;
+mod contents;
+pub(crate) mod duplicates;
+mod listing;
+mod load;
+mod moved_folder;
+mod name_order;
+mod other_routes;
+mod overwrites;
+mod preview;
+mod reruns;
+pub mod snapshots;
+mod symlinks;
+mod ties;
+pub mod validation;
+
+use std::collections::{BTreeMap, HashSet};
+use std::slice;
+
+use futures::FutureExt;
+use stevedore_cluster::supervisor::blocking;
+use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobFile};
+use stevedore_state::keyed::BaseFolder;
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::edition::Edition;
+use stevedore_types::file_identity::{FileEntry, OnChange};
+use stevedore_types::ids::FileIndex;
+use stevedore_types::{Error, Result};
+
+use self::load::SelectedFiles;
+pub use self::load::{Load, Purpose, Reader};
+use self::overwrites::Action;
+pub use self::preview::{Prediction, Preview};
+use self::reruns::Reruns;
+use self::snapshots::Snapshots;
+use crate::loads::corrections::loaded_files;
+use crate::loads::rollbacks;
+
+/// What is decided about the files of one load.
+struct Selector<'a> {
+    load: &'a Load,
+    /// The reasons for which ON_WARNING stops files, by path. A job moves them to the state.
+    held: BTreeMap<String, Vec<Note>>,
+    /// The other reasons for which the load would fail. A job fails at the first, so it has none.
+    errors: Vec<Error>,
+    notes: Vec<Note>,
+    /// Whether any listed file was ready.
+    has_ready_files: bool,
+    /// The directories in which the listing has shown a loaded file.
+    intact_directories: HashSet<String>,
+    /// The paths of the files that replace vanished ones.
+    successors: HashSet<String>,
+    /// What the table's first load from this store must record.
+    base_folder: Option<BaseFolder>,
+    /// Copies of files that the load replaces, and of files in its other deliveries. They depend on whether those load.
+    moves: Vec<(FileIndex, FileIndex)>,
+    undecided_copies: Vec<(FileIndex, FileIndex)>,
+}
+
+impl<'a> Selector<'a> {
+    fn new(load: &'a Load) -> Self {
+        Self {
+            load,
+            held: BTreeMap::new(),
+            errors: Vec::new(),
+            notes: Vec::new(),
+            has_ready_files: false,
+            intact_directories: HashSet::new(),
+            successors: HashSet::new(),
+            base_folder: None,
+            moves: Vec::new(),
+            undecided_copies: Vec::new(),
+        }
+    }
+
+    /// Examines the files that the listing has selected.
+    async fn check(&mut self, files: &SelectedFiles) -> Result<()> {
+        let load = self.load;
+        let on_warning = &load.rules.on_warning;
+        if load.purpose == Purpose::Validation && load.rules.edition == Edition::First {
+            // The released VALIDATION_MODE has no rows for the other checks.
+            if on_warning.applies_to(&Code::DUPLICATE_CONTENT) {
+                contents::check(self, files, &Reruns::default(), &HashSet::new(), HashSet::new()).await?;
+            }
+            return Ok(());
+        }
+        let ordered = name_order::check(self, files).await;
+        self.require(ordered)?;
+        let of_other_routes = other_routes::check(load, files).await;
+        let of_other_routes = self.require(of_other_routes)?;
+
+        // Before the search for copies, because a rewritten file may have the content of the one that it replaces.
+        let overwrites = load.ask_workers(|| overwrites::find(self, files).boxed()).await?;
+        let mut superseded = overwrites::apply(self, &overwrites)?;
+        let mut reruns = Reruns::default();
+        if load.checks_reruns() && !load.rule.force && load.options.on_change != Some(OnChange::Append) {
+            reruns = Reruns::find(load, files, false).await?;
+        }
+        if load.rules.is_strict() && load.options.on_change == Some(OnChange::Replace) {
+            let replaced = std::mem::take(&mut reruns);
+            superseded.extend(replaced.superseded.into_keys());
+            self.successors.extend(replaced.new_paths);
+        }
+        contents::check(self, files, &reruns, &of_other_routes, superseded).await?;
+
+        // So far, the notes are about files that are new to the table.
+        self.notes.retain(|note| !load.rules.is_reload && on_warning.reports(&note.diagnostic.code));
+        self.note_rollbacks().await;
+        self.check_notes()?;
+        self.check_snapshots(files).await?;
+        let warning = overwrites::warning(self, overwrites)?;
+        self.notes.extend(warning);
+        Ok(())
+    }
+
+    async fn note_rollbacks(&mut self) {
+        let (Some(reader), true) = (&self.load.reader, self.has_ready_files) else { return };
+        let view = self.load.replica.local();
+        let table = self.load.table.id;
+        let metadata = reader.metadata.clone();
+        match blocking(move || rollbacks::note(&*view, table, &metadata)).await.and_then(|note| note) {
+            Ok(note) => self.notes.extend(note),
+            Err(error) => tracing::debug!(%error, "the table was not checked for rollbacks"),
+        }
+    }
+
+    /// Applies ON_WARNING = ABORT to the notes that do not merely sum up held files.
+    fn check_notes(&mut self) -> Result<()> {
+        for note in self.notes.clone() {
+            if self.held.values().flatten().all(|reason| reason.diagnostic.code != note.diagnostic.code) {
+                self.require(self.load.rules.on_warning.check(&[note]))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_snapshots(&mut self, files: &SelectedFiles) -> Result<()> {
+        let load = self.load;
+        let (Some(sampler), true) = (load.sampler(), load.rules.is_strict()) else { return Ok(()) };
+        let Some(snapshots) = Snapshots::of_table(&sampler, load.table.id)? else { return Ok(()) };
+        let found = load.ask_workers(|| snapshots.check(self, files).boxed()).await?;
+        self.notes.extend(found.warnings);
+        found.held.into_iter().try_for_each(|(path, note)| self.hold(&path, note))
+    }
+
+    /// Applies ON_WARNING to the notes on a file. Returns whether it is held.
+    fn apply(&mut self, path: &str, notes: &[Note]) -> Result<bool> {
+        let Some(note) = self.load.rules.on_warning.first_of(notes) else { return Ok(false) };
+        self.hold(path, note.clone())?;
+        Ok(true)
+    }
+
+    /// # Errors
+    /// In a job, under ON_WARNING = ABORT.
+    fn hold(&mut self, path: &str, note: Note) -> Result<()> {
+        let on_warning = &self.load.rules.on_warning;
+        if self.load.job().is_some() && !on_warning.skips_files() {
+            let error = match on_warning.check(slice::from_ref(&note)) {
+                Err(error) => error,
+                // The edition holds the file, although the code alone would not.
+                Ok(()) => on_warning.abort_error(&note).hint("nothing was loaded"),
+            };
+            return Err(error.in_file(self.load.source.name_of(path)));
+        }
+        self.held.entry(path.to_owned()).or_default().push(note);
+        Ok(())
+    }
+
+    fn is_held(&self, path: &str) -> Result<bool> {
+        match self.load.job() {
+            _ if self.held.contains_key(path) => Ok(true),
+            Some(job) => {
+                Ok(jobs::on_warning::listing_note(&*self.load.replica.local(), job, path)?.is_some())
+            }
+            None => Ok(false),
+        }
+    }
+
+    /// Fails a job if a check has failed. A preview notes the error, and continues with the next check.
+    fn require<T: Default>(&mut self, checked: Result<T>) -> Result<T> {
+        match checked {
+            Err(error) if self.load.job().is_none() => {
+                if self.errors.len() < preview::MAX_PROBLEMS {
+                    self.errors.push(error);
+                }
+                Ok(T::default())
+            }
+            checked => checked,
+        }
+    }
+}
+
+/// For a job with ON_CHANGE = REPLACE that has read its files: the paths of the vanished files whose rows it removes, each with the
+/// path of a successor.
+pub(crate) async fn superseded_files(load: &Load, job: &Job) -> Result<BTreeMap<String, String>> {
+    let mut superseded = BTreeMap::new();
+    if !load.checks_reruns() && !overwrites::edition_applies(load) {
+        return Ok(superseded);
+    }
+    // A file that has failed, or has no rows, replaces nothing.
+    let loaded = loaded_files(&load.replica, job, |file| file.status != FileStatusKind::Empty)?;
+    let files =
+        loaded.into_iter().map(|FileStatus { path, name, version, .. }| JobFile { path, name, version });
+    let files = SelectedFiles::Listed(files.collect());
+    if load.rules.is_strict() {
+        superseded = Reruns::find(load, &files, true).await?.superseded;
+    }
+    if overwrites::edition_applies(load) {
+        let selector = Selector::new(load);
+        for overwrite in load.ask_workers(|| overwrites::find(&selector, &files).boxed()).await? {
+            if overwrite.action == Action::Replace {
+                superseded.extend(overwrite.gone.keys().map(|path| (path.clone(), overwrite.successor())));
+            }
+        }
+    }
+    Ok(superseded)
+}
+
+/// The names of the vanished files that the table's edition would let ON_CHANGE = REPLACE replace with this one.
+pub async fn overwritten_by(load: &Load, file: &FileEntry) -> Result<Vec<String>> {
+    if !overwrites::edition_applies(load) {
+        return Ok(Vec::new());
+    }
+    let files = SelectedFiles::Listed([load.job_file(file.clone())].into());
+    let mut overwrites = overwrites::find(&Selector::new(load), &files).await?;
+    overwrites.retain(|overwrite| matches!(overwrite.action, Action::Ask | Action::Replace));
+    let paths = overwrites.iter().flat_map(|overwrite| overwrite.gone.keys());
+    Ok(paths.map(|path| load.source.name_of(path).to_owned()).collect())
+}
