@@ -12,6 +12,8 @@ use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
 
 const MAX_LIMIT: usize = 10_000;
+/// What a job's record and indexes count against the limit. Replicas must agree on it, so it stays when an index is added.
+const KEYS_PER_JOB: usize = 6;
 /// Per table. One that is loaded continuously is compacted thousands of times a day.
 const KEPT_COMPACTIONS: usize = 100;
 
@@ -50,7 +52,7 @@ pub(crate) fn trim(writes: &mut WriteSet<'_>, before_ms: UnixMillis, limit: u32)
         }
         writes.delete(key);
         forget(writes, &job)?;
-        deleted += 6;
+        deleted += KEYS_PER_JOB;
     }
     Ok(CommandResult::Progress { done: false })
 }

@@ -81,8 +81,10 @@ impl Nodes<'_> {
     }
 
     fn is_aggregate(&self, expr: &Expr) -> bool {
-        let (0, Expr::Function(call)) = (self.subqueries, expr) else { return false };
-        call.over.is_none()
+        let Expr::Function(call) = expr else { return false };
+        // An aggregate in a subquery belongs to that query.
+        self.subqueries == 0
+            && call.over.is_none()
             && self.state.aggregate_functions().contains_key(&call.name.to_string().to_lowercase())
     }
 }
