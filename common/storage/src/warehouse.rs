@@ -74,10 +74,15 @@ impl Warehouse {
     /// # Errors
     /// Invalid input for an unknown scheme.
     pub fn storage_type(root: &str) -> Result<StorageType> {
+        Self::store_kind(root).map(StorageType::from)
+    }
+
+    #[doc(hidden)]
+    pub fn store_kind(root: &str) -> Result<StoreKind> {
         if AzureUri::has_scheme(root) {
-            Ok(StorageType::Azblob)
+            Ok(StoreKind::Azblob)
         } else {
-            Ok(Location::parse_root(root).map_err(with_schemes)?.storage_type())
+            Ok(Location::parse_root(root).map_err(with_schemes)?.kind())
         }
     }
 

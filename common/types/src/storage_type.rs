@@ -101,7 +101,7 @@ impl StorageType {
 
     /// The types that STORAGE_TYPE accepts, other than SFTP.
     pub fn of_connections() -> impl Iterator<Item = Self> {
-        StoreKind::of_connections().filter(|kind| *kind != StoreKind::Sftp).map(Self::from)
+        StoreKind::of_connections().map(Self::from).filter(|known| *known != Self::Memory)
     }
 
     /// Parses a STORAGE_TYPE value, ignoring case.
@@ -134,7 +134,8 @@ impl StorageType {
     }
 }
 
-/// Released programs match [`StorageType`] exhaustively, so SFTP shares the one variant that no URI or connection can name.
+/// Released programs match [`StorageType`] exhaustively, so they see every later kind as `Memory`, which no URI or connection
+/// can name.
 impl From<StoreKind> for StorageType {
     fn from(kind: StoreKind) -> Self {
         match kind {

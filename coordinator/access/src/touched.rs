@@ -116,7 +116,9 @@ pub(crate) fn touch_named(entry: &mut Entry, handle: &StatementHandle, statement
     }
     let (kind, name) = match statement {
         Statement::CreateDatabase { name, .. } => ("database", name),
-        Statement::CreateConnection { name, .. } => ("connection", name),
+        Statement::CreateConnection { name, .. } | Statement::CreateStoreConnection { name, .. } => {
+            ("connection", name)
+        }
         Statement::Catalog(statement) => match &**statement {
             CatalogStatement::Create { name, .. }
             | CatalogStatement::Drop { name, .. }

@@ -252,6 +252,7 @@ impl<'a> Class<'a> {
             | Statement::AlterTableComment { .. }
             | Statement::AlterTableSetOptions { .. }
             | Statement::CreateConnection { .. }
+            | Statement::CreateStoreConnection { .. }
             | Statement::AlterConnection(_)
             | Statement::DropConnection { .. }
             | Statement::CreateStage(_)

@@ -68,12 +68,14 @@ pub(crate) fn source_of(view: &dyn ReadView, stores: &Stores, pipe: &Pipe) -> Re
 fn scope_access(rights: &Rights, stores: &Stores, pipe: &Pipe) -> Result<EventAccess> {
     let (view, allows_ambient) = (&**rights.view(), stores.allows_ambient_credentials());
     let Some(copy) = copy_of(pipe)? else { return Ok(EventAccess::Denied) };
-    if let LocationRef::Uri { connection, .. } = copy.location() {
+    if let LocationRef::Uri { url, connection } = copy.location() {
         let wants_identity = match connection {
             Some(ConnectionRef::Named { name, .. }) => {
                 return Access::Connection(name.clone()).is_held_by(rights).map(EventAccess::granted_if);
             }
-            Some(ConnectionRef::Inline(options)) => options.wants_machine_identity(),
+            Some(ConnectionRef::Inline(options)) => {
+                options.with_kind(StoreKind::of_uri(url)?).wants_machine_identity()
+            }
             None => pipe.scope.store.kind == StoreKind::S3.as_str(),
         };
         let may_read =

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_cluster::config::CoordinatorConfig;
 use stevedore_cluster::security::key_ring::KeyRing;
 use stevedore_parser::ast::{ConnectionRef, LocationRef};
-use stevedore_parser::connection::ConnectionOptions;
+use stevedore_parser::connection::StoreOptions;
 use stevedore_proto::v1;
 use stevedore_state::accounts;
 use stevedore_state::catalog::{self, Stage, StageKind, StageSource};
@@ -131,7 +131,7 @@ pub async fn connect_warehouse(config: &CoordinatorConfig) -> Result<Warehouse> 
         .map_err(|e| e.context("opening the warehouse"))
 }
 
-fn warehouse_options(config: &CoordinatorConfig) -> Result<(String, ConnectionOptions)> {
+fn warehouse_options(config: &CoordinatorConfig) -> Result<(String, StoreOptions)> {
     let root = match &config.warehouse {
         Some(root) => root.clone(),
         None => {
@@ -146,10 +146,9 @@ fn warehouse_options(config: &CoordinatorConfig) -> Result<(String, ConnectionOp
         }
     };
     let pairs = config.warehouse_options.iter().map(|(key, value)| (key.clone(), Secret::new(value.clone())));
-    let storage_type = Warehouse::storage_type(&root).map_err(|e| e.context("opening the warehouse"))?;
+    let kind = Warehouse::store_kind(&root).map_err(|e| e.context("opening the warehouse"))?;
     // The environment may complete the options, so the store checks them as a whole.
-    let options =
-        ConnectionOptions::of_keys(storage_type, pairs).map_err(|e| e.context("warehouse options"))?;
+    let options = StoreOptions::of_keys(kind, pairs).map_err(|e| e.context("warehouse options"))?;
     Ok((root, options))
 }
 
@@ -389,9 +388,9 @@ impl Stores {
 
     /// The options of a stored connection, with its secrets decrypted.
     #[doc(hidden)]
-    pub fn open_connection(&self, connection: &catalog::Connection) -> Result<ConnectionOptions> {
-        Ok(ConnectionOptions {
-            storage_type: StoreKind::parse(&connection.storage_type)?.into(),
+    pub fn open_connection(&self, connection: &catalog::Connection) -> Result<StoreOptions> {
+        Ok(StoreOptions {
+            kind: StoreKind::parse(&connection.storage_type)?,
             secrets: self.open_all(&connection_owner(&connection.name), &connection.secrets)?,
             params: connection.params.clone(),
         })
@@ -470,8 +469,8 @@ impl Stores {
         let (url, mut secrets) = extract_signatures(view, url)?;
         let mut params = BTreeMap::new();
         match connection {
-            Some(ConnectionRef::Named { name, storage_type }) => {
-                self.require_connection(view, name, *storage_type)?;
+            Some(ConnectionRef::Named { name, .. }) => {
+                self.require_connection(view, name, StoreKind::of_uri(&url)?)?;
                 // A connection to a web server has no options, so a signed URL can be planned without the connection.
                 if secrets.is_empty() {
                     return Ok(LocationPlan::Connection { url, connection: name.clone() });

@@ -6,7 +6,7 @@ use stevedore_bind::names::mode_flags;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{AlterConnection, CreateMode};
-use stevedore_parser::connection::ConnectionOptions;
+use stevedore_parser::connection::StoreOptions;
 use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_state::sealing::connection_owner;
@@ -20,7 +20,7 @@ impl Engine {
         &self,
         name: String,
         mode: CreateMode,
-        options: ConnectionOptions,
+        options: StoreOptions,
     ) -> Result<Command> {
         for option in options.params.keys().chain(options.secrets.keys()) {
             self.replica.require_level(connection_options::level(option), &option.to_uppercase())?;
@@ -28,7 +28,7 @@ impl Engine {
         let (if_not_exists, or_replace) = mode_flags(mode);
         let secrets = self.stores.seal_all(&connection_owner(&name), &options.secrets)?;
         Ok(Command::CreateConnection {
-            storage_type: options.kind().as_str().to_owned(),
+            storage_type: options.kind.as_str().to_owned(),
             name,
             params: options.params,
             secrets,

@@ -11,7 +11,7 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{
     AlterStage, ConnectionRef, ConnectionSpec, CreateStage, FileFormatRef, LocationRef,
 };
-use stevedore_parser::connection::ConnectionOptions;
+use stevedore_parser::connection::StoreOptions;
 use stevedore_state::catalog::{self, StageFormat, StageKind, StageSource};
 use stevedore_state::command::{Command, StageChange};
 use stevedore_state::result::CommandResult;
@@ -40,23 +40,24 @@ impl Engine {
     ) -> Result<StageSource> {
         let location = Location::parse(url)?;
         location.require_folder()?;
+        let kind = StoreKind::of_uri(url)?;
         match spec {
-            Some(ConnectionRef::Named { name, storage_type }) => {
-                self.stores.require_connection(view, name, *storage_type)?;
+            Some(ConnectionRef::Named { name, .. }) => {
+                self.stores.require_connection(view, name, kind)?;
                 Ok(StageSource::Named(name.clone()))
             }
-            Some(ConnectionRef::Inline(options)) => self.inline_source(stage, options),
+            Some(ConnectionRef::Inline(options)) => self.inline_source(stage, &options.with_kind(kind)),
             None => Ok(StageSource::Inline {
-                storage_type: StoreKind::of_uri(url)?.as_str().to_owned(),
+                storage_type: kind.as_str().to_owned(),
                 params: BTreeMap::new(),
                 secrets: BTreeMap::new(),
             }),
         }
     }
 
-    fn inline_source(&self, stage: &str, options: &ConnectionOptions) -> Result<StageSource> {
+    fn inline_source(&self, stage: &str, options: &StoreOptions) -> Result<StageSource> {
         Ok(StageSource::Inline {
-            storage_type: options.kind().as_str().to_owned(),
+            storage_type: options.kind.as_str().to_owned(),
             params: options.params.clone(),
             secrets: self.stores.seal_all(&stage_owner(stage), &options.secrets)?,
         })
@@ -65,20 +66,17 @@ impl Engine {
     /// The URL that a stage stores and, if it was signed, the source that holds its secrets.
     fn seal_url(&self, view: &dyn ReadView, stage: &str, url: &str) -> Result<(String, Option<StageSource>)> {
         let (url, secrets) = extract_signatures(view, url)?;
-        let options =
-            ConnectionOptions { storage_type: StoreKind::Https.into(), params: BTreeMap::new(), secrets };
-        Ok((url, (!options.is_empty()).then(|| self.inline_source(stage, &options)).transpose()?))
+        if secrets.is_empty() {
+            return Ok((url, None));
+        }
+        let options = StoreOptions { kind: StoreKind::Https, params: BTreeMap::new(), secrets };
+        Ok((url, Some(self.inline_source(stage, &options)?)))
     }
 
     /// Checks the privileges that CREATE STAGE would need, because the options may select the machine's identity.
-    async fn require_access(
-        &self,
-        handle: &StatementHandle,
-        url: &str,
-        options: ConnectionOptions,
-    ) -> Result<()> {
+    async fn require_access(&self, handle: &StatementHandle, url: &str, options: StoreOptions) -> Result<()> {
         let location =
-            LocationRef::Uri { url: url.to_owned(), connection: Some(ConnectionRef::Inline(options)) };
+            LocationRef::Uri { url: url.to_owned(), connection: Some(ConnectionRef::Inline(options.into())) };
         let mut needs = Needs::default();
         needs.files(&location, Privilege::Read);
         needs.files(&location, Privilege::Write);
@@ -157,7 +155,7 @@ impl Engine {
                     StageSource::Named(name.clone())
                 }
                 ConnectionSpec::Inline(pairs) => {
-                    let options = ConnectionOptions::for_url(url, pairs.iter().cloned())?;
+                    let options = StoreOptions::for_url(url, pairs.iter().cloned())?;
                     self.require_access(handle, url, options.clone()).await?;
                     self.inline_source(&alter.name, &options)?
                 }
@@ -171,11 +169,7 @@ impl Engine {
         if let (Some(url), Some(source)) = (&url, &source) {
             if let (Some(_), StageSource::Inline { params, secrets, .. }) = (&alter.url, source) {
                 let secrets = self.stores.open_all(&stage_owner(&alter.name), secrets)?;
-                let options = ConnectionOptions {
-                    storage_type: StoreKind::of_uri(url)?.into(),
-                    params: params.clone(),
-                    secrets,
-                };
+                let options = StoreOptions { kind: StoreKind::of_uri(url)?, params: params.clone(), secrets };
                 self.require_access(handle, url, options).await?;
             }
             self.stores.check_source(&*view, &alter.name, url, source)?;

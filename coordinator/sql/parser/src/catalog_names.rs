@@ -244,6 +244,7 @@ impl Resolver<'_> {
             | S::ShowWarehouses { .. }
             | S::ShowProblems { .. }
             | S::CreateConnection { .. }
+            | S::CreateStoreConnection { .. }
             | S::AlterConnection(_)
             | S::DropConnection { .. }
             | S::DescConnection { .. }

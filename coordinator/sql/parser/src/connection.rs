@@ -1,6 +1,6 @@
 //! Validates connection options against their storage type.
 //!
-//! Takes the key-value pairs of a statement and returns [`ConnectionOptions`], with canonical lower-case keys and with secrets
+//! Takes the key-value pairs of a statement and returns [`StoreOptions`], with canonical lower-case keys and with secrets
 //! stored separately. Never prints the value of a secret key. Errors name the key and list what the type allows.
 
 use std::collections::BTreeMap;
@@ -12,6 +12,8 @@ pub use stevedore_types::storage_type::StorageType;
 use stevedore_types::storage_type::{ConnectionKey, KeyValue};
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result, connection_options, sftp};
+
+pub use crate::compat::ConnectionOptions;
 
 /// Finds an option by any of its names, in upper case. Also returns its canonical name.
 fn key_of(kind: StoreKind, name: &str) -> Result<(&'static ConnectionKey, String)> {
@@ -45,24 +47,25 @@ pub fn is_secret_option(name: &str) -> bool {
         || upper.starts_with("HEADER.")
 }
 
-/// A connection's storage type and validated options.
+/// A connection's kind of store and validated options.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConnectionOptions {
-    pub storage_type: StorageType,
+#[doc(hidden)]
+pub struct StoreOptions {
+    pub kind: StoreKind,
     /// Options that may be displayed, by canonical lower-case key.
     pub params: BTreeMap<String, String>,
     /// Options that must not be displayed, by canonical lower-case key.
     pub secrets: BTreeMap<String, Secret<String>>,
 }
 
-impl ConnectionOptions {
+impl StoreOptions {
     /// Validates options against a storage type. Keys are case-insensitive and may be aliases.
     ///
     /// # Errors
     /// Invalid input that names the key, if it is unknown for the type, is given twice (also under an alias), or has an invalid
     /// value.
     pub fn from_pairs(
-        kind: impl Into<StoreKind>,
+        kind: StoreKind,
         pairs: impl IntoIterator<Item = (String, Secret<String>)>,
     ) -> Result<Self> {
         let options = Self::of_keys(kind, pairs)?;
@@ -70,14 +73,13 @@ impl ConnectionOptions {
         Ok(options)
     }
 
-    /// Like [`ConnectionOptions::from_pairs`], for options that are written beside a URL, which may name the account or server.
-    #[doc(hidden)]
+    /// Like [`StoreOptions::from_pairs`], for options that are written beside a URL, which may name the account or server.
     pub fn for_url(url: &str, pairs: impl IntoIterator<Item = (String, Secret<String>)>) -> Result<Self> {
         let mut options = Self::of_keys(StoreKind::of_uri(url)?, pairs)?;
         if let Some(azure) = AzureUri::parse(url) {
             azure.complete(&mut options.params)?;
         }
-        if options.kind() == StoreKind::Sftp {
+        if options.kind == StoreKind::Sftp {
             let endpoint = sftp::endpoint_of(&Location::parse(url)?);
             options.params.entry("endpoint_url".to_owned()).or_insert(endpoint);
         }
@@ -88,14 +90,12 @@ impl ConnectionOptions {
     /// Validates each key separately, without checking dependencies between keys.
     ///
     /// # Errors
-    /// As [`ConnectionOptions::from_pairs`].
+    /// As [`StoreOptions::from_pairs`].
     pub fn of_keys(
-        kind: impl Into<StoreKind>,
+        kind: StoreKind,
         pairs: impl IntoIterator<Item = (String, Secret<String>)>,
     ) -> Result<Self> {
-        let kind = kind.into();
-        let mut options =
-            Self { storage_type: kind.into(), params: BTreeMap::new(), secrets: BTreeMap::new() };
+        let mut options = Self { kind, params: BTreeMap::new(), secrets: BTreeMap::new() };
         for (name, value) in pairs {
             let upper = name.to_ascii_uppercase();
             let (key, canonical) = key_of(kind, &upper)?;
@@ -160,26 +160,21 @@ impl ConnectionOptions {
         Ok(options)
     }
 
-    #[doc(hidden)]
-    pub fn kind(&self) -> StoreKind {
-        self.storage_type.into()
-    }
-
     fn check(&self) -> Result<()> {
         let needs = |option: &str| match self.params.contains_key(option) {
             true => Ok(()),
             false => Err(Error::invalid(format!(
                 "connections of type {} need option {}",
-                self.kind().as_str(),
+                self.kind.as_str(),
                 option.to_uppercase()
             ))),
         };
-        let traits = self.kind().traits();
+        let traits = self.kind.traits();
         if let Some(option) = traits.required {
             needs(option)?;
         }
-        connection_options::check(self.kind(), &|option| self.value(option))?;
-        if self.kind() == StoreKind::Sftp {
+        connection_options::check(self.kind, &|option| self.value(option))?;
+        if self.kind == StoreKind::Sftp {
             sftp::check_options(&|option| self.value(option))?;
         }
         let Some((id, key)) = traits.credentials else { return Ok(()) };
@@ -201,22 +196,22 @@ impl ConnectionOptions {
 
     /// Whether the connection signs in as the machine if the operator allows that.
     pub fn wants_machine_identity(&self) -> bool {
-        connection_options::wants_machine_identity(self.kind(), &|option| self.value(option))
+        connection_options::wants_machine_identity(self.kind, &|option| self.value(option))
     }
 
     /// Applies ALTER CONNECTION. The names in `unset` are in upper case.
     ///
     /// # Errors
-    /// As [`ConnectionOptions::from_pairs`]. Also if a stored secret, which the user may not know, would go to a new address.
+    /// As [`StoreOptions::from_pairs`]. Also if a stored secret, which the user may not know, would go to a new address.
     pub fn altered(mut self, set: Vec<(String, Secret<String>)>, unset: &[String]) -> Result<Self> {
-        let (set, before) = (Self::of_keys(self.kind(), set)?, self.params.clone());
+        let (set, before) = (Self::of_keys(self.kind, set)?, self.params.clone());
         for name in unset {
-            let (_, option) = key_of(self.kind(), name)?;
+            let (_, option) = key_of(self.kind, name)?;
             self.params.remove(&option);
             self.secrets.remove(&option);
         }
         self.params.extend(set.params);
-        let addresses = self.kind().traits().keys.iter().filter(|key| matches!(key.value, KeyValue::HttpUrl));
+        let addresses = self.kind.traits().keys.iter().filter(|key| matches!(key.value, KeyValue::HttpUrl));
         let moved = addresses.filter_map(|key| key.names.first()).find(|name| {
             let option = name.to_ascii_lowercase();
             self.params.get(&option).is_some_and(|url| before.get(&option) != Some(url))
@@ -231,16 +226,6 @@ impl ConnectionOptions {
         self.secrets.extend(set.secrets);
         self.check()?;
         Ok(self)
-    }
-
-    /// Whether there are no options besides the type.
-    pub fn is_empty(&self) -> bool {
-        self.params.is_empty() && self.secrets.is_empty()
-    }
-
-    /// Formats all options in order as `key = 'value'`, with secrets masked. This is `storage_params` in SHOW and DESC.
-    pub fn masked(&self) -> String {
-        masked_params(&self.params, self.secrets.keys())
     }
 }
 
@@ -274,12 +259,30 @@ pub fn masked_params<'a>(
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
     use super::*;
+    use crate::ast::{CreateMode, Statement};
 
     fn of(ty: StoreKind, pairs: &[(&str, &str)]) -> Result<ConnectionOptions> {
         ConnectionOptions::from_pairs(
             ty,
             pairs.iter().map(|(k, v)| ((*k).to_owned(), Secret::new((*v).to_owned()))),
         )
+    }
+
+    #[test]
+    fn a_statement_keeps_a_kind_that_the_released_type_cannot_name() {
+        let create = |kind| {
+            let options = StoreOptions::of_keys(kind, []).unwrap();
+            Statement::create_connection("c".to_owned(), CreateMode::OrReplace, options)
+        };
+        assert!(matches!(
+            create(StoreKind::Memory),
+            Statement::CreateStoreConnection { options, .. } if options.kind == StoreKind::Memory
+        ));
+        // As in 0.6.0.
+        assert!(matches!(
+            create(StoreKind::Sftp),
+            Statement::CreateConnection { options, .. } if options.storage_type == StorageType::Memory
+        ));
     }
 
     #[test]

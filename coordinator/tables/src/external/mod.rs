@@ -49,7 +49,7 @@ pub fn connect(
     let stored = connection_of(view, &options.params)?;
     let connection = stored.map(|stored| stores.open_connection(&stored)).transpose()?;
     let has_tables = |ty| matches!(ty, StoreKind::S3 | StoreKind::Gcs | StoreKind::Azblob);
-    if connection.as_ref().is_some_and(|connection| !has_tables(connection.kind())) {
+    if connection.as_ref().is_some_and(|connection| !has_tables(connection.kind)) {
         return Err(Error::invalid("the connection of a catalog must be of type s3, gcs or azblob"));
     }
     if let Some(location) = options.get(DEFAULT_LOCATION) {

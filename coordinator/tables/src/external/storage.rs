@@ -4,7 +4,7 @@ use stevedore_parser::catalog_options::{
     ACCESS_DELEGATION, AUTH_TYPE, CatalogOptions, S3_ACCESS_KEY_ID, S3_ENDPOINT, S3_PATH_STYLE, S3_REGION,
     S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN, SIGNING_NAME, SIGNING_REGION,
 };
-use stevedore_parser::connection::ConnectionOptions;
+use stevedore_parser::connection::StoreOptions;
 use stevedore_storage::renewable::{ACCESS_TOKEN, ISSUED_ON_MS, RENEWAL_ID};
 use stevedore_storage::{RequestSigner, StoragePolicy, StorageSpec};
 use stevedore_types::connection_options::USE_MACHINE_IDENTITY;
@@ -54,8 +54,8 @@ fn set_secrets(spec: &mut StorageSpec, secrets: &[(&str, &str)]) {
 }
 
 /// Applies the connection, and then the catalog's own options.
-fn apply_options(spec: &mut StorageSpec, options: &CatalogOptions, connection: Option<&ConnectionOptions>) {
-    if let Some(connection) = connection.filter(|of| of.kind() == spec.root.kind()) {
+fn apply_options(spec: &mut StorageSpec, options: &CatalogOptions, connection: Option<&StoreOptions>) {
+    if let Some(connection) = connection.filter(|of| of.kind == spec.root.kind()) {
         spec.params.extend(connection.params.clone());
         spec.secrets.extend(connection.secrets.clone());
     }
@@ -118,7 +118,7 @@ pub(super) fn spec_of(
 /// Returns `None` unless the catalog's requests are signed with its storage credentials.
 pub(super) fn signer(
     options: &CatalogOptions,
-    connection: Option<&ConnectionOptions>,
+    connection: Option<&StoreOptions>,
     policy: &StoragePolicy,
 ) -> Result<Option<RequestSigner>> {
     let Some(method) = options.get(AUTH_TYPE) else { return Ok(None) };

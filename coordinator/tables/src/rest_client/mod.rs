@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use stevedore_parser::catalog_options::{
     ACCESS_DELEGATION, ADDRESS, CatalogOptions, HEADER_PREFIX, WAREHOUSE,
 };
-use stevedore_parser::connection::ConnectionOptions;
+use stevedore_parser::connection::StoreOptions;
 use stevedore_state::external_catalogs::{CatalogId, ExternalName};
 use stevedore_storage::RequestSigner;
 use stevedore_storage::egress::EgressPolicy;
@@ -68,7 +68,7 @@ pub struct RestClient {
     pub(crate) name: String,
     pub(crate) options: CatalogOptions,
     /// The connection that CONNECTION_NAME names.
-    pub(crate) connection: Option<ConnectionOptions>,
+    pub(crate) connection: Option<StoreOptions>,
     /// The tables that were loaded last, by UUID.
     pub(crate) recent: moka::future::Cache<Uuid, Arc<LoadedTable>>,
     address: url::Url,
@@ -114,7 +114,7 @@ impl RestClient {
     pub(crate) fn new(
         name: &str,
         options: CatalogOptions,
-        connection: Option<ConnectionOptions>,
+        connection: Option<StoreOptions>,
         signer: Option<RequestSigner>,
         egress: EgressPolicy,
     ) -> Result<Self> {

@@ -72,7 +72,9 @@ impl Statement {
             },
             Self::CreateView(create) => (K::View, create.view.clone(), create.mode),
             Self::CreateStream(create) => (K::Stream, create.stream.clone(), create.mode),
-            Self::CreateConnection { name, mode, .. } => (K::Connection, global(name), *mode),
+            Self::CreateConnection { name, mode, .. } | Self::CreateStoreConnection { name, mode, .. } => {
+                (K::Connection, global(name), *mode)
+            }
             Self::CreateStage(create) => (K::Stage, global(&create.name), create.mode),
             Self::CreateFileFormat { name, mode, .. } => (K::FileFormat, global(name), *mode),
             Self::Procedure(ProcedureStatement::Create(create)) => {

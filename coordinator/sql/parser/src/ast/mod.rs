@@ -94,7 +94,7 @@ pub use unload::Unload;
 pub use view::CreateView;
 
 pub use crate::compat::in_ast::*;
-use crate::connection::ConnectionOptions;
+use crate::connection::{ConnectionOptions, StoreOptions};
 
 /// The name of a table or another object of a database: `[database.]name`, normalised.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -347,6 +347,13 @@ pub enum Statement {
         mode: CreateMode,
         /// The storage type and its options.
         options: ConnectionOptions,
+    },
+    /// CREATE CONNECTION for a kind of store that `StorageType` cannot name.
+    #[doc(hidden)]
+    CreateStoreConnection {
+        name: String,
+        mode: CreateMode,
+        options: StoreOptions,
     },
     AlterConnection(AlterConnection),
     DropConnection {
@@ -687,7 +694,7 @@ impl Statement {
             Self::AlterTableConstraints { change, .. } => change.statement_name(),
             Self::AlterTableAddColumn { .. } | Self::AlterTableAddField { .. } => "ALTER TABLE ADD COLUMN",
             Self::AlterTableSetOptions { .. } => "ALTER TABLE SET OPTIONS",
-            Self::CreateConnection { .. } => "CREATE CONNECTION",
+            Self::CreateConnection { .. } | Self::CreateStoreConnection { .. } => "CREATE CONNECTION",
             Self::AlterConnection(_) => "ALTER CONNECTION",
             Self::DropConnection { .. } => "DROP CONNECTION",
             Self::DescConnection { .. } => "DESC CONNECTION",

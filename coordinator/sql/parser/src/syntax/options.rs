@@ -7,7 +7,7 @@ use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
-use crate::connection::ConnectionOptions;
+use crate::connection::StoreOptions;
 use crate::lexer::{AtPath, Tok, Token, at_of_string};
 
 /// One `NAME = value`.
@@ -261,8 +261,8 @@ impl<'a> Parser<'a> {
             ConnectionSpec::Named(name) => {
                 Ok(ConnectionRef::Named { name, storage_type: storage_type.into() })
             }
-            ConnectionSpec::Inline(pairs) => ConnectionOptions::for_url(url, pairs)
-                .map(ConnectionRef::Inline)
+            ConnectionSpec::Inline(pairs) => StoreOptions::for_url(url, pairs)
+                .map(|options| ConnectionRef::Inline(options.into()))
                 .map_err(|e| self.at_token(e, token)),
         }
     }
@@ -393,12 +393,12 @@ impl Parser<'_> {
         for pair in pairs.iter().filter(|pair| pair.name != "STORAGE_TYPE") {
             keys.extend(self.secret_pairs(std::slice::from_ref(pair))?);
             // Validate after adding each key, so that an error points at the key that caused it.
-            ConnectionOptions::of_keys(storage_type, keys.iter().cloned())
+            StoreOptions::of_keys(storage_type, keys.iter().cloned())
                 .map_err(|e| self.at_token(e, Some(pair.token)))?;
         }
         let options =
-            ConnectionOptions::from_pairs(storage_type, keys).map_err(|e| self.at_token(e, name_token))?;
-        Ok(crate::ast::Statement::CreateConnection { name, mode, options })
+            StoreOptions::from_pairs(storage_type, keys).map_err(|e| self.at_token(e, name_token))?;
+        Ok(crate::ast::Statement::create_connection(name, mode, options))
     }
 
     /// After ALTER CONNECTION.
