@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use stevedore_cluster::security::audit::{AuditLog, Entry};
 use stevedore_state::accounts::{Grantee, Identity, Principal};
 
-use crate::execution::Execution;
+use crate::execution::Reply;
 use crate::session::handle::{NO_SESSION, StatementHandle};
 
 /// The user name for audit records; `None` without accounts, and for tasks that a role owns.
@@ -41,26 +41,25 @@ pub fn begin_entry(audit: &AuditLog, handle: &StatementHandle) -> Entry {
 }
 
 /// Ends the entry of an executed statement, either now or after its last row.
-pub fn ended(entry: Entry, execution: Execution, is_read: bool) -> Execution {
+pub fn ended(entry: Entry, reply: Reply, is_read: bool) -> Reply {
     if !is_read {
         entry.done();
-        return execution;
+        return reply;
     }
-    let batches =
-        futures::stream::unfold((execution.batches, Some(entry)), |(mut batches, entry)| async move {
-            let batch = batches.next().await;
-            let entry = match (&batch, entry) {
-                (None, Some(entry)) => {
-                    entry.done();
-                    None
-                }
-                (Some(Err(error)), Some(entry)) => {
-                    entry.failed(error);
-                    None
-                }
-                (_, entry) => entry,
-            };
-            batch.map(|batch| (batch, (batches, entry)))
-        });
-    Execution { batches: batches.boxed(), ..execution }
+    let parts = futures::stream::unfold((reply.parts, Some(entry)), |(mut parts, entry)| async move {
+        let part = parts.next().await;
+        let entry = match (&part, entry) {
+            (None, Some(entry)) => {
+                entry.done();
+                None
+            }
+            (Some(Err(error)), Some(entry)) => {
+                entry.failed(error);
+                None
+            }
+            (_, entry) => entry,
+        };
+        part.map(|part| (part, (parts, entry)))
+    });
+    Reply { parts: parts.boxed(), ..reply }
 }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
+use stevedore_cluster::worker_directory::result_parts::{self, ResultPart, ResultParts};
 use stevedore_types::Result;
 
 use crate::results::{Columns, Value, batch_of, schema_of};
@@ -84,5 +85,26 @@ impl Execution {
     pub fn with_affected(mut self, affected: i64) -> Self {
         self.affected = Some(affected);
         self
+    }
+}
+
+/// An [`Execution`] whose rows may still be encoded.
+#[doc(hidden)]
+pub struct Reply {
+    pub schema: SchemaRef,
+    pub parts: ResultParts,
+    pub affected: Option<i64>,
+    pub session_change: Option<SessionChange>,
+}
+
+impl From<Execution> for Reply {
+    fn from(Execution { schema, batches, affected, session_change }: Execution) -> Self {
+        Self { schema, parts: batches.map_ok(ResultPart::Rows).boxed(), affected, session_change }
+    }
+}
+
+impl From<Reply> for Execution {
+    fn from(Reply { schema, parts, affected, session_change }: Reply) -> Self {
+        Self { batches: result_parts::decode(Arc::clone(&schema), parts), schema, affected, session_change }
     }
 }

@@ -6,9 +6,9 @@
 //! arrives, the query is also sent to the next worker and the first response wins. After the first row, silence fails the
 //! query. An older worker never receives a request that it would misinterpret.
 
-#[doc(hidden)]
-pub mod envelopes;
 mod recent_notes;
+#[doc(hidden)]
+pub mod result_parts;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +18,6 @@ use std::time::Duration;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use arrow::error::ArrowError;
-use arrow_flight::error::FlightError;
 use arrow_flight::flight_service_client::FlightServiceClient;
 use arrow_flight::{Action, FlightData, FlightDescriptor, IpcMessage, Ticket};
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -42,8 +41,8 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use uuid::Uuid;
 
-use self::envelopes::ResultForm;
 use self::recent_notes::{Asker, RecentNotes};
+use self::result_parts::{ResultPart, ResultParts};
 use crate::message_levels;
 use crate::node_stats::Queries;
 use crate::peers::Peers;
@@ -359,7 +358,8 @@ impl WorkerDirectory {
         group: &WorkerGroup,
         spec: &v1::QuerySpec,
     ) -> Result<(SchemaRef, BoxStream<'static, Result<RecordBatch>>)> {
-        self.run_noting(group, spec, &Arc::default(), None, ResultForm::Rows).await
+        let (schema, parts) = self.run_noting(group, spec, &Arc::default(), None).await?;
+        Ok((Arc::clone(&schema), result_parts::decode(schema, parts)))
     }
 
     /// Keeps the notes of a statement that has neither a job nor a query, for [`Self::take_notes`].
@@ -374,7 +374,8 @@ impl WorkerDirectory {
         self.notes.take(statement, user).unwrap_or_default()
     }
 
-    /// Like [`WorkerDirectory::run`], but also records the progress and the notes that the worker reports.
+    /// Like [`WorkerDirectory::run`], but leaves the rows encoded, and records the progress and the notes that the worker
+    /// reports.
     #[doc(hidden)]
     pub async fn run_noting(
         &self,
@@ -382,18 +383,16 @@ impl WorkerDirectory {
         spec: &v1::QuerySpec,
         progress: &Arc<Mutex<v1::Progress>>,
         asker: Option<Asker>,
-        form: ResultForm,
-    ) -> Result<(SchemaRef, BoxStream<'static, Result<RecordBatch>>)> {
+    ) -> Result<(SchemaRef, ResultParts)> {
         let in_flight = self.queries.begin(group);
         let ticket = Ticket::new(spec.encode_to_vec());
-        let (schema, batches) = self
+        let (schema, parts) = self
             .with_worker(group, spec, 0, |mut client, worker| {
                 let (ticket, progress) = (ticket.clone(), Arc::clone(progress));
                 let (recent, asker) = (Arc::clone(&self.notes), asker.clone());
                 async move {
-                    let failure = move |error| of_worker(flight_error(error), &worker);
-                    let data =
-                        client.do_get(ticket).await.map_err(|status| failure(status.into()))?.into_inner();
+                    let failure = move |status: Status| of_worker(error_of_status(&status), &worker);
+                    let data = client.do_get(ticket).await.map_err(&failure)?.into_inner();
                     let data = data.try_filter(move |message| {
                         let is_progress = message.data_header.is_empty();
                         let found = v1::QueryNotes::decode(&*message.app_metadata).unwrap_or_default();
@@ -406,23 +405,24 @@ impl WorkerDirectory {
                         }
                         std::future::ready(!is_progress)
                     });
-                    let data = data.map_err(|status| FlightError::Tonic(Box::new(status)));
-                    let result = envelopes::read(data.boxed(), form).await.map_err(&failure)?;
-                    let (schema, mut stream) = result.ok_or_else(|| {
-                        Error::internal("a worker returned a query result without a schema")
-                    })?;
+                    let mut messages = data.map_err(failure).boxed();
+                    let Some(header) = messages.try_next().await? else {
+                        return Err(Error::internal("a worker returned a query result without a schema"));
+                    };
+                    let schema = Schema::try_from(&header)
+                        .map_err(|e| Error::internal(format!("a worker returned an invalid schema: {e}")))?;
                     // Another worker may be tried until the first batch has arrived.
-                    let first = stream.next().await.transpose().map_err(&failure)?;
-                    let batches = futures::stream::iter(first.map(Ok)).chain(stream.map_err(failure));
-                    Ok((schema, batches.boxed()))
+                    let first = messages.try_next().await?;
+                    let messages = futures::stream::iter(first.map(Ok)).chain(messages);
+                    Ok((Arc::new(schema), messages.map_ok(ResultPart::Encoded).boxed()))
                 }
             })
             .await?;
         // The query counts as running until its stream is fully read or dropped.
-        let batches = batches.inspect(move |_| {
+        let parts = parts.inspect(move |_| {
             let _ = &in_flight;
         });
-        Ok((schema, batches.boxed()))
+        Ok((schema, parts.boxed()))
     }
 }
 
@@ -492,13 +492,6 @@ fn too_old(group: &WorkerGroup, level: u32) -> Error {
     let version = first_version(level);
     Error::unavailable(format!("the workers of warehouse '{group}' are too old for this statement"))
         .hint(format!("upgrade one to Stevedore {version} or newer; system.workers lists them"))
-}
-
-fn flight_error(error: FlightError) -> Error {
-    match error {
-        FlightError::Tonic(status) => error_of_status(&status),
-        other => Error::internal(format!("reading a query's rows from a worker: {other}")),
-    }
 }
 
 #[cfg(test)]

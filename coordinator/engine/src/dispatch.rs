@@ -2,10 +2,9 @@
 
 use std::pin::Pin;
 
-use stevedore_bind::execution::{Execution, SessionChange};
+use stevedore_bind::execution::{Execution, Reply, SessionChange};
 use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
-use stevedore_cluster::worker_directory::envelopes::ResultForm;
 use stevedore_parser::ast::{ConstraintChange, ObjectKind, ObjectRef, Statement};
 use stevedore_state::catalog::views::ViewChange;
 use stevedore_state::command::Command;
@@ -27,17 +26,12 @@ fn on_heap<F: Future>(start: impl FnOnce() -> F) -> Pin<Box<F>> {
 }
 
 impl Engine {
-    pub(crate) async fn dispatch(
-        &self,
-        handle: &StatementHandle,
-        statement: Statement,
-        form: ResultForm,
-    ) -> Result<Execution> {
-        match statement {
+    pub(crate) async fn dispatch(&self, handle: &StatementHandle, statement: Statement) -> Result<Reply> {
+        let execution = match statement {
             // Queries, and statements that change rows.
-            Statement::Query(query) => on_heap(|| self.run_query(handle, &query, None, form)).await,
+            Statement::Query(query) => return on_heap(|| self.run_query(handle, &query, None)).await,
             Statement::Explain { query, analyze, verbose } => {
-                on_heap(|| self.run_query(handle, &query, Some((analyze, verbose)), form)).await
+                return on_heap(|| self.run_query(handle, &query, Some((analyze, verbose)))).await;
             }
             Statement::ExplainMutation { mutation, verbose } => {
                 on_heap(|| self.explain_changes(handle, &mutation, verbose)).await
@@ -329,6 +323,7 @@ impl Engine {
             Statement::WithSettings { .. } | Statement::NotSupportedYet(_) | Statement::NotSupported(_) => {
                 Err(Error::not_supported_yet(statement.name()))
             }
-        }
+        };
+        execution.map(Reply::from)
     }
 }

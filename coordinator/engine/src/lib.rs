@@ -46,7 +46,6 @@ use stevedore_bind::name_errors::with_name_position;
 pub use stevedore_bind::results;
 use stevedore_bind::results::schema_of;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_cluster::worker_directory::envelopes::ResultForm;
 use stevedore_parser::ast::Statement;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Identity;
@@ -74,6 +73,8 @@ pub use self::statements::ingest::{IngestMode, IngestRequest};
 #[doc(hidden)]
 pub use stevedore_access::row_values;
 pub use stevedore_bind::columns::system::{CATALOG, SYSTEM_VIEW};
+#[doc(hidden)]
+pub use stevedore_bind::execution::Reply;
 pub use stevedore_bind::execution::{Execution, SessionChange, change_values};
 pub use stevedore_bind::session::handle::{
     DEFAULT_USER, Description, NO_SESSION, StatementHandle, StatementKind, TransactionRef,
@@ -189,15 +190,15 @@ impl Engine {
     /// # Errors
     /// If the statement is invalid or fails.
     pub async fn execute(&self, handle: &StatementHandle) -> Result<Execution> {
-        self.execute_as(handle, ResultForm::Rows).await
+        self.reply(handle).await.map(Execution::from)
     }
 
-    /// Like [`Self::execute`], but the batches of a query may have another form.
+    /// Like [`Self::execute`], but leaves the rows of a query encoded.
     #[doc(hidden)]
-    pub async fn execute_as(&self, handle: &StatementHandle, form: ResultForm) -> Result<Execution> {
+    pub async fn reply(&self, handle: &StatementHandle) -> Result<Reply> {
         let mut entry = begin_entry(&self.audit, handle);
-        match self.execute_for(handle, form, &mut entry).await {
-            Ok((execution, is_read)) => Ok(audited::ended(entry, execution, is_read)),
+        match self.execute_for(handle, &mut entry).await {
+            Ok((reply, is_read)) => Ok(audited::ended(entry, reply, is_read)),
             Err(error) => entry.end(Err(error)),
         }
     }
@@ -207,14 +208,13 @@ impl Engine {
     fn execute_for<'a>(
         &'a self,
         handle: &'a StatementHandle,
-        form: ResultForm,
         entry: &'a mut Entry,
-    ) -> BoxFuture<'a, Result<(Execution, bool)>> {
+    ) -> BoxFuture<'a, Result<(Reply, bool)>> {
         Box::pin(async move {
             let parsed = self.parsed(handle, entry).await;
             let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
             if let Some((statement, first)) = self.or_fail(handle, first).await? {
-                let repeated = self.repeat(handle, &statement, first).boxed().await;
+                let repeated = self.repeat(handle, &statement, first).boxed().await.map(Reply::from);
                 return Ok((
                     self.or_fail(handle, repeated.map_err(|error| with_name_position(error, handle))).await?,
                     false,
@@ -232,31 +232,25 @@ impl Engine {
                 entry.job(handle.id.to_string());
             }
             if let Statement::Transaction(_) = statement {
-                return Ok((self.run_statement(&handle, statement, form).await?, false));
+                return Ok((self.run_statement(&handle, statement).await?, false));
             }
-            let form = if is_recorded { ResultForm::Rows } else { form };
-            let mut execution = self.run_statement(&handle, statement, form).await;
+            let mut reply = self.run_statement(&handle, statement).await;
             if is_recorded {
-                execution = self.finish(&handle, execution).boxed().await;
+                reply = self.finish(&handle, reply).boxed().await;
             }
-            let execution = self.or_fail(&handle, execution).await?;
-            Ok((self.watched(&handle, execution), is_read))
+            let reply = self.or_fail(&handle, reply).await?;
+            Ok((self.watched(&handle, reply), is_read))
         })
     }
 
-    async fn run_statement(
-        &self,
-        handle: &StatementHandle,
-        statement: Statement,
-        form: ResultForm,
-    ) -> Result<Execution> {
+    async fn run_statement(&self, handle: &StatementHandle, statement: Statement) -> Result<Reply> {
         metrics::counter!("stevedore_statements_total", "statement" => statement.name()).increment(1);
         let started = std::time::Instant::now();
         let span = tracing::info_span!("statement", id = %handle.id, statement = statement.name());
         span.set_parent_from(&handle.traceparent);
         let checks = Checks::before(self, handle, &statement).boxed().await?;
         // Boxed, because this future contains those of all statements.
-        let running = self.dispatch(handle, statement, form).boxed();
+        let running = self.dispatch(handle, statement).boxed();
         let mut result = running.instrument(span).await.map_err(|error| with_name_position(error, handle));
         if result.is_ok()
             && let Err(error) = checks.after(self, handle).boxed().await

@@ -5,7 +5,7 @@
 //! have now, such as a table that no longer exists.
 
 use stevedore_bind::class::Class;
-use stevedore_bind::execution::Execution;
+use stevedore_bind::execution::{Execution, Reply};
 use stevedore_bind::session::handle::{StatementHandle, age_ms};
 use stevedore_cluster::config::DAY_MS;
 use stevedore_parser::ast::{PipeStatement, Statement};
@@ -120,11 +120,7 @@ impl Engine {
 
     /// Records how a statement ended, unless its command or job has. If it failed because a concurrent run of the same
     /// statement came first, returns that run's result.
-    pub(crate) async fn finish(
-        &self,
-        handle: &StatementHandle,
-        result: Result<Execution>,
-    ) -> Result<Execution> {
+    pub(crate) async fn finish(&self, handle: &StatementHandle, result: Result<Reply>) -> Result<Reply> {
         let own = match &result {
             Ok(_) => CommandResult::Done,
             Err(error) if is_final(error) => CommandResult::Refused(error.clone()),
@@ -133,7 +129,7 @@ impl Engine {
         let Some(statement) = recorded_statement(handle) else { return result };
         match self.record_first(handle, own.clone()).await {
             Ok(Some(first)) if result.is_err() && first != own => {
-                self.repeat(handle, &statement, first).await
+                self.repeat(handle, &statement, first).await.map(Reply::from)
             }
             Ok(_) => result,
             Err(error) => {

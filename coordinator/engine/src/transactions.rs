@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use stevedore_bind::audited::user_of;
 use stevedore_bind::class::{Class, Joins};
-use stevedore_bind::execution::Execution;
+use stevedore_bind::execution::{Execution, Reply};
 use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::{StatementHandle, TransactionRef, age_ms};
 use stevedore_bind::session::settings::idle_limit_ms;
@@ -381,15 +381,15 @@ impl Engine {
 
     /// Wraps the rows of a statement. An error among them fails its transaction, and the client counts as active while they
     /// flow.
-    pub(crate) fn watched(&self, handle: &StatementHandle, execution: Execution) -> Execution {
-        let Some(TransactionRef { id, .. }) = handle.transaction else { return execution };
+    pub(crate) fn watched(&self, handle: &StatementHandle, reply: Reply) -> Reply {
+        let Some(TransactionRef { id, .. }) = handle.transaction else { return reply };
         let replica = self.replica.clone();
         let (signed, unrecorded) = (replica.timer().now(), self.failed.clone());
         let watched = futures::stream::unfold(
-            (execution.batches, replica, unrecorded, signed),
-            move |(mut batches, replica, unrecorded, mut signed)| async move {
-                let batch = batches.next().await?;
-                if let Err(error) = &batch {
+            (reply.parts, replica, unrecorded, signed),
+            move |(mut parts, replica, unrecorded, mut signed)| async move {
+                let part = parts.next().await?;
+                if let Err(error) = &part {
                     fail(&replica, &unrecorded, id, error).await;
                 } else if replica.timer().elapsed(signed) > KEEPALIVE_INTERVAL {
                     signed = replica.timer().now();
@@ -398,10 +398,10 @@ impl Engine {
                         tracing::debug!(transaction = %id, %error, "failed to record client activity for a transaction");
                     }
                 }
-                Some((batch, (batches, replica, unrecorded, signed)))
+                Some((part, (parts, replica, unrecorded, signed)))
             },
         );
-        Execution { batches: watched.boxed(), ..execution }
+        Reply { parts: watched.boxed(), ..reply }
     }
 }
 

@@ -33,12 +33,12 @@ use moka::policy::EvictionPolicy;
 use prost::Message;
 pub use service::{FlightSqlServer, Locations};
 use stevedore_cluster::security::sign_in::{Caller, SignIn};
-use stevedore_cluster::worker_directory::envelopes::ResultForm;
+use stevedore_cluster::worker_directory::result_parts::ResultPart;
 pub use stevedore_engine::CATALOG;
 use stevedore_engine::results::schema_of;
 use stevedore_engine::scripts::SCRIPT_RESULT;
 use stevedore_engine::{
-    Description, Engine, Execution, IDEMPOTENCY_KEY, SessionChange, StatementHandle, StatementKind,
+    Description, Engine, Execution, IDEMPOTENCY_KEY, Reply, SessionChange, StatementHandle, StatementKind,
     TransactionRef,
 };
 use stevedore_parser::ast;
@@ -155,16 +155,12 @@ impl FlightSql {
     }
 
     async fn run(&self, handle: &StatementHandle) -> std::result::Result<Execution, Status> {
-        self.run_as(handle, ResultForm::Rows).await
+        self.reply(handle).await.map(Execution::from)
     }
 
-    async fn run_as(
-        &self,
-        handle: &StatementHandle,
-        form: ResultForm,
-    ) -> std::result::Result<Execution, Status> {
-        let execution = self.engine.execute_as(handle, form).await.map_err(status_of)?;
-        match &execution.session_change {
+    async fn reply(&self, handle: &StatementHandle) -> std::result::Result<Reply, Status> {
+        let reply = self.engine.reply(handle).await.map_err(status_of)?;
+        match &reply.session_change {
             Some(change @ SessionChange::SignedIn(_)) => {
                 self.sessions.update(&handle.session, |session| session.change(change))
             }
@@ -175,7 +171,7 @@ impl FlightSql {
             }
             None => {}
         }
-        Ok(execution)
+        Ok(reply)
     }
 
     /// Runs a statement and returns its row count. Reads all rows, since the statement completes only then.
@@ -279,7 +275,7 @@ fn info_of<M: ProstMessageExt>(
 }
 
 fn one_batch(batch: RecordBatch) -> DoGetStream {
-    encode(batch.schema(), futures::stream::iter([Ok(batch)]).boxed())
+    encode(batch.schema(), futures::stream::iter([Ok(ResultPart::Rows(batch))]).boxed())
 }
 
 fn command_of(descriptor: &FlightDescriptor) -> std::result::Result<Command, Status> {

@@ -8,7 +8,7 @@ use arrow::datatypes::SchemaRef;
 use arrow_flight::FlightData;
 use arrow_flight::utils::batches_to_flight_data;
 use futures::StreamExt;
-use stevedore_engine::{Description, Execution, StatementHandle, StatementKind};
+use stevedore_engine::{Description, Reply, StatementHandle, StatementKind};
 use stevedore_parser::ast::{CreateMode, Statement};
 
 use super::{DoGetStream, FlightSql, encode};
@@ -53,10 +53,10 @@ impl FlightSql {
         description
     }
 
-    pub(super) fn rows_and_notes(&self, handle: &StatementHandle, execution: Execution) -> DoGetStream {
-        let end = futures::stream::iter([(self.clone(), handle.clone(), execution.schema.clone())]);
+    pub(super) fn rows_and_notes(&self, handle: &StatementHandle, reply: Reply) -> DoGetStream {
+        let end = futures::stream::iter([(self.clone(), handle.clone(), reply.schema.clone())]);
         let notes = end.filter_map(|(sql, handle, schema)| ready(sql.last_batch(&handle, &schema).map(Ok)));
-        encode(execution.schema, execution.batches).chain(notes).boxed()
+        encode(reply.schema, reply.parts).chain(notes).boxed()
     }
 
     /// A message without a batch would break some drivers.

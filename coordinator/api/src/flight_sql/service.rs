@@ -28,7 +28,7 @@ use prost::Message;
 use stevedore_cluster::config::Peer;
 use stevedore_cluster::peers::Peers;
 use stevedore_cluster::security::sign_in::{Caller, basic_text};
-use stevedore_cluster::worker_directory::envelopes::ResultForm;
+use stevedore_cluster::worker_directory::result_parts::ResultPart;
 use stevedore_engine::monitor::Monitor;
 use stevedore_engine::{PlanningServer, StatementHandle, StatementKind, TransactionRef};
 use stevedore_state::transactions::MAX_STATEMENTS;
@@ -106,12 +106,11 @@ impl FlightSql {
 
     async fn redeem(&self, handle: &StatementHandle) -> Result<Response<DoGetStream>> {
         if let Some(finished) = self.finished.of(handle.id, &handle.user) {
-            let batches = finished.batches.clone().into_iter().map(Ok);
-            let batches = futures::stream::iter(batches).boxed();
-            return Ok(Response::new(encode(finished.schema.clone(), batches)));
+            let parts = finished.batches.clone().into_iter().map(ResultPart::Rows).map(Ok);
+            return Ok(Response::new(encode(finished.schema.clone(), futures::stream::iter(parts).boxed())));
         }
-        let execution = self.run_as(handle, ResultForm::Envelopes).await?;
-        Ok(Response::new(self.rows_and_notes(handle, execution)))
+        let reply = self.reply(handle).await?;
+        Ok(Response::new(self.rows_and_notes(handle, reply)))
     }
 
     /// The statement handle in a `FlightInfo` that was issued to a client; `None` if it is not for a statement.

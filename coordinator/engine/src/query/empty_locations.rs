@@ -10,7 +10,7 @@ use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
 use futures::TryStreamExt;
 use stevedore_bind::session::handle::StatementHandle;
-use stevedore_cluster::worker_directory::envelopes::ResultForm;
+use stevedore_cluster::worker_directory::result_parts;
 use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
 use stevedore_parser::{RowBounds, row_bounds};
 use stevedore_proto::v1::relation::Relation;
@@ -165,15 +165,10 @@ impl Counter<'_> {
     async fn count_noting(&self, sql: &str) -> Result<(i64, Vec<Note>)> {
         let (workers, id, user) = (&self.engine.workers, Uuid::new_v4(), &self.handle.user);
         let spec = QuerySpec { sql: format!("SELECT count(*) FROM ({sql}) AS __rows"), ..self.spec.clone() };
-        let (_, mut batches) = workers
-            .run_noting(
-                &self.handle.group()?,
-                &spec,
-                &Arc::default(),
-                Some((id, user.clone())),
-                ResultForm::Rows,
-            )
+        let (schema, parts) = workers
+            .run_noting(&self.handle.group()?, &spec, &Arc::default(), Some((id, user.clone())))
             .await?;
+        let mut batches = result_parts::decode(schema, parts);
         let mut rows = 0;
         // There is one count for each row of parameters.
         while let Some(batch) = batches.try_next().await? {

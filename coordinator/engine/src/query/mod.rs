@@ -11,16 +11,14 @@ pub(crate) mod streams;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, SchemaRef};
 use dashmap::DashMap;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use stevedore_bind::class::Explain;
-use stevedore_bind::execution::Execution;
+use stevedore_bind::execution::{Execution, Reply};
 use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind};
-use stevedore_cluster::worker_directory::envelopes::ResultForm;
+use stevedore_cluster::worker_directory::result_parts::ResultParts;
 use stevedore_jobs::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget};
 use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::AnalyzedQuery;
@@ -120,18 +118,17 @@ impl Engine {
         handle: &StatementHandle,
         query: &AnalyzedQuery,
         explain: Explain,
-        form: ResultForm,
-    ) -> Result<Execution> {
+    ) -> Result<Reply> {
         check_parameters(handle, query.parameters)?;
         let relations = self.plan_relations(handle, query).await?;
         let spec = self.query_spec(handle, text_of(query, explain), &relations).await?;
         check_stage_reads(self, handle, &spec, &relations, None).await?;
-        let mut execution = self.relay_as(handle, &spec, form).await?;
+        let mut reply = self.relay_encoded(handle, &spec).await?;
         let moves = consumed_by_query(&relations);
         if explain.is_none() && !moves.is_empty() {
-            execution.batches = self.consuming(handle, moves, execution.batches);
+            reply.parts = self.consuming(handle, moves, reply.parts);
         }
-        Ok(execution)
+        Ok(reply)
     }
 
     /// The columns and parameters of a query. If planning takes long, it is listed and can be cancelled like a running query.
@@ -158,15 +155,10 @@ impl Engine {
 
     /// Runs a query on a worker, until the handle is cancelled.
     pub(crate) async fn relay(&self, handle: &StatementHandle, spec: &v1::QuerySpec) -> Result<Execution> {
-        self.relay_as(handle, spec, ResultForm::Rows).await
+        self.relay_encoded(handle, spec).await.map(Execution::from)
     }
 
-    async fn relay_as(
-        &self,
-        handle: &StatementHandle,
-        spec: &v1::QuerySpec,
-        form: ResultForm,
-    ) -> Result<Execution> {
+    async fn relay_encoded(&self, handle: &StatementHandle, spec: &v1::QuerySpec) -> Result<Reply> {
         let group = handle.group()?;
         let query = new_query(handle);
         let (progress, asker) = (Arc::clone(&query.progress), (handle.id, handle.user.clone()));
@@ -178,12 +170,12 @@ impl Engine {
         .boxed();
         // List it before calling the worker, since an aggregate does nearly all its work before its first batch.
         let running = self.list_query(query);
-        let (schema, batches) = tokio::select! {
+        let (schema, parts) = tokio::select! {
             error = &mut stopped => return Err(error),
-            answer = self.workers.run_noting(&group, spec, &progress, Some(asker), form) => answer?,
+            answer = self.workers.run_noting(&group, spec, &progress, Some(asker)) => answer?,
         };
-        let batches = until_stopped(batches, stopped, running);
-        Ok(Execution { schema, batches, affected: None, session_change: None })
+        let parts = until_stopped(parts, stopped, running);
+        Ok(Reply { schema, parts, affected: None, session_change: None })
     }
 
     /// The queries running here that are not cancelled and that the user may see, newest first.
@@ -313,17 +305,13 @@ async fn stopped(timer: Timer, token: CancellationToken, timeout: Option<Duratio
     Error::cancelled("the query was cancelled")
 }
 
-fn until_stopped(
-    batches: BoxStream<'static, Result<RecordBatch>>,
-    stopped: BoxFuture<'static, Error>,
-    running: Running,
-) -> BoxStream<'static, Result<RecordBatch>> {
-    futures::stream::unfold(Some((batches, stopped, running)), |state| async move {
-        let (mut batches, mut stopped, running) = state?;
+fn until_stopped(parts: ResultParts, stopped: BoxFuture<'static, Error>, running: Running) -> ResultParts {
+    futures::stream::unfold(Some((parts, stopped, running)), |state| async move {
+        let (mut parts, mut stopped, running) = state?;
         tokio::select! {
             biased;
             error = &mut stopped => Some((Err(error), None)),
-            batch = batches.next() => batch.map(|batch| (batch, Some((batches, stopped, running)))),
+            part = parts.next() => part.map(|part| (part, Some((parts, stopped, running)))),
         }
     })
     .boxed()

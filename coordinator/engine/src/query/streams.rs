@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use arrow::array::RecordBatch;
-use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_bind::session::handle::StatementHandle;
+use stevedore_cluster::worker_directory::result_parts::ResultParts;
 use stevedore_jobs::planner::plan::{RelationPlan, RelationTarget};
 use stevedore_parser::ast::StreamOptions;
 use stevedore_state::command::Command;
@@ -100,16 +99,16 @@ impl Engine {
         &self,
         handle: &StatementHandle,
         moves: Vec<StreamMove>,
-        batches: BoxStream<'static, Result<RecordBatch>>,
-    ) -> BoxStream<'static, Result<RecordBatch>> {
+        parts: ResultParts,
+    ) -> ResultParts {
         let replica = self.replica.clone();
         let statement = statement_results::key_of(handle);
         let command = consumption(handle, moves);
         let moved = async move { replica.submit_statement(statement, 1, command).await.into_result() };
         // A failed query consumes nothing: its error ends the result.
-        futures::stream::try_unfold((batches, moved), |(mut batches, moved)| async move {
-            match batches.try_next().await? {
-                Some(batch) => Ok(Some((batch, (batches, moved)))),
+        futures::stream::try_unfold((parts, moved), |(mut parts, moved)| async move {
+            match parts.try_next().await? {
+                Some(part) => Ok(Some((part, (parts, moved)))),
                 None => moved.await.map(|_| None),
             }
         })

@@ -7,7 +7,6 @@ use stevedore_bind::names::existing_database;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_bind::session::settings;
 use stevedore_bind::session::variables::literal;
-use stevedore_cluster::worker_directory::envelopes::ResultForm;
 use stevedore_parser::ast::AnalyzedQuery;
 use stevedore_state::accounts::Identity;
 use stevedore_state::{catalog, external_catalogs};
@@ -57,7 +56,7 @@ impl Engine {
         names: &[String],
         query: &AnalyzedQuery,
     ) -> Result<Execution> {
-        let mut execution = self.run_query(handle, query, None, ResultForm::Rows).await?;
+        let mut execution = Execution::from(self.run_query(handle, query, None).await?);
         let mut values = None;
         while let Some(batch) = execution.batches.next().await {
             let batch = batch?;
