@@ -1,18 +1,15 @@
 //! Decides the columns, the keyed table and the load rules of one table from its kind, its sample and the user's choices.
 
-use stevedore_sql::load::plan::Files;
-use stevedore_sql::quote::{self, literal};
-use stevedore_types::edition::Edition;
+use stevedore_sql::load::feed::{DatePattern, Feed, MARKER};
+use stevedore_sql::quote;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::schema::Column;
-use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::choices::{Choices, Decision};
 use super::deletes;
-use super::file_dates::DatePattern;
-use super::file_order::{OrderedFiles, Sequence, idle_hours, is_part};
+use super::file_order::{OrderedFiles, Sequence, is_part};
 use super::flags::{FileOrder, Kind};
 use super::keys::{self, Uniqueness};
 use super::names::Names;
@@ -20,10 +17,10 @@ use super::producers::settings::{self, Partitions, Settings};
 use super::producers::{self, starts_full_load};
 use super::reserved_names;
 use super::sample::{Sample, query};
-use super::source::{MARKER, Source, data_paths};
+use super::source::{Source, data_paths};
 use crate::client::Client;
+use crate::load::KeyOptions;
 use crate::load::tables::grouping::TableFiles;
-use crate::load::{KeyOptions, counted};
 
 const DATE_COLUMN: &str = "_file_date";
 /// The sequence of a directory that is overwritten. It is constant, because each run replaces the rows of the one before.
@@ -38,81 +35,6 @@ pub(super) struct NewTable<'a> {
     pub(super) names: Names,
     pub(super) sample: Sample,
     pub(super) choices: Choices,
-}
-
-/// The content of a table's script.
-pub(super) struct Feed {
-    pub(super) edition: Edition,
-    pub(super) files: Files,
-    pub(super) format: String,
-    pub(super) columns: Vec<Column>,
-    /// The names of the columns that are NOT NULL.
-    pub(super) required: Vec<String>,
-    /// The names of the columns that have DEFAULT NULL.
-    pub(super) optional: Vec<String>,
-    pub(super) attributes: FieldOptions,
-    /// The format options that every load into the table must have.
-    pub(super) load_format: Option<String>,
-    /// What follows FROM CHANGES and its table.
-    pub(super) keyed_clauses: String,
-    /// The expression that the pipe selects before the fields.
-    pub(super) computed: Option<String>,
-    pub(super) copy_options: Vec<String>,
-    pub(super) list_seconds: Option<usize>,
-    pub(super) idle_hours: Option<u64>,
-    /// The key that a task checks for duplicates. Empty if there is no such task.
-    pub(super) checked_key: Vec<String>,
-    pub(super) keyed_comments: Vec<String>,
-    pub(super) pipe_comments: Vec<String>,
-    /// What the reviewer should check.
-    pub(super) notes: Vec<String>,
-}
-
-impl Feed {
-    pub(super) fn new(files: Files, format: String, columns: Vec<Column>) -> Self {
-        Self {
-            edition: Edition::NEWEST,
-            files,
-            format,
-            columns,
-            required: Vec::new(),
-            optional: Vec::new(),
-            attributes: FieldOptions::default(),
-            load_format: None,
-            keyed_clauses: String::new(),
-            computed: None,
-            copy_options: Vec::new(),
-            list_seconds: None,
-            idle_hours: None,
-            checked_key: Vec::new(),
-            keyed_comments: Vec::new(),
-            pipe_comments: Vec::new(),
-            notes: Vec::new(),
-        }
-    }
-
-    fn add_rule(&mut self, option: &str, comment: &str) {
-        self.copy_options.push(option.to_owned());
-        self.pipe_comments.push(comment.to_owned());
-    }
-
-    /// As the first column, it keeps its place in the SELECT when columns are added.
-    fn add_computed_column(&mut self, name: &str, ty: SqlType, expression: String) -> Result<()> {
-        self.add_column(name, ty)?;
-        self.columns.rotate_right(1);
-        self.computed = Some(expression);
-        Ok(())
-    }
-
-    fn add_column(&mut self, name: &str, ty: SqlType) -> Result<()> {
-        if self.columns.iter().any(|column| column.has_name(name)) {
-            return Err(Error::invalid(format!(
-                "the files have a column '{name}', but the script needs that name"
-            )));
-        }
-        self.columns.push(Column::new(name, ty));
-        Ok(())
-    }
 }
 
 pub(super) async fn design(
@@ -161,10 +83,16 @@ pub(super) async fn design(
         Kind::Changes => designer.follow_changes(ordered.as_ref()).await?,
         Kind::Snapshots => designer.follow_snapshots(ordered.as_ref()).await?,
     }
-    designer.wait_for_markers();
-    designer.alert_when_idle();
-    reserved_names::rename_columns(&mut designer.feed)?;
-    Ok(Decision::Made(designer.feed))
+    let Designer { mut feed, paths, .. } = designer;
+    feed.wait_for_markers(&source.markers, &table.files.selection.directory, &paths);
+    // A replicated table gets files only when it changes.
+    let scheduled_paths = if sample.producer.is_none() { paths.as_slice() } else { &[] };
+    match &choices.file_order {
+        Some(FileOrder::Date(pattern)) => feed.alert_when_idle(Some(pattern), scheduled_paths),
+        _ => feed.alert_when_idle(None, scheduled_paths),
+    }
+    feed.rename_reserved_columns()?;
+    Ok(Decision::Made(feed))
 }
 
 struct Designer<'a> {
@@ -178,10 +106,7 @@ struct Designer<'a> {
 
 impl<'a> Designer<'a> {
     fn append_files(&mut self) {
-        self.feed.add_rule(
-            "ON_CHANGE = ERROR",
-            "Each file adds its rows once. A copy of another file, or new content under a loaded name, is held.",
-        );
+        self.feed.append_files();
         if let Some(own_table) = &self.table.names.change_table {
             self.feed
                 .keyed_comments
@@ -534,38 +459,5 @@ impl<'a> Designer<'a> {
             }
         }
         Ok(())
-    }
-
-    /// A pipe ignores the files that it does not select, so only their absence shows that the names have changed.
-    fn alert_when_idle(&mut self) {
-        // A replicated table gets files only when it changes.
-        if self.table.sample.producer.is_none() {
-            self.feed.idle_hours = idle_hours(self.table.choices.file_order.as_ref(), &self.paths);
-        }
-        let comment = match self.feed.idle_hours {
-            Some(_) => "IDLE_ALERT_AFTER is estimated from the dates in the paths.",
-            None => {
-                "To be alerted if files stop arriving or get other names, add IDLE_ALERT_AFTER = 26 HOUR before AS."
-            }
-        };
-        self.feed.pipe_comments.push(comment.to_owned());
-    }
-
-    fn wait_for_markers(&mut self) {
-        let mut unmarked = self.paths.clone();
-        unmarked.retain(|path| self.source.delivery_of(self.table.files, path).is_none());
-        if unmarked.len() == self.paths.len() {
-            return;
-        }
-        self.feed.add_rule(
-            &format!("MARKER_FILE = {}", literal(MARKER)),
-            "The files of a directory load together, after its marker is written.",
-        );
-        if let Some(path) = unmarked.first() {
-            self.feed.notes.push(format!(
-                "{} will wait for a {MARKER}, such as '{path}'",
-                counted(unmarked.len() as u64, "file")
-            ));
-        }
     }
 }

@@ -4,16 +4,12 @@
 
 use std::collections::HashSet;
 
+use stevedore_sql::load::feed::{DatePattern, DatedPath};
 use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
 use super::choices::{Answer, Proposal};
-use super::file_dates::{DatePattern, DatedPath};
 use super::flags::{FileOrder, Kind};
-
-/// Of daily deliveries, enough to include a weekend.
-const RECENT_GAPS: usize = 30;
-const MAX_IDLE_HOURS: u64 = 366 * 24;
 
 /// How a keyed table follows a [`FileOrder`].
 #[derive(Debug)]
@@ -107,23 +103,6 @@ fn choose_sequence(pattern: &DatePattern, files: &[DatedPath<'_>]) -> Sequence {
     Sequence::Computed(pattern.clone())
 }
 
-/// The hours after which a file is overdue: 1.5 times the longest recent gap between the dates in the paths.
-pub(super) fn idle_hours(order: Option<&FileOrder>, paths: &[&str]) -> Option<u64> {
-    let pattern = match order {
-        Some(FileOrder::Date(pattern)) => pattern.clone(),
-        _ => match DatePattern::detect(paths).as_slice() {
-            [only] => only.clone(),
-            _ => return None,
-        },
-    };
-    let mut times: Vec<_> = paths.iter().filter_map(|path| Some(pattern.split(path)?.time)).collect();
-    times.sort_unstable();
-    times.dedup();
-    let longest = times.windows(2).rev().take(RECENT_GAPS).map(|pair| pair[1] - pair[0]).max()?;
-    let seconds = longest.num_seconds().unsigned_abs() * 3 / 2;
-    Some(seconds.div_ceil(3_600).min(MAX_IDLE_HOURS))
-}
-
 fn partition_column<'p>(file: &DatedPath<'p>) -> Option<&'p str> {
     split_directory(file.before).1.strip_suffix('=').filter(|_| file.after.starts_with('/'))
 }
@@ -212,20 +191,6 @@ mod tests {
             let paths: Vec<&str> = paths.split(' ').collect();
             let files = FileOrder::parse("YYYYMMDD").unwrap().apply(&paths, Kind::Snapshots).unwrap();
             assert_eq!(files.has_single_files(), expected, "{paths:?}");
-        }
-    }
-
-    #[test]
-    fn the_longest_gap_between_dates_decides_when_a_file_is_overdue() {
-        for (paths, expected) in [
-            ("2026-03-01/a 2026-03-01/b 2026-03-02/a", Some(36)),
-            ("2026-03-05 2026-03-06 2026-03-09", Some(108)),
-            ("20260301_061500 20260301_061600", Some(1)),
-            ("2026-03-01/a 2026-03-01/b", None),
-            ("01-02-2026 01-03-2026", None),
-            ("a b", None),
-        ] {
-            assert_eq!(idle_hours(None, &paths.split(' ').collect::<Vec<_>>()), expected, "{paths}");
         }
     }
 

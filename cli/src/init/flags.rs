@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::ValueEnum;
 use stevedore_sql::load::Header;
+use stevedore_sql::load::feed::DatePattern;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 
-use super::file_dates::DatePattern;
 use crate::load::tables::grouping::{TableFiles, normalize_name};
 
 #[derive(Debug, Clone, Default)]

@@ -1,12 +1,10 @@
 //! The text of the scripts. A name or path from the files never ends a string or a comment, and never becomes a variable.
 
+use stevedore_sql::load::feed::{self, Feed, comment, pattern_clause};
 use stevedore_sql::load::plan::{Choice, Files};
-use stevedore_sql::{Statement, parse};
-use stevedore_types::printable::printable;
-use stevedore_types::quote::{self, identifier, is_plain, literal};
+use stevedore_types::quote::{self, literal};
 use stevedore_types::{Error, Result};
 
-use super::feed::Feed;
 use super::names::{Names, Target};
 use super::source::NewStage;
 use crate::apply::{KEEP_DIRECTIVE, WEBHOOK_VARIABLE, escape_placeholders};
@@ -17,10 +15,6 @@ const EXTERNAL_ENCODING: &str = "STORAGE_SERIALIZATION_POLICY = COMPATIBLE";
 const EXTERNAL_DELAY: &str = "MAX_DELAY = 1 MINUTE";
 
 const FLAGS_DIRECTIVE: &str = "-- stevedore: init";
-
-fn comment(text: &str) -> String {
-    format!("-- {}\n", printable(text, &[]))
-}
 
 fn statement(comments: &[String], sql: &str) -> Result<String> {
     let comments: String = comments.iter().map(|text| comment(text)).collect();
@@ -52,13 +46,7 @@ fn alert_statement(target: &Target) -> Result<String> {
         Some(_) => "CLUSTER".to_owned(),
         None => escape_placeholders(&format!("DATABASE {}", target.database_in_sql()))?,
     };
-    let name = identifier(&format!("{}_alert", target.prefix()));
-    Ok(format!(
-        r#"CREATE OR ALTER NOTIFICATION INTEGRATION {name} TYPE = WEBHOOK ENABLED = TRUE
-    WEBHOOK = (URL = '${{{WEBHOOK_VARIABLE}}}') WATCH = {scope}
-    WEBHOOK_BODY_TEMPLATE = '{{"text": "STEVEDORE_WEBHOOK_MESSAGE"}}';
-"#
-    ))
+    Ok(feed::alert_statement(&target.prefix(), &format!("${{{WEBHOOK_VARIABLE}}}"), &scope))
 }
 
 /// What the stage of several tables needs to report new ones, and `stevedore fix` to write their scripts.
@@ -141,16 +129,18 @@ pub(super) fn describe_files(files: &Files) -> String {
     }
 }
 
-fn pattern_clause(files: &Files) -> Option<String> {
-    let Choice::Pattern(pattern) = &files.choice else { return None };
-    Some(format!("PATTERN = {}", literal(pattern)))
-}
-
 pub(super) fn table(names: &Names, feed: &Feed) -> Result<String> {
     let mut script = source_comment(&describe_files(&feed.files));
     script += &format!("{KEEP_DIRECTIVE}\n");
     script.extend(feed.notes.iter().map(|note| comment(&format!("Check: {note}"))));
-    script += &loaded_table(names, feed)?;
+    let loaded_table = names.change_table.as_ref().unwrap_or(&names.table);
+    let mut sql = format!("CREATE OR ALTER {}", feed.table_definition(loaded_table));
+    // A follower copies row groups only if they have its own encodings.
+    if names.is_external && feed.keyed_clauses.is_empty() {
+        sql += &format!(" {EXTERNAL_ENCODING}");
+    }
+    let comments = ["Up to 10 GB, the table is rewritten if a number or date needs a wider type.".to_owned()];
+    script += &statement(&comments, &sql)?;
     if let Some(change_table) = &names.change_table {
         let mut sql = format!("CREATE OR ALTER TABLE {} FROM CHANGES {change_table}", names.table);
         if !feed.keyed_clauses.is_empty() {
@@ -164,7 +154,8 @@ pub(super) fn table(names: &Names, feed: &Feed) -> Result<String> {
     if !feed.checked_key.is_empty() {
         script += &key_check(names, &feed.checked_key)?;
     }
-    Ok(script + &pipe(names, feed)?)
+    let sql = format!("CREATE OR ALTER {}", feed.pipe_definition(&names.pipe, loaded_table));
+    Ok(script + &statement(&feed.pipe_comments, &sql)?)
 }
 
 /// A task that fails, and so appears among the problems, for as long as the table has a duplicate key.
@@ -214,58 +205,6 @@ END",
             .to_owned()],
         &format!("{definition};\nALTER TASK {task} RESUME"),
     )
-}
-
-fn loaded_table(names: &Names, feed: &Feed) -> Result<String> {
-    let mut columns = Vec::new();
-    for column in &feed.columns {
-        let mut line = format!("    {} {}", column_name(&column.name), column.ty);
-        if feed.required.contains(&column.name) {
-            line += " NOT NULL";
-        } else if feed.optional.contains(&column.name) {
-            line += " DEFAULT NULL";
-        }
-        columns.push(line + &feed.attributes.clauses(&column.name));
-    }
-    let comments = ["Up to 10 GB, the table is rewritten if a number or date needs a wider type.".to_owned()];
-    let mut options = feed.edition.recommended_options().to_owned();
-    // A follower copies row groups only if they have its own encodings.
-    if names.is_external && feed.keyed_clauses.is_empty() {
-        options += &format!(" {EXTERNAL_ENCODING}");
-    }
-    if let Some(format) = &feed.load_format {
-        options += &format!("\n    LOAD_FORMAT = {}", literal(format));
-    }
-    let table = names.change_table.as_ref().unwrap_or(&names.table);
-    statement(&comments, &format!("CREATE OR ALTER TABLE {table} (\n{}\n) {options}", columns.join(",\n")))
-}
-
-/// Most keywords, such as `id` and `name`, need no quotes in a column definition.
-fn column_name(name: &str) -> String {
-    let is_accepted = || matches!(parse(&format!("CREATE TABLE t ({name} DECIMAL(9, 2))")), Ok(Statement::CreateTable(create)) if create.columns.len() == 1);
-    if is_plain(name) && is_accepted() { name.to_owned() } else { quote::name(name) }
-}
-
-fn pipe(names: &Names, feed: &Feed) -> Result<String> {
-    let mut options = vec!["AUTO_INGEST = TRUE".to_owned()];
-    if let Some(seconds) = feed.list_seconds {
-        options.push(format!("LIST_INTERVAL = {seconds} SECOND"));
-    }
-    if let Some(hours) = feed.idle_hours {
-        options.push(format!("IDLE_ALERT_AFTER = {hours} HOUR"));
-    }
-    let mut source = literal(&feed.files.location);
-    if let Some(expression) = &feed.computed {
-        source = format!("(\n    SELECT {expression}, *\n    FROM {source}\n)");
-    }
-    let table = names.change_table.as_ref().unwrap_or(&names.table);
-    let mut lines = vec![format!("COPY INTO {table} FROM {source}")];
-    lines.extend(pattern_clause(&feed.files));
-    lines.push(format!("FILE_FORMAT = ({})", feed.format));
-    lines.push(feed.copy_options.join(" "));
-    let sql =
-        format!("CREATE OR ALTER PIPE {} {} AS\n{}", names.pipe, options.join(" "), lines.join("\n    "));
-    statement(&feed.pipe_comments, &sql)
 }
 
 #[cfg(test)]

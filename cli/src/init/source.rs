@@ -1,13 +1,12 @@
 //! The location of the files: its tables, its markers, and the stage through which the pipes read it.
 
-use std::collections::HashSet;
 use std::path::Path;
 
+use stevedore_sql::load::feed::Markers;
 use stevedore_sql::load::plan::{Choice, Files};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_selector::StagePattern;
-use stevedore_types::location::split_directory;
-use stevedore_types::location::{is_hidden, is_temporary};
+use stevedore_types::location::{is_hidden, is_temporary, split_directory};
 use stevedore_types::quote::identifier;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -23,7 +22,6 @@ use crate::load::tables::pattern::{Selection, TablePattern};
 use crate::shell::print_message;
 use crate::source::{GLOB, absolute, format_of, split};
 
-pub(super) const MARKER: &str = "_SUCCESS";
 /// The number of files that an object store lists in one request.
 const FILES_PER_REQUEST: usize = 1_000;
 /// A pipe's shortest default pause between listings.
@@ -53,7 +51,7 @@ pub(super) struct Source {
     /// Sorted by path.
     all_files: Vec<ListedFile>,
     excluded: Vec<ListedFile>,
-    marked_directories: HashSet<String>,
+    pub(super) markers: Markers,
 }
 
 /// Splits the source into a directory and the files in it. A single table can also be a file or a glob.
@@ -134,10 +132,8 @@ impl Source {
             }
             None => vec![single_table(init, target, selection, &listing.files)?],
         };
-        let markers =
-            listing.files.iter().map(|file| split_directory(&file.path)).filter(|(_, name)| *name == MARKER);
         Ok(Self {
-            marked_directories: markers.map(|(directory, _)| directory.to_owned()).collect(),
+            markers: Markers::among(listing.files.iter().map(|file| file.path.as_str())),
             unlisted: listing.errors.len(),
             all_files: listing.files,
             tables,
@@ -169,11 +165,7 @@ impl Source {
 
     /// The directory whose marker releases a file of the table. Both paths are relative to the table's directory.
     pub(super) fn delivery_of<'p>(&self, table: &TableFiles, path: &'p str) -> Option<&'p str> {
-        let ends = [0].into_iter().chain(path.match_indices('/').map(|(slash, _)| slash + 1));
-        let is_marked = |directory: &&str| {
-            self.marked_directories.contains(&format!("{}{directory}", table.selection.directory))
-        };
-        ends.map(|end| &path[..end]).find(is_marked)
+        self.markers.delivery_of(&table.selection.directory, path)
     }
 
     /// `None` keeps the default.

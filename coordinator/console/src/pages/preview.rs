@@ -1,6 +1,7 @@
 //! The preview of staged files, and the statements that are proposed to load them.
 
 use maud::{Markup, html};
+use stevedore_types::edition::Edition;
 
 use super::PageResult;
 use super::sql::editor;
@@ -72,7 +73,9 @@ pub(super) async fn show_proposal(
     Path(stage): Path<String>,
     Query(mut request): Query<ProposalRequest>,
 ) -> PageResult {
-    request.strict |= here.get("strict").is_empty();
+    if request.strict || here.get("strict").is_empty() {
+        request.edition = Some(Edition::NEWEST as u32);
+    }
     let proposal = propose(&user, &stage, &request).await;
     let (database, name) = match &proposal {
         Ok(proposal) => (proposal.database.as_str(), proposal.table.as_str()),

@@ -11,6 +11,8 @@ mod compat;
 mod detector;
 #[doc(hidden)]
 pub mod dialect;
+#[doc(hidden)]
+pub mod feed;
 mod format;
 mod notes;
 mod older_releases;

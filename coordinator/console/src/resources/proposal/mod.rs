@@ -1,14 +1,17 @@
 //! Proposes the statements that load files of a stage. Changes nothing.
 
+mod feed;
 mod pipe;
 mod table;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use stevedore_sql::load::feed::comment;
 use stevedore_sql::load::plan::{Layout, LoadRequest, Server, plan};
-use stevedore_sql::quote::{database_name, table_name};
+use stevedore_sql::quote::{database_name, identifier, table_name};
 use stevedore_types::diagnostic::Note;
-use stevedore_types::{ErrorKind, Result, file_identity};
+use stevedore_types::edition::Edition;
+use stevedore_types::{ErrorKind, Result, drift, file_identity};
 
 use super::stage_files::StageFiles;
 use crate::user::User;
@@ -31,6 +34,9 @@ pub(crate) struct ProposalRequest {
     pub(crate) on_change: OnChange,
     /// Whether a new table is strict.
     pub(crate) strict: bool,
+    /// With 2, a new table is in that edition, and a pipe is the one that `stevedore init` writes. Until all members of the
+    /// cluster know editions, the table gets the options of 0.6.0. Default: 1.
+    pub(crate) edition: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -97,22 +103,24 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
         Mode::Once => StageFiles::select(user, stage, path, pattern).await?.files,
         Mode::Continuous => pipe::watched_files(user, stage, path, pattern, &mut notes).await?,
     };
+    let server = user.planning_server().await?;
+    let sql_name = table_name(&database, &table);
+    let settings = server.settings(&files, Some(&sql_name)).await?;
+    let level = settings.feature_level.unwrap_or_default();
+    let asked_edition = Edition::parse(&request.edition.unwrap_or(1).to_string())?;
+    let edition = asked_edition.min(Edition::newest_at(level));
     let wanted = LoadRequest {
         format_options: request.file_format.clone().unwrap_or_default(),
         on_error: Some(on_error.to_owned()),
         on_change: (request.on_change == OnChange::Replace).then_some(file_identity::OnChange::Replace),
         rejects,
-        strict: request.strict,
-        ..LoadRequest::new(files, table_name(&database, &table))
+        strict: edition.is_first() && (request.strict || !asked_edition.is_first()),
+        edition,
+        ..LoadRequest::new(files, sql_name)
     };
-    let server = user.planning_server().await?;
     let plan = plan(&server, &wanted).await.map_err(|error| pipe::with_pattern_hint(error, path))?;
     notes.extend(plan.notes.iter().map(ToString::to_string));
-    let mut setup = Vec::new();
-    if let Some(create_table) = plan.create_table(Layout::Lines) {
-        setup.extend(create_database(&server, &database).await?);
-        setup.push(create_table);
-    }
+    let mut create_table = plan.create_table(Layout::Lines);
     let (pipe, load) = match request.mode {
         Mode::Once => (None, plan.copy(&wanted.files, Layout::Lines)),
         Mode::Continuous => {
@@ -121,16 +129,28 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
                     "if a later file has more fields than the table has columns, they are dropped".to_owned(),
                 );
             }
-            let head = plan.copy_head(&wanted.files, Layout::Lines);
-            let pipe = pipe::choose_name(&server, &table, &head, &mut notes).await?;
-            let load = format!(
-                "{}\n{}",
-                pipe::create_clause(&pipe),
-                plan.copy_for_pipe(&wanted.files, Layout::Lines)
-            );
+            let mut feed = plan.feed(&wanted.files);
+            let mut load = String::new();
+            // For an external table, `init` defines a second one, which it follows.
+            if !asked_edition.is_first() && plan.is_strict && level >= drift::LEVEL && !settings.is_external {
+                feed = feed::design(&server, &wanted, &settings, &plan).await?;
+                create_table = create_table.map(|_| format!("CREATE {}", feed.table_definition(&plan.table)));
+                load = feed::inactive_alert(&database) + "\n";
+            }
+            notes.append(&mut feed.notes);
+            let copy = plan.copy(&wanted.files, Layout::OneLine);
+            let pipe = pipe::choose_name(&server, &table, &copy, &mut notes).await?;
+            load.extend(feed.pipe_comments.iter().map(|text| comment(text)));
+            // IF NOT EXISTS would silently ignore an edited statement.
+            load += &format!("CREATE OR REPLACE {}", feed.pipe_definition(&identifier(&pipe), &plan.table));
             (Some(pipe), load)
         }
     };
+    let mut setup = Vec::new();
+    if let Some(create_table) = create_table {
+        setup.extend(create_database(&server, &database).await?);
+        setup.push(create_table);
+    }
     Ok(Proposal {
         database,
         table,

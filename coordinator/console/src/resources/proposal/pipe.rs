@@ -2,7 +2,8 @@
 
 use stevedore_sql::load::name_patterns;
 use stevedore_sql::load::plan::{Files, Server, escaped, extension};
-use stevedore_sql::quote::{identifier, literal};
+use stevedore_sql::quote::literal;
+use stevedore_sql::{Statement, parse};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_selector::{Exclusion, FileSelector};
 use stevedore_types::location::split_directory;
@@ -67,23 +68,20 @@ pub(super) fn with_pattern_hint(error: Error, path: &str) -> Error {
     }
 }
 
-/// A name that is free, or belongs to a pipe with the same table and files, whose statement starts with `head`.
+/// A name that is free, or belongs to a pipe with the same table and files. `table` is the exact name, without its database.
 pub(super) async fn choose_name(
     server: &dyn Server,
     table: &str,
-    head: &str,
+    copy: &str,
     notes: &mut Vec<String>,
 ) -> Result<String> {
     let base = format!("{table}_pipe");
-    let sql = format!(
-        "SELECT name, starts_with(definition, {}) FROM system.pipes WHERE starts_with(name, {})",
-        literal(head),
-        literal(&base)
-    );
+    let sql =
+        format!("SELECT name, definition FROM system.pipes WHERE starts_with(name, {})", literal(&base));
     let pipes = server.query(sql).await?;
     for pipe in &pipes {
-        if let [name, is_same] = pipe.as_slice()
-            && is_same == "true"
+        if let [name, definition] = pipe.as_slice()
+            && have_same_table_and_files(definition, copy)
         {
             notes.push(format!(
                 "pipe '{name}' already loads these files, and will be replaced, which resets its options"
@@ -95,7 +93,11 @@ pub(super) async fn choose_name(
     Ok(names.find(|name| pipes.iter().all(|pipe| pipe.first() != Some(name))).unwrap_or_default())
 }
 
-/// IF NOT EXISTS would silently ignore an edited statement.
-pub(super) fn create_clause(name: &str) -> String {
-    format!("CREATE OR REPLACE PIPE {} AUTO_INGEST = TRUE AS", identifier(name))
+fn have_same_table_and_files(first: &str, second: &str) -> bool {
+    match (parse(first), parse(second)) {
+        (Ok(Statement::CopyIntoTable(a)), Ok(Statement::CopyIntoTable(b))) => {
+            a.table == b.table && a.source == b.source && a.pattern == b.pattern
+        }
+        _ => false,
+    }
 }

@@ -25,7 +25,7 @@ fn subject(segment: &str) -> Option<String> {
     Some(words[first..=last].join("_"))
 }
 
-fn words(text: &str) -> Vec<String> {
+pub(super) fn words(text: &str) -> Vec<String> {
     text.split(|c: char| !c.is_alphanumeric())
         .filter(|word| !word.is_empty())
         .map(str::to_lowercase)

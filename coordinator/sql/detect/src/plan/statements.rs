@@ -11,6 +11,7 @@ use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 
 use super::Files;
+use crate::feed::Feed;
 use crate::{FormatOptions, dialect, options, remembered};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -148,27 +149,30 @@ impl Plan {
         Some(layout.clauses(&clauses))
     }
 
-    /// The start of [`Self::copy`], which only the table and the files determine.
-    pub fn copy_head(&self, files: &Files, layout: Layout) -> String {
-        layout.clauses(&[
-            format!("COPY INTO {}", self.table),
-            layout.clauses(&files.clauses()),
-            "FILE_FORMAT".to_owned(),
-        ])
-    }
-
     pub fn copy(&self, files: &Files, layout: Layout) -> String {
         let force = self.force.map(|force| format!("FORCE = {force}").to_uppercase());
         self.copy_with(files, &[&self.other_options, force.as_slice()].concat(), layout)
     }
 
-    /// A pipe takes no FORCE.
-    pub fn copy_for_pipe(&self, files: &Files, layout: Layout) -> String {
-        self.copy_with(files, &self.other_options, layout)
+    /// A pipe with the options of [`Self::copy`], except FORCE.
+    pub fn feed(&self, files: &Files) -> Feed {
+        let (format, row_options) = self.format_and_row_options();
+        let copy_options = [row_options.as_slice(), &self.other_options].concat();
+        Feed { copy_options, ..Feed::new(files.clone(), format, Vec::new()) }
     }
 
     /// A COPY that reads and rejects the same rows, with other options.
     pub fn copy_with(&self, files: &Files, other_options: &[String], layout: Layout) -> String {
+        let (format, row_options) = self.format_and_row_options();
+        let format =
+            options(&format).unwrap_or_default().into_iter().map(|(name, value)| format!("{name} = {value}"));
+        let mut clauses = vec![format!("COPY INTO {}", self.table)];
+        clauses.extend(files.clauses());
+        clauses.push(format!("FILE_FORMAT = {}", layout.list(format, "")));
+        layout.clauses(&[clauses.as_slice(), &row_options, other_options].concat())
+    }
+
+    fn format_and_row_options(&self) -> (String, Vec<String>) {
         let format = match self.rejects_late_fields {
             true => self.format.clone().or("ERROR_ON_UNKNOWN_FIELD", "TRUE"),
             false if self.rejects_ambiguous_numbers => {
@@ -190,10 +194,7 @@ impl Plan {
         if self.has_required_columns && self.can_refuse_implicit_defaults && !asks_for_defaults {
             row_options.push("IMPLICIT_DEFAULTS = FALSE".to_owned());
         }
-        let format =
-            options(&format).unwrap_or_default().into_iter().map(|(name, value)| format!("{name} = {value}"));
-        let head = format!("{} = {}", self.copy_head(files, layout), layout.list(format, ""));
-        layout.clauses(&[&[head], row_options.as_slice(), other_options].concat())
+        (format, row_options)
     }
 }
 

@@ -5,9 +5,10 @@ use std::sync::LazyLock;
 
 use chrono::{NaiveDate, NaiveDateTime};
 use regex::Regex;
-use stevedore_sql::load::plan::escaped;
-use stevedore_sql::quote::literal;
+use stevedore_types::quote::literal;
 use stevedore_types::sql_type::SqlType;
+
+use crate::plan::escaped;
 
 /// Each element with its strftime directive and its digits, from the most significant one.
 const ELEMENTS: [(&str, &str, usize); 6] = [
@@ -21,11 +22,14 @@ const ELEMENTS: [(&str, &str, usize); 6] = [
 const DATE_ELEMENTS: usize = 3;
 /// Other numbers are not taken for years.
 const YEARS: Range<u32> = 1970..2100;
+/// Of daily deliveries, enough to include a weekend.
+const RECENT_GAPS: usize = 30;
+const MAX_IDLE_HOURS: u64 = 366 * 24;
 
 /// A pattern such as `YYYY-MM-DD`.
 #[derive(Debug, Clone)]
-pub(crate) struct DatePattern {
-    pub(super) text: String,
+pub struct DatePattern {
+    pub text: String,
     strftime: String,
     /// Its only group is the date.
     regex: Regex,
@@ -35,16 +39,16 @@ pub(crate) struct DatePattern {
 
 /// A path, split at its date.
 #[derive(Debug)]
-pub(super) struct DatedPath<'p> {
-    pub(super) path: &'p str,
-    pub(super) before: &'p str,
-    pub(super) after: &'p str,
-    pub(super) time: NaiveDateTime,
+pub struct DatedPath<'p> {
+    pub path: &'p str,
+    pub before: &'p str,
+    pub after: &'p str,
+    pub time: NaiveDateTime,
 }
 
 impl DatePattern {
     /// `None` unless it has a year and a month, and skips or repeats no element.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let mut strftime = String::new();
         let mut expression = String::new();
         let mut fields = Vec::new();
@@ -76,7 +80,7 @@ impl DatePattern {
     }
 
     /// The usual patterns that fit every path and have the most elements. Several mean that the dates are ambiguous.
-    pub(super) fn detect(paths: &[&str]) -> Vec<Self> {
+    pub fn detect(paths: &[&str]) -> Vec<Self> {
         static USUAL: LazyLock<Vec<DatePattern>> = LazyLock::new(usual_patterns);
         let fits = |pattern: &&Self| {
             let is_whole = |dated: DatedPath<'_>| !dated.after.starts_with(|c: char| c.is_ascii_digit());
@@ -88,7 +92,7 @@ impl DatePattern {
     }
 
     /// `None` if the first match is missing, or is not a valid date.
-    pub(super) fn split<'p>(&self, path: &'p str) -> Option<DatedPath<'p>> {
+    pub fn split<'p>(&self, path: &'p str) -> Option<DatedPath<'p>> {
         let found = self.regex.captures(path)?.get(1)?;
         let mut values: [u32; 6] = [0, 1, 1, 0, 0, 0];
         for (index, range) in &self.fields {
@@ -104,16 +108,16 @@ impl DatePattern {
         })
     }
 
-    pub(super) fn sorts_as_text(&self) -> bool {
+    pub fn sorts_as_text(&self) -> bool {
         self.fields.is_sorted_by_key(|(index, _)| *index)
     }
 
-    pub(super) fn sql_type(&self) -> SqlType {
+    pub fn sql_type(&self) -> SqlType {
         if self.fields.len() > DATE_ELEMENTS { SqlType::Timestamp } else { SqlType::Date }
     }
 
     /// The expression for a file in `directory` of a stage. Digits in the directory itself do not count.
-    pub(super) fn in_sql(&self, directory: &str) -> String {
+    pub fn in_sql(&self, directory: &str) -> String {
         let mut path = "metadata$filename".to_owned();
         if directory.contains(|c: char| c.is_ascii_digit()) {
             path = format!("substr({path}, {})", directory.chars().count() + 1);
@@ -125,6 +129,23 @@ impl DatePattern {
             literal(&self.strftime)
         )
     }
+}
+
+/// The hours after which a file is overdue: 1.5 times the longest recent gap between the dates in the paths.
+pub(super) fn idle_hours(stated: Option<&DatePattern>, paths: &[&str]) -> Option<u64> {
+    let pattern = match stated {
+        Some(pattern) => pattern.clone(),
+        None => match DatePattern::detect(paths).as_slice() {
+            [only] => only.clone(),
+            _ => return None,
+        },
+    };
+    let mut times: Vec<_> = paths.iter().filter_map(|path| Some(pattern.split(path)?.time)).collect();
+    times.sort_unstable();
+    times.dedup();
+    let longest = times.windows(2).rev().take(RECENT_GAPS).map(|pair| pair[1] - pair[0]).max()?;
+    let seconds = longest.num_seconds().unsigned_abs() * 3 / 2;
+    Some(seconds.div_ceil(3_600).min(MAX_IDLE_HOURS))
 }
 
 fn usual_patterns() -> Vec<DatePattern> {
@@ -168,6 +189,20 @@ mod tests {
                 expected,
                 "{paths}"
             );
+        }
+    }
+
+    #[test]
+    fn the_longest_gap_between_dates_decides_when_a_file_is_overdue() {
+        for (paths, expected) in [
+            ("2026-03-01/a 2026-03-01/b 2026-03-02/a", Some(36)),
+            ("2026-03-05 2026-03-06 2026-03-09", Some(108)),
+            ("20260301_061500 20260301_061600", Some(1)),
+            ("2026-03-01/a 2026-03-01/b", None),
+            ("01-02-2026 01-03-2026", None),
+            ("a b", None),
+        ] {
+            assert_eq!(idle_hours(None, &paths.split(' ').collect::<Vec<_>>()), expected, "{paths}");
         }
     }
 
