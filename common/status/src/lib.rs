@@ -20,7 +20,7 @@ pub use dial::{Dialer, dial};
 pub use file_note::file_note;
 use prost::Message;
 use stevedore_proto::v1::{self, ErrorInfo, RpcDetail, RpcStatus};
-use stevedore_types::diagnostic::{Diagnostic, Note, older_releases};
+use stevedore_types::diagnostic::{Diagnostic, Note, Remedies, older_releases};
 use stevedore_types::{Error, ErrorKind};
 pub use token::{BearerToken, bearer_token, shows_token};
 use tonic::{Code, Status};
@@ -32,16 +32,19 @@ const DETAIL_TYPE: &str = "type.googleapis.com/stevedore.v1.ErrorInfo";
 
 const DIAGNOSTIC_TYPE: &str = "type.googleapis.com/stevedore.v1.Diagnostic";
 
+/// Each detail of this type is one of [`Remedies::encode`].
+const REMEDY_TYPE: &str = "type.googleapis.com/google.protobuf.StringValue";
+
 #[doc(hidden)]
 pub fn diagnostic_message(diagnostic: &Diagnostic) -> v1::Diagnostic {
-    let Diagnostic { code, file, line, column, value, option, cast: _ } = diagnostic.clone();
+    let Diagnostic { code, file, line, column, value, option, .. } = diagnostic.clone();
     v1::Diagnostic { code: code.as_str().to_owned(), file, line, column, value, option }
 }
 
 #[doc(hidden)]
 pub fn diagnostic_of(message: &v1::Diagnostic) -> Diagnostic {
     let v1::Diagnostic { code, file, line, column, value, option } = message.clone();
-    Diagnostic { code: code.into(), file, line, column, value, option, cast: None }
+    Diagnostic { code: code.into(), file, line, column, value, option, ..Diagnostic::default() }
 }
 
 #[doc(hidden)]
@@ -120,7 +123,11 @@ pub fn status_of(error: Error) -> Status {
     let detail = RpcDetail { type_url: DETAIL_TYPE.to_owned(), value: error_info(&error).encode_to_vec() };
     let diagnostic =
         RpcDetail { type_url: DIAGNOSTIC_TYPE.to_owned(), value: error_diagnostic(&error).encode_to_vec() };
-    let details = RpcStatus { code: code as i32, message: text.clone(), details: vec![detail, diagnostic] };
+    let mut details = vec![detail, diagnostic];
+    for remedy in error.remedies().encode() {
+        details.push(RpcDetail { type_url: REMEDY_TYPE.to_owned(), value: remedy.encode_to_vec() });
+    }
+    let details = RpcStatus { code: code as i32, message: text.clone(), details };
     Status::with_details(code, text, details.encode_to_vec().into())
 }
 
@@ -129,7 +136,10 @@ fn error_in_details(status: &Status) -> Option<Error> {
     let details = RpcStatus::decode(status.details()).ok()?.details;
     let detail = |url: &str| Some(details.iter().find(|detail| detail.type_url == url)?.value.as_slice());
     let diagnostic = detail(DIAGNOSTIC_TYPE).and_then(|bytes| v1::Diagnostic::decode(bytes).ok());
-    Some(diagnosed_error_of(&ErrorInfo::decode(detail(DETAIL_TYPE)?).ok()?, diagnostic.as_ref()))
+    let error = diagnosed_error_of(&ErrorInfo::decode(detail(DETAIL_TYPE)?).ok()?, diagnostic.as_ref());
+    let remedies = details.iter().filter(|detail| detail.type_url == REMEDY_TYPE);
+    let remedies: Vec<String> = remedies.flat_map(|detail| String::decode(detail.value.as_slice())).collect();
+    Some(error.with_remedies(&Remedies::decode(&remedies)))
 }
 
 /// Whether the connection broke before the call got a response. tonic's status code for that depends on when it broke.

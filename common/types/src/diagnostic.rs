@@ -2,6 +2,8 @@
 
 pub mod codes;
 pub mod older_releases;
+mod remedy;
+pub mod setting;
 pub mod warnings;
 
 use std::borrow::Cow;
@@ -10,6 +12,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::remedy::{Argument, Remedies, Remedy};
+
 /// The feature level from which commands and the replicated state contain diagnostics.
 pub const LEVEL: u32 = 3;
 
@@ -17,30 +21,42 @@ pub const LEVEL: u32 = 3;
 const MAX_FIELD_BYTES: usize = 4096;
 
 thread_local! {
-    static IS_OMITTED: Cell<bool> = const { Cell::new(false) };
+    static SERIALIZED_LEVEL: Cell<u32> = const { Cell::new(u32::MAX) };
 }
 
 /// Runs `encode`, during which errors are serialized as members at the feature `level` serialize them. Errors are nested in many
 /// commands and records, whose bytes must not differ between releases.
 pub fn serialize_at_level<T>(level: u32, encode: impl FnOnce() -> T) -> T {
-    struct Restore(bool);
+    struct Restore(u32);
     impl Drop for Restore {
         fn drop(&mut self) {
-            IS_OMITTED.set(self.0);
+            SERIALIZED_LEVEL.set(self.0);
         }
     }
-    let _restore = Restore(IS_OMITTED.replace(level < LEVEL));
+    let _restore = Restore(SERIALIZED_LEVEL.replace(level));
     encode()
 }
 
-/// The diagnostic of an error. It repeats what the message says, so it does not affect equality.
+/// The diagnostic of an error. It repeats what the message says, so it does not affect equality. An error without a code
+/// has one only to hold its remedies.
 #[derive(Debug, Clone, Default, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Attached(pub(crate) Option<Diagnostic>);
 
 impl Attached {
     pub(crate) fn is_omitted(&self) -> bool {
-        self.0.is_none() || IS_OMITTED.get()
+        let level = if self.diagnostic().is_some() { LEVEL } else { remedy::LEVEL };
+        self.0.is_none() || SERIALIZED_LEVEL.get() < level
+    }
+
+    pub(crate) fn diagnostic(&self) -> Option<&Diagnostic> {
+        self.0.as_ref().filter(|found| found.code != Code::default() || found.remedies.is_empty())
+    }
+
+    pub(crate) fn add_remedies(&mut self, remedies: &Remedies) {
+        if !remedies.is_empty() {
+            self.0.get_or_insert_default().remedies.add_all(remedies);
+        }
     }
 }
 
@@ -117,6 +133,8 @@ pub struct Diagnostic {
     /// An option that resolves it, as written in SQL: `ON_CHANGE = REPLACE`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub option: Option<String>,
+    #[serde(skip_serializing_if = "Remedies::is_omitted")]
+    pub remedies: Remedies,
     /// Lets a load name its column in the error of an expression. It does not leave the process.
     #[serde(skip)]
     pub cast: Option<Box<FailedCast>>,
@@ -147,6 +165,13 @@ impl Diagnostic {
     #[must_use]
     pub fn with_option(self, option: impl Into<String>) -> Self {
         Self { option: Some(bounded(option.into())), ..self }
+    }
+
+    /// `remedy` is part of the text of the error or note.
+    #[must_use]
+    pub fn with_remedy(mut self, remedy: &Remedy) -> Self {
+        self.remedies.add(remedy);
+        self
     }
 
     /// Line 0 means that there is none.
@@ -181,13 +206,16 @@ pub struct Note {
 }
 
 impl Note {
-    pub fn new(diagnostic: impl Into<Diagnostic>, text: impl Into<String>) -> Self {
-        Self { diagnostic: diagnostic.into(), text: text.into(), files: Vec::new(), unnamed_files: 0 }
+    pub fn new(diagnostic: impl Into<Diagnostic>, text: impl Into<Remedy>) -> Self {
+        let text = text.into();
+        let diagnostic = diagnostic.into().with_remedy(&text);
+        Self { diagnostic, text: text.text().to_owned(), files: Vec::new(), unnamed_files: 0 }
     }
 
-    /// A note whose text suggests `option`.
-    pub fn suggesting(code: Code, option: impl Into<String>, text: impl Into<String>) -> Self {
-        Self::new(Diagnostic::from(code).with_option(option), text)
+    /// A note whose `option` is the first that its text suggests.
+    pub fn suggesting(diagnostic: impl Into<Diagnostic>, text: Remedy) -> Self {
+        let diagnostic = text.first_option().into_iter().fold(diagnostic.into(), Diagnostic::with_option);
+        Self::new(diagnostic, text)
     }
 
     #[must_use]

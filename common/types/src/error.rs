@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
-use crate::diagnostic::{Attached, Code, Diagnostic};
+use crate::diagnostic::{Attached, Code, Diagnostic, Remedies, Remedy};
 
 /// The category of an error, coarse enough to map to gRPC codes and exit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, IntoStaticStr)]
@@ -171,6 +171,41 @@ impl Error {
         self
     }
 
+    /// Sets a hint that names options.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn suggest(self, remedy: Remedy) -> Self {
+        self.with_remedy(&remedy).hint(remedy.text())
+    }
+
+    /// An error whose message names options.
+    #[doc(hidden)]
+    pub fn from_remedy(kind: ErrorKind, message: Remedy) -> Self {
+        Self::new(kind, message.text()).with_remedy(&message)
+    }
+
+    /// `remedy` is part of the message or the hint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_remedy(mut self, remedy: &Remedy) -> Self {
+        self.0.diagnostic.add_remedies(&Remedies::from(remedy));
+        self
+    }
+
+    /// Adds those of `remedies` that are part of the message or the hint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_remedies(mut self, remedies: &Remedies) -> Self {
+        let own = remedies.within(&self.to_string());
+        self.0.diagnostic.add_remedies(&own);
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn remedies(&self) -> Remedies {
+        self.0.diagnostic.0.as_ref().map_or_else(Remedies::default, |found| found.remedies.clone())
+    }
+
     /// Sets the position in the statement, unless one is already set.
     #[must_use]
     pub fn at(mut self, line: u32, column: u32) -> Self {
@@ -197,7 +232,9 @@ impl Error {
     #[doc(hidden)]
     #[must_use]
     pub fn diagnosed(mut self, diagnostic: impl Into<Diagnostic>) -> Self {
-        self.0.diagnostic.0 = Some(diagnostic.into());
+        let mut diagnostic = diagnostic.into();
+        diagnostic.remedies.add_all(&self.remedies());
+        self.0.diagnostic.0 = Some(diagnostic);
         self
     }
 
@@ -214,7 +251,7 @@ impl Error {
 
     #[doc(hidden)]
     pub fn diagnostic(&self) -> Option<&Diagnostic> {
-        self.0.diagnostic.0.as_ref()
+        self.0.diagnostic.diagnostic()
     }
 
     #[doc(hidden)]
@@ -231,8 +268,8 @@ impl Error {
     /// Attributes the error to a source file, without changing its text.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_file(mut self, name: &str) -> Self {
-        let diagnostic = self.0.diagnostic.0.take().unwrap_or_else(|| Code::FILE_ERROR.into());
+    pub fn with_file(self, name: &str) -> Self {
+        let diagnostic = self.diagnostic().cloned().unwrap_or_else(|| Code::FILE_ERROR.into());
         self.diagnosed(diagnostic.with_file(name))
     }
 

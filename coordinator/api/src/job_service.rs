@@ -22,6 +22,7 @@ use stevedore_state::accounts::{Identity, Rights};
 use stevedore_state::jobs::{self, FileStatus, Job, JobPhase, JobSpec, SkippedFiles};
 use stevedore_state::tasks::TaskCommand;
 use stevedore_status::{error_diagnostic, error_info, note_message, note_of, status_of};
+use stevedore_types::diagnostic::Remedies;
 use stevedore_types::ids::{FileIndex, JobId, TransactionId};
 use stevedore_types::{Error, Result};
 use tokio::time::timeout;
@@ -34,6 +35,7 @@ use crate::connection_options::ConnectionOptions;
 
 /// The minimum interval between two responses of a watch.
 const WATCH_EVERY: Duration = Duration::from_millis(500);
+const MAX_FILE_PAGE: usize = 10_000;
 
 /// The header with the id of a transaction. `SubmitJob` runs a COPY in it if it can, and then responds with the header too.
 /// `WatchJob` shows a job as that transaction sees it: committed, once it is prepared.
@@ -187,7 +189,7 @@ impl Jobs {
         let view = rights.view();
         let id: JobId = request.job_id.parse()?;
         let job = seen_job(&rights, id)?.ok_or_else(|| unknown(id))?;
-        let limit = page_size(request.page_size, 1_000, 10_000);
+        let limit = page_size(request.page_size, 1_000, MAX_FILE_PAGE);
         let mut files = Vec::new();
         let (in_skipped, place) = match request.page_token.strip_prefix('s') {
             Some(token) => (true, token_number(token)?),
@@ -234,6 +236,27 @@ fn requested_job(rights: &Rights, request: &v1::GetJobRequest) -> Result<JobId> 
         (id, _) => id.parse()?,
     };
     Ok(id)
+}
+
+/// The remedies in a job's error, its notes and the errors of its first files. They may quote values.
+pub(crate) fn remedies(rights: &Rights, id: JobId) -> Result<Remedies> {
+    let view = &**rights.view();
+    let job = seen_job(rights, id)?.ok_or_else(|| unknown(id))?;
+    if !row_values::may_see_of_job(rights, id)? {
+        return Ok(Remedies::default());
+    }
+    let mut remedies = job.error.as_ref().map_or_else(Remedies::default, Error::remedies);
+    for note in jobs::job_notes(view, &job)? {
+        remedies.add_all(&note.diagnostic.remedies);
+    }
+    let files =
+        if job.errors > 0 { jobs::file_statuses(view, &job, None, MAX_FILE_PAGE)? } else { Vec::new() };
+    for file in files.iter().filter(|file| !file.first_error.is_empty()) {
+        if let Some(diagnostic) = jobs::file_diagnostic(view, id, file.file)? {
+            remedies.add_all(&diagnostic.remedies);
+        }
+    }
+    Ok(remedies)
 }
 
 fn redacted(rights: &Rights, job: &Job) -> Result<(Job, JobSpec)> {

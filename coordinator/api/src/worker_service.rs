@@ -28,7 +28,7 @@ use stevedore_state::ledger::{Checksums, LedgerChange};
 use stevedore_state::warnings::{Finding, Findings};
 use stevedore_state::worker_groups::worker_group;
 use stevedore_status::{diagnosed_error_of, diagnostic_of, error_info, query_notes, status_of};
-use stevedore_types::diagnostic::Note;
+use stevedore_types::diagnostic::{Diagnostic, Note, Remedies};
 use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -322,6 +322,7 @@ impl WorkerSessions {
             || Error::internal("a slice failed without a reason"),
             |info| diagnosed_error_of(info, failed.diagnostic.as_ref()),
         );
+        let error = error.with_remedies(&Remedies::decode(&failed.remedies));
         let error = crate::withheld::without_values(&self.replica, attempt.slice.job, error);
         if failed.given_back {
             tracing::info!(%attempt, "a stopping worker returned a slice");
@@ -366,7 +367,7 @@ fn diagnostics_of(job: JobId, files: &[v1::FileReport], of_query: &v1::QueryNote
             && notes.len() < jobs::MAX_NOTES
             && notes.iter().all(|note| note.text != file.note)
         {
-            notes.push(Note::new(diagnostic_of(diagnostic), &file.note));
+            notes.push(Note::new(with_remedies(diagnostic, file, &file.note), &file.note));
         }
     }
     let mut unreported = query_notes::by_file(of_query);
@@ -387,9 +388,15 @@ fn diagnostics_of(job: JobId, files: &[v1::FileReport], of_query: &v1::QueryNote
     }
     notes.extend(query_notes::shown(of_query));
     let error = |file: &v1::FileReport| {
-        Some((FileIndex(file.file), file.part, diagnostic_of(file.error_diagnostic.as_ref()?)))
+        let diagnostic = with_remedies(file.error_diagnostic.as_ref()?, file, &file.first_error);
+        Some((FileIndex(file.file), file.part, diagnostic))
     };
     jobs::JobDiagnostics { job, notes, errors: files.iter().filter_map(error).collect(), findings }
+}
+
+/// The diagnostic of a `text` in the report on a `file`.
+fn with_remedies(message: &v1::Diagnostic, file: &v1::FileReport, text: &str) -> Diagnostic {
+    Diagnostic { remedies: Remedies::decode(&file.remedies).within(text), ..diagnostic_of(message) }
 }
 
 fn file_report(file: &v1::FileReport) -> Result<FileReport> {

@@ -2,20 +2,51 @@
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::diagnostic::{Code, Diagnostic, FailedCast};
+use stevedore_types::diagnostic::{Code, Diagnostic, FailedCast, Remedies, Remedy};
 use stevedore_types::rejects::RejectCode;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::wording::counted;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
+use crate::changes::DECIMAL_WITHOUT_SCHEMA;
 use crate::errors::cut;
+use crate::json::floats::FLOATS_ONLY;
+use crate::json::unescape::{LONE_SURROGATE, LONE_SURROGATE_IN_FILE};
+use crate::ndjson::records::SEVERAL_OBJECTS;
+use crate::parse::Reason;
+use crate::parse::lossless::CUT_NANOSECONDS;
 use crate::spec::{DecodeSpec, DecodedBatch, RowError};
 
 /// The key of a batch's faults in the metadata of its schema. The released [`DecodedBatch`] cannot gain a field.
 const FAULTS_KEY: &str = "stevedore.faults";
+
+/// The reasons that suggest options. Parsers return constants, so that a bad value costs no allocation.
+const REASONS_WITH_OPTIONS: [(Reason, &str); 6] = [
+    (FLOATS_ONLY, "NULL_IF = ('NaN')"),
+    (LONE_SURROGATE, "ENCODING_ERROR_MODE = REPLACE"),
+    (LONE_SURROGATE_IN_FILE, "ENCODING_ERROR_MODE = REPLACE"),
+    (SEVERAL_OBJECTS, "TYPE = JSON"),
+    (CUT_NANOSECONDS, "STRICT = TRUE on the table"),
+    (DECIMAL_WITHOUT_SCHEMA, "BINARY_FORMAT = BASE64 CHANGE_VERSION = 2"),
+];
+
+static MISSING_FIELD_HINT: LazyLock<Remedy> =
+    LazyLock::new(|| remedy!("to load records that lack fields, set `MISSING_FIELD_AS = FIELD_DEFAULT`"));
+static TOO_FEW_FIELDS_HINT: LazyLock<Remedy> = LazyLock::new(|| {
+    remedy!(
+        "to set such rows aside, use `ON_ERROR = CONTINUE with REJECTS`, or skip a footer with SKIP_FOOTER; only if they \
+         lack their last fields, set `ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE`"
+    )
+});
+static TOO_MANY_FIELDS_HINT: LazyLock<Remedy> = LazyLock::new(|| {
+    remedy!(
+        "to drop the last fields of such rows, set `ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE`; if a header lacks \
+         its first name, skip it with SKIP_HEADER and load by position instead"
+    )
+});
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FaultKind {
@@ -56,8 +87,10 @@ pub struct Template {
     pub reason: String,
     /// The option that the reason or the advice suggests.
     pub option: Option<String>,
+    /// Those in the reason, and in advice that was plain text when it was added.
+    pub remedies: Remedies,
     /// Remedies, which follow the reason.
-    advice: Vec<String>,
+    advice: Vec<Remedy>,
     /// Whether the last remedy is a guess from a single line.
     pub has_line_advice: bool,
     pub is_invalid_utf8: bool,
@@ -101,12 +134,35 @@ impl Fault {
     }
 
     pub fn invalid_value(value: &str, ty: &impl fmt::Display, reason: &str) -> Self {
-        Self::of_cast(Some(cut(value).into_owned()), ty.to_string(), reason.to_owned(), None)
+        Self::of_cast(
+            Some(cut(value).into_owned()),
+            ty.to_string(),
+            reason.to_owned(),
+            None,
+            Remedies::default(),
+        )
     }
 
-    fn of_cast(value: Option<String>, ty: String, reason: String, option: Option<String>) -> Self {
-        let template = Template { kind: FaultKind::InvalidValue, ty, reason, option, ..Template::default() };
+    fn of_cast(
+        value: Option<String>,
+        ty: String,
+        reason: String,
+        option: Option<String>,
+        remedies: Remedies,
+    ) -> Self {
+        let template =
+            Template { kind: FaultKind::InvalidValue, ty, reason, option, remedies, ..Template::default() };
         Self { value, template: Arc::new(template) }
+    }
+
+    /// `hint` is the end of the reason.
+    #[must_use]
+    pub(crate) fn with_reason_hint(mut self, hint: Option<&Arc<Remedy>>) -> Self {
+        if let Some(hint) = hint {
+            self.option = hint.first_option().map(str::to_owned);
+            self.remedies.add(hint);
+        }
+        self
     }
 
     #[inline]
@@ -145,8 +201,8 @@ impl Fault {
     pub fn of_expression(error: &Error) -> Self {
         let text = error.message_with_context();
         match error.diagnostic().filter(|_| text.len() == error.message().len()).cloned() {
-            Some(Diagnostic { cast: Some(cast), value, option, .. }) => {
-                Self::of_cast(value, cast.to, cast.reason, option)
+            Some(Diagnostic { cast: Some(cast), value, option, remedies, .. }) => {
+                Self::of_cast(value, cast.to, cast.reason, option, remedies)
             }
             _ => Self::new(FaultKind::Expression, text),
         }
@@ -156,8 +212,8 @@ impl Fault {
     #[must_use]
     pub fn into_expression_fault(self) -> Self {
         let hinted = self.hint_and_option().map(|(_, option)| option.to_owned());
-        let Template { ty, option, reason, .. } = Arc::unwrap_or_clone(self.template);
-        Self::of_cast(self.value, ty, reason, option.or(hinted))
+        let Template { ty, option, reason, remedies, .. } = Arc::unwrap_or_clone(self.template);
+        Self::of_cast(self.value, ty, reason, option.or(hinted), remedies)
     }
 
     /// A failed cast keeps its own type.
@@ -175,7 +231,7 @@ impl Fault {
     }
 
     /// Adds a remedy, which replaces a guess from a single line.
-    pub fn advise(&mut self, text: impl Into<String>, option: Option<&str>) {
+    pub fn advise(&mut self, text: impl Into<Remedy>, option: Option<&str>) {
         if std::mem::take(&mut self.has_line_advice) {
             self.advice.pop();
             self.option = None;
@@ -188,7 +244,7 @@ impl Fault {
     pub fn explanation(&self) -> String {
         match self.kind {
             FaultKind::Undescribed => self.to_string(),
-            _ => self.advice.iter().fold(self.reason.clone(), |text, advice| text + "; " + advice),
+            _ => self.advice.iter().fold(self.reason.clone(), |text, advice| text + "; " + advice.text()),
         }
     }
 
@@ -207,34 +263,31 @@ impl Fault {
     }
 
     /// What to do if the fault fails a load and has no remedy of its own.
-    pub fn hint(&self) -> Option<&'static str> {
+    pub fn hint(&self) -> Option<&'static Remedy> {
         self.hint_and_option().map(|(hint, _)| hint)
     }
 
-    fn hint_and_option(&self) -> Option<(&'static str, &'static str)> {
+    fn hint_and_option(&self) -> Option<(&'static Remedy, &'static str)> {
         const ANY_COUNT: &str = "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE";
         match self.kind {
             _ if !self.advice.is_empty() => None,
-            FaultKind::MissingField => Some((
-                "to load records that lack fields, set MISSING_FIELD_AS = FIELD_DEFAULT",
-                "MISSING_FIELD_AS = FIELD_DEFAULT",
-            )),
-            FaultKind::TooFewFields => Some((
-                "to set such rows aside, use ON_ERROR = CONTINUE with REJECTS, or skip a footer with SKIP_FOOTER; only if they \
-                 lack their last fields, set ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE",
-                ANY_COUNT,
-            )),
-            FaultKind::TooManyFields => Some((
-                "to drop the last fields of such rows, set ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE; if a header lacks \
-                 its first name, skip it with SKIP_HEADER and load by position instead",
-                ANY_COUNT,
-            )),
+            FaultKind::MissingField => Some((&MISSING_FIELD_HINT, "MISSING_FIELD_AS = FIELD_DEFAULT")),
+            FaultKind::TooFewFields => Some((&TOO_FEW_FIELDS_HINT, ANY_COUNT)),
+            FaultKind::TooManyFields => Some((&TOO_MANY_FIELDS_HINT, ANY_COUNT)),
             _ => None,
         }
     }
 
     pub fn diagnostic(&self) -> Diagnostic {
-        let found = Diagnostic { value: self.value.clone(), ..Code::new(self.code().name()).into() };
+        let code = Code::new(self.code().name());
+        let mut found =
+            Diagnostic { value: self.value.clone(), remedies: self.remedies.clone(), ..code.into() };
+        for (reason, options) in REASONS_WITH_OPTIONS {
+            if self.reason.contains(reason) {
+                found.remedies.add(&Remedy::from_constant(reason, options));
+            }
+        }
+        let found = self.advice.iter().fold(found, Diagnostic::with_remedy);
         let found = self.column_name().into_iter().fold(found, Diagnostic::with_column);
         let option = self.option.as_deref().or(self.hint_and_option().map(|(_, option)| option));
         option.into_iter().fold(found, Diagnostic::with_option)
@@ -262,7 +315,7 @@ impl fmt::Display for Fault {
             (_, None, Some((number, name))) => write!(f, "column {number} ({name} {ty}): {reason}"),
             (_, None, None) => f.write_str(reason),
         }?;
-        self.advice.iter().try_for_each(|advice| write!(f, "; {advice}"))
+        self.advice.iter().try_for_each(|advice| write!(f, "; {}", advice.text()))
     }
 }
 

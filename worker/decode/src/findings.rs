@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::{Code, Note, Remedy};
 use stevedore_types::file_format::MissingFieldAs;
+use stevedore_types::remedy;
 
 use crate::binding::{Edges, Need, Sighting, Unbound};
 use crate::errors::{cut, some_names};
@@ -93,8 +94,8 @@ impl Finding {
 
     fn note(self, names: &BTreeSet<String>) -> Note {
         let (code, text) = self.describe();
-        let note = Note::new(code, format!("{text}: {}", some_names(names.iter().map(String::as_str))));
-        if self == Self::RowsInQuotes { note.with_option("QUOTE = NONE") } else { note }
+        let names = some_names(names.iter().map(String::as_str));
+        Note::suggesting(code, remedy!("{}: {}", Remedy::from_constant(text, "QUOTE = NONE"), names))
     }
 }
 
@@ -266,9 +267,15 @@ impl Findings {
 
     /// Reports a line at the end of a file, and the option that would skip it.
     pub(crate) fn add_unskipped_footer(&self, line: &str, option: &str) {
-        self.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, option, format!(
-                "the line '{line}' at the end of a file was read as a row; if it is a footer, use {option} and \
-                 load again with FORCE = TRUE ON_CHANGE = REPLACE (in a pipe, with ALTER PIPE … RELOAD)")));
+        self.add_note(Note::suggesting(
+            Code::POSSIBLE_TOTAL,
+            remedy!(
+                "the line '{}' at the end of a file was read as a row; if it is a footer, use `{}` and \
+                 load again with `FORCE = TRUE ON_CHANGE = REPLACE` (in a pipe, with ALTER PIPE … RELOAD)",
+                line,
+                option
+            ),
+        ));
     }
 
     pub(crate) fn set_footer(&self, footer: Vec<u8>) {

@@ -2,6 +2,7 @@
 //! arguments of public functions. Loads use [`Fault`] instead.
 
 use encoding_rs::Encoding;
+use stevedore_types::diagnostic::Remedy;
 use stevedore_types::rejects::RejectCode;
 use stevedore_types::sql_type::SqlType;
 
@@ -134,10 +135,12 @@ pub fn parts(message: &str) -> Parts<'_> {
 pub fn hint_for(message: &str) -> Option<&'static str> {
     let message = without_position(message);
     if message.starts_with("missing field '") && !message.contains("; ") {
-        return Fault::missing_field("").hint();
+        return Fault::missing_field("").hint().map(Remedy::text);
     }
     let (expected, found) = message.strip_prefix("expected ")?.split_once(", found ")?;
-    Fault::column_count(expected.split_once(" column")?.0.parse().ok()?, found.parse().ok()?).hint()
+    Fault::column_count(expected.split_once(" column")?.0.parse().ok()?, found.parse().ok()?)
+        .hint()
+        .map(Remedy::text)
 }
 
 /// The offset after `column 2 (b INT)` at the start of `text`. A name may contain `): ` too, but no type precedes that.

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::datatypes::{Field, Schema, SchemaRef};
-use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::{Code, Remedy};
 use stevedore_types::error::Error;
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::remedy;
 use stevedore_types::sql_type::SqlType;
 
 use crate::binding::{Contract, Need, Selection};
@@ -63,8 +64,12 @@ pub enum ExpectedColumns {
 }
 
 /// The hint for files whose columns differ.
-pub(crate) const MERGE_HINT: &str = "set MISSING_FIELD_AS = FIELD_DEFAULT in the file format to merge the columns of all files, or select \
-     only files that have the same columns";
+pub(crate) fn merge_hint() -> Remedy {
+    remedy!(
+        "set `MISSING_FIELD_AS = FIELD_DEFAULT` in the file format to merge the columns of all files, or select \
+     only files that have the same columns"
+    )
+}
 
 /// Settings of casts that come from the session or the statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -313,10 +318,10 @@ impl DecodeSpec {
             errors::some_names(wanted)
         ))
         .diagnosed(Code::UNRELATED_FILE)
-        .hint(match self.evolves {
-            _ if self.assumes_header() => "check the file and its format; a strict table expects a header, unless the format has PARSE_HEADER = FALSE",
-            true => "check the file and its format; if it belongs in this table, set ALLOW_UNRELATED_FILES = TRUE",
-            false => "check that this is the right file, or map its columns with COPY INTO t FROM (SELECT a, b FROM …)",
+        .suggest(match self.evolves {
+            _ if self.assumes_header() => remedy!("check the file and its format; a strict table expects a header, unless the format has `PARSE_HEADER = FALSE`"),
+            true => remedy!("check the file and its format; if it belongs in this table, set `ALLOW_UNRELATED_FILES = TRUE`"),
+            false => remedy!("check that this is the right file, or map its columns with COPY INTO t FROM (SELECT a, b FROM …)"),
         })
     }
 

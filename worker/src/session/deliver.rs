@@ -186,6 +186,7 @@ fn failed(slice: &SliceRef, failure: SliceFailure) -> SliceFailed {
         file: failure.file,
         given_back: false,
         diagnostic: Some(error_diagnostic(&failure.error)),
+        remedies: failure.error.remedies().encode(),
     }
 }
 

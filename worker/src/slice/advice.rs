@@ -12,9 +12,9 @@ use stevedore_files::infer::detect_file;
 use stevedore_files::read::{FileEvent, WorkerResources, is_fault_of_file};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
-use stevedore_types::Error;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::{Error, remedy};
 
 use super::copy::Ready;
 use super::unreadable::is_unreadable;
@@ -22,10 +22,8 @@ use crate::transform::BadRow;
 
 /// For invalid bytes beyond the part of a file that is examined.
 fn encoding_advice(fault: &Fault) -> Option<Note> {
-    let option = "ENCODING = 'windows-1252'";
-    let advice = format!("if the file has another encoding, specify it, as in {option}");
-    (fault.is_invalid_utf8 && !fault.has_line_advice)
-        .then(|| Note::suggesting(Code::FORMAT_GUESS, option, advice))
+    let advice = remedy!("if the file has another encoding, specify it, as in `ENCODING = 'windows-1252'`");
+    (fault.is_invalid_utf8 && !fault.has_line_advice).then(|| Note::suggesting(Code::FORMAT_GUESS, advice))
 }
 /// Regular expressions have no negation, so the pattern lists the endings other than `fest`.
 const MANIFEST_ADVICE: &str = "it is a Redshift manifest: skip it with PATTERN = '.*([^t]|[^s]t|[^e]st|[^f]est)', or load \
@@ -80,6 +78,7 @@ impl FormatAdvisor {
                     && (advice.diagnostic.option.is_none() || advice.diagnostic.option != first.fault.option)
                 {
                     first.fault.advise(advice.text, advice.diagnostic.option.as_deref());
+                    first.fault.remedies.add_all(&advice.diagnostic.remedies);
                 }
                 Ready::Rows(rows)
             }
@@ -132,22 +131,22 @@ impl FormatAdvisor {
         match found.unfit {
             // A damaged Parquet file is binary data too.
             Some(_) if !self.format.kind.is_text() && found.look.likely_encoding.is_some() => None,
-            Some(unfit) if self.format.has_fields() => Some(Note::new(Code::NOT_TABULAR, unfit.to_string())),
+            Some(unfit) if self.format.has_fields() => Some(unfit.note()),
             _ => found.advice(&self.format).map(|advice| self.with_stated_header(advice)),
         }
     }
 
     /// For a strict table, SKIP_HEADER counts the header too, unless the format states PARSE_HEADER.
-    fn with_stated_header(&self, mut advice: Note) -> Note {
+    fn with_stated_header(&self, advice: Note) -> Note {
         if self.format.parse_header
             && !self.format.is_explicit("PARSE_HEADER")
-            && let Some(options) = &mut advice.diagnostic.option
+            && let Some(options) = &advice.diagnostic.option
             && options.contains("SKIP_HEADER")
             && !options.contains("PARSE_HEADER")
+            && let Some(cause) = advice.text.strip_suffix(options)
         {
-            for text in [options, &mut advice.text] {
-                text.push_str(" PARSE_HEADER = TRUE");
-            }
+            let text = remedy!("{}`{} PARSE_HEADER = TRUE`", cause, options);
+            return Note::suggesting(advice.diagnostic.code, text);
         }
         advice
     }
@@ -177,7 +176,9 @@ impl FormatAdvisor {
 
 fn advised(error: &Error, advice: Note) -> Error {
     let code = if error.has_code(&Code::UNRELATED_FILE) { Code::UNRELATED_FILE } else { Code::FILE_ERROR };
-    error
-        .with_text(format!("{}; {advice}", error.message_with_context()))
-        .diagnosed(Diagnostic { option: advice.diagnostic.option, ..code.into() })
+    error.with_text(format!("{}; {advice}", error.message_with_context())).diagnosed(Diagnostic {
+        option: advice.diagnostic.option,
+        remedies: advice.diagnostic.remedies,
+        ..code.into()
+    })
 }

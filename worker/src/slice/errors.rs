@@ -5,7 +5,7 @@ use stevedore_proto::v1::{ErrorMode, FileOutcome, FileReport, FileTask, OnError,
 use stevedore_status::{diagnostic_message, file_note};
 use stevedore_types::Error;
 use stevedore_types::diagnostic::warnings::OnWarning;
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
 use stevedore_types::file_format::FormatKind;
 
 use super::SliceFailure;
@@ -89,7 +89,7 @@ impl ErrorPolicy {
         self.fail_at.is_some_and(|limit| self.seen >= limit)
     }
 
-    fn failure(&self, file: &mut FileState, found: FileError, hint: Option<&str>) -> SliceFailure {
+    fn failure(&self, file: &mut FileState, found: FileError, hint: Option<&Remedy>) -> SliceFailure {
         let place = match found.line {
             0 => format!("file '{}'", file.name),
             line => format!("file '{}', {} {line}", file.name, self.unit),
@@ -98,7 +98,7 @@ impl ErrorPolicy {
         let error = Error::bad_data(&found.message).context(place).diagnosed(diagnostic);
         file.first_error = Some(found);
         SliceFailure {
-            error: hint.into_iter().fold(error, Error::hint),
+            error: hint.cloned().into_iter().fold(error, Error::suggest),
             permanent: true,
             file: Some(file.report()),
         }
@@ -125,6 +125,7 @@ impl FileError {
             Some(diagnostic) => diagnostic.clone(),
             None => Code::FILE_ERROR.into(),
         };
+        let diagnostic = Diagnostic { remedies: error.remedies(), ..diagnostic };
         Self { line: 0, message: error.to_string(), diagnostic }
     }
 }
@@ -333,6 +334,7 @@ impl FileState {
             first_error: first.map(|error| error.message.clone()).unwrap_or_default(),
             first_error_line: first.map_or(0, |error| error.line),
             error_diagnostic: first.map(|error| diagnostic_message(&error.diagnostic)),
+            remedies: first.map(|error| error.diagnostic.remedies.encode()).unwrap_or_default(),
             lines: self.lines,
             part: self.part,
             checksum: self.checksum,

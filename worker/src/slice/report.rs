@@ -65,7 +65,9 @@ impl SliceReport {
             let is_good =
                 file.part == 0 && file.errors == 0 && file.first_error.is_empty() && file.note.is_empty();
             let size = if is_good { GOOD_FILE_BYTES } else { FILE_BYTES + texts };
-            let size = size + bound_notes(&mut file.warnings);
+            // The command may have a remedy twice: in the note and in the first error.
+            let remedies: usize = file.remedies.iter().map(|remedy| 2 * json_bytes(remedy)).sum();
+            let size = size + bound_notes(&mut file.warnings) + remedies;
             make_room(&mut chunk, &mut bytes, size + file.checksum.map_or(0, |_| CHECKSUM_BYTES));
             chunk.files.push(file);
         }

@@ -1,9 +1,9 @@
 //! The notes in file reports, and ON_WARNING = ABORT. [`super::whole_files`] implements SKIP_FILE.
 
 use stevedore_proto::v1::{FileNote, FileOutcome, FileReport};
-use stevedore_status::{diagnostic_message, diagnostic_of};
+use stevedore_status::{diagnostic_message, diagnostic_of, file_note};
 use stevedore_types::diagnostic::warnings::{OnWarning, WarningAction};
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::{Code, Note, Remedies};
 
 use super::SliceFailure;
 
@@ -16,6 +16,17 @@ pub(super) fn note_of(note: &FileNote) -> Note {
 
 pub(super) fn code_of(note: &FileNote) -> &str {
     note.diagnostic.as_ref().map_or("", |diagnostic| &diagnostic.code)
+}
+
+pub(super) fn add_note(report: &mut FileReport, note: &Note) {
+    report.warnings.push(file_note(note));
+    add_remedies(report, &note.diagnostic.remedies);
+}
+
+pub(super) fn add_remedies(report: &mut FileReport, remedies: &Remedies) {
+    let mut all = Remedies::decode(&report.remedies);
+    all.add_all(remedies);
+    report.remedies = all.encode();
 }
 
 /// The errors that count towards the limit of ON_ERROR.
@@ -39,6 +50,7 @@ pub(super) fn add_part(file: &mut FileReport, part: &FileReport) {
         }
         _ => part.warnings.contains(note),
     };
+    add_remedies(file, &Remedies::decode(&part.remedies));
     if part.rows > 0 {
         file.warnings.retain(|note| !is_of_missing(note) || is_confirmed(note));
     }
@@ -68,7 +80,7 @@ pub(super) fn abort_for(on_warning: &OnWarning, name: &str, report: &FileReport)
     let mut notes: Vec<_> = report.warnings.iter().map(note_of).collect();
     // This one is not a fault of the file, and would still abort the load after its remedy.
     notes.retain(|note| note.diagnostic.code != Code::STALE_KEYED_TABLE);
-    let error = on_warning.check(&notes).err()?;
+    let error = on_warning.check(&notes).err()?.with_remedies(&Remedies::decode(&report.remedies));
     let file = FileReport {
         errors: report.errors + 1,
         first_error: error.message().to_owned(),

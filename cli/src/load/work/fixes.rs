@@ -46,7 +46,7 @@ impl Work<'_> {
             // If the search fails, the load still has its own error.
             let Ok((Some(outcome), files)) = self.unless_interrupted(search).await else { break };
             let LoadFix::Applied { change, warnings } = outcome else {
-                let hint = outcome.hint().as_deref().map(hints::with_flags);
+                let hint = outcome.hint().map(|hint| hints::with_flags(hint.text()));
                 return ended.map_err(|error| hint.into_iter().fold(error, Error::hint));
             };
             for note in [change].into_iter().chain(warnings) {

@@ -5,8 +5,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::codes::{CODES, Severity};
-use super::{Code, Diagnostic, Note};
-use crate::{Error, Result};
+use super::setting::Setting;
+use super::{Code, Diagnostic, Note, Remedy};
+use crate::{Error, Result, remedy};
 
 const LEVEL_5_CODES: [Code; 4] =
     [Code::FIRST_VALUES, Code::REPEATED_SNAPSHOT, Code::DOUBTFUL_DIALECT, Code::UNSAFE_CHANGES];
@@ -121,21 +122,30 @@ impl OnWarning {
     /// The error of a load that a note stops.
     pub fn abort_error(&self, note: &Note) -> Error {
         let diagnostic = Diagnostic { code: Code::WARNING_ABORT, ..note.diagnostic.clone() };
-        Error::bad_data(self.cause(note)).diagnosed(diagnostic.with_value(note.diagnostic.code.as_str()))
+        Error::bad_data(self.cause(note))
+            .diagnosed(diagnostic.with_value(note.diagnostic.code.as_str()))
+            .with_remedy(&self.exception(&note.diagnostic.code).unwrap_or_default())
     }
 
     /// The error message for a note that this applies to.
     pub fn cause(&self, note: &Note) -> String {
         let code = &note.diagnostic.code;
+        match self.exception(code) {
+            Some(remedy) => format!("held for {}: {note}; {}", code.as_str(), remedy.text()),
+            None => format!("{} under ON_WARNING = {}: {note}", code.as_str(), self.action),
+        }
+    }
+
+    /// How to accept a warning that stops the load only because the table is strict.
+    fn exception(&self, code: &Code) -> Option<Remedy> {
         if !self.is_strict || !self.codes.is_empty() {
-            return format!("{} under ON_WARNING = {}: {note}", code.as_str(), self.action);
+            return None;
         }
         let mut accepting = self.clone();
         accepting.except.push(code.clone());
-        format!(
-            "held for {}: {note}; to turn off this check, use ON_WARNING = {accepting} in the COPY",
-            code.as_str()
-        )
+        let setting = Setting::new("ON_WARNING", accepting.to_string());
+        let phrase = Remedy::from_phrase(format!("ON_WARNING = {accepting} in the COPY"), setting);
+        Some(remedy!("to turn off this check, use {}", phrase))
     }
 }
 

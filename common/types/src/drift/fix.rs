@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::statements::{copy_clauses, format_options, table_statements};
 use crate::checksum::Checksum;
-use crate::diagnostic::Note;
+use crate::diagnostic::{Note, Remedy};
 use crate::file_identity::OnChange;
 use crate::sql_type::SqlType;
-use crate::{Error, Result, quote};
+use crate::{Error, Result, quote, remedy};
 
 /// A problem's cause has to stay readable.
 const MAX_QUESTIONS_IN_SUMMARY: usize = 3;
@@ -258,19 +258,19 @@ pub enum LoadFix {
 
 impl LoadFix {
     /// The questions and their likeliest answers, for the error of the COPY. `None` if no change loads the file.
-    pub fn hint(&self) -> Option<String> {
+    pub fn hint(&self) -> Option<Remedy> {
         if let Self::Held { table, fix } = self
             && let Some(question) = fix.questions.iter().find(|question| question.lacks_recommendation)
         {
-            let mut hint = format!("{} Correct the file", question.text);
+            let mut hint = remedy!("{} Correct the file", question.text);
             for Answer { text, changes } in question.answers.iter().filter(|answer| !answer.dismisses()) {
                 let steps = describe_steps(format_options(changes), &table_statements(table, changes));
-                hint += &format!(", or {text}; for that, {steps}");
+                hint = remedy!("{}, or {}; for that, {}", hint, text, steps);
             }
             return Some(hint);
         }
         let (summary, options, statements) = self.likeliest()?;
-        Some(format!("{summary} For the likeliest answer, {}", describe_steps(options, &statements)))
+        Some(remedy!("{} For the likeliest answer, {}", summary, describe_steps(options, &statements)))
     }
 
     /// As [`Self::hint`], but as lines of SQL that precede the COPY.
@@ -295,10 +295,11 @@ impl LoadFix {
     }
 }
 
-fn describe_steps(format_options: Option<String>, statements: &[String]) -> String {
-    let mut steps = Vec::from_iter(format_options.map(|options| format!("add {options} to the file format")));
-    if !statements.is_empty() {
-        steps.push(format!("run {}", statements.join("; ")));
+fn describe_steps(format_options: Option<String>, statements: &[String]) -> Remedy {
+    match (format_options, statements.join("; ")) {
+        (Some(options), sql) if sql.is_empty() => remedy!("add `{}` to the file format", options),
+        (Some(options), sql) => remedy!("add `{}` to the file format, and run {}", options, sql),
+        (None, sql) if sql.is_empty() => Remedy::default(),
+        (None, sql) => remedy!("run {}", sql),
     }
-    steps.join(", and ")
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::diagnostic::Code;
+use crate::diagnostic::setting::Settings;
 use crate::sql_type::SqlType;
 
 /// For each column.
@@ -120,8 +121,8 @@ pub struct Misfits {
     pub has_nulls: bool,
     /// Some are of none of these kinds.
     pub has_text: bool,
-    /// Format options that read some of that text as numbers or dates, as written in SQL.
-    pub notations: Vec<String>,
+    /// Format options that read some of that text as numbers or dates.
+    pub notations: Vec<Settings>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,9 +183,9 @@ impl Misfits {
         });
     }
 
-    pub fn add_notation(&mut self, options: &str) {
-        if self.notations.len() < MAX_NOTATIONS && self.notations.iter().all(|known| known != options) {
-            self.notations.push(options.to_owned());
+    pub fn add_notation(&mut self, options: &Settings) {
+        if self.notations.len() < MAX_NOTATIONS && !self.notations.contains(options) {
+            self.notations.push(options.clone());
         }
     }
 

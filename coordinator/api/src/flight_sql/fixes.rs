@@ -16,6 +16,10 @@ pub enum FixRequest {
         sql: String,
         file: String,
     },
+    /// Returns the `Remedies` in the error and the notes of a job, and in the errors of its files.
+    GetRemedies {
+        job_id: String,
+    },
     /// Returns the `SampleProfile` of files. `format` is a list of options with a TYPE.
     Profile {
         location: String,
@@ -50,6 +54,9 @@ impl FixRequest {
             Self::List => json!(Monitor::new(engine).fixes(&handle.who).await?),
             Self::FixCopy { sql, file } => {
                 json!(engine.fix_failed_copy(&StatementHandle { sql, ..handle }, &file).await?)
+            }
+            Self::GetRemedies { job_id } => {
+                json!(crate::job_service::remedies(&engine.rights(&handle.who).await?, job_id.parse()?)?)
             }
             Self::Profile { location, pattern, format, records_per_file } => {
                 json!(engine.profile_sample(&handle, location, pattern, &format, records_per_file).await?)

@@ -117,7 +117,7 @@ pub(super) async fn fix(user: User, Path(id): Path<String>) -> ActionResult {
         return retry(user, Path(id)).await;
     }
     let fix = outcome.script().ok_or_else(|| match outcome.hint() {
-        Some(choices) => Error::conflict("no change is recommended for this file").hint(choices),
+        Some(choices) => Error::conflict("no change is recommended for this file").suggest(choices),
         None => Error::conflict("no change of the table or its format loads this file")
             .hint("only files for strict tables get fixes"),
     })?;

@@ -7,8 +7,8 @@ mod renames;
 mod tests;
 mod values;
 
-use stevedore_parser::script::token_ranges;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::setting::{Setting, Settings};
 use stevedore_types::drift::{Answer, Change, Fix, Profile, Question};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::OnChange;
@@ -73,7 +73,9 @@ pub fn decide(profile: &Profile, situation: &Situation<'_>) -> Option<Fix> {
 pub fn layout_question(profile: &Profile, reason: &str) -> Option<Question> {
     let stop = profile.stop.as_ref()?;
     let options = stop.options.as_deref().unwrap_or_default();
-    let Some(changes) = format_changes(options, &LAYOUT_OPTIONS) else {
+    let Some(changes) =
+        Settings::parse(options).and_then(|options| format_changes(&options, &LAYOUT_OPTIONS))
+    else {
         return (stop.code == Code::COLUMN_COUNT).then(|| uneven_rows_question(reason));
     };
     let answer = Answer::new(format!("read this and all later files with {options}"), changes);
@@ -163,17 +165,14 @@ pub fn repeated_snapshot_question(loaded: Vec<String>, is_older: bool) -> Questi
     question
 }
 
-/// `None` unless `options` is a list such as `A = 'x' B = TRUE`, of allowed names.
-pub fn format_changes(options: &str, allowed: &[&str]) -> Option<Vec<Change>> {
-    let tokens = token_ranges(options).ok()?;
+/// `None` unless there are options, and all have allowed names.
+fn format_changes(options: &Settings, allowed: &[&str]) -> Option<Vec<Change>> {
     let mut changes = Vec::new();
-    for assignment in tokens.chunks(3) {
-        let [name, equals, value] = assignment else { return None };
-        let option = options[name.clone()].to_ascii_uppercase();
-        if &options[equals.clone()] != "=" || !allowed.contains(&option.as_str()) {
+    for Setting { name, value } in &options.0 {
+        if !allowed.contains(&name.as_ref()) {
             return None;
         }
-        changes.push(Change::SetFormat { option, value: options[value.clone()].to_owned() });
+        changes.push(Change::SetFormat { option: name.to_string(), value: value.to_string() });
     }
     (!changes.is_empty()).then_some(changes)
 }

@@ -159,8 +159,11 @@ fn rejected_values() {
         digits: Some(Digits { whole, scale, are_integers }),
         ..base.clone()
     };
-    let notation =
-        |options: &str| Misfits { has_text: true, notations: vec![options.to_owned()], ..base.clone() };
+    let notation = |options: &str| Misfits {
+        has_text: true,
+        notations: Vec::from_iter(Settings::parse(options)),
+        ..base.clone()
+    };
     let marker = Misfits { markers: ["NA".to_owned()].into(), ..base.clone() };
     for (columns, traits, misfits, expected) in [
         ("a BIGINT", "", number(1, 2, false), "1: MODIFY a DECIMAL(38, 4)"),
@@ -205,7 +208,7 @@ fn a_key_or_partition_column_becomes_text_only_by_the_last_answer() {
     let base = Misfits { column: "a".to_owned(), ..Misfits::default() };
     let word = Misfits { has_text: true, ..base.clone() };
     let marker = Misfits { markers: ["NA".to_owned()].into(), ..base.clone() };
-    let notation = Misfits { notations: vec!["DATE_ORDER = DMY".to_owned()], ..word.clone() };
+    let notation = Misfits { notations: vec![Settings(vec![Setting::DAY_FIRST])], ..word.clone() };
     let too_fine =
         Misfits { digits: Some(Digits { whole: 1, scale: 30, are_integers: false }), ..base.clone() };
     for (columns, traits, misfits, first, has_recommendation, effect) in [

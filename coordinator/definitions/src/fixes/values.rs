@@ -1,5 +1,6 @@
 //! The changes for values that their columns reject. The columns with the same kind of values share one question.
 
+use stevedore_types::diagnostic::setting::{Setting, Settings};
 use stevedore_types::drift::{Answer, Change, Digits, Fix, Misfits, Question};
 use stevedore_types::merged_type::MAX_DIGITS;
 use stevedore_types::schema::{Column, converts_to, widens_to};
@@ -14,11 +15,11 @@ const BIGINT_DIGITS: u32 = 18;
 const NUMBER_OPTIONS: [&str; 3] = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "CURRENCY_SYMBOL"];
 const DATE_OPTIONS: [&str; 3] = ["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
 /// Notations that read some of the same text differently. A hint names only one of them.
-const RIVALS: [(&str, &str); 4] = [
-    ("DATE_ORDER = DMY", "DATE_ORDER = MDY"),
-    ("THOUSANDS_SEPARATOR = ','", "DECIMAL_SEPARATOR = ','"),
-    ("DECIMAL_SEPARATOR = ','", "DECIMAL_SEPARATOR = '.'"),
-    ("DECIMAL_SEPARATOR = ','", "THOUSANDS_SEPARATOR = ','"),
+const RIVALS: [(Setting, Setting); 4] = [
+    (Setting::DAY_FIRST, Setting::MONTH_FIRST),
+    (Setting::THOUSANDS_COMMA, Setting::DECIMAL_COMMA),
+    (Setting::DECIMAL_COMMA, Setting::DECIMAL_POINT),
+    (Setting::DECIMAL_COMMA, Setting::THOUSANDS_COMMA),
 ];
 const REWRITE: &str = ", which rewrites the table";
 
@@ -199,10 +200,10 @@ fn notation_answers(cases: &[Case<'_>], allowed: &[&str], situation: &Situation<
     };
     let mut affected = situation.table.columns.iter().filter(is_affected);
     let is_unanimous = affected.all(|column| cases.iter().any(|(other, _)| other.id == column.id));
-    let mut candidates: Vec<&str> = Vec::new();
+    let mut candidates: Vec<Settings> = Vec::new();
     for options in cases.iter().flat_map(|(_, found)| &found.notations) {
-        let rivals = RIVALS.iter().filter(|(hinted, _)| hinted == options).map(|(_, rival)| *rival);
-        for candidate in [options.as_str()].into_iter().chain(rivals) {
+        let rivals = RIVALS.into_iter().filter(|(hinted, _)| options.0 == std::slice::from_ref(hinted));
+        for candidate in [options.clone()].into_iter().chain(rivals.map(|(_, rival)| Settings(vec![rival]))) {
             if !candidates.contains(&candidate) {
                 candidates.push(candidate);
             }
@@ -210,7 +211,7 @@ fn notation_answers(cases: &[Case<'_>], allowed: &[&str], situation: &Situation<
     }
     let mut answers = Vec::new();
     for options in candidates {
-        let Some(mut changes) = format_changes(options, allowed) else { continue };
+        let Some(mut changes) = format_changes(&options, allowed) else { continue };
         let reads_differently = changes.iter().any(|change| {
             matches!(change, Change::SetFormat { option, .. } if option == "DECIMAL_SEPARATOR" || situation.format.is_explicit(option))
         });

@@ -5,6 +5,7 @@
 //! options with the statement.
 
 use serde::{Deserialize, Serialize};
+pub use stevedore_types::diagnostic::setting::options;
 use stevedore_types::file_format::{FormatKind, Records};
 use stevedore_types::{Error, Result};
 
@@ -209,58 +210,6 @@ fn merged_value(option: &str, first: &str, second: &str) -> Option<String> {
         }
         _ => None,
     }
-}
-
-/// Splits a list of options into upper-case names and values as written. Returns `None` if it is malformed.
-pub fn options(text: &str) -> Option<Vec<(String, &str)>> {
-    let mut found = Vec::new();
-    let mut rest = text.trim_start();
-    while !rest.is_empty() {
-        let name_end =
-            rest.find(|c: char| !(c.is_ascii_alphanumeric() || c == '_')).filter(|end| *end > 0)?;
-        let name = rest[..name_end].to_ascii_uppercase();
-        let value = rest[name_end..].trim_start().strip_prefix('=')?;
-        let value = value.strip_prefix('>').unwrap_or(value).trim_start();
-        let end = value_end(value)?;
-        found.push((name, &value[..end]));
-        rest = value[end..].trim_start();
-        rest = rest.strip_prefix(',').unwrap_or(rest).trim_start();
-    }
-    Some(found)
-}
-
-/// Returns the end offset of a value, which is a string, a parenthesized list or a word.
-fn value_end(value: &str) -> Option<usize> {
-    match value.chars().next()? {
-        '\'' => string_end(value),
-        '(' => {
-            let mut at = 1;
-            loop {
-                match value[at..].chars().next()? {
-                    ')' => return Some(at + 1),
-                    '\'' => at += string_end(&value[at..])?,
-                    c => at += c.len_utf8(),
-                }
-            }
-        }
-        _ => {
-            let end = value.find(|c: char| c.is_whitespace() || c == ',').unwrap_or(value.len());
-            (end > 0).then_some(end)
-        }
-    }
-}
-
-fn string_end(value: &str) -> Option<usize> {
-    let mut chars = value.char_indices().skip(1).peekable();
-    while let Some((at, c)) = chars.next() {
-        match c {
-            '\\' => drop(chars.next()),
-            '\'' if chars.peek().is_some_and(|(_, next)| *next == '\'') => drop(chars.next()),
-            '\'' => return Some(at + 1),
-            _ => {}
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use arrow::datatypes::SchemaRef;
 use arrow::ipc;
 use bytes::Bytes;
 use stevedore_types::error::{Error, Result};
+use stevedore_types::remedy;
 
 use super::message::{
     BatchMessage, Dictionaries, Frame, Kind, MAX_METADATA, damaged, frame, head, parse, schema,
@@ -92,7 +93,7 @@ pub fn read_tail(size: u64, tail: &[u8]) -> Result<Tail> {
     let Some((rest, end)) = tail.split_last_chunk::<END_BYTES>().filter(|(_, end)| end.ends_with(MAGIC))
     else {
         return Err(not_arrow("it does not end with ARROW1")
-            .hint("use TYPE = ARROW_STREAM if it is a stream; otherwise the file is truncated or has another format"));
+            .suggest(remedy!("use `TYPE = ARROW_STREAM` if it is a stream; otherwise the file is truncated or has another format")));
     };
     let length = i32::from_le_bytes([end[0], end[1], end[2], end[3]]);
     let length = usize::try_from(length).ok().filter(|length| *length <= MAX_METADATA);

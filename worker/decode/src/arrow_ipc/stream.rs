@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::datatypes::SchemaRef;
 use bytes::{Bytes, BytesMut};
 use stevedore_types::error::{Error, Result};
+use stevedore_types::remedy;
 
 use super::file::batch;
 use super::message::{BatchMessage, Dictionaries, Frame, Kind, damaged, frame, head, parse, schema};
@@ -80,7 +81,8 @@ impl StreamSplitter {
     fn next_message(&mut self, batches: &mut Vec<BatchMessage>) -> Result<bool> {
         let part = format!("message {} of the Arrow stream", self.messages + 1);
         if self.messages == 0 && self.buffer.starts_with(b"ARROW1") {
-            return Err(Error::bad_data("not an Arrow stream but an Arrow file").hint("use TYPE = ARROW"));
+            return Err(Error::bad_data("not an Arrow stream but an Arrow file")
+                .suggest(remedy!("use `TYPE = ARROW`")));
         }
         let (start, metadata) = match frame(&self.buffer) {
             Some(Frame::Message { frame, metadata }) => (frame, metadata),

@@ -1,5 +1,6 @@
 //! Sorts the bad rows of a file into its profile, by the kind of change that would load them.
 
+use stevedore_types::diagnostic::setting::Settings;
 use stevedore_types::drift::{Misfits, Profile, Stop};
 use stevedore_types::sql_type::SqlType;
 
@@ -53,6 +54,6 @@ fn add_value(misfits: &mut Misfits, shown: &str, ty: &SqlType, options: Option<&
         misfits.has_times = true;
     } else {
         misfits.has_text = true;
-        options.into_iter().for_each(|options| misfits.add_notation(options));
+        options.and_then(Settings::parse).iter().for_each(|options| misfits.add_notation(options));
     }
 }

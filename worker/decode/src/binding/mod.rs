@@ -15,7 +15,7 @@ mod selection;
 mod tests;
 mod whole_rows;
 
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 pub use self::contract::Contract;
 pub(crate) use self::contract::Need;
@@ -117,17 +117,20 @@ impl Binding {
         if let Some(explanation) = self.unbound(fields, spec).explain_required(spec) {
             return Err(Error::bad_data(format!("column '{name}' needs a value, but {explanation}")));
         }
-        let values = if spec.format.kind.is_delimited() { "NULL or FIELD_DEFAULT" } else { "FIELD_DEFAULT" };
-        let mut hint =
-            format!("use MISSING_FIELD_AS = {values} in the file format to fill in missing columns");
+        let fill = match spec.format.kind.is_delimited() {
+            true => remedy!("`MISSING_FIELD_AS = NULL` or FIELD_DEFAULT"),
+            false => remedy!("`MISSING_FIELD_AS = FIELD_DEFAULT`"),
+        };
+        let mut hint = remedy!("use {} in the file format to fill in missing columns", fill);
         if spec.of_table && !self.unread.is_empty() {
-            hint = format!(
-                "if it was renamed, add its new name with ALTER TABLE … MODIFY COLUMN … ALIASES ('…'); otherwise {hint}"
+            hint = remedy!(
+                "if it was renamed, add its new name with ALTER TABLE … MODIFY COLUMN … ALIASES ('…'); otherwise {}",
+                hint
             );
         }
         let message =
             format!("column '{name}' is not in the file, which has: {}", some_names(fields.iter().copied()));
-        Err(Error::bad_data(message).hint(hint))
+        Err(Error::bad_data(message).suggest(hint))
     }
 }
 

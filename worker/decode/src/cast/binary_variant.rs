@@ -87,7 +87,7 @@ pub(super) fn to_json(array: &ArrayRef, zone: Zone, rejects: &mut Vec<Reject>) -
         texts.append_option(written.is_ok().then_some(&writer.out));
         if let Err(error) = written {
             let reason = error.message().to_owned().into();
-            rejects.push(Reject { row, value: "(binary)".to_owned(), reason, option: None });
+            rejects.push(Reject { row, value: "(binary)".to_owned(), reason, hint: None });
         }
     }
     Ok(Arc::new(texts.finish()))

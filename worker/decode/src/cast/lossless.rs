@@ -56,12 +56,12 @@ pub(super) fn without_changed(
     let mut mask = vec![false; values.len()];
     for row in shortened {
         mask[row] = true;
-        rejects.push(Reject { row, option: None, value: show(before, row), reason: SHORTENED.into() });
+        rejects.push(Reject { row, hint: None, value: show(before, row), reason: SHORTENED.into() });
     }
     for row in changed {
         mask[row] = true;
         let reason = would_change(to, &show(&values, row), env.options.inferred).into();
-        rejects.push(Reject { row, option: None, value: show(before, row), reason });
+        rejects.push(Reject { row, hint: None, value: show(before, row), reason });
     }
     compute::nullif(&values, &BooleanArray::from(mask)).map_err(arrow_error)
 }

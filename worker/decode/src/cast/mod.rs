@@ -18,6 +18,7 @@ mod variant;
 mod wide_decimal;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
@@ -27,6 +28,7 @@ pub use matrix::check;
 pub(crate) use matrix::{counts_time, dropped_fields, matched_by_position, missing_fields, tuple_plan};
 pub use source::natural_type;
 pub(crate) use source::{INTERVAL_EXTENSION, UUID_EXTENSION};
+use stevedore_types::diagnostic::Remedy;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::sql_type::SqlType;
 pub(crate) use wide_decimal::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
@@ -97,13 +99,12 @@ pub fn cast_with_faults(
     let values = convert(array, from, to, &Env::new(options)?, &mut rejects)?;
     sort_and_dedup_rejects(&mut rejects);
     let mut last: Option<Fault> = None;
-    let typed = |Reject { row, mut value, reason, option }: Reject| {
-        last.take_if(|last| last.reason != reason || last.option != option);
+    let typed = |Reject { row, mut value, reason, hint }: Reject| {
+        last.take_if(|last| last.reason != reason);
         let similar = last.get_or_insert_with(|| {
             let mut fault = Fault::invalid_value("", to, &reason);
             fault.column = context.map(|context| (context.column_number, context.column_name.clone()));
-            fault.option = option;
-            fault
+            fault.with_reason_hint(hint.as_ref())
         });
         if let Cow::Owned(shown) = cut(&value) {
             value = shown;
@@ -135,8 +136,8 @@ struct Reject {
     row: usize,
     value: String,
     reason: Cow<'static, str>,
-    /// The option that the reason suggests.
-    option: Option<String>,
+    /// The end of the reason, if it suggests options.
+    hint: Option<Arc<Remedy>>,
 }
 
 /// Context shared by all kernels.
@@ -208,7 +209,7 @@ fn convert_plain(
     match (from_type, to) {
         (SqlType::Variant, SqlType::Variant) => Ok(array.clone()),
         (SqlType::String, SqlType::Variant) => text::to_variant(array, env, rejects),
-        (_, SqlType::Variant) => Ok(std::sync::Arc::new(crate::variant::to_json(array, from, env.options)?)),
+        (_, SqlType::Variant) => Ok(Arc::new(crate::variant::to_json(array, from, env.options)?)),
         (SqlType::Variant, _) => variant::from_variant(array, to, env, rejects),
         (SqlType::String, _) => text::from_text(array, to, env, rejects),
         (_, SqlType::String) => text::to_text(array, from, from_type, env, rejects),
@@ -314,7 +315,7 @@ fn reject_new_nulls(before: &dyn Array, after: &dyn Array, reason: &'static str,
     }
     for row in 0..before.len() {
         if after.is_null(row) && before.is_valid(row) {
-            rejects.push(Reject { row, option: None, value: show(before, row), reason: reason.into() });
+            rejects.push(Reject { row, hint: None, value: show(before, row), reason: reason.into() });
         }
     }
 }

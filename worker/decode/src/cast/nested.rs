@@ -74,7 +74,7 @@ fn lift(
         }
         let number = position - offsets[row] + 1;
         let reason = format!("{what} {number}: {}", reject.reason).into();
-        rejects.push(Reject { row, option: None, value: reject.value, reason });
+        rejects.push(Reject { row, hint: None, value: reject.value, reason });
     }
 }
 
@@ -151,7 +151,7 @@ fn list_to_vector(
             match reason {
                 None => values.extend_from_slice(&children.values()[start..end]),
                 Some(reason) => {
-                    rejects.push(Reject { row, option: None, value: show(list, row), reason: reason.into() });
+                    rejects.push(Reject { row, hint: None, value: show(list, row), reason: reason.into() });
                     good = false;
                 }
             }
@@ -191,7 +191,7 @@ fn map_to_map(
     let keys = convert(&keys, key_field, key, env, &mut inner)?;
     for row in (0..keys.len()).filter(|row| keys.is_null(*row)) {
         // Pushed after any reject that made the key NULL, because `sort_and_dedup_rejects` keeps the first.
-        inner.push(Reject { row, option: None, value: String::new(), reason: "it is NULL".into() });
+        inner.push(Reject { row, hint: None, value: String::new(), reason: "it is NULL".into() });
     }
     lift(inner, map.offsets(), base, map.nulls(), "key", rejects);
     let mut inner = Vec::new();

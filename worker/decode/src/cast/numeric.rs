@@ -44,7 +44,7 @@ pub(super) fn map<S: ArrowPrimitiveType, T: ArrowPrimitiveType>(
         let mut valid = vec![true; array.len()];
         for (row, reason) in refused {
             valid[row] = false;
-            rejects.push(Reject { row, option: None, value: show(array, row), reason: reason.into() });
+            rejects.push(Reject { row, hint: None, value: show(array, row), reason: reason.into() });
         }
         NullBuffer::union(array.nulls(), Some(&NullBuffer::new(BooleanBuffer::from(valid))))
     };

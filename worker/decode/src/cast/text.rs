@@ -52,7 +52,7 @@ impl WithParser for Strings<'_> {
                 Ok(value) => *slot = value,
                 Err(reason) => {
                     let reason = parser.in_words(text.as_bytes(), reason);
-                    rejects.push(Reject { row, option: None, value: cut(text).into_owned(), reason });
+                    rejects.push(Reject { row, hint: None, value: cut(text).into_owned(), reason });
                 }
             }
         }
@@ -90,9 +90,9 @@ pub(super) fn from_text(
         let mut known = ColumnHints::default();
         for reject in rejects[first..].iter_mut().take(if is_from_file { hints } else { 0 }) {
             let text = strings.value(reject.row).as_bytes();
-            if let Some((reason, option)) = known.explain(text, to, &reject.reason, &rules.notation).cloned()
-            {
-                (reject.reason, reject.option) = (reason.into(), option);
+            if let Some(hint) = known.explain(text, to, &reject.reason, &rules.notation) {
+                reject.reason = hint.text().to_owned().into();
+                reject.hint = Some(Arc::clone(hint));
             }
         }
         return Ok(values);
@@ -123,7 +123,7 @@ fn binary(strings: &StringArray, format: Option<BinaryFormat>, rejects: &mut Vec
         if let Some(Err(reason)) = decoded {
             rejects.push(Reject {
                 row,
-                option: None,
+                hint: None,
                 value: cut(strings.value(row)).into_owned(),
                 reason: reason.into(),
             });
@@ -143,7 +143,7 @@ fn booleans(strings: &StringArray, rejects: &mut Vec<Reject>) -> ArrayRef {
             Ok(value) => *slot = value,
             Err(reason) => {
                 let value = cut(strings.value(row)).into_owned();
-                rejects.push(Reject { row, option: None, value, reason: reason.into() });
+                rejects.push(Reject { row, hint: None, value, reason: reason.into() });
             }
         }
     }
@@ -181,7 +181,7 @@ fn map_to_json(
                 if let Some(rejects) = &mut rejects {
                     rejects.push(Reject {
                         row,
-                        option: None,
+                        hint: None,
                         value: cut(text).into_owned(),
                         reason: reason.into(),
                     });
@@ -267,7 +267,7 @@ fn binary_to_text(array: &BinaryArray, rejects: &mut Vec<Reject>) -> Result<Arra
                 builder.append_null();
                 let bytes = array.value(row);
                 let value = hex::encode(&bytes[..bytes.len().min(64)]);
-                rejects.push(Reject { row, option: None, value, reason: "the bytes are not UTF-8".into() });
+                rejects.push(Reject { row, hint: None, value, reason: "the bytes are not UTF-8".into() });
             }
         }
     }

@@ -150,7 +150,7 @@ fn binary(json: &StringArray, format: Option<BinaryFormat>, rejects: &mut Vec<Re
 }
 
 fn reject(row: usize, value: &str, reason: &'static str) -> Reject {
-    Reject { row, option: None, value: cut(value).into_owned(), reason: reason.into() }
+    Reject { row, hint: None, value: cut(value).into_owned(), reason: reason.into() }
 }
 
 /// Calls `take` with the JSON of each row of an accepted kind, including such JSON inside a string. Other rows become NULL or

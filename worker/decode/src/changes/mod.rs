@@ -20,7 +20,12 @@ use stevedore_types::sql_type::SqlType;
 
 pub use self::delimited::envelope_positions;
 pub use self::full_load::{empty_full_load_note, examine_full_load};
+use crate::parse::Reason;
 use crate::spec::{ColumnSource, DecodeSpec, OutputColumn};
+
+pub(crate) const DECIMAL_WITHOUT_SCHEMA: Reason = "a decimal in Base64 needs its schema; write Avro or Parquet, or set \
+    decimal.handling.mode=string on the connector, or state BINARY_FORMAT = BASE64 CHANGE_VERSION = 2 if the column has the \
+    source's scale";
 
 /// The fields that every record gains.
 pub const FIELDS: [(&str, SqlType); 3] = [

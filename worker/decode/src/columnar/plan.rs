@@ -19,7 +19,7 @@ use crate::errors::cut;
 use crate::findings::Finding;
 use crate::names::{NameIndex, name_unnamed};
 use crate::rescue::RescuedColumns;
-use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT, OmittedColumns, OutputColumn};
+use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, OmittedColumns, OutputColumn, merge_hint};
 
 /// The immutable mapping between a file's columns and the requested ones.
 pub(crate) struct ColumnPlan {
@@ -215,7 +215,7 @@ fn check_columns(columns: &[FileColumn], expected: &ExpectedColumns, case_sensit
             let ty = new.natural_type().map_or_else(|_| String::new(), |ty| format!(" ({ty})"));
             let message =
                 format!("column '{}'{ty} is not in file '{of}', which defines the columns of *", new.name);
-            Err(Error::bad_data(message).hint(MERGE_HINT))
+            Err(Error::bad_data(message).suggest(merge_hint()))
         }
     }
 }
@@ -234,7 +234,7 @@ fn check_type(column: &FileColumn, wanted: &SqlType, of: &str) -> Result<()> {
         "column '{}' is {natural} here but {wanted} in file '{of}', and that type cannot hold all of its values",
         column.name
     );
-    Err(Error::bad_data(message).hint(MERGE_HINT))
+    Err(Error::bad_data(message).suggest(merge_hint()))
 }
 
 /// Reports nested fields that only a file's column or only the n-th output has, or that match under other names.

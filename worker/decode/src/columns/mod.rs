@@ -140,16 +140,11 @@ impl UnparsedValues {
         if last_column.is_some_and(|(number, name)| *number != column.number || *name != column.name) {
             *self = Self::default();
         }
-        let (reason, option) = match self.hints.explain(value, &column.ty, reason, &column.notation) {
-            Some((reason, option)) => (reason.as_str(), option.as_deref()),
-            None => (reason, None),
-        };
-        self.last.take_if(|last| last.reason != reason || last.option.as_deref() != option);
-        let similar = self.last.get_or_insert_with(|| {
-            let mut fault = column.invalid_value(b"", reason);
-            fault.option = option.map(str::to_owned);
-            fault
-        });
+        let hint = self.hints.explain(value, &column.ty, reason, &column.notation);
+        let reason = hint.map_or(reason, |hint| hint.text());
+        self.last.take_if(|last| last.reason != reason);
+        let similar =
+            self.last.get_or_insert_with(|| column.invalid_value(b"", reason).with_reason_hint(hint));
         similar.with_value(Some(cut(&lossy_head(value)).into_owned()))
     }
 }

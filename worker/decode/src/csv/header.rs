@@ -8,7 +8,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 
 use stevedore_types::diagnostic::Note;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::cells::{CsvCells, FieldRules};
 use super::dialect::Dialect;
@@ -20,7 +20,7 @@ use crate::charset::BOM;
 use crate::errors::some_names;
 use crate::names::NameIndex;
 use crate::rescue::RescuedFields;
-use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT};
+use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, merge_hint};
 
 const MAX_FIELDS: usize = 100_000;
 
@@ -329,7 +329,7 @@ fn check_assumed_header(names: &[&str], spec: &DecodeSpec) -> Result<()> {
         "the first line ({}) may be a header or a row",
         some_names(names.iter().copied())
     ))
-    .hint("set PARSE_HEADER = TRUE or PARSE_HEADER = FALSE in the file format"))
+    .suggest(remedy!("set `PARSE_HEADER = TRUE` or `PARSE_HEADER = FALSE` in the file format")))
 }
 
 /// Spreadsheets pad a header with unnamed fields.
@@ -364,7 +364,7 @@ fn left_out(
         (Some(of), Some(new)) => Err(Error::bad_data(format!(
             "column '{new}' is not in file '{of}', which defines the columns of *"
         ))
-        .hint(MERGE_HINT)),
+        .suggest(merge_hint())),
         (None, Some(new)) if spec.evolves => Err(Error::invalid(format!(
             "column '{new}' is not in the table, and was not in any of the files when the load started"
         ))

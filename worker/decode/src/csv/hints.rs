@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use stevedore_types::file_format::{FileFormat, FormatKind, quoted};
+use stevedore_types::remedy;
 
 use super::dialect::{Dialect, Ending};
 use super::report_lines::{footer_pattern, is_rule, starts_like_footer};
@@ -94,7 +95,7 @@ impl RecordHints<'_> {
             looks_like(fault, "a rule", "SKIP_RULE_LINES = TRUE", "");
         } else if fault.kind == FaultKind::Quotes && format.field_delimiter != "," {
             fault.advise(
-                "if quotes are ordinary characters in this file, use QUOTE = NONE",
+                remedy!("if quotes are ordinary characters in this file, use `QUOTE = NONE`"),
                 Some("QUOTE = NONE"),
             );
         } else if number > 1
@@ -113,6 +114,6 @@ impl RecordHints<'_> {
 }
 
 fn looks_like(fault: &mut Fault, what: &str, option: &str, alternative: &str) {
-    fault.advise(format!("the line looks like {what}: use {option}{alternative}"), Some(option));
+    fault.advise(remedy!("the line looks like {}: use `{}`{}", what, option, alternative), Some(option));
     fault.has_line_advice = true;
 }

@@ -3,6 +3,7 @@
 //! The header must show them at every delimiter, and the rows at most, so that a single value keeps its own space.
 
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::remedy;
 use stevedore_types::sql_type::SqlType;
 
 use super::dialect::Dialect;
@@ -97,11 +98,15 @@ pub(crate) fn padding_note(unpadding: &Dialect, layout: &Layout, spec: &DecodeSp
         return None;
     }
     let text = if spec.contract.rules.removes_padding {
-        "the file has spaces beside its delimiters, which are removed because the table's earlier files had none; set \
-         TRIM_SPACE = TRUE to confirm that, or FALSE to keep them"
+        remedy!(
+            "the file has spaces beside its delimiters, which are removed because the table's earlier files had none; set \
+         `TRIM_SPACE = TRUE` to confirm that, or FALSE to keep them"
+        )
     } else {
-        "the file has spaces beside its delimiters, which become part of its strings; set TRIM_SPACE = FALSE to confirm that, \
+        remedy!(
+            "the file has spaces beside its delimiters, which become part of its strings; set `TRIM_SPACE = FALSE` to confirm that, \
          or TRUE to remove them in later loads"
+        )
     };
-    Some(Note::suggesting(Code::PADDED_FIELDS, "TRIM_SPACE = TRUE", text))
+    Some(Note::new(Code::PADDED_FIELDS, text).with_option("TRIM_SPACE = TRUE"))
 }

@@ -3,7 +3,7 @@
 use regex::Regex;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{Compression, FileFormat};
-use stevedore_types::{Error, Result, path_pattern};
+use stevedore_types::{Error, Result, path_pattern, remedy};
 
 use crate::errors::{cut, member, some_names};
 use crate::findings::Findings;
@@ -188,7 +188,9 @@ impl Selection {
         {
             let error =
                 Error::bad_data(format!("the archive starts with a large side file, {}", member(first)));
-            return Err(error.hint("skip it with MEMBER_PATTERN = '.*'").diagnosed(Code::CONTAINER_ERROR));
+            return Err(error
+                .suggest(remedy!("skip it with `MEMBER_PATTERN = '.*'`"))
+                .diagnosed(Code::CONTAINER_ERROR));
         }
         self.has_selected |= !is_archive;
         Ok(true)
@@ -256,8 +258,8 @@ impl Selection {
         let formats = [*first_format, format].into_iter().flatten();
         let wanted = formats.min_by_key(|format| matches!(*format, JSON | "xml") != self.expects_json);
         Err(Error::bad_data(format!("its file type differs from that of {}", member(first)))
-            .hint(format!(
-                "select the data with MEMBER_PATTERN = '(?i).*[.]{}([.].*)?'",
+            .suggest(remedy!(
+                "select the data with `MEMBER_PATTERN = '(?i).*[.]{}([.].*)?'`",
                 wanted.unwrap_or_default()
             ))
             .diagnosed(Code::CONTAINER_ERROR))
@@ -272,8 +274,8 @@ impl Selection {
         let example = names.iter().min_by_key(|name| side_file_word(&name.to_lowercase()).is_some());
         let Some(example) = example.filter(|_| !self.has_selected) else { return Ok(()) };
         Err(Error::bad_data(format!("{problem}: {}", some_names(names.iter().map(String::as_str))))
-            .hint(format!(
-                "select members by their whole path, as in MEMBER_PATTERN = '{}'",
+            .suggest(remedy!(
+                "select members by their whole path, as in `MEMBER_PATTERN = '{}'`",
                 pattern_for(example)
             ))
             .diagnosed(Code::CONTAINER_ERROR))

@@ -1,9 +1,9 @@
 //! Identifies codecs, archives and binary formats by the first bytes of a stream.
 
 use encoding_rs::Encoding;
-use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::{Code, Remedy};
 use stevedore_types::file_format::{Compression, FormatKind};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result, remedy};
 
 use super::codecs::Codec;
 use super::framed::{LZ4_MAGIC, SNAPPY_MAGIC, is_skippable_frame};
@@ -182,18 +182,27 @@ pub(super) fn refuse(head: &[u8], is_nested: bool) -> Result<()> {
     match binary_format(head) {
         Some(kind) if is_nested => Err(nested_binary(&format!("it contains {kind} data"), kind)),
         Some(FormatKind::Xlsx) => Err(Error::bad_data("it is an Excel workbook")
-            .hint("use TYPE = XLSX PARSE_HEADER = TRUE")
+            .suggest(remedy!("use `TYPE = XLSX PARSE_HEADER = TRUE`"))
             .diagnosed(Code::CONTAINER_ERROR)),
         _ => Ok(()),
     }
 }
 
 fn nested_binary(finding: &str, kind: FormatKind) -> Error {
-    let exception =
-        if kind == FormatKind::Parquet { ", except from gzip or zstd with TYPE = PARQUET" } else { "" };
-    Error::bad_data(format!(
-        "{finding}, but {kind} cannot be read from inside an archive or a compressed file{exception}"
-    ))
+    let exception = if kind == FormatKind::Parquet {
+        remedy!(", except from gzip or zstd with `TYPE = PARQUET`")
+    } else {
+        Remedy::default()
+    };
+    Error::from_remedy(
+        ErrorKind::BadData,
+        remedy!(
+            "{}, but {} cannot be read from inside an archive or a compressed file{}",
+            finding,
+            kind,
+            exception
+        ),
+    )
     .hint(EXTRACT)
     .diagnosed(Code::CONTAINER_ERROR)
 }

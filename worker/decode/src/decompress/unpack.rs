@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{Compression, FileFormat};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::archive::{Archive, Entries};
 use super::members::{Selection, is_tar_name};
@@ -83,7 +83,7 @@ impl Origin {
         if found != self.stated {
             let message = format!("it is {}, but COMPRESSION is {}", sniff::describe(found), self.stated);
             return Err(Error::bad_data(message)
-                .hint("use COMPRESSION = AUTO")
+                .suggest(remedy!("use `COMPRESSION = AUTO`"))
                 .diagnosed(Code::CONTAINER_ERROR));
         }
         Ok(found)

@@ -650,7 +650,7 @@ impl<'a> Records<'a> {
 }
 
 const NOT_AN_OBJECT: Reason = "not an object";
-const SEVERAL_OBJECTS: Reason = "the line has several objects; use TYPE = JSON to read them";
+pub(crate) const SEVERAL_OBJECTS: Reason = "the line has several objects; use TYPE = JSON to read them";
 
 pub(crate) fn is_null(record: &[u8]) -> bool {
     record.trim_ascii() == b"null"

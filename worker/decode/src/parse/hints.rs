@@ -1,8 +1,12 @@
 //! Suggests the format options that read a field which failed to parse. Each suggestion is first tried on the value.
 
+use std::sync::Arc;
+
+use stevedore_types::diagnostic::Remedy;
 use stevedore_types::file_format::{
     BinaryFormat, DateOrder, DecimalSeparator, FileFormat, FormatKind, quoted,
 };
+use stevedore_types::remedy;
 use stevedore_types::sql_type::SqlType;
 
 use super::amount::{
@@ -21,34 +25,31 @@ use crate::errors::VALUE_CHARS;
 #[derive(Debug, Default)]
 pub(crate) struct ColumnHints {
     /// The text, its reason and the result.
-    last: Option<(Vec<u8>, String, Hint)>,
+    last: Option<(Vec<u8>, String, Arc<Remedy>)>,
 }
 
 impl ColumnHints {
-    /// If there is a hint, returns the reason why a field is invalid followed by the hint, and the option that it suggests.
+    /// If there is a hint, returns the reason why a field is invalid followed by the hint.
     pub(crate) fn explain(
         &mut self,
         text: &[u8],
         ty: &SqlType,
         reason: &str,
         notation: &Notation,
-    ) -> Option<&Hint> {
+    ) -> Option<&Arc<Remedy>> {
         if !self.last.as_ref().is_some_and(|(known, why, _)| known == text && why == reason) {
-            let (hint, option) = hint(text, ty, reason, notation)?;
-            self.last = Some((text.to_vec(), reason.to_owned(), (format!("{reason}; {hint}"), option)));
+            let explanation = remedy!("{}; {}", reason, hint(text, ty, reason, notation)?);
+            self.last = Some((text.to_vec(), reason.to_owned(), Arc::new(explanation)));
         }
         self.last.as_ref().map(|(.., hint)| hint)
     }
 }
 
-/// A text, and the first option that it suggests.
-type Hint = (String, Option<String>);
-
-fn suggest(option: &str, purpose: &str) -> Hint {
-    (format!("use {option} {purpose}"), Some(option.to_owned()))
+fn read_with(options: &str) -> Remedy {
+    remedy!("use `{}` to read it", options)
 }
 
-pub(super) fn hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation) -> Option<Hint> {
+pub(super) fn hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation) -> Option<Remedy> {
     let kind = notation.source?;
     let text = std::str::from_utf8(text).ok()?;
     let is_bad_date =
@@ -57,20 +58,19 @@ pub(super) fn hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation)
     let is_no_date = is_zero_date(value) || matches!(value, "00000000" | "infinity" | "-infinity" | "NaT");
     if is_missing(value) || is_bad_date && is_no_date {
         // Whether the field was quoted is no longer known, so the hint covers both cases.
-        return Some(suggest(&null_if_option([text], kind == FormatKind::Csv), "to read it as NULL"));
+        return Some(remedy!("use `{}` to read it as NULL", null_if_option([text], kind == FormatKind::Csv)));
     }
     match reason {
         _ if is_bad_date => date_hint(value.as_bytes(), ty, notation),
-        AMBIGUOUS => Some(suggest(
-            "DECIMAL_SEPARATOR = ','",
-            "if the point separates thousands, and otherwise DECIMAL_SEPARATOR = '.'",
+        AMBIGUOUS => Some(remedy!(
+            "use `DECIMAL_SEPARATOR = ','` if the point separates thousands, and otherwise `DECIMAL_SEPARATOR = '.'`"
         )),
         INVALID_DIGIT | INVALID_NUMBER | NOT_GROUPED if ty.is_numeric() && value.len() <= VALUE_CHARS => {
             number_hint(value, ty, notation)
         }
         _ if *ty == SqlType::Binary && text.len().is_multiple_of(4) => {
             let decoded = parse_binary(text.as_bytes(), BinaryFormat::Base64, &mut Vec::new());
-            decoded.ok().map(|()| suggest("BINARY_FORMAT = BASE64", "to read it"))
+            decoded.ok().map(|()| read_with("BINARY_FORMAT = BASE64"))
         }
         _ => None,
     }
@@ -80,7 +80,7 @@ fn allows(notation: &Notation, option: &str) -> bool {
     notation.source.is_some_and(|kind| FileFormat::allowed_options(kind).contains(&option))
 }
 
-fn date_hint(text: &[u8], ty: &SqlType, notation: &Notation) -> Option<Hint> {
+fn date_hint(text: &[u8], ty: &SqlType, notation: &Notation) -> Option<Remedy> {
     let orders = [DateOrder::Dmy, DateOrder::Mdy].into_iter().filter(|order| is_date(text, *order).is_some());
     let mut options: Vec<String> = orders.map(|order| format!("DATE_ORDER = {order}")).collect();
     // A pattern that has the value's shape takes precedence over DATE_ORDER.
@@ -96,23 +96,23 @@ fn date_hint(text: &[u8], ty: &SqlType, notation: &Notation) -> Option<Hint> {
     }
     match options.as_slice() {
         [] => None,
-        [option] => Some(suggest(option, "to read it")),
+        [option] => Some(read_with(option)),
         [first, others @ ..] => {
-            Some(suggest(first, &format!("or {} to specify which number is the day", others.join(" or "))))
+            let choices =
+                others.iter().fold(remedy!("`{}`", first), |all, other| remedy!("{} or `{}`", all, other));
+            Some(remedy!("use {} to specify which number is the day", choices))
         }
     }
 }
 
-fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<Hint> {
+fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<Remedy> {
     let symbol = currency_in(text);
     let mut base = *used;
     if used.currency.as_bytes().is_empty() {
         base.currency = Currency::new(symbol)?;
     } else if !symbol.is_empty() && symbol.as_bytes() != used.currency.as_bytes() {
-        return Some((
+        return Some(remedy!(
             "its currency differs from CURRENCY_SYMBOL; load a column with several currencies as VARCHAR"
-                .to_owned(),
-            None,
         ));
     }
     // No separator explains a letter, and trying them all costs far more than loading a row.
@@ -144,7 +144,7 @@ fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<Hint> {
             |thousands| reading(Notation { separator: DecimalSeparator::Point, thousands, ..base });
         return reading(base)
             .or_else(|| [None, Some(',')].into_iter().find_map(with_point))
-            .map(|(options, _)| suggest(&options, "to read it"));
+            .map(|(options, _)| read_with(&options));
     }
     // Larger amounts in a column with `$5.00` usually have thousands separators.
     let first = used.thousands.or(text.contains('.').then_some(','));
@@ -155,11 +155,14 @@ fn number_hint(text: &str, ty: &SqlType, used: &Notation) -> Option<Hint> {
     let has_fractions = matches!(ty, SqlType::Float32 | SqlType::Float64 | SqlType::Decimal(_, 1..));
     let prefers_point = implies_decimal_point(text) || !has_fractions && text.contains(',');
     match (with_point, with_comma) {
-        (Some(one), Some(other)) if one.1 != other.1 && !prefers_point => Some(suggest(
-            &one.0,
-            &format!("to read it as {}, or {} to read it as {}", one.1, other.0, other.1),
+        (Some(one), Some(other)) if one.1 != other.1 && !prefers_point => Some(remedy!(
+            "use `{}` to read it as {}, or `{}` to read it as {}",
+            one.0,
+            one.1,
+            other.0,
+            other.1
         )),
-        (one, other) => one.or(other).map(|(options, _)| suggest(&options, "to read it")),
+        (one, other) => one.or(other).map(|(options, _)| read_with(&options)),
     }
 }
 
@@ -168,7 +171,10 @@ mod tests {
     use super::*;
 
     fn of(text: &str, ty: SqlType, reason: &str, kind: FormatKind) -> String {
-        hint(text.as_bytes(), &ty, reason, &Notation::of(&FileFormat::defaults(kind))).unwrap_or_default().0
+        hint(text.as_bytes(), &ty, reason, &Notation::of(&FileFormat::defaults(kind)))
+            .unwrap_or_default()
+            .text()
+            .to_owned()
     }
 
     #[test]

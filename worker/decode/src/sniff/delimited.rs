@@ -3,6 +3,7 @@
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::remedy;
 
 use super::content::Text;
 use super::records::{self, Record};
@@ -70,10 +71,9 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     if !is_fixed && !format.is_explicit("FIELD_DELIMITER") && is_column_of_decimals(text) {
         format.field_delimiter = ";".to_owned();
         set(&mut format, "FIELD_DELIMITER");
-        notes.push(guess(
-            "FIELD_DELIMITER = ','",
-            "commas are assumed to be decimal commas; use FIELD_DELIMITER = ',' to split fields at them",
-        ));
+        notes.push(guess(remedy!(
+            "commas are assumed to be decimal commas; use `FIELD_DELIMITER = ','` to split fields at them"
+        )));
     }
     let is_delimiter_known = is_fixed || format.is_explicit("FIELD_DELIMITER");
     let body = if is_whole { footer::without_likely_footer(text) } else { text };
@@ -176,10 +176,7 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         ));
     }
     if texts_begin_with_spaces(&format, text, below) {
-        notes.push(guess(
-            "TRIM_SPACE = TRUE",
-            "text values start with a space; use TRIM_SPACE = TRUE to remove it",
-        ));
+        notes.push(guess(remedy!("text values start with a space; use `TRIM_SPACE = TRUE` to remove it")));
     }
     let unfit = match is_fixed
         || is_log

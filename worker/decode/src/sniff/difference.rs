@@ -2,6 +2,7 @@
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind, quoted};
+use stevedore_types::remedy;
 
 use super::guesses::guess;
 use super::{Confidence, Detection, SniffResult, option_text, set};
@@ -37,7 +38,7 @@ fn advice(used: &FileFormat, look: &SniffResult, of_path: Option<&Note>) -> Opti
         (used, found) => used == found,
     };
     if !is_readable {
-        return Some(guess(found.to_string(), format!("the file looks like {}: {found}", found.kind)));
+        return Some(guess(remedy!("the file looks like {}: `{}`", found.kind, found)));
     }
     if used.record_path.is_empty()
         && found.record_path.is_empty()
@@ -57,7 +58,7 @@ fn advice(used: &FileFormat, look: &SniffResult, of_path: Option<&Note>) -> Opti
     let cause = names.iter().find_map(|name| cause(name, used, found))?;
     let options: Vec<String> = names.iter().map(|name| option_text(found, name)).collect();
     let options = options.join(" ");
-    Some(guess(&options, format!("{cause}: {options}")))
+    Some(guess(remedy!("{}: `{}`", cause, options)))
 }
 
 /// The detected format, adjusted to how the statement matches columns.

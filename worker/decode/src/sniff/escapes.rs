@@ -3,13 +3,16 @@
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::remedy;
 
 use super::evidence::needs_quotes;
 use super::records::Record;
 use super::set;
 use crate::sniff::guesses::guess;
 
-const KEPT_BACKSLASHES: &str = "backslashes are loaded as data; use TYPE = TSV to read them as escapes";
+fn kept_backslashes() -> Note {
+    guess(remedy!("backslashes are loaded as data; use `TYPE = TSV` to read them as escapes"))
+}
 
 /// The character after each backslash that is not itself escaped.
 fn escaped(text: &str) -> impl Iterator<Item = char> {
@@ -64,7 +67,7 @@ pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) -> Opt
             && !cells().any(|cell| needs_quotes(cell, format) || has_unescaped_path(&cell.text()))
             && escapes().any(|c| "nt".contains(c))
             && escapes().all(|c| "\\0nt".contains(c));
-        return may_be_escapes.then(|| guess("TYPE = TSV", KEPT_BACKSLASHES));
+        return may_be_escapes.then(kept_backslashes);
     }
     if !has_escapes {
         let may_be_escapes = has_tabs
@@ -72,22 +75,21 @@ pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) -> Opt
             && escapes().next().is_some()
             && escapes().all(|c| "0nrt'".contains(c))
             && !cells().any(|cell| has_unescaped_path(&cell.text()));
-        return may_be_escapes.then(|| guess("TYPE = TSV", KEPT_BACKSLASHES));
+        return may_be_escapes.then(kept_backslashes);
     }
     let has_nulls = cells().any(|cell| cell.text() == "\\N");
     let has_paths = cells().any(|cell| has_unescaped_path(&cell.text()));
     let has_unknown = escapes().any(|c| c.is_alphanumeric() && !"0NZabfnrtvx".contains(c));
     let is_open = format.escape.is_none();
     if is_open && if has_nulls { has_paths && has_unknown } else { has_paths || has_unknown } {
-        return (!has_unknown).then(|| guess("TYPE = TSV", KEPT_BACKSLASHES));
+        return (!has_unknown).then(kept_backslashes);
     }
     set_tsv(format);
-    let (code, option) = (
-        if has_paths { Code::GARBLED_TEXT } else { Code::FORMAT_GUESS },
-        r"TYPE = CSV FIELD_DELIMITER = '\t'",
+    let code = if has_paths { Code::GARBLED_TEXT } else { Code::FORMAT_GUESS };
+    let text = remedy!(
+        r"backslashes are assumed to be escapes; use `TYPE = CSV FIELD_DELIMITER = '\t'` to keep them"
     );
-    let text = format!("backslashes are assumed to be escapes; use {option} to keep them");
-    (is_open && (has_paths || !has_nulls)).then(|| Note::suggesting(code, option, text))
+    (is_open && (has_paths || !has_nulls)).then(|| Note::suggesting(code, text))
 }
 
 /// Whether there are apostrophes, and a backslash precedes each, as ClickHouse writes them.
@@ -142,6 +144,6 @@ pub(super) fn note(format: &FileFormat, text: &str) -> Option<Note> {
             matches!(c, '\\' | '\n' | '\r') || c == format.quote || format.field_delimiter.starts_with(c)
         });
     could_be_escapes.then(|| {
-        guess(r"ESCAPE = '\\'", r"backslashes are loaded as data; use ESCAPE = '\\' to read them as escapes")
+        guess(remedy!(r"backslashes are loaded as data; use `ESCAPE = '\\'` to read them as escapes"))
     })
 }

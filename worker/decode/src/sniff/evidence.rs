@@ -4,6 +4,7 @@
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::remedy;
 
 use super::cells::Class;
 use super::escapes;
@@ -93,15 +94,12 @@ pub(super) fn notes(format: &FileFormat, header: Option<&Record<'_>>, rows: &[Re
     }
     let mut notes: Vec<Note> = proven
         .iter()
-        .map(|option| Note::suggesting(Code::REQUIRED_OPTION, option, format!("the values show {option}")))
+        .map(|option| Note::suggesting(Code::REQUIRED_OPTION, remedy!("the values show `{}`", option)))
         .collect();
     notes.extend(word_note(format, &columns));
     notes.extend(empty_lines_note(format, &columns, rows));
     if has_backslash_n && may_be_text && !format.is_explicit("NULL_DISPLAY") {
-        notes.push(guess(
-            "NULL_DISPLAY = ''",
-            r"\N is read as NULL; use NULL_DISPLAY = '' to keep it as text",
-        ));
+        notes.push(guess(remedy!(r"\N is read as NULL; use `NULL_DISPLAY = ''` to keep it as text")));
     }
     notes
 }
@@ -126,12 +124,13 @@ fn empty_lines_note(format: &FileFormat, columns: &[Column], rows: &[Record<'_>]
     if format.kind != FormatKind::Csv || !format.comment_prefix.is_empty() || !rows.windows(2).any(is_apart) {
         return None;
     }
-    let text = "empty lines are skipped; if they are rows with NULL, use TYPE = TSV, which has no quotes";
+    let text =
+        remedy!("empty lines are skipped; if they are rows with NULL, use `TYPE = TSV`, which has no quotes");
     let has_quotes = rows.iter().flat_map(|row| &row.cells).any(|cell| cell.is_quoted());
     Some(if column.has_text || has_quotes {
         Note::new(Code::FORMAT_GUESS, text)
     } else {
-        guess(EMPTY_LINES_AS_NULL, text)
+        guess(text).with_option(EMPTY_LINES_AS_NULL)
     })
 }
 
@@ -145,7 +144,11 @@ fn word_note(format: &FileFormat, columns: &[Column]) -> Option<Note> {
     });
     let (place, word) = words.next()?;
     let option = null_if_option([word], false);
-    let text =
-        format!("the word {word} in field {} is loaded as text; use {option} to read it as NULL", place + 1);
-    Some(guess(option, text))
+    let text = remedy!(
+        "the word {} in field {} is loaded as text; use `{}` to read it as NULL",
+        word,
+        place + 1,
+        option
+    );
+    Some(guess(text))
 }

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::remedy;
 
 use super::cells::{Class, class};
 use super::records::{Record, records};
@@ -128,9 +129,13 @@ pub(super) fn detect(
     notes.extend(possible_total(format, table, start, is_whole_table).map(|(total, option)| {
         let (which, line) =
             (if total.line == last.line { "the last line" } else { "a line at the end" }, total.shown());
-        let text =
-            format!("{which} ('{line}') may be data and is not skipped; if it is a total, use {option}");
-        Note::suggesting(Code::POSSIBLE_TOTAL, option, text)
+        let text = remedy!(
+            "{} ('{}') may be data and is not skipped; if it is a total, use `{}`",
+            which,
+            line,
+            option
+        );
+        Note::suggesting(Code::POSSIBLE_TOTAL, text)
     }));
     let (rows, footer) = table.split_at(start);
     if footer.is_empty() {
@@ -139,15 +144,14 @@ pub(super) fn detect(
     format.footer_pattern = pattern(rows, footer);
     set(format, "FOOTER_PATTERN");
     let shown = cut(footer.iter().find(|record| !is_spacer(record)).unwrap_or(last).text.trim());
-    notes.push(guess(
-        "SKIP_FOOTER = 0",
-        match footer.len() {
-            1 => format!("the last line ('{shown}') is skipped as a footer; use SKIP_FOOTER = 0 to read it"),
-            n => format!(
-                "the last {n} lines ('{shown}') are skipped as a footer; use SKIP_FOOTER = 0 to read them"
-            ),
-        },
-    ));
+    notes.push(guess(match footer.len() {
+        1 => remedy!("the last line ('{}') is skipped as a footer; use `SKIP_FOOTER = 0` to read it", shown),
+        n => remedy!(
+            "the last {} lines ('{}') are skipped as a footer; use `SKIP_FOOTER = 0` to read them",
+            n,
+            shown
+        ),
+    }));
     footer.len()
 }
 

@@ -1,7 +1,8 @@
 //! Notes on what detection skips or cannot be sure of. Each names the option that overrides the guess.
 
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::remedy;
 
 use super::non_tabular::stray_delimiter;
 use super::option_text;
@@ -13,20 +14,17 @@ use super::title::{has_usual_name, has_words, is_typed, skipped_table};
 /// A [`Separation::lead`] above this is considered certain.
 pub(super) const CLEAR_LEAD: f64 = 0.3;
 
-/// A note on a guess that `option` overrides.
-pub(super) fn guess(option: impl Into<String>, text: impl Into<String>) -> Note {
-    Note::suggesting(Code::FORMAT_GUESS, option, text)
+/// A note on a guess that the first option in `text` overrides.
+pub(super) fn guess(text: Remedy) -> Note {
+    Note::suggesting(Code::FORMAT_GUESS, text)
 }
 
 /// The note for a detected COMMENT_PREFIX.
 pub(super) fn comments(format: &FileFormat) -> Note {
-    guess(
-        "COMMENT_PREFIX = ''",
-        format!(
-            "lines that begin with {} are skipped as comments; use COMMENT_PREFIX = '' to load them",
-            format.comment_prefix
-        ),
-    )
+    guess(remedy!(
+        "lines that begin with {} are skipped as comments; use `COMMENT_PREFIX = ''` to load them",
+        format.comment_prefix
+    ))
 }
 
 /// The note for the first `skipped` records, or for records that are loaded although they look like a title. The text starts
@@ -39,29 +37,26 @@ pub(super) fn title(format: &FileFormat, records: &[Record<'_>], skipped: usize,
     if skipped > 0 {
         let shown = records.iter().find(|record| record.filled() > 0 && record.line < records[skipped].line);
         let shown = shown.map(|record| format!(" ('{}')", record.shown())).unwrap_or_default();
-        return Some(guess(
-            format!("SKIP_HEADER = {above}"),
-            match lines_before(skipped)? {
-                1 => format!("line 1{shown} is skipped as a title; use SKIP_HEADER = {above} to read it"),
-                lines => {
-                    format!(
-                        "lines 1 to {lines}{shown} are skipped as a title; use SKIP_HEADER = {above} to read them"
-                    )
-                }
-            },
-        ));
+        return Some(guess(match lines_before(skipped)? {
+            1 => remedy!("line 1{} is skipped as a title; use `SKIP_HEADER = {}` to read it", shown, above),
+            lines => {
+                remedy!(
+                    "lines 1 to {}{} are skipped as a title; use `SKIP_HEADER = {}` to read them",
+                    lines,
+                    shown,
+                    above
+                )
+            }
+        }));
     }
     let top = first_of_table(records);
     let kept = records[..top].iter().find(|record| record.filled() == 1 && has_words(record))?;
-    Some(guess(
-        format!("SKIP_HEADER = {}", lines_before(top)?),
-        format!(
-            "line {} ('{}') may be data and is not skipped; if it is a title, use SKIP_HEADER = {}",
-            above + kept.line,
-            kept.shown(),
-            lines_before(top)?
-        ),
-    ))
+    Some(guess(remedy!(
+        "line {} ('{}') may be data and is not skipped; if it is a title, use `SKIP_HEADER = {}`",
+        above + kept.line,
+        kept.shown(),
+        lines_before(top)?
+    )))
 }
 
 /// The warning for a table above the one that is read. If it is the larger one, the diagnostic has the line of the other.
@@ -77,25 +72,27 @@ fn other_table(format: &FileFormat, skipped: &[Record<'_>], read: &[Record<'_>],
     };
     Some(Note::new(
         Diagnostic::from(Code::SKIPPED_ROWS).with_line(if is_larger { second } else { 0 }),
-        format!(
-            "there are two tables, and the one in lines {first} to {last} ('{}') is skipped; use {option} to read it",
-            skipped[0].shown()
+        remedy!(
+            "there are two tables, and the one in lines {} to {} ('{}') is skipped; use `{}` to read it",
+            first,
+            last,
+            skipped[0].shown(),
+            option
         ),
     ))
 }
 
 /// The notes for detected FIELD_WIDTHS and the title above them.
 pub(super) fn fixed_width(format: &FileFormat, asked: Option<&FileFormat>) -> Vec<Note> {
-    let mut notes = vec![guess(
-        "FIELD_DELIMITER = ''",
-        "the columns are assumed to have fixed widths; use FIELD_DELIMITER = '' to load whole lines",
-    )];
+    let mut notes = vec![guess(remedy!(
+        "the columns are assumed to have fixed widths; use `FIELD_DELIMITER = ''` to load whole lines"
+    ))];
     if format.skip_header > asked.map_or(0, |asked| asked.skip_header) {
         let top = format.skip_header + 1;
-        notes.push(guess(
-            "SKIP_HEADER = 0",
-            format!("the text above line {top} is skipped as a title; use SKIP_HEADER = 0 to read it"),
-        ));
+        notes.push(guess(remedy!(
+            "the text above line {} is skipped as a title; use `SKIP_HEADER = 0` to read it",
+            top
+        )));
     }
     notes
 }
@@ -104,9 +101,8 @@ pub(super) fn fixed_width(format: &FileFormat, asked: Option<&FileFormat>) -> Ve
 pub(super) fn header(top: &Record<'_>, above: u64) -> Note {
     Note::suggesting(
         Code::HEADER_GUESS,
-        "PARSE_HEADER = FALSE",
-        format!(
-            "line {} ('{}') is assumed to be the header; use PARSE_HEADER = FALSE to load it as a row",
+        remedy!(
+            "line {} ('{}') is assumed to be the header; use `PARSE_HEADER = FALSE` to load it as a row",
             above + top.line,
             top.shown()
         ),
@@ -133,22 +129,23 @@ pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> V
         (
             "QUOTE",
             format.quote == '\'',
-            "apostrophes are assumed to be quotes; use QUOTE = '\"' to keep them",
+            remedy!("apostrophes are assumed to be quotes; use `QUOTE = '\"'` to keep them"),
         ),
         (
             "QUOTE",
             format.quoting_disabled,
-            "quotes are assumed to be ordinary characters; use QUOTE = '\"' if they enclose fields",
+            remedy!(
+                "quotes are assumed to be ordinary characters; use `QUOTE = '\"'` if they enclose fields"
+            ),
         ),
         (
             "ESCAPE",
             format.escape.is_some(),
-            "backslashes are assumed to be escapes; use ESCAPE = '' to keep them",
+            remedy!("backslashes are assumed to be escapes; use `ESCAPE = ''` to keep them"),
         ),
     ];
     let made = guesses.into_iter().filter(|(option, is_set, _)| *is_set && !is_asked(option));
-    made.map(|(option, _, note)| guess(if option == "QUOTE" { "QUOTE = '\"'" } else { "ESCAPE = ''" }, note))
-        .collect()
+    made.map(|(.., text)| guess(text)).collect()
 }
 
 /// The note for a first data row that has only words, words above numbers, or years above other numbers.
@@ -156,11 +153,7 @@ pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> O
     let mut names = top.cells.iter().enumerate().filter(|(_, cell)| may_be_name(&cell.text()));
     let has_only_names = top.filled() > 0 && names.clone().count() == top.filled();
     (has_only_names || has_years_as_names(top, below) || names.any(|(column, _)| is_typed(below, column))).then(|| {
-        Note::suggesting(Code::HEADER_GUESS, "PARSE_HEADER = TRUE", format!(
-            "line {} ('{}') is assumed to be a data row; use PARSE_HEADER = TRUE to read it as the header",
-            above + top.line,
-            top.shown()
-        ))
+        Note::suggesting(Code::HEADER_GUESS, remedy!("line {} ('{}') is assumed to be a data row; use `PARSE_HEADER = TRUE` to read it as the header", above + top.line, top.shown()))
     })
 }
 
@@ -191,10 +184,10 @@ pub(super) fn delimiter(format: &FileFormat, separation: &Separation, table: &[R
             true => stray_delimiter(table).filter(|(_, share)| *share >= 0.2)?.0,
             false => &separation.format.field_delimiter,
         };
-        return Some(guess(
-            option(other),
-            format!("each line is assumed to be a single value; use {} to split it", option(other)),
-        ));
+        return Some(guess(remedy!(
+            "each line is assumed to be a single value; use `{}` to split it",
+            option(other)
+        )));
     }
     // Empty fields lower a delimiter's score, but the same count on every line is not a coincidence.
     let is_regular =
@@ -207,28 +200,24 @@ pub(super) fn delimiter(format: &FileFormat, separation: &Separation, table: &[R
         Some(other) if is_close => (option(other), "for the next best candidate"),
         _ => (option(""), "to load whole lines"),
     };
-    Some(guess(
-        &other,
-        format!(
-            "the delimiter is assumed to be '{}'; use {other} {purpose}",
-            format.field_delimiter.escape_debug()
-        ),
-    ))
+    Some(guess(remedy!(
+        "the delimiter is assumed to be '{}'; use `{}` {}",
+        format.field_delimiter.escape_debug(),
+        other,
+        purpose
+    )))
 }
 
 /// The note for rows with different numbers of fields.
 pub(super) fn ragged(table: &[Record<'_>], above: u64) -> Option<Note> {
     let first = table.first()?;
     let other = table.iter().find(|record| record.cells.len() != first.cells.len())?;
-    Some(guess(
-        "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE",
-        format!(
-            "lines {} and {} have {} and {} fields; use ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE to pad short rows \
+    Some(guess(remedy!(
+        "lines {} and {} have {} and {} fields; use `ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE` to pad short rows \
          with NULLs",
-            above + first.line,
-            above + other.line,
-            first.cells.len(),
-            other.cells.len()
-        ),
-    ))
+        above + first.line,
+        above + other.line,
+        first.cells.len(),
+        other.cells.len()
+    )))
 }

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use regex::RegexSet;
 use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::remedy;
 
 use super::reports::{assume, assume_null};
 use crate::sniff::guesses::guess;
@@ -88,11 +89,10 @@ fn space_separated_log(format: &mut FileFormat, text: &str, notes: &mut Vec<Note
             format.error_on_column_count_mismatch = false
         })
     {
-        notes.push(guess(
-            "ERROR_ON_COLUMN_COUNT_MISMATCH = TRUE",
+        notes.push(guess(remedy!(
             "AWS adds fields to this log over time, so shorter lines are padded with NULLs; use \
-             ERROR_ON_COLUMN_COUNT_MISMATCH = TRUE to reject them",
-        ));
+             `ERROR_ON_COLUMN_COUNT_MISMATCH = TRUE` to reject them"
+        )));
     }
     true
 }

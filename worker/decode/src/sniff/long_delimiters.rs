@@ -2,6 +2,7 @@
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::remedy;
 
 use super::guesses::guess;
 use super::records::{Record, records};
@@ -35,10 +36,11 @@ pub(super) fn detect(format: &mut FileFormat, text: &str, is_whole: bool, notes:
     };
     let Some(long) = candidates(first.text, &short).into_iter().find(fits) else { return };
     let option = option_text(format, "FIELD_DELIMITER");
-    notes.push(guess(
-        &option,
-        format!("the delimiter is assumed to be '{long}'; use {option} if the rest belongs to the values"),
-    ));
+    notes.push(guess(remedy!(
+        "the delimiter is assumed to be '{}'; use `{}` if the rest belongs to the values",
+        long,
+        option
+    )));
     if !ending.is_empty() && !long.ends_with(ending) {
         notes.push(Note::new(
             Code::DOUBTFUL_DIALECT,

@@ -42,9 +42,9 @@ pub use footer::{TAIL_BYTES, detect_footer};
 pub(crate) use footer::{skipped_row, unskipped_footer};
 pub use logs::keep_log_fields;
 pub use non_tabular::NonTabular;
-use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::{Result, remedy};
 use strum::IntoStaticStr;
 
 use crate::sniff::guesses::guess;
@@ -281,9 +281,10 @@ fn set_encoding(look: &mut SniffResult, text: &Text, notes: &mut Vec<Note>) {
         look.format.encoding = encoding.to_owned();
         set(&mut look.format, "ENCODING");
         if text.malformed.is_none() {
-            notes.push(guess("ENCODING = 'UTF-8'", format!(
-                "there is no byte order mark, so the encoding is assumed to be {encoding}; to override it, \
-                 use an option such as ENCODING = 'UTF-8'"
+            notes.push(guess(remedy!(
+                "there is no byte order mark, so the encoding is assumed to be {}; to override it, \
+                 use an option such as `ENCODING = 'UTF-8'`",
+                encoding
             )));
         }
     }
@@ -300,9 +301,11 @@ fn set_encoding(look: &mut SniffResult, text: &Text, notes: &mut Vec<Note>) {
             );
             return notes.push(note);
         }
-        notes.push(guess(format!("ENCODING = '{likely}'"), format!(
-            "line {line} is not valid {}; try ENCODING = '{likely}' and check that non-ASCII text is correct",
-            if look.format.is_explicit("ENCODING") { look.format.encoding.as_str() } else { "UTF-8" }
+        notes.push(guess(remedy!(
+            "line {} is not valid {}; try `ENCODING = '{}'` and check that non-ASCII text is correct",
+            line,
+            if look.format.is_explicit("ENCODING") { look.format.encoding.as_str() } else { "UTF-8" },
+            likely
         )));
     }
 }

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
 
-use stevedore_types::Error;
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::{Error, remedy};
 
 use super::cells::{Class, class, is_date_word};
 use super::records::Record;
@@ -49,27 +49,31 @@ impl NonTabular {
     /// The error for such a file.
     pub fn error(&self) -> Error {
         Error::bad_data(format!("it is {}, not tabular data", self.what))
-            .hint(self.hint())
+            .suggest(self.hint())
             .diagnosed(self.note().diagnostic)
     }
 
-    pub(super) fn note(&self) -> Note {
+    #[doc(hidden)]
+    pub fn note(&self) -> Note {
         Note::new(
-            Diagnostic::from(Code::NOT_TABULAR).with_value(format!("it is {}", self.what)),
+            Diagnostic::from(Code::NOT_TABULAR)
+                .with_value(format!("it is {}", self.what))
+                .with_remedy(&self.hint()),
             self.to_string(),
         )
     }
 
-    fn hint(&self) -> String {
-        let lines =
-            if self.has_useful_lines { ", or load whole lines with FIELD_DELIMITER = ''" } else { "" };
-        format!("{}{lines}", self.remedy)
+    fn hint(&self) -> Remedy {
+        match self.has_useful_lines {
+            true => remedy!("{}, or load whole lines with `FIELD_DELIMITER = ''`", self.remedy),
+            false => remedy!("{}", self.remedy),
+        }
     }
 }
 
 impl fmt::Display for NonTabular {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "it is {}; {}", self.what, self.hint())
+        write!(f, "it is {}; {}", self.what, self.hint().text())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::remedy;
 
 use super::records::Record;
 use super::set;
@@ -25,9 +26,9 @@ pub(super) fn assume(format: &mut FileFormat, option: &str, change: impl FnOnce(
 /// Sets NULL_IF to the marker that the file's writer is known to use.
 pub(super) fn assume_null(format: &mut FileFormat, marker: &str, notes: &mut Vec<Note>) {
     if assume(format, "NULL_IF", |format| format.null_if = vec![marker.to_owned()]) {
-        notes.push(Note::new(
-            Diagnostic::from(Code::NULL_MARKER).with_value(marker).with_option("NULL_IF = ()"),
-            format!("'{marker}' is read as NULL; use NULL_IF = () to keep it as text"),
+        notes.push(Note::suggesting(
+            Diagnostic::from(Code::NULL_MARKER).with_value(marker),
+            remedy!("'{}' is read as NULL; use `NULL_IF = ()` to keep it as text", marker),
         ));
     }
 }
@@ -54,10 +55,9 @@ pub(super) fn underlined_header<'a>(
         return None;
     }
     if assume(format, "SKIP_RULE_LINES", |format| format.skip_rule_lines = true) {
-        notes.push(guess(
-            "SKIP_RULE_LINES = FALSE",
-            "the rule below the header is skipped; use SKIP_RULE_LINES = FALSE to read it",
-        ));
+        notes.push(guess(remedy!(
+            "the rule below the header is skipped; use `SKIP_RULE_LINES = FALSE` to read it"
+        )));
     }
     if !format.skip_rule_lines {
         return None;
@@ -104,10 +104,9 @@ pub(super) fn remove_repeated_headers(
         && (rows.iter().any(|row| row.repeats(header)) || copies.nth(1).is_some())
         && assume(format, "SKIP_REPEATED_HEADERS", |format| format.skip_repeated_headers = true)
     {
-        notes.push(guess(
-            "SKIP_REPEATED_HEADERS = FALSE",
-            "lines that repeat the header are skipped; use SKIP_REPEATED_HEADERS = FALSE to load them",
-        ));
+        notes.push(guess(remedy!(
+            "lines that repeat the header are skipped; use `SKIP_REPEATED_HEADERS = FALSE` to load them"
+        )));
     }
     if format.skip_repeated_headers {
         rows.retain(|row| !row.repeats(header));

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use chrono::NaiveDate;
 use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::delimited::guess_header;
 use super::records::{Record, records};
@@ -240,8 +240,8 @@ fn errors_as_null(format: &mut FileFormat, remarks: Remarks) -> Option<Note> {
     errors.extend(COMMON_ERRORS.map(str::to_owned));
     format.null_if = errors.into_iter().collect();
     set(format, "NULL_IF");
-    Some(guess(
-        "NULL_IF = ()",
-        format!("cells with errors ({found}) are read as NULL; use NULL_IF = () to read them as text"),
-    ))
+    Some(guess(remedy!(
+        "cells with errors ({}) are read as NULL; use `NULL_IF = ()` to read them as text",
+        found
+    )))
 }

@@ -11,8 +11,9 @@ mod patterns;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
 use stevedore_types::file_format::{DecimalSeparator, FileFormat, FormatKind};
+use stevedore_types::remedy;
 
 use self::amounts::Amounts;
 use super::cells::{Class, class, day_and_month, decimal_comma};
@@ -130,22 +131,28 @@ impl Column {
     /// The note for a column that stays text unless the user sets `option`. `doubt` follows "values like …".
     fn kept_as_text(&self, value: &str, doubt: &str, option: &str) -> Note {
         let name = &self.name;
-        Note::new(
-            Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE)
-                .with_column(name)
-                .with_value(value)
-                .with_option(option),
-            format!(
-                "column '{name}' stays text, because values like {value} {doubt}; use {option} to convert them"
+        Note::suggesting(
+            Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_column(name).with_value(value),
+            remedy!(
+                "column '{}' stays text, because values like {} {}; use `{}` to convert them",
+                name,
+                value,
+                doubt,
+                option
             ),
         )
     }
 
     /// The warning for a column that is converted although its own values do not show how.
-    fn ambiguous(&self, code: Code, value: &str, reading: &str) -> Note {
+    fn ambiguous(&self, code: Code, value: &str, reading: Remedy) -> Note {
         Note::new(
             Diagnostic::from(code).with_column(&self.name).with_value(value),
-            format!("values like {value} in column '{}' are ambiguous, and are read {reading}", self.name),
+            remedy!(
+                "values like {} in column '{}' are ambiguous, and are read {}",
+                value,
+                self.name,
+                reading
+            ),
         )
     }
 
@@ -214,9 +221,9 @@ pub(super) fn number_and_date_options(
     patterns::detect(format, table, &columns, notes);
     text_column_notes(format, table, &columns, notes);
     for option in required_options(table, &columns) {
-        let reason = format!("the values require {option}");
-        notes.push(Note::suggesting(Code::REQUIRED_OPTION, option, &reason));
-        reasons.push(reason);
+        let reason = remedy!("the values require `{}`", option);
+        reasons.push(reason.text().to_owned());
+        notes.push(Note::suggesting(Code::REQUIRED_OPTION, reason));
     }
 }
 
@@ -264,11 +271,8 @@ fn decimal_separator(
             set(format, "DECIMAL_SEPARATOR");
             reasons.push("numbers have a decimal comma".to_owned());
             if with_thousands {
-                notes.push(guess(
-                    "DECIMAL_SEPARATOR = '.'",
-                    "the point in numbers like 1.840 is read as a thousands separator; use DECIMAL_SEPARATOR \
-                     = '.' to read it as a decimal point",
-                ));
+                notes.push(guess(remedy!("the point in numbers like 1.840 is read as a thousands separator; use `DECIMAL_SEPARATOR \
+                     = '.'` to read it as a decimal point")));
             }
         }
     }
@@ -280,11 +284,8 @@ fn decimal_separator(
         && !with_points
         && !format.is_explicit("DECIMAL_SEPARATOR")
     {
-        notes.push(guess(
-            "DECIMAL_SEPARATOR = ','",
-            "the point in numbers like 1.840 is read as a decimal point; use DECIMAL_SEPARATOR = ',' to read \
-             it as a thousands separator",
-        ));
+        notes.push(guess(remedy!("the point in numbers like 1.840 is read as a decimal point; use `DECIMAL_SEPARATOR = ','` to read \
+             it as a thousands separator")));
     }
 }
 
@@ -315,10 +316,15 @@ fn text_column_notes(format: &FileFormat, table: &[Record<'_>], columns: &[Colum
             continue;
         }
         if let Some(word) = column.missing.iter().find(|word| !is_read(word)) {
-            notes.push(Note::new(Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_value(word.to_string()).with_option(&null_if), format!(
-                "field {} is read as text because of the value '{word}'; use {null_if} to read that value as NULL",
-                place + 1
-            )));
+            notes.push(Note::suggesting(
+                Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_value(word.to_string()),
+                remedy!(
+                    "field {} is read as text because of the value '{}'; use `{}` to read that value as NULL",
+                    place + 1,
+                    word,
+                    null_if
+                ),
+            ));
         }
     }
 }

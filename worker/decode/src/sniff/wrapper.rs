@@ -5,6 +5,7 @@
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::quoted;
+use stevedore_types::remedy;
 
 use crate::errors::some_names;
 use crate::json::scan::{skip_space, skip_string, skip_value_of};
@@ -44,9 +45,10 @@ impl Wrapper {
         if !self.is_certain {
             return Note::suggesting(
                 Code::RECORD_PATH,
-                format!("RECORD_PATH = {path}"),
-                format!(
-                    "the file is read as one record; for a row per element of {path}, use RECORD_PATH = {path}"
+                remedy!(
+                    "the file is read as one record; for a row per element of {}, use `RECORD_PATH = {}`",
+                    path,
+                    path
                 ),
             );
         }
@@ -56,9 +58,10 @@ impl Wrapper {
         };
         Note::suggesting(
             Code::RECORD_PATH,
-            "RECORD_PATH = ''",
-            format!(
-                "each element of {path} is a row{skipped}; to read the outer objects instead, use RECORD_PATH = ''"
+            remedy!(
+                "each element of {} is a row{}; to read the outer objects instead, use `RECORD_PATH = ''`",
+                path,
+                skipped
             ),
         )
     }

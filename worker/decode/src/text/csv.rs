@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
@@ -155,7 +155,6 @@ impl CsvDecoder {
 
     /// A copy of the header is a bad row, unless all columns are text.
     fn report_repeated_header(&self, block: &TextBlock) {
-        const OPTION: &str = "SKIP_REPEATED_HEADERS = TRUE";
         let spec = &self.plan.spec;
         if let (Some(findings), Some(header)) = (&spec.findings, &block.header)
             && !spec.format.is_explicit("SKIP_REPEATED_HEADERS")
@@ -164,8 +163,10 @@ impl CsvDecoder {
             && spec.matched_columns().iter().all(|column| matches!(column.ty, None | Some(SqlType::String)))
             && header.is_repeated_in(&block.bytes, self.dialect.record_end)
         {
-            let text = format!("a copy of the header was read as a row; use {OPTION} to skip it");
-            findings.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, OPTION, text));
+            let text = remedy!(
+                "a copy of the header was read as a row; use `SKIP_REPEATED_HEADERS = TRUE` to skip it"
+            );
+            findings.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, text));
         }
     }
 
@@ -245,12 +246,12 @@ impl BlockDecoder for CsvDecoder {
                         let mut fault = Fault::column_count(expected, *found);
                         if dialect.has_quote_after_space(bytes, start) {
                             let advice =
-                                "a quote after whitespace starts a quoted field only with TRIM_SPACE = TRUE";
+                                remedy!("a quote after whitespace starts a quoted field only with `TRIM_SPACE = TRUE`");
                             fault.advise(advice, Some("TRIM_SPACE = TRUE"));
                         } else if self.plan.spec.format.field_count > 0 {
                             fault.advise("if the source added or dropped a column, adapt the statement and FIELD_COUNT", None);
                         } else if self.plan.spec.contract.is_strict() && self.places.is_some() && *found > expected {
-                            fault.advise(format!("if the last fields are left out on purpose, select the others and set FIELD_COUNT = {found}"), None);
+                            fault.advise(remedy!("if the last fields are left out on purpose, select the others and set `FIELD_COUNT = {}`", found), None);
                         }
                         fault
                     }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::remedy;
 
 use crate::blocks::TextBlock;
 use crate::sniff::{HEAD_BYTES, TAIL_BYTES, skipped_row, unskipped_footer};
@@ -75,10 +76,12 @@ impl FooterCheck {
         if !self.checks_any_size() {
             return findings.add_unskipped_footer(&line, &option);
         }
-        let text = format!(
-            "the line '{line}' may be a total; to skip it, use {option}, and to keep it, SKIP_FOOTER = 0"
+        let text = remedy!(
+            "the line '{}' may be a total; to skip it, use `{}`, and to keep it, `SKIP_FOOTER = 0`",
+            line,
+            option
         );
-        findings.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, option, text));
+        findings.add_note(Note::suggesting(Code::POSSIBLE_TOTAL, text));
     }
 }
 

@@ -4,11 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::diagnostic::{Code, Diagnostic, Remedy};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_format::{EncodingErrorMode, NullFieldAs};
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::binding::{Edges, PathSearch, Unbound, report_renamed_column};
@@ -170,12 +170,8 @@ impl NdjsonDecoder {
             unbound.columns.sort_unstable();
             let is_in_other_records = (0..records.rows()).any(|row| records.value(row, slot).is_some());
             let explanation = unbound.explain_required(spec).filter(|_| !is_in_other_records);
-            fault.advise(
-                explanation
-                    .as_deref()
-                    .unwrap_or("to set such records aside, use ON_ERROR = CONTINUE with REJECTS"),
-                None,
-            );
+            let set_aside = remedy!("to set such records aside, use `ON_ERROR = CONTINUE with REJECTS`");
+            fault.advise(explanation.map_or(set_aside, Remedy::from), None);
         }
         fault
     }
@@ -359,7 +355,10 @@ fn is_cut_off(records: &Records<'_>, bytes: &[u8]) -> bool {
 
 fn null_record() -> Fault {
     let mut fault = Fault::malformed("the record is null");
-    fault.advise("to ignore such records, set SKIP_NULL_RECORDS = TRUE", Some("SKIP_NULL_RECORDS = TRUE"));
+    fault.advise(
+        remedy!("to ignore such records, set `SKIP_NULL_RECORDS = TRUE`"),
+        Some("SKIP_NULL_RECORDS = TRUE"),
+    );
     fault
 }
 

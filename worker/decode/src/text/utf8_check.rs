@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use encoding_rs::Encoding;
 use stevedore_types::diagnostic::{Code, Diagnostic};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use crate::findings::Finding;
 use crate::spec::DecodeSpec;
@@ -79,7 +79,7 @@ impl Utf8Check {
                 "the text is UTF-8, and reading it as {encoding} would garble it"
             ))
             .diagnosed(Diagnostic::from(Code::FILE_ERROR).with_option("ENCODING = 'UTF-8'"))
-            .hint("load this file with ENCODING = 'UTF-8'"));
+            .suggest(remedy!("load this file with `ENCODING = 'UTF-8'`")));
         } else {
             open.spec.report(Finding::GarbledUtf8, &open.file);
         }

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use calamine::{CellErrorType, DataRef};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{CellRange, DecimalSeparator, FileFormat};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::values::{ValueWriter, text_of};
 use super::workbook::{Row, Workbook, cell_name};
@@ -173,7 +173,7 @@ impl<'a> Layout<'a> {
         if let Some(column) = row.filled().next().filter(|column| *column < self.first_column) {
             let (cell, corner) = (cell_name((row.index, column)), cell_name((0, self.first_column)));
             return Err(Error::bad_data(format!("cell {cell} is to the left of the table"))
-                .hint(format!("use RANGE = '{corner}' to ignore such cells")));
+                .suggest(remedy!("use `RANGE = '{}'` to ignore such cells", corner)));
         }
         let last = row.filled().next_back().unwrap_or_default().max(self.last_column);
         let is_sampled = self.spec.raw_records && row.index >= self.first_data_row;

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{CellRange, FileFormat, quoted};
-use stevedore_types::{Error, Result, path_pattern};
+use stevedore_types::{Error, Result, path_pattern, remedy};
 
 use super::package::{Package, WorkbookLimits, damaged};
 use super::plain::PlainWorkbook;
@@ -116,7 +116,7 @@ impl Workbook {
         exact.or_else(|| all.iter().find(|sheet| folded(sheet) == folded(name))).cloned().ok_or_else(|| {
             let names = some_names(all.iter().map(String::as_str));
             Error::bad_data(format!("{} is not in the workbook, which has: {names}", label(name)))
-                .hint(format!("use one of them, such as SHEET = {}", quoted(first)))
+                .suggest(remedy!("use one of them, such as `SHEET = {}`", quoted(first)))
         })
     }
 
@@ -177,15 +177,17 @@ impl Workbook {
         };
         // Choosing one of several similar sheets would silently omit the rows of the others.
         let are_similar = self.width(read) == self.width(&others[0]);
-        Some(Note::suggesting(
+        let note = Note::suggesting(
             Code::OTHER_SHEETS,
-            if are_similar { "SHEET_PATTERN = '.*'".to_owned() } else { format!("SHEET = {other}") },
-            format!(
-                "only {} is read, not {names}; SHEET = {other} reads only that sheet instead; to read several \
+            remedy!(
+                "only {} is read, not {}; `SHEET = {}` reads only that sheet instead; to read several \
                  together, set SHEET_PATTERN to a regular expression for their names, such as '.*'",
                 label(read),
+                names,
+                other
             ),
-        ))
+        );
+        Some(if are_similar { note.with_option("SHEET_PATTERN = '.*'") } else { note })
     }
 
     pub(super) fn merged_cells_note(&mut self, sheet: &str, data: CellRange) -> Result<Option<String>> {

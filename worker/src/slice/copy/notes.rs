@@ -6,13 +6,12 @@ use stevedore_decode::changes::empty_full_load_note;
 use stevedore_decode::findings::{FileFindings, Findings};
 use stevedore_files::read::findings_key;
 use stevedore_proto::v1::FileReport;
-use stevedore_status::file_note;
 use stevedore_storage::FileTally;
 use stevedore_types::diagnostic::{Code, Note};
 
 use super::Input;
 use crate::slice::errors::{FileState, set_note};
-use crate::slice::warnings::note_of;
+use crate::slice::warnings::{add_note, add_remedies, note_of};
 
 impl Input {
     fn findings(&self) -> Option<&Findings> {
@@ -91,7 +90,7 @@ impl Input {
             let mut found = self.findings_of(index, state.has_no_records());
             found.notes.retain(|note| !report.is_incomplete || note.diagnostic.code != Code::INCOMPLETE_FILE);
             report.has_unread_parts = found.has_unread_parts;
-            report.warnings.extend(found.notes.iter().map(file_note));
+            found.notes.iter().for_each(|note| add_note(report, note));
             if state.has_no_records() && self.should_have_records(index) {
                 empty.add(state.name());
             }
@@ -100,14 +99,14 @@ impl Input {
                 && self.is_read_whole(index)
                 && let Some(note) = empty_full_load_note(self.transform.spec(), &self.files[index].name)
             {
-                report.warnings.push(file_note(&note));
+                add_note(report, &note);
                 of_full_load = Some(note);
             }
         }
         let general: Vec<Note> =
             self.transforms.iter().flat_map(|transforms| transforms.rules.notes()).collect();
         if let Some(first) = reports.iter_mut().find(|report| report.rows > 0) {
-            first.warnings.extend(general.iter().map(file_note));
+            general.iter().for_each(|note| add_note(first, note));
         }
         let of_files = self.findings().map(Findings::typed_notes).unwrap_or_default();
         let of_empty = empty.noted(Code::EMPTY_FILE, "without rows", str::to_owned);
@@ -124,6 +123,7 @@ fn add_to_summary(reports: &mut [FileReport], note: Note) {
         return;
     }
     let Some(report) = reports.iter_mut().min_by_key(|report| report.note.len()) else { return };
+    add_remedies(report, &note.diagnostic.remedies);
     if report.note.is_empty() {
         set_note(report, note);
     } else {

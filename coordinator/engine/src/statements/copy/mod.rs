@@ -98,7 +98,7 @@ impl Engine {
             };
             match self.fix_for_copy(handle, copy, file, fixes::Tables::Strict).boxed().await {
                 LoadFix::Applied { change, warnings } => changes.extend([change].into_iter().chain(warnings)),
-                outcome => return Err(outcome.hint().into_iter().fold(error, Error::hint)),
+                outcome => return Err(outcome.hint().into_iter().fold(error, Error::suggest)),
             }
         }
         Err(Error::internal("a COPY has ended without a result"))

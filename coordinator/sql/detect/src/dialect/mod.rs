@@ -7,6 +7,7 @@ mod tests;
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::remedy;
 
 use crate::format::{FormatOptions, Header, join_options};
 use crate::notes::{REGIONAL_OPTIONS, is_regional, suggested};
@@ -281,10 +282,12 @@ impl<'a> Evidence<'a> {
         let mut settled = Settled { format: is_needed.then_some(format), ..Settled::default() };
         if other_delimiter.is_some() && self.first.field_count > 1 {
             let option = format!("FIELD_DELIMITER = {}", self.delimiter());
-            let text = format!(
-                "fields are separated by {delimiter}, as in the other tables; if they are not, use {option}"
+            let text = remedy!(
+                "fields are separated by {}, as in the other tables; if they are not, use `{}`",
+                delimiter,
+                option
             );
-            settled.notes.push(Note::suggesting(Code::FORMAT_GUESS, option, text));
+            settled.notes.push(Note::suggesting(Code::FORMAT_GUESS, text));
         }
         let is_header_open = other_delimiter.is_some() || self.proven_header().is_none();
         if dialect.has_option("PARSE_HEADER")
@@ -305,9 +308,11 @@ impl<'a> Evidence<'a> {
 fn header_note(file: &FileReport, has_header: bool) -> Note {
     let (reading, option) =
         if has_header { ("the header", "PARSE_HEADER = FALSE") } else { ("a row", "PARSE_HEADER = TRUE") };
-    let text = format!(
-        "the first line ({}) is read as {reading}, as in the other tables; if it is not, use {option}",
-        file.display_record()
+    let text = remedy!(
+        "the first line ({}) is read as {}, as in the other tables; if it is not, use `{}`",
+        file.display_record(),
+        reading,
+        option
     );
-    Note::suggesting(Code::HEADER_GUESS, option, text)
+    Note::suggesting(Code::HEADER_GUESS, text)
 }

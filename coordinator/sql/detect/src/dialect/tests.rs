@@ -7,10 +7,10 @@ const WORD: &str = "NULL_IF = ('NULL')";
 
 /// A file of two fields. `proven` is a list of options, and `guess` the option that a note suggests.
 fn table(format: &str, header: &str, proven: &str, guess: &str) -> TableReports {
-    let mut notes = vec![Note::suggesting(Code::REQUIRED_OPTION, proven, "")];
+    let mut notes = vec![Note::new(Code::REQUIRED_OPTION, "").with_option(proven)];
     if !guess.is_empty() {
         let code = if guess.starts_with("PARSE_HEADER") { Code::HEADER_GUESS } else { Code::FORMAT_GUESS };
-        notes.push(Note::suggesting(code, guess, ""));
+        notes.push(Note::new(code, "").with_option(guess));
     }
     let notes = serde_json::json!(notes).to_string();
     let row = ["f", format, "sure", header, "", "", r#"["a","b"]"#, "2", "", &notes];

@@ -9,6 +9,7 @@ use chrono::DateTime;
 
 use super::find_members;
 use super::schema::Encoding;
+use crate::changes::DECIMAL_WITHOUT_SCHEMA;
 use crate::changes::times::write_time;
 use crate::json::scan::validate;
 use crate::parse::Reason;
@@ -46,9 +47,7 @@ impl ValueWriter {
                 self.write_decimal(unscaled, scale.parse().map_err(|_| "it has no valid scale")?, out)?;
             }
             (Encoding::VariableDecimal, b'"') if value.ends_with("=\"") => {
-                return Err(
-                    "a decimal in Base64 needs its schema; write Avro or Parquet, or set decimal.handling.mode=string on the connector, or state BINARY_FORMAT = BASE64 CHANGE_VERSION = 2 if the column has the source's scale",
-                );
+                return Err(DECIMAL_WITHOUT_SCHEMA);
             }
             (Encoding::Date, b'-' | b'0'..=b'9') => write_date(integer()?, out).ok_or(OUT_OF_RANGE)?,
             (Encoding::Time { units_per_second }, b'-' | b'0'..=b'9') => {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{DecimalSeparator, FileFormat, quoted};
+use stevedore_types::remedy;
 
 use super::{Column, is_unset, values_of};
 use crate::parse::amount::{Amount, Currency, currency_in, implies_decimal_point};
@@ -93,9 +94,11 @@ pub(super) fn detect(
             format.thousands_separator = separator.to_string();
             set(format, "THOUSANDS_SEPARATOR");
             if column.amounts.has_accounting_sign && !column.amounts.has_currency() {
-                let note = "numbers in parentheses or with a trailing minus are read as negative; use THOUSANDS_SEPARATOR = '' \
-                            to keep them as text";
-                notes.push(guess("THOUSANDS_SEPARATOR = ''", note));
+                let note = remedy!(
+                    "numbers in parentheses or with a trailing minus are read as negative; use `THOUSANDS_SEPARATOR = ''` \
+                            to keep them as text"
+                );
+                notes.push(guess(note));
             }
         }
     }
@@ -108,8 +111,8 @@ pub(super) fn detect(
         && numeric().any(|(_, column)| column.either_commas > 0)
     {
         notes.push(
-            Note::suggesting(Code::AMBIGUOUS_NUMBERS, "DECIMAL_SEPARATOR = ','", "numbers like 1,234 are ambiguous, so they stay text; DECIMAL_SEPARATOR = ',' reads them as decimals, and \
-             THOUSANDS_SEPARATOR = ',' as integers"),
+            Note::suggesting(Code::AMBIGUOUS_NUMBERS, remedy!("numbers like 1,234 are ambiguous, so they stay text; `DECIMAL_SEPARATOR = ','` reads them as decimals, and \
+             `THOUSANDS_SEPARATOR = ','` as integers")),
         );
     }
 }
@@ -169,26 +172,23 @@ fn currency(format: &mut FileFormat, table: &[Record<'_>], place: usize, column:
         }
     };
     if is_ambiguous {
-        let (option, effect) = match notation.separator {
+        let advice = match notation.separator {
             DecimalSeparator::Point => {
-                ("DECIMAL_SEPARATOR = ','".to_owned(), "or DECIMAL_SEPARATOR = '.' reads them as numbers")
+                remedy!("`DECIMAL_SEPARATOR = ','` or `DECIMAL_SEPARATOR = '.'` reads them as numbers")
             }
             DecimalSeparator::Comma => {
-                (format!("CURRENCY_SYMBOL = {}", quoted(symbol)), "reads them with a decimal comma")
+                remedy!("`CURRENCY_SYMBOL = {}` reads them with a decimal comma", quoted(symbol))
             }
         };
-        return Some(Note::suggesting(
-            Code::AMBIGUOUS_NUMBERS,
-            &option,
-            format!("the amounts in field {field} are ambiguous, so they stay text; {option} {effect}"),
-        ));
+        let text = remedy!("the amounts in field {} are ambiguous, so they stay text; {}", field, advice);
+        return Some(Note::suggesting(Code::AMBIGUOUS_NUMBERS, text));
     }
     reads_all(table, place, column, notation).then(|| {
         format.currency_symbol.clone_from(symbol);
         set(format, "CURRENCY_SYMBOL");
-        guess(
-            "CURRENCY_SYMBOL = ''",
-            format!("amounts in {symbol} are read as numbers; use CURRENCY_SYMBOL = '' to keep them as text"),
-        )
+        guess(remedy!(
+            "amounts in {} are read as numbers; use `CURRENCY_SYMBOL = ''` to keep them as text",
+            symbol
+        ))
     })
 }

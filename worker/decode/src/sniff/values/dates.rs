@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{DateOrder, FileFormat, FormatKind};
+use stevedore_types::remedy;
 
 use super::{Column, is_unset, values_of};
 use crate::parse::notation::{Notation, day_type};
@@ -50,9 +51,10 @@ pub(super) fn detect(
     reasons.push(reason.to_owned());
     notes.extend(converted.iter().filter_map(|column| unproven(format, table, column, &option)));
     notes.extend(converted.iter().find_map(|column| column.short_year.as_ref()).map(|date| {
-        guess("DATE_ORDER = YMD", format!(
-            "values like {date} are assumed to be dates from 1970 to 2069; use DATE_ORDER = YMD to keep them \
-             as text"
+        guess(remedy!(
+            "values like {} are assumed to be dates from 1970 to 2069; use `DATE_ORDER = YMD` to keep them \
+             as text",
+            date
         ))
     }));
 }
@@ -82,10 +84,12 @@ fn order(dates: &[&Column], notes: &mut Vec<Note>) -> Option<(DateOrder, &'stati
         }
         _ => ("01/02/2024", "day or month first"),
     };
-    let text = format!(
-        "dates like {date} are ambiguous ({doubt}), so they stay text; DATE_ORDER = DMY or MDY reads them as dates"
+    let text = remedy!(
+        "dates like {} are ambiguous ({}), so they stay text; `DATE_ORDER = DMY` or MDY reads them as dates",
+        date,
+        doubt
     );
-    notes.push(Note::suggesting(Code::AMBIGUOUS_DATES, "DATE_ORDER = DMY", text));
+    notes.push(Note::suggesting(Code::AMBIGUOUS_DATES, text));
     None
 }
 
@@ -127,6 +131,6 @@ fn unproven(format: &FileFormat, table: &[Record<'_>], column: &Column, option: 
     let is_proven = column.first_above_12
         || column.second_above_12
         || format.date_order == DateOrder::Dmy && column.dates_with_points == column.dates;
-    let reading = format!("like those of other columns; set {option} to confirm that");
-    (!is_proven).then(|| column.ambiguous(Code::AMBIGUOUS_DATES, &value, &reading))
+    let reading = remedy!("like those of other columns; set `{}` to confirm that", option);
+    (!is_proven).then(|| column.ambiguous(Code::AMBIGUOUS_DATES, &value, reading))
 }

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{DecimalSeparator, FileFormat, FormatKind};
+use stevedore_types::remedy;
 
 use super::amounts::thousands_separator;
 use super::{Column, values_of};
@@ -38,7 +39,7 @@ pub(super) fn find_lists(
             if column.has_lists {
                 notes.push(column.kept_as_text(&value, "may be lists", "DECIMAL_SEPARATOR = ','"));
             } else if is_uneven || !expects_commas {
-                let reading = "as numbers; use DECIMAL_SEPARATOR = '.' if they are lists";
+                let reading = remedy!("as numbers; use `DECIMAL_SEPARATOR = '.'` if they are lists");
                 notes.push(column.ambiguous(Code::AMBIGUOUS_NUMBERS, &value, reading));
             }
         }
@@ -84,8 +85,8 @@ pub(super) fn unproven(format: &FileFormat, table: &[Record<'_>], column: &Colum
     } else if column.either_points == column.values {
         column.kept_as_text(&value, "may have a decimal point", &option)
     } else {
-        let reading = format!("like those of other columns; set {option} to confirm that");
-        column.ambiguous(Code::AMBIGUOUS_NUMBERS, &value, &reading)
+        let reading = remedy!("like those of other columns; set `{}` to confirm that", option);
+        column.ambiguous(Code::AMBIGUOUS_NUMBERS, &value, reading)
     })
 }
 

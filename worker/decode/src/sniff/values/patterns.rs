@@ -3,6 +3,7 @@
 use stevedore_types::datetime_pattern::Element;
 use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::{FileFormat, quoted};
+use stevedore_types::remedy;
 
 use super::dates::{UNKNOWN_CENTURY, UNLIKELY_YEARS};
 use super::{Column, is_unset, values_of};
@@ -57,11 +58,11 @@ pub(super) fn detect(
         value.clone_from(&known.text);
         set(format, option);
         let years = if elements.contains(&Element::ShortYear) { " from 1970 to 2069" } else { "" };
-        notes.push(guess(
-            format!("{option} = AUTO"),
-            format!(
-                "values like {first} are assumed to be dates{years}; use {option} = AUTO to keep them as text"
-            ),
-        ));
+        notes.push(guess(remedy!(
+            "values like {} are assumed to be dates{}; use `{} = AUTO` to keep them as text",
+            first,
+            years,
+            option
+        )));
     }
 }

@@ -10,7 +10,6 @@ use iceberg::spec::{TableMetadata, TableMetadataRef};
 use stevedore_bind::formats::declared_format;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_definitions::fixes::format_changes;
 use stevedore_jobs::keyed::guards::check_alter;
 use stevedore_jobs::keyed::type_change::check_followers;
 use stevedore_jobs::planner::copy_questions::file_profile;
@@ -97,8 +96,10 @@ impl<'a> Rehearsal<'a> {
         let replica = &self.engine.replica;
         let stage = stage_of_copy(replica, self.copy)?;
         let declared = declared_format(&*replica.local(), self.copy.file_format.as_ref(), stage.as_ref())?;
-        let mut repeated =
-            format_changes(&format!("TYPE = {}", self.bound.plan.format.kind), &["TYPE"]).unwrap_or_default();
+        let mut repeated = vec![Change::SetFormat {
+            option: "TYPE".to_owned(),
+            value: self.bound.plan.format.kind.to_string(),
+        }];
         for format in declared.iter() {
             for option in format.explicit.iter().filter(|option| !is_set(option) && *option != "TYPE") {
                 repeated
