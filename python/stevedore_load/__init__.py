@@ -89,6 +89,7 @@ def load(
     use_session: bool | None = None,
     replace: bool = False,
     edition: int | None = None,
+    timezone: str | None = None,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
     return _connection().load(
@@ -124,6 +125,7 @@ def load(
         use_session=use_session,
         replace=replace,
         edition=edition,
+        timezone=timezone,
     )
 
 

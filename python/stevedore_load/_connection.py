@@ -142,6 +142,7 @@ class Connection(AdbcDelegate):
         use_session: bool | None = None,
         replace: bool = False,
         edition: int | None = None,
+        timezone: str | None = None,
     ) -> Loaded:
         """Loads files, a data frame or dicts into a table, in one commit; the table is created if it does not exist.
 
@@ -149,6 +150,7 @@ class Connection(AdbcDelegate):
         files' format is detected, and a bad row fails the load.
 
         `edition=2` gives the table the recommended defaults: it is strict, evolves, and infers exact types.
+        `timezone` is the zone of times without an offset. A table of edition 2 remembers that of its first load.
 
         Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
         is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
@@ -173,7 +175,7 @@ class Connection(AdbcDelegate):
         options |= {"--rescued-data-column": rescued_data_column, "--delete-when": delete_when}
         options |= {"--key": _columns(key), "--sequence-by": _columns(sequence_by)}
         options |= {"--tables": tables, "--max-tables": None if max_tables is None else str(max_tables)}
-        options |= {"--edition": None if edition is None else str(edition)}
+        options |= {"--edition": None if edition is None else str(edition), "--timezone": timezone}
         switches = {"--force": force, "--with-ties": with_ties, "--no-create": no_create, "--dry-run": dry_run}
         switches |= {"--allow-unrelated-files": allow_unrelated_files, "--strict": strict, "--evolve": evolve}
         switches |= {"--replace": replace}
@@ -217,6 +219,8 @@ class Connection(AdbcDelegate):
         options = options | {"--transaction": session.get("transaction_id")}
         given = {name: value for name, value in options.items() if value is not None}
         target = given["--into"], given.get("--database")
+        if "--timezone" in given:
+            session = {name: value for name, value in session.items() if name != "timezone"}
         advice = ignored_state(session, *target) if use_session is None else []
         if use_session:
             given |= inherited_options(session, *target)

@@ -94,6 +94,10 @@ pub(super) struct LoadArgs {
     /// Format options, as in CREATE FILE FORMAT: "FIELD_DELIMITER = ';' NULL_DISPLAY = ''". The rest are detected. Repeatable.
     #[arg(long, value_name = "OPTIONS")]
     format_options: Vec<String>,
+    /// The time zone of times without an offset, such as America/New_York. A table of edition 2 remembers that of its first load
+    /// [default: the table's, or UTC]
+    #[arg(long, value_name = "ZONE")]
+    timezone: Option<String>,
     /// Column types of a new table, such as 'zip=VARCHAR,price=DECIMAL(10,2)'. The rest are inferred. Repeatable.
     #[arg(long, value_name = "COLUMN=TYPE")]
     types: Vec<String>,
@@ -288,7 +292,8 @@ pub(super) async fn run(args: LoadArgs) -> Result<()> {
     // Naming files on the command line allows an embedded instance to read their directories.
     let folders = load::local_folders(&load.sources, &std::env::current_dir()?)?;
     let run = async |client: Client| {
-        let client = client.inheriting(args.inherited_session.clone());
+        let client =
+            load::session::open(client, args.inherited_session.as_ref(), args.timezone.as_deref()).await?;
         if !args.json {
             return args.dispatch(&client, &load, &mut std::io::stdout()).await;
         }

@@ -32,6 +32,7 @@ mod replacement;
 mod report;
 mod scratch;
 pub(crate) mod selection;
+pub(crate) mod session;
 mod sources;
 mod table_options;
 pub(crate) mod tables;

@@ -63,6 +63,9 @@ pub struct LoadRules {
     /// That of the table.
     #[serde(skip_serializing_if = "Edition::is_first")]
     pub edition: Edition,
+    /// The time zone of the table or of its pipe, if the load has another one. Older workers ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usual_timezone: Option<String>,
 }
 
 /// ALTER PIPE … REPLACE FILES: the job loads these files instead of those of a listing, and reverts others in the same commit.

@@ -145,11 +145,9 @@ impl Found {
     /// Records may omit optional fields, so a field that all of them lack counts only if it seems renamed, if the format
     /// does not expect missing fields, or if they lack all fields.
     fn conclude_absent(&mut self, spec: &DecodeSpec) {
-        let unbound = Unbound {
-            columns: self.absent.take().unwrap_or_default(),
-            fields: std::mem::take(&mut self.unread_fields).into_iter().collect(),
-            paths: std::mem::take(&mut self.paths),
-        };
+        let fields = std::mem::take(&mut self.unread_fields).into_iter().collect();
+        let mut unbound = Unbound::new(self.absent.take().unwrap_or_default(), fields, spec);
+        unbound.paths = std::mem::take(&mut self.paths);
         let is_strict = spec.contract.is_strict();
         let named = spec.columns.iter().filter(|column| matches!(column.source, ColumnSource::Name(_)));
         let absent: Vec<usize> =
@@ -424,8 +422,11 @@ impl DecodeSpec {
             return false;
         };
         let found = lock(&findings.found);
-        (self.of_table && !found.unread_fields.is_empty())
-            || self.contract.rules.on_warning.first_of(&found.to_notes()).is_some()
+        let has_unread = !found.unread_fields.is_empty() || !self.selection.unread_keys.is_empty();
+        let on_warning = &self.contract.rules.on_warning;
+        (self.of_table && has_unread)
+            || on_warning.first_of(&self.selection.notes).is_some()
+            || on_warning.first_of(&found.to_notes()).is_some()
     }
 
     /// Reports that rows take the default of the n-th column, if that is only the zero of its type.

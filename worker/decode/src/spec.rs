@@ -94,9 +94,9 @@ pub struct CastOptions {
     /// Whether every rejected string gets a suggested format option, and not only the first ones of an array.
     #[doc(hidden)]
     pub hints_all: bool,
-    /// Whether leading zeros in a partition directory are padding, however long the value is.
+    /// Up to this many digits, leading zeros in a partition directory are padding.
     #[doc(hidden)]
-    pub has_padded_directories: bool,
+    pub padded_directory_digits: usize,
     /// For a strict table, `lossless` accepts digits below a microsecond and binary noise, but no other rounding of a FLOAT.
     #[doc(hidden)]
     pub is_strict: bool,
@@ -120,7 +120,7 @@ impl Default for CastOptions {
             inferred: false,
             nan_display: None,
             hints_all: false,
-            has_padded_directories: false,
+            padded_directory_digits: 3,
             is_strict: false,
         }
     }

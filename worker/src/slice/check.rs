@@ -19,11 +19,12 @@ use stevedore_files::infer::{Sample, columns_for_table};
 use stevedore_files::read::{FileEvent, ReadOptions, is_fault_of_file};
 use stevedore_proto::v1::{CopyCheck, CopyCheckKind, CopySource};
 use stevedore_types::plan_options::PlanOptions;
+use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::evolution::EvolutionScope;
 use stevedore_types::{Error, Result, rejects};
 
 use super::column_report::COLUMNS;
-use super::copy::{Input, Prepared, Ready};
+use super::copy::{Input, KeyRules, Prepared, Ready};
 use super::dry_run::{row_error, warning_error};
 use super::unreadable::for_load;
 use super::{SliceRunner, missing, parse_target};
@@ -155,15 +156,16 @@ impl SliceRunner {
             records_per_file: usize::try_from(check.max_records_per_file).unwrap_or(usize::MAX),
             records: usize::try_from(check.max_records).unwrap_or(usize::MAX),
         };
+        let rules = PlanOptions::from_settings(settings)?.load_rules;
         let table = match &check.target {
             Some(target) => Some(EvolvingTable {
                 schema: parse_target(target)?.table,
                 has_rows: EvolutionScope::of(&target.properties)?.is_some_and(|scope| scope.has_rows),
-                rules: PlanOptions::from_settings(settings)?.load_rules,
+                rules: rules.clone(),
             }),
             None => None,
         };
-        let columns = columns_for_table(
+        let mut columns = columns_for_table(
             &scan.files,
             &store,
             &format,
@@ -173,6 +175,8 @@ impl SliceRunner {
             &self.resources,
         )
         .await?;
+        let schema = table.map_or(TableSchema { columns: Vec::new() }, |table| table.schema);
+        KeyRules { table: &schema, rules: &rules, has_select: false }.add_new_columns(scan, &mut columns);
         let names: StringArray = columns.iter().map(|column| Some(&column.name)).collect();
         let types: StringArray =
             columns.iter().map(|column| column.ty.as_ref().map(ToString::to_string)).collect();

@@ -97,7 +97,7 @@ impl SliceRunner {
                 rows.extend(first_stop(&input, source, index).await?.map(Row::of_file));
             } else if !has_select && !format.is_positional() {
                 let fields = infer(std::slice::from_ref(file)).await?;
-                if let Err(error) = check_file(&names_of(&fields), spec) {
+                if let Err(error) = check_file(&names_of(&fields), input.transform_of(index).await?.spec()) {
                     rows.push(Row::of_file(error.in_file(&file.name)));
                 }
             }
@@ -183,7 +183,9 @@ impl Report<'_> {
             Some(source) => *source == Source::Directory,
             None => self.targets.iter().any(|target| target.id == column.id),
         };
-        let directory = self.directories.iter().find(|found| found.name.eq_ignore_ascii_case(&column.name));
+        let mut names = self.spec.contract.names_of(&column.name);
+        let directory = names
+            .find_map(|name| self.directories.iter().find(|found| found.name.eq_ignore_ascii_case(name)));
         match (source, directory) {
             // A load reads the values of directories as strings.
             (_, Some(directory)) if may_be_in_path => {

@@ -5,11 +5,13 @@
 //! different types. [`whole_files`] takes over if a bad row can cause its whole file to be skipped.
 
 mod aliased_fields;
+mod directory_keys;
 mod empty_files;
 mod epoch_sample;
 mod epoch_units;
 mod evolution;
 mod expansion;
+mod file_runs;
 mod notes;
 mod partition_fields;
 mod provisional;
@@ -33,19 +35,19 @@ use stevedore_files::read::{
 use stevedore_files::storage_access::storage_spec;
 use stevedore_files::write::foreign_types;
 use stevedore_proto::v1::{CopySource, FileOutcome, FileTask, StageScan, TableTarget, TaskEnd};
-use stevedore_query::scans::hive_partitions::columns_of;
 use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_query::session::QueryEngine;
 use stevedore_storage::Store;
 use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::plan_options::PlanOptions;
-use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::schema::TableSchema;
 use stevedore_types::splitting::work_factor;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 use stevedore_walk::value_facts::ValueFacts;
 
+pub(super) use self::directory_keys::KeyRules;
 use self::evolution::Evolving;
 use self::provisional::FirstValues;
 use super::advice::FormatAdvisor;
@@ -83,7 +85,9 @@ pub(super) struct Input {
 
 /// The columns of a file.
 type Columns = Vec<(String, SqlType)>;
-type CompiledTransforms = HashMap<(Columns, bool), Arc<Transform>>;
+type CompiledTransforms = HashMap<(Columns, HivePartitions), Arc<Transform>>;
+/// Each with the index of its file.
+type Events = BoxStream<'static, (usize, Result<Ready>)>;
 
 /// The file-independent inputs for compiling a transform, and a cache of compiled transforms.
 #[derive(Clone)]
@@ -124,6 +128,9 @@ impl Transforms {
         store: &Store,
         resources: &WorkerResources,
     ) -> Result<Columns> {
+        if !self.depends_on_columns() {
+            return Ok(Vec::new());
+        }
         if !self.aliases.is_empty() {
             return aliased_fields::of_file(self, task, store, resources).await;
         }
@@ -131,25 +138,33 @@ impl Transforms {
         Ok(columns.into_iter().map(|(name, ty, _)| (name, ty)).collect())
     }
 
-    /// The transform for files with these columns.
-    async fn of(self: &Arc<Self>, columns: &Columns) -> Result<Arc<Transform>> {
-        self.of_layout(columns, self.folders.records_lack_them).await
+    /// The same for files whose paths have these keys.
+    fn with_keys(&self, names: Vec<String>) -> Result<Self> {
+        let folders = HivePartitions { names, ..self.folders };
+        let mut own_fields = None;
+        if self.source.transform.is_empty() && self.format.is_positional() {
+            let mut targets = target_columns(&self.table, &self.field_ids)?;
+            let all = targets.len();
+            targets.retain(|column| {
+                folders.key_for(&column.name, &self.rules.contract, self.case_sensitive).is_none()
+            });
+            if targets.len() < all {
+                own_fields = Some(targets.len());
+            }
+        }
+        Ok(Self { folders, own_fields, ..self.clone() })
     }
 
-    /// `lacks_partitions`: the records omit the Hive partition columns.
-    async fn of_layout(
-        self: &Arc<Self>,
-        columns: &Columns,
-        lacks_partitions: bool,
-    ) -> Result<Arc<Transform>> {
-        if let Some(transform) = self.compiled.lock().get(&(columns.clone(), lacks_partitions)) {
+    /// The transform for files with these columns.
+    async fn of(self: &Arc<Self>, columns: &Columns) -> Result<Arc<Transform>> {
+        if let Some(transform) = self.compiled.lock().get(&(columns.clone(), self.folders.clone())) {
             return Ok(Arc::clone(transform));
         }
         let (this, columns) = (Arc::clone(self), columns.clone());
-        self.engine.planning(Box::pin(async move { this.compile(&columns, lacks_partitions).await })).await
+        self.engine.planning(Box::pin(async move { this.compile(&columns).await })).await
     }
 
-    async fn compile(&self, columns: &Columns, lacks_partitions: bool) -> Result<Arc<Transform>> {
+    async fn compile(&self, columns: &Columns) -> Result<Arc<Transform>> {
         let request = TransformRequest {
             format: &self.format,
             case_sensitive: self.case_sensitive,
@@ -162,13 +177,12 @@ impl Transforms {
             disable_variant_check: self.source.disable_variant_check,
             lossless: self.source.lossless,
             evolves: self.source.evolves,
-            folders: &HivePartitions {
-                names: self.folders.names.clone(),
-                records_lack_them: lacks_partitions,
-            },
+            folders: &self.folders,
         };
         let transform = Transform::compile_with(&self.engine, request, &self.rules).await?;
         let mut transform = transform
+            .with_directory_keys(&request)
+            .with_timezone_warning()
             .without_decoder_messages()
             .with_foreign_types(self.foreign_types.clone())
             .with_shared_column(self.evolving.shared.clone());
@@ -179,7 +193,7 @@ impl Transforms {
             transform = transform.with_raw_records();
         }
         let transform = Arc::new(transform);
-        self.compiled.lock().insert((columns.clone(), lacks_partitions), Arc::clone(&transform));
+        self.compiled.lock().insert((columns.clone(), self.folders.clone()), Arc::clone(&transform));
         Ok(transform)
     }
 
@@ -248,16 +262,12 @@ impl Input {
     }
 
     /// Reads all files, in order.
-    pub(super) fn read_all(&self, consumer: ReadOptions) -> BoxStream<'static, (usize, Result<Ready>)> {
+    pub(super) fn read_all(&self, consumer: ReadOptions) -> Events {
         self.read(0..self.files.len(), consumer)
     }
 
     /// Reads some of the files in order, each with the transform for its own columns. Indexes refer to the full file list.
-    pub(super) fn read(
-        &self,
-        files: Range<usize>,
-        consumer: ReadOptions,
-    ) -> BoxStream<'static, (usize, Result<Ready>)> {
+    pub(super) fn read(&self, files: Range<usize>, consumer: ReadOptions) -> Events {
         let format = self.transform.spec().format.clone();
         let adviser = Arc::new(FormatAdvisor::new(self.store.clone(), format, self.resources.clone()));
         let (tasks, has_lines) = (Arc::clone(&self.files), self.has_lines());
@@ -302,14 +312,10 @@ impl Input {
             .boxed()
     }
 
-    fn read_by_columns(
-        &self,
-        files: Range<usize>,
-        consumer: ReadOptions,
-    ) -> BoxStream<'static, (usize, Result<Ready>)> {
+    fn read_by_columns(&self, files: Range<usize>, consumer: ReadOptions) -> Events {
         if let Some(transforms) = self.transforms.as_ref().filter(|transforms| !transforms.aliases.is_empty())
         {
-            return aliased_fields::read(self, transforms, files);
+            return file_runs::read(self, transforms, files);
         }
         let ready = partition_fields::read(self, files, consumer);
         if self.transforms.is_none() || self.transform.spec().expected.is_none() {
@@ -328,7 +334,7 @@ impl Input {
     }
 
     /// Rereads a failed file with the transform for its own columns, if that transform differs.
-    fn read_by_its_columns(&self, index: usize, failed: Error) -> BoxStream<'static, (usize, Result<Ready>)> {
+    fn read_by_its_columns(&self, index: usize, failed: Error) -> Events {
         let input = self.clone();
         let ready = async move {
             let transform = match (&input.transforms, input.files.get(index)) {
@@ -347,12 +353,7 @@ impl Input {
         futures::stream::once(ready).flatten().boxed()
     }
 
-    fn read_as(
-        &self,
-        transform: &Arc<Transform>,
-        files: Range<usize>,
-        consumer: ReadOptions,
-    ) -> BoxStream<'static, (usize, Result<Ready>)> {
+    fn read_as(&self, transform: &Arc<Transform>, files: Range<usize>, consumer: ReadOptions) -> Events {
         let first = files.start;
         let tasks = self.files.get(files).unwrap_or_default().to_vec();
         let spec = Arc::new(transform.spec().clone());
@@ -368,7 +369,7 @@ impl Input {
         transform: &Arc<Transform>,
         first: usize,
         reads: BoxStream<'static, FileRead>,
-    ) -> BoxStream<'static, (usize, Result<Ready>)> {
+    ) -> Events {
         let (cpu, transform, names) = (self.resources.cpu.clone(), Arc::clone(transform), self.names.clone());
         let at_a_time = cpu.threads() + 1;
         if transform.expands() {
@@ -553,14 +554,14 @@ impl SliceRunner {
         let store = for_load(&store, source);
         let evolving = Arc::new(Evolving::new(source, target, settings)?);
         let table = &evolving.extended(table);
-        let positional = source.transform.is_empty() && format.is_positional();
         let rules = PlanOptions::from_settings(settings)?.load_rules;
         let empty_file_column = empty_files::column_id(table, &rules)?;
         let mut targets = target_columns(table, &target.field_ids)?;
         // Under schema evolution, the slice names no columns.
         targets.retain(|column| Some(column.id) != empty_file_column);
-        let (folders, own_fields) =
-            self.folders_of(scan, &store, &format, positional.then_some(targets.as_slice())).await;
+        let keys = KeyRules { table, rules: &rules, has_select: !source.transform.is_empty() };
+        let names = keys.files(scan, &scan.files);
+        let sample_names = keys.files(scan, &source.sample_files);
         let aliases = aliased_fields::names(&self.engine, &source.transform, &format).await?;
         let on_warning = rules.on_warning.clone();
         let first_values = Arc::new(FirstValues::new(table, &rules));
@@ -580,11 +581,7 @@ impl SliceRunner {
             engine: self.engine.clone(),
             source: CopySource { scan: None, ..source.clone() },
             rules: Arc::new(LoadRules::new(table, &target.properties, &format, contract)),
-            sample_names: source
-                .sample_files
-                .iter()
-                .map(|task| Arc::new(StageFile::new(scan, task)))
-                .collect(),
+            sample_names,
             format,
             case_sensitive: scan.case_sensitive,
             table: table.clone(),
@@ -593,16 +590,30 @@ impl SliceRunner {
             settings: settings.clone(),
             batch_rows,
             foreign_types: foreign_types(&schema_of(target)?)?,
-            folders,
-            own_fields,
+            folders: HivePartitions::default(),
+            own_fields: None,
             compiled: Arc::default(),
         };
+        let mut transforms = transforms.with_keys(directory_keys::names(&names))?;
+        if let Some(own_fields) = transforms.own_fields {
+            let fields = first_record_fields(&scan.files, &store, &transforms.format, &self.resources).await;
+            transforms.folders.records_lack_them = fields.is_none_or(|fields| fields <= own_fields);
+        }
         let transforms = Arc::new(transforms);
         let transform = match self.first_transform(&transforms, scan, &store).await? {
             Ok(transform) => transform,
             Err(unreadable) => return Ok(Prepared::Unreadable(unreadable)),
         };
-        let mut input = self.input(scan, store, transform);
+        let mut input = Input {
+            names,
+            files: scan.files.clone().into(),
+            store,
+            transform,
+            transforms: Some(transforms),
+            checksums: Checksums::Never,
+            on_warning,
+            resources: self.resources.clone(),
+        };
         if !source.takes_all {
             input.skip_unwanted_files();
         }
@@ -612,43 +623,7 @@ impl SliceRunner {
         {
             task.size = 0;
         }
-        Ok(Prepared::Input(Box::new(Input { transforms: Some(transforms), on_warning, ..input })))
-    }
-
-    pub(super) fn input(&self, scan: &StageScan, store: Store, transform: Arc<Transform>) -> Input {
-        let names: Arc<[Arc<StageFile>]> =
-            scan.files.iter().map(|task| Arc::new(StageFile::new(scan, task))).collect();
-        Input {
-            names,
-            files: scan.files.clone().into(),
-            store,
-            transform,
-            transforms: None,
-            checksums: Checksums::Never,
-            on_warning: OnWarning::default(),
-            resources: self.resources.clone(),
-        }
-    }
-
-    /// The Hive partition columns of a scan. For records matched by position to `targets`, the length of the first record
-    /// determines whether the records contain these columns themselves.
-    async fn folders_of(
-        &self,
-        scan: &StageScan,
-        store: &Store,
-        format: &FileFormat,
-        targets: Option<&[&Column]>,
-    ) -> (HivePartitions, Option<usize>) {
-        let names = columns_of(scan).into_iter().map(|(name, _)| name).collect();
-        let mut folders = HivePartitions { names, records_lack_them: false };
-        let Some(targets) = targets else { return (folders, None) };
-        let in_folders =
-            targets.iter().filter(|target| folders.of_column(target, scan.case_sensitive).is_some()).count();
-        if in_folders > 0 {
-            let fields = first_record_fields(&scan.files, store, format, &self.resources).await;
-            folders.records_lack_them = fields.is_none_or(|fields| fields + in_folders <= targets.len());
-        }
-        (folders, (in_folders > 0).then(|| targets.len() - in_folders))
+        Ok(Prepared::Input(Box::new(input)))
     }
 
     /// Compiles the transform from the first readable files; it serves all files with the same columns. Expressions need the

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
 use futures::StreamExt;
-use stevedore_decode::binding::{add_fault, unmatched_names};
+use stevedore_decode::binding::{Contract, add_fault, unmatched_names};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_files::infer::profile_fields;
 use stevedore_files::read::{FileEvent, ReadOptions, read_file};
 use stevedore_proto::v1::{CopyCheck, CopySource, ErrorMode, TableTarget};
+use stevedore_query::scans::hive_partitions::is_same_name;
 use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::drift::{Field, Profile, Stop};
 use stevedore_types::file_format::{FileFormat, MissingFieldAs};
@@ -65,6 +66,7 @@ impl SliceRunner {
                     {
                         add_examples(&mut profile.fields, &first.batch);
                     }
+                    add_keys(&mut profile, input.key_fields(0), &input.transform.spec().contract);
                 }
             }
             Ok(Prepared::Unreadable(errors)) => {
@@ -122,6 +124,18 @@ fn spec_of_new_fields(profile: &Profile, mut format: FileFormat) -> DecodeSpec {
     let mut spec = DecodeSpec::new(format, profile.names.new.iter().map(column).collect());
     spec.detects_utf8 = true;
     spec
+}
+
+/// Adds the directory keys that need a column or a type. The others would make any file seem related to the table.
+fn add_keys(profile: &mut Profile, keys: Vec<Field>, contract: &Contract) {
+    for key in keys {
+        let typeless = profile.first_values.iter().flat_map(|column| contract.names_of(column));
+        let mut wanted = profile.names.new.iter().map(String::as_str).chain(typeless);
+        let is_field = profile.fields.iter().any(|field| is_same_name(&field.name, &key.name));
+        if wanted.any(|name| is_same_name(name, &key.name)) && !is_field {
+            profile.fields.push(key);
+        }
+    }
 }
 
 fn add_examples(fields: &mut [Field], batch: &RecordBatch) {

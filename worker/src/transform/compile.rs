@@ -242,12 +242,13 @@ fn by_match(
     let (mut file_columns, mut path_fallbacks) = (Vec::new(), Vec::new());
     let (mut decoded, mut of_file) = (Vec::new(), Vec::new());
     for (index, column) in targets[..matched].iter().enumerate() {
-        let folder =
-            request.folders.of_column(column, request.case_sensitive).map(|folder| HivePartitionColumn {
+        let folder = request.folders.key_for(&column.name, contract, request.case_sensitive).map(|folder| {
+            HivePartitionColumn {
                 folder: folder.to_owned(),
                 ty: column.ty.clone(),
                 context: CastContext { column_number: index + 1, column_name: column.name.clone() },
-            });
+            }
+        });
         if let Some(folder) = folder {
             if positional && request.folders.records_lack_them {
                 file_columns.push(FileColumn::Folder(folder));

@@ -17,6 +17,7 @@ mod empty_file;
 mod evaluate;
 mod expand;
 mod file_constants;
+mod file_warnings;
 mod input;
 mod paths;
 mod reads;
@@ -43,6 +44,7 @@ pub(crate) use expand::ExpandingRows;
 pub(crate) use rows::{BadRow, RejectedRow, TableRows};
 pub(crate) use rules::LoadRules;
 use stevedore_compute::functions::cast::FieldFormat;
+use stevedore_decode::binding::Contract;
 use stevedore_decode::parquet::{
     ColumnDefaults, EncodedRowGroup, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter, ValuesOf,
 };
@@ -87,7 +89,7 @@ pub struct TransformRequest<'a> {
 }
 
 /// The Hive partition columns of a set of files.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct HivePartitions {
     pub names: Vec<String>,
     /// For CSV and TSV: records have a field for every target column except these.
@@ -95,13 +97,12 @@ pub struct HivePartitions {
 }
 
 impl HivePartitions {
-    /// The Hive partition key that provides a table column.
-    pub(crate) fn of_column(&self, column: &Column, case_sensitive: bool) -> Option<&str> {
-        let same = |name: &&String| match case_sensitive {
-            true => **name == column.name,
-            false => is_same_name(name, &column.name),
-        };
-        self.names.iter().find(same).map(String::as_str)
+    /// The key that provides a column or field, under its name or an alias.
+    pub(crate) fn key_for(&self, column: &str, contract: &Contract, case_sensitive: bool) -> Option<&str> {
+        contract.names_of(column).find_map(|name| {
+            let mut keys = self.names.iter().map(String::as_str);
+            keys.find(|key| if case_sensitive { *key == name } else { is_same_name(key, name) })
+        })
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct LoadRules {
     stated: Epochs,
     /// The table properties that hold CHECK constraints.
     pub(super) checks: HashMap<String, String>,
-    pub(super) contract: Arc<Contract>,
+    pub(crate) contract: Arc<Contract>,
     pub(super) findings: Option<Arc<Findings>>,
     pub(super) has_empty_expansions: Arc<AtomicBool>,
 }

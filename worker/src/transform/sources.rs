@@ -10,12 +10,12 @@ use stevedore_query::planning::fields::Origin;
 use stevedore_query::planning::names;
 use stevedore_query::planning::spelling::planned_names;
 use stevedore_query::scans::file_columns::{FileColumn, Metadata};
-use stevedore_query::scans::hive_partitions::{HivePartitionColumn, is_same_name};
+use stevedore_query::scans::hive_partitions::HivePartitionColumn;
 use stevedore_query::scans::stage_scan::{WHOLE_ROW, position};
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::sql_type::SqlType;
 
-use super::{HivePartitions, TransformRequest};
+use super::TransformRequest;
 
 /// A column that the SELECT may refer to.
 #[derive(Debug, Clone)]
@@ -91,10 +91,14 @@ impl Sources {
     }
 
     /// Adds a named field of a text file. If the field is missing, the path may provide its value.
-    fn add_field(&mut self, name: &str, ty: SqlType, folders: &HivePartitions) {
+    fn add_field(&mut self, name: &str, ty: SqlType, key: Option<&str>) {
         self.add(name, name, ty, ColumnSource::Name(name.to_owned()));
-        let folder = folders.names.iter().find(|folder| is_same_name(folder, name));
-        self.path_fallbacks.extend(folder.map(|folder| (name.to_owned(), folder.clone())));
+        self.path_fallbacks.extend(key.map(|key| (name.to_owned(), key.to_owned())));
+    }
+
+    fn add_key(&mut self, planned: String, key: &str) {
+        let column = HivePartitionColumn::new(key, SqlType::Variant);
+        self.push(planned, SourceColumn::File(FileColumn::Folder(column)));
     }
 
     /// If a file with a schema has a column only under an alias, adds it under its own name too.
@@ -139,14 +143,14 @@ pub(super) fn source_columns(
         if request.format.parse_header {
             // Each file's header determines whether it has these columns.
             for name in mentioned.iter().filter(|name| may_be_named(name)) {
-                sources.add_field(name, SqlType::String, request.folders);
+                sources.add_field(name, SqlType::String, request.folders.key_for(name, contract, false));
             }
         }
     } else {
         if request.format.kind.is_json() {
             for name in &mentioned {
                 if may_be_named(name) {
-                    sources.add_field(name, SqlType::Variant, request.folders);
+                    sources.add_field(name, SqlType::Variant, request.folders.key_for(name, contract, false));
                 }
             }
         } else {
@@ -157,11 +161,10 @@ pub(super) fn source_columns(
             mentioned.iter().for_each(|name| sources.add_by_alias(name, contract));
             // MISSING_FIELD_AS determines whether a file may lack a column.
             let may_lack = contract.is_strict() || request.format.missing_field_as != MissingFieldAs::Error;
-            let in_folder =
-                |name: &str| request.folders.names.iter().any(|folder| is_same_name(folder, name));
-            for name in mentioned.iter().filter(|name| may_lack && may_be_named(name) && !in_folder(name)) {
+            for name in mentioned.iter().filter(|name| may_lack && may_be_named(name)) {
                 let planned = name.to_lowercase();
-                if sources.get_mut(&planned).is_none() {
+                let is_key = request.folders.key_for(name, contract, false).is_some();
+                if !is_key && sources.get_mut(&planned).is_none() {
                     sources.add(&planned, name, SqlType::Variant, ColumnSource::Name(name.clone()));
                     sources.lacking.insert(planned);
                 }
@@ -185,14 +188,16 @@ pub(super) fn source_columns(
     // A * expands to the files' columns, plus the Hive partition columns if the total then matches the target.
     let known = request.source_columns.len();
     let in_star = known > 0 && star_width == Some(known + folders.len());
-    for folder in folders {
-        if in_star || mentioned.iter().any(|name| is_same_name(name, folder)) {
-            let planned = folder.to_lowercase();
-            if !in_star {
-                sources.lacking.insert(planned.clone());
-            }
-            let column = HivePartitionColumn::new(folder, SqlType::Variant);
-            sources.push(planned, SourceColumn::File(FileColumn::Folder(column)));
+    if in_star {
+        folders.into_iter().for_each(|key| sources.add_key(key.to_lowercase(), key));
+    }
+    for name in &mentioned {
+        let planned = name.to_lowercase();
+        if let Some(key) = request.folders.key_for(name, contract, false)
+            && sources.place(&planned).is_none()
+        {
+            sources.lacking.insert(planned.clone());
+            sources.add_key(planned, key);
         }
     }
     sources

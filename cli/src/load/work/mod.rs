@@ -709,6 +709,9 @@ impl<'a> Work<'a> {
         let mut notes = self.client.job_diagnostics(&job).await.notes;
         notes.extend(ready.notes(self.load));
         notes.retain(|note| !(self.load.replace && note.diagnostic.code == Code::RELOADED_FILE));
+        notes.retain(|note| {
+            !(self.detail == Detail::Hidden && note.diagnostic.code == Code::UNMATCHED_DIRECTORY)
+        });
         for mut note in notes {
             // The user has not asked for that.
             if note.diagnostic.code == Code::SKIPPED_CHANGE && self.implies_on_change() {

@@ -182,6 +182,10 @@ codes! {
     REMOVED_PART = "removed_part", Warning, "A snapshot was written again, and keeps the rows of a file that is gone.";
     DOUBTFUL_DIALECT = "doubtful_dialect", StrictWarning, "Values may keep escapes, line endings or words that mean NULL.";
     PADDED_FIELDS = "padded_fields", AdvisoryWarning, lasting(6), "A file has spaces beside its delimiters, and TRIM_SPACE is not set.";
+    UNMATCHED_DIRECTORY = "unmatched_directory", AdvisoryWarning, lasting(6), "The key of a key=value directory matches no column.";
+    DOUBTFUL_DIRECTORY = "doubtful_directory", AdvisoryWarning, lasting(6),
+        "The value of a key=value directory loses leading zeros, or loads as the text NULL.";
+    OTHER_TIMEZONE = "other_timezone", AdvisoryWarning, lasting(6), "A load reads times in another zone than its table or that table's pipe.";
     UNSAFE_CHANGES = "unsafe_changes", StrictWarning, lasting(5),
         "Change files show a setting of their producer under which changes are lost or misordered.";
     DOUBTFUL_CHANGES = "doubtful_changes", Warning, lasting(5), "Change files have loaded, but rows or values may be wrong.";

@@ -26,7 +26,7 @@ pub const SETTINGS: &[Setting] = &[
         check: |value| one_of(value, &["rounding", "truncating", "truncate"]),
     },
     Setting {
-        name: "timezone",
+        name: TIMEZONE,
         default: "UTC",
         description: "the time zone assumed for timestamps that have none (an IANA name)",
         check: |value| {
@@ -100,6 +100,8 @@ pub const SETTINGS: &[Setting] = &[
     },
 ];
 
+#[doc(hidden)]
+pub const TIMEZONE: &str = "timezone";
 /// The setting that selects the workers that statements run on.
 pub const WAREHOUSE: &str = "warehouse";
 /// The setting that gives the next statement a key, so that it can be resent safely.

@@ -21,10 +21,12 @@ use stevedore_parser::ast::{Statement, TableFunction};
 use stevedore_state::catalog::Stage;
 use stevedore_state::external_catalogs;
 use stevedore_tables::stores::SourcePlan;
+use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::paged_scan::Reader;
+use super::relations::stands_for_url;
 use crate::core::Engine;
 
 const COLUMNS: Columns = &[
@@ -164,7 +166,12 @@ impl Server for PlanningServer<'_> {
 
     fn settings<'a>(&'a self, files: &'a Files, table: Option<&'a str>) -> BoxFuture<'a, Result<Settings>> {
         Box::pin(async move {
-            let (_, stage) = self.source(files).await?;
+            let (source, stage) = self.source(files).await?;
+            let mut url_keys = Vec::new();
+            if stage.as_ref().is_some_and(stands_for_url) {
+                let source = self.engine.stores.resolve(&*self.engine.replica.local(), &source)?;
+                url_keys = folder_values(&source.naming().folder);
+            }
             let format = declared_format(&*self.engine.replica.local(), None, stage.as_ref())?;
             Ok(Settings {
                 file_format: format.map(|format| format.to_string()).unwrap_or_default(),
@@ -175,6 +182,7 @@ impl Server for PlanningServer<'_> {
                 is_external: table.map_or(Ok(false), |table| self.is_external(table))?,
                 feature_level: Some(self.engine.replica.level()?),
                 kind_by_name: None,
+                url_keys,
             })
         })
     }

@@ -20,7 +20,7 @@ use stevedore_state::catalog::Stage;
 use stevedore_state::view::ReadView;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::stores::SourcePlan;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, scratch_names};
 
 use super::paged_scan::{Reader, no_rows};
 use super::streams::pin_stream;
@@ -208,6 +208,11 @@ async fn external_target(table: ExternalTable, snapshot_id: Option<i64>) -> Resu
         metadata,
         snapshot_id,
     })
+}
+
+/// Whether this is the temporary stage of `stevedore load`. The `key=value` directories of its URL count, as in a COPY from that URL.
+pub(crate) fn stands_for_url(stage: &Stage) -> bool {
+    scratch_names::creation_time(&stage.name).is_some()
 }
 
 /// Disables Hive partition columns if HIVE_PARTITIONING is off in the statement, or else in the stage.

@@ -321,6 +321,7 @@ impl Engine {
             return Ok(Execution::nothing());
         }
         options::keep_statement_modes(&mut options, &table.options);
+        super::copy::timezone::keep(&mut options, &table.options);
         let edit = TableEdit::SetProperties(options::as_properties(&options));
         self.change_table(handle, table, TableChangeKind::Options(options), edit).await
     }

@@ -198,6 +198,7 @@ pub(super) async fn plan_rewrite(
         engine.replica.require_level(FORMAT_LEVEL, "ALTER COLUMN with USING")?;
     }
     let mut settings = handle.settings.clone();
+    super::copy::timezone::inherit(&mut settings, &table.options)?;
     options.add_to(&mut settings);
     let plan = ColumnRewritePlan {
         table: table.id,

@@ -14,6 +14,8 @@ use crate::format::{FormatOptions, join_options};
 use crate::report::FileReport;
 use crate::source::Messages;
 
+/// Not an option of file formats, so it never becomes part of one.
+const TIMEZONE: &str = "TIMEZONE";
 const DATES: &[&str] = &["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
 const CHANGES: &[&str] = &["CHANGE_VERSION", "CHANGE_TIME_FIELD"];
 const NUMBERS: &[&str] = &["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"];
@@ -35,6 +37,7 @@ const HEADER: &[&str] = &["PARSE_HEADER", "SKIP_HEADER", "HEADER_PREFIX", "HEADE
 pub fn complete_format(declared: Option<&FileFormat>, load_format: &str) -> Result<FileFormat> {
     let kind = declared.map(|format| format.kind);
     let remembered = FormatOptions::parse(load_format, kind).map_err(in_option)?;
+    let remembered = remembered.map(|format| format.without(TIMEZONE));
     let stated = FormatOptions::parse(&declared.map(FileFormat::to_string).unwrap_or_default(), kind)?;
     let format = match (stated, remembered) {
         (Some(stated), Some(remembered)) => completed(stated, remembered),
@@ -62,9 +65,21 @@ pub fn stored_format(load_format: &str) -> Result<FileFormat> {
 #[doc(hidden)]
 pub fn extend_load_format(load_format: &str, added: &str) -> Result<String> {
     let options = stored_options(&join_options(load_format, added))?;
-    options.check()?;
+    options.clone().without(TIMEZONE).check()?;
     let has_type = FormatOptions::parse(load_format, None)?.is_some();
     Ok(if has_type { options.shown() } else { options.listed().trim().to_owned() })
+}
+
+/// The time zone in a LOAD_FORMAT. A malformed one has none.
+#[doc(hidden)]
+pub fn timezone(load_format: &str) -> Option<String> {
+    let Ok(options) = stored_options(load_format) else { return None };
+    options.get(TIMEZONE).map(|zone| unquoted(zone).to_owned())
+}
+
+#[doc(hidden)]
+pub fn with_timezone(load_format: &str, zone: &str) -> String {
+    join_options(load_format, &format!("{TIMEZONE} = '{zone}'")).trim().to_owned()
 }
 
 fn stored_options(load_format: &str) -> Result<FormatOptions> {

@@ -90,8 +90,14 @@ pub use variant::{VARIANT_COMPARED_TEXT, VARIANT_TEXT};
 /// # Errors
 /// Returns an invalid-input error for an unknown value.
 pub fn cast_options(settings: &HashMap<String, String>) -> Result<CastOptions> {
-    let has_padded_directories = PlanOptions::from_settings(settings)?.has_padded_directories;
-    let mut options = CastOptions { has_padded_directories, ..CastOptions::default() };
+    let plan = PlanOptions::from_settings(settings)?;
+    let mut options = CastOptions::default();
+    if plan.has_padded_directories {
+        options.padded_directory_digits = usize::MAX;
+    } else if !plan.load_rules.edition.is_first() {
+        // As in inference, for which `007` is a code.
+        options.padded_directory_digits = 2;
+    }
     if let Some(timezone) = settings.get("timezone").filter(|text| !text.is_empty()) {
         options.timezone.clone_from(timezone);
     }

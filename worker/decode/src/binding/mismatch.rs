@@ -40,6 +40,15 @@ pub(crate) enum Mismatch {
 }
 
 impl Unbound {
+    pub(crate) fn new(columns: Vec<usize>, mut fields: Vec<String>, spec: &DecodeSpec) -> Self {
+        for key in &spec.selection.unread_keys {
+            if !fields.iter().any(|field| field.eq_ignore_ascii_case(key)) {
+                fields.push(key.clone());
+            }
+        }
+        Self { columns, fields, paths: Vec::new() }
+    }
+
     pub(crate) fn mismatches(&self, spec: &DecodeSpec) -> Vec<Mismatch> {
         let mut found = Vec::new();
         if spec.of_table {
@@ -153,10 +162,11 @@ impl Unbound {
         // As if the files of a load had arrived one by one, a new column can only be the new name of an earlier one.
         let present =
             (0..spec.matched_columns().len()).filter(|column| self.columns.binary_search(column).is_err());
-        let added: Vec<&str> = present
-            .map(|column| spec.field_name(column))
-            .filter(|name| matches!(contract.need(name), need @ Need::New(_) if need > oldest))
-            .collect();
+        let keys = &spec.selection.read_keys;
+        let mut added: Vec<&str> = present.map(|column| spec.field_name(column)).collect();
+        added.retain(|name| !keys.iter().any(|key| key.eq_ignore_ascii_case(name)));
+        added.extend(keys.iter().map(String::as_str));
+        added.retain(|name| matches!(contract.need(name), need @ Need::New(_) if need > oldest));
         if unknown.is_empty() {
             let newest = added.iter().map(|name| contract.need(name)).max()?;
             missing.retain(|name| contract.need(name) < newest);
@@ -234,6 +244,17 @@ pub(crate) fn newly_repeated_name(
 /// `names` is not empty.
 pub(crate) fn missing_columns_note(names: Vec<String>, spec: &DecodeSpec) -> Note {
     Mismatch::MissingColumns(names).note(spec)
+}
+
+/// For the directory keys that no column takes, where they do not count as fields. `keys` is not empty.
+pub fn unmatched_keys_note(keys: &[String], spec: &DecodeSpec) -> Note {
+    let key = &keys[0];
+    let text = format!(
+        "the table has no column for the directory key {}; to load '{key}', {}",
+        list(keys),
+        add_column(key, None, spec)
+    );
+    Note::new(Diagnostic::from(Code::UNMATCHED_DIRECTORY).with_column(key), text)
 }
 
 /// Whether a nullable column without a DEFAULT may be missing.

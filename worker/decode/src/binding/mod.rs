@@ -21,6 +21,7 @@ pub use self::contract::Contract;
 pub(crate) use self::contract::Need;
 pub(crate) use self::edges::{EDGE_RECORDS, Edges};
 pub use self::misfits::add_fault;
+pub use self::mismatch::unmatched_keys_note;
 pub(crate) use self::mismatch::{Unbound, missing_columns_note, newly_repeated_name};
 pub(crate) use self::paths::{PathSearch, Sighting, sightings_in_schema};
 pub use self::preview::{Preview, Source, check_file, unmatched_names};
@@ -97,11 +98,9 @@ impl Binding {
     }
 
     pub(crate) fn unbound(&self, fields: &[&str], spec: &DecodeSpec) -> Unbound {
-        Unbound {
-            columns: (0..self.positions.len()).filter(|column| self.lacks(*column, spec)).collect(),
-            fields: self.unread.iter().map(|position| fields[*position].to_owned()).collect(),
-            paths: Vec::new(),
-        }
+        let columns = (0..self.positions.len()).filter(|column| self.lacks(*column, spec));
+        let unread = self.unread.iter().map(|position| fields[*position].to_owned());
+        Unbound::new(columns.collect(), unread.collect(), spec)
     }
 
     fn check_required(&self, fields: &[&str], spec: &DecodeSpec) -> Result<()> {

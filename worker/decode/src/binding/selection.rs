@@ -19,6 +19,10 @@ pub struct Selection {
     pub has_fixed_columns: bool,
     /// The decoded columns that go into the table without an expression or a written cast.
     pub stored_as_decoded: BTreeSet<usize>,
+    /// In edition 2: the directory keys that the load reads. They count as fields of every file.
+    pub read_keys: Vec<String>,
+    /// The same for those that no column takes.
+    pub unread_keys: Vec<String>,
 }
 
 /// A field, or a path within a record.

@@ -32,8 +32,14 @@ pub(crate) fn path_values(scan: &StageScan, task: &FileTask) -> Vec<HivePartitio
 /// Returns the partition columns of a scan in order of appearance, each with a type that fits its values in all files. Names
 /// are case-insensitive.
 pub fn columns_of(scan: &StageScan) -> Vec<(String, SqlType)> {
+    common_types(scan.files.iter().flat_map(|task| path_values(scan, task)))
+}
+
+/// Like [`columns_of`], for these values.
+#[doc(hidden)]
+pub fn common_types(values: impl Iterator<Item = HivePartitionValue>) -> Vec<(String, SqlType)> {
     let mut columns: Vec<(String, HivePartitionType)> = Vec::new();
-    for folder in scan.files.iter().flat_map(|task| path_values(scan, task)) {
+    for folder in values {
         let value = folder.value.as_deref();
         match columns.iter_mut().find(|(name, _)| is_same_name(name, &folder.name)) {
             Some((_, ty)) => *ty = ty.with(value),
@@ -137,12 +143,10 @@ impl HivePartitionColumn {
     }
 }
 
-/// Strips the padding of an integer, so that `month=01` and `doy=002` load even under LOSSLESS. A longer value, such as `0123`, is
-/// taken for a code and stays unchanged.
+/// Strips the padding of an integer, so that `month=01` loads even under LOSSLESS. A longer value, such as `0123`, is taken for a
+/// code and stays unchanged.
 fn without_padding<'t>(text: &'t str, options: &CastOptions) -> Cow<'t, str> {
-    const MAX_PADDED_DIGITS: usize = 3;
-    let is_padding =
-        options.has_padded_directories || text.trim_start_matches('-').len() <= MAX_PADDED_DIGITS;
+    let is_padding = text.trim_start_matches('-').len() <= options.padded_directory_digits;
     match text.parse::<i64>() {
         Ok(number) if is_padding && !text.starts_with('+') => number.to_string().into(),
         _ => text.into(),

@@ -59,10 +59,7 @@ pub(super) async fn count(
 /// The transform for the first file that the statement can read.
 async fn first_transform(sample: &Input, transforms: &Arc<Transforms>) -> Result<Option<Arc<Transform>>> {
     for task in sample.files.iter().filter(|task| task.size > 0) {
-        let columns = match transforms.depends_on_columns() {
-            true => transforms.columns_of(task, &sample.store, &sample.resources).await,
-            false => Ok(Vec::new()),
-        };
+        let columns = transforms.columns_of(task, &sample.store, &sample.resources).await;
         match async { transforms.of(&columns?).await }.await {
             Ok(transform) => return Ok(Some(transform)),
             Err(error) if error.is_retryable() && !sample.skips_unreadable() => return Err(error),

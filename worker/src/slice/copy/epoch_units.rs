@@ -5,17 +5,15 @@
 
 use std::ops::Range;
 
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, StreamExt};
 use stevedore_files::read::{FileEvent, ReadOptions};
 use stevedore_types::{Error, Result};
 
-use super::{Input, Ready, epoch_sample};
-
-type Events = BoxStream<'static, (usize, Result<Ready>)>;
+use super::{Events, Input, Ready, directory_keys, epoch_sample};
 
 /// Reads some files, using a single epoch unit for each column.
 pub(super) fn read(input: &Input, files: Range<usize>, consumer: ReadOptions) -> Events {
-    let events = input.read_by_columns(files.clone(), consumer);
+    let events = directory_keys::read(input, files.clone(), consumer);
     let reading = Reading { input: input.clone(), end: files.end, events, delivered: None };
     stream::unfold(reading, |mut reading| async move { Some((reading.next().await?, reading)) }).boxed()
 }
@@ -50,7 +48,7 @@ impl Reading {
                 }
                 // Decode again, so that rows in other units are rejected.
                 Ok(Some(_)) => {
-                    self.events = self.input.read_by_columns(index..self.end, ReadOptions::default())
+                    self.events = directory_keys::read(&self.input, index..self.end, ReadOptions::default())
                 }
             }
         }

@@ -27,6 +27,9 @@ impl Input {
         found
             .notes
             .extend(self.transforms.iter().filter_map(|transforms| transforms.first_values.note(index)));
+        if !has_no_records && self.files[index].size > 0 {
+            found.notes.extend(self.doubtful_key(index));
+        }
         found
     }
 
@@ -110,7 +113,9 @@ impl Input {
         }
         let of_files = self.findings().map(Findings::typed_notes).unwrap_or_default();
         let of_empty = empty.noted(Code::EMPTY_FILE, "without rows", str::to_owned);
-        for note in of_full_load.into_iter().chain(of_empty).chain(of_files).chain(general) {
+        let mut loaded = (0..reports.len()).filter(|index| reports[*index].rows > 0);
+        let of_keys = loaded.find_map(|index| self.doubtful_key(index));
+        for note in of_full_load.into_iter().chain(of_empty).chain(of_files).chain(of_keys).chain(general) {
             add_to_summary(reports, note);
         }
     }

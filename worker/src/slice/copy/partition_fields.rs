@@ -5,16 +5,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, StreamExt};
 use stevedore_files::infer::first_record_fields;
 use stevedore_files::read::ReadOptions;
 use stevedore_types::Result;
 use stevedore_types::rejects::RejectCode;
 
-use super::{Input, Ready};
+use super::{Events, Input, Ready, Transforms};
 use crate::transform::Transform;
-
-type Events = BoxStream<'static, (usize, Result<Ready>)>;
 
 pub(super) fn read(input: &Input, files: Range<usize>, consumer: ReadOptions) -> Events {
     if input.transforms.as_ref().is_none_or(|transforms| transforms.own_fields.is_none()) {
@@ -71,7 +69,9 @@ async fn other_transform(input: &Input, index: usize) -> Result<Option<Arc<Trans
             .await;
     match fields.zip(transforms.own_fields).map(|(fields, own)| fields <= own) {
         Some(lacks) if lacks != transforms.folders.records_lack_them => {
-            transforms.of_layout(&Vec::new(), lacks).await.map(Some)
+            let mut other = Transforms::clone(transforms);
+            other.folders.records_lack_them = lacks;
+            Arc::new(other).of(&Vec::new()).await.map(Some)
         }
         _ => Ok(None),
     }

@@ -20,7 +20,7 @@ use stevedore_state::jobs::{ClaimRule, ErrorMode, OnError as StateOnError};
 use stevedore_state::streams;
 use stevedore_tables::committer::options::takes_new_columns;
 use stevedore_tables::committer::{Evolution, assign_ids};
-use stevedore_tables::stores::SourcePlan;
+use stevedore_tables::stores::{HivePartitionRoot, SourcePlan};
 use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
@@ -38,7 +38,9 @@ use super::evolution::{evolution_plan, has_open_select};
 use super::load_options::{apply_store_defaults, manifest_scope, selection_options};
 use super::policy::Policy;
 use super::rescue::bind_rescued_column;
+use super::timezone;
 use crate::core::Engine;
+use crate::query::relations::stands_for_url;
 
 /// A COPY, bound to the objects that it names.
 pub(crate) struct BoundCopy {
@@ -118,8 +120,13 @@ impl Engine {
         }
         let planned =
             self.stores.plan(&*view, &handle.user, copy.location(), copy.files.clone(), copy.pattern.clone());
-        let (source, stage) = problems.check("location", planned).unzip();
+        let (mut source, stage) = problems.check("location", planned).unzip();
         let stage = stage.flatten();
+        if let Some(source) = &mut source
+            && stage.as_ref().is_some_and(stands_for_url)
+        {
+            source.folder_columns = Some(HivePartitionRoot::BelowBucket);
+        }
         let stage_options =
             stage.as_ref().and_then(|stage| problems.check("stage", copy_options_of(&stage.copy_options)));
         let declared = declared_format(&*view, copy.file_format.as_ref(), stage.as_ref());
@@ -190,6 +197,7 @@ impl Engine {
         }
         problems.check("table", self.bind_field_options(&mut plan, &table, &schema).await);
         problems.check("options", bind_rescued_column(&mut plan, copy, &schema));
+        problems.check("table", timezone::bind(&*self.replica.local(), &table, copy, &mut plan));
         if plan.evolution.is_some()
             && let Err(error) = self.require_alter(handle, copy).await
         {

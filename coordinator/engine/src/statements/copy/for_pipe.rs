@@ -36,6 +36,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::policy::Policy;
+use super::timezone;
 use crate::core::Engine;
 
 /// How long CREATE PIPE waits for the listing of the files that START_WITH = NEW excludes.
@@ -86,6 +87,7 @@ impl<E: Deref<Target = Engine> + Send + Sync> Binder for PipeBinder<E> {
         {
             bound.plan.evolution = bound.plan.evolution.map(|_| EvolutionPlan::ALL_RECORDS);
         }
+        timezone::remember(engine, &handle, &copy, &bound).await;
         let (spec, mut options) = engine.copy_job(&handle, bound).await?;
         let table =
             spec.table.map(|id| catalog::table_by_id(&*engine.replica.local(), id)).transpose()?.flatten();

@@ -14,6 +14,7 @@ mod policy;
 pub(crate) mod reload;
 mod rescue;
 mod result;
+pub(crate) mod timezone;
 mod validate;
 
 use futures::FutureExt;
@@ -134,7 +135,9 @@ impl Engine {
             .hint("run it through Flight SQL"));
         }
         self.wait_for_column_rewrite(handle, &copy.table).await?;
-        self.copy_job(handle, self.bind_copy_plan(handle, copy).await?).await
+        let bound = self.bind_copy_plan(handle, copy).await?;
+        timezone::remember(self, handle, copy, &bound).await;
+        self.copy_job(handle, bound).await
     }
 
     async fn copy_job(&self, handle: &StatementHandle, bound: BoundCopy) -> Result<(JobSpec, LoadOptions)> {

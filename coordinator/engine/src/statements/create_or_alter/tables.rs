@@ -27,6 +27,7 @@ use super::rewrite::without_conversions;
 use super::{Action, CreateOrAlter};
 use crate::statement_results::key_of;
 use crate::statements::constraints::Relay;
+use crate::statements::copy::timezone;
 use crate::statements::create_table::{cluster_key, definition};
 use crate::statements::external_tables::check_definition;
 use crate::statements::keyed::{BoundKeyed, KeyedStatements};
@@ -119,7 +120,8 @@ impl CreateOrAlter<'_> {
         keyed_layout: Option<Vec<i32>>,
     ) -> Result<Action> {
         let (engine, handle, external) = (self.engine, self.handle, table.external.as_ref());
-        let (_, options) = definition(create, create.columns.clone())?;
+        let (_, mut options) = definition(create, create.columns.clone())?;
+        timezone::keep(&mut options, &table.options);
         if external.is_some() {
             check_definition(create, &options)?;
         }

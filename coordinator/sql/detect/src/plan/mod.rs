@@ -35,6 +35,7 @@ use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::STRICT_LEVEL;
+use stevedore_types::location::hive_partitions::HivePartitionType;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -236,12 +237,26 @@ impl<'a> Planner<'a> {
         let mut columns = self.skip_later_headers(detected, columns, depth).await?;
         self.note_later_text(detected, &columns).await;
         ambiguous::keep_as_text(&mut columns, &detected.format, &detected.notes);
+        self.add_url_keys(&mut columns);
         let columns = types.apply(columns)?;
         self.check_later_points(detected, &columns, depth).await?;
         self.convert_stated_columns(detected, &columns);
         self.suggest_change_format(&detected.format, &columns);
         check_new_columns(&columns, &files.location)?;
         Ok((columns, depth != Depth::Whole && detected.format.kind.is_text()))
+    }
+
+    /// Not in edition 1, whose new tables have never had columns for them.
+    fn add_url_keys(&self, columns: &mut Vec<Column>) {
+        if self.request.edition.is_first() {
+            return;
+        }
+        for key in &self.settings.url_keys {
+            if !columns.iter().any(|column| column.name.eq_ignore_ascii_case(&key.name)) {
+                let ty = HivePartitionType::default().with(key.value.as_deref()).sql_type();
+                columns.push(Column::new(&key.name, ty));
+            }
+        }
     }
 
     /// A stated type, like that of an existing table, resolves values that detection would keep as text.

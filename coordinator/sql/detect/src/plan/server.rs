@@ -4,6 +4,7 @@ use futures::future::BoxFuture;
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::location::hive_partitions::HivePartitionValue;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -48,6 +49,8 @@ pub struct Settings {
     pub feature_level: Option<u32>,
     /// The type that the user's glob indicates, for files that cannot be listed.
     pub kind_by_name: Option<FormatKind>,
+    /// The `key=value` directories in the stage's URL that a COPY reads, although `infer_schema` does not.
+    pub url_keys: Vec<HivePartitionValue>,
 }
 
 #[derive(Debug, Default)]

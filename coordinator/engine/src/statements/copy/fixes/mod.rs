@@ -194,13 +194,13 @@ async fn question_about_loaded_rows(rehearsal: &Rehearsal<'_>, has_misfit: bool)
     Ok(if gone.is_empty() { None } else { Some(overwritten_partition_question(gone, replaces)) })
 }
 
-fn table_in_sql(handle: &StatementHandle, copy: &CopyInto) -> String {
+pub(super) fn table_in_sql(handle: &StatementHandle, copy: &CopyInto) -> String {
     let (database, name) = qualified(handle, &copy.table);
     ObjectRef { database: Some(database), name }.in_sql()
 }
 
 /// A statement of the same user, with the same settings.
-fn other_statement(handle: &StatementHandle, sql: String) -> StatementHandle {
+pub(super) fn other_statement(handle: &StatementHandle, sql: String) -> StatementHandle {
     let mut other = StatementHandle {
         id: Uuid::now_v7(),
         key: String::new(),

@@ -1,0 +1,147 @@
+//! Decides in which time zone a load reads times without an offset.
+//!
+//! A zone that the session or pipe states wins. Otherwise the table's applies, which is TIMEZONE in its LOAD_FORMAT. A table of
+//! edition 2 gets that from its first load.
+
+use std::collections::BTreeMap;
+
+use chrono::{Days, Offset, TimeZone, Utc};
+use chrono_tz::Tz;
+use futures::FutureExt;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings::{self, TIMEZONE};
+use stevedore_detect::remembered;
+use stevedore_jobs::planner::plan::CopyPlan;
+use stevedore_parser::ast::CopyInto;
+use stevedore_state::catalog::Table;
+use stevedore_state::level::feature_level;
+use stevedore_state::pipes::{self, is_empty_table, is_filled_by_pipes};
+use stevedore_state::view::ReadView;
+use stevedore_tables::committer::options::{LOAD_FORMAT, edition};
+use stevedore_types::plan_options::PlanOptions;
+use stevedore_types::quote::literal;
+use stevedore_types::{Result, edition};
+
+use super::bind::BoundCopy;
+use super::fixes::{other_statement, table_in_sql};
+use crate::core::Engine;
+
+const DEFAULT_ZONE: &str = "UTC";
+
+/// Sets the zone of a plan, and the warning if the table's feed has another one.
+pub(super) fn bind(view: &dyn ReadView, table: &Table, copy: &CopyInto, plan: &mut CopyPlan) -> Result<()> {
+    inherit(&mut plan.settings, &table.options)?;
+    if copy.options.is_of_pipe || feature_level(view)? < edition::LEVEL {
+        return Ok(());
+    }
+    let usual = usual_zones(view, table)?;
+    if let [only] = usual.as_slice()
+        && only != DEFAULT_ZONE
+        && is_unsettled(view, table)?
+    {
+        plan.settings.entry(TIMEZONE.to_owned()).or_insert_with(|| only.clone());
+    }
+    if usual.iter().any(|zone| has_same_offsets(zone, zone_of(&plan.settings))) {
+        return Ok(());
+    }
+    PlanOptions::update(&mut plan.settings, |options| {
+        options.load_rules.usual_timezone = usual.first().cloned()
+    })
+}
+
+/// Adds the zone of the table with these `options` to `settings` that state none.
+pub(crate) fn inherit(
+    settings: &mut BTreeMap<String, String>,
+    options: &BTreeMap<String, String>,
+) -> Result<()> {
+    if let Some(zone) = remembered_zone(options) {
+        settings::check(TIMEZONE, Some(&zone)).map_err(|error| error.context("the table's LOAD_FORMAT"))?;
+        settings.entry(TIMEZONE.to_owned()).or_insert(zone);
+    }
+    Ok(())
+}
+
+/// Repeats a table's zone in a `new` LOAD_FORMAT that states none, since scripts and earlier plans do not know it. An empty one
+/// clears it.
+pub(crate) fn keep(new: &mut BTreeMap<String, String>, current: &BTreeMap<String, String>) {
+    if let Some(zone) = remembered_zone(current)
+        && let Some(format) = new.get_mut(LOAD_FORMAT)
+        && !format.trim().is_empty()
+        && remembered::timezone(format).is_none()
+    {
+        *format = remembered::with_timezone(format, &zone);
+    }
+}
+
+/// Stores the zone of a load that is about to run, if its table is still waiting for one. A failure does not stop the load.
+pub(super) async fn remember(engine: &Engine, handle: &StatementHandle, copy: &CopyInto, bound: &BoundCopy) {
+    if let Err(error) = try_remember(engine, handle, copy, bound).boxed().await {
+        tracing::warn!(table = bound.table_name, %error, "the time zone was not saved for later loads");
+    }
+}
+
+async fn try_remember(
+    engine: &Engine,
+    handle: &StatementHandle,
+    copy: &CopyInto,
+    bound: &BoundCopy,
+) -> Result<()> {
+    let zone = zone_of(&bound.plan.settings);
+    if zone == DEFAULT_ZONE || bound.table.external.is_some() || handle.transaction.is_some() {
+        return Ok(());
+    }
+    let view = engine.replica.local();
+    if !is_unsettled(&*view, &bound.table)?
+        || usual_zones(&*view, &bound.table)?.iter().any(|usual| usual != zone)
+    {
+        return Ok(());
+    }
+    drop(view);
+    let format = bound.table.options.get(LOAD_FORMAT).map_or("", String::as_str);
+    let sql = format!(
+        "ALTER TABLE {} SET OPTIONS (LOAD_FORMAT = {})",
+        table_in_sql(handle, copy),
+        literal(&remembered::with_timezone(format, zone))
+    );
+    engine.execute(&other_statement(handle, sql)).await.map(drop)
+}
+
+/// Whether the table may still take the zone of a load or of its pipes. Rows from other sources may have been read in any zone.
+fn is_unsettled(view: &dyn ReadView, table: &Table) -> Result<bool> {
+    if edition(&table.options).is_first() || remembered_zone(&table.options).is_some() {
+        return Ok(false);
+    }
+    Ok(is_empty_table(view, table)? || is_filled_by_pipes(view, table)?)
+}
+
+/// The zones of the table and of its pipes, each once.
+fn usual_zones(view: &dyn ReadView, table: &Table) -> Result<Vec<String>> {
+    let mut zones = Vec::from_iter(remembered_zone(&table.options));
+    for pipe in pipes::pipes(view)?.into_iter().filter(|pipe| pipe.scope.ledger.0 == table.uuid) {
+        let mut settings = pipe.definition.settings;
+        inherit(&mut settings, &table.options)?;
+        let zone = zone_of(&settings).to_owned();
+        if !zones.contains(&zone) {
+            zones.push(zone);
+        }
+    }
+    Ok(zones)
+}
+
+fn remembered_zone(options: &BTreeMap<String, String>) -> Option<String> {
+    remembered::timezone(options.get(LOAD_FORMAT)?)
+}
+
+fn zone_of(settings: &BTreeMap<String, String>) -> &str {
+    settings.get(TIMEZONE).map_or(DEFAULT_ZONE, String::as_str)
+}
+
+/// A zone has several names, such as `UTC` and `Etc/UTC`. Compares the days of the past year.
+fn has_same_offsets(one: &str, other: &str) -> bool {
+    let (Ok(one), Ok(other)) = (one.parse::<Tz>(), other.parse::<Tz>()) else { return one == other };
+    let now = Utc::now().naive_utc();
+    let mut days = (0..366).map(|age| now - Days::new(age));
+    one == other
+        || days
+            .all(|day| one.offset_from_utc_datetime(&day).fix() == other.offset_from_utc_datetime(&day).fix())
+}
