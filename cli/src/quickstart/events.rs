@@ -1,5 +1,7 @@
 //! Deterministic synthetic test drives and the events in each frame.
 
+use chrono::{DateTime, SubsecRound, TimeDelta};
+
 pub(super) const FRAMES_PER_SESSION: u64 = 1_000;
 /// Microseconds between two frames.
 const FRAME_MICROS: i64 = 100_000;
@@ -182,28 +184,9 @@ pub(super) fn embedding(index: u64) -> Embedding {
 
 /// Formats a time like `2024-08-16 06:00:00.100000`, with the given date separator and suffix.
 pub(super) fn time_text(micros: i64, separator: char, end: &str) -> String {
-    let (days, of_day) = (micros.div_euclid(86_400_000_000), micros.rem_euclid(86_400_000_000));
-    let (year, month, day) = civil(days);
-    let (seconds, micros) = (of_day / 1_000_000, of_day % 1_000_000);
-    format!(
-        "{year:04}-{month:02}-{day:02}{separator}{:02}:{:02}:{:02}.{micros:06}{end}",
-        seconds / 3_600,
-        seconds / 60 % 60,
-        seconds % 60
-    )
-}
-
-/// Converts days since 1970-01-01 to a Gregorian date, using Howard Hinnant's algorithm.
-fn civil(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let of_era = days.rem_euclid(146_097);
-    let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * from_march + 2) / 5 + 1;
-    let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
+    let time = DateTime::UNIX_EPOCH + TimeDelta::microseconds(micros);
+    let micros = time.timestamp_subsec_micros();
+    format!("{}{separator}{}.{micros:06}{end}", time.date_naive(), time.time().trunc_subsecs(0))
 }
 
 #[cfg(test)]

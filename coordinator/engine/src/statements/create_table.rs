@@ -135,22 +135,21 @@ impl Engine {
         Ok(Execution::nothing())
     }
 
-    /// Writes an empty table, and proposes the command that adds it to the catalog.
-    pub(super) async fn propose_table(
+    /// Writes a table with the declared columns, and returns its entry for the catalog.
+    pub(super) async fn write_empty_table(
         &self,
         handle: &StatementHandle,
         create: &CreateTable,
-        command: impl FnOnce(NewTable) -> Command,
-    ) -> Result<CommandResult> {
+    ) -> Result<NewTable> {
         let (database, name) = qualified(handle, &create.table);
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let (created, options) =
             self.write_new_table(handle, create, &database, create.columns.clone()).await?;
-        let command = command(NewTable {
+        Ok(NewTable {
             database,
             name,
             uuid: created.metadata.uuid(),
-            metadata_location: created.metadata_location.clone(),
+            metadata_location: created.metadata_location,
             schema_id: created.metadata.current_schema_id(),
             spec_id: created.metadata.default_partition_spec_id(),
             comment: create.comment.clone().unwrap_or_default(),
@@ -159,10 +158,21 @@ impl Engine {
             if_not_exists,
             or_replace,
             contents: TableContents::default(),
-        });
-        let proposal = self.proposer.submit_command(handle, 1, command).await;
+        })
+    }
+
+    /// Writes an empty table, and proposes the command that adds it to the catalog.
+    pub(super) async fn propose_table(
+        &self,
+        handle: &StatementHandle,
+        create: &CreateTable,
+        command: impl FnOnce(NewTable) -> Command,
+    ) -> Result<CommandResult> {
+        let table = self.write_empty_table(handle, create).await?;
+        let metadata_location = table.metadata_location.clone();
+        let proposal = self.proposer.submit_command(handle, 1, command(table)).await;
         if let Proposal::NotApplied(_) = proposal {
-            self.committer.discard_files(&[created.metadata_location]).await;
+            self.committer.discard_files(&[metadata_location]).await;
         }
         proposal.into_result()
     }

@@ -4,14 +4,13 @@ use stevedore_access::{Need, Needs, On, sponsors};
 use stevedore_bind::columns::statements::{REFRESH, VERIFY_KEYED};
 use stevedore_bind::execution::Execution;
 use stevedore_bind::external::external_name;
-use stevedore_bind::names::{mode_flags, qualified};
+use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_jobs::keyed::{BuildRequest, define, guards, prepare_detach, refresh, verify};
 use stevedore_parser::ast::{CreateKeyed, CreateMode, CreateTable, KeyedAction, KeyedOption, KeyedStatement};
 use stevedore_pipes::keyed_status::redacted_refresh_error;
 use stevedore_state::accounts::Object;
-use stevedore_state::command::{NewTable, TableContents};
 use stevedore_state::keyed::{
     self, BUILD_LEVEL, KeyedBuild, KeyedCommand, KeyedDefinition, KeyedOptions, KeyedTable, KeyedTarget,
     RowCounts,
@@ -177,24 +176,7 @@ impl KeyedStatements<'_> {
         let mut build =
             KeyedBuild { definition: *definition, options, schema_id, offset: None, sponsors: Vec::new() };
         let rights = engine.access.rights(&handle.who).await?;
-        let (database, name) = qualified(handle, &create.table);
-        let (if_not_exists, or_replace) = mode_flags(create.mode);
-        let (created, options) =
-            engine.write_new_table(handle, &create, &database, create.columns.clone()).await?;
-        let table = NewTable {
-            database,
-            name,
-            uuid: created.metadata.uuid(),
-            metadata_location: created.metadata_location.clone(),
-            schema_id: created.metadata.current_schema_id(),
-            spec_id: created.metadata.default_partition_spec_id(),
-            comment: create.comment.clone().unwrap_or_default(),
-            transient: create.transient,
-            options,
-            if_not_exists,
-            or_replace,
-            contents: TableContents::default(),
-        };
+        let table = engine.write_empty_table(handle, &create).await?;
         build.sponsors = sponsors::changes(&rights, &build.create_command(&table))?;
         let statement = recorded_text(&handle.sql);
         let request = BuildRequest { job, table, build, statement, asked_by: handle.asked_by.clone() };

@@ -94,17 +94,16 @@ pub(super) fn cumulative(deletes: &[TableFile]) -> Option<&TableFile> {
     (delete.only_data_file().is_some() && is_written_by_worker(delete.entry.file_path())).then_some(delete)
 }
 
-fn check_format(delete: &TableFile) -> Result<()> {
-    let file = delete.entry.data_file();
+/// Rejects a file that is encrypted or not Parquet. `content` is `data` or `delete`, for the message.
+pub(super) fn check_format(file: &TableFile, content: &str) -> Result<()> {
+    let file = file.entry.data_file();
     encryption::check_file(file)?;
-    if file.file_format() == DataFileFormat::Parquet {
-        return Ok(());
+    match file.file_format() {
+        DataFileFormat::Parquet => Ok(()),
+        format => {
+            Err(Error::not_supported(format!("the {content} file '{}' in format {format}", file.file_path())))
+        }
     }
-    Err(Error::not_supported(format!(
-        "the delete file '{}' in format {}",
-        file.file_path(),
-        file.file_format()
-    )))
 }
 
 /// Takes data files with their position delete files, and reads each of those once. Returns the deleted rows by location.
@@ -202,7 +201,7 @@ async fn read_columns<'a>(
     delete: &'a TableFile,
     columns: impl FnOnce(&Schema) -> Option<Vec<usize>>,
 ) -> Result<BoxStream<'a, Result<RecordBatch>>> {
-    check_format(delete)?;
+    check_format(delete, "delete")?;
     let path = delete.entry.file_path();
     let reading = move || format!("reading the delete file '{path}'");
     // A storage error must stay retryable.

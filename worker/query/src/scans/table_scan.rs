@@ -30,8 +30,7 @@ use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::union::UnionExec;
 use iceberg::io::FileIO;
 use iceberg::spec::{
-    DataFile, DataFileFormat, NestedField, NestedFieldRef, PrimitiveType, SnapshotRef, TableMetadata,
-    Transform, Type,
+    DataFile, NestedField, NestedFieldRef, PrimitiveType, SnapshotRef, TableMetadata, Transform, Type,
 };
 use stevedore_compute::canonical::canonical_array;
 use stevedore_compute::error::{from_datafusion, to_datafusion};
@@ -412,7 +411,7 @@ impl IcebergTable {
                 passed.count(file.record_count(), file.file_size_in_bytes());
                 continue;
             }
-            check_format(&file)?;
+            deletes::check_format(&file, "data")?;
             places.push(place);
             data.push(file);
         }
@@ -498,7 +497,7 @@ impl IcebergTable {
         for (file, applicable) in
             deletes::applicable(&self.files, SnapshotFiles { data, ..all }, &self.metadata).await?
         {
-            check_format(&file)?;
+            deletes::check_format(&file, "data")?;
             let equality =
                 applicable.equality.iter().map(|delete| delete.entry.file_path().to_owned()).collect();
             groups.entry(equality).or_default().push((file, applicable));
@@ -768,16 +767,6 @@ impl GroupScan {
 /// A column name that users cannot write.
 fn hidden(name: &str) -> String {
     format!("\u{0}{name}")
-}
-
-fn check_format(file: &TableFile) -> Result<()> {
-    let data_file = file.entry.data_file();
-    encryption::check_file(data_file)?;
-    if data_file.file_format() == DataFileFormat::Parquet {
-        return Ok(());
-    }
-    let (path, format) = (data_file.file_path(), data_file.file_format());
-    Err(Error::not_supported(format!("the data file '{path}' in format {format}")))
 }
 
 /// Spreads files over at most `partitions` groups of similar size. A single group keeps the given order. DataFusion splits

@@ -22,6 +22,7 @@ use datafusion::optimizer::AnalyzerRule;
 pub(crate) use expressions::COMPARING_FUNCTIONS;
 use expressions::{is_canonical, make_canonical};
 
+use super::relational::nodes;
 use super::rewriting::{keeping_name, rewrite_expressions};
 
 #[derive(Debug)]
@@ -93,16 +94,12 @@ fn make_rows_canonical(plan: &mut Arc<LogicalPlan>) -> DfResult<bool> {
     {
         return Ok(false);
     }
-    let mut columns = columns_of(plan);
+    let mut columns = nodes::columns(plan);
     let changed = make_named_canonical(&mut columns, plan.schema())?;
     if changed {
         *plan = projected(columns, Arc::clone(plan))?.into();
     }
     Ok(changed)
-}
-
-fn columns_of(plan: &LogicalPlan) -> Vec<Expr> {
-    plan.schema().columns().into_iter().map(Expr::Column).collect()
 }
 
 fn projected(columns: Vec<Expr>, input: Arc<LogicalPlan>) -> DfResult<LogicalPlan> {
