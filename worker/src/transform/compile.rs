@@ -1,32 +1,21 @@
-//! Compiles the SELECT of a COPY into expressions over decoded columns.
-//!
-//! A column that is only cast, or loaded unchanged, is decoded directly to its final type, so text is parsed once. This
-//! optimization is disabled if there is a WHERE, because rows that it filters out must not be rejected for an invalid value.
-//!
-//! If the SELECT depends on the types or the number of a file's columns, the transform is valid only for files with those
-//! columns, and the decode spec records this.
+//! Compiles the transform of a COPY: from its SELECT, or by matching the file's fields with the table's columns.
+
+mod by_select;
+pub(super) mod direct_decoding;
+mod used_columns;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 use arrow::datatypes::Field;
-use chrono::{DateTime, Utc};
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::Expr;
-use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
-use datafusion::physical_expr::utils::collect_columns;
-use stevedore_compute::error::from_datafusion;
-use stevedore_compute::functions::cast::{Edit, FieldFormat};
-use stevedore_compute::functions::{self, CAST};
+use stevedore_compute::functions;
 use stevedore_decode::binding::{Contract, Selection};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
-use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, ExpectedColumns, OutputColumn};
+use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_query::planning::optimizer::optimizes_scans;
-use stevedore_query::planning::{coercion, parse};
 use stevedore_query::scans::file_columns::FileColumn;
 use stevedore_query::scans::hive_partitions::HivePartitionColumn;
 use stevedore_query::scans::row_filter::{exact_row_filter, row_filter};
@@ -34,21 +23,15 @@ use stevedore_query::session::QueryEngine;
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, TableSchema, checks};
-use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::analyze::analyze;
+use self::by_select::SelectCompiler;
 use super::checks::Checks;
 use super::defaults::DefaultValue;
 use super::expand::Level;
-use super::file_constants::evaluated_once;
-use super::input::InputColumns;
 use super::paths::{Documents, PathExtraction};
-use super::rules::{LoadRules, with_epochs};
-use super::select::Select;
-use super::sources::{SourceColumn, source_columns};
-use super::typed_values::keep_types;
-use super::{Output, OutputSource, PathFallback, Transform, TransformRequest, reads, star, text_order};
+use super::rules::LoadRules;
+use super::{Output, OutputSource, PathFallback, Transform, TransformRequest};
 
 impl Transform {
     /// Compiles the row transform of a COPY.
@@ -84,7 +67,15 @@ impl Transform {
         let mut compiled = if request.sql.is_empty() {
             by_match(&request, &targets, matched, contract)
         } else {
-            by_select(&state, &request, &targets, &casts, now, contract).await?
+            let compiler = SelectCompiler {
+                state: &state,
+                request: &request,
+                targets: &targets,
+                casts: &casts,
+                now,
+                contract,
+            };
+            compiler.compile().await?
         };
         compiled.spec.case_sensitive = request.case_sensitive;
         compiled.spec.evolves = request.evolves;
@@ -327,266 +318,8 @@ fn mark_path_fallbacks(spec: &mut DecodeSpec, path_fallbacks: &[PathFallback]) {
     for fallback in path_fallbacks {
         if let Some(column) = spec.columns.get_mut(fallback.column) {
             column.has_default = true;
+            // `said_elsewhere` is the released name for the columns that the path can fill.
             spec.said_elsewhere.push(column.name.clone());
         }
     }
-}
-
-async fn by_select(
-    state: &SessionState,
-    request: &TransformRequest<'_>,
-    targets: &[&Column],
-    casts: &[CastOptions],
-    now: DateTime<Utc>,
-    contract: &Contract,
-) -> Result<Compiled> {
-    let mut statement = parse(request.sql)?;
-    super::aliases::expand(&mut statement, request, state)?;
-    let comparison_note = text_order::check(&statement, request.format.kind, contract)?;
-    let star = star::expand(&mut statement, request, targets, contract)?;
-    let star_width = star.as_ref().map(|star| star.width);
-    let mut sources = source_columns(&statement, request, star_width, contract);
-    let (mut select, formats) = analyze(state, statement, request, &sources).await?;
-    if select.projection.len() != targets.len() {
-        return Err(Error::invalid(format!(
-            "the SELECT of the COPY returns {} columns, but {} are expected",
-            select.projection.len(),
-            targets.len()
-        )));
-    }
-
-    for ((expr, cast), target) in select.projection.iter_mut().zip(casts).zip(targets) {
-        *expr = with_epochs(std::mem::take(expr).unalias(), &cast.epochs);
-        coercion::fit_to_target(expr, &target.ty);
-    }
-    let mut selection = reads::selection_of(&select, &sources, targets);
-    selection.has_fixed_columns = star.as_ref().is_none_or(|star| star.start + star.width < targets.len());
-    selection.notes.extend(comparison_note);
-    if let Some(star) = star.filter(|star| !star.is_expanded) {
-        let supplied = targets.iter().skip(star.start).take(star.width);
-        selection.positions = supplied.map(|column| column.name.clone()).zip(0..).collect();
-        let fields: Vec<&str> = request.source_columns.iter().map(|(name, _)| name.as_str()).collect();
-        selection.notes.extend(selection.misplaced_field(&fields));
-    }
-    select.prune().map_err(|e| from_datafusion(&e))?;
-    if optimizes_scans(request.settings) {
-        let timezone = functions::cast_options(request.settings)?.timezone;
-        keep_types(&mut select, &mut sources, request, &timezone).map_err(|e| from_datafusion(&e))?;
-    }
-    let Select { mut filter, mut levels, mut projection } = select;
-    let mut uses: HashMap<String, usize> = HashMap::new();
-    for expr in projection.iter().chain(&filter) {
-        count_columns(expr, &mut uses)?;
-    }
-    let selected: Vec<Option<String>> =
-        projection.iter().map(|expr| Some(expr.try_as_col()?.name.clone())).collect();
-    let mut direct: Vec<Option<String>> = vec![None; projection.len()];
-    // A column decoded for a single target is identified in messages by that target's number.
-    let mut numbers: HashMap<String, usize> = HashMap::new();
-    if filter.is_none() && levels.is_empty() {
-        for (index, ((expr, target), direct)) in
-            projection.iter_mut().zip(targets).zip(&mut direct).enumerate()
-        {
-            let Some((name, innermost)) = cast_chain(expr) else { continue };
-            let lossless = casts.get(index).is_some_and(|cast| cast.lossless);
-            let column = match sources.get_mut(&name) {
-                Some(SourceColumn::Decoded(column)) => column,
-                Some(SourceColumn::File(FileColumn::Folder(column)))
-                    if uses.get(&name) == Some(&1) && !(lossless && innermost.is_some()) =>
-                {
-                    column.context =
-                        CastContext { column_number: index + 1, column_name: target.name.clone() };
-                    column.ty = innermost.clone().unwrap_or_else(|| target.ty.clone());
-                    if innermost.is_some() {
-                        *expr = drop_innermost_cast(expr.clone())?;
-                    }
-                    continue;
-                }
-                _ => continue,
-            };
-            if uses.get(&name) != Some(&1) || column.source == ColumnSource::WholeRow {
-                continue;
-            }
-            if lossless && innermost.is_some() {
-                // The decoder would reject values that this explicit cast is allowed to change.
-                continue;
-            }
-            numbers.insert(name.clone(), index + 1);
-            match innermost {
-                Some(ty) => {
-                    column.ty = Some(ty);
-                    *expr = drop_innermost_cast(expr.clone())?;
-                }
-                None => {
-                    column.ty = Some(target.ty.clone());
-                    column.name.clone_from(&target.name);
-                    column.nullable = target.nullable;
-                    column.has_default = has_default(target, request, contract);
-                    *direct = Some(name);
-                }
-            }
-        }
-    }
-    // A field that is selected as is can ask for its target's default, even if the decoder does not cast it.
-    for ((name, target), direct) in selected.into_iter().zip(targets).zip(&mut direct) {
-        if let Some(SourceColumn::Decoded(column)) = name.as_ref().and_then(|name| sources.get_mut(name))
-            && has_default(target, request, contract)
-        {
-            column.has_default = true;
-            *direct = name;
-        }
-    }
-
-    let types = sources.iter().map(|(name, column)| (name.clone(), column.sql_type()));
-    let mut documents = match optimizes_scans(request.settings) {
-        true => Documents::plan(types, request.format.kind, filter.as_mut(), &mut levels, &mut projection)?,
-        false => Documents::default(),
-    };
-    let fields = sources.iter().map(|(name, column)| column.sql_type().to_field(name, true));
-    let mut available = InputColumns::new(fields.chain(documents.fields()).collect());
-    let filter = filter.map(|filter| Ok::<_, Error>(available.compile(state, filter, now)?.0)).transpose()?;
-    let compile =
-        |level| Level::compile(level, &mut available, |expr, input| input.compile(state, expr, now));
-    let mut levels = levels.into_iter().map(compile).collect::<Result<Vec<_>>>()?;
-    let mut exprs = Vec::with_capacity(projection.len());
-    for (expr, target) in projection.into_iter().zip(targets) {
-        let (expr, field) = available.compile(state, expr, now)?;
-        stevedore_decode::cast::check_field(&field, &target.ty)
-            .map_err(|e| e.context(format!("column '{}'", target.name)))?;
-        exprs.push(expr);
-    }
-
-    // Only used columns are decoded, so the column indexes change.
-    let of_records = levels.first_mut().map_or(&mut exprs, |level| &mut level.inputs);
-    let used: HashSet<String> = of_records
-        .iter()
-        .chain(&filter)
-        .flat_map(collect_columns)
-        .map(|column| column.name().to_owned())
-        .collect();
-    documents.retain(&used);
-    let mut columns = Vec::new();
-    let (mut column_numbers, mut decoded_for) = (Vec::new(), Vec::new());
-    let mut own_types = false;
-    let (mut file_columns, mut path_fallbacks) = (Vec::new(), Vec::new());
-    let mut kept = Vec::new();
-    for pass_file in [false, true] {
-        for (name, source) in sources.iter() {
-            match source {
-                _ if !used.contains(name) && !documents.contains(name) => {}
-                SourceColumn::Decoded(column) if !pass_file => {
-                    // The other columns have the requested type, whatever their type in the file.
-                    let is_json_row =
-                        column.source == ColumnSource::WholeRow && column.ty == Some(SqlType::Variant);
-                    own_types |= !is_json_row && !numbers.contains_key(name);
-                    columns.push(column.clone());
-                    let column_number = numbers.get(name).copied().unwrap_or(columns.len());
-                    column_numbers.push(column_number);
-                    decoded_for.push(numbers.get(name).map(|number| number - 1));
-                    if let Some(folder) = sources.path_fallbacks.get(name) {
-                        let context = CastContext { column_number, column_name: column.name.clone() };
-                        let folder =
-                            HivePartitionColumn { folder: folder.clone(), ty: source.sql_type(), context };
-                        path_fallbacks.push(PathFallback { column: columns.len() - 1, folder });
-                    }
-                    kept.push((name.clone(), source.sql_type()));
-                }
-                SourceColumn::File(column) if pass_file => {
-                    file_columns.push(column.clone());
-                    kept.push((name.clone(), source.sql_type()));
-                }
-                _ => {}
-            }
-        }
-    }
-    let (paths, input) =
-        documents.compile(kept.iter().map(|(name, ty)| ty.to_field(name, true)).collect(), &used);
-    let place = |expr| input.bind(expr);
-    *of_records = of_records.drain(..).map(place).collect::<Result<_>>()?;
-    if levels.is_empty() && optimizes_scans(request.settings) {
-        let file_column = |index: usize| file_columns.get(index.checked_sub(columns.len())?);
-        let is_constant = |index| file_column(index).is_some_and(FileColumn::is_constant_in_batch);
-        exprs = exprs.into_iter().map(|expr| evaluated_once(expr, is_constant)).collect::<Result<_>>()?;
-    }
-    let sources = exprs
-        .into_iter()
-        .zip(direct)
-        .zip(formats.into_iter().zip(targets))
-        .map(|((expr, direct), (format, target))| {
-            // Text that is not from a field may still be in the file's notation, but its decimal point is a decimal point.
-            let other = || {
-                Some(FieldFormat::loaded(request.format)?.after(Edit::Normalize))
-                    .filter(|_| target.ty.is_numeric())
-            };
-            let direct = direct.and_then(|name| input.index_of(&name).ok());
-            OutputSource::Expression { expr, direct, format: format.or_else(other), field: OnceLock::new() }
-        })
-        .collect();
-    let filter = filter.map(place).transpose()?;
-    let by_own_types = own_types || star_width.is_some();
-    let mut spec = DecodeSpec::new(request.format.clone(), columns);
-    spec.numbers = column_numbers;
-    spec.row_paths.clone_from(&paths.of_decoder);
-    spec.selection = Arc::new(selection);
-    if let Some(width) = star_width.filter(|_| request.format.kind.is_text() || contract.is_strict()) {
-        star::check_other_fields(&mut spec, width, request.table);
-    } else if contract.is_strict()
-        && request.format.is_positional()
-        && request.format.field_count == 0
-        && request.format.field_widths.is_empty()
-    {
-        // Without names, only the number of fields can show that one was inserted.
-        let widths = spec.columns.iter().filter_map(|column| match column.source {
-            ColumnSource::Position(position) => Some(position + 1),
-            _ => None,
-        });
-        spec.record_fields = widths.max();
-    }
-    mark_path_fallbacks(&mut spec, &path_fallbacks);
-    if by_own_types && request.format.kind.says_columns() {
-        spec.expected = Some(Arc::new(ExpectedColumns::Same(request.source_columns.to_vec())));
-    }
-    Ok(Compiled { spec, file_columns, path_fallbacks, paths, filter, levels, sources, decoded_for })
-}
-
-fn count_columns(expr: &Expr, uses: &mut HashMap<String, usize>) -> Result<()> {
-    expr.apply(|expr| {
-        if let Expr::Column(column) = expr {
-            *uses.entry(column.name.clone()).or_default() += 1;
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })
-    .map(drop)
-    .map_err(|e| from_datafusion(&e))
-}
-
-/// If the expression is a column wrapped only in casts, returns its name and the type of the innermost cast.
-pub(super) fn cast_chain(expr: &Expr) -> Option<(String, Option<SqlType>)> {
-    match expr {
-        Expr::Column(column) => Some((column.name.clone(), None)),
-        Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == CAST => {
-            let [inner, Expr::Literal(ty, _)] = args.as_slice() else { return None };
-            let (name, innermost) = cast_chain(inner)?;
-            match innermost {
-                Some(_) => Some((name, innermost)),
-                None => Some((name, Some(SqlType::parse(ty.try_as_str().flatten()?).ok()?))),
-            }
-        }
-        _ => None,
-    }
-}
-
-fn drop_innermost_cast(expr: Expr) -> Result<Expr> {
-    expr.transform_up(|expr| {
-        Ok(match expr {
-            Expr::ScalarFunction(ScalarFunction { func, mut args })
-                if func.name() == CAST && matches!(args.first(), Some(Expr::Column(_))) =>
-            {
-                Transformed::new(args.swap_remove(0), true, TreeNodeRecursion::Stop)
-            }
-            other => Transformed::no(other),
-        })
-    })
-    .data()
-    .map_err(|e| from_datafusion(&e))
 }

@@ -11,7 +11,7 @@ use stevedore_decode::spec::ColumnSource;
 use stevedore_decode::variant::PathStep;
 use stevedore_types::schema::Column;
 
-use super::compile::cast_chain;
+use super::compile::direct_decoding::cast_chain;
 use super::select::Select;
 use super::sources::{SourceColumn, Sources};
 
