@@ -200,6 +200,7 @@ nav:
           - contributing.md
           - internals/code-layout.md
           - internals/how-to-add.md
+          - internals/tests.md
           - internals/client-tests.md
           - internals/benchmarks.md
           - internals/fuzzing.md

@@ -38,6 +38,7 @@ INCLUDED = {
     "worker/src/slice/mutate/keyed/README.md": "crates/keyed-tables.md",
     "common/iceberg/README.md": "crates/iceberg.md",
     "fuzz/README.md": "internals/fuzzing.md",
+    "integration-tests/README.md": "internals/tests.md",
     "integration-tests/python/README.md": "internals/client-tests.md",
     "integration-tests/python/benchmarks/README.md": "internals/benchmarks.md",
     "integration-tests/rust-api/README.md": "internals/rust-api.md",
@@ -45,6 +46,10 @@ INCLUDED = {
 }
 # Former addresses in the site, and the current ones. A section has an entry if it was renamed or moved elsewhere.
 REDIRECTS = {
+    "contributing/#release-checks": "internals/tests/#release-checks",
+    "contributing/#writing-tests": "internals/tests/#writing-tests",
+    "contributing/#the-model-test": "internals/tests/#the-model-test",
+    "contributing/#the-sql-differential-test": "internals/tests/#the-sql-differential-test",
     "guide/snowflake-options/": "guide/migrate/#snowflakes-load-options",
     "guide/snowflake-options/#equivalents": "guide/migrate/#equivalent-options",
     "guide/warnings/": "guide/problems/#warnings",

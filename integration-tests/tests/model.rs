@@ -1,7 +1,7 @@
 //! A model test of exactly-once loading: random histories of deliveries, loads, statements and faults run on the whole product.
 //!
 //! Every delivered row must be in the table once, have been removed by a statement that could see it, or be reported as
-//! rejected, failed or waiting; and VERIFY may say `ok` only if that is so. CONTRIBUTING.md shows how to run more seeds and how to
+//! rejected, failed or waiting; and VERIFY may say `ok` only if that is so. This crate's README shows how to run more seeds and how to
 //! replay a script.
 //!
 //! To add an operation or option, declare it in [`operations`], draw it in [`generator`], translate it in [`statements`], and
