@@ -63,6 +63,8 @@ pub mod sql_type;
 pub mod storage_type;
 #[doc(hidden)]
 pub mod store_kind;
+#[doc(hidden)]
+pub mod type_policy;
 pub mod unloaded_file;
 pub mod uploaded_file;
 #[doc(hidden)]

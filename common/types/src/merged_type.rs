@@ -1,34 +1,10 @@
-//! Type merging for schema inference and schema evolution, and which types can hold every value of another type.
+//! Which types can hold every value of another type.
 
 use crate::sql_type::SqlType;
+pub use crate::type_policy::merged;
 
 /// The largest precision of a decimal.
 pub const MAX_DIGITS: u8 = 38;
-/// Every decimal of this precision survives a round trip through DOUBLE.
-const DOUBLE_DIGITS: u8 = 15;
-
-/// Returns a type that holds the values of both types. `None` represents a column without values.
-pub fn merged(a: Option<SqlType>, b: Option<SqlType>) -> Option<SqlType> {
-    let (a, b) = match (a, b) {
-        (a, None) => return a,
-        (None, b) => return b,
-        (Some(a), Some(b)) => (a, b),
-    };
-    let is_nested = |ty: &SqlType| {
-        matches!(
-            ty,
-            SqlType::Variant | SqlType::Array(_) | SqlType::Map(..) | SqlType::Tuple(_) | SqlType::Vector(_)
-        )
-    };
-    let is_time = |ty: &SqlType| matches!(ty, SqlType::Date | SqlType::Timestamp | SqlType::TimestampTz);
-    Some(match (a, b) {
-        (a, b) if a == b => a,
-        (a, b) if is_nested(&a) || is_nested(&b) => SqlType::Variant,
-        (a, b) if is_time(&a) && is_time(&b) => SqlType::Timestamp,
-        (a, b) if a.is_numeric() && b.is_numeric() => number(&a, &b),
-        _ => SqlType::String,
-    })
-}
 
 /// Whether every value of `from` can be read as `to` without loss.
 pub fn reads_exactly(from: &SqlType, to: &SqlType) -> bool {
@@ -73,7 +49,7 @@ pub fn reads_exactly(from: &SqlType, to: &SqlType) -> bool {
 }
 
 /// The bit width of an integer type, and whether it is signed.
-fn integer_bits(ty: &SqlType) -> Option<(u8, bool)> {
+pub(crate) fn integer_bits(ty: &SqlType) -> Option<(u8, bool)> {
     Some(match ty {
         SqlType::Int8 => (8, true),
         SqlType::Int16 => (16, true),
@@ -88,7 +64,7 @@ fn integer_bits(ty: &SqlType) -> Option<(u8, bool)> {
 }
 
 /// The number of digits before and after the decimal point, for integer and decimal types.
-fn digits(ty: &SqlType) -> Option<(u8, u8)> {
+pub(crate) fn digits(ty: &SqlType) -> Option<(u8, u8)> {
     Some(match ty {
         SqlType::Int8 | SqlType::UInt8 => (3, 0),
         SqlType::Int16 | SqlType::UInt16 => (5, 0),
@@ -100,47 +76,9 @@ fn digits(ty: &SqlType) -> Option<(u8, u8)> {
     })
 }
 
-/// Merges two different numeric types.
-fn number(a: &SqlType, b: &SqlType) -> SqlType {
-    let (Some((before, behind)), Some((before_b, behind_b))) = (digits(a), digits(b)) else {
-        let is_wide =
-            |ty: &SqlType| matches!(ty, SqlType::Decimal(precision, _) if *precision > DOUBLE_DIGITS);
-        return if is_wide(a) || is_wide(b) { SqlType::String } else { SqlType::Float64 };
-    };
-    let (before, behind) = (before.max(before_b), behind.max(behind_b));
-    let is_decimal = matches!(a, SqlType::Decimal(..)) || matches!(b, SqlType::Decimal(..));
-    match before + behind {
-        // Two different integer types.
-        _ if !is_decimal && before < 20 => SqlType::Int64,
-        precision if precision <= MAX_DIGITS => SqlType::Decimal(precision, behind),
-        _ => SqlType::String,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_type_holds_the_values_of_both() {
-        let merge = |a: SqlType, b: SqlType| {
-            let there = merged(Some(a.clone()), Some(b.clone()));
-            assert_eq!(there, merged(Some(b), Some(a)), "the order does not matter");
-            there.map(|ty| ty.to_string()).unwrap_or_default()
-        };
-        assert_eq!(merge(SqlType::Int64, SqlType::Float64), "DOUBLE");
-        assert_eq!(merge(SqlType::Int32, SqlType::Int64), "BIGINT");
-        assert_eq!(merge(SqlType::Int64, SqlType::UInt64), "DECIMAL(20, 0)");
-        assert_eq!(merge(SqlType::Decimal(10, 2), SqlType::Decimal(12, 4)), "DECIMAL(12, 4)");
-        assert_eq!(merge(SqlType::Decimal(38, 2), SqlType::Decimal(38, 4)), "VARCHAR");
-        assert_eq!(merge(SqlType::Decimal(15, 2), SqlType::Float64), "DOUBLE");
-        assert_eq!(merge(SqlType::Decimal(20, 2), SqlType::Float64), "VARCHAR");
-        assert_eq!(merge(SqlType::Boolean, SqlType::Int64), "VARCHAR");
-        assert_eq!(merge(SqlType::Date, SqlType::Timestamp), "TIMESTAMP");
-        assert_eq!(merge(SqlType::Date, SqlType::String), "VARCHAR");
-        assert_eq!(merge(SqlType::Array(Box::new(SqlType::Int64)), SqlType::String), "VARIANT");
-        assert_eq!(merged(None, Some(SqlType::Date)), Some(SqlType::Date));
-    }
 
     #[test]
     fn a_type_is_read_as_another_where_no_value_changes() -> crate::Result<()> {

@@ -13,7 +13,6 @@ use stevedore_state::keyed::{KeyedDefinition, KeyedOptions};
 use stevedore_tables::committer::layout::cluster_key;
 use stevedore_tables::committer::options::{self, EDITION, LOAD_FORMAT, as_properties};
 use stevedore_tables::committer::redefine::TableEdits;
-use stevedore_types::merged_type::MAX_DIGITS;
 use stevedore_types::quote::{identifier, literal};
 use stevedore_types::schema::checks::{self, Check};
 use stevedore_types::schema::evolution::extends_to;
@@ -22,6 +21,7 @@ use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, converts_to, default_property, inferred_type_property,
 };
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::may_result_from_rewrite;
 use stevedore_types::{Error, Result};
 
 use crate::stored::STREAMS_END;
@@ -239,15 +239,8 @@ impl Declared<'_> {
         if extends_to(declared, current) {
             return is_inferred || evolves;
         }
-        let is_widened = match current {
-            SqlType::Decimal(MAX_DIGITS, _) => {
-                declared.is_integer() || matches!(declared, SqlType::Decimal(..))
-            }
-            SqlType::Timestamp => *declared == SqlType::Date,
-            _ => false,
-        };
         let may_rewrite = evolves && options::evolution_rewrite_limit(&self.options) > 0;
-        may_rewrite && is_widened && converts_to(declared, current)
+        may_rewrite && may_result_from_rewrite(declared, current)
     }
 
     fn compare_field_options(&self, current: &FieldOptions, difference: &mut Difference) -> Result<()> {

@@ -52,3 +52,5 @@ pub use crate::compat::in_root::*;
 
 #[doc(hidden)]
 pub use batches::selected;
+#[doc(hidden)]
+pub use columnar::columns_in_sql;

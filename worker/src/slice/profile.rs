@@ -49,7 +49,10 @@ impl SliceRunner {
                 profile.first_values = input.first_values(0);
                 if check.max_records_per_file > 0 && !profile.fits() {
                     let (store, format) = self.source_of(scan)?;
-                    match profile_fields(task, &store, &format, scan.case_sensitive, &self.resources).await {
+                    let rules = &input.transform.spec().contract.rules;
+                    match profile_fields(task, &store, &format, scan.case_sensitive, rules, &self.resources)
+                        .await
+                    {
                         Ok(fields) => profile.fields = fields,
                         Err(error) => add_failure(&mut profile, error)?,
                     }

@@ -230,6 +230,7 @@ codes! {
     REQUIRED_OPTION = "required_option", Warning, "The values can be read only with a certain option.";
     NOT_TABULAR = "not_tabular", DetectionWarning, "The file is not a table.";
     FILES_DIFFER = "files_differ", DetectionWarning, "Two files do not fit each other.";
+    TYPE_GUESS = "type_guess", Information, "The sample leaves a doubt about the type or the missing values of a new column.";
     LOAD_PLAN = "load_plan", Information, "Another note of plan_load.";
     FORMAT_GUESS = "format_guess", Information, "Another guess of format detection.";
 }

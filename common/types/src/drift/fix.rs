@@ -19,6 +19,11 @@ pub enum Change {
     AddColumn {
         column: String,
         ty: SqlType,
+        /// These two are set only in the second edition.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        null_markers: Vec<String>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_provisional: bool,
     },
     /// Includes the aliases that the column already has.
     SetAliases {

@@ -39,6 +39,15 @@ pub struct Field {
     pub values: Values,
 }
 
+impl Field {
+    /// A field of which only the type is known.
+    pub fn with_type(name: String, ty: SqlType) -> Self {
+        let values =
+            Values { lasting_type: Some(ty.clone()), relaxed_type: Some(ty.clone()), ..Values::default() };
+        Self { name, ty: Some(ty), example: None, values }
+    }
+}
+
 /// What the values of a field show besides their narrowest type.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -47,6 +56,10 @@ pub struct Values {
     pub markers: BTreeSet<String>,
     /// A type for the others that will also hold later ones: amounts with a fixed scale are DECIMAL, with room to grow.
     pub lasting_type: Option<SqlType>,
+    /// Like `lasting_type`, but without what only seems to need that type. Digits below a microsecond are cut, NaN is a number
+    /// only among numbers, and a file's null type is none, or VARIANT inside a nested type. Feature level 6.
+    pub relaxed_type: Option<SqlType>,
+    pub has_nan_as_only_number: bool,
     /// The others are all `t`, or all `f`.
     pub is_one_letter: bool,
     /// The others are `t` and `f`.

@@ -2,7 +2,7 @@
 
 use super::Change;
 use crate::quote::{identifier, literal};
-use crate::schema::field_options::{aliases_clause, null_if_clause};
+use crate::schema::field_options::{FieldOptions, aliases_clause, null_if_clause};
 
 /// The format options that the changes set, if any. Of several values for one option, the last applies.
 pub(super) fn format_options(changes: &[Change]) -> Option<String> {
@@ -49,10 +49,12 @@ pub fn table_statements(table: &str, changes: &[Change]) -> Vec<String> {
             Change::SetNullIf { column, markers } => (column, null_if_clause(markers)),
             Change::MakeOptional { column } => (column, "NULL DEFAULT NULL".to_owned()),
             Change::AllowNull { column } => (column, "NULL".to_owned()),
-            Change::AddColumn { column, ty } => {
-                let column = identifier(column);
-                additions
-                    .push(format!("ALTER TABLE {table} ADD COLUMN IF NOT EXISTS {column} {ty} DEFAULT NULL"));
+            Change::AddColumn { column, ty, null_markers, is_provisional } => {
+                let mut options = FieldOptions::default();
+                options.declare(column, null_markers.clone(), *is_provisional);
+                let definition =
+                    format!("{} {ty} DEFAULT NULL{}", identifier(column), options.clauses(column));
+                additions.push(format!("ALTER TABLE {table} ADD COLUMN IF NOT EXISTS {definition}"));
                 continue;
             }
             Change::SetType { column, ty } => {
@@ -98,7 +100,12 @@ mod tests {
     fn each_column_is_named_once_and_all_types_change_in_one_rewrite() {
         let changes = [
             Change::SetType { column: "zip".into(), ty: SqlType::String },
-            Change::AddColumn { column: "Tax \"net\"".into(), ty: SqlType::Int64 },
+            Change::AddColumn {
+                column: "Tax \"net\"".into(),
+                ty: SqlType::Int64,
+                null_markers: vec!["NA".into()],
+                is_provisional: false,
+            },
             Change::SetAliases { column: "score".into(), names: vec!["it's".into()] },
             Change::SetNullIf { column: "score".into(), markers: vec!["NA".into()] },
             Change::AllowNull { column: "unit".into() },
@@ -109,7 +116,7 @@ mod tests {
             table_statements("d.t", &changes),
             [
                 "ALTER TABLE d.t MODIFY COLUMN score ALIASES ('it''s') NULL_IF ('NA'), unit NULL DEFAULT NULL",
-                r#"ALTER TABLE d.t ADD COLUMN IF NOT EXISTS "Tax ""net""" BIGINT DEFAULT NULL"#,
+                r#"ALTER TABLE d.t ADD COLUMN IF NOT EXISTS "Tax ""net""" BIGINT DEFAULT NULL NULL_IF ('NA')"#,
                 "ALTER TABLE d.t MODIFY COLUMN zip VARCHAR, day TIMESTAMP",
             ]
         );

@@ -1,4 +1,4 @@
-//! How the type of an existing column can grow without a rewrite, and what workers know about a load that changes the schema.
+//! How one type of a column extends another, and what workers know about a load that changes the schema.
 
 use std::collections::HashMap;
 
@@ -6,11 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Column, widens_to};
 use crate::error::{Error, Result};
-use crate::merged_type::{MAX_DIGITS, merged};
-use crate::sql_type::SqlType::{self, Array, Decimal, Int64, Map, Tuple};
-
-/// Bounds the work for objects whose keys are data.
-const MAX_NEW_FIELDS: usize = 1_000;
+use crate::sql_type::SqlType::{self, Array, Map, Tuple};
 
 /// Sent among the properties of a load's target table, and never stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,55 +59,6 @@ pub fn field_position(fields: &[(String, SqlType)], name: &str) -> Option<usize>
     names().position(|other| other == name).or_else(|| names().position(is_same))
 }
 
-/// Extends `ty` for values of the type `found`, as far as Iceberg allows. `ty` began as the table's type `base`.
-pub fn widen(base: &SqlType, ty: &mut SqlType, found: &SqlType) {
-    match (base, ty, found) {
-        (Array(base), Array(ty), Array(found)) | (Map(_, base), Map(_, ty), Map(_, found)) => {
-            widen(base, ty, found)
-        }
-        (Tuple(base), Tuple(fields), Tuple(found)) => {
-            let by_position = found.len() == base.len()
-                && found.iter().all(|(name, _)| field_position(base, name).is_none());
-            for (position, (name, found)) in found.iter().enumerate() {
-                match field_position(base, name).or(by_position.then_some(position)) {
-                    Some(index) => widen(&base[index].1, &mut fields[index].1, found),
-                    None => add_field(fields, base.len(), name, found.clone()),
-                }
-            }
-        }
-        (_, ty, _) => {
-            if let Some(wider) = promoted(ty, found) {
-                *ty = wider;
-            }
-        }
-    }
-}
-
-/// Adds a field after the first `known` ones, or merges its type with that of the same new field.
-pub fn add_field(fields: &mut Vec<(String, SqlType)>, known: usize, name: &str, found: SqlType) {
-    let new = &mut fields[known..];
-    match field_position(new, name) {
-        Some(index) => {
-            new[index].1 = merged(Some(new[index].1.clone()), Some(found)).unwrap_or(SqlType::String)
-        }
-        None if name.is_empty() || new.len() >= MAX_NEW_FIELDS => {}
-        None => fields.push((name.to_owned(), found)),
-    }
-}
-
-fn promoted(ty: &SqlType, found: &SqlType) -> Option<SqlType> {
-    match (ty, found) {
-        (Decimal(precision, scale), Decimal(digits, fraction)) => {
-            let needed = digits.saturating_sub(*fraction).saturating_add(*scale).min(MAX_DIGITS);
-            (needed > *precision).then_some(Decimal(needed, *scale))
-        }
-        _ if widens_to(found, ty) => None,
-        _ if widens_to(ty, found) => Some(found.clone()),
-        // A signed and an unsigned integer.
-        _ => (widens_to(ty, &Int64) && widens_to(found, &Int64)).then_some(Int64),
-    }
-}
-
 /// One way in which a type extends another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
@@ -147,36 +94,4 @@ pub fn differences(path: &str, from: Option<&SqlType>, to: &SqlType) -> Vec<Diff
 
 pub fn adds_fields(from: &SqlType, to: &SqlType) -> bool {
     differences("", Some(from), to).iter().any(|difference| difference.from.is_none())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn types_widen_only_as_iceberg_allows() -> Result<()> {
-        for (base, files, expected) in [
-            ("INT", &["BIGINT", "SMALLINT"][..], "BIGINT"),
-            ("INT", &["INT UNSIGNED"], "BIGINT"),
-            ("INT", &["DOUBLE", "VARCHAR", "BIGINT UNSIGNED"], "INT"),
-            ("ARRAY(FLOAT)", &["ARRAY(DOUBLE)"], "ARRAY(DOUBLE)"),
-            ("DECIMAL(5, 2)", &["DECIMAL(6, 1)", "DECIMAL(9, 6)"], "DECIMAL(7, 2)"),
-            ("MAP(INT, INT)", &["MAP(BIGINT, BIGINT)"], "MAP(INT, BIGINT)"),
-            (
-                "TUPLE(a INT)",
-                &["TUPLE(b INT, A BIGINT)", "TUPLE(a INT, B DOUBLE)"],
-                "TUPLE(a BIGINT, b DOUBLE)",
-            ),
-            ("TUPLE(a INT)", &["TUPLE(col1 BIGINT)"], "TUPLE(a BIGINT)"),
-        ] {
-            let base = SqlType::parse(base)?;
-            let mut ty = base.clone();
-            for found in files {
-                widen(&base, &mut ty, &SqlType::parse(found)?);
-            }
-            assert_eq!(ty, SqlType::parse(expected)?);
-            assert!(extends_to(&base, &ty) && extends_to(&ty, &base) == (ty == base), "{base} to {ty}");
-        }
-        Ok(())
-    }
 }

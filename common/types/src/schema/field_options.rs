@@ -89,6 +89,16 @@ impl FieldOptions {
         Self { aliases: Aliases::from_properties(properties, table), null_markers, provisional }
     }
 
+    /// Adds the attributes of a new column.
+    pub fn declare(&mut self, column: &str, null_markers: Vec<String>, is_provisional: bool) {
+        if !null_markers.is_empty() {
+            self.null_markers.set(column, null_markers);
+        }
+        if is_provisional {
+            self.provisional.insert(column.to_lowercase());
+        }
+    }
+
     pub fn is_provisional(&self, column: &str) -> bool {
         self.provisional.contains(&column.to_lowercase())
     }

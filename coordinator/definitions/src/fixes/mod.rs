@@ -14,6 +14,7 @@ use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::field_options::FieldOptions;
+use stevedore_types::type_policy::TypePolicy;
 
 pub use self::renames::find_renames;
 
@@ -40,6 +41,7 @@ pub struct Situation<'a> {
     pub table: &'a TableSchema,
     pub field_options: &'a FieldOptions,
     pub format: &'a FileFormat,
+    pub types: &'a TypePolicy,
     /// The statement would load a column that is added to the table.
     pub takes_new_columns: bool,
     /// The table has schema evolution.
@@ -62,9 +64,7 @@ pub struct Situation<'a> {
 pub fn decide(profile: &Profile, situation: &Situation<'_>) -> Option<Fix> {
     let mut fix = Fix::default();
     names::decide(profile, situation, &mut fix)?;
-    first_values::decide(profile, situation, &mut fix);
-    let mut misfits = profile.misfits.clone();
-    misfits.retain(|misfits| !profile.first_values.contains(&misfits.column));
+    let misfits = first_values::decide(profile, situation, &mut fix);
     values::decide(&misfits, situation, &mut fix)?;
     Some(fix)
 }

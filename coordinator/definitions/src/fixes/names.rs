@@ -7,6 +7,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{Answer, Change, Field, Fix, Profile, Question};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::{InferredType, Route};
 
 use super::{Situation, listed, quoted_names};
 
@@ -99,11 +100,11 @@ pub(super) fn decide(profile: &Profile, situation: &Situation<'_>, fix: &mut Fix
         ));
     }
     if !new.is_empty() && situation.takes_new_columns {
-        let changes: Vec<Change> = new.iter().map(|field| add_column(field)).collect();
+        let changes: Vec<Change> = new.iter().map(|field| add_column(field, situation)).collect();
         if situation.evolves {
             fix.changes.extend(changes);
         } else {
-            let fields = listed(new.iter().map(|field| describe_field(field)));
+            let fields = listed(new.iter().map(|field| describe_field(field, situation)));
             let text = format!("the table has no column for {fields}. Should it be added?");
             fix.questions
                 .push(Question::new(text, vec![Answer::new("add it; earlier rows get NULL", changes)]));
@@ -163,10 +164,10 @@ fn repetition_question(repeated: &[&Field], situation: &Situation<'_>) -> Option
     if repeated.is_empty() || !situation.takes_new_columns {
         return None;
     }
-    let fields = listed(repeated.iter().map(|field| describe_field(field)));
+    let fields = listed(repeated.iter().map(|field| describe_field(field, situation)));
     let text =
         format!("{fields} may be the second field of one name. Is the first of the two the existing column?");
-    let changes = repeated.iter().map(|field| add_column(field)).collect();
+    let changes = repeated.iter().map(|field| add_column(field, situation)).collect();
     Some(Question::new(text, vec![Answer::new("yes: add a column for the second", changes)]))
 }
 
@@ -183,9 +184,11 @@ fn separated_aliases_question(profile: &Profile, situation: &Situation<'_>) -> O
         }
         names.retain(|name| field_named(name).is_none());
         changes.push(Change::SetAliases { column: column.name.clone(), names });
-        changes.extend(fields.iter().map(|field| add_column(field)));
+        changes.extend(fields.iter().map(|field| add_column(field, situation)));
         descriptions.extend(
-            fields.iter().map(|field| format!("'{}' and its alias {}", column.name, describe_field(field))),
+            fields
+                .iter()
+                .map(|field| format!("'{}' and its alias {}", column.name, describe_field(field, situation))),
         );
     }
     let text = format!("it has both {}. Are they different columns now?", listed(descriptions));
@@ -340,7 +343,7 @@ fn rename_question(pairs: &[Pair<'_>], is_likely: bool, situation: &Situation<'_
         renames.push(add_alias(column, field, situation));
         let Some(changes) = &mut additions else { continue };
         if situation.takes_new_columns {
-            changes.push(add_column(field));
+            changes.push(add_column(field, situation));
         }
         match make_optional(column, situation) {
             _ if !is_needed => {}
@@ -358,7 +361,7 @@ fn rename_question(pairs: &[Pair<'_>], is_likely: bool, situation: &Situation<'_
     let text = format!(
         "it lacks {} and adds {}. Was that renamed?",
         listed(pairs.iter().map(|pair| format!("'{}' ({})", pair.column.name, pair.column.ty))),
-        listed(pairs.iter().map(|pair| describe_field(pair.field)))
+        listed(pairs.iter().map(|pair| describe_field(pair.field, situation)))
     );
     Question::new(text, answers)
 }
@@ -372,8 +375,8 @@ fn other_name_answers(pair: &Pair<'_>, candidates: &[&Field], situation: &Situat
     fields.sort_by_cached_key(|field| Reverse(resemblance(&letters, &letters_of(&field.name))));
     let answer = |field: &&Field| {
         let mut changes = vec![add_alias(column, field, situation)];
-        changes.extend(situation.takes_new_columns.then(|| add_column(pair.field)));
-        Answer::new(format!("renamed, but to {}", describe_field(field)), changes)
+        changes.extend(situation.takes_new_columns.then(|| add_column(pair.field, situation)));
+        Answer::new(format!("renamed, but to {}", describe_field(field, situation)), changes)
     };
     fields.iter().take(MAX_OTHER_NAMES).map(answer).collect()
 }
@@ -390,14 +393,16 @@ fn make_optional(column: &Column, situation: &Situation<'_>) -> Option<Change> {
         .then(|| Change::MakeOptional { column: column.name.clone() })
 }
 
-fn add_column(field: &Field) -> Change {
-    Change::AddColumn { column: field.name.clone(), ty: field.ty.clone().unwrap_or(SqlType::String) }
+fn add_column(field: &Field, situation: &Situation<'_>) -> Change {
+    let InferredType { ty, null_markers, is_provisional } = situation.types.new_column(field, Route::Load);
+    Change::AddColumn { column: field.name.clone(), ty, null_markers, is_provisional }
 }
 
-fn describe_field(field: &Field) -> String {
-    match (&field.ty, &field.example) {
-        (Some(ty), Some(example)) => format!("'{}' ({ty}, such as '{example}')", field.name),
-        (Some(ty), None) => format!("'{}' ({ty})", field.name),
-        (None, _) => format!("'{}' (without values)", field.name),
+fn describe_field(field: &Field, situation: &Situation<'_>) -> String {
+    let InferredType { ty, is_provisional, .. } = situation.types.new_column(field, Route::Load);
+    match &field.example {
+        _ if is_provisional || field.ty.is_none() => format!("'{}' (without values)", field.name),
+        Some(example) => format!("'{}' ({ty}, such as '{example}')", field.name),
+        None => format!("'{}' ({ty})", field.name),
     }
 }

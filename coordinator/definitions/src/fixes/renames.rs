@@ -3,10 +3,12 @@
 use std::collections::HashSet;
 
 use stevedore_types::drift::{Profile, Rename, SampleProfile, UnmatchedNames};
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::TypePolicy;
 
 use super::Situation;
 use super::names::similar_pairs;
@@ -59,6 +61,7 @@ fn renames_between(
         table: &TableSchema { columns: before.iter().zip(1..).map(column).collect() },
         field_options: &FieldOptions::default(),
         format: &FileFormat::defaults(kind),
+        types: &TypePolicy::new(Edition::First, []),
         takes_new_columns: true,
         evolves: true,
         may_rewrite: true,

@@ -5,6 +5,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{
     Digits, Field, Misfits, SampleProfile, Stop, UnmatchedNames, Values, copy_clauses, table_statements,
 };
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::sql_type::SqlType;
 
@@ -22,10 +23,12 @@ fn fix_for(columns: &str, traits: &str, profile: &Profile) -> Option<Fix> {
     let named = |prefix: &str| {
         Vec::from_iter(traits.split(' ').filter_map(|word| word.strip_prefix(prefix)).map(str::to_owned))
     };
+    let edition = if traits.contains("edition=2") { Edition::Second } else { Edition::First };
     let situation = Situation {
         table: &table,
         field_options: &create.field_options().unwrap(),
         format: &FileFormat::defaults(FormatKind::Csv),
+        types: &TypePolicy::new(edition, &profile.fields),
         takes_new_columns: true,
         evolves: traits.contains("evolves"),
         may_rewrite: traits.contains("rewrites"),
@@ -244,6 +247,31 @@ fn first_values_give_a_provisional_column_its_type() {
             Profile { fields: vec![field], first_values: ["a".to_owned()].into(), ..Profile::default() };
         let columns = format!("a VARCHAR {attributes} PROVISIONAL");
         assert_eq!(outcome(&columns, "evolves", &profile), expected, "{columns} {values:?}");
+    }
+}
+
+#[test]
+fn in_the_second_edition_markers_need_no_question_where_a_column_gets_its_type() {
+    let mut marked = Field::with_type("a".to_owned(), SqlType::Date);
+    marked.values.markers.insert("NA".to_owned());
+    let only_nan = Field {
+        values: Values { has_nan_as_only_number: true, ..Values::default() },
+        ..Field::with_type("a".to_owned(), SqlType::Float64)
+    };
+    let id = Field::with_type("id".to_owned(), SqlType::Int64);
+    for (field, as_new, as_first) in [
+        (marked, "0: ADD a DATE DEFAULT NULL NULL_IF ('NA')", "0: MODIFY a NULL_IF ('NA'); MODIFY a DATE"),
+        (
+            only_nan,
+            "0: ADD a VARCHAR DEFAULT NULL NULL_IF ('NaN') PROVISIONAL",
+            "0: MODIFY a NULL_IF ('NaN')",
+        ),
+    ] {
+        let base = Profile { fields: vec![id.clone(), field], ..Profile::default() };
+        let names = UnmatchedNames { new: words("a"), ..UnmatchedNames::default() };
+        assert_eq!(outcome("id INT", "evolves edition=2", &Profile { names, ..base.clone() }), as_new);
+        let first = Profile { first_values: ["a".to_owned()].into(), ..base };
+        assert_eq!(outcome("id INT, a VARCHAR PROVISIONAL", "edition=2", &first), as_first);
     }
 }
 

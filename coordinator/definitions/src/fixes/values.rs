@@ -1,17 +1,13 @@
 //! The changes for values that their columns reject. The columns with the same kind of values share one question.
 
 use stevedore_types::diagnostic::setting::{Setting, Settings};
-use stevedore_types::drift::{Answer, Change, Digits, Fix, Misfits, Question};
-use stevedore_types::merged_type::MAX_DIGITS;
+use stevedore_types::drift::{Answer, Change, Fix, Misfits, Question};
 use stevedore_types::schema::{Column, converts_to, widens_to};
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::wider_type;
 
 use super::{Situation, format_changes, listed};
 
-/// A widened DECIMAL gets the first of these scales that leaves a place to spare, because each change rewrites the table.
-const SCALES: [u32; 3] = [4, 9, 18];
-/// BIGINT holds every integer of this many digits.
-const BIGINT_DIGITS: u32 = 18;
 const NUMBER_OPTIONS: [&str; 3] = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "CURRENCY_SYMBOL"];
 const DATE_OPTIONS: [&str; 3] = ["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
 /// Notations that read some of the same text differently. A hint names only one of them.
@@ -62,10 +58,7 @@ impl<'a> Groups<'a> {
         if found.has_nulls {
             self.without_values.push(case);
         }
-        let wider = match found.digits {
-            Some(digits) => wider_number(&column.ty, digits),
-            None => found.has_times.then_some(SqlType::Timestamp),
-        };
+        let wider = wider_type(&column.ty, found);
         let is_damaged =
             found.digits.is_some_and(|digits| !digits.are_integers && digits.scale == 0) && wider.is_none();
         if is_damaged && column.ty.is_integer() {
@@ -151,31 +144,6 @@ impl<'a> Groups<'a> {
         }
         Some(())
     }
-}
-
-/// A type for the values of `ty` and for numbers of this size. `None` if there is none, or if their size is not the fault.
-fn wider_number(ty: &SqlType, digits: Digits) -> Option<SqlType> {
-    let (whole, scale) = match ty {
-        SqlType::Float32 => return Some(SqlType::Float64),
-        SqlType::Decimal(_, scale) => (digits.whole, u32::from(*scale)),
-        _ if !ty.is_integer() || (digits.scale == 0 && !digits.are_integers) => return None,
-        _ if digits.scale == 0
-            && digits.whole <= BIGINT_DIGITS
-            && widens_to(ty, &SqlType::Int64)
-            && *ty != SqlType::Int64 =>
-        {
-            return Some(SqlType::Int64);
-        }
-        _ => (digits.whole.max(BIGINT_DIGITS + 2), 0),
-    };
-    let room = u32::from(MAX_DIGITS).checked_sub(whole)?;
-    let mut new_scale = scale;
-    if digits.scale > scale {
-        let spacious = SCALES.into_iter().find(|spacious| *spacious > digits.scale).unwrap_or(digits.scale);
-        new_scale = spacious.min(room).max(digits.scale);
-    }
-    let wider = SqlType::Decimal(MAX_DIGITS, u8::try_from(new_scale).ok()?);
-    (new_scale <= room && wider != *ty).then_some(wider)
 }
 
 fn widening_question(columns: &[(Case<'_>, SqlType)]) -> Question {

@@ -23,12 +23,13 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::case_variants::number_case_variants;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift;
+use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
-use stevedore_types::merged_type::merged;
-use stevedore_types::schema::evolution::{EvolutionScope, differences, widen};
+use stevedore_types::schema::evolution::{EvolutionScope, differences};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::{TypePolicy, merged_in, widen};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
@@ -48,6 +49,8 @@ const NOTE_BYTES: usize = 200;
 #[derive(Debug)]
 pub struct FileColumns {
     case_sensitive: bool,
+    /// That of the types, if they are inferred from text.
+    edition: Edition,
     /// Names that differ only in case were found in one JSON record, and get a column each.
     keeps_case_variants: bool,
     /// If the files declare their types: the id of the schema that they were compared with.
@@ -77,6 +80,7 @@ impl FileColumns {
     pub fn new(case_sensitive: bool) -> Self {
         Self {
             case_sensitive,
+            edition: Edition::First,
             keeps_case_variants: false,
             compared_schema: None,
             columns: Vec::new(),
@@ -91,7 +95,7 @@ impl FileColumns {
         let key = if self.case_sensitive || self.keeps_case_variants { name.clone() } else { folded(&name) };
         let index = *self.index_by_name.entry(key).or_insert(self.columns.len());
         match self.columns.get_mut(index) {
-            Some((_, known)) => *known = merged(known.take(), ty),
+            Some((_, known)) => *known = merged_in(self.edition, known.take(), ty),
             None => self.columns.push((name, ty)),
         }
     }
@@ -322,6 +326,9 @@ pub async fn inspect_files(
     let chunks = files.try_filter(has_bytes).take(max).try_chunks(at_once.max(1));
     let mut chunks = std::pin::pin!(chunks);
     let mut columns = FileColumns::new(plan.case_sensitive);
+    if plan.format.kind.is_text() {
+        columns.edition = TypePolicy::edition_of(&plan.rules()?, &plan.format);
+    }
     // A single worker sees the whole sample, and has already merged the spellings that never occur in the same record.
     columns.keeps_case_variants = plan.format.kind.is_json() && !plan.case_sensitive;
     columns.compared_schema =

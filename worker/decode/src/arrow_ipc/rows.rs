@@ -26,7 +26,7 @@ pub fn schema_columns(schema: &Schema) -> Result<Vec<(String, SqlType, bool)>> {
     columns_in_sql(&columns(schema))
 }
 
-fn columns(schema: &Schema) -> Vec<FileColumn> {
+pub fn columns(schema: &Schema) -> Vec<FileColumn> {
     schema.fields().iter().map(|field| FileColumn::foreign(field.as_ref().clone())).collect()
 }
 

@@ -48,10 +48,14 @@ pub struct AvroFile {
 /// # Errors
 /// A column has no SQL type; the error names it. Bad data if the schema is invalid.
 pub fn file_schema(header: &AvroHeader, format: &FileFormat) -> Result<Vec<(String, SqlType, bool)>> {
+    columns_in_sql(&declared_columns(header, format)?)
+}
+
+pub fn declared_columns(header: &AvroHeader, format: &FileFormat) -> Result<Vec<FileColumn>> {
     let schema = plain(&header.schema, format)?;
     let mut columns = columns(&library_header(&schema), header)?;
     flatten_columns(&mut columns, &header.schema, format)?;
-    columns_in_sql(&columns)
+    Ok(columns)
 }
 
 impl AvroFile {

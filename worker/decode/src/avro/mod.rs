@@ -23,6 +23,8 @@ mod schema;
 
 pub use blocks::{BlockGroup, BlockSplitter};
 pub(crate) use conversion::Conversion;
+#[doc(hidden)]
+pub use file::declared_columns;
 pub use file::{AvroFile, GroupDecoder, file_schema};
 pub use header::{AvroHeader, HEADER_BYTES, read_header};
 

@@ -3,11 +3,12 @@
 use stevedore_types::diagnostic::setting::Settings;
 use stevedore_types::drift::{Misfits, Profile, Stop};
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::{TypePolicy, is_marker};
 
 use crate::fault::{Fault, FaultKind};
-use crate::parse::inference::{Numbers, time_type};
+use crate::parse::inference::{Numbers, is_time_with_nanoseconds, time_type};
 use crate::parse::notation::Notation;
-use crate::parse::null_markers::{is_missing, is_zero_date};
+use crate::parse::null_markers::is_zero_date;
 use crate::spec::DecodeSpec;
 
 /// Adds the fault of the row that starts on `line`.
@@ -46,14 +47,20 @@ fn add_value(misfits: &mut Misfits, shown: &str, ty: &SqlType, options: Option<&
     let notation = if spec.format.kind.is_text() { spec.cast.notation } else { Notation::default() };
     let unsigned = text.strip_prefix('+').filter(|rest| rest.contains('.')).unwrap_or(text);
     let digits = Numbers::of_field(unsigned.as_bytes(), &notation).and_then(Numbers::digits);
-    if text.is_empty() || is_missing(text) || is_zero_date(text) {
+    if text.is_empty() || is_marker(text) || is_zero_date(text) {
         misfits.add_marker(value);
     } else if let Some(digits) = digits.filter(|_| ty.is_numeric() && options.is_none()) {
         misfits.add_digits(digits);
-    } else if *ty == SqlType::Date && time_type(text.as_bytes(), notation) == Some(SqlType::Timestamp) {
+    } else if *ty == SqlType::Date && is_timestamp(text.as_bytes(), notation, spec) {
         misfits.has_times = true;
     } else {
         misfits.has_text = true;
         options.and_then(Settings::parse).iter().for_each(|options| misfits.add_notation(options));
     }
+}
+
+fn is_timestamp(text: &[u8], notation: Notation, spec: &DecodeSpec) -> bool {
+    let cuts_nanoseconds = !TypePolicy::edition_of(&spec.contract.rules, &spec.format).is_first();
+    time_type(text, notation) == Some(SqlType::Timestamp)
+        || cuts_nanoseconds && is_time_with_nanoseconds(text, notation)
 }

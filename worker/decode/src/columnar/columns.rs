@@ -61,6 +61,18 @@ impl FileColumn {
         cast::natural_type(&self.field).map_err(|error| error.context(format!("column '{}'", self.name)))
     }
 
+    /// Like [`Self::natural_type`], which has VARCHAR for the null type. This has none, or VARIANT inside a nested type.
+    ///
+    /// # Errors
+    /// The column has no SQL type.
+    #[doc(hidden)]
+    pub fn known_type(&self) -> Result<Option<SqlType>> {
+        if self.field.data_type().is_null() {
+            return Ok(None);
+        }
+        cast::natural_type(&with_json_for_nulls(&self.field)).map(Some)
+    }
+
     /// Creates a column whose strings may be declared as JSON, from a library that has its own representation of unions.
     pub(crate) fn foreign(raw: Field) -> Self {
         let field = normalized_field(&raw);
@@ -83,7 +95,7 @@ impl FileColumn {
 ///
 /// # Errors
 /// A column has no SQL type. The error names it.
-pub(crate) fn columns_in_sql(columns: &[FileColumn]) -> Result<Vec<(String, SqlType, bool)>> {
+pub fn columns_in_sql(columns: &[FileColumn]) -> Result<Vec<(String, SqlType, bool)>> {
     let mut in_sql = columns
         .iter()
         .map(|column| Ok((column.name.clone(), column.natural_type()?, column.field.is_nullable())))
@@ -107,6 +119,16 @@ pub(crate) fn map_fields(
         DataType::Struct(fields) => DataType::Struct(fields.iter().map(walk).collect()),
         _ => return None,
     })
+}
+
+fn with_json_for_nulls(field: &Field) -> Field {
+    if field.data_type().is_null() {
+        return SqlType::Variant.to_field(field.name(), true);
+    }
+    match map_fields(field.data_type(), |field| Arc::new(with_json_for_nulls(field))) {
+        Some(data_type) => field.clone().with_data_type(data_type),
+        None => field.clone(),
+    }
 }
 
 /// Removes the JSON marker from a field, at any depth.

@@ -19,8 +19,8 @@ mod rows;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub(crate) use calendar::{Calendars, FIRST_GREGORIAN, change_leaves, gregorian_day, to_gregorian};
-pub use columns::FileColumn;
-pub(crate) use columns::{columns_in_sql, map_fields};
+pub(crate) use columns::map_fields;
+pub use columns::{FileColumn, columns_in_sql};
 pub(crate) use held::HeldRows;
 pub(crate) use layout::{NANOSECONDS_AS, normalized_field, settle};
 pub(crate) use part_rows::PartRows;

@@ -9,6 +9,10 @@ use crate::parse::Reason;
 pub(crate) const FLOATS_ONLY: Reason =
     "NaN and Infinity are valid only for FLOAT and DOUBLE; use NULL_IF = ('NaN') to read it as NULL";
 
+/// What [`with_numbers_for_floats`] writes for NaN. No program writes a number like this.
+#[doc(hidden)]
+pub const NAN_PLACEHOLDER: &str = "0.5e-0";
+
 /// Returns the length of the NaN or Infinity literal at the start of `text`, if there is one.
 #[cold]
 pub(crate) fn float_word(text: &[u8]) -> Option<usize> {
@@ -34,7 +38,7 @@ pub fn with_numbers_for_floats(record: &str) -> Option<String> {
         let length = if from.starts_with('"') {
             crate::variant::scan::skip_string(from.as_bytes(), 0)
         } else if let Some(length) = float_word(from.as_bytes()) {
-            changed.push_str("0.5");
+            changed.push_str(if from.starts_with('N') { NAN_PLACEHOLDER } else { "0.5" });
             found = true;
             rest = from.get(length..)?;
             continue;
@@ -56,7 +60,7 @@ mod tests {
     #[test]
     fn words_become_numbers_outside_of_strings() {
         let record = r#"{"NaN": NaN, "a": ["\"Infinity", -Infinity, -1, Infinity], "b": "é"}"#;
-        let expected = r#"{"NaN": 0.5, "a": ["\"Infinity", 0.5, -1, 0.5], "b": "é"}"#;
+        let expected = r#"{"NaN": 0.5e-0, "a": ["\"Infinity", 0.5, -1, 0.5], "b": "é"}"#;
         assert_eq!(with_numbers_for_floats(record).as_deref(), Some(expected));
         for record in ["{\"NaN\": 1}", "", "\"", "{\"a\": Nan}", "-"] {
             assert_eq!(with_numbers_for_floats(record), None, "{record}");

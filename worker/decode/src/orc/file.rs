@@ -219,7 +219,7 @@ fn footer_range(info: &StripeMetadata) -> Range<u64> {
     info.footer_offset()..info.footer_offset() + info.footer_length()
 }
 
-fn columns(metadata: &OrcMetadata) -> Result<Vec<FileColumn>> {
+pub fn columns(metadata: &OrcMetadata) -> Result<Vec<FileColumn>> {
     let root = metadata.file.root_data_type();
     guarded(
         || "the schema of the ORC file".into(),

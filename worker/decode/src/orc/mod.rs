@@ -26,6 +26,8 @@ mod tail;
 mod timezone;
 mod types;
 
+#[doc(hidden)]
+pub use file::columns as declared_columns;
 pub use file::{OrcFile, StripeTask, file_schema};
 pub use stripe::StripeDecoder;
 pub use tail::{MAGIC, OrcMetadata, TAIL_BYTES, Tail, read_tail};

@@ -28,10 +28,14 @@ pub fn file_schema(
     metadata: &Arc<ParquetMetaData>,
     format: &FileFormat,
 ) -> Result<Vec<(String, SqlType, bool)>> {
+    columns_in_sql(&declared_columns(metadata, format)?)
+}
+
+pub fn declared_columns(metadata: &Arc<ParquetMetaData>, format: &FileFormat) -> Result<Vec<FileColumn>> {
     let (_, columns) = resolve(metadata, format)?;
     let mut columns: Vec<FileColumn> = columns.into_iter().map(|(column, _)| column).collect();
     flatten_columns(&mut columns, &avro_schema(metadata, format), format)?;
-    columns_in_sql(&columns)
+    Ok(columns)
 }
 
 /// The schema from which change events were converted, if their writer has recorded it. Otherwise null.

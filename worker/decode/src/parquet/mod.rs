@@ -42,6 +42,8 @@ mod years;
 
 pub use bounds::{ColumnBounds, PartBounds};
 pub use chunks::{BlockingRanges, ChunkRead, GroupBytes};
+#[doc(hidden)]
+pub use columns::declared_columns;
 pub use columns::file_schema;
 pub use file::{ParquetFile, RowGroupTask};
 pub use filter::{PassedRows, PrunedPages, RowFilter, SelectedRows};

@@ -8,6 +8,7 @@ use stevedore_types::file_format::{
 };
 use stevedore_types::remedy;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::is_marker;
 
 use super::amount::{
     AMBIGUOUS, Amount, Currency, NOT_GROUPED, currency_in, implies_decimal_point, with_plain,
@@ -16,7 +17,7 @@ use super::binary::parse_binary;
 use super::datetime::{INVALID_DATE, INVALID_TIMESTAMP};
 use super::epoch::DAYS as RECENT_DAYS;
 use super::notation::{NOT_IN_DATE_FORMAT, NOT_IN_TIMESTAMP_FORMAT, Notation, is_date};
-use super::null_markers::{is_missing, is_zero_date, null_if_option};
+use super::null_markers::{is_zero_date, null_if_option};
 use super::pattern::KnownPattern;
 use super::{INVALID_DIGIT, INVALID_NUMBER};
 use crate::errors::VALUE_CHARS;
@@ -56,7 +57,7 @@ pub(super) fn hint(text: &[u8], ty: &SqlType, reason: &str, notation: &Notation)
         matches!(reason, INVALID_DATE | INVALID_TIMESTAMP | NOT_IN_DATE_FORMAT | NOT_IN_TIMESTAMP_FORMAT);
     let value = text.trim_ascii();
     let is_no_date = is_zero_date(value) || matches!(value, "00000000" | "infinity" | "-infinity" | "NaT");
-    if is_missing(value) || is_bad_date && is_no_date {
+    if is_marker(value) || is_bad_date && is_no_date {
         // Whether the field was quoted is no longer known, so the hint covers both cases.
         return Some(remedy!("use `{}` to read it as NULL", null_if_option([text], kind == FormatKind::Csv)));
     }

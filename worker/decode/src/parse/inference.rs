@@ -9,7 +9,7 @@ use stevedore_types::merged_type::MAX_DIGITS;
 use stevedore_types::sql_type::SqlType;
 
 use super::amount::{Amount, with_plain};
-use super::datetime::Zone;
+use super::datetime::{Zone, has_nanoseconds};
 use super::decimal::Digits;
 use super::epoch_unit::Epochs;
 use super::lossless::{decimal_keeps, float_keeps, is_code, safe_digits};
@@ -214,6 +214,15 @@ pub fn iso_time_type(text: &[u8]) -> Option<SqlType> {
     }
     let parser = TimestampText { zone: Zone::Utc, epochs: Epochs::ByMagnitude };
     parser.parse_exact(text.into()).map(|_| SqlType::Timestamp)
+}
+
+/// Whether the string is a TIMESTAMP once its digits below a microsecond are cut.
+#[doc(hidden)]
+pub fn is_time_with_nanoseconds(text: &[u8], notation: Notation) -> bool {
+    let iso = TimestampText { zone: Zone::Utc, epochs: Epochs::ByMagnitude };
+    has_nanoseconds(text)
+        && day_type(text, notation).is_some()
+        && FormattedTimestamp { notation, iso }.parse(text).is_ok()
 }
 
 fn any_time_type(text: &[u8], notation: Notation) -> Option<SqlType> {

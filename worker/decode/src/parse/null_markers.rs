@@ -1,16 +1,6 @@
-//! Recognizes what other programs write for a missing value. Only NULL_IF makes such a value NULL; errors and notes suggest it.
+//! The NULL_IF that errors and notes suggest for missing values, including the zero dates of some databases.
 
 use stevedore_types::file_format::quoted;
-
-const MISSING: &[&str] = &[
-    "NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "NAN", "null", "NULL", "Null", "#NULL!", "none",
-    "None", "NONE", "nil", "-", "--", "?", ".", "\\N",
-];
-
-/// Whether the word is a missing-value marker. Case matters, because `Na` is sodium.
-pub(crate) fn is_missing(text: &str) -> bool {
-    text.len() <= 6 && MISSING.contains(&text)
-}
 
 /// Whether the text is MySQL's `0000-00-00` or SAP's `00.00.0000`, with or without a time.
 pub(crate) fn is_zero_date(text: &str) -> bool {

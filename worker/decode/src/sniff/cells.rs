@@ -1,7 +1,8 @@
 //! Classifies a cell by its appearance alone, without knowing its column.
 
+use stevedore_types::type_policy::is_marker;
+
 use crate::parse::month_names::{MONTHS, WEEKDAYS};
-use crate::parse::null_markers::is_missing;
 
 /// The classes that distinguish a name from a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub(super) fn class(text: &str) -> Class {
     if text.is_empty() {
         return Class::Empty;
     }
-    if is_missing(text) {
+    if is_marker(text) {
         return Class::Missing;
     }
     if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") {

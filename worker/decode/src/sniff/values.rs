@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
 use stevedore_types::file_format::{DecimalSeparator, FileFormat, FormatKind};
 use stevedore_types::remedy;
+use stevedore_types::type_policy;
 
 use self::amounts::Amounts;
 use super::cells::{Class, class, day_and_month, decimal_comma};
@@ -21,7 +22,7 @@ use super::records::{Cell, Record};
 use super::set;
 use crate::csv::header::column_names;
 use crate::parse::notation::{self, Notation};
-use crate::parse::null_markers::{is_missing, is_zero_date, null_if_option};
+use crate::parse::null_markers::{is_zero_date, null_if_option};
 use crate::sniff::guesses::guess;
 
 /// Statistics of a column's values.
@@ -165,7 +166,7 @@ impl Column {
 }
 
 fn is_marker(text: &str) -> bool {
-    !matches!(text.as_bytes(), [b'1'..=b'9', ..]) && (is_missing(text) || is_zero_date(text))
+    !matches!(text.as_bytes(), [b'1'..=b'9', ..]) && (type_policy::is_marker(text) || is_zero_date(text))
 }
 
 /// The fields of a column that are neither empty nor missing-value markers.

@@ -2,8 +2,8 @@
 
 use stevedore_decode::parse::inference::Numbers;
 use stevedore_types::drift;
-use stevedore_types::merged_type::merged;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::{COMMON_MARKERS, merged};
 
 use super::postgres_arrays::Arrays;
 
@@ -12,25 +12,27 @@ use super::postgres_arrays::Arrays;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct ColumnType {
     numbers: Option<Numbers>,
+    /// NaN is not part of `numbers`.
+    has_nan: bool,
     others: Option<SqlType>,
+    /// The same values, for [`drift::Values::relaxed_type`].
+    relaxed_others: Option<SqlType>,
     /// Whether `f` and `t` were seen. One of them alone is more likely a code than a boolean.
     letters: [bool; 2],
     arrays: Option<Box<Arrays>>,
-    /// Which of the [`MARKERS`] were seen. They make the column VARCHAR, but the other values keep their summary.
-    markers: [bool; MARKERS.len()],
+    /// Which of the [`COMMON_MARKERS`] were seen. They make the column VARCHAR, but the other values keep their summary.
+    markers: [bool; COMMON_MARKERS.len()],
     has_long_text: bool,
     has_empty_strings: bool,
     has_escapes: bool,
 }
 
-/// What databases and statistical programs write for a missing value.
-const MARKERS: [&str; 3] = ["NA", "NULL", "null"];
 const MAX_CODE_BYTES: usize = 3;
 
 impl ColumnType {
     /// Notes how a CSV field is written. Returns whether it has a type: it is neither empty nor a marker.
     pub(super) fn add_text(&mut self, text: &str) -> bool {
-        if let Some(index) = MARKERS.iter().position(|marker| *marker == text) {
+        if let Some(index) = COMMON_MARKERS.iter().position(|marker| *marker == text) {
             self.markers[index] = true;
             return false;
         }
@@ -52,25 +54,52 @@ impl ColumnType {
     /// Adds a CSV field that is a date or a timestamp.
     pub(super) fn add_time(&mut self, ty: SqlType) {
         self.has_long_text = true;
-        if self.others.as_ref() != Some(&ty) {
-            self.others = merged(self.others.take(), Some(ty));
+        if self.relaxed_others.as_ref() != Some(&ty) {
+            self.add(ty.into());
         }
     }
 
     pub(super) fn values(&self) -> drift::Values {
-        let ty = self.type_without_markers();
-        let has_only_numbers = self.others.is_none() && ty.as_ref().is_some_and(SqlType::is_numeric);
-        let has_only_letters = self.numbers.is_none() && self.others.is_none() && self.arrays.is_none();
-        let markers = MARKERS.iter().zip(self.markers).filter(|(_, is_seen)| *is_seen);
+        let has_only_letters =
+            self.numbers.is_none() && !self.has_nan && self.others.is_none() && self.arrays.is_none();
+        let has_nan_as_only_number = self.has_nan && self.numbers.is_none();
+        let relaxed_numbers = if has_nan_as_only_number { None } else { self.numbers_with_nan() };
+        let markers = COMMON_MARKERS.iter().zip(self.markers).filter(|(_, is_seen)| *is_seen);
         drift::Values {
             markers: markers.map(|(marker, _)| (*marker).to_owned()).collect(),
-            lasting_type: self.numbers.filter(|_| has_only_numbers).and_then(Numbers::amount_type).or(ty),
+            lasting_type: self.lasting_type(self.numbers_with_nan(), self.others.as_ref()),
+            relaxed_type: self.lasting_type(relaxed_numbers, self.relaxed_others.as_ref()),
+            has_nan_as_only_number,
             is_one_letter: has_only_letters && self.letters[0] != self.letters[1],
             has_both_letters: has_only_letters && self.letters == [true, true],
             has_long_text: self.has_long_text,
             has_empty_strings: self.has_empty_strings,
             has_escapes: self.has_escapes,
         }
+    }
+
+    fn lasting_type(&self, numbers: Option<Numbers>, others: Option<&SqlType>) -> Option<SqlType> {
+        let ty = self.common_type(numbers, others)?;
+        if others.is_some() || !ty.is_numeric() {
+            return Some(ty);
+        }
+        numbers.and_then(Numbers::amount_type).or(Some(ty))
+    }
+
+    fn numbers_with_nan(&self) -> Option<Numbers> {
+        if !self.has_nan {
+            return self.numbers;
+        }
+        Some(self.numbers.map_or(Numbers::NOT_FINITE, |numbers| numbers.merge(Numbers::NOT_FINITE)))
+    }
+
+    pub(super) fn nan() -> Self {
+        Self { has_nan: true, ..Self::default() }
+    }
+
+    /// For values that need the type `ty` only if they are taken literally.
+    pub(super) fn with_relaxed(ty: SqlType, relaxed: Option<SqlType>) -> Self {
+        Self { others: Some(ty), relaxed_others: relaxed, ..Self::default() }
     }
 
     /// PostgreSQL's `t` or `f`.
@@ -81,6 +110,8 @@ impl ColumnType {
     pub(super) fn add(&mut self, other: Self) {
         self.numbers = self.numbers.into_iter().chain(other.numbers).reduce(Numbers::merge);
         self.others = merged(self.others.take(), other.others);
+        self.relaxed_others = merged(self.relaxed_others.take(), other.relaxed_others);
+        self.has_nan |= other.has_nan;
         self.letters = [self.letters[0] || other.letters[0], self.letters[1] || other.letters[1]];
         self.markers = std::array::from_fn(|index| self.markers[index] || other.markers[index]);
         self.has_long_text |= other.has_long_text;
@@ -95,7 +126,7 @@ impl ColumnType {
 
     /// Whether the type is final: no further CSV field can change it.
     pub(super) fn is_string(&self) -> bool {
-        matches!(self.others, Some(SqlType::String))
+        matches!(self.relaxed_others, Some(SqlType::String))
     }
 
     /// `None` if only NULLs were seen.
@@ -104,15 +135,16 @@ impl ColumnType {
     }
 
     pub(super) fn type_without_markers(&self) -> Option<SqlType> {
+        self.common_type(self.numbers_with_nan(), self.others.as_ref())
+    }
+
+    fn common_type(&self, numbers: Option<Numbers>, others: Option<&SqlType>) -> Option<SqlType> {
         let letters = match self.letters {
             [false, false] => None,
             [true, true] => Some(SqlType::Boolean),
             _ => Some(SqlType::String),
         };
-        match (
-            merged(merged(self.numbers.map(Numbers::sql_type), self.others.clone()), letters),
-            &self.arrays,
-        ) {
+        match (merged(merged(numbers.map(Numbers::sql_type), others.cloned()), letters), &self.arrays) {
             (ty, None) => ty,
             (None, Some(arrays)) => Some(arrays.sql_type()),
             (Some(SqlType::Variant), Some(_)) => Some(SqlType::Variant),
@@ -123,7 +155,7 @@ impl ColumnType {
 
 impl From<SqlType> for ColumnType {
     fn from(ty: SqlType) -> Self {
-        Self { others: Some(ty), ..Self::default() }
+        Self::with_relaxed(ty.clone(), Some(ty))
     }
 }
 

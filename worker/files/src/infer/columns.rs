@@ -6,7 +6,6 @@ use stevedore_types::drift::{Field, SampleProfile};
 use stevedore_types::sql_type::SqlType;
 
 use super::column_type::ColumnType;
-use super::evolution::FoundColumn;
 
 /// The maximum number of file names listed per column. Further files are only counted.
 const MAX_NAMES: usize = 20;
@@ -18,6 +17,12 @@ pub(super) struct FileColumn {
     pub(super) name: String,
     pub(super) ty: ColumnType,
     pub(super) nullable: bool,
+}
+
+impl FileColumn {
+    pub(super) fn profile(&self) -> Field {
+        Field { name: self.name.clone(), ty: self.ty.sql_type(), example: None, values: self.ty.values() }
+    }
 }
 
 /// A column inferred from one or more files.
@@ -149,28 +154,20 @@ impl Merge {
         let name = |index: &usize| self.columns[*index].column.name.clone();
         let layouts = if self.layouts.len() > MAX_LAYOUTS { &[] } else { self.layouts.as_slice() };
         let partial = self.columns.iter().filter(|merged| merged.files < self.files);
-        let field = |Merged { column, .. }: &Merged| Field {
-            name: column.name.clone(),
-            ty: column.ty.sql_type(),
-            example: None,
-            values: column.ty.values(),
-        };
         SampleProfile {
-            fields: self.columns.iter().map(field).collect(),
+            fields: self.columns.iter().map(|merged| merged.column.profile()).collect(),
             partial: partial.map(|merged| merged.column.name.clone()).collect(),
             layouts: layouts.iter().map(|layout| layout.iter().map(name).collect()).collect(),
             renames: Vec::new(),
         }
     }
 
-    /// The columns in order of appearance.
-    pub(super) fn found(self) -> impl Iterator<Item = FoundColumn> {
-        self.columns.into_iter().map(|Merged { column, names, .. }| FoundColumn {
-            name: column.name,
-            ty: column.ty.sql_type(),
-            file: names.into_iter().next().unwrap_or_default(),
-            widens: false,
-        })
+    /// The fields in order of appearance, and the first file of each.
+    pub(super) fn found(&self) -> (Vec<Field>, Vec<String>) {
+        let found = self.columns.iter();
+        found
+            .map(|merged| (merged.column.profile(), merged.names.first().cloned().unwrap_or_default()))
+            .unzip()
     }
 
     pub(super) fn finish(self) -> Vec<InferredColumn> {
@@ -226,7 +223,7 @@ mod tests {
             for file in files {
                 merge.add("f", file.iter().map(|name| column(name, Some(SqlType::Int64), true)).collect());
             }
-            merge.found().map(|column| column.name).collect::<Vec<_>>().join(" ")
+            merge.found().0.into_iter().map(|column| column.name).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(names(false, &[&["id"], &["ID", "x"], &["Id"]]), "id x");
         assert_eq!(names(true, &[&["id"], &["ID", "x"]]), "id ID x");

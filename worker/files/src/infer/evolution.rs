@@ -6,13 +6,18 @@
 use std::collections::HashSet;
 
 use stevedore_types::Result;
+use stevedore_types::diagnostic::Code;
+use stevedore_types::drift::Field;
+use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::{Route, TypePolicy};
 
 use super::FileSample;
-use super::columns::Merge;
+use super::column_type::ColumnType;
+use super::columns::{FileColumn, Merge};
 use super::headers::Headers;
 use super::wider_types::WiderTypes;
 
@@ -61,7 +66,7 @@ impl<'a> Collector<'a> {
             .collect();
         let mut headers = Headers::default();
         headers.add_table(&names);
-        let types = table.map(WiderTypes::of).unwrap_or_default();
+        let types = table.map(|table| WiderTypes::of(table, format)).unwrap_or_default();
         let merge = Merge::new(false, case_sensitive);
         Self { table, format, names, merge, headers, waiting: Vec::new(), types, wider: Vec::new() }
     }
@@ -94,10 +99,20 @@ impl<'a> Collector<'a> {
         }
     }
 
-    fn accept(&mut self, file: &str, sample: FileSample) {
-        let declared = sample.columns.iter().filter(|_| !self.format.kind.is_text());
-        let declared = declared.filter_map(|column| Some((column.name.clone(), column.ty.sql_type()?)));
-        for (name, found) in declared.chain(sample.wider) {
+    fn accept(&mut self, file: &str, mut sample: FileSample) {
+        let fields: Vec<Field> = sample.columns.iter().map(FileColumn::profile).collect();
+        let policy = self.policy(&fields);
+        let mut declared = Vec::new();
+        for (column, field) in sample.columns.iter_mut().zip(fields) {
+            let inferred = policy.new_column(&field, Route::Load);
+            if !inferred.null_markers.is_empty() && self.holds_file_for(&field.name) {
+                // A load cannot give a column NULL_IF. The fix of the held file adds it, without a question.
+                column.ty = ColumnType::default();
+            } else if !self.format.kind.is_text() && !inferred.is_provisional {
+                declared.push((field.name, inferred.ty));
+            }
+        }
+        for (name, found) in declared.into_iter().chain(sample.wider) {
             if let Some((name, ty)) = self.types.add_type(&name, &found) {
                 self.wider.push(FoundColumn { name, ty: Some(ty), file: file.to_owned(), widens: true });
             }
@@ -116,8 +131,39 @@ impl<'a> Collector<'a> {
                 self.accept(&file, sample);
             }
         }
-        // A strict table waits for a value that shows the type.
-        let is_strict = self.types.is_strict;
-        Ok(self.merge.found().filter(|column| column.ty.is_some() || !is_strict).chain(self.wider).collect())
+        let (fields, files) = self.merge.found();
+        let policy = self.policy(&fields);
+        let mut found = Vec::new();
+        for (field, file) in fields.into_iter().zip(files) {
+            let inferred = policy.new_column(&field, Route::Load);
+            let ty = if field.ty.is_none() || !inferred.null_markers.is_empty() {
+                field.ty
+            } else if inferred.is_provisional {
+                None
+            } else {
+                Some(inferred.ty)
+            };
+            // A strict table waits for a value that shows the type.
+            if ty.is_some() || !self.types.is_strict {
+                found.push(FoundColumn { name: field.name, ty, file, widens: false });
+            }
+        }
+        found.append(&mut self.wider);
+        Ok(found)
+    }
+
+    fn policy(&self, fields: &[Field]) -> TypePolicy {
+        match self.table {
+            Some(table) => TypePolicy::for_load(&table.rules, self.format, fields),
+            None => TypePolicy::new(Edition::First, fields),
+        }
+    }
+
+    /// Whether a file that has values for this field stays out of the table until the field has a column.
+    fn holds_file_for(&self, field: &str) -> bool {
+        let Some(EvolvingTable { rules, .. }) = self.table else { return false };
+        self.types.needs_type(field)
+            && rules.rescued_data_column.is_none()
+            && rules.on_warning.applies_to(&Code::UNMATCHED_FIELDS)
     }
 }

@@ -12,7 +12,7 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use stevedore_decode::json::extended::{Extended, write_scalar};
-use stevedore_decode::json::floats::with_numbers_for_floats;
+use stevedore_decode::json::floats::{NAN_PLACEHOLDER, with_numbers_for_floats};
 use stevedore_decode::names::name_unnamed_field;
 use stevedore_decode::parse::inference::{Numbers, time_type};
 use stevedore_decode::parse::notation::Notation;
@@ -129,7 +129,8 @@ impl Objects {
                 break;
             }
             let ty = match value.get() {
-                // The placeholder for NaN and Infinity.
+                NAN_PLACEHOLDER if has_float_words => ColumnType::nan(),
+                // The placeholder for Infinity.
                 "0.5" if has_float_words => Numbers::NOT_FINITE.into(),
                 value => self.type_of(value),
             };
@@ -198,8 +199,7 @@ impl Objects {
         }
         // JSON has numbers of its own, so a string is one only if the format says how numbers are written.
         let number = || as_field().filter(|ty| ty.sql_type().is_some_and(|ty| ty.is_numeric()));
-        time_type(text.as_bytes(), self.notation)
-            .map(ColumnType::from)
+        super::text::type_of_time(text.as_bytes(), self.notation)
             .or_else(|| self.has_number_format.then(number)?)
     }
 

@@ -28,6 +28,7 @@ mod wider_types;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray};
+use column_type::ColumnType;
 pub use columns::InferredColumn;
 use columns::{FileColumn, Merge};
 #[doc(hidden)]
@@ -39,6 +40,7 @@ pub use detection::{FileDetection, FormatDetection, detect_format_of};
 pub use encodings::is_utf8_beyond_ascii;
 use futures::{StreamExt, TryStreamExt};
 use sampling::text_columns;
+use stevedore_decode::columns_in_sql;
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
@@ -47,13 +49,15 @@ use stevedore_types::drift;
 
 use evolution::{Collector, EvolvingTable, FoundColumn};
 use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::load_rules::LoadRules;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, ErrorKind, Result};
 use text::Matching;
 use wider_types::WiderTypes;
 
 pub use crate::compat::in_infer::*;
-use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_footer, read_file};
+use crate::read::{WorkerResources, declared_columns, is_fault_of_file, parquet_footer, read_file};
 
 /// The number of files examined concurrently.
 const FILE_CONCURRENCY: usize = 8;
@@ -114,7 +118,12 @@ pub async fn profile_files(
     max_records: usize,
     resources: &WorkerResources,
 ) -> Result<drift::SampleProfile> {
-    Ok(merge_files(files, store, format, case_sensitive, max_records, resources).await?.profile())
+    let mut profile =
+        merge_files(files, store, format, case_sensitive, max_records, resources).await?.profile();
+    if format.kind.is_json() && !case_sensitive {
+        number_case_variants(profile.fields.iter_mut().map(|field| &mut field.name), &[]);
+    }
+    Ok(profile)
 }
 
 async fn merge_files(
@@ -185,7 +194,7 @@ pub async fn columns_for_table(
     resources: &WorkerResources,
 ) -> Result<Vec<FoundColumn>> {
     let mut collector = Collector::new(table, format, case_sensitive);
-    let types = table.map(WiderTypes::of);
+    let types = table.map(|table| WiderTypes::of(table, format));
     let mut left = sample.records;
     let mut files = files;
     while !files.is_empty() && left > 0 {
@@ -243,9 +252,10 @@ pub async fn profile_fields(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
+    rules: &LoadRules,
     resources: &WorkerResources,
 ) -> Result<Vec<drift::Field>> {
-    let table = WiderTypes::of_empty_strict_table();
+    let table = WiderTypes::of_empty_strict_table(TypePolicy::edition_of(rules, format));
     let depth = Depth { records: usize::MAX, finds_times: true, table: Some(&table) };
     let mut merge = Merge::new(format.is_positional(), case_sensitive);
     for sample in columns_of(task, store, format, case_sensitive, depth, resources).await? {
@@ -300,26 +310,19 @@ async fn columns_of(
     if format.kind.is_text() {
         return text_columns(task, store, format, case_sensitive, depth, resources).await;
     }
-    let mut columns = file_columns(task, store, format, resources).await?;
-    let is_new_text = |name: &str, ty: &SqlType| {
-        *ty == SqlType::String && depth.table.is_some_and(|table| table.needs_type(name))
-    };
-    if format.kind == FormatKind::Parquet && columns.iter().any(|(name, ty, _)| is_new_text(name, ty)) {
-        // A column of only NULLs is reported as VARCHAR, although the writer knew no type.
-        let (metadata, _) = parquet_footer(task, store, resources).await?;
-        let leaves = metadata.file_metadata().schema_descr().columns().iter();
-        let untyped =
-            leaves.filter(|leaf| leaf.logical_type_ref() == Some(&parquet::basic::LogicalType::Unknown));
-        let untyped: Vec<String> = untyped.map(|leaf| leaf.path().string()).collect();
-        columns.retain(|(name, ty, _)| !(is_new_text(name, ty) && untyped.contains(name)));
+    let declared = declared_columns(task, store, format, resources).await?;
+    let mut columns = Vec::new();
+    for ((name, ty, nullable), column) in columns_in_sql(&declared)?.into_iter().zip(&declared) {
+        let known = column.known_type()?;
+        // The first edition would take the null type for VARCHAR, so its strict tables do not see such a new Parquet column.
+        let is_hidden = known.is_none()
+            && format.kind == FormatKind::Parquet
+            && depth.table.is_some_and(|table| table.edition.is_first() && table.needs_type(&name));
+        if !is_hidden {
+            columns.push(FileColumn { name, ty: ColumnType::with_relaxed(ty, known), nullable });
+        }
     }
-    let column = |(name, ty, nullable): (String, SqlType, bool)| FileColumn { name, ty: ty.into(), nullable };
-    Ok(vec![FileSample {
-        columns: columns.into_iter().map(column).collect(),
-        records: 0,
-        member: None,
-        wider: Vec::new(),
-    }])
+    Ok(vec![FileSample { columns, records: 0, member: None, wider: Vec::new() }])
 }
 
 /// The columns named by the header of a CSV or TSV file, or of each member of an archive; none if the file is empty.

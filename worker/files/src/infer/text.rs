@@ -6,9 +6,10 @@
 use stevedore_decode::Padded;
 use stevedore_decode::header::column_names;
 use stevedore_decode::parse::binary::is_bytea;
-use stevedore_decode::parse::inference::{Numbers, iso_time_type, time_type};
+use stevedore_decode::parse::inference::{Numbers, is_time_with_nanoseconds, iso_time_type, time_type};
 use stevedore_decode::parse::notation::Notation;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::NAN;
 
 use super::column_type::ColumnType;
 use super::columns::FileColumn;
@@ -83,7 +84,7 @@ pub(super) fn type_of(text: &str, nan: &str, notation: Notation) -> Option<Colum
     }
     let text = text.trim_ascii();
     let bytes = text.as_bytes();
-    let time = || time_type(bytes, notation).map(ColumnType::from);
+    let time = || type_of_time(bytes, notation);
     let number = || Numbers::of_field(bytes, &notation).map(ColumnType::from);
     let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
     match digits {
@@ -98,9 +99,20 @@ pub(super) fn type_of(text: &str, nan: &str, notation: Notation) -> Option<Colum
             Some(SqlType::Boolean.into())
         }
         _ if text == "t" || text == "f" => Some(ColumnType::boolean_letter(text == "t")),
+        _ if text == nan && nan == NAN => Some(ColumnType::nan()),
         _ if text == nan => Some(Numbers::NOT_FINITE.into()),
         _ if notation.has_amounts() => number().or_else(time),
         _ => time(),
+    }
+}
+
+pub(super) fn type_of_time(text: &[u8], notation: Notation) -> Option<ColumnType> {
+    match time_type(text, notation) {
+        Some(ty) => Some(ty.into()),
+        None if is_time_with_nanoseconds(text, notation) => {
+            Some(ColumnType::with_relaxed(SqlType::String, Some(SqlType::Timestamp)))
+        }
+        None => None,
     }
 }
 
@@ -171,6 +183,22 @@ mod tests {
             assert_eq!(field.ty.values().lasting_type.map(|ty| ty.to_string()).as_deref(), Some(expected));
         }
         assert_eq!(column(&["7", "NULL"]), "VARCHAR");
+    }
+
+    #[test]
+    fn nanoseconds_and_nan_do_not_decide_the_relaxed_type() {
+        for (values, expected) in [
+            (&["2024-05-01 10:00:00.1234567", "2024-05-01"][..], Some(SqlType::Timestamp)),
+            (&["9999-12-31T23:59:59.999999999Z", "NaN"], Some(SqlType::Timestamp)),
+            (&["2024-05-01 10:00:00.1234567", "soon"], Some(SqlType::String)),
+            (&["2024-13-01 10:00:00.1234567"], Some(SqlType::String)),
+            (&["NaN", "7"], Some(SqlType::Float64)),
+            (&["NaN"], None),
+        ] {
+            let mut field = FieldTypes::default();
+            values.iter().for_each(|value| field.add(value, "NaN", &Notation::default()));
+            assert_eq!(field.ty.values().relaxed_type, expected, "{values:?}");
+        }
     }
 
     #[test]

@@ -1,14 +1,15 @@
 //! Finds the wider types that a table's columns need for the values of text files.
-//!
-//! Text declares no types, so only a value that does not fit widens a number: an integer to BIGINT, a DECIMAL to more digits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde_json::value::RawValue;
-use stevedore_types::schema::Column;
-use stevedore_types::schema::evolution::{add_field, field_position, widen};
+use stevedore_types::edition::Edition;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::schema::evolution::field_position;
+use stevedore_types::schema::{Column, widens_to};
 use stevedore_types::sql_type::SqlType::{self, Array, Decimal, Map, Tuple};
+use stevedore_types::type_policy::{TypePolicy, add_field, widen, widen_for_text};
 
 use super::evolution::EvolvingTable;
 use super::json::{Members, Objects};
@@ -23,13 +24,14 @@ pub(super) struct WiderTypes {
     names: Arc<HashMap<String, String>>,
     /// Whether new columns get the types of their values in every format.
     pub(super) is_strict: bool,
+    pub(super) edition: Edition,
 }
 
 impl WiderTypes {
-    pub(super) fn of(table: &EvolvingTable) -> Self {
+    pub(super) fn of(table: &EvolvingTable, format: &FileFormat) -> Self {
         let can_grow = |ty: &SqlType| {
             matches!(ty, Array(_) | Map(..) | Tuple(_) | Decimal(..) | SqlType::Float32)
-                || integer_range(ty).is_some()
+                || *ty != SqlType::Int64 && widens_to(ty, &SqlType::Int64)
         };
         let keys = |column: &Column| {
             let aliases = table.rules.aliases.of_column(&column.name);
@@ -48,13 +50,14 @@ impl WiderTypes {
         Self {
             names: Arc::new(names.collect()),
             is_strict: table.rules.is_strict(),
+            edition: TypePolicy::edition_of(&table.rules, format),
             indexes: indexes.collect(),
             columns: columns.map(|column| (column.clone(), column.ty.clone())).collect(),
         }
     }
 
-    pub(super) fn of_empty_strict_table() -> Self {
-        Self { is_strict: true, ..Self::default() }
+    pub(super) fn of_empty_strict_table(edition: Edition) -> Self {
+        Self { is_strict: true, edition, ..Self::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -138,34 +141,6 @@ fn grow(base: &SqlType, ty: &mut SqlType, value: &str, objects: &Objects) {
                 }
             }
         }
-        (_, ty) => {
-            if let Some(found) = number_type(ty, value.trim_matches(['"', ' '])) {
-                widen(base, ty, &found);
-            }
-        }
+        (_, ty) => widen_for_text(ty, value.trim_matches(['"', ' '])),
     }
-}
-
-/// A type like `ty` that holds a number in plain notation.
-fn number_type(ty: &SqlType, text: &str) -> Option<SqlType> {
-    let Decimal(_, scale) = ty else {
-        return (!integer_range(ty)?.contains(&text.parse().ok()?)).then_some(SqlType::Int64);
-    };
-    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
-    let digits = u8::try_from(whole.parse::<i128>().ok()?.unsigned_abs().checked_ilog10()? + 1).ok()?;
-    let fits = digits + scale <= stevedore_types::merged_type::MAX_DIGITS;
-    (fits && fraction.bytes().all(|byte| byte.is_ascii_digit())).then_some(Decimal(digits, 0))
-}
-
-/// The values of an integer type that can be promoted to BIGINT.
-fn integer_range(ty: &SqlType) -> Option<std::ops::Range<i64>> {
-    Some(match ty {
-        SqlType::Int8 => -(1 << 7)..1 << 7,
-        SqlType::Int16 => -(1 << 15)..1 << 15,
-        SqlType::Int32 => -(1 << 31)..1 << 31,
-        SqlType::UInt8 => 0..1 << 8,
-        SqlType::UInt16 => 0..1 << 16,
-        SqlType::UInt32 => 0..1 << 32,
-        _ => return None,
-    })
 }

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use stevedore_decode::arrow_ipc::{
     ArrowFile, BatchHead, BatchLocation, BatchMessage, Dictionaries, FileLayout, StreamSplitter, TAIL_BYTES,
-    Tail, read_tail, schema_columns,
+    Tail, declared_columns, read_tail,
 };
+use stevedore_decode::parquet::FileColumn;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::{ReadAhead, Store};
-use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::ahead::Sequential;
@@ -24,7 +24,6 @@ use super::pieces::{Content, Piece, batches_of, run_pieces};
 use super::resources::CpuPool;
 use super::{FileJob, FileTotals, WorkerResources};
 
-type Columns = Vec<(String, SqlType, bool)>;
 type Chunks = BoxStream<'static, Result<Bytes>>;
 
 /// Files up to this size are read in one piece.
@@ -57,10 +56,10 @@ pub(super) async fn file_columns(
     task: &FileTask,
     store: &Store,
     resources: &WorkerResources,
-) -> Result<Columns> {
+) -> Result<Vec<FileColumn>> {
     let file = store.open(&task.path, &version_of(task)).await?;
     let layout = layout(&Ranges::of(file).await?, task.size, &resources.cpu).await?;
-    schema_columns(layout.schema())
+    Ok(declared_columns(layout.schema()))
 }
 
 pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
@@ -202,13 +201,13 @@ pub(super) async fn stream_columns(
     task: &FileTask,
     store: &Store,
     resources: &WorkerResources,
-) -> Result<Columns> {
+) -> Result<Vec<FileColumn>> {
     let file = store.open(&task.path, &version_of(task)).await?;
     let mut chunks = file.chunks(0..task.size, ReadAhead { chunk_bytes: SCHEMA_BYTES, ahead: 1 });
     let splitter = StreamSplitter::new(task.size, resources.memory.bytes());
     let (splitter, _) = begin(splitter, &mut chunks, &resources.cpu).await?;
     let schema = splitter.schema().ok_or_else(no_schema)?;
-    schema_columns(schema)
+    Ok(declared_columns(schema))
 }
 
 fn no_schema() -> Error {

@@ -9,13 +9,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream, StreamExt};
 use stevedore_decode::avro::{
-    AvroFile, AvroHeader, BlockGroup, BlockSplitter, HEADER_BYTES, file_schema, read_header,
+    AvroFile, AvroHeader, BlockGroup, BlockSplitter, FileColumn, HEADER_BYTES, declared_columns, read_header,
 };
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::{PinnedFile, ReadAhead, Store};
 use stevedore_types::file_format::FileFormat;
-use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::ahead::Sequential;
@@ -88,17 +87,17 @@ async fn block_start(
     Ok(file.size())
 }
 
-/// The name, type and nullability of each column of an Avro file.
+/// The columns of an Avro file.
 pub(super) async fn columns(
     task: &FileTask,
     store: &Store,
     format: &FileFormat,
     resources: &WorkerResources,
-) -> Result<Vec<(String, SqlType, bool)>> {
+) -> Result<Vec<FileColumn>> {
     let file = store.open(&task.path, &version_of(task)).await?;
     let header = header_of(&file, &resources.cpu).await?;
     let format = format.clone();
-    resources.cpu.run(move || file_schema(&header, &format)).await
+    resources.cpu.run(move || declared_columns(&header, &format)).await
 }
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {

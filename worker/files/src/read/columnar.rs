@@ -13,9 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use parquet::file::metadata::ParquetMetaData;
+use stevedore_decode::columns_in_sql;
 use stevedore_decode::parquet::{
-    BlockingRanges, Footer, ParquetFile, PassthroughTarget, RowGroupTask, TAIL_BYTES, file_schema,
-    read_footer,
+    BlockingRanges, FileColumn, Footer, ParquetFile, PassthroughTarget, RowGroupTask, TAIL_BYTES,
+    declared_columns, read_footer,
 };
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
@@ -117,9 +118,18 @@ pub async fn parquet_columns(
     format: &FileFormat,
     resources: &WorkerResources,
 ) -> Result<Vec<(String, SqlType, bool)>> {
+    columns_in_sql(&columns(task, store, format, resources).await?)
+}
+
+pub(super) async fn columns(
+    task: &FileTask,
+    store: &Store,
+    format: &FileFormat,
+    resources: &WorkerResources,
+) -> Result<Vec<FileColumn>> {
     let metadata = open_footer(task, store, resources).await?.metadata;
     let format = format.clone();
-    resources.cpu.run(move || file_schema(&metadata, &format)).await
+    resources.cpu.run(move || declared_columns(&metadata, &format)).await
 }
 
 /// The metadata of a Parquet file, and its size in the file in bytes.

@@ -55,7 +55,9 @@ use resources::{BatchBudget, BatchPermit, ReadPriority};
 pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
 use shared_names::Shares;
 use stevedore_decode::changes::examine_full_load;
+use stevedore_decode::columns_in_sql;
 use stevedore_decode::findings::FileKey;
+use stevedore_decode::parquet::FileColumn;
 use stevedore_decode::parquet::{ColumnDefaults, EncodedRowGroup, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, ExpectedColumns};
 use stevedore_proto::v1::FileTask;
@@ -88,8 +90,17 @@ pub async fn file_columns(
     format: &FileFormat,
     resources: &WorkerResources,
 ) -> Result<Vec<(String, SqlType, bool)>> {
+    columns_in_sql(&declared_columns(task, store, format, resources).await?)
+}
+
+pub(crate) async fn declared_columns(
+    task: &FileTask,
+    store: &Store,
+    format: &FileFormat,
+    resources: &WorkerResources,
+) -> Result<Vec<FileColumn>> {
     let columns = match format.kind {
-        FormatKind::Parquet => parquet_columns(task, store, format, resources).await,
+        FormatKind::Parquet => columnar::columns(task, store, format, resources).await,
         FormatKind::Orc => orc::columns(task, store, resources).await,
         FormatKind::Avro => avro::columns(task, store, format, resources).await,
         FormatKind::Arrow => arrow_ipc::file_columns(task, store, resources).await,

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use stevedore_decode::orc::{
-    MAGIC, OrcFile, OrcMetadata, StripeDecoder, StripeTask, TAIL_BYTES, Tail, file_schema, read_tail,
+    FileColumn, MAGIC, OrcFile, OrcMetadata, StripeDecoder, StripeTask, TAIL_BYTES, Tail, declared_columns,
+    read_tail,
 };
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
-use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::columnar::Ranges;
@@ -40,15 +40,15 @@ async fn metadata(ranges: &Ranges, size: u64, cpu: &CpuPool) -> Result<OrcMetada
     Err(Error::bad_data("not an ORC file: cannot determine the size of the file tail"))
 }
 
-/// The name, type and nullability of each column of an ORC file.
+/// The columns of an ORC file.
 pub(super) async fn columns(
     task: &FileTask,
     store: &Store,
     resources: &WorkerResources,
-) -> Result<Vec<(String, SqlType, bool)>> {
+) -> Result<Vec<FileColumn>> {
     let file = store.open(&task.path, &version_of(task)).await?;
     let metadata = metadata(&Ranges::of(file).await?, task.size, &resources.cpu).await?;
-    resources.cpu.run(move || file_schema(&metadata)).await
+    resources.cpu.run(move || declared_columns(&metadata)).await
 }
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {

@@ -25,7 +25,7 @@ use stevedore_files::read::{
 use stevedore_files::storage_access::storage_spec;
 use stevedore_proto::v1::{FileTask, StageScan};
 use stevedore_storage::{Store, Stores};
-use stevedore_types::drift::SampleProfile;
+use stevedore_types::drift::{self, SampleProfile};
 use stevedore_types::file_format::{ChangeFormat, FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -252,7 +252,15 @@ impl StageReader for StageFiles {
     async fn profile(&self, scan: &StageScan, max_records: usize) -> Result<SampleProfile> {
         let (format, store) = (file_format(scan)?, self.store(scan)?);
         let files: Vec<FileTask> = scan.files.iter().filter(|file| file.size > 0).cloned().collect();
-        profile_files(&files, &store, &format, scan.case_sensitive, max_records, &self.resources).await
+        let mut profile =
+            profile_files(&files, &store, &format, scan.case_sensitive, max_records, &self.resources).await?;
+        let mut directory_keys = Vec::new();
+        add_inferred(scan, &mut directory_keys);
+        directory_keys.retain(|key| profile.field(&key.name).is_none());
+        profile
+            .fields
+            .extend(directory_keys.into_iter().map(|key| drift::Field::with_type(key.name, key.ty)));
+        Ok(profile)
     }
 
     async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FormatDetection>> {

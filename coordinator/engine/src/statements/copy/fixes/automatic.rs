@@ -3,7 +3,7 @@
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::{Change, LoadFix, table_statements};
-use stevedore_types::schema::field_options::FieldOptions;
+use stevedore_types::schema::field_options::{FieldOptions, null_if_clause};
 
 use super::rehearsal::Rehearsal;
 use super::{other_statement, table_in_sql};
@@ -48,12 +48,18 @@ fn change_note(changes: &[Change], rehearsal: &Rehearsal<'_>) -> Note {
     let mut parts = Vec::new();
     for change in changes {
         match change {
-            Change::AddColumn { column, ty } => parts.push(format!("added '{column}' ({ty})")),
+            Change::AddColumn { column, ty, .. } => parts.push(format!("added '{column}' ({ty})")),
             Change::SetType { column, ty } if options.is_provisional(column) => {
                 parts.push(format!("'{column}' became {ty}, the type of its first values"));
             }
             Change::SetType { column, ty } => parts.push(format!("widened '{column}' to {ty}")),
             _ => {}
+        }
+        if let Change::AddColumn { column, null_markers: markers, .. } | Change::SetNullIf { column, markers } =
+            change
+            && !markers.is_empty()
+        {
+            parts.push(format!("'{column}' has {}", null_if_clause(markers)));
         }
     }
     let diagnostic = Diagnostic::from(Code::SCHEMA_CHANGED).with_file(file);

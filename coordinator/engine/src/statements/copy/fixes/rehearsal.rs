@@ -223,14 +223,17 @@ fn table_edits(changes: &[Change]) -> (TableEdits, Vec<ColumnChange>) {
     let mut retyped = Vec::new();
     for change in changes {
         match change {
-            Change::AddColumn { column, ty } => edits.added.push(Column {
-                id: 0,
-                name: column.clone(),
-                ty: ty.clone(),
-                nullable: true,
-                default: Some("NULL".to_owned()),
-                comment: None,
-            }),
+            Change::AddColumn { column, ty, null_markers, is_provisional } => {
+                edits.field_options.declare(column, null_markers.clone(), *is_provisional);
+                edits.added.push(Column {
+                    id: 0,
+                    name: column.clone(),
+                    ty: ty.clone(),
+                    nullable: true,
+                    default: Some("NULL".to_owned()),
+                    comment: None,
+                });
+            }
             Change::SetAliases { column, names } => {
                 change_of(&mut edits.modified, column);
                 edits.field_options.aliases.set(column, names.clone());

@@ -9,6 +9,7 @@ use stevedore_types::drift::{Answer, Change, Fix, Profile};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::super::evolution::takes_appended_columns;
@@ -72,10 +73,13 @@ async fn fix_table(
         key_columns.extend(column_names(schema, &[key, sequence].concat()));
         partition_columns.extend(column_names(schema, &partition));
     }
+    let mut types = TypePolicy::for_load(&bound.plan.rules()?, &bound.plan.format, &profile.fields);
+    types.allows_provisional = bound.table.external.is_none();
     let situation = Situation {
         table: schema,
         field_options: &FieldOptions::from_properties(metadata.properties(), schema),
         format: &bound.plan.format,
+        types: &types,
         takes_new_columns: takes_appended_columns(rehearsal.copy),
         evolves: is_strict(options) && takes_new_columns(options),
         may_rewrite: evolution_may_rewrite(options, TableSize::at(metadata, None).bytes),
@@ -96,7 +100,7 @@ async fn fix_table(
         };
         if let Some(column) = refused_first_type(rehearsal, &profile, &fix).await? {
             // A column with misfits keeps its first values as text.
-            profile.misfits_of(&column);
+            profile.misfits_of(&column).has_text = true;
             continue;
         }
         remove_refused_answers(rehearsal, &mut fix).await?;

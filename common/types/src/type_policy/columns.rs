@@ -1,0 +1,148 @@
+//! The column for a field: its type, its NULL markers, and whether it still waits for values.
+
+use std::collections::BTreeSet;
+
+use super::NAN;
+use crate::drift::{Field, Values};
+use crate::edition::Edition;
+use crate::file_format::FileFormat;
+use crate::load_rules::LoadRules;
+use crate::schema::converts_to;
+use crate::sql_type::SqlType;
+
+/// Who defines a column. Only the first edition makes a difference between them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    Init,
+    /// The load planner, schema evolution or a fix.
+    Load,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InferredType {
+    pub ty: SqlType,
+    /// The column's NULL_IF.
+    pub null_markers: Vec<String>,
+    /// No value has shown the type, so the column is VARCHAR until one does.
+    pub is_provisional: bool,
+}
+
+/// The rules of one edition, with what the fields of one sample show about their producer.
+#[derive(Debug, Clone)]
+pub struct TypePolicy {
+    pub edition: Edition,
+    /// The file format has a NULL_IF of its own.
+    pub has_null_if: bool,
+    /// An external catalog has no PROVISIONAL columns.
+    pub allows_provisional: bool,
+    /// Some field has both `t` and `f`.
+    has_boolean_letters: bool,
+    /// The markers that appear among numbers or dates.
+    proven_markers: BTreeSet<String>,
+}
+
+impl InferredType {
+    pub fn plain(ty: SqlType) -> Self {
+        Self { ty, null_markers: Vec::new(), is_provisional: false }
+    }
+}
+
+impl TypePolicy {
+    pub fn new<'a>(edition: Edition, sample: impl IntoIterator<Item = &'a Field>) -> Self {
+        let mut policy = Self {
+            edition,
+            has_null_if: false,
+            allows_provisional: true,
+            has_boolean_letters: false,
+            proven_markers: BTreeSet::new(),
+        };
+        for Field { values, .. } in sample {
+            policy.has_boolean_letters |= values.has_both_letters;
+            if policy.is_typed(values) {
+                policy.proven_markers.extend(values.markers.iter().cloned());
+            }
+        }
+        policy
+    }
+
+    /// For the files of a COPY into an existing table.
+    pub fn for_load(rules: &LoadRules, format: &FileFormat, sample: &[Field]) -> Self {
+        Self { has_null_if: !format.null_if.is_empty(), ..Self::new(Self::edition_of(rules, format), sample) }
+    }
+
+    /// The edition whose types a COPY gets. The newer types need a strict table, which cuts nanoseconds and holds the files that
+    /// do not fit. Change files declare their types.
+    pub fn edition_of(rules: &LoadRules, format: &FileFormat) -> Edition {
+        if rules.is_strict() && format.change_format.is_none() { rules.edition } else { Edition::First }
+    }
+
+    pub fn new_column(&self, field: &Field, route: Route) -> InferredType {
+        let as_written = InferredType::plain(field.ty.clone().unwrap_or(SqlType::String));
+        if self.edition.is_first() && route == Route::Load {
+            return as_written;
+        }
+        let values = &field.values;
+        if !values.markers.is_empty() && !self.are_missing_values(values) {
+            return as_written;
+        }
+        let mut column = InferredType::plain(self.value_type(values).cloned().unwrap_or(SqlType::String));
+        // A quoted empty string is a value, which the column could not convert later.
+        column.is_provisional = self.value_type(values).is_none() && !values.has_empty_strings;
+        column.null_markers.extend(values.markers.iter().cloned());
+        if values.has_nan_as_only_number
+            && !self.edition.is_first()
+            && (column.is_provisional || self.is_typed(values))
+        {
+            column.null_markers.push(NAN.to_owned());
+        }
+        if values.is_one_letter && self.has_boolean_letters {
+            column.ty = SqlType::Boolean;
+        }
+        if column.is_provisional && !self.allows_provisional {
+            return as_written;
+        }
+        column
+    }
+
+    /// What a PROVISIONAL column with the `declared` markers becomes. It keeps those, and the result has only new ones.
+    pub fn first_values(&self, field: &Field, declared: &[String]) -> InferredType {
+        let values = &field.values;
+        if self.edition.is_first() {
+            let reads_markers = values.markers.iter().all(|marker| declared.contains(marker));
+            return match &values.lasting_type {
+                Some(ty) if reads_markers && converts_to(&SqlType::String, ty) => {
+                    InferredType::plain(ty.clone())
+                }
+                _ => InferredType::plain(SqlType::String),
+            };
+        }
+        let mut column = self.new_column(field, Route::Load);
+        column.null_markers.retain(|marker| !declared.contains(marker));
+        // VARCHAR can become neither FLOAT nor a nested type.
+        if column.ty == SqlType::Float32 {
+            column.ty = SqlType::Float64;
+        } else if column.ty != SqlType::String && !converts_to(&SqlType::String, &column.ty) {
+            column.ty = SqlType::Variant;
+        }
+        column
+    }
+
+    /// Whether the values are something else than text, apart from their markers.
+    pub fn is_typed(&self, values: &Values) -> bool {
+        self.value_type(values).is_some_and(|ty| *ty != SqlType::String)
+    }
+
+    fn value_type<'a>(&self, values: &'a Values) -> Option<&'a SqlType> {
+        match self.edition {
+            Edition::First => values.lasting_type.as_ref(),
+            Edition::Second => values.relaxed_type.as_ref(),
+        }
+    }
+
+    /// Among codes, `NA` may be Namibia. And a writer of `NULL` quotes that word if it is text, which a column's NULL_IF would not see.
+    fn are_missing_values(&self, values: &Values) -> bool {
+        let is_proven = values.markers.is_subset(&self.proven_markers);
+        let is_code = self.value_type(values).is_some() && !values.has_long_text;
+        self.is_typed(values) || is_proven && !is_code && !self.has_null_if
+    }
+}
