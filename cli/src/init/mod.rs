@@ -24,7 +24,6 @@ use std::path::PathBuf;
 
 pub(crate) use choices::shell_word;
 use choices::{Choices, Decision, Proposal};
-use columns::ExportValues;
 use feed::{EMPTY_COLUMN, NewTable};
 pub(crate) use flags::{ColumnsFlag, FileOrder, Init, Kind};
 use futures::{StreamExt, stream};
@@ -37,6 +36,7 @@ use stevedore_sql::load::dialect::{Notation, Settled};
 use stevedore_sql::load::feed::Feed;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::ChangeFormat;
+use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::client::Client;
@@ -299,9 +299,11 @@ impl<'a> Generator<'a> {
                 Err(error) => tally.fail(table, &error),
             }
         }
-        let export = ExportValues::from_profiles(sampled.iter().map(|table| &table.sample.profile));
+        // One producer has written all tables, so each shows how the others write booleans and missing values.
+        let edition = sampled.iter().map(|table| table.sample.edition).min().unwrap_or_default();
+        let policy = TypePolicy::new(edition, sampled.iter().flat_map(|table| &table.sample.profile.fields));
         for table in &mut sampled {
-            table.sample.refine(&export);
+            table.sample.refine(&policy);
         }
         Ok(sampled)
     }

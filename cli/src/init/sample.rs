@@ -3,17 +3,19 @@
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::dialect::Settled;
 use stevedore_sql::load::plan::{Audience, ColumnTypes, Files, LoadRequest, MAX_FILES, Plan};
+use stevedore_sql::load::typing::settle_notes;
 use stevedore_sql::load::{FormatOptions, Header, join_options};
 use stevedore_sql::quote::literal;
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::SampleProfile;
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::schema::Column;
+use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, Result};
 
 use super::choices::Choices;
-use super::columns::{Columns, ExportValues, Refinement, is_typed};
+use super::columns::{Columns, Refinement};
 use super::flags::{Init, Kind};
 use super::producers::{self, Envelope, encoded_values, settings};
 use super::source::data_paths;
@@ -129,10 +131,8 @@ impl Sample {
             Some(_) => fields.clone(),
             None => declared.clone(),
         };
-        notes.extend(plan.notes.into_iter().filter(|note| !is_explained_by_marker(note, &profile)));
-        let kept_as_text = notes.iter().filter(|note| note.diagnostic.code == Code::TEXT_BECAUSE_OF_VALUE);
-        fixed.extend(kept_as_text.filter_map(|note| note.diagnostic.column.clone()));
-        notes.retain(|note| !is_left_to_profile(note, &profile));
+        notes.extend(plan.notes);
+        fixed.extend(settle_notes(&mut notes, &profile, &TypePolicy::new(edition, &profile.fields)));
         let notes = notes.iter().map(|note| match note.diagnostic.code == Code::LOAD_PLAN {
             true => note.text.clone(),
             false => with_flags(&note.text),
@@ -168,10 +168,10 @@ impl Sample {
         self.producer == Some(producer) && self.format.get("CHANGE_VERSION") == Some("2")
     }
 
-    pub(super) fn refine(&mut self, export: &ExportValues) {
+    pub(super) fn refine(&mut self, policy: &TypePolicy) {
         let Self { profile, format, fixed, .. } = self;
         profile.partial.retain(|name| !CHANGE_FIELDS.contains(&name.as_str()));
-        self.columns = Refinement { profile, format, export, fixed }.apply(&self.columns.list);
+        self.columns = Refinement { profile, format, policy, fixed }.apply(&self.columns.list);
         self.notes.append(&mut self.columns.notes);
     }
 
@@ -211,21 +211,4 @@ async fn read_profile(
             .diagnosed(Code::FEATURE_LEVEL)
             .hint("upgrade it, or run the stevedore init of its own version")
     })
-}
-
-/// Whether a note says that a column is text for an unknown reason, and the profile shows that it is a word for missing values.
-fn is_explained_by_marker(note: &Note, profile: &SampleProfile) -> bool {
-    let Diagnostic { code, column, option, .. } = &note.diagnostic;
-    let field = column.as_deref().and_then(|name| profile.field(name));
-    *code == Code::TEXT_BECAUSE_OF_VALUE
-        && option.is_none()
-        && field.is_some_and(|field| is_typed(&field.values) && !field.values.markers.is_empty())
-}
-
-/// Whether a note is about a word for missing values, which the profile has found in all rows and reports by column.
-fn is_left_to_profile(note: &Note, profile: &SampleProfile) -> bool {
-    let Diagnostic { option, value, .. } = &note.diagnostic;
-    let is_marker = |word: &String| profile.fields.iter().any(|field| field.values.markers.contains(word));
-    option.as_ref().is_some_and(|option| option.starts_with("NULL_IF"))
-        && value.as_ref().is_none_or(is_marker)
 }

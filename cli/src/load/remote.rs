@@ -2,6 +2,8 @@
 
 use futures::future::BoxFuture;
 use stevedore_sql::load::plan::{Files, Listing, Rows, Server, Settings, TableDescription};
+use stevedore_types::diagnostic::Code;
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::{Error, Result};
 
 use super::scratch::Scratch;
@@ -18,6 +20,13 @@ pub(super) struct Remote<'a> {
 impl Server for Remote<'_> {
     fn query(&self, sql: String) -> BoxFuture<'_, Result<Rows>> {
         Box::pin(async move { rows_of(&self.client.query(&sql).await.map_err(Error::without_position)?) })
+    }
+
+    /// This client plans only for servers that are older than editions.
+    fn query_profile(&self, _: String) -> BoxFuture<'_, Result<SampleProfile>> {
+        Box::pin(async {
+            Err(Error::not_supported("editions on this server").diagnosed(Code::FEATURE_LEVEL))
+        })
     }
 
     fn query_with_format<'a>(

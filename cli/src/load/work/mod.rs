@@ -20,10 +20,11 @@ use stevedore_sql::load::dialect::{Settled, grade_doubt};
 use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan};
 use stevedore_status::error_of_status;
 use stevedore_types::backoff::Backoff;
-use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::error::ResultExt;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::schema::special_names::reserved_name_note;
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -42,8 +43,8 @@ use super::sources::{LocalSources, Sources};
 use super::tables::empty;
 use super::upload::{Ready, Uploads};
 use super::{
-    Column, Load, blocking, database, hints, is_external, job, manifest, older_servers, plan,
-    print_diagnosed, print_message, print_note, rejects_file, rows_of,
+    Load, blocking, database, hints, is_external, job, manifest, older_servers, plan, print_diagnosed,
+    print_message, print_note, rejects_file, rows_of,
 };
 use crate::client::Client;
 use crate::json_output;
@@ -495,23 +496,24 @@ impl<'a> Work<'a> {
         for note in plan.notes.iter().filter(|note| !sampled.notes.contains(note)) {
             print_diagnosed(ready.shown_in(&note.diagnostic), &hints::with_flags(&note.text));
         }
-        if plan.format != sampled.format && plan.new_columns == sampled.new_columns {
+        let has_same_columns = plan.column_definitions() == sampled.column_definitions();
+        if plan.format != sampled.format && has_same_columns {
             return self.run_job(&plan, &request.files, ready, out).await;
         }
-        let Some(sql) =
-            plan.create_table(Layout::OneLine).filter(|_| plan.new_columns != sampled.new_columns)
-        else {
+        if has_same_columns {
             return Err(error);
-        };
+        }
+        let Some(sql) = plan.create_table(Layout::OneLine) else { return Err(error) };
         let error = self.drop_created(error).await;
         if self.client.query(&sql).await.is_err() {
             return Err(error);
         }
         if self.detail != Detail::Hidden {
             print_note(&format!(
-                "later records have different types or fields, so table {} was recreated as ({})",
+                "later records have different types or fields, so table {} was recreated as ({}){}",
                 self.load.table,
-                column_list(&plan)
+                column_list(&plan),
+                describe_late_value(&error, &plan)
             ));
         }
         self.run_job(&plan, &request.files, ready, out).await
@@ -804,6 +806,21 @@ fn note_lenient_table() {
     });
 }
 
+/// The value that did not fit the types of the sample, and the option under which it would.
+fn describe_late_value(error: &Error, plan: &Plan) -> String {
+    let Some(Diagnostic { column: Some(column), value: Some(value), option, .. }) = error.diagnostic() else {
+        return String::new();
+    };
+    let mut text = format!("; column '{column}' has the value '{value}'");
+    let is_text =
+        plan.new_columns.iter().flatten().any(|new| new.has_name(column) && new.ty == SqlType::String);
+    if is_text && let Some(option) = option {
+        text +=
+            &format!("; to keep its type, drop the table and load again with {}", hints::with_flags(option));
+    }
+    text
+}
+
 fn column_list(plan: &Plan) -> String {
-    Column::in_sql(plan.new_columns.as_deref().unwrap_or_default())
+    plan.column_definitions().unwrap_or_default().join(", ")
 }

@@ -5,7 +5,11 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::diagnostic::Code;
+<<<<<<< HEAD
 use crate::diagnostic::setting::Settings;
+=======
+use crate::schema::Column;
+>>>>>>> bca6510c (Give new tables of edition 2 the types of init)
 use crate::sql_type::SqlType;
 
 /// For each column.
@@ -94,6 +98,12 @@ pub struct Rename {
 }
 
 impl SampleProfile {
+    /// With the narrowest types of the fields.
+    pub fn columns(&self) -> Vec<Column> {
+        let fields = self.fields.iter();
+        fields.map(|field| Column::new(&field.name, field.ty.clone().unwrap_or(SqlType::String))).collect()
+    }
+
     pub fn field(&self, name: &str) -> Option<&Field> {
         let exact = self.fields.iter().find(|field| field.name == name);
         exact.or_else(|| self.fields.iter().find(|field| field.name.to_lowercase() == name.to_lowercase()))

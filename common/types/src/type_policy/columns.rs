@@ -85,16 +85,11 @@ impl TypePolicy {
         if !values.markers.is_empty() && !self.are_missing_values(values) {
             return as_written;
         }
-        let mut column = InferredType::plain(self.value_type(values).cloned().unwrap_or(SqlType::String));
-        // A quoted empty string is a value, which the column could not convert later.
-        column.is_provisional = self.value_type(values).is_none() && !values.has_empty_strings;
-        column.null_markers.extend(values.markers.iter().cloned());
-        if values.has_nan_as_only_number
-            && !self.edition.is_first()
-            && (column.is_provisional || self.is_typed(values))
-        {
-            column.null_markers.push(NAN.to_owned());
-        }
+        let mut column = InferredType {
+            ty: self.value_type(values).cloned().unwrap_or(SqlType::String),
+            null_markers: self.markers(values),
+            is_provisional: self.lacks_values(values),
+        };
         if values.is_one_letter && self.has_boolean_letters {
             column.ty = SqlType::Boolean;
         }
@@ -125,6 +120,21 @@ impl TypePolicy {
             column.ty = SqlType::Variant;
         }
         column
+    }
+
+    /// The words among the values that may mean NULL.
+    pub fn markers(&self, values: &Values) -> Vec<String> {
+        let mut markers = Vec::from_iter(values.markers.iter().cloned());
+        let is_text = !self.is_typed(values) && !self.lacks_values(values);
+        if values.has_nan_as_only_number && !is_text && !self.edition.is_first() {
+            markers.push(NAN.to_owned());
+        }
+        markers
+    }
+
+    /// A quoted empty string is a value, which the column could not convert later.
+    fn lacks_values(&self, values: &Values) -> bool {
+        self.value_type(values).is_none() && !values.has_empty_strings
     }
 
     /// Whether the values are something else than text, apart from their markers.

@@ -21,7 +21,12 @@ use stevedore_parser::ast::{Statement, TableFunction};
 use stevedore_state::catalog::Stage;
 use stevedore_state::external_catalogs;
 use stevedore_tables::stores::SourcePlan;
+<<<<<<< HEAD
 use stevedore_types::location::hive_partitions::folder_values;
+=======
+use stevedore_types::drift::SampleProfile;
+use stevedore_types::plan_options::PlanOptions;
+>>>>>>> bca6510c (Give new tables of edition 2 the types of init)
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -109,6 +114,29 @@ impl<'a> PlanningServer<'a> {
         StatementHandle { sql, ..self.caller.clone() }.fresh(0)
     }
 
+    async fn rows_of(&self, statement: StatementHandle) -> Result<Rows> {
+        let engine = self.engine.clone();
+        // On its own task, because a thread's stack may not hold one statement within another.
+        let (task, execution) = async move { engine.execute(&statement).await }.remote_handle();
+        tokio::spawn(task);
+        let mut batches = execution.await.map_err(Error::without_position)?.batches;
+        let (mut rows, mut bytes) = (Rows::new(), 0);
+        while let Some(batch) = batches.try_next().await? {
+            for row in 0..batch.num_rows() {
+                let cells = batch.columns().iter().map(|column| array_value_to_string(column, row));
+                let cells = cells.collect::<Result<Vec<_>, _>>()?;
+                bytes += cells.iter().map(String::len).sum::<usize>();
+                if bytes > MAX_BYTES {
+                    return Err(Error::exhausted("there are too many files or columns to examine")
+                        .hint("select fewer files"));
+                }
+                rows.push(cells);
+                tokio::task::consume_budget().await;
+            }
+        }
+        Ok(rows)
+    }
+
     /// Requires READ on the stage.
     async fn source(&self, files: &Files) -> Result<(SourcePlan, Option<Stage>)> {
         let (location, pattern) = files.location_and_pattern();
@@ -131,27 +159,16 @@ impl<'a> PlanningServer<'a> {
 
 impl Server for PlanningServer<'_> {
     fn query(&self, sql: String) -> BoxFuture<'_, Result<Rows>> {
+        Box::pin(self.rows_of(self.statement(sql)))
+    }
+
+    fn query_profile(&self, sql: String) -> BoxFuture<'_, Result<SampleProfile>> {
         Box::pin(async move {
-            let (engine, statement) = (self.engine.clone(), self.statement(sql));
-            // On its own task, because a thread's stack may not hold one statement within another.
-            let (task, execution) = async move { engine.execute(&statement).await }.remote_handle();
-            tokio::spawn(task);
-            let mut batches = execution.await.map_err(Error::without_position)?.batches;
-            let (mut rows, mut bytes) = (Rows::new(), 0);
-            while let Some(batch) = batches.try_next().await? {
-                for row in 0..batch.num_rows() {
-                    let cells = batch.columns().iter().map(|column| array_value_to_string(column, row));
-                    let cells = cells.collect::<Result<Vec<_>, _>>()?;
-                    bytes += cells.iter().map(String::len).sum::<usize>();
-                    if bytes > MAX_BYTES {
-                        return Err(Error::exhausted("there are too many files or columns to examine")
-                            .hint("select fewer files"));
-                    }
-                    rows.push(cells);
-                    tokio::task::consume_budget().await;
-                }
-            }
-            Ok(rows)
+            let mut statement = self.statement(sql);
+            PlanOptions { wants_profile: true, ..PlanOptions::default() }.add_to(&mut statement.settings);
+            let cells = self.rows_of(statement).await?.concat();
+            serde_json::from_str(cells.first().map_or("", String::as_str))
+                .map_err(|error| Error::internal(format!("a worker returned an invalid profile: {error}")))
         })
     }
 

@@ -23,6 +23,8 @@ pub mod remembered;
 mod report;
 mod source;
 mod table;
+#[doc(hidden)]
+pub mod typing;
 
 pub use compat::{Column, Detector, check_new_columns};
 pub use detector::{Detected, FIRST_FILES, Request};

@@ -1,6 +1,7 @@
 //! Checks the guesses of detection, which sees the first records, against the types that are inferred from all of them.
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
@@ -18,13 +19,14 @@ impl Planner<'_> {
         infer_columns(self.server, &self.request.files, format, depth).await
     }
 
-    /// Sets SKIP_REPEATED_HEADERS if a copy of the header is what makes all `columns` text. Returns the columns to use.
+    /// Sets SKIP_REPEATED_HEADERS if a copy of the header is what makes all fields text. Returns the profile to use.
     pub(super) async fn skip_later_headers(
         &self,
         detected: &mut Detected,
-        columns: Vec<Column>,
+        profile: SampleProfile,
         depth: Depth,
-    ) -> Result<Vec<Column>> {
+    ) -> Result<SampleProfile> {
+        let columns = profile.columns();
         // Columns for partition directories follow the fields.
         let fields = detected.sample.iter().map(|file| file.field_count).max().unwrap_or_default();
         let format = &mut detected.format;
@@ -32,11 +34,11 @@ impl Planner<'_> {
             || format.has_option(REPEATED_HEADERS)
             || columns.iter().take(fields).any(|column| column.ty != SqlType::String)
         {
-            return Ok(columns);
+            return Ok(profile);
         }
         let skipping = format.clone().or(REPEATED_HEADERS, "true");
-        let typed = self.infer(&skipping, depth).await?;
-        if typed != columns {
+        let typed = self.sample_fields(&skipping, depth).await?;
+        if typed.columns() != columns {
             *format = skipping;
         }
         Ok(typed)

@@ -25,25 +25,29 @@ pub use exclusion::shell_quoted;
 pub use files::{Choice, Files, MAX_NAMES, MAX_PATTERN, escaped, extension, is_manifest_name};
 use futures::future::BoxFuture;
 pub use request::{Audience, LoadRequest};
-pub use sampling::{Depth, infer_columns};
+pub use sampling::{Depth, infer_columns, profile_sample};
 pub(crate) use server::read_column;
 pub use server::{Listing, Rows, Server, Settings};
 pub use statements::{Layout, Plan};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::STRICT_LEVEL;
 use stevedore_types::location::hive_partitions::HivePartitionType;
 use stevedore_types::schema::Column;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, Result};
 
 use self::target::Target;
 use crate::columns::check_new_columns;
 pub use crate::older_releases::table_from_rows;
 pub use crate::table::{TableDescription, TableKey};
+use crate::typing::{Typing, settle_notes};
 use crate::{Detected, FormatOptions, Messages, Source, ambiguous};
 
 /// The most files that are examined while a user waits.
@@ -135,16 +139,17 @@ impl<'a> Planner<'a> {
         }
         let mut detected = self.detect(table.as_ref()).await?;
         self.check_column_order(&detected, known.map_or(&[], Vec::as_slice)).await?;
-        let (new_columns, is_sampled) = match known {
+        let (mut new_columns, profile, is_sampled) = match known {
             Some(known) => {
                 types.difference(&request.table, known)?.inspect(|note| self.note(note));
                 self.note_unknown_fields(&detected.format, known).await;
-                (None, false)
+                (None, SampleProfile::default(), false)
             }
-            None => self
-                .new_columns(&mut detected, &types)
-                .await
-                .map(|(columns, is_sampled)| (Some(columns), is_sampled))?,
+            None => {
+                let (profile, depth) = self.sample_new_table(&mut detected, &types).await?;
+                let columns = self.new_columns(&mut detected, &profile, &types, depth).await?;
+                (Some(columns), profile, depth != Depth::Whole && detected.format.kind.is_text())
+            }
         };
         let unchecked = match &new_columns {
             Some(columns) => Some(columns).filter(|columns| self.may_hide_points(columns, is_sampled)),
@@ -152,6 +157,10 @@ impl<'a> Planner<'a> {
         };
         let rejects_ambiguous_numbers = settings.feature_level >= Some(NUMBER_CHECK_LEVEL)
             && unchecked.is_some_and(|columns| later_records::needs_number_check(&detected, columns));
+        let field_options = match &mut new_columns {
+            Some(columns) => self.apply_type_policy(columns, &profile, &detected.format, &types),
+            None => FieldOptions::default(),
+        };
         target.adapt_format(self, &mut detected);
         let Detected { format, to_remember, sample, .. } = detected;
 
@@ -189,6 +198,7 @@ impl<'a> Planner<'a> {
                 .map(|option| format!("ALTER TABLE {} SET OPTIONS ({option})", request.table)),
             rejects_ambiguous_numbers,
             new_columns,
+            field_options,
             table_options,
             is_sampled,
             format,
@@ -219,22 +229,35 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Also returns whether they come from a sample of the records.
-    async fn new_columns(&self, detected: &mut Detected, types: &ColumnTypes) -> Result<(Vec<Column>, bool)> {
-        let (files, format) = (&self.request.files, &detected.format);
+    async fn sample_new_table(
+        &self,
+        detected: &mut Detected,
+        types: &ColumnTypes,
+    ) -> Result<(SampleProfile, Depth)> {
+        let format = &detected.format;
         let mut depth = Depth::choose(self.request, &self.listing, format);
-        let mut columns = infer_columns(self.server, files, format, depth).await?;
+        let mut profile = self.sample_fields(format, depth).await?;
         // A field may first appear beyond the sample.
-        if depth != Depth::Whole && format.kind.is_json() && !types.are_all_in(&columns) {
+        if depth != Depth::Whole && format.kind.is_json() && !types.are_all_in(&profile.columns()) {
             depth = Depth::Whole;
-            columns = infer_columns(self.server, files, format, depth).await?;
+            profile = self.sample_fields(format, depth).await?;
         }
         if depth != Depth::Whole && self.is_reviewed() {
             self.note(
                 "the columns are inferred from a sample; a later value that does not fit them is a bad row",
             );
         }
-        let mut columns = self.skip_later_headers(detected, columns, depth).await?;
+        Ok((self.skip_later_headers(detected, profile, depth).await?, depth))
+    }
+
+    async fn new_columns(
+        &self,
+        detected: &mut Detected,
+        profile: &SampleProfile,
+        types: &ColumnTypes,
+        depth: Depth,
+    ) -> Result<Vec<Column>> {
+        let mut columns = profile.columns();
         self.note_later_text(detected, &columns).await;
         ambiguous::keep_as_text(&mut columns, &detected.format, &detected.notes);
         self.add_url_keys(&mut columns);
@@ -242,8 +265,28 @@ impl<'a> Planner<'a> {
         self.check_later_points(detected, &columns, depth).await?;
         self.convert_stated_columns(detected, &columns);
         self.suggest_change_format(&detected.format, &columns);
-        check_new_columns(&columns, &files.location)?;
-        Ok((columns, depth != Depth::Whole && detected.format.kind.is_text()))
+        check_new_columns(&columns, &self.request.files.location)?;
+        Ok(columns)
+    }
+
+    /// The first edition keeps the narrowest types, and change files declare theirs.
+    fn apply_type_policy(
+        &self,
+        columns: &mut [Column],
+        profile: &SampleProfile,
+        format: &FormatOptions,
+        stated: &ColumnTypes,
+    ) -> FieldOptions {
+        if self.request.edition.is_first() || format.has_option("CHANGE_FORMAT") {
+            return FieldOptions::default();
+        }
+        let mut policy = TypePolicy::new(self.request.edition, &profile.fields);
+        policy.allows_provisional = !self.settings.is_external;
+        let notes = &mut self.findings().notes;
+        let fixed = [stated.names(), settle_notes(notes, profile, &policy)].concat();
+        let typing = Typing::apply(columns, &fixed, profile, format, policy);
+        notes.extend(typing.notes(columns));
+        typing.attributes
     }
 
     /// Not in edition 1, whose new tables have never had columns for them.

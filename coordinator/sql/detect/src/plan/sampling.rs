@@ -1,10 +1,12 @@
 //! How much of the files is read to infer the columns of a new table.
 
+use stevedore_parser::quote::literal;
 use stevedore_types::Result;
+use stevedore_types::drift::{Field, SampleProfile};
 use stevedore_types::file_format::Compression;
 use stevedore_types::schema::Column;
 
-use super::{Audience, Files, Listing, LoadRequest, MAX_FILES, Server, read_column};
+use super::{Audience, Files, Listing, LoadRequest, MAX_FILES, Planner, Server, read_column};
 use crate::FormatOptions;
 
 /// Up to this much text, types are inferred from all records.
@@ -55,6 +57,33 @@ pub async fn infer_columns(
     format: &FormatOptions,
     depth: Depth,
 ) -> Result<Vec<Column>> {
+    let sql = |format: &str| inference_query(files, format, depth);
+    server.query_with_format(&format.in_sql(), &sql).await?.iter().map(|row| read_column(row)).collect()
+}
+
+pub async fn profile_sample(
+    server: &dyn Server,
+    files: &Files,
+    format: &FormatOptions,
+    depth: Depth,
+) -> Result<SampleProfile> {
+    server.query_profile(inference_query(files, &literal(&format.in_sql()), depth)).await
+}
+
+impl Planner<'_> {
+    /// The first edition asks only for the types of the fields, which every release can return.
+    pub(super) async fn sample_fields(&self, format: &FormatOptions, depth: Depth) -> Result<SampleProfile> {
+        if !self.request.edition.is_first() {
+            return profile_sample(self.server, &self.request.files, format, depth).await;
+        }
+        let columns = infer_columns(self.server, &self.request.files, format, depth).await?;
+        let fields = columns.into_iter().map(|column| Field::with_type(column.name, column.ty)).collect();
+        Ok(SampleProfile { fields, ..SampleProfile::default() })
+    }
+}
+
+/// `format` is an argument in SQL.
+fn inference_query(files: &Files, format: &str, depth: Depth) -> String {
     let limits = |files, records| format!(", max_records_per_file => {records}, max_file_count => {files}");
     let limits = match depth {
         Depth::Quick => String::new(),
@@ -62,10 +91,7 @@ pub async fn infer_columns(
         Depth::Whole => limits(ALL, ALL),
     };
     let arguments = files.in_function() + &limits;
-    let sql = |format: &str| {
-        format!(
-            "SELECT column_name, type FROM infer_schema({arguments}, file_format => {format}) ORDER BY order_id"
-        )
-    };
-    server.query_with_format(&format.in_sql(), &sql).await?.iter().map(|row| read_column(row)).collect()
+    format!(
+        "SELECT column_name, type FROM infer_schema({arguments}, file_format => {format}) ORDER BY order_id"
+    )
 }

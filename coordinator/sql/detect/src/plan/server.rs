@@ -3,6 +3,7 @@
 use futures::future::BoxFuture;
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::location::hive_partitions::HivePartitionValue;
 use stevedore_types::schema::Column;
@@ -26,6 +27,9 @@ pub trait Server: Sync {
     ) -> BoxFuture<'a, Result<Rows>> {
         self.query(sql(&literal(options)))
     }
+
+    /// Runs a query of `infer_schema`, and returns all that its sample shows.
+    fn query_profile(&self, sql: String) -> BoxFuture<'_, Result<SampleProfile>>;
 
     /// `None` if the user sees no table of this SQL name.
     fn find_table<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Option<TableDescription>>>;

@@ -8,6 +8,7 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::OnWarning;
 use stevedore_types::schema::Column;
+use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 
 use super::Files;
@@ -42,6 +43,9 @@ pub struct Plan {
     pub table: String,
     /// `None` if the table exists.
     pub new_columns: Option<Vec<Column>>,
+    /// The attributes of `new_columns`.
+    #[serde(default)]
+    pub field_options: FieldOptions,
     /// The clauses that follow the columns.
     pub(super) table_options: Vec<String>,
     /// Whether later records may not fit `new_columns`.
@@ -141,9 +145,15 @@ impl Plan {
             .hint("nothing was loaded; state the format, or list only the codes that matter in ON_WARNING"))
     }
 
+    /// `None` if the table exists.
+    pub fn column_definitions(&self) -> Option<Vec<String>> {
+        let columns = self.new_columns.as_ref()?.iter();
+        Some(columns.map(|column| column.definition() + &self.field_options.clauses(&column.name)).collect())
+    }
+
     /// Has no IF NOT EXISTS, which would silently ignore a type that the user corrects after a failed load.
     pub fn create_table(&self, layout: Layout) -> Option<String> {
-        let columns = self.new_columns.as_ref()?.iter().map(Column::definition);
+        let columns = self.column_definitions()?.into_iter();
         let mut clauses = vec![format!("CREATE TABLE {} {}", self.table, layout.list(columns, ","))];
         clauses.extend_from_slice(&self.table_options);
         Some(layout.clauses(&clauses))

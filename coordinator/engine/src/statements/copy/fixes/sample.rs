@@ -1,19 +1,15 @@
 //! Profiles the files from which `stevedore init` defines a table, as a held file is profiled for its fix.
 
-use arrow::array::{AsArray, RecordBatch};
-use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_definitions::fixes::find_renames;
 use stevedore_detect::FormatOptions;
-use stevedore_detect::plan::{Choice, Files, MAX_FILES};
+use stevedore_detect::plan::{Choice, Depth, Files, MAX_FILES, profile_sample};
 use stevedore_types::drift::{self, SampleProfile};
-use stevedore_types::plan_options::PlanOptions;
-use stevedore_types::quote::literal;
 use stevedore_types::{Error, Result};
 
-use super::other_statement;
 use crate::core::Engine;
+use crate::query::load_plan::PlanningServer;
 
 impl Engine {
     /// Needs the privileges of `infer_schema`.
@@ -31,20 +27,10 @@ impl Engine {
             let format = FormatOptions::parse(format, None)?
                 .ok_or_else(|| Error::invalid("the format has no TYPE"))?;
             let files = Files { location, choice: pattern.map_or(Choice::All, Choice::Pattern) };
-            let sql = format!(
-                "SELECT column_name FROM infer_schema({}, file_format => {}, max_records_per_file => {records_per_file}, \
-                 max_file_count => {MAX_FILES})",
-                files.in_function(),
-                literal(&format.in_sql())
-            );
-            let mut query = other_statement(handle, sql);
-            PlanOptions { wants_profile: true, ..PlanOptions::default() }.add_to(&mut query.settings);
-            let batches: Vec<RecordBatch> = self.execute(&query).await?.batches.try_collect().await?;
-            let json = batches
-                .iter()
-                .find_map(|batch| batch.columns().first()?.as_string_opt::<i32>()?.iter().next()?);
-            let mut profile: SampleProfile = serde_json::from_str(json.unwrap_or_default())
-                .map_err(|error| Error::internal(format!("a worker returned an invalid profile: {error}")))?;
+            let records = usize::try_from(records_per_file).unwrap_or(usize::MAX);
+            let depth = Depth::First { files: MAX_FILES, records };
+            let mut profile =
+                profile_sample(&PlanningServer::new(self, handle), &files, &format, depth).await?;
             profile.renames = find_renames(&profile, format.kind);
             Ok(profile)
         })
