@@ -5,11 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::diagnostic::Code;
-<<<<<<< HEAD
 use crate::diagnostic::setting::Settings;
-=======
 use crate::schema::Column;
->>>>>>> bca6510c (Give new tables of edition 2 the types of init)
 use crate::sql_type::SqlType;
 
 /// For each column.

@@ -21,12 +21,9 @@ use stevedore_parser::ast::{Statement, TableFunction};
 use stevedore_state::catalog::Stage;
 use stevedore_state::external_catalogs;
 use stevedore_tables::stores::SourcePlan;
-<<<<<<< HEAD
-use stevedore_types::location::hive_partitions::folder_values;
-=======
 use stevedore_types::drift::SampleProfile;
+use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::plan_options::PlanOptions;
->>>>>>> bca6510c (Give new tables of edition 2 the types of init)
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 
