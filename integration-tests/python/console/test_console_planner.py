@@ -66,6 +66,59 @@ def test_all_clients_propose_the_same(console, local, table):
     assert plan["notes"].splitlines() == proposal["notes"]
 
 
+PEOPLE = ["Ada Lovelace", "Grace Hopper", "Alan Turing", "Tony Hoare"]
+# The files, and what shows that their peculiarity has reached the definitions.
+FEEDS = {
+    "amounts": ({"a.csv": "id,price,age,note\n1,10.50,NA,\n2,7.25,31,\n"}, "DECIMAL(18, 2)"),
+    "daily": ({f"2026-03-0{day}.csv": f"id\tname\n{day}\tAda\n" for day in (1, 2, 3)}, "IDLE_ALERT_AFTER"),
+    "marked": ({"run/part-0.csv": ORDERS, "run/_SUCCESS": ""}, "MARKER_FILE"),
+    "reserved": ({"a.ndjson": '{"id": 1, "_file": "x"}\n'}, "ALIASES ('_file')"),
+    "partial": ({"a.csv": ORDERS, "b.csv": "id,name,floor\n3,Alan,2\n"}, "DEFAULT NULL"),
+    "renamed": (
+        {
+            f"{name}.csv": f"id,{field}\n" + "".join(f"{n},{PEOPLE[n % 4]}\n" for n in range(first, first + 20))
+            for name, field, first in [("a", "full name", 0), ("b", "full_name", 20)]
+        },
+        "ALIASES ('full name')",
+    ),
+}
+
+
+@pytest.mark.parametrize("feed", FEEDS)
+def test_a_proposed_pipe_is_the_one_that_init_writes(console, tmp_path, feed):
+    files, clause = FEEDS[feed]
+    stage = console.stage(files)
+
+    def take_definitions(pipe):
+        shown = [console.sql(f"SHOW CREATE {name}")[0] for name in (f"TABLE {feed}", f"PIPE {pipe}")]
+        console.sql(f"DROP PIPE {pipe}")
+        console.sql(f"DROP TABLE {feed}")
+        text = " ".join(list(row.values())[-1] for row in shown)
+        return text.replace(pipe, "p").replace(f'"default"."{feed}"', f"default.{feed}")
+
+    proposal = console.api.get(f"stages/{stage}/proposal", table=feed, mode="continuous", edition=2)
+    console.api.post("statements", sql=";\n".join([*proposal["setup"], proposal["load"]]))
+    proposed = take_definitions(proposal["pipe"])
+    for arguments in (["init", f"@{stage}/", "--into", feed, "--kind", "append", "--output", "."], ["apply", "."]):
+        subprocess.run([binary(), *arguments, "--addr", console.server.address], cwd=tmp_path, check=True)
+    assert proposed == take_definitions(f"default_{feed}")
+    assert clause in proposed and "EDITION = 2" in proposed
+
+
+def test_a_proposed_pipe_follows_the_choices_of_the_form(console):
+    stage = console.stage({"a.csv": ORDERS}, "COPY_OPTIONS = (SETTLE_TIME = 0 SECOND)")
+    request = {"table": stage, "mode": "continuous", "edition": 2, "on_error": "keep", "on_change": "replace"}
+    proposal = console.api.get(f"stages/{stage}/proposal", **request)
+    console.api.post("statements", sql=";\n".join([*proposal["setup"], proposal["load"]]))
+    wait_for(lambda: console.ids(stage) == [1, 2] or None)
+    again = console.api.get(f"stages/{stage}/proposal", **request)
+    assert (again["setup"], again["pipe"]) == ([], proposal["pipe"])
+    console.write(stage, {"a.csv": "id,name,floor\n3,Alan,2\n4,Tony\n"})
+    wait_for(lambda: console.ids(stage) == [3] or None)
+    assert console.sql(f"SELECT floor FROM {stage}") == [{"floor": 2}]
+    assert console.sql(f"SELECT line FROM {stage}_rejects") == [{"line": 3}]
+
+
 def test_a_plan_uses_the_remembered_format(console):
     for files in (FILES["regional"], {"b.csv": "day;price\n03/04/2024;1\n"}):
         (plan,) = console.sql(plan_query(console.stage(files), "prices"))

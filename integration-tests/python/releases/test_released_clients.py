@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from stevedore_server import Server
+from stevedore_server import Server, run
 from support.init_fixture import TIMEOUT_SECONDS, start_project
 from support.releases.binaries import COMMITS, unpack_binary
 
@@ -77,6 +77,29 @@ def test_the_shown_definition_recreates_the_table(project):
         project.sql("DROP TABLE shown")
         project.stevedore("sql", "-e", f"{definition}; SELECT 1")
         assert project.sql("SELECT table_options FROM system.tables WHERE name = 'shown'") == stored
+
+
+@pytest.mark.parametrize("release", ["0.6.0", None])
+def test_this_client_learns_that_a_table_is_strict_or_keyed(project, release, tmp_path):
+    program = release and str(unpack_binary(release, tmp_path))
+    with Server(tmp_path / "data", program=program) as server, server.connect() as connection:
+
+        def load(name, text, *flags):
+            (tmp_path / name).write_text(text)
+            command = [project.server.program, "load", tmp_path / name, *flags, "--addr", server.address]
+            return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+
+        run(connection, "CREATE TABLE held (id INT) STRICT = TRUE")
+        refused = load("a.csv", "id\n1\n", "--into", "held", "--watch", "--marker-file", "_SUCCESS")
+        assert "--marker-file for a strict table" in refused.stderr
+
+        key = ["--into", "latest", "--key", "id", "--sequence-by", "lsn", "--delete-when"]
+        assert load("b.csv", "id,lsn,op\n1,1,I\n2,2,I\n", *key, "op = 'D'").returncode == 0
+        run(connection, "ALTER TABLE latest_changes RENAME COLUMN op TO action")
+        changes = "id,lsn,action\n1,3,D\n"
+        assert "--delete-when differs" in load("c.csv", changes, *key, "op = 'D'").stderr
+        assert load("c.csv", changes, *key, "ACTION='D'").returncode == 0
+        assert run(connection, "SELECT id FROM latest") == [{"id": 2}]
 
 
 def test_an_older_server_gets_the_options_that_it_knows(project, tmp_path):

@@ -1,4 +1,4 @@
-//! Decides how files are loaded when the user writes no COPY: for `plan_load`, `stevedore load` and the web console.
+//! Decides how files are loaded when the user writes no COPY: for `plan_load`, `stevedore load`, `init` and the web console.
 //!
 //! Does no I/O: the caller's [`plan::Server`] runs the queries.
 
