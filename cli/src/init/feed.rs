@@ -46,11 +46,9 @@ pub(super) async fn design(
     let sample = &table.sample;
     let feed = Feed {
         edition: sample.edition,
-        optional: sample.columns.optional.clone(),
-        attributes: sample.columns.attributes.clone(),
         notes: sample.notes.clone(),
         list_seconds: source.list_seconds(table.files),
-        ..Feed::new(source.pipe_files(table.files), sample.format.shown(), sample.columns.list.clone())
+        ..Feed::new(source.pipe_files(table.files), sample.format.shown(), sample.columns.clone())
     };
     let mut designer = Designer { client, source, table, paths: data_paths(table.files), feed };
     let mut proposals = Vec::new();

@@ -4,7 +4,6 @@
 //! edited, and never chooses a key or an order without confirmation. A table that fails does not stop the others.
 
 mod choices;
-mod columns;
 mod deletes;
 mod feed;
 mod file_order;

@@ -219,7 +219,7 @@ mod tests {
 
     fn render(into: &str, kind: Kind, text: &str) -> String {
         let files = Files { location: format!("@s/{text}/"), choice: Choice::All };
-        let columns = vec![Column::new(text, SqlType::Int32)];
+        let columns = feed::Columns { list: vec![Column::new(text, SqlType::Int32)], ..Default::default() };
         let feed = Feed {
             keyed_clauses: "WITH TIES".to_owned(),
             notes: vec![text.to_owned()],

@@ -2,7 +2,8 @@
 
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::dialect::Settled;
-use stevedore_sql::load::plan::{Audience, ColumnTypes, Files, LoadRequest, MAX_FILES, Plan};
+use stevedore_sql::load::feed::{Columns, Refinement, profiled_records};
+use stevedore_sql::load::plan::{Audience, ColumnTypes, Files, LoadRequest, Plan};
 use stevedore_sql::load::typing::settle_notes;
 use stevedore_sql::load::{FormatOptions, Header, join_options};
 use stevedore_sql::quote::literal;
@@ -15,7 +16,6 @@ use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, Result};
 
 use super::choices::Choices;
-use super::columns::{Columns, Refinement};
 use super::flags::{Init, Kind};
 use super::producers::{self, Envelope, encoded_values, settings};
 use super::source::data_paths;
@@ -29,11 +29,6 @@ use crate::load::tables::grouping::TableFiles;
 /// The fields that CHANGE_FORMAT adds.
 pub(super) const CHANGE_FIELDS: [&str; 4] =
     [ChangeFormat::SEQUENCE, ChangeFormat::DELETED, ChangeFormat::RESYNC, ChangeFormat::SOURCE_TABLE];
-
-/// The records that are profiled if the planner has not read all of them, divided among the files.
-const SAMPLED_RECORDS: u64 = 1_000_000;
-/// A limit that is never reached.
-const ALL_RECORDS: u64 = 1 << 40;
 
 pub(super) struct Sample {
     /// In the stage that exists while the command runs.
@@ -202,8 +197,7 @@ async fn read_profile(
     file_count: usize,
 ) -> Result<SampleProfile> {
     let (location, pattern) = files.location_and_pattern();
-    let records_per_file =
-        if plan.is_sampled { SAMPLED_RECORDS / file_count.clamp(1, MAX_FILES) as u64 } else { ALL_RECORDS };
+    let records_per_file = profiled_records(plan, file_count);
     let request = FixRequest::Profile { location, pattern, format: plan.format.shown(), records_per_file };
     let profile = client.fix_request(&request).await.map_err(Error::without_position)?;
     profile.ok_or_else(|| {

@@ -95,7 +95,7 @@ impl User {
         })
     }
 
-    async fn handle(&self, statement: &Statement) -> Result<StatementHandle> {
+    pub(crate) async fn handle(&self, statement: &Statement) -> Result<StatementHandle> {
         Ok(self.sql_session(NO_SESSION.to_owned(), statement).await?.statement(statement.sql.clone(), None))
     }
 

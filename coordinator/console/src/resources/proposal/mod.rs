@@ -118,8 +118,7 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
         edition,
         ..LoadRequest::new(files, sql_name)
     };
-    let plan = plan(&server, &wanted).await.map_err(|error| pipe::with_pattern_hint(error, path))?;
-    notes.extend(plan.notes.iter().map(ToString::to_string));
+    let mut plan = plan(&server, &wanted).await.map_err(|error| pipe::with_pattern_hint(error, path))?;
     let mut create_table = plan.create_table(Layout::Lines);
     let (pipe, load) = match request.mode {
         Mode::Once => (None, plan.copy(&wanted.files, Layout::Lines)),
@@ -131,9 +130,10 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
             }
             let mut feed = plan.feed(&wanted.files);
             let mut load = String::new();
-            // For an external table, `init` defines a second one, which it follows.
-            if !asked_edition.is_first() && plan.is_strict && level >= drift::LEVEL && !settings.is_external {
-                feed = feed::design(&server, &wanted, &settings, &plan).await?;
+            // For an external table or change files, `init` defines two tables.
+            let is_plain = !settings.is_external && !plan.format.has_option("CHANGE_FORMAT");
+            if !asked_edition.is_first() && plan.is_strict && level >= drift::LEVEL && is_plain {
+                feed = feed::design(user, &wanted, &settings, &mut plan).await?;
                 create_table = create_table.map(|_| format!("CREATE {}", feed.table_definition(&plan.table)));
                 load = feed::inactive_alert(&database) + "\n";
             }
@@ -146,6 +146,7 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
             (Some(pipe), load)
         }
     };
+    notes.extend(plan.notes.iter().map(ToString::to_string));
     let mut setup = Vec::new();
     if let Some(create_table) = create_table {
         setup.extend(create_database(&server, &database).await?);

@@ -1,10 +1,12 @@
 //! A table and the pipe that loads it unattended, as `stevedore init` and the web console define them. Does no I/O.
 
+mod columns;
 mod file_dates;
 mod markers;
 mod reserved_names;
 mod statements;
 
+pub use columns::{Columns, Refinement, profiled_records};
 pub use file_dates::{DatePattern, DatedPath};
 pub use markers::{MARKER, Markers};
 pub use reserved_names::rename_reserved;
@@ -48,15 +50,15 @@ pub struct Feed {
 }
 
 impl Feed {
-    pub fn new(files: Files, format: String, columns: Vec<Column>) -> Self {
+    pub fn new(files: Files, format: String, columns: Columns) -> Self {
         Self {
             edition: Edition::NEWEST,
             files,
             format,
-            columns,
+            columns: columns.list,
             required: Vec::new(),
-            optional: Vec::new(),
-            attributes: FieldOptions::default(),
+            optional: columns.optional,
+            attributes: columns.attributes,
             load_format: None,
             keyed_clauses: String::new(),
             computed: None,
@@ -66,7 +68,7 @@ impl Feed {
             checked_key: Vec::new(),
             keyed_comments: Vec::new(),
             pipe_comments: Vec::new(),
-            notes: Vec::new(),
+            notes: columns.notes,
         }
     }
 

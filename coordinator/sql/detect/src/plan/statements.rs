@@ -12,7 +12,7 @@ use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 
 use super::Files;
-use crate::feed::Feed;
+use crate::feed::{Columns, Feed};
 use crate::{FormatOptions, dialect, options, remembered};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -168,7 +168,7 @@ impl Plan {
     pub fn feed(&self, files: &Files) -> Feed {
         let (format, row_options) = self.format_and_row_options();
         let copy_options = [row_options.as_slice(), &self.other_options].concat();
-        Feed { copy_options, ..Feed::new(files.clone(), format, Vec::new()) }
+        Feed { copy_options, ..Feed::new(files.clone(), format, Columns::default()) }
     }
 
     /// A COPY that reads and rejects the same rows, with other options.

@@ -1,7 +1,5 @@
 //! Turns the planner's columns into columns that last, from the profile of the sample. Does no I/O.
 
-use stevedore_sql::load::FormatOptions;
-use stevedore_sql::load::typing::{Typing, quoted_names};
 use stevedore_types::drift::{Rename, SampleProfile};
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
@@ -10,25 +8,39 @@ use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::{TypePolicy, merged_in};
 
-#[derive(Debug, Clone, Default)]
-pub(super) struct Columns {
-    pub(super) list: Vec<Column>,
-    /// The names of the columns that some files lack.
-    pub(super) optional: Vec<String>,
-    pub(super) attributes: FieldOptions,
-    pub(super) notes: Vec<String>,
+use crate::FormatOptions;
+use crate::plan::{MAX_FILES, Plan};
+use crate::typing::{Typing, quoted_names};
+
+/// The records that are profiled if the planner has not read all of them, divided among the files.
+const SAMPLED_RECORDS: u64 = 1_000_000;
+/// A limit that is never reached.
+const ALL_RECORDS: u64 = 1 << 40;
+
+/// How many records of each file the profile for a [`Refinement`] reads.
+pub fn profiled_records(plan: &Plan, file_count: usize) -> u64 {
+    if plan.is_sampled { SAMPLED_RECORDS / file_count.clamp(1, MAX_FILES) as u64 } else { ALL_RECORDS }
 }
 
-pub(super) struct Refinement<'a> {
-    pub(super) profile: &'a SampleProfile,
-    pub(super) format: &'a FormatOptions,
-    pub(super) policy: &'a TypePolicy,
+#[derive(Debug, Clone, Default)]
+pub struct Columns {
+    pub list: Vec<Column>,
+    /// The names of the columns that some files lack.
+    pub optional: Vec<String>,
+    pub attributes: FieldOptions,
+    pub notes: Vec<String>,
+}
+
+pub struct Refinement<'a> {
+    pub profile: &'a SampleProfile,
+    pub format: &'a FormatOptions,
+    pub policy: &'a TypePolicy,
     /// The columns whose types are decided: by `--types`, by a producer, or because their notation is ambiguous.
-    pub(super) fixed: &'a [String],
+    pub fixed: &'a [String],
 }
 
 impl Refinement<'_> {
-    pub(super) fn apply(&self, planned: &[Column]) -> Columns {
+    pub fn apply(&self, planned: &[Column]) -> Columns {
         let mut columns = Columns { list: planned.to_vec(), ..Columns::default() };
         let mut typing =
             Typing::apply(&mut columns.list, self.fixed, self.profile, self.format, self.policy.clone());
@@ -73,7 +85,7 @@ impl Refinement<'_> {
 
 impl Columns {
     /// Also finds a column by one of its aliases.
-    pub(super) fn find(&self, name: &str) -> Option<&Column> {
+    pub fn find(&self, name: &str) -> Option<&Column> {
         let has_name = |column: &&Column| {
             self.attributes
                 .aliases
@@ -84,7 +96,7 @@ impl Columns {
     }
 
     /// Whether every file has the column, under its own name.
-    pub(super) fn is_stable(&self, column: &Column) -> bool {
+    pub fn is_stable(&self, column: &Column) -> bool {
         !self.optional.contains(&column.name) && self.attributes.aliases.of_column(&column.name).is_empty()
     }
 
