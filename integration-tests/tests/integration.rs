@@ -37,6 +37,7 @@ mod storage_faults;
 mod tasks;
 mod tracing;
 mod transactions;
+mod typed_remedies;
 mod unload_faults;
 mod upgrade;
 mod upkeep;

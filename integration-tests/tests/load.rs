@@ -5,6 +5,7 @@ mod changes;
 mod command;
 mod process;
 mod rejects;
+mod remedies;
 mod routes;
 mod verify;
 mod watch;

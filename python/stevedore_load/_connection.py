@@ -19,7 +19,7 @@ from . import _server
 from ._address import reject_directory
 from ._dbapi import AdbcDelegate
 from ._errors import StevedoreError, of_driver, of_program
-from ._events import read_events
+from ._events import FROM_PYTHON, read_events
 from ._file_queries import FileCursor, hold_files
 from ._frames import Frame, as_parquet
 from ._guesses import explain_guesses, hint_for_frame
@@ -232,7 +232,7 @@ class Connection(AdbcDelegate):
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
                 encoding="utf-8",
-                env=self._load_environment(),
+                env=self._load_environment() | FROM_PYTHON,
             ) as process,
             show_progress(f"loading into {given['--into']}"),
         ):

@@ -6,7 +6,6 @@ from adbc_driver_manager import AdbcStatusCode
 from adbc_driver_manager import Error as DriverError
 
 from ._events import Event
-from ._hints import with_arguments
 from ._report import Loaded, loaded_tables
 
 _DETAILS = ("grpc-status-details-bin", b"grpc-status-details-bin")
@@ -79,7 +78,7 @@ def of_program(result: Event, printed: str, code: str, is_dry_run: bool = False)
     if found is None:
         return StevedoreError(code, printed.strip().removeprefix("error: "))
     line = found["line"]
-    message, hint = with_arguments(found["message"]), found["hint"] and with_arguments(found["hint"])
+    message, hint = found["message"], found["hint"]
     error = StevedoreError("bad_data" if line else code, message, hint, line=line, retryable=found["retryable"])
     error.kind, error.reason, error.file = found["kind"], found["code"], found["file"]
     error.job_id = result.get("job_id")

@@ -5,6 +5,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any, TypeAlias
 
 EVENTS_VARIABLE = "STEVEDORE_EVENTS_FILE"
+FROM_PYTHON = {"STEVEDORE_FROM_PYTHON": "1"}
+"""Makes the messages of a load name arguments of `load` instead of flags."""
 
 Event: TypeAlias = dict[str, Any]
 

@@ -7,7 +7,6 @@ from warnings import warn
 
 from ._display import MAX_ROWS, Column, format_count, to_html, to_text
 from ._events import Event
-from ._hints import with_arguments
 
 
 class StevedoreWarning(UserWarning):
@@ -102,7 +101,7 @@ class Loaded:
 
 
 def report_of(result: Event, advice: list[str], table: str, is_dry_run: bool) -> Loaded:
-    warnings = [LoadWarning(**warning) for warning in _warnings(result)]
+    warnings = [LoadWarning(**warning) for warning in result["warnings"]]
     warnings += [LoadWarning(None, text) for text in advice]
     copied = ("rows", "files", "report", "rejected_rows", "rejected_files", "replaced_rows", "job_id", "skipped_files")
     return Loaded(
@@ -117,10 +116,6 @@ def report_of(result: Event, advice: list[str], table: str, is_dry_run: bool) ->
     )
 
 
-def _warnings(result: Event) -> list[Event]:
-    return [warning | {"message": with_arguments(warning["message"])} for warning in result["warnings"]]
-
-
 def loaded_tables(result: Event, is_dry_run: bool) -> dict[str, Loaded]:
     succeeded = (table for table in result.get("tables", ()) if table["ok"])
     return {table["table"]: report_of(table, [], table["table"], is_dry_run) for table in succeeded}
@@ -129,7 +124,7 @@ def loaded_tables(result: Event, is_dry_run: bool) -> dict[str, Loaded]:
 def issue_warnings(result: Event, advice: list[str]) -> None:
     """Never raises: the rows are committed, and a caller who retried would load a data frame twice."""
     codes = result.get("warning_codes", ())
-    messages = [f"{warning['code']}: {warning['message']}" for warning in _warnings(result) if warning["code"] in codes]
+    messages = [f"{found['code']}: {found['message']}" for found in result["warnings"] if found["code"] in codes]
     for message in messages + advice:
         try:
             warn(message, StevedoreWarning, stacklevel=_own_frames())

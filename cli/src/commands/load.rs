@@ -302,7 +302,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<()> {
         json_output::set("report", String::from_utf8_lossy(&report).into_owned());
         result
     };
-    args.server.run(folders, run).await
+    args.server.run(folders, run).await.map_err(load::remedies::render_error)
 }
 
 #[cfg(test)]

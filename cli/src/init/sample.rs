@@ -20,7 +20,7 @@ use super::flags::{Init, Kind};
 use super::producers::{self, Envelope, encoded_values, settings};
 use super::source::data_paths;
 use crate::client::Client;
-use crate::load::hints::{error_with_flags, with_flags};
+use crate::load::remedies::{render_error, render_text};
 use crate::load::rows_of;
 use crate::load::tables::empty::lacks_rows;
 use crate::load::tables::export::Export;
@@ -103,7 +103,7 @@ impl Sample {
                         let shown =
                             format!("{}/{}", init.source.trim_end_matches('/'), table.selection.directory);
                         return Err(
-                            error_with_flags(error).reworded(|text| text.replace(&files.location, &shown))
+                            render_error(error).reworded(|text| text.replace(&files.location, &shown))
                         );
                     }
                 }
@@ -128,10 +128,7 @@ impl Sample {
         };
         notes.extend(plan.notes);
         fixed.extend(settle_notes(&mut notes, &profile, &TypePolicy::new(edition, &profile.fields)));
-        let notes = notes.iter().map(|note| match note.diagnostic.code == Code::LOAD_PLAN {
-            true => note.text.clone(),
-            false => with_flags(&note.text),
-        });
+        let notes = notes.iter().map(|note| render_text(&note.text, &note.diagnostic.remedies));
         let mut notes: Vec<String> = notes.collect();
         if kind != Kind::Changes
             && let Some(producer) = producers::recognize(&fields, &paths)

@@ -9,6 +9,7 @@ use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, ErrorKind};
 
 use super::Load;
+use super::remedies::client_text;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct ChangeRule {
@@ -42,8 +43,8 @@ impl ChangeRule {
 }
 
 pub(super) fn changed_error(name: &str) -> Error {
-    Error::invalid(format!("file '{name}' has changed since it was loaded, and --on-change is error"))
-        .hint("nothing was loaded; --on-change replace replaces its rows, append adds them, and skip ignores the file")
+    Error::invalid(client_text!("file '{}' has changed since it was loaded, and `--on-change` is error", name))
+        .hint(client_text!("nothing was loaded; `--on-change replace` replaces its rows, append adds them, and skip ignores the file"))
 }
 
 /// Converts the server's error for ON_CHANGE = ERROR to [`changed_error`].

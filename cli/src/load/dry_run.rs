@@ -6,11 +6,13 @@ use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
 use arrow::datatypes::DataType;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_sql::load::plan::{Files, Layout, Plan};
+use stevedore_storage::skipped_changed;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::Remedies;
 use stevedore_types::file_identity::OnChange;
 
 use super::changes::changed_error;
-use super::hints::with_copy_flags;
+use super::remedies::{client_text, render_text};
 use super::upload::Ready;
 use super::{Load, print_diagnosed, print_note, rows_of};
 use crate::client::Client;
@@ -33,11 +35,11 @@ impl DryRun<'_> {
     pub(super) async fn print(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         self.render(&self.explain().await?, out).await?;
         for note in self.ready.notes(self.load) {
-            print_diagnosed(note.diagnostic, &with_copy_flags(&note.text));
+            print_diagnosed(note.diagnostic, &note.text);
         }
         if self.options.format == Format::Table {
             self.print_errors(out).await?;
-            writeln!(out, "nothing was changed or loaded (--dry-run)")?;
+            writeln!(out, "{}", client_text!("nothing was changed or loaded (`--dry-run`)"))?;
         }
         Ok(())
     }
@@ -107,7 +109,9 @@ impl DryRun<'_> {
 
     async fn render(&self, batches: &[RecordBatch], out: &mut (dyn Write + Send)) -> Result<()> {
         let Some(schema) = batches.first().map(RecordBatch::schema) else { return Ok(()) };
-        let shown = |text: &str| with_copy_flags(&self.ready.shown(text));
+        // EXPLAIN returns only text, and this is its note about the options of a load.
+        let remedies = Remedies::from(&skipped_changed());
+        let shown = |text: &str| render_text(&self.ready.shown(text), &remedies);
         let batches: Vec<_> = batches.iter().map(|batch| renamed(batch, &shown)).collect();
         shell::render(&schema, futures::stream::iter(batches).boxed(), self.options, out).await.map(drop)
     }

@@ -10,6 +10,8 @@ use stevedore_types::location::azure::AzureUri;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
+use super::remedies::client_text;
+
 /// The CONNECTION clause that follows the URL in CREATE STAGE. It contains secrets, so it does not implement `Debug`.
 #[derive(Default)]
 pub(crate) struct Connection {
@@ -125,8 +127,9 @@ fn options_for_url(url: &str, environment: &dyn Fn(&str) -> Option<String>) -> R
     };
     let mut options = read_options(variables, environment)?;
     if store_kind == StoreKind::Sftp && options.is_empty() {
-        return Err(Error::invalid("an SFTP URL needs credentials").hint(format!(
-            "use --connection, or set SFTP_USER, SFTP_HOST_KEY, and {SFTP_KEY_FILE} or SFTP_PASSWORD"
+        return Err(Error::invalid("an SFTP URL needs credentials").hint(client_text!(
+            "use `--connection`, or set SFTP_USER, SFTP_HOST_KEY, and {} or SFTP_PASSWORD",
+            SFTP_KEY_FILE
         )));
     }
     if let Some(azure) = AzureUri::parse(url)

@@ -12,6 +12,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 
 use super::interrupt::Interrupt;
+use super::{changes, remedies};
 use crate::client::Client;
 use crate::{shell, transcript};
 
@@ -172,8 +173,8 @@ pub(super) async fn failure(client: &Client, job: &v1::Job) -> Error {
     }
     match client.job_diagnostics(job).await.error {
         Some(error) => {
-            let error = error.without_position();
-            super::hints::error_with_flags(super::changes::error_with_flag(error))
+            let error = error.without_position().with_remedies(&remedies::of_job(client, job).await);
+            changes::error_with_flag(remedies::render_error(error))
         }
         None => Error::internal(format!("job {} was aborted without a reason", job.job_id)),
     }

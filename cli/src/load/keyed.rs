@@ -14,11 +14,12 @@ use stevedore_types::file_identity::OnChange;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::uploaded_file::{local_part_of_upload, upload_prefix};
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result, remedy};
 
 use super::input::INPUT_PREFIX;
 use super::interrupt::Interrupt;
 use super::keyed_warnings::RefreshWarnings;
+use super::remedies::client_text;
 use super::upload::Sending;
 use super::{
     Column, Load, counted, older_servers, print_diagnosed, print_message, print_note, rows_of, table_name,
@@ -89,7 +90,7 @@ impl KeyOptions {
         let Some(text) = &self.delete_when else { return Ok(None) };
         let parsed =
             stevedore_sql::parse(&format!("CREATE TABLE t FROM CHANGES c ON (k) DELETE WHEN {text}"))
-                .map_err(|error| error.without_position().context("--delete-when"))?;
+                .map_err(|error| error.without_position().context(client_text!("`--delete-when`")))?;
         let Statement::Keyed(statement) = parsed else { return Ok(None) };
         let KeyedAction::Create(create) = statement.action else { return Ok(None) };
         Ok(create.delete_when)
@@ -192,18 +193,26 @@ impl<'a> Keyed<'a> {
         let name = &self.load.table;
         let Some(definition) = table.key.clone() else {
             return Err(Error::invalid(format!("table '{name}' already exists, and is not a keyed table"))
-                .hint("give --into the name of a new table"));
+                .hint(client_text!("give `--into` the name of a new table")));
         };
         let TableKey { columns: key, sequence_by, delete_when, with_ties, .. } = definition.clone();
         let defined = KeyOptions { key, sequence_by, delete_when, with_ties };
         if let Some(flag) = self.flags.conflict(&defined)? {
             let sql =
                 format!("FROM CHANGES {} {}", short_name(&definition.change_table), defined.clauses(None));
-            return Err(Error::invalid(format!("{flag} differs from the definition of '{name}': {sql}"))
-                .hint(format!("omit {flag}, or change the definition with CREATE OR REPLACE TABLE")));
+            return Err(Error::invalid(client_text!(
+                "`{}` differs from the definition of '{}': {}",
+                flag,
+                name,
+                sql
+            ))
+            .hint(client_text!("omit `{}`, or change the definition with CREATE OR REPLACE TABLE", flag)));
         }
         if self.load.partition_by.is_some() {
-            print_note(&format!("table {name} already exists; --partition-by applies only to a new table"));
+            print_note(&client_text!(
+                "table {} already exists; `--partition-by` applies only to a new table",
+                name
+            ));
         }
         Ok(definition)
     }
@@ -213,8 +222,8 @@ impl<'a> Keyed<'a> {
             return Err(self.load.missing_table());
         }
         if self.flags.key.is_empty() && !self.flags.with_ties {
-            return Err(Error::invalid("a new keyed table needs --key or --with-ties").hint(
-                "--key names the columns that identify a row; --with-ties alone keeps the newest snapshot",
+            return Err(Error::invalid(client_text!("a new keyed table needs `--key` or `--with-ties`")).hint(
+                client_text!("`--key` names the columns that identify a row; `--with-ties` alone keeps the newest snapshot"),
             ));
         }
         self.flags.condition()?;
@@ -230,7 +239,7 @@ impl<'a> Keyed<'a> {
                 "table '{}' orders changes by file name, and standard input has none",
                 load.table
             ))
-            .hint("use --name, or --sequence-by for a new table"));
+            .hint(client_text!("use `--name`, or `--sequence-by` for a new table")));
         }
         // ON_WARNING ignores what ON_CHANGE = SKIP skips. Omitting ON_CHANGE would count a file that was only touched as changed.
         let aborts = load
@@ -265,7 +274,7 @@ impl<'a> Keyed<'a> {
                 "table '{}' orders changes by file name, but '{shown}' would be uploaded without its directory",
                 self.load.table
             ))
-            .hint("use --sequence-by for a new table, or name the directories like day=2026-03-02"));
+            .hint(client_text!("use `--sequence-by` for a new table, or name the directories like day=2026-03-02")));
         }
         if !self.with_ties {
             print_note(UNORDERED_UPLOADS);
@@ -305,9 +314,9 @@ impl<'a> Keyed<'a> {
             "table '{}' orders changes by file name, but '{}' is in another directory than the loaded files",
             self.load.table, file.shown
         ))
-        .hint(
-            "always load from the same directory, or from standard input with a --name that sorts correctly",
-        ))
+        .hint(client_text!(
+            "always load from the same directory, or from standard input with a `--name` that sorts correctly"
+        )))
     }
 
     /// A sample of the files whose rows the change table has.
@@ -333,7 +342,7 @@ impl<'a> Keyed<'a> {
                     "the new keyed table '{}' needs the CHANGE_FORMAT of its files as a flag",
                     self.load.table
                 ))
-                .hint(format!("add --format-options 'CHANGE_FORMAT = {producer}'")))
+                .hint(client_text!("add `--format-options 'CHANGE_FORMAT = {}'`", producer)))
             }
             _ => Ok(()),
         }
@@ -364,8 +373,10 @@ impl<'a> Keyed<'a> {
         if let Some(name) = names().find(|name| !columns.iter().any(|column| column.has_name(name))) {
             let mut hint = format!("their columns are {}", Column::in_sql(columns));
             if let Some(producer) = stored_envelope(columns) {
-                hint +=
-                    &format!("; if they are change files, add --format-options 'CHANGE_FORMAT = {producer}'");
+                hint += &client_text!(
+                    "; if they are change files, add `--format-options 'CHANGE_FORMAT = {}'`",
+                    producer
+                );
             }
             return Err(Error::invalid(format!("the files have no column '{name}'")).hint(hint));
         }
@@ -375,12 +386,12 @@ impl<'a> Keyed<'a> {
                 return Err(Error::invalid(format!(
                     "column '{name}' is {ty}, so it cannot be a key or sequence"
                 ))
-                .hint(format!("give it an exact type, such as --types '{name}=DECIMAL(38,9)'")));
+                .hint(client_text!("give it an exact type, such as `--types '{}=DECIMAL(38,9)'`", name)));
             }
             if column.ty == SqlType::String && self.flags.sequence_by.iter().any(|name| column.has_name(name))
             {
-                print_note(&format!(
-                    "sequence column '{}' is VARCHAR, in which 10 sorts before 9; --types sets another type",
+                print_note(&client_text!(
+                    "sequence column '{}' is VARCHAR, in which 10 sorts before 9; `--types` sets another type",
                     column.name
                 ));
             }
@@ -415,9 +426,9 @@ impl<'a> Keyed<'a> {
         let (table, changes) = (&self.load.table, &self.changes);
         print_message(&format!("created table {table} FROM CHANGES {changes} {}", self.clauses()));
         if self.is_by_name {
-            print_note(
-                "without --sequence-by, the file whose name below the loaded directory sorts last has the latest rows",
-            );
+            print_note(&client_text!(
+                "without `--sequence-by`, the file whose name below the loaded directory sorts last has the latest rows"
+            ));
         }
     }
 
@@ -444,10 +455,14 @@ impl<'a> Keyed<'a> {
             self.may_be_stale.store(true, Ordering::Relaxed);
         }
         if *code == Code::CHANGED_FILE {
-            let remedy =
-                if self.is_by_name { "give it a name that sorts later" } else { "use --on-change append" };
-            print_note(&format!(
-                "--on-change replace also removes the keys that only the earlier version has; if the file has only new changes, {remedy}"
+            let remedy = if self.is_by_name {
+                remedy!("give it a name that sorts later")
+            } else {
+                remedy!("use `--on-change append`")
+            };
+            print_note(&client_text!(
+                "`--on-change replace` also removes the keys that only the earlier version has; if the file has only new changes, {}",
+                remedy
             ));
         }
     }

@@ -12,7 +12,6 @@ mod database;
 mod dry_run;
 pub(crate) mod environment;
 pub(crate) mod file_queries;
-pub(crate) mod hints;
 mod input;
 mod interrupt;
 mod job;
@@ -27,6 +26,7 @@ mod overwrites;
 mod plan;
 mod rejects;
 mod rejects_file;
+pub(crate) mod remedies;
 mod remote;
 mod replacement;
 mod report;
@@ -48,6 +48,7 @@ use interrupt::Interrupt;
 #[doc(hidden)]
 pub use keyed::KeyOptions;
 use keyed::Keyed;
+use remedies::client_text;
 pub(crate) use report::{counted, json_fields};
 use scratch::Scratch;
 use sha2::{Digest, Sha256};
@@ -143,17 +144,17 @@ impl Load {
         ColumnTypes::parse(&self.types, Audience::Cli)?;
         selection::Exclusions::parse(&self.exclude)?;
         if self.sources == ["-"] && !self.exclude.is_empty() {
-            return Err(Error::invalid("--exclude does not apply to standard input"));
+            return Err(Error::invalid(client_text!("`--exclude` does not apply to standard input")));
         }
         if self.on_error.as_ref().is_some_and(|mode| mode.eq_ignore_ascii_case(SKIP_DELIVERY)) {
-            return Err(Error::not_supported("--on-error skip_delivery")
-                .hint("without --on-error and --watch, all files load or none; for many deliveries, use COPY INTO or a pipe"));
+            return Err(Error::not_supported(client_text!("`--on-error skip_delivery`"))
+                .hint(client_text!("without `--on-error` and --watch, all files load or none; for many deliveries, use COPY INTO or a pipe")));
         }
         if self.rejects.is_some() && !self.tolerates_errors() {
-            return Err(Error::invalid(
-                "--rejects keeps no rows with --on-error abort, because the first bad row fails the load",
-            )
-            .hint("use --on-error continue or --on-error skip_file"));
+            return Err(Error::invalid(client_text!(
+                "`--rejects` keeps no rows with `--on-error abort`, because the first bad row fails the load"
+            ))
+            .hint(client_text!("use `--on-error continue` or `--on-error skip_file`")));
         }
         if self.transaction.is_some() && self.idempotency_key.is_some() {
             return Err(Error::not_supported("an idempotency key in a transaction")
@@ -162,11 +163,13 @@ impl Load {
         replacement::check_options(self)?;
         match self.on_change {
             Some(OnChange::Replace) if self.sources == ["-"] && self.name.is_none() => {
-                Err(Error::invalid("--on-change replace needs --name for standard input")
-                    .hint("--name stdin replaces the rows of all earlier input that had no name"))
+                Err(Error::invalid(client_text!("`--on-change replace` needs `--name` for standard input"))
+                    .hint(client_text!(
+                        "`--name stdin` replaces the rows of all earlier input that had no name"
+                    )))
             }
-            Some(mode) if self.force && !mode.loads() => Err(Error::invalid(format!(
-                "--force loads changed files, which contradicts --on-change {}",
+            Some(mode) if self.force && !mode.loads() => Err(Error::invalid(client_text!(
+                "`--force` loads changed files, which contradicts `--on-change {}`",
                 mode.as_str()
             ))),
             _ => Ok(()),
@@ -209,7 +212,7 @@ impl Load {
     /// The error of `--no-create`.
     fn missing_table(&self) -> Error {
         Error::not_found(format!("table '{}' does not exist", self.table))
-            .hint("create it first, or omit --no-create")
+            .hint(client_text!("create it first, or omit `--no-create`"))
     }
 
     fn hidden_table(&self) -> Error {
@@ -240,8 +243,10 @@ pub(crate) fn table_name(table: &str, database: Option<&str>) -> Result<String> 
     };
     let Some(database) = database else { return Ok(name) };
     if stevedore_sql::parse_table_name(&name)?.database.is_some() {
-        return Err(Error::invalid(format!(
-            "--into {table} and --database {database} both specify a database"
+        return Err(Error::invalid(client_text!(
+            "`--into` {} and `--database` {} both specify a database",
+            table,
+            database
         ))
         .hint("remove one of them"));
     }
@@ -334,10 +339,12 @@ pub(crate) fn print_note(text: &str) {
     print_diagnosed(Diagnostic::default(), text);
 }
 
+/// Renders the diagnostic's remedies in `text`.
 pub(crate) fn print_diagnosed(diagnostic: impl Into<Diagnostic>, text: &str) {
-    let note = Note::new(diagnostic, text);
+    let mut note = Note::new(diagnostic, text);
+    note.text = remedies::render_text(text, &note.diagnostic.remedies);
     json_output::warn(&note);
-    print_message(&format!("{}: {text}", json_output::label(&note)));
+    print_message(&format!("{}: {note}", json_output::label(&note)));
 }
 
 pub(crate) fn rows_of(batches: &[RecordBatch]) -> Result<Vec<Vec<String>>> {

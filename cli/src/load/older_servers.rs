@@ -5,6 +5,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::edition::Edition;
 use stevedore_types::{Error, ErrorKind, Result};
 
+use super::remedies::client_text;
 use super::rows_of;
 use crate::client::Client;
 
@@ -39,7 +40,9 @@ pub(super) fn lacks_edition(error: &Error, edition: Edition) -> bool {
 }
 
 pub(super) fn edition_error(edition: Edition) -> Error {
-    Error::not_supported(format!("edition {edition} in this cluster"))
-        .diagnosed(Code::FEATURE_LEVEL)
-        .hint("upgrade all coordinators and workers to 0.7.0, or use --strict and --evolve instead")
+    Error::not_supported(format!("edition {edition} in this cluster")).diagnosed(Code::FEATURE_LEVEL).hint(
+        client_text!(
+            "upgrade all coordinators and workers to 0.7.0, or use `--strict` and `--evolve` instead"
+        ),
+    )
 }

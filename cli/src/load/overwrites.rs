@@ -7,11 +7,11 @@ use std::path::Path;
 
 use stevedore_proto::v1;
 use stevedore_sql::quote::literal;
-use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::location::{directory_of, is_in_partition, job_marker_of};
 use stevedore_types::uploaded_file::{split_upload_path, upload_prefix};
+use stevedore_types::{Result, remedy};
 
 use super::loaded_files::uploads_in_history;
 use super::{Load, blocking, rows_of};
@@ -47,10 +47,12 @@ pub(super) async fn check(
     let mut notes = Vec::new();
     for (directory, paths) in gone {
         let names: Vec<String> = paths.iter().map(|path| literal(path)).collect();
-        let text = format!(
-            "directory '{directory}' seems rewritten: its loaded files are gone, but the table has their rows \
-             (--on-change append accepts that); to remove them, run REVERT FILE {} IN {table} FORGET",
-            names.join(", ")
+        let text = remedy!(
+            "directory '{}' seems rewritten: its loaded files are gone, but the table has their rows \
+             (`--on-change append` accepts that); to remove them, run REVERT FILE {} IN {} FORGET",
+            directory,
+            names.join(", "),
+            table
         );
         // The problem closes once this file is reverted.
         let file = paths.first().cloned();

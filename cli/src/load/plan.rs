@@ -5,7 +5,7 @@ use stevedore_sql::load::plan::{self, Audience, Files, LoadRequest, Plan};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::hints::with_flags;
+use super::remedies::client_text;
 use super::remote::Remote;
 use super::upload::Ready;
 use super::work::Detail;
@@ -61,13 +61,12 @@ pub(super) fn print_notes(plan: &Plan, ready: &Ready, is_dry_run: bool, detail: 
         let selects_sheets = plan.format.has_option("SHEET") || plan.format.has_option("SHEET_PATTERN");
         // The job reports sheets that nobody has chosen to skip, and `--tables` those that are in no table.
         let is_reported_elsewhere = is(Code::OTHER_SHEETS) && (!selects_sheets || detail == Detail::Sheet);
-        let reload =
-            if is(Code::POSSIBLE_TOTAL) { " and load again with --force --on-change replace" } else { "" };
-        // The planner's own notes state options, and suggest none.
-        let text =
-            if note.diagnostic.code == Code::LOAD_PLAN { note.text.clone() } else { with_flags(&note.text) };
+        let mut text = note.text.clone();
+        if is(Code::POSSIBLE_TOTAL) {
+            text += &client_text!(" and load again with `--force --on-change replace`");
+        }
         if !is_reported_elsewhere {
-            print_diagnosed(ready.shown_in(&note.diagnostic), &detail.explain(&note.text, text + reload));
+            print_diagnosed(ready.shown_in(&note.diagnostic), &(text + detail.addition_to(note)));
         }
     }
 }

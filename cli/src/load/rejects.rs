@@ -20,6 +20,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::interrupt::Interrupt;
 use super::older_servers;
+use super::remedies::client_text;
 use super::upload::Ready;
 use super::{blocking, counted, job, print_note, rejects_file};
 use crate::client::Client;
@@ -42,7 +43,7 @@ impl Rejects<'_> {
         match self.client.prepare(&self.statement(self.files)).await {
             Ok(_) => Ok(()),
             Err(error) if older_servers::lacks(&error, MODE) => {
-                Err(Error::not_supported("--rejects with a server older than 0.3.0"))
+                Err(Error::not_supported(client_text!("`--rejects` with a server older than 0.3.0")))
             }
             Err(error) => Err(error.without_position()),
         }
@@ -66,10 +67,10 @@ impl Rejects<'_> {
             let (state, hint) = match is_committed {
                 true => (
                     "has committed",
-                    "--dry-run --force shows the first ones; --on-change replace --force reloads the files",
+                    client_text!("`--dry-run --force` shows the first ones; `--on-change replace --force` reloads the files"),
                 ),
                 false => {
-                    ("is part of the open transaction", "ROLLBACK, and load the files outside a transaction")
+                    ("is part of the open transaction", "ROLLBACK, and load the files outside a transaction".to_owned())
                 }
             };
             Error::new(

@@ -10,6 +10,7 @@ use stevedore_types::error::ResultExt;
 use stevedore_types::rejects::COLUMNS;
 use stevedore_types::{Error, Result};
 
+use super::remedies::client_text;
 use super::sources::Sources;
 
 fn header() -> String {
@@ -28,7 +29,7 @@ pub(super) fn check(path: &Path, sources: &Sources) -> Result<()> {
             tempfile::tempfile_in(folder.unwrap_or(Path::new("."))).map(drop).map_err(Error::from)
         }
     };
-    checked.context(|| format!("--rejects {}", path.display()))
+    checked.context(|| client_text!("`--rejects` {}", path.display()))
 }
 
 fn check_existing(path: &Path, sources: &Sources) -> Result<()> {

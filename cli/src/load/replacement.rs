@@ -13,6 +13,7 @@ use stevedore_types::load_rules::{OnWarning, WarningAction};
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
+use super::remedies::client_text;
 use super::{Load, is_external, job, print_note, rows_of};
 use crate::client::Client;
 
@@ -20,13 +21,13 @@ pub(super) fn check_options(load: &Load) -> Result<()> {
     let conflict = if !load.replace {
         return Ok(());
     } else if load.transaction.is_some() {
-        Error::not_supported("--replace in a transaction")
+        Error::not_supported(client_text!("`--replace` in a transaction"))
             .hint("COMMIT first; the load has a transaction of its own")
     } else if load.idempotency_key.is_some() {
-        Error::not_supported("--replace with --idempotency-key")
+        Error::not_supported(client_text!("`--replace` with `--idempotency-key`"))
             .hint("omit the key: a repeat gives the same rows")
     } else if load.on_change.is_some() {
-        Error::invalid("--replace loads all files again, so --on-change does not apply")
+        Error::invalid(client_text!("`--replace` loads all files again, so `--on-change` does not apply"))
             .hint("remove one of them")
     } else {
         return Ok(());
@@ -37,14 +38,14 @@ pub(super) fn check_options(load: &Load) -> Result<()> {
 /// `table` is the SQL name of the table that would receive the rows.
 pub(super) fn check_table(load: &Load, table: &str, follows_changes: bool) -> Result<()> {
     if follows_changes {
-        return Err(Error::not_supported(format!(
-            "--replace for '{}', which follows its changes",
+        return Err(Error::not_supported(client_text!(
+            "`--replace` for '{}', which follows its changes",
             load.table
         ))
-        .hint(format!("to start again, run TRUNCATE TABLE {table} and load without --replace")));
+        .hint(client_text!("to start again, run TRUNCATE TABLE {} and load without `--replace`", table)));
     }
     if is_external(table)? {
-        return Err(Error::not_supported("--replace for an external table").hint(
+        return Err(Error::not_supported(client_text!("`--replace` for an external table")).hint(
             "load into a table of this cluster, and let the external table follow it with FROM CHANGES",
         ));
     }
@@ -73,7 +74,9 @@ impl<'a> Replacement<'a> {
         let mut replacement = Self { client, table, id, earlier_jobs: BTreeSet::new(), deleted_rows: 0 };
         match replacement.delete_rows(&inside).await {
             Ok(()) => Ok(replacement),
-            Err(error) => Err(replacement.roll_back(error.without_position().context("--replace")).await),
+            Err(error) => Err(replacement
+                .roll_back(error.without_position().context(client_text!("`--replace`")))
+                .await),
         }
     }
 
@@ -124,9 +127,9 @@ impl<'a> Replacement<'a> {
 
     fn check(&self, job: v1::Job, has_joined: bool) -> Result<v1::Job> {
         if !has_joined {
-            return Err(Error::not_supported(
-                "--replace with the options of this stage; its rows were appended",
-            )
+            return Err(Error::not_supported(client_text!(
+                "`--replace` with the options of this stage; its rows were appended"
+            ))
             .hint(format!(
                 "run REVERT JOB {} IN {}, and load from the stage's URL",
                 literal(&job.job_id),
@@ -134,9 +137,9 @@ impl<'a> Replacement<'a> {
             )));
         }
         if job.rows_loaded == 0 {
-            return Err(Error::invalid(
-                "the files have no valid row, so --replace has kept the rows of the table",
-            )
+            return Err(Error::invalid(client_text!(
+                "the files have no valid row, so `--replace` has kept the rows of the table"
+            ))
             .hint(format!("to empty it, run TRUNCATE TABLE {}", self.table)));
         }
         Ok(job)
@@ -157,5 +160,5 @@ fn commit_error(error: Error) -> Error {
             format!("cannot determine whether the rows were replaced: {}", error.message_with_context());
         return Error::new(ErrorKind::OutcomeUnknown, message).hint("run the command again");
     }
-    error.without_position().context("--replace has changed nothing")
+    error.without_position().context(client_text!("`--replace` has changed nothing"))
 }

@@ -15,10 +15,11 @@ use futures::StreamExt;
 use serde_json::json;
 use stevedore_proto::v1;
 use stevedore_types::Result;
+use stevedore_types::diagnostic::Remedies;
 use stevedore_types::file_fate::FileFate;
 use stevedore_types::wording::plural;
 
-use super::{job, print_note};
+use super::{job, print_note, remedies};
 use crate::client::Client;
 use crate::json_output;
 use crate::shell::{self, Format, Options};
@@ -26,6 +27,7 @@ use crate::shell::{self, Format, Options};
 /// A load that has committed.
 pub(super) struct Report<'a> {
     pub(super) job: &'a v1::Job,
+    pub(super) remedies: &'a Remedies,
     /// The table, as the user wrote it.
     pub(super) table: &'a str,
     /// Number of files that were not uploaded because the table had already loaded them.
@@ -168,7 +170,7 @@ impl Report<'_> {
         let mut files = job::files(client, &self.job.job_id, was_read, most).await?;
         for file in &mut files {
             file.path = (self.shown)(&file.path);
-            file.first_error = super::hints::with_flags(&file.first_error);
+            file.first_error = remedies::render_text(&file.first_error, self.remedies);
         }
         files.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(files)
@@ -321,6 +323,7 @@ mod tests {
             };
             let report = Report {
                 job: &job,
+                remedies: &Remedies::default(),
                 table: "t",
                 known: 0,
                 shown: &str::to_owned,
@@ -340,8 +343,17 @@ mod tests {
             let job = v1::Job { progress, rows_loaded, skipped, ..Default::default() };
             let shown = |name: &str| name.to_owned();
             let took = Duration::from_millis(12);
-            Report { job: &job, table: "t", known, shown: &shown, tolerated: false, took, is_brief: false }
-                .line(known == 0)
+            Report {
+                job: &job,
+                remedies: &Remedies::default(),
+                table: "t",
+                known,
+                shown: &shown,
+                tolerated: false,
+                took,
+                is_brief: false,
+            }
+            .line(known == 0)
         };
         assert_eq!(line(1, 1, &[], 0), "loaded 1 row from 1 file into t (12 ms)");
         assert_eq!(

@@ -9,6 +9,7 @@ use stevedore_types::file_selector::{FileSelector, StagePattern};
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
+use super::remedies::client_text;
 use super::upload::Sending;
 use super::{manifest, print_note, sources};
 use crate::client::Client;
@@ -39,7 +40,7 @@ impl Exclusions {
         let patterns = globs.iter().map(pattern).collect::<Result<Vec<_>>>()?;
         RegexSet::new(patterns)
             .map(Self)
-            .map_err(|error| Error::invalid(format!("invalid --exclude: {error}")))
+            .map_err(|error| Error::invalid(client_text!("invalid `--exclude`: {}", error)))
     }
 
     /// A regular expression for whole paths. `None` if nothing is excluded.
@@ -135,7 +136,7 @@ impl Skipped {
         let name = |path: &str| path.rsplit('/').next().unwrap_or(path).to_owned();
         let manifests = "skipped as a Redshift manifest (name it alone to load only the files that it lists)";
         let notes = [
-            self.excluded.note("skipped by --exclude", name),
+            self.excluded.note(&client_text!("skipped by `--exclude`"), name),
             self.locks.note("skipped as an Excel lock file", name),
             self.manifests.note(manifests, name),
         ];

@@ -4,6 +4,7 @@ use http::HeaderValue;
 use serde_json::{Value, json};
 use stevedore_types::{Error, Result};
 
+use super::remedies::client_text;
 use super::rows_of;
 use crate::client::Client;
 
@@ -16,9 +17,13 @@ pub(crate) async fn open(
     let Some(timezone) = timezone else { return Ok(client.inheriting(inherited.cloned())) };
     let client = client.inheriting(Some(with_timezone(inherited, timezone)?));
     // Servers before 0.5.0 ignore the header.
-    let batches = client.query("SELECT timezone()").await.map_err(|error| error.context("--timezone"))?;
+    let batches = client
+        .query("SELECT timezone()")
+        .await
+        .map_err(|error| error.context(client_text!("`--timezone`")))?;
     if rows_of(&batches)?.concat() != [timezone] {
-        return Err(Error::not_supported("--timezone with this server").hint("upgrade it to 0.5.0 or later"));
+        return Err(Error::not_supported(client_text!("`--timezone` with this server"))
+            .hint("upgrade it to 0.5.0 or later"));
     }
     Ok(client)
 }
@@ -39,6 +44,6 @@ fn with_timezone(inherited: Option<&HeaderValue>, timezone: &str) -> Result<Head
     };
     session.settings.insert("timezone".to_owned(), timezone.into());
     HeaderValue::from_str(&json!(session).to_string()).map_err(|_| {
-        Error::invalid(format!("--timezone '{timezone}' is not an IANA name such as Europe/Paris"))
+        Error::invalid(client_text!("`--timezone` '{}' is not an IANA name such as Europe/Paris", timezone))
     })
 }

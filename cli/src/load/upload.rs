@@ -18,12 +18,12 @@ use stevedore_proto::v1::{self, LocalFileStatus};
 use stevedore_sql::load::plan::{Choice, Files, MAX_NAMES, MAX_PATTERN};
 use stevedore_sql::quote::literal;
 use stevedore_status::error_of_status;
-use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
+use stevedore_storage::{FileTally, SKIPPED_PARTIAL, SKIPPED_REVERTED, skipped_changed};
 use stevedore_types::checksum::Checksum;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER as FOLDER, upload_path};
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result, remedy};
 
 use super::changes::{ChangeRule, changed_error};
 use super::job::is_lost;
@@ -297,9 +297,12 @@ impl Ready {
         let is_dry_run = load.dry_run;
         let (verb, flags) = if is_dry_run { ("would be", "") } else { ("was", " --force") };
         let reloaded = |name: &String| {
-            let text = format!(
-                "'{name}' has changed since it was last loaded; it {verb} loaded as a new file, and the earlier \
-                 rows remain (--on-change replace{flags} replaces them)"
+            let text = remedy!(
+                "'{}' has changed since it was last loaded; it {} loaded as a new file, and the earlier \
+                 rows remain (`--on-change replace{}` replaces them)",
+                name,
+                verb,
+                flags
             );
             Note::new(Diagnostic::from(Code::POSSIBLE_DUPLICATE).with_file(name), text)
         };
@@ -309,7 +312,7 @@ impl Ready {
                 .noted(Code::REPLACED_ROWS, "would replace the rows of an earlier version", str::to_owned)
                 .filter(|_| is_dry_run),
             self.partial.noted(Code::SKIPPED_PARTIAL, SKIPPED_PARTIAL, str::to_owned),
-            self.skipped_changed.noted(changed, SKIPPED_CHANGED, str::to_owned),
+            self.skipped_changed.noted(changed, skipped_changed(), str::to_owned),
             self.skipped_reverted.noted(Code::SKIPPED_REVERTED, SKIPPED_REVERTED, str::to_owned),
         ];
         self.reloaded

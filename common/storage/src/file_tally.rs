@@ -1,6 +1,6 @@
 //! Counts files and keeps the first few as examples, for the notes of a load.
 
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
 
 /// Maximum number of example names in a note.
 const EXAMPLES: usize = 3;
@@ -18,6 +18,12 @@ pub const SKIPPED_CHANGED: &str =
 /// The note for skipped files whose load was reverted.
 pub const SKIPPED_REVERTED: &str =
     "skipped because this version was reverted (REVERT FILE … FORGET lets it load again)";
+
+/// [`SKIPPED_CHANGED`] with its setting.
+#[doc(hidden)]
+pub fn skipped_changed() -> Remedy {
+    Remedy::from_constant(SKIPPED_CHANGED, "ON_CHANGE = REPLACE")
+}
 
 /// A file count and the paths of the first few files.
 #[derive(Debug, Default)]
@@ -59,10 +65,13 @@ impl FileTally {
     pub fn noted(
         &self,
         diagnostic: impl Into<Diagnostic>,
-        what: &str,
+        what: impl Into<Remedy>,
         name_of: impl Fn(&str) -> String,
     ) -> Option<Note> {
-        let note = Note::new(diagnostic.into().with_file(name_of(self.first()?)), self.note(what, &name_of)?);
+        let remedy = what.into();
+        let what = remedy.text();
+        let diagnostic = diagnostic.into().with_file(name_of(self.first()?)).with_remedy(&remedy);
+        let note = Note::new(diagnostic, self.note(what, &name_of)?);
         let files = self.first.iter().map(|path| (name_of(path), format!("a file {what}"))).collect();
         Some(Note { files, unnamed_files: (self.files - self.first.len()) as u64, ..note })
     }

@@ -60,7 +60,7 @@ pub use directory::DirectoryPage;
 use egress::EgressPolicy;
 pub use failure::MISSING_BUCKET_HINT;
 use failure::StoreLabel;
-pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
+pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED, skipped_changed};
 use fs::FsBackend;
 pub use fs::protected::protect_local_path;
 #[doc(hidden)]

@@ -53,6 +53,12 @@ impl Attached {
         self.0.as_ref().filter(|found| found.code != Code::default() || found.remedies.is_empty())
     }
 
+    pub(crate) fn take_remedies(&mut self) -> Remedies {
+        let remedies = self.0.as_mut().map(|found| std::mem::take(&mut found.remedies));
+        self.0.take_if(|found| *found == Diagnostic::default());
+        remedies.unwrap_or_default()
+    }
+
     pub(crate) fn add_remedies(&mut self, remedies: &Remedies) {
         if !remedies.is_empty() {
             self.0.get_or_insert_default().remedies.add_all(remedies);

@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
+use crate::diagnostic::setting::Setting;
 use crate::diagnostic::{Attached, Code, Diagnostic, Remedies, Remedy};
 
 /// The category of an error, coarse enough to map to gRPC codes and exit codes.
@@ -292,6 +293,17 @@ impl Error {
     #[must_use]
     pub fn reworded(self, rewrite: impl Fn(&str) -> String) -> Self {
         let (message, hint) = (rewrite(&self.message_with_context()), self.hint_text().map(&rewrite));
+        Self(Box::new(Inner { message, hint, context: Vec::new(), ..*self.0 }))
+    }
+
+    /// Renders the remedies in the message and the hint, as [`Remedy::render`] does, and then forgets them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rendered(mut self, spell: impl Fn(&[Setting]) -> Option<String>) -> Self {
+        let mut parts = [self.message_with_context(), self.hint_text().unwrap_or_default().to_owned()];
+        self.0.diagnostic.take_remedies().render_in(&mut parts, spell);
+        let [message, hint] = parts;
+        let hint = self.0.hint.is_some().then_some(hint);
         Self(Box::new(Inner { message, hint, context: Vec::new(), ..*self.0 }))
     }
 

@@ -151,18 +151,18 @@ def test_an_unnamed_frame_loses_to_the_next_file_of_a_subdirectory(mine, load, t
         assert mine.sql("SELECT state, year FROM t").fetchall() == [("closed", 2027)]
 
 
-@pytest.mark.parametrize(
-    ("flags", "arguments"),
-    [
-        ("add --force --on-change replace.", "add force=True, on_change='replace'."),
-        ("--on-warning 'abort except (a, b)' loads it", "on_warning='abort except (a, b)' loads it"),
-        (r"""--header=no --format-options "QUOTE = '\"'" """, r"""header=False, format_options='QUOTE = \'"\'' """),
-        ("--types 'a=DECIMAL(9,2),b=INT'", "types={'a': 'DECIMAL(9,2)', 'b': 'INT'}"),
-        ("omit --key, or the value '--force'", "omit `key`, or the value '--force'"),
-    ],
-)
-def test_hints_name_arguments(module, flags, arguments):
-    assert module._hints.with_arguments(flags) == arguments
+def test_messages_name_arguments_and_keep_values(module, mine, load, tmp_path):
+    mine.sql("CREATE TABLE t (id INT, day DATE)")
+    file = tmp_path / "a --force.csv"
+    for row, expected in [
+        ("x --force,2026-01-31", "a --force.csv', line 3: invalid value 'x --force'"),
+        ("2,31/01/2026", "use format_options='DATE_ORDER = DMY' to read it"),
+    ]:
+        file.write_text(f"id,day\n1,2026-01-31\n{row}\n")
+        with pytest.raises(module.StevedoreError, match=expected):
+            load(file, format_options="DATE_ORDER = YMD")
+    with pytest.raises(module.StevedoreError, match="force=True loads changed files, which contradicts on_change='skip'"):
+        load(file, force=True, on_change="skip")
 
 
 def test_an_error_of_a_load_names_no_flag(module, load):

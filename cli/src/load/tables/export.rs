@@ -11,6 +11,7 @@ use super::grouping::ListedFile;
 use super::pattern::Selection;
 use crate::client::Client;
 use crate::load::environment::Connection;
+use crate::load::remedies::client_text;
 use crate::load::remote::Remote;
 use crate::load::scratch::Scratch;
 use crate::load::selection::Exclusions;
@@ -51,7 +52,7 @@ impl<'a> Export<'a> {
         let path = Path::new(argument);
         if matches!(argument, "" | "-" | "@") || path.is_file() || argument.contains(GLOB) && !path.is_dir() {
             return Err(Error::invalid(format!("'{argument}' is not a directory"))
-                .hint("give the directory, and select its files with --tables, as in: export/ --tables '{table}.csv'"));
+                .hint(client_text!("give the directory, and select its files with `--tables`, as in: export/ `--tables '{{table}}.csv'`")));
         }
         if StoreKind::of_uri(argument).is_ok_and(|storage| storage.is_http()) {
             return Err(Error::not_supported("finding tables at an HTTP URL, which cannot be listed")
@@ -60,7 +61,9 @@ impl<'a> Export<'a> {
         let location = with_trailing_slash(argument);
         let (root, local) = if argument.starts_with('@') && !path.is_dir() {
             if connection.is_some() {
-                return Err(Error::invalid("--connection does not apply to a stage, which has its own"));
+                return Err(Error::invalid(client_text!(
+                    "`--connection` does not apply to a stage, which has its own"
+                )));
             }
             let files = Files { location, choice: Choice::All };
             let (name, directory) = files.stage_and_prefix();

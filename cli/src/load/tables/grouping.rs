@@ -11,9 +11,10 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_selector::{Exclusion, FileSelector, StagePattern};
 use stevedore_types::location::{is_hidden, is_temporary, refuse_table_directory};
 use stevedore_types::store_kind::StoreKind;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::pattern::{Selection, TablePattern};
+use crate::load::remedies::client_text;
 use crate::load::selection::is_lock_file;
 
 /// More tables than this usually mean that `{table}` is at the wrong level.
@@ -100,7 +101,7 @@ impl Grouping {
         let notes = [
             unmatched.noted(
                 Code::UNSELECTED_FILES,
-                "in no table, because --tables does not match",
+                remedy!("in no table, because `--tables` does not match"),
                 str::to_owned,
             ),
             skipped.noted(
@@ -123,7 +124,7 @@ impl Grouping {
                     table.first_path(),
                     table.name
                 ))
-                .hint("rename it, or skip it with --exclude"));
+                .hint(client_text!("rename it, or skip it with `--exclude`")));
             }
         }
         Ok(())
@@ -147,7 +148,7 @@ pub(crate) fn normalize_name(text: &str) -> String {
 fn refuse_unfinished_file(path: &str) -> Result<()> {
     if FileSelector::new(StoreKind::Fs, "", None).exclusion(path) == Some(Exclusion::Temporary) {
         return Err(Error::invalid(format!("'{path}' has the name of an unfinished file"))
-            .hint("wait until it is complete, or end --tables with the extension of the data files, such as '*.csv'"));
+            .hint(client_text!("wait until it is complete, or end `--tables` with the extension of the data files, such as '*.csv'")));
     }
     Ok(())
 }
@@ -163,16 +164,9 @@ fn refuse_table_per_date(tables: &[TableFiles]) -> Result<()> {
         let Some(found) = varying.find(&table.name_in_path) else { continue };
         let earlier = by_stem.insert(&table.name_in_path[..found.start()], table);
         if earlier.is_some() || by_stem.len() == tables.len() {
-            return Err(Error::invalid(format!(
-                "--tables would create a table for each date or part, such as {} for '{}'",
-                table.name,
-                table.first_path()
-            ))
-            .hint(format!(
-                "match that part with a wildcard, as in '{{table}}_20*.csv' or '*/{{table}}/'; if these are the \
-                 right tables, confirm them with --max-tables {}",
-                tables.len()
-            )));
+            return Err(Error::invalid(client_text!("`--tables` would create a table for each date or part, such as {} for '{}'", table.name, table.first_path()))
+            .hint(client_text!("match that part with a wildcard, as in '{{table}}_20*.csv' or '*/{{table}}/'; if these are the \
+                 right tables, confirm them with `--max-tables {}`", tables.len())));
         }
     }
     Ok(())
@@ -184,11 +178,13 @@ fn check_count(tables: &[TableFiles], max_tables: usize) -> Result<()> {
         return Ok(());
     }
     let examples: Vec<&str> = tables.iter().take(3).map(|table| table.name.as_str()).collect();
-    Err(Error::invalid(format!(
-        "--tables finds {count} tables, such as {}, and the limit is {max_tables}",
-        examples.join(", ")
+    Err(Error::invalid(client_text!(
+        "`--tables` finds {} tables, such as {}, and the limit is {}",
+        count,
+        examples.join(", "),
+        max_tables
     ))
-    .hint(format!("check the position of {{table}}, or use --max-tables {count}")))
+    .hint(client_text!("check the position of {{table}}, or use `--max-tables {}`", count)))
 }
 
 /// `tables` is sorted by name.
@@ -198,7 +194,7 @@ fn check_names(tables: &[TableFiles]) -> Result<()> {
             "the table name in '{}' has no letter or digit",
             table.first_path()
         ))
-        .hint("rename it, or skip it with --exclude"));
+        .hint(client_text!("rename it, or skip it with `--exclude`")));
     }
     match tables.windows(2).find(|pair| pair[0].name == pair[1].name) {
         Some([first, second]) => Err(Error::invalid(format!(
@@ -207,7 +203,7 @@ fn check_names(tables: &[TableFiles]) -> Result<()> {
             second.first_path(),
             first.name
         ))
-        .hint("rename one of them, or skip it with --exclude")),
+        .hint(client_text!("rename one of them, or skip it with `--exclude`"))),
         _ => Ok(()),
     }
 }

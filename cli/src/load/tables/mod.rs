@@ -37,6 +37,7 @@ use super::upload::Uploads;
 use super::work::Work;
 use super::{Load, database, job, print_diagnosed, resolve_target, table_name, watch};
 use crate::client::Client;
+use crate::load::remedies::client_text;
 use crate::shell::{Options, print_message};
 
 #[derive(Debug, Clone)]
@@ -57,12 +58,16 @@ pub(crate) async fn run(
 ) -> Result<()> {
     watch::check_options(load)?;
     let [directory] = load.sources.as_slice() else {
-        return Err(Error::invalid("--tables needs exactly one directory, URL or stage, or a workbook")
-            .hint("for example: export/ --tables '{table}.csv'"));
+        return Err(Error::invalid(client_text!(
+            "`--tables` needs exactly one directory, URL or stage, or a workbook"
+        ))
+        .hint(client_text!("for example: export/ `--tables '{{table}}.csv'`")));
     };
     if load.transaction.is_some() {
-        return Err(Error::not_supported("--tables in a transaction, because each table commits separately")
-            .hint("COMMIT first, or load the tables one by one"));
+        return Err(Error::not_supported(client_text!(
+            "`--tables` in a transaction, because each table commits separately"
+        ))
+        .hint("COMMIT first, or load the tables one by one"));
     }
     let load = &Load { table: table_template(&load.table), ..load.clone() };
     let database = template_database(&load.table, load.database.as_deref())?;
@@ -254,7 +259,7 @@ impl Shared {
             Some(earlier) => Err(Error::invalid(format!(
                 "'{earlier}' and '{shown}' would both load into the change table {table}"
             ))
-            .hint("rename one of them, or skip it with --exclude")),
+            .hint(client_text!("rename one of them, or skip it with `--exclude`"))),
             None => Ok(()),
         }
     }

@@ -6,6 +6,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
+use crate::load::remedies::client_text;
 use crate::source::{GLOB, expression};
 
 pub(crate) const PLACEHOLDER: &str = "{table}";
@@ -39,7 +40,8 @@ impl Selection {
 
 impl TablePattern {
     pub(crate) fn parse(text: &str) -> Result<Self> {
-        let invalid = |problem: &str| Error::invalid(format!("--tables '{text}' {problem}")).hint(EXAMPLES);
+        let invalid =
+            |problem: &str| Error::invalid(client_text!("`--tables '{}'` {}", text, problem)).hint(EXAMPLES);
         let parts: Vec<&str> = text.trim_start_matches("./").split(PLACEHOLDER).collect();
         let [before, after] = parts[..] else {
             return Err(invalid("must contain {table} exactly once"));
@@ -91,9 +93,13 @@ impl TablePattern {
         let found = example.map_or("the directory does not exist, or has no data files".to_owned(), |path| {
             format!("one file is '{path}'")
         });
-        Error::not_found(format!("no file matches --tables '{}'; {found}", self.display_with(PLACEHOLDER)))
-            .diagnosed(Code::NO_MATCHING_FILE)
-            .hint(EXAMPLES)
+        Error::not_found(client_text!(
+            "no file matches `--tables '{}'`; {}",
+            self.display_with(PLACEHOLDER),
+            found
+        ))
+        .diagnosed(Code::NO_MATCHING_FILE)
+        .hint(EXAMPLES)
     }
 }
 

@@ -9,6 +9,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::json_output;
 use crate::load::counted;
+use crate::load::remedies::client_text;
 
 const COUNTS: [&str; 5] = ["rows", "files", "rejected_rows", "rejected_files", "replaced_rows"];
 
@@ -75,8 +76,12 @@ impl Summary {
         let message =
             format!("{} of {} failed: {}", names.len(), counted(self.tables, "table"), names.join(", "));
         let hint = match is_forced {
-            true => "load each of them alone, because --force would load the other tables again",
-            false => "fix the cause and load again, or load such a table alone with its own options",
+            true => {
+                client_text!("load each of them alone, because `--force` would load the other tables again")
+            }
+            false => {
+                "fix the cause and load again, or load such a table alone with its own options".to_owned()
+            }
         };
         Err(Error::new(cause.kind(), message).retryable(errors().all(Error::is_retryable)).hint(hint))
     }

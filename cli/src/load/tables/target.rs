@@ -4,6 +4,7 @@ use stevedore_sql::{parse_table_name, quote};
 use stevedore_types::{Error, Result};
 
 use super::pattern::PLACEHOLDER;
+use crate::load::remedies::client_text;
 use crate::load::table_name;
 
 /// Without `{table}`, `into` names the database.
@@ -27,15 +28,16 @@ pub(crate) fn fill_template(into: &str, name: &str) -> String {
 pub(crate) fn template_database(into: &str, database: Option<&str>) -> Result<Option<String>> {
     let parse = |name| {
         let sql = table_name(&fill_template(into, name), database)?;
-        parse_table_name(&sql).map_err(|error| error.without_position().context("--into"))
+        parse_table_name(&sql).map_err(|error| error.without_position().context(client_text!("`--into`")))
     };
     let first = parse("t1")?;
     let second = parse("t2")?;
     if first.name == second.name || first.database != second.database {
-        return Err(Error::invalid(format!(
-            "with --tables, --into '{into}' must have {{table}} in its last part only"
+        return Err(Error::invalid(client_text!(
+            "with `--tables`, `--into '{}'` must have {{table}} in its last part only",
+            into
         ))
-        .hint("for example: --into 'shop.{table}'"));
+        .hint(client_text!("for example: `--into 'shop.{{table}}'`")));
     }
     Ok(first.database)
 }

@@ -18,6 +18,7 @@ use super::target::fill_template;
 use crate::client::Client;
 use crate::instance::DEFAULT_MEMORY;
 use crate::load::interrupt::Interrupt;
+use crate::load::remedies::client_text;
 use crate::load::work::Detail;
 use crate::load::{Load, blocking, join_options, print_diagnosed, run_one};
 use crate::local_files::about;
@@ -39,9 +40,12 @@ impl Workbook {
             return Ok(None);
         }
         if source.contains("://") || source.starts_with('@') || !path.exists() && source.contains('*') {
-            return Err(Error::not_supported("--tables for the sheets of several or remote workbooks").hint(
-                "give one local workbook, or load each table with --format-options \"SHEET = 'name'\"",
-            ));
+            return Err(Error::not_supported(client_text!(
+                "`--tables` for the sheets of several or remote workbooks"
+            ))
+            .hint(client_text!(
+                "give one local workbook, or load each table with `--format-options \"SHEET = 'name'\"`"
+            )));
         }
         let read = move || sheet_names(&std::fs::read(&path).map_err(about(&path))?, DEFAULT_MEMORY);
         let sheets = blocking(read).await.map_err(|error| error.context(format!("workbook '{source}'")))?;
@@ -102,12 +106,13 @@ fn group(sheets: &[String], request: &TablesRequest) -> Result<Vec<TableFiles>> 
     let max_tables = request.max_tables.or(Some(DEFAULT_MAX_TABLES));
     match Grouping::new(&TablePattern::parse(&request.pattern)?, &listed, max_tables) {
         Err(error) if error.has_code(&Code::NO_MATCHING_FILE) => {
-            let message = format!(
-                "no sheet matches --tables '{}'; the sheets are: {}",
+            let message = client_text!(
+                "no sheet matches `--tables '{}'`; the sheets are: {}",
                 request.pattern,
                 sheets.join(", ")
             );
-            Err(Error::not_found(message).hint("--tables '{table}' makes a table of each sheet"))
+            Err(Error::not_found(message)
+                .hint(client_text!("`--tables '{{table}}'` makes a table of each sheet")))
         }
         grouping => Ok(grouping?.tables),
     }

@@ -10,7 +10,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::Work;
 use crate::load::upload::Ready;
-use crate::load::{hints, print_diagnosed};
+use crate::load::{print_diagnosed, remedies};
 
 /// Each round widens columns for one file.
 const MAX_ROUNDS: usize = 10;
@@ -46,7 +46,7 @@ impl Work<'_> {
             // If the search fails, the load still has its own error.
             let Ok((Some(outcome), files)) = self.unless_interrupted(search).await else { break };
             let LoadFix::Applied { change, warnings } = outcome else {
-                let hint = outcome.hint().map(|hint| hints::with_flags(hint.text()));
+                let hint = outcome.hint().map(|hint| hint.render(remedies::spell));
                 return ended.map_err(|error| hint.into_iter().fold(error, Error::hint));
             };
             for note in [change].into_iter().chain(warnings) {

@@ -20,7 +20,7 @@ use stevedore_sql::load::dialect::{Settled, grade_doubt};
 use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan};
 use stevedore_status::error_of_status;
 use stevedore_types::backoff::Backoff;
-use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::error::ResultExt;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::schema::special_names::reserved_name_note;
@@ -43,11 +43,12 @@ use super::sources::{LocalSources, Sources};
 use super::tables::empty;
 use super::upload::{Ready, Uploads};
 use super::{
-    Load, blocking, database, hints, is_external, job, manifest, older_servers, plan, print_diagnosed,
-    print_message, print_note, rejects_file, rows_of,
+    Load, blocking, database, is_external, job, manifest, older_servers, plan, print_diagnosed,
+    print_message, print_note, rejects_file, remedies, rows_of,
 };
 use crate::client::Client;
 use crate::json_output;
+use crate::load::remedies::client_text;
 use crate::local_files::LocalFile;
 use crate::shell::Options;
 use crate::source::FileSource;
@@ -69,12 +70,10 @@ pub(super) enum Detail {
 }
 
 impl Detail {
-    /// Completes a note whose options have become flags, which `stevedore sql` does not have.
-    pub(super) fn explain(self, original: &str, with_flags: String) -> String {
-        match self == Self::Hidden && with_flags != original {
-            true => format!("{with_flags}; for such options, load it into a table"),
-            false => with_flags,
-        }
+    /// What follows a note with flags, which `stevedore sql` does not have.
+    pub(super) fn addition_to(self, note: &Note) -> &'static str {
+        let has_flags = !note.diagnostic.remedies.is_empty();
+        if self == Self::Hidden && has_flags { "; for such options, load it into a table" } else { "" }
     }
 }
 
@@ -224,7 +223,7 @@ impl<'a> Work<'a> {
             Sources::Input => Some(self.unless_interrupted(Input::read(self.load)).await?),
             _ => None,
         };
-        self.attempts(&sources, input.as_ref(), out).await
+        self.attempts(&sources, input.as_ref(), out).await.map_err(remedies::render_error)
     }
 
     async fn sources(&self) -> Result<Sources> {
@@ -289,9 +288,7 @@ impl<'a> Work<'a> {
         }
         let (files, ready) = self.unless_interrupted(self.files(sources, input, table_exists)).await?;
         if let Some(on_warning) = &self.load.on_warning {
-            on_warning
-                .check(&stored_notes::of_upload(&ready, self.load))
-                .map_err(|error| error.reworded(hints::with_copy_flags))?;
+            on_warning.check(&stored_notes::of_upload(&ready, self.load))?;
         }
         if ready.is_all_skipped() {
             let job = v1::Job::default();
@@ -398,15 +395,15 @@ impl<'a> Work<'a> {
                 self.print_plan(&plan, ready);
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
-            print_note(&format!(
-                "table {} already exists; --partition-by applies only to a new table",
+            print_note(&client_text!(
+                "table {} already exists; `--partition-by` applies only to a new table",
                 self.load.table
             ));
         }
         if self.load.replace && table_exists && self.load.format_options.is_some() {
-            print_note(
-                "--replace keeps the column types; to infer them with these options, drop the table first",
-            );
+            print_note(&client_text!(
+                "`--replace` keeps the column types; to infer them with these options, drop the table first"
+            ));
         }
         let is_new = self.created.load(Ordering::Relaxed);
         let mut ended = self.run_job(&plan, files, ready, out).await;
@@ -494,7 +491,7 @@ impl<'a> Work<'a> {
             Err(_) => return Err(error),
         };
         for note in plan.notes.iter().filter(|note| !sampled.notes.contains(note)) {
-            print_diagnosed(ready.shown_in(&note.diagnostic), &hints::with_flags(&note.text));
+            print_diagnosed(ready.shown_in(&note.diagnostic), &note.text);
         }
         let has_same_columns = plan.column_definitions() == sampled.column_definitions();
         if plan.format != sampled.format && has_same_columns {
@@ -535,7 +532,7 @@ impl<'a> Work<'a> {
                 {
                     return nothing_found(&files.choice, &shown);
                 }
-                hints::error_with_flags(error)
+                remedies::render_error(error)
                     .reworded(|text| text.replace(&format!("'{}'", files.location), &format!("'{shown}'")))
             })?;
         if let Some(keyed) = self.keyed {
@@ -669,7 +666,7 @@ impl<'a> Work<'a> {
         json_output::set("job_id", job_id);
         let job = job::end(self.client, job_id, transaction, self.interrupt, self.options.progress).await?;
         if !job::is_committed(&job) {
-            return Err(hints::with_code_hint(job::failure(self.client, &job).await, self.load));
+            return Err(remedies::with_code_hint(job::failure(self.client, &job).await, self.load));
         }
         let listed = job.progress.unwrap_or_default().files_total + job.skipped.values().sum::<u64>();
         if listed == 0 {
@@ -694,7 +691,9 @@ impl<'a> Work<'a> {
         *job.skipped.entry("changed".to_owned()).or_default() += ready.skipped_changed.count() as u64;
         *job.skipped.entry("reverted".to_owned()).or_default() += ready.skipped_reverted.count() as u64;
         let shown = |name: &str| ready.shown(name);
+        let job_remedies = remedies::of_job(self.client, &job).await;
         let report = Report {
+            remedies: &job_remedies,
             job: &job,
             table: &self.load.table,
             known: ready.known,
@@ -709,6 +708,9 @@ impl<'a> Work<'a> {
         };
         print_all(out, async |out| report.print(self.client, self.options, out).await).await;
         let mut notes = self.client.job_diagnostics(&job).await.notes;
+        for note in &mut notes {
+            note.diagnostic.remedies = job_remedies.within(&note.text);
+        }
         notes.extend(ready.notes(self.load));
         notes.retain(|note| !(self.load.replace && note.diagnostic.code == Code::RELOADED_FILE));
         notes.retain(|note| {
@@ -720,9 +722,8 @@ impl<'a> Work<'a> {
                 note.diagnostic.code = Code::CHANGED_FILE;
                 stored_notes::send_one(self.client, &job.job_id, &note).await;
             }
-            let shown = ready.shown(&note.text);
-            let text = self.detail.explain(&shown, hints::with_flags(&hints::with_copy_flags(&shown)));
-            let text = text + hints::for_code(note.diagnostic.code.as_str(), self.load);
+            let text = ready.shown(&note.text) + self.detail.addition_to(&note);
+            let text = text + &remedies::for_code(note.diagnostic.code.as_str(), self.load);
             print_diagnosed(ready.shown_in(&note.diagnostic), &text);
             if let Some(keyed) = self.keyed {
                 keyed.after_note(&note.diagnostic.code);
@@ -802,7 +803,9 @@ fn note_lenient_table() {
     static PRINTED: Once = Once::new();
     json_output::set("created_lenient_table", true);
     PRINTED.call_once(|| {
-        print_message("the new table is not strict; with --strict, it refuses changed and doubtful files");
+        print_message(&client_text!(
+            "the new table is not strict; with `--strict`, it refuses changed and doubtful files"
+        ));
     });
 }
 
@@ -815,8 +818,7 @@ fn describe_late_value(error: &Error, plan: &Plan) -> String {
     let is_text =
         plan.new_columns.iter().flatten().any(|new| new.has_name(column) && new.ty == SqlType::String);
     if is_text && let Some(option) = option {
-        text +=
-            &format!("; to keep its type, drop the table and load again with {}", hints::with_flags(option));
+        text += &client_text!("; to keep its type, drop the table and load again with `{}`", option);
     }
     text
 }

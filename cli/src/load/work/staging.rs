@@ -12,6 +12,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::Work;
 use crate::load::environment::Connection;
 use crate::load::input::Input;
+use crate::load::remedies::client_text;
 use crate::load::selection::Exclusions;
 use crate::load::sources::{LocalSources, Sources, StageFiles, stage_path};
 use crate::load::upload::{Ready, Sending};
@@ -48,7 +49,9 @@ impl Work<'_> {
             }
             (Sources::Stage(stage, target), _) => {
                 if self.load.connection.is_some() {
-                    return Err(Error::invalid("--connection does not apply to a stage, which has its own"));
+                    return Err(Error::invalid(client_text!(
+                        "`--connection` does not apply to a stage, which has its own"
+                    )));
                 }
                 let url = self.stage_url(stage).await?;
                 let spelled = self.spelled(target, stage).await;
@@ -187,8 +190,8 @@ impl Work<'_> {
             Some((other, other_name)) => Err(Error::invalid(format!(
                 "'{name}' is {first} and '{other_name}' is {other}: the extensions indicate different formats"
             ))
-            .hint(format!(
-                "skip the second with --exclude {}, or specify the format with --format",
+            .hint(client_text!(
+                "skip the second with `--exclude {}`, or specify the format with `--format`",
                 shell_quoted(other_name)
             ))),
             None => Ok(()),

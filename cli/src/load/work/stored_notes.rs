@@ -3,7 +3,7 @@
 use stevedore_proto::v1;
 use stevedore_sql::load::plan::Plan;
 use stevedore_status::{error_of_status, note_message};
-use stevedore_storage::{SKIPPED_CHANGED, SKIPPED_REVERTED};
+use stevedore_storage::{SKIPPED_REVERTED, skipped_changed};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 
 use crate::client::Client;
@@ -45,7 +45,7 @@ pub(super) fn of_upload(ready: &Ready, load: &Load) -> Vec<Note> {
         Note::new(Diagnostic::from(Code::POSSIBLE_DUPLICATE).with_file(name), text)
     });
     let code = if load.on_change.is_some() { Code::SKIPPED_CHANGE } else { Code::CHANGED_FILE };
-    let changed = ready.skipped_changed.noted(code, SKIPPED_CHANGED, str::to_owned);
+    let changed = ready.skipped_changed.noted(code, skipped_changed(), str::to_owned);
     let reverted = ready.skipped_reverted.noted(Code::SKIPPED_REVERTED, SKIPPED_REVERTED, str::to_owned);
     reloaded.chain(changed).chain(reverted).chain(ready.overwrites.clone()).collect()
 }

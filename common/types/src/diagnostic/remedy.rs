@@ -262,9 +262,8 @@ mod tests {
     #[test]
     fn a_value_that_repeats_the_remedy_stays() {
         let error = Error::bad_data("invalid value 'use TYPE = A'").suggest(remedy!("use `TYPE = A`"));
-        let mut parts = [error.message().to_owned(), error.hint_text().unwrap_or_default().to_owned()];
-        error.remedies().render_in(&mut parts, in_brackets);
-        assert_eq!(parts, ["invalid value 'use TYPE = A'", "use [TYPE:A]"]);
+        let rendered = error.rendered(in_brackets).rendered(in_brackets);
+        assert_eq!(rendered.to_string(), "invalid value 'use TYPE = A'; use [TYPE:A]");
     }
 
     #[test]

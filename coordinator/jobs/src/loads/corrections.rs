@@ -10,11 +10,11 @@ use stevedore_parser::stored_default;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job};
 use stevedore_state::keyed::ranking_tables_of;
 use stevedore_state::ledger::LoadId;
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{ErrorKind, Result, quote};
+use stevedore_types::{ErrorKind, Result, quote, remedy};
 
 use super::removal_plan::{RemovalPlan, Targets};
 use super::row_counts::RowCounter;
@@ -34,7 +34,7 @@ const COMPARED_ROWS: u64 = 20;
 const COMPARED_COLUMNS: usize = 16;
 const PAGE: usize = 1_000;
 
-fn note_about(code: Code, file: &str, problem: &str) -> Note {
+fn note_about(code: Code, file: &str, problem: impl Into<Remedy>) -> Note {
     Note::new(Diagnostic::from(code).with_file(file), problem)
 }
 
@@ -112,7 +112,9 @@ pub(crate) async fn unrelated_versions(
         };
         let Some(condition) = condition.filter(|_| comparable > 0) else { continue };
         if counter.count_where(&condition, &earlier.loads).await? * KEYS_PER_SHARED_KEY < comparable {
-            let problem = "it shares almost no keys with the rows that it replaces; if it is a new delivery, use ON_CHANGE = APPEND";
+            let problem = remedy!(
+                "it shares almost no keys with the rows that it replaces; if it is a new delivery, use `ON_CHANGE = APPEND`"
+            );
             notes.push(note_about(Code::UNRELATED_CORRECTION, &file.name, problem));
         } else if has_deliveries {
             return Ok(Vec::new());

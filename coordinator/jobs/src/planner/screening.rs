@@ -27,7 +27,7 @@ use stevedore_types::quote::literal;
 use stevedore_types::schema::{TableSchema, checks};
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::uploaded_file::{UNNAMED_INPUT, UPLOAD_FOLDER, split_upload_path, upload_prefix};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use self::tallies::{DELIVERED_AGAIN, FORCED, OF_REPLACED_TABLE, SIGNED_AGAIN, Tallies};
 use super::content;
@@ -111,14 +111,16 @@ pub(crate) fn with_rejects(fingerprint: String, options: &LoadOptions) -> String
 /// The error of ON_CHANGE = ERROR.
 pub(crate) fn changed_error(name: &str, is_external: bool) -> Error {
     let hint = match is_external {
-        true => "nothing was loaded; ON_CHANGE = APPEND adds its rows, and SKIP ignores the file",
+        true => remedy!("nothing was loaded; `ON_CHANGE = APPEND` adds its rows, and SKIP ignores the file"),
         false => {
-            "nothing was loaded; ON_CHANGE = REPLACE replaces its rows, APPEND adds them, and SKIP ignores the file"
+            remedy!(
+                "nothing was loaded; `ON_CHANGE = REPLACE` replaces its rows, APPEND adds them, and SKIP ignores the file"
+            )
         }
     };
     Error::invalid(format!("file '{name}' has changed since it was loaded, and ON_CHANGE is ERROR"))
         .diagnosed(Diagnostic::from(Code::CHANGED_FILE).with_file(name))
-        .hint(hint)
+        .suggest(hint)
 }
 
 /// The verdict on a listed file.

@@ -21,7 +21,7 @@ use stevedore_tables::locks;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::ids::{FileIndex, JobId, TableId};
-use stevedore_types::{Error, Result, quote};
+use stevedore_types::{Error, Result, quote, remedy};
 
 use super::columns;
 use super::unread_files::lacks_rows;
@@ -283,9 +283,9 @@ pub async fn check_reports(
         let error =
             Error::bad_data("the new version has fewer rows than its footer states, so it replaces nothing")
                 .diagnosed(Code::INCOMPLETE_FILE)
-                .hint(
-                    "ON_ERROR = SKIP_FILE loads the other files; to accept this one, run REVERT FILE first",
-                );
+                .suggest(remedy!(
+                    "`ON_ERROR = SKIP_FILE` loads the other files; to accept this one, run REVERT FILE first"
+                ));
         return Ok(Some(error.in_file(name)));
     }
     let shown = |name: &str| display_name(name).to_owned();
@@ -298,7 +298,7 @@ pub async fn check_reports(
     Ok(incomplete.first().map(|first| {
 Error::bad_data(format!("the new version of {} cannot be read to the end, so it replaces nothing", incomplete.examples(shown)))
             .diagnosed(Diagnostic::from(Code::INCOMPLETE_FILE).with_file(first))
-.hint("nothing was changed; VALIDATION_MODE = RETURN_ERRORS shows why, and ON_ERROR = SKIP_FILE loads the other files")
+.suggest(remedy!("nothing was changed; VALIDATION_MODE = RETURN_ERRORS shows why, and `ON_ERROR = SKIP_FILE` loads the other files"))
 }))
 }
 

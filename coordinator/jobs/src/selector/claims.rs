@@ -21,11 +21,11 @@ use stevedore_state::keyed::KeyedCommand;
 use stevedore_state::ledger::{LedgerChange, StoreLedger};
 use stevedore_state::result::ClaimOutcome;
 use stevedore_tables::stores::ResolvedSource;
-use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::store_kind::StoreKind;
+use stevedore_types::{Result, remedy};
 
 use super::listing::Listing;
 use super::symlinks::changed_links;
@@ -251,8 +251,7 @@ fn skipped_links_note(load: &Load, count: u64) -> Note {
     if load.options.on_change == Some(OnChange::Replace) {
         return Note::new(Code::SKIPPED_LINK, text);
     }
-    Note::new(Code::SKIPPED_LINK, format!("{text} (FORCE = TRUE loads each path)"))
-        .with_option("FORCE = TRUE")
+    Note::suggesting(Code::SKIPPED_LINK, remedy!("{} (`FORCE = TRUE` loads each path)", text))
 }
 
 /// Files that need no claim, because the local ledger already shows that they would be skipped.

@@ -16,7 +16,7 @@ use stevedore_tables::file_versions::display_name;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{OnChange, StoreIdentity};
 use stevedore_types::uploaded_file::{local_part_of_upload, split_upload_path};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::moved_folder::FormerFeed;
 use super::{Load, SelectedFiles, Selector};
@@ -261,7 +261,9 @@ fn reused_name(name: &str) -> Error {
     Error::invalid(format!("a file named '{}' is already loaded, and {REASON}", display_name(name)))
         .diagnosed(Code::REUSED_NAME)
         .with_file(name)
-        .hint("give the file a name that sorts later, or replace the earlier rows with ON_CHANGE = REPLACE")
+        .suggest(remedy!(
+            "give the file a name that sorts later, or replace the earlier rows with `ON_CHANGE = REPLACE`"
+        ))
 }
 
 fn other_folder(name: &str) -> Error {

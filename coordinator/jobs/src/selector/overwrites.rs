@@ -17,14 +17,14 @@ use stevedore_state::ledger::{LoadId, LoadedBy, StoreLedger, TableLedger, latest
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
 use stevedore_tables::stores::ResolvedSource;
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
 use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
 use stevedore_types::location::{directory_of, is_in_partition, job_marker_of};
 use stevedore_types::uploaded_file::UPLOAD_FOLDER;
-use stevedore_types::{ErrorKind, Result, quote};
+use stevedore_types::{ErrorKind, Result, quote, remedy};
 
 use super::{Load, SelectedFiles, Selector};
 use crate::loads::corrections::repeats_rows;
@@ -135,15 +135,16 @@ pub(super) fn apply(selector: &mut Selector<'_>, overwrites: &[Overwrite]) -> Re
             }
             Action::Hold => {
                 let cause = describe(selector.load, overwrite)?;
-                let text = format!("{cause}, and load again (in a pipe, with ALTER PIPE … RETRY)");
+                let text = remedy!("{}, and load again (in a pipe, with ALTER PIPE … RETRY)", cause);
                 Note::new(Code::OVERWRITTEN_DIRECTORY, text)
             }
             Action::Ask => {
                 let finding = finding(selector.load, overwrite);
-                let text = format!(
-                    "{finding} (ON_CHANGE = REPLACE replaces them, and ON_CHANGE = APPEND keeps them)"
+                let text = remedy!(
+                    "{} (`ON_CHANGE = REPLACE` replaces them, and `ON_CHANGE = APPEND` keeps them)",
+                    finding
                 );
-                Note::new(Code::OVERWRITTEN_DIRECTORY, text).with_option("ON_CHANGE = REPLACE")
+                Note::suggesting(Code::OVERWRITTEN_DIRECTORY, text)
             }
         };
         new_paths.iter().try_for_each(|path| selector.hold(path, note.clone()))?;
@@ -318,14 +319,16 @@ pub(super) fn warning(selector: &Selector<'_>, overwrites: Vec<Overwrite>) -> Re
     }
     let Some((first, description)) = files.first() else { return Ok(None) };
     let text = match files.len() {
-        1 if description.chars().count() <= MAX_NOTE_CHARS => description.clone(),
-        count => format!(
-            "directories that seem rewritten under new file names: {count}, such as {}; the table still has their \
+        1 if description.text().chars().count() <= MAX_NOTE_CHARS => description.clone(),
+        count => remedy!(
+            "directories that seem rewritten under new file names: {}, such as {}; the table still has their \
              earlier rows, and system.load_warnings shows how to remove them",
+            count,
             directory_literal(first)
         ),
     };
     let diagnostic = Diagnostic::from(Code::OVERWRITTEN_DIRECTORY).with_file(first);
+    let files = files.into_iter().map(|(name, description)| (name, description.text().to_owned())).collect();
     Ok(Some(Note { files, ..Note::new(diagnostic, text) }))
 }
 
@@ -334,7 +337,7 @@ fn finding(load: &Load, overwrite: &Overwrite) -> String {
     format!("directory {directory} seems rewritten: its loaded files are gone, but the table has their rows")
 }
 
-fn describe(load: &Load, overwrite: &Overwrite) -> Result<String> {
+fn describe(load: &Load, overwrite: &Overwrite) -> Result<Remedy> {
     let statements = revert_statements(load, overwrite)?;
     let remedy = if load.table.is_external() {
         "delete them with another engine".to_owned()
@@ -343,7 +346,11 @@ fn describe(load: &Load, overwrite: &Overwrite) -> Result<String> {
     } else {
         "run REVERT FILE … FORGET for its files that VERIFY shows as missing_in_stage".to_owned()
     };
-    Ok(format!("{} (ON_CHANGE = APPEND accepts that); to remove them, {remedy}", finding(load, overwrite)))
+    Ok(remedy!(
+        "{} (`ON_CHANGE = APPEND` accepts that); to remove them, {}",
+        finding(load, overwrite),
+        remedy
+    ))
 }
 
 /// One for each job that loaded the vanished files, because their names could fill any message.

@@ -12,7 +12,7 @@ use stevedore_state::ledger::StoreLedger;
 use stevedore_storage::{ListOptions, MarkerFiles};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::location::directory_of;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::{Load, SelectedFiles};
 
@@ -61,8 +61,10 @@ impl Reruns {
 
     /// The warning for a file that would add its rows to those of the superseded files.
     pub(super) fn note_for(&self, path: &str) -> Option<Note> {
-        let text = "its delivery was written again under new names, and the table has the rows of the earlier files (in a \
-                    strict table, ON_CHANGE = REPLACE replaces them, and APPEND keeps them)";
+        let text = remedy!(
+            "its delivery was written again under new names, and the table has the rows of the earlier files (in a \
+                    strict table, `ON_CHANGE = REPLACE` replaces them, and APPEND keeps them)"
+        );
         self.new_paths.contains(path).then(|| Note::new(Code::REWRITTEN_DELIVERY, text))
     }
 }

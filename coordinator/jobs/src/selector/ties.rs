@@ -2,7 +2,7 @@
 
 use stevedore_state::keyed::{self, KeyedDefinition};
 use stevedore_types::file_identity::OnChange;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::Load;
 
@@ -31,7 +31,9 @@ pub(super) fn check(load: &Load) -> Result<()> {
         return Err(Error::invalid(
             "FORCE would load rows twice, and a keyed table WITH TIES keeps both copies",
         )
-        .hint("add ON_CHANGE = REPLACE to reload the files in place, or ON_CHANGE = APPEND to keep both"));
+        .suggest(remedy!(
+            "add `ON_CHANGE = REPLACE` to reload the files in place, or `ON_CHANGE = APPEND` to keep both"
+        )));
     }
     if load.has_deliveries() && load.error_mode.takes_whole_files() && !rules.skips_deliveries {
         return Err(Error::invalid(

@@ -4,6 +4,7 @@
 //! existing table, the column's type shows what its values are.
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::remedy;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 
@@ -78,8 +79,12 @@ fn converted(note: &Note, format: &FormatOptions) -> Option<Note> {
     let (example, column) = (note.diagnostic.value.as_ref()?, note.diagnostic.column.as_ref()?);
     Some(Note::new(
         Diagnostic { code, ..note.diagnostic.clone() },
-        format!(
-            "values like {example} in column '{column}' are ambiguous, and are read with {option} = {value}"
+        remedy!(
+            "values like {} in column '{}' are ambiguous, and are read with `{} = {}`",
+            example,
+            column,
+            option,
+            value
         ),
     ))
 }

@@ -2,9 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::diagnostic::{Code, Diagnostic, Remedy};
 use stevedore_types::wording::first_quoted;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use crate::format::FormatOptions;
 use crate::report::{FileReport, FoundHeader};
@@ -16,10 +16,10 @@ const RAGGED_ROWS: &str = "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE";
 /// Maximum number of additional files that an error lists.
 const MAX_NAMED: usize = 3;
 
-enum Remedy {
-    Complete(String),
+enum Advice {
+    Complete(Remedy),
     /// The way to select the other files follows the text.
-    Select(String),
+    Select(Remedy),
 }
 
 /// Whether the files have a header, and how that is known.
@@ -64,12 +64,16 @@ pub(crate) fn reject_non_tabular(messages: &dyn Messages, files: &[FileReport]) 
             file.name,
             messages.with_options(&problem.text)
         ))
-        .with_file(&file.name));
+        .with_file(&file.name)
+        .with_remedies(&problem.diagnostic.remedies));
     }
     // A remedy for this file would not suit the others.
     let finding = file.finding().unwrap_or_default();
-    Err(Error::bad_data(format!("file '{}': {finding}", file.name))
-        .hint(format!("{SELECT_FILES} {}", selection(messages, &mismatched, &all))))
+    Err(Error::bad_data(format!("file '{}': {finding}", file.name)).suggest(remedy!(
+        "{} {}",
+        SELECT_FILES,
+        selection(messages, &mismatched, &all)
+    )))
 }
 
 /// Merges the formats of all files, ignoring files without records. Returns `None` if there are no files.
@@ -121,7 +125,7 @@ fn formats_differ(
         other.name,
         other.format.shown()
     ))
-    .hint(format!("{SEPARATELY} {}{together}", selection(messages, &mismatched, all)))
+    .suggest(remedy!("{} {}{}", SEPARATELY, selection(messages, &mismatched, all), together))
 }
 
 /// Fails if a file requires another value of `option` than `expected`, while some file `uses` the expected one.
@@ -142,7 +146,7 @@ pub(crate) fn require_agreement(
             let value = file.required(option).unwrap_or_default();
             (
                 format!("requires {option} {value}, but '{}' is read with {expected}", usual.name),
-                Remedy::Select(SEPARATELY.to_owned()),
+                Advice::Select(SEPARATELY.into()),
             )
         },
     )
@@ -155,9 +159,9 @@ pub(crate) fn reject_wider(messages: &dyn Messages, files: &[FileReport], column
         "file '{}' has {} fields, but the table has {columns} columns",
         file.name, file.field_count
     ))
-    .hint(format!(
-        "add columns to the table, or drop the last fields with {}",
-        messages.with_options(RAGGED_ROWS)
+    .suggest(translated(
+        messages,
+        remedy!("add columns to the table, or drop the last fields with `{}`", RAGGED_ROWS),
     )))
 }
 
@@ -171,9 +175,9 @@ pub(crate) fn reject_several_tables(files: &[FileReport], table: Option<&[String
             && 2 * names.iter().filter(|name| columns.contains(*name)).count()
                 <= names.len().min(columns.len())
         {
-            let message =
-                format!("file '{}': {note}, or SKIP_HEADER = {} to read the other", file.name, line - 1);
-            return Err(Error::bad_data(message).diagnosed(note.diagnostic.clone().with_file(&file.name)));
+            let other = remedy!("or `SKIP_HEADER = {}` to read the other", line - 1);
+            let error = Error::bad_data(format!("file '{}': {note}, {}", file.name, other.text()));
+            return Err(error.diagnosed(note.diagnostic.clone().with_file(&file.name).with_remedy(&other)));
         }
     }
     Ok(())
@@ -264,14 +268,14 @@ fn reject_mismatched(
     messages: &dyn Messages,
     all: &[&FileReport],
     mismatched: &[&FileReport],
-    describe: impl Fn(&FileReport) -> (String, Remedy),
+    describe: impl Fn(&FileReport) -> (String, Advice),
 ) -> Result<()> {
     let Some((file, others)) = mismatched.split_first() else { return Ok(()) };
     let (finding, remedy) = describe(file);
     let remedy = match remedy {
-        Remedy::Complete(text) => messages.with_options(&text),
-        Remedy::Select(text) => {
-            format!("{} {}", messages.with_options(&text), selection(messages, mismatched, all))
+        Advice::Complete(text) => translated(messages, text),
+        Advice::Select(text) => {
+            remedy!("{} {}", translated(messages, text), selection(messages, mismatched, all))
         }
     };
     let mut message = format!("the files differ: '{}' {finding}", file.name);
@@ -281,13 +285,22 @@ fn reject_mismatched(
     }
     let names: HashSet<&str> = mismatched.iter().map(|file| file.name.as_str()).collect();
     let usual = all.iter().find(|other| !names.contains(other.name.as_str())).unwrap_or(file);
-    Err(Error::bad_data(message).hint(remedy).diagnosed(mismatch(file, usual)))
+    Err(Error::bad_data(message).suggest(remedy).diagnosed(mismatch(file, usual)))
+}
+
+/// An interface with its own [`Messages::with_options`] takes text.
+fn translated(messages: &dyn Messages, remedy: Remedy) -> Remedy {
+    let text = messages.with_options(remedy.text());
+    if text == remedy.text() { remedy } else { text.into() }
 }
 
 /// How to select all files but the `mismatched` ones.
-fn selection(messages: &dyn Messages, mismatched: &[&FileReport], all: &[&FileReport]) -> String {
+fn selection(messages: &dyn Messages, mismatched: &[&FileReport], all: &[&FileReport]) -> Remedy {
     let mismatched_names: HashSet<&str> = mismatched.iter().map(|file| file.name.as_str()).collect();
-    messages.selection(mismatched, &filter_files(all, |file| !mismatched_names.contains(file.name.as_str())))
+    messages.selection_remedy(
+        mismatched,
+        &filter_files(all, |file| !mismatched_names.contains(file.name.as_str())),
+    )
 }
 
 fn filter_files<'f>(files: &[&'f FileReport], test: impl Fn(&FileReport) -> bool) -> Vec<&'f FileReport> {
@@ -302,7 +315,7 @@ fn text_files<'f>(
 ) -> Result<Vec<&'f FileReport>> {
     let files: Vec<&FileReport> = files.iter().collect();
     reject_mismatched(messages, &files, &filter_files(&files, |file| !file.format.kind.is_text()), |file| {
-        (format!("is {}, not {expected}", file.format.kind), Remedy::Select(SELECT_FILES.to_owned()))
+        (format!("is {}, not {expected}", file.format.kind), Advice::Select(SELECT_FILES.into()))
     })?;
     Ok(filter_files(&files, |file| file.field_count > 0))
 }
@@ -326,7 +339,7 @@ pub(crate) fn check_json(
                 let problem = file.finding().map(|finding| format!(": {finding}"));
                 (
                     format!("does not start with a JSON object{}", problem.unwrap_or_default()),
-                    Remedy::Select(SELECT_FILES.to_owned()),
+                    Advice::Select(SELECT_FILES.into()),
                 )
             },
         )?;
@@ -341,7 +354,10 @@ pub(crate) fn check_json(
                 reference.name,
                 reference.display_record()
             ),
-            Remedy::Select(format!("to load all into one table, create it first; otherwise {SELECT_FILES}")),
+            Advice::Select(remedy!(
+                "to load all into one table, create it first; otherwise {}",
+                SELECT_FILES
+            )),
         )
     })
 }
@@ -379,22 +395,26 @@ fn check_headers(
             && shares_name
             && expected.header != HeaderChoice::Stated(true)
         {
-            Remedy::Complete(
-                "if the first line of each file is its header, use PARSE_HEADER = TRUE".to_owned(),
-            )
+            Advice::Complete(remedy!(
+                "if the first line of each file is its header, use `PARSE_HEADER = TRUE`"
+            ))
         } else if file.field_count != reference.field_count {
-            Remedy::Select(format!(
-                "the files share no columns, or differ in title lines or delimiter: {SELECT_FILES}"
+            Advice::Select(remedy!(
+                "the files share no columns, or differ in title lines or delimiter: {}",
+                SELECT_FILES
             ))
         } else if expected.format.skipped_lines() != "0" {
-            Remedy::Select(format!("if it lacks the title or header of the others, {SEPARATELY}"))
+            Advice::Select(remedy!("if it lacks the title or header of the others, {}", SEPARATELY))
         } else if expected.header == HeaderChoice::Guessed(true) {
-            Remedy::Complete("if no file has a header, use PARSE_HEADER = FALSE; if only some have one, load the others separately with PARSE_HEADER = FALSE".to_owned())
+            Advice::Complete(remedy!(
+                "if no file has a header, use `PARSE_HEADER = FALSE`; if only some have one, load the others separately with `PARSE_HEADER = FALSE`"
+            ))
         } else {
-            let tables =
-                messages.tables_flag().map(|flag| format!("different tables can be loaded with {flag}; "));
-            Remedy::Complete(format!(
-                "if it has no header, load the other files first, then this one with PARSE_HEADER = FALSE; {}\
+            let tables = messages
+                .tables_flag()
+                .map(|flag| remedy!("different tables can be loaded with `{}`; ", flag));
+            Advice::Complete(remedy!(
+                "if it has no header, load the other files first, then this one with `PARSE_HEADER = FALSE`; {}\
                  parts of one file can be joined: cat PARTS | stevedore load - --into TABLE",
                 tables.unwrap_or_default()
             ))
@@ -430,7 +450,7 @@ fn check_rows(
         |_| {
             (
                 format!("does not look like a data file, unlike '{}'", reference.name),
-                Remedy::Select(SELECT_FILES.to_owned()),
+                Advice::Select(SELECT_FILES.into()),
             )
         },
     )?;
@@ -442,7 +462,7 @@ fn check_rows(
         |file| {
             (
                 format!("has {} title lines, the others have {skipped}", file.format.skipped_lines()),
-                Remedy::Select(SEPARATELY.to_owned()),
+                Advice::Select(SEPARATELY.into()),
             )
         },
     )?;
@@ -454,9 +474,9 @@ fn check_rows(
             |file| {
                 (
                     format!("has the header {}, the first files have none", file.display_record()),
-                    Remedy::Complete(
-                        "load it separately, or use PARSE_HEADER = FALSE if that line is a row".to_owned(),
-                    ),
+                    Advice::Complete(remedy!(
+                        "load it separately, or use `PARSE_HEADER = FALSE` if that line is a row"
+                    )),
                 )
             },
         )?;
@@ -472,15 +492,18 @@ fn check_rows(
                     file.field_count, reference.name, reference.field_count
                 ),
                 if is_change_file(file) {
-                    Remedy::Select(format!(
-                        "the change files of AWS DMS start each row with I, U or D, so {SEPARATELY}"
+                    Advice::Select(remedy!(
+                        "the change files of AWS DMS start each row with I, U or D, so {}",
+                        SEPARATELY
                     ))
                 } else if starts_alike(file, reference) {
-                    Remedy::Select(format!(
-                        "if fields were added at the end, load all with {RAGGED_ROWS}; otherwise {SEPARATELY}"
+                    Advice::Select(remedy!(
+                        "if fields were added at the end, load all with `{}`; otherwise {}",
+                        RAGGED_ROWS,
+                        SEPARATELY
                     ))
                 } else {
-                    Remedy::Select(SELECT_FILES.to_owned())
+                    Advice::Select(SELECT_FILES.into())
                 },
             )
         },

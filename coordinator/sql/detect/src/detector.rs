@@ -8,7 +8,7 @@ use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result, remedy};
 
 use crate::compare::{self, Expected, HeaderChoice};
 use crate::format::{FormatOptions, Header};
@@ -269,10 +269,10 @@ impl<'a, S: Source> FormatDetector<'a, S> {
         let text = self.request.format_options;
         if let Some(asked) = FormatOptions::parse(text, self.request.format)? {
             return match self.request.format.filter(|chosen| *chosen != asked.kind) {
-                Some(chosen) => Err(Error::invalid(format!(
-                    "--format-options has TYPE = {}, but --format is {chosen}",
-                    asked.kind
-                ))),
+                Some(chosen) => Err(Error::from_remedy(
+                    ErrorKind::InvalidInput,
+                    remedy!("`--format-options` has TYPE = {}, but `--format` is {}", asked.kind, chosen),
+                )),
                 None => Ok(Some(asked)),
             };
         }
@@ -309,9 +309,13 @@ impl<'a, S: Source> FormatDetector<'a, S> {
 
     fn check_header_flag(&self, kind: FormatKind) -> Result<()> {
         if self.request.header != Header::Auto && !kind.is_delimited() {
-            return Err(Error::invalid(format!(
-                "{kind} files have no header; --header is for CSV and TSV, fixed-width text and Excel"
-            )));
+            return Err(Error::from_remedy(
+                ErrorKind::InvalidInput,
+                remedy!(
+                    "{} files have no header; `--header` is for CSV and TSV, fixed-width text and Excel",
+                    kind
+                ),
+            ));
         }
         Ok(())
     }

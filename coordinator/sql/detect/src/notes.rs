@@ -1,6 +1,7 @@
 //! The notes about uncertain guesses, each with the option that overrides it.
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::remedy;
 
 use crate::compare::{HeaderChoice, mismatch};
 use crate::format::{FormatOptions, options};
@@ -23,11 +24,12 @@ pub(crate) fn guesses(
     {
         let option =
             format!("SKIP_HEADER = {}", format.skipped_lines().parse::<u64>().unwrap_or_default() + 1);
-        let text = format!(
-            "the first line ({}) matches no column of the table and is assumed to be a row; {option} skips it",
-            file.display_record()
+        let text = remedy!(
+            "the first line ({}) matches no column of the table and is assumed to be a row; `{}` skips it",
+            file.display_record(),
+            option
         );
-        notes.push(Note::new(Diagnostic::from(Code::HEADER_GUESS).with_option(option), text));
+        notes.push(Note::suggesting(Code::HEADER_GUESS, text));
     }
     let is_header_open = matches!(header, Some(HeaderChoice::Guessed(_)));
     for (file, note) in
@@ -88,13 +90,13 @@ pub(crate) fn few_shared_columns(
     })?;
     Some(Note::new(
         mismatch(other, first),
-        format!(
+        remedy!(
             "the columns of '{}' ({}) and '{}' ({}) mostly differ; if they are different tables, load them separately{}",
             first.name,
             first.display_record(),
             other.name,
             other.display_record(),
-            messages.tables_flag().map(|flag| format!(" or with {flag}")).unwrap_or_default()
+            messages.tables_flag().map(|flag| remedy!(" or with `{}`", flag)).unwrap_or_default()
         ),
     ))
 }

@@ -1,6 +1,6 @@
 //! What format detection needs from its caller.
 
-use stevedore_types::diagnostic::Note;
+use stevedore_types::diagnostic::{Note, Remedy};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 
@@ -27,6 +27,12 @@ pub trait Messages {
 
     /// How to select only the `kept` files. Completes "select them with …".
     fn selection(&self, odd: &[&FileReport], kept: &[&FileReport]) -> String;
+
+    /// [`Self::selection`] with its settings.
+    #[doc(hidden)]
+    fn selection_remedy(&self, odd: &[&FileReport], kept: &[&FileReport]) -> Remedy {
+        self.selection(odd, kept).into()
+    }
 }
 
 /// The files of a load.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use stevedore_state::jobs::LoadOptions;
-use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED};
+use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED, skipped_changed};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::remedy;
 
 use super::{CHANGED_UNDER_PURGE, NOW_EMPTY};
 
@@ -17,7 +18,6 @@ pub(super) const OF_REPLACED_TABLE: &str = "counted as new, although loaded into
                                  REVERT JOB removes the duplicates, and ALTER TABLE … ADOPT HISTORY prevents them)";
 pub(super) const DELIVERED_AGAIN: &str = "counted as a new delivery, although PURGE had not deleted the previous one (if it is a correction, \
                                REVERT FILE … OF JOB removes the earlier rows)";
-const UNREAD_PARTS: &str = "skipped, although the earlier load did not read all members or sheets (FORCE = TRUE ON_CHANGE = REPLACE loads another selection in its place)";
 
 #[derive(Default)]
 pub(super) struct Tallies {
@@ -52,10 +52,17 @@ impl Tallies {
             Some(OnChange::Skip) => Code::SKIPPED_CHANGE,
             _ => Code::CHANGED_FILE,
         };
+        let changed = Diagnostic::from(changed).with_option("ON_CHANGE = REPLACE");
+        let reload = remedy!(
+            "skipped, although the earlier load did not read all members or sheets (`FORCE = TRUE ON_CHANGE = REPLACE` loads \
+             another selection in its place)"
+        );
+        let unread =
+            Diagnostic::from(Code::UNSELECTED_PARTS).with_option("FORCE = TRUE").with_remedy(&reload);
         let all = [
             (&self.signed_again, Code::POSSIBLE_DUPLICATE.into(), SIGNED_AGAIN),
             (&self.partial, Code::SKIPPED_PARTIAL.into(), SKIPPED_PARTIAL),
-            (&self.changed, Diagnostic::from(changed).with_option("ON_CHANGE = REPLACE"), SKIPPED_CHANGED),
+            (&self.changed, changed.with_remedy(&skipped_changed()), SKIPPED_CHANGED),
             (&self.changed_under_purge, Code::CHANGED_FILE.into(), CHANGED_UNDER_PURGE),
             (&self.rejected, Code::SKIPPED_REJECTED.into(), rejected),
             (&self.reverted, Code::SKIPPED_REVERTED.into(), SKIPPED_REVERTED),
@@ -64,11 +71,7 @@ impl Tallies {
             (&self.of_replaced_table, Code::POSSIBLE_DUPLICATE.into(), OF_REPLACED_TABLE),
             (&self.forced, Code::RELOADED_FILE.into(), FORCED),
             (&self.delivered_again, Code::REUSED_NAME.into(), DELIVERED_AGAIN),
-            (
-                &self.unread_parts,
-                Diagnostic::from(Code::UNSELECTED_PARTS).with_option("FORCE = TRUE"),
-                UNREAD_PARTS,
-            ),
+            (&self.unread_parts, unread, reload.text()),
         ];
         let copied = self
             .copied

@@ -1,9 +1,9 @@
 //! Recognizes the files of change data capture tools by their fields.
 
-use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{ChangeFormat, FormatKind};
 use stevedore_types::schema::Column;
+use stevedore_types::{Result, remedy};
 
 use super::Planner;
 use crate::{FormatOptions, Messages, join_options};
@@ -92,10 +92,12 @@ impl Planner<'_> {
             && let Some(producer) = stored_envelope(columns)
         {
             let option = format!("{OPTION} = {producer}");
-            let text = format!(
-                "the files look like {producer} change files; to read their order and deletes, load them into a new table with {option}"
+            let text = remedy!(
+                "the files look like {} change files; to read their order and deletes, load them into a new table with `{}`",
+                producer,
+                option
             );
-            self.warn(Note::new(Code::FORMAT_GUESS, text).with_option(option));
+            self.warn(Note::suggesting(Code::FORMAT_GUESS, text));
         }
     }
 }

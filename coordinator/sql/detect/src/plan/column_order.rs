@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use stevedore_types::schema::Column;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::{MAX_FILES, Planner};
 use crate::compare::mismatch;
@@ -19,7 +19,10 @@ pub(super) async fn check(files: &Planner<'_>, detected: &Detected, known: &[Col
         let by_name = format.clone().without("SKIP_HEADER").or("SKIP_HEADER", &titles.to_string());
         let reports = files.sample(Some(&by_name.with_header(Header::Yes)), MAX_FILES).await?;
         check_skipped_headers(files, &with_several_fields(&reports), known).map_err(|error| {
-            error.hint(format!("select fewer files or, to match columns by name, use SKIP_HEADER = {titles} PARSE_HEADER = TRUE"))
+            error.suggest(remedy!(
+                "select fewer files or, to match columns by name, use `SKIP_HEADER = {} PARSE_HEADER = TRUE`",
+                titles
+            ))
         })?;
     }
     if format.has_option("PARSE_HEADER") {
@@ -91,6 +94,8 @@ fn check_first_rows(files: &[&FileReport]) -> Result<()> {
             first.name, file.name
         ))
         .diagnosed(mismatch(file, first))
-        .hint("load them separately or, if their columns are in the same order, use PARSE_HEADER = FALSE")),
+        .suggest(remedy!(
+            "load them separately or, if their columns are in the same order, use `PARSE_HEADER = FALSE`"
+        ))),
     }
 }

@@ -2,7 +2,7 @@
 
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, ErrorKind, Result, remedy};
 
 use super::Audience;
 
@@ -22,14 +22,20 @@ impl ColumnTypes {
             let mut rest = list.as_str();
             loop {
                 let (name, after) = rest.split_once('=').ok_or_else(|| {
-                    Error::invalid(format!(
-                        "invalid {argument} '{list}': expected COLUMN=TYPE, such as zip=VARCHAR"
-                    ))
+                    Error::from_remedy(
+                        ErrorKind::InvalidInput,
+                        remedy!(
+                            "invalid `{}` '{}': expected COLUMN=TYPE, such as zip=VARCHAR",
+                            argument,
+                            list
+                        ),
+                    )
                 })?;
                 let (ty, after) = after.split_at(type_end(after));
                 let name = name.trim().trim_matches('"');
                 let ty = SqlType::parse(ty.trim()).map_err(|error| {
-                    error.without_position().context(format!("{argument} for column '{name}'"))
+                    let context = remedy!("`{}` for column '{}'", argument, name);
+                    error.without_position().context(context.text()).with_remedy(&context)
                 })?;
                 columns.retain(|column| !column.has_name(name));
                 columns.push(Column::new(name, ty));
@@ -47,10 +53,10 @@ impl ColumnTypes {
         for stated in &self.columns {
             let Some(column) = columns.iter_mut().find(|column| column.has_name(&stated.name)) else {
                 let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
-                return Err(Error::invalid(format!(
-                    "{} names the unknown column '{}'",
-                    self.argument, stated.name
-                ))
+                return Err(Error::from_remedy(
+                    ErrorKind::InvalidInput,
+                    remedy!("`{}` names the unknown column '{}'", self.argument, stated.name),
+                )
                 .hint(format!("the columns are: {}", names.join(", "))));
             };
             column.ty.clone_from(&stated.ty);

@@ -1,7 +1,7 @@
 //! Runs format detection on the files of a plan.
 
 use futures::{StreamExt, TryStreamExt};
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::{Code, Note, Remedy};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -109,9 +109,13 @@ impl Messages for Planner<'_> {
     }
 
     fn selection(&self, odd: &[&FileReport], kept: &[&FileReport]) -> String {
+        self.selection_remedy(odd, kept).text().to_owned()
+    }
+
+    fn selection_remedy(&self, odd: &[&FileReport], kept: &[&FileReport]) -> Remedy {
         self.findings().mismatch = odd.first().zip(kept.first()).map(|(odd, kept)| mismatch(odd, kept));
         match self.request.audience {
-            Audience::Sql => exclusion::for_sql(&self.request.files, &self.listing, odd, kept),
+            Audience::Sql => exclusion::for_sql(&self.request.files, &self.listing, odd, kept).into(),
             Audience::Cli => exclusion::for_cli(odd, kept),
         }
     }

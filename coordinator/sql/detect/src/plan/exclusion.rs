@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use stevedore_types::diagnostic::Remedy;
+use stevedore_types::remedy;
+
 use super::files::{escaped, extension, file_type};
 use super::{Choice, Files, Listing};
 use crate::{FileReport, member_pattern, name_patterns};
@@ -44,8 +47,8 @@ fn pattern_without(files: &Files, listing: &Listing, odd: &[&str], kept: &[&str]
     name_patterns(odd, &names)
 }
 
-pub(super) fn for_cli(odd: &[&FileReport], kept: &[&FileReport]) -> String {
-    format!("a glob, or add {}", member_pattern(odd, kept).unwrap_or_else(|| exclude_flags(odd, kept)))
+pub(super) fn for_cli(odd: &[&FileReport], kept: &[&FileReport]) -> Remedy {
+    remedy!("a glob, or add `{}`", member_pattern(odd, kept).unwrap_or_else(|| exclude_flags(odd, kept)))
 }
 
 fn exclude_flags(odd: &[&FileReport], kept: &[&FileReport]) -> String {

@@ -5,7 +5,7 @@ use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use super::{Depth, Planner, infer_columns};
 use crate::notes::suggested;
@@ -108,8 +108,8 @@ impl Planner<'_> {
             .with_option("DECIMAL_SEPARATOR = ','");
         let finding = format!("later records have ambiguous numbers like 1.840 in column '{name}'");
         if !has_comma && ambiguous.len() == fractional {
-            return Err(Error::bad_data(finding).diagnosed(diagnostic).hint(
-                "use DECIMAL_SEPARATOR = ',' if the point separates thousands, and otherwise DECIMAL_SEPARATOR = '.'",
+            return Err(Error::bad_data(finding).diagnosed(diagnostic).suggest(
+                remedy!("use `DECIMAL_SEPARATOR = ','` if the point separates thousands, and otherwise `DECIMAL_SEPARATOR = '.'`"),
             ));
         }
         let reading = if has_comma { "thousands separator" } else { "decimal point" };

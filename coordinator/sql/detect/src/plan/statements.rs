@@ -3,13 +3,13 @@
 use serde::{Deserialize, Serialize};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
-use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::OnWarning;
 use stevedore_types::schema::Column;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Result, remedy};
 
 use super::Files;
 use crate::feed::{Columns, Feed};
@@ -135,10 +135,12 @@ impl Plan {
         if let Some(option) = option.filter(|_| on_warning.is_strict) {
             let default = FileFormat::defaults(self.format.kind).option_text(option);
             let guess = self.format.get(option).unwrap_or(&default);
-            let hint = format!(
-                "a strict table accepts no guess, so nothing was loaded; to confirm this one, use {option} = {guess}"
+            let hint = remedy!(
+                "a strict table accepts no guess, so nothing was loaded; to confirm this one, use `{} = {}`",
+                option,
+                guess
             );
-            return Err(on_warning.abort_error(note).hint(hint));
+            return Err(on_warning.abort_error(note).suggest(hint));
         }
         Err(on_warning
             .abort_error(note)
