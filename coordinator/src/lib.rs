@@ -50,4 +50,6 @@ pub mod tables {
 #[doc(hidden)]
 pub use stevedore_jobs::keyed::refresh_pending;
 #[doc(hidden)]
+pub use stevedore_jobs::selector::ClientFacts;
+#[doc(hidden)]
 pub use stevedore_pipes::labels::hide_pipe_names_in_metrics;

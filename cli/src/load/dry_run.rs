@@ -5,16 +5,19 @@ use std::io::Write;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
 use arrow::datatypes::DataType;
 use futures::{StreamExt, TryStreamExt};
+use stevedore_coordinator::ClientFacts;
 use stevedore_sql::load::plan::{Files, Layout, Plan};
+use stevedore_sql::quote::literal;
 use stevedore_storage::skipped_changed;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Remedies;
 use stevedore_types::file_identity::OnChange;
 
 use super::changes::changed_error;
+use super::older_servers::lacks_client_facts;
 use super::remedies::{client_text, render_text};
 use super::upload::Ready;
-use super::{Load, print_diagnosed, print_note, rows_of};
+use super::{Load, client_facts, print_diagnosed, print_note, rows_of};
 use crate::client::Client;
 use crate::shell::{self, Format, Options};
 
@@ -53,8 +56,7 @@ impl DryRun<'_> {
                 .query(&format!("SELECT name, size FROM list_stage({files}) ORDER BY name"))
                 .await;
         }
-        let batches =
-            self.client.query(&format!("EXPLAIN {}", self.plan.copy(self.files, Layout::OneLine))).await?;
+        let batches = self.explain_copy().await?;
         if self.load.on_change == Some(OnChange::Error) {
             for row in rows_of(&batches)? {
                 if let [section, name, status, ..] = row.as_slice()
@@ -66,6 +68,21 @@ impl DryRun<'_> {
             }
         }
         Ok(batches)
+    }
+
+    async fn explain_copy(&self) -> Result<Vec<RecordBatch>> {
+        let sql = format!("EXPLAIN {}", self.plan.copy(self.files, Layout::OneLine));
+        if let Some(facts) = client_facts::setting(self.load, self.ready).await? {
+            match self
+                .client
+                .query(&format!("SETTINGS ({} = {}) {sql}", ClientFacts::SETTING, literal(&facts)))
+                .await
+            {
+                Err(error) if lacks_client_facts(&error) => {}
+                explained => return explained,
+            }
+        }
+        self.client.query(&sql).await
     }
 
     async fn print_errors(&self, out: &mut (dyn Write + Send)) -> Result<()> {

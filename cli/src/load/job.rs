@@ -3,8 +3,10 @@
 //! The server drives a job from its record alone, so a lost connection does not mean that the load failed. The client
 //! reconnects, and only the outcome that the server reports counts.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use stevedore_coordinator::ClientFacts;
 use stevedore_coordinator::api::job_service::TRANSACTION;
 use stevedore_proto::v1::{self, JobPhase};
 use stevedore_status::error_of_status;
@@ -12,6 +14,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 
 use super::interrupt::Interrupt;
+use super::older_servers::lacks_client_facts;
 use super::{changes, remedies};
 use crate::client::Client;
 use crate::{shell, transcript};
@@ -29,6 +32,8 @@ pub(super) struct Request<'a> {
     /// The idempotency key, which lets a retry find the job of the first request.
     pub(super) key: &'a str,
     pub(super) transaction: Option<&'a str>,
+    /// The value of [`ClientFacts::SETTING`].
+    pub(super) facts: Option<String>,
 }
 
 fn in_transaction<T>(message: T, transaction: Option<&str>) -> Result<tonic::Request<T>> {
@@ -46,8 +51,11 @@ fn in_transaction<T>(message: T, transaction: Option<&str>) -> Result<tonic::Req
 /// The statement's error, in which case no job exists. Outcome unknown, if no server responds.
 pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<(String, bool)> {
     let started = Instant::now();
+    let mut settings =
+        HashMap::from_iter(request.facts.clone().map(|facts| (ClientFacts::SETTING.to_owned(), facts)));
     loop {
         let message = v1::SubmitJobRequest {
+            settings: settings.clone(),
             sql: request.sql.to_owned(),
             idempotency_key: request.key.to_owned(),
             ..Default::default()
@@ -57,6 +65,7 @@ pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<(St
             Ok(answer) => {
                 return Ok((answer.get_ref().job_id.clone(), answer.metadata().contains_key(TRANSACTION)));
             }
+            Err(error) if !settings.is_empty() && lacks_client_facts(&error) => settings.clear(),
             Err(error) if !is_lost(&error) => return Err(error),
             // A retry with the same key refers to the same job, whatever happened to the first request.
             Err(_) if started.elapsed() < TIMEOUT => sleep(RETRY).await,

@@ -82,7 +82,7 @@ fn status_in(history: &BTreeSet<String>, file: &v1::LocalFile) -> LocalFileStatu
     }
 }
 
-pub(super) async fn uploads_in_history(client: &Client, table: &str) -> Result<BTreeSet<String>> {
+async fn uploads_in_history(client: &Client, table: &str) -> Result<BTreeSet<String>> {
     let sql = format!(
         "SELECT file_name FROM copy_history({}, result_limit => {HISTORY}) \
          WHERE status IN ('loaded', 'partially_loaded') AND file_name LIKE '{UPLOAD_FOLDER}%'",

@@ -8,6 +8,7 @@
 //! one transaction. Errors are those of the statements, without positions, since the user did not write the SQL.
 
 mod changes;
+mod client_facts;
 mod database;
 mod dry_run;
 pub(crate) mod environment;
@@ -22,7 +23,6 @@ mod links;
 mod loaded_files;
 mod manifest;
 pub(crate) mod older_servers;
-mod overwrites;
 mod plan;
 mod rejects;
 mod rejects_file;

@@ -1,5 +1,6 @@
 //! Reads the frozen texts of older releases: their tables, and the errors with which they refuse newer features.
 
+use stevedore_coordinator::ClientFacts;
 use stevedore_sql::load::plan::{TableDescription, table_from_rows};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::edition::Edition;
@@ -31,6 +32,12 @@ pub(super) fn lacks(error: &Error, word: &str) -> bool {
     error.has_code(&Code::FEATURE_LEVEL)
         || matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported)
             && error.message().contains(word)
+}
+
+/// Up to 0.6.0.
+pub(super) fn lacks_client_facts(error: &Error) -> bool {
+    error.kind() == ErrorKind::InvalidInput
+        && error.message().contains(&format!("unknown setting '{}'", ClientFacts::SETTING))
 }
 
 /// Up to 0.6.0. `edition` is what the refused statement has asked for.

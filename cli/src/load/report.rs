@@ -13,6 +13,7 @@ use arrow::array::{Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use futures::StreamExt;
 use serde_json::json;
+use stevedore_coordinator::engine::monitor::fate_from_wire;
 use stevedore_proto::v1;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Remedies;
@@ -182,7 +183,7 @@ impl Report<'_> {
         let skipped = self.job.skipped.iter().map(|(reason, count)| (reason, *count));
         let mut counts: BTreeMap<FileFate, u64> = BTreeMap::new();
         for (status, count) in read.chain(skipped).filter(|(_, count)| *count > 0) {
-            let fate = FileFate::from_job_status(status);
+            let fate = fate_from_wire(status);
             if let Some(fate @ (FileFate::Pending | FileFate::PartiallyLoaded | FileFate::Held)) = fate {
                 *counts.entry(fate).or_default() += count;
             }

@@ -81,8 +81,6 @@ pub(super) struct Ready {
     replacing: FileTally,
     /// Changed files that are appended by default, because their earlier version was uploaded too.
     pub(super) reloaded: Vec<String>,
-    /// The warnings about directories whose loaded files are gone.
-    pub(super) overwrites: Vec<Note>,
     /// The files in `names`, as they were looked up in the ledger.
     pub(super) sent: Vec<v1::LocalFile>,
 }
@@ -315,12 +313,7 @@ impl Ready {
             self.skipped_changed.noted(changed, skipped_changed(), str::to_owned),
             self.skipped_reverted.noted(Code::SKIPPED_REVERTED, SKIPPED_REVERTED, str::to_owned),
         ];
-        self.reloaded
-            .iter()
-            .map(reloaded)
-            .chain(others.into_iter().flatten())
-            .chain(self.overwrites.clone())
-            .collect()
+        self.reloaded.iter().map(reloaded).chain(others.into_iter().flatten()).collect()
     }
 
     /// The uploaded files, for use in statements.

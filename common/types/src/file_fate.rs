@@ -31,17 +31,4 @@ impl FileFate {
     pub fn as_str(self) -> &'static str {
         self.into()
     }
-
-    /// The state in which a job leaves a file, from the name of its status or skip reason on the wire.
-    pub fn from_job_status(status: &str) -> Option<Self> {
-        match status {
-            "pending" | "claimed" | "over_max_files" => Some(Self::Pending),
-            "loaded" | "already_loaded" => Some(Self::Loaded),
-            "partially_loaded" => Some(Self::PartiallyLoaded),
-            "empty" => Some(Self::Empty),
-            "failed" | "rejected" | "changed" => Some(Self::Held),
-            "reverted" => Some(Self::Removed),
-            _ => None,
-        }
-    }
 }

@@ -24,7 +24,6 @@ const PLAN_CODES: &[Code] = &[
     Code::NOT_TABULAR,
     Code::NULL_MARKER,
     Code::OTHER_SHEETS,
-    Code::OVERWRITTEN_DIRECTORY,
     Code::POSSIBLE_DUPLICATE,
     Code::POSSIBLE_TOTAL,
     Code::RECORD_PATH,

@@ -75,6 +75,7 @@ def test_a_strict_replacement_refuses_a_copy(server, connection, database, folde
     loads.loaded("--strict", path="a.csv")
     error = loads.failed("--replace")
     assert "in the same load" in error
+    assert "held for duplicate_content" in loads.load("--replace", "--dry-run").stdout
     assert "--replace loads them again" not in error
     loads.loaded("--replace", "--exclude", "a.csv")
     assert len(loads.rows()) == 2
@@ -108,6 +109,26 @@ def test_an_overwritten_directory_is_reported_with_its_revert(
         loads.sql(statement)
     wait_for(lambda: not loads.sql(problems))
     assert [row[0] for row in loads.rows()] == [3]
+
+
+@pytest.mark.parametrize("uploads", [False, True])
+@pytest.mark.parametrize("directory", ["month=2/", "2/"])
+def test_edition_2_holds_an_overwritten_directory_until_it_is_replaced(
+    server, connection, database, folder, tmp_path, uploads, directory
+):
+    loads = Loads(server, connection, database, (tmp_path if uploads else folder) / database)
+    other = directory.replace("2", "1")
+    loads.write({f"{directory}part-a.csv": csv([1]), f"{directory}part-b.csv": csv([2]), f"{directory}_SUCCESS": ""})
+    loads.write({f"{other}part-a.csv": csv([9]), f"{other}_SUCCESS": ""})
+    loads.loaded("--edition", "2")
+    for path in loads.folder.rglob("*.csv"):
+        path.unlink()
+    loads.write({f"{directory}part-c.csv": csv([1]), f"{directory}part-d.csv": csv([3])})
+    assert "held for overwritten_directory" in loads.load("--dry-run").stdout
+    assert "--on-change replace" in loads.failed()
+    assert [row[0] for row in loads.rows()] == [1, 2, 9]
+    loads.loaded("--on-change", "replace")
+    assert [row[0] for row in loads.rows()] == [1, 3, 9]
 
 
 def test_a_replacement_can_add_columns(loads):

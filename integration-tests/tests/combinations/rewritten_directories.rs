@@ -1,5 +1,7 @@
 //! Directories whose loaded files are replaced by files of other names.
 
+use std::ops::RangeInclusive;
+
 use stevedore_integration_tests::objectstore::Operation;
 use stevedore_integration_tests::site::Site;
 
@@ -35,6 +37,91 @@ async fn a_strict_pipe_loads_the_new_file_and_its_problem_ends_with_the_revert()
     site.run(revert_in(&site.run(query).await[0]["cause"])).await;
     assert_eq!(site.ids().await, [1, 2, 3]);
     site.advance_until("the problem ends", async || site.run(query).await.is_empty()).await;
+}
+
+/// A pipe into a table of edition 2, whose partition `month=2/` is then emptied. Another one expires.
+async fn emptied_partition(options: &str) -> Site {
+    let site = Site::start().await;
+    site.run("CREATE OR REPLACE TABLE t (id INT, month INT) EDITION = 2").await;
+    site.put("month=1/a.csv", ids_file(1..=1));
+    site.put("month=2/a.csv", ids_file(2..=2));
+    site.put("month=2/b.csv", ids_file(10..=39));
+    site.pipe(options).await;
+    site.run("REMOVE @s").await;
+    site
+}
+
+fn ids_file(ids: RangeInclusive<u32>) -> String {
+    ids.fold("id\n".to_owned(), |text, id| format!("{text}{id}\n"))
+}
+
+async fn answer(site: &Site, number: u32) {
+    let query = format!("SELECT statements FROM system.fixes WHERE answer_number = {number}");
+    site.advance_until("the fix is known", async || !site.run(&query).await.is_empty()).await;
+    for sql in site.run(&query).await[0]["statements"].split(';').filter(|sql| !sql.trim().is_empty()) {
+        site.run(sql).await;
+    }
+    site.advance_until("the files load", async || site.pipe_files().await.is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edition_2_asks_whether_new_files_replace_the_vanished_ones() {
+    for (number, kept) in [(1, 0), (2, 31)] {
+        let site = emptied_partition("").await;
+        site.put("month=2/c.csv", ids_file(10..=40));
+        site.put("month=3/a.csv", ids_file(50..=50));
+        site.settle().await;
+        assert_eq!(site.pipe_files().await, ["month=2/c.csv: failed"]);
+        assert_eq!(site.ids().await.len(), 33);
+        let problems = site.run("SELECT remedy FROM system.problems WHERE code = 'files_failed'").await;
+        assert_contains(&problems[0]["remedy"], "ON_CHANGE = REPLACE");
+
+        answer(&site, number).await;
+        assert_eq!(site.ids().await.len(), 33 + kept, "{number}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_with_other_keys_is_replaced_only_after_a_question() {
+    let site = emptied_partition("ON_CHANGE = REPLACE").await;
+    site.put("month=2/c.csv", ids_file(100..=129));
+    site.settle().await;
+    assert_eq!(site.ids().await.len(), 32);
+
+    answer(&site, 1).await;
+    assert_eq!(site.ids().await, Vec::from_iter([1].into_iter().chain(100..=129)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rewritten_file_is_no_copy_and_a_bad_one_replaces_nothing() {
+    let site = Site::start().await;
+    site.run("CREATE OR REPLACE TABLE t (id INT, month INT) EDITION = 2").await;
+    site.put("month=1/a.csv", ids_file(1..=1));
+    site.put("month=1/b.csv", ids_file(2..=2));
+    site.put("month=2/a.csv", ids_file(3..=3));
+    site.run(COPY).await;
+    site.run("REMOVE @s").await;
+    site.put("month=1/c.csv", ids_file(1..=1));
+    site.put("month=2/c.csv", "id\nthree\n");
+    assert_contains(site.try_run(COPY).await.unwrap_err(), "held for overwritten_directory");
+
+    site.run(&format!("{COPY} ON_CHANGE = REPLACE ON_ERROR = SKIP_FILE")).await;
+    assert_eq!(site.ids().await, [1, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_is_sent_again_does_not_replace_an_inbox() {
+    let site = Site::start().await;
+    site.run("CREATE OR REPLACE TABLE t (id INT) EDITION = 2").await;
+    let copy = format!("{COPY} ON_CHANGE = REPLACE");
+    site.put("a.csv", ids_file(1..=1));
+    site.put("b.csv", ids_file(2..=3));
+    site.run(&copy).await;
+    site.run("REMOVE @s").await;
+    site.put("c.csv", ids_file(2..=4));
+    site.run(&copy).await;
+    assert_eq!(site.ids().await, [1, 2, 2, 3, 3, 4]);
+    assert_eq!(warnings(&site).await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

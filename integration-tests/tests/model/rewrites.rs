@@ -1,6 +1,7 @@
 //! A producer that adds, overwrites and expires partitions, beside an inbox and a directory with a retention period.
 //!
 //! Exactly the overwritten directories must be reported, and the reported statements must leave the rows that the producer means.
+//! In edition 2, an overwritten partition is held instead, until the first answer has set ON_CHANGE = REPLACE.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::site::{Site, create_pipe};
 
 const STEPS: u32 = 24;
-const COPY: &str = "COPY INTO t FROM @s HIVE_PARTITIONING = FALSE";
+const COPY: &str =
+    "COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV PARSE_HEADER = FALSE) HIVE_PARTITIONING = FALSE";
 /// Its name does not show that it is overwritten.
 const EXPORT: &str = "export/";
 
@@ -33,6 +35,9 @@ enum Step {
 struct Model {
     site: Site,
     is_piped: bool,
+    has_edition: bool,
+    /// The question of edition 2 has been answered.
+    replaces: bool,
     /// The files in the store, oldest first, by directory.
     files: BTreeMap<String, Vec<String>>,
     /// The ids that belong in the table, by directory.
@@ -42,12 +47,16 @@ struct Model {
 }
 
 impl Model {
-    async fn start(is_piped: bool) -> Self {
+    async fn start(is_piped: bool, has_edition: bool) -> Self {
         let site = Site::start().await;
+        if has_edition {
+            site.run("ALTER TABLE t SET OPTIONS (EDITION = 2)").await;
+        }
         if is_piped {
             site.run(&create_pipe("", COPY)).await;
         }
-        Self { site, is_piped, files: BTreeMap::new(), ids: BTreeMap::new(), last_number: 0, warnings: 0 }
+        let (files, ids) = Default::default();
+        Self { site, is_piped, has_edition, replaces: false, files, ids, last_number: 0, warnings: 0 }
     }
 
     /// Writes a file with the `repeated` ids and a new one.
@@ -103,16 +112,41 @@ impl Model {
         false
     }
 
-    async fn load_and_check(&mut self, has_overwritten: bool) {
+    /// Checks that the load is held and changes no row, and follows the first answer.
+    async fn answer(&mut self) {
+        let site = &self.site;
+        let before = site.ids().await;
+        if self.is_piped {
+            let query = "SELECT statements FROM system.fixes WHERE answer_number = 1";
+            site.settle().await;
+            site.advance_until("the fix is known", async || !site.run(query).await.is_empty()).await;
+            assert_eq!(site.ids().await, before);
+            site.run(&site.run(query).await[0]["statements"]).await;
+            site.advance_until("the files load", async || site.pipe_files().await.is_empty()).await;
+        } else {
+            let error = site.try_run(COPY).await.unwrap_err().to_string();
+            assert!(error.contains("held for overwritten_directory"), "{error}");
+            assert_eq!(site.ids().await, before);
+        }
+        self.replaces = true;
+    }
+
+    async fn load_and_check(&mut self, step: Step, has_overwritten: bool) {
+        let is_replaced = has_overwritten && self.has_edition && matches!(step, Step::OverwritePartition);
+        if is_replaced && !self.replaces {
+            self.answer().await;
+        }
         if self.is_piped {
             self.site.settle().await;
+        } else if self.replaces {
+            self.site.run(&format!("{COPY} ON_CHANGE = REPLACE")).await;
         } else {
             self.site.run(COPY).await;
         }
         let query =
             "SELECT message FROM system.load_warnings WHERE code = 'overwritten_directory' ORDER BY time";
         let warnings = self.site.run(query).await.split_off(self.warnings);
-        assert_eq!(warnings.len(), usize::from(has_overwritten), "{warnings:?}");
+        assert_eq!(warnings.len(), usize::from(has_overwritten && !is_replaced), "{warnings:?}");
         self.warnings += warnings.len();
         for warning in warnings {
             let (_, remedy) = warning["message"].split_once(", run ").unwrap();
@@ -140,14 +174,14 @@ async fn only_overwritten_directories_are_reported() {
         Rotate,
         Restart,
     ];
-    for seed in seed()..seed() + number("STEVEDORE_MODEL_SEEDS", 2) {
+    for seed in seed()..seed() + number("STEVEDORE_MODEL_SEEDS", 4) {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut model = Model::start(seed % 2 == 0).await;
+        let mut model = Model::start(seed % 2 == 0, seed % 4 >= 2).await;
         for number in 0..STEPS {
             let step = *steps.choose(&mut random).unwrap();
             println!("seed {seed}, step {number}: {step:?}");
             let has_overwritten = model.take(step, &mut random).await;
-            model.load_and_check(has_overwritten).await;
+            model.load_and_check(step, has_overwritten).await;
         }
     }
 }

@@ -43,7 +43,7 @@ use super::sources::{LocalSources, Sources};
 use super::tables::empty;
 use super::upload::{Ready, Uploads};
 use super::{
-    Load, blocking, database, is_external, job, manifest, older_servers, plan, print_diagnosed,
+    Load, blocking, client_facts, database, is_external, job, manifest, older_servers, plan, print_diagnosed,
     print_message, print_note, rejects_file, remedies, rows_of,
 };
 use crate::client::Client;
@@ -585,6 +585,7 @@ impl<'a> Work<'a> {
         }
         self.uploads.confirm(ready, self.table).await?;
         self.check_settled().await?;
+        let facts = client_facts::setting(self.load, ready).await?;
         let replacement = match self.load.replace && !self.created.load(Ordering::Relaxed) {
             true => Some(Replacement::begin(self.client, self.table).await?),
             false => None,
@@ -592,7 +593,7 @@ impl<'a> Work<'a> {
         let transaction =
             replacement.as_ref().map(Replacement::transaction).or_else(|| self.load.transaction.clone());
         let (job_id, has_joined) =
-            match (self.submit(plan, files, transaction.as_deref()).await, &replacement) {
+            match (self.submit(plan, files, facts, transaction.as_deref()).await, &replacement) {
                 (Err(error), Some(replacement)) => return Err(replacement.roll_back(error).await),
                 (submitted, _) => submitted?,
             };
@@ -630,14 +631,20 @@ impl<'a> Work<'a> {
     }
 
     /// Returns the job's id, and whether it has joined the transaction.
-    async fn submit(&self, plan: &Plan, files: &Files, transaction: Option<&str>) -> Result<(String, bool)> {
+    async fn submit(
+        &self,
+        plan: &Plan,
+        files: &Files,
+        facts: Option<String>,
+        transaction: Option<&str>,
+    ) -> Result<(String, bool)> {
         let own_key = Uuid::new_v4().to_string();
         let (key, mark) = match &self.load.idempotency_key {
             Some(key) => (key, self.mark()),
             None => (&own_key, String::new()),
         };
         let sql = format!("{mark}{}", plan.copy(files, Layout::OneLine));
-        match job::submit(self.client, &job::Request { sql: &sql, key, transaction }).await {
+        match job::submit(self.client, &job::Request { sql: &sql, key, transaction, facts }).await {
             // Another load with this key submitted its job first.
             Err(error) if error.kind() == ErrorKind::Conflict => match self.known_job().await? {
                 Some(job) => Ok((job.job_id, false)),

@@ -16,7 +16,7 @@ use crate::load::remedies::client_text;
 use crate::load::selection::Exclusions;
 use crate::load::sources::{LocalSources, Sources, StageFiles, stage_path};
 use crate::load::upload::{Ready, Sending};
-use crate::load::{blocking, job, links, overwrites, rows_of};
+use crate::load::{blocking, job, links, rows_of};
 use crate::local_files::LocalFile;
 use crate::source::format_of;
 use crate::transfer::Progress;
@@ -75,12 +75,7 @@ impl Work<'_> {
                         keyed.check_folder(&sending).await?;
                     }
                 }
-                let (files, mut ready) = self.send(&sending, exists, shown).await?;
-                if exists && self.keyed.is_none() {
-                    ready.overwrites =
-                        overwrites::check(self.client, self.load, self.table, &ready.sent).await?;
-                }
-                Ok((files, ready))
+                self.send(&sending, exists, shown).await
             }
             (Sources::Input, Some(input)) => {
                 self.send(std::slice::from_ref(input.sending()), exists, shown).await

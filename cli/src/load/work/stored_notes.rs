@@ -47,5 +47,5 @@ pub(super) fn of_upload(ready: &Ready, load: &Load) -> Vec<Note> {
     let code = if load.on_change.is_some() { Code::SKIPPED_CHANGE } else { Code::CHANGED_FILE };
     let changed = ready.skipped_changed.noted(code, skipped_changed(), str::to_owned);
     let reverted = ready.skipped_reverted.noted(Code::SKIPPED_REVERTED, SKIPPED_REVERTED, str::to_owned);
-    reloaded.chain(changed).chain(reverted).chain(ready.overwrites.clone()).collect()
+    reloaded.chain(changed).chain(reverted).collect()
 }

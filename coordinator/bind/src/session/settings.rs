@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use stevedore_cluster::null_order;
+use stevedore_jobs::selector::ClientFacts;
 use stevedore_jobs::statement_timeout;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result, scan_optimizations};
@@ -160,7 +161,7 @@ pub fn not_inherited_by_task(session: &BTreeMap<String, String>, task: &[(String
 
 /// Checks that a session may set this value; `None` resets to the default. Databend tuning settings accept any value.
 pub fn check(name: &str, value: Option<&str>) -> Result<()> {
-    if only_tunes(name) {
+    if only_tunes(name) || name == ClientFacts::SETTING {
         return Ok(());
     }
     let setting = SETTINGS.iter().find(|setting| setting.name == name).ok_or_else(|| {

@@ -1,5 +1,6 @@
 //! The current state of the files that one load has listed. Later loads and REVERT can have changed it since.
 
+use serde::Deserialize;
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, SkipReason};
 use stevedore_state::ledger::{LoadId, TableLedger};
@@ -8,6 +9,26 @@ use stevedore_types::Result;
 use stevedore_types::file_fate::FileFate;
 
 use super::{Event, recorded};
+
+/// The state in which a committed job leaves a file, from the name of its status or skip reason on the wire.
+#[doc(hidden)]
+pub fn fate_from_wire(name: &str) -> Option<FileFate> {
+    let name = serde_json::Value::from(name);
+    match FileStatusKind::deserialize(&name) {
+        Ok(status) => Some(fate_when_committed(status)),
+        Err(_) => SkipReason::deserialize(&name).ok().map(fate_when_skipped),
+    }
+}
+
+fn fate_when_committed(status: FileStatusKind) -> FileFate {
+    match status {
+        FileStatusKind::Pending => FileFate::Pending,
+        FileStatusKind::Loaded => FileFate::Loaded,
+        FileStatusKind::PartiallyLoaded => FileFate::PartiallyLoaded,
+        FileStatusKind::Failed => FileFate::Held,
+        FileStatusKind::Empty => FileFate::Empty,
+    }
+}
 
 fn fate_when_skipped(reason: SkipReason) -> FileFate {
     match reason {
@@ -36,17 +57,12 @@ impl<'a> LoadFates<'a> {
 
     /// If the load has committed the file's rows, the state is that of those rows, whatever other versions have loaded since.
     pub(crate) fn of_claimed(&self, file: &FileStatus) -> Result<FileFate> {
-        let is_committed = self.job.phase.is_committed();
-        let fate = match file.status {
-            FileStatusKind::Loaded if is_committed => return self.unless_removed(file, FileFate::Loaded),
-            FileStatusKind::PartiallyLoaded if is_committed => {
-                return self.unless_removed(file, FileFate::PartiallyLoaded);
+        let fate = match fate_when_committed(file.status) {
+            fate @ (FileFate::Loaded | FileFate::PartiallyLoaded) if self.job.phase.is_committed() => {
+                return self.unless_removed(file, fate);
             }
-            FileStatusKind::Pending | FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => {
-                FileFate::Pending
-            }
-            FileStatusKind::Failed => FileFate::Held,
-            FileStatusKind::Empty => FileFate::Empty,
+            FileFate::Loaded | FileFate::PartiallyLoaded => FileFate::Pending,
+            fate => fate,
         };
         let Some(other) = self.latest_result(&file.path)? else { return Ok(fate) };
         Ok(if other.supersedes(Some(&file.version), self.is_later(&other)) {
@@ -83,18 +99,5 @@ impl<'a> LoadFates<'a> {
 
     fn is_later(&self, event: &Event) -> bool {
         event.on_ms > self.job.created_on_ms
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn clients_derive_the_same_states_from_the_reasons_on_the_wire() {
-        use SkipReason::{AlreadyLoaded, Changed, Claimed, Empty, OverMaxFiles, Rejected, Reverted};
-        for reason in [AlreadyLoaded, Changed, Claimed, Empty, OverMaxFiles, Rejected, Reverted] {
-            assert_eq!(FileFate::from_job_status(reason.as_str()), Some(fate_when_skipped(reason)));
-        }
     }
 }

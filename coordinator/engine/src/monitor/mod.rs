@@ -40,6 +40,8 @@ use stevedore_tables::stores::Stores;
 use stevedore_types::Error;
 
 use crate::core::Engine;
+#[doc(hidden)]
+pub use crate::file_events::fates::fate_from_wire;
 use crate::listing::Listings;
 
 /// Converts milliseconds since 1970.

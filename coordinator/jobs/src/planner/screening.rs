@@ -37,6 +37,9 @@ use super::plan::CopyPlan;
 use super::readiness::Readiness;
 use super::source_ledger::SourceLedger;
 
+/// The setting in which `stevedore load` describes its files. It does not affect their rows.
+pub(crate) const CLIENT_FACTS: &str = "__client_facts";
+
 /// The note for files whose new version has no records under ON_CHANGE = REPLACE.
 pub const NOW_EMPTY: &str =
     "not replaced because the new version is empty (REVERT FILE removes the old rows)";
@@ -79,6 +82,7 @@ pub(crate) fn fingerprint_with(
     // It changes with the table's rows, and loading those must not make rejected files count as new.
     let mut settings = settings.clone();
     PlanOptions::update(&mut settings, |options| options.load_rules.removes_padding = false)?;
+    settings.remove(CLIENT_FACTS);
     let options =
         (case_sensitive, disable_variant_check, lossless, on_error, evolution, source.folder_columns);
     // With schema evolution, a load writes all columns, including those that it adds.

@@ -69,6 +69,10 @@ pub(super) async fn check(
 /// Whether a load with FORCE appends to a table whose rows its transaction has deleted, as in `stevedore load --replace`. FORCE
 /// then only brings back files whose rows are gone, and does not ask for two copies of them.
 fn replaces_all_rows(load: &Load) -> Result<bool> {
+    // A dry run deletes nothing, and a released client states no facts.
+    if load.client_facts()?.replaces_all_rows {
+        return Ok(true);
+    }
     let (Some(transaction), Some(OnChange::Append)) = (load.transaction, load.options.on_change) else {
         return Ok(false);
     };

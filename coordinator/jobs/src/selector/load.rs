@@ -15,6 +15,7 @@ use stevedore_types::load_rules::LoadRules;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
+use super::ClientFacts;
 use crate::planner::plan::CopyPlan;
 use crate::planner::row_sample::RowSampler;
 use crate::planner::screening;
@@ -76,6 +77,13 @@ impl Load {
             transaction: spec.transaction,
             reader,
         })
+    }
+
+    pub(super) fn client_facts(&self) -> Result<ClientFacts> {
+        match &self.reader {
+            Some(reader) => ClientFacts::from_settings(&reader.plan.settings),
+            None => Ok(ClientFacts::default()),
+        }
     }
 
     pub(super) fn job(&self) -> Option<JobId> {

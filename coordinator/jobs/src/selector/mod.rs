@@ -5,6 +5,7 @@
 //! those two steps, where it reaches every route.
 
 pub(crate) mod claims;
+mod client_facts;
 mod contents;
 pub(crate) mod duplicates;
 mod listing;
@@ -33,6 +34,7 @@ use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::FileIndex;
 use stevedore_types::{Error, Result};
 
+pub use self::client_facts::ClientFacts;
 use self::load::SelectedFiles;
 pub use self::load::{Load, Purpose, Reader};
 use self::overwrites::Action;

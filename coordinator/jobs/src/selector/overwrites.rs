@@ -23,7 +23,7 @@ use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
 use stevedore_types::location::{directory_of, is_in_partition, job_marker_of};
-use stevedore_types::uploaded_file::UPLOAD_FOLDER;
+use stevedore_types::uploaded_file::{UPLOAD_FOLDER, split_upload_path, upload_prefix};
 use stevedore_types::{ErrorKind, Result, quote, remedy};
 
 use super::{Load, SelectedFiles, Selector};
@@ -54,6 +54,33 @@ struct Directory {
     /// The paths of the job's files.
     new_paths: BTreeSet<String>,
     new_bytes: u64,
+    /// For uploads: the client's directory. `prefix` then has the uploads of others too.
+    local: Option<String>,
+}
+
+impl Directory {
+    fn new(prefix: &str, first_file: &JobFile, local: Option<&String>) -> Self {
+        Self {
+            prefix: prefix.to_owned(),
+            first_file: FileEntry { path: first_file.path.clone(), version: first_file.version.clone() },
+            new_paths: BTreeSet::new(),
+            new_bytes: 0,
+            local: local.cloned(),
+        }
+    }
+
+    /// The name that the user knows for one of its files.
+    fn name_of(&self, source: &ResolvedSource, path: &str) -> String {
+        let local_path = self.local.as_ref().and_then(|local| local_path(local, path));
+        local_path.unwrap_or_else(|| source.name_of(path).to_owned())
+    }
+}
+
+/// The file of an upload, if it came from the local `directory`. The upload's path has only a hash of that.
+fn local_path(directory: &str, upload: &str) -> Option<String> {
+    let (prefix, name) = split_upload_path(upload)?;
+    let path = format!("{directory}{name}");
+    if upload_prefix(&path) == prefix { Some(path) } else { None }
 }
 
 pub(super) struct Overwrite {
@@ -214,6 +241,9 @@ impl<'a> Check<'a> {
 
     /// `None` if the directory has no earlier files, or still has one of them, or is an inbox.
     async fn examine(&self, directory: Directory) -> Result<Option<Overwrite>> {
+        if directory.local.is_some() {
+            return self.examine_uploads(directory).await;
+        }
         let oldest = self.earlier_loads(&directory, MAX_REPLACED_FILES + 1).await?;
         let Some(first_path) = oldest.keys().next() else { return Ok(None) };
         let is_partition = is_in_partition(&directory.first_file.path);
@@ -236,6 +266,22 @@ impl<'a> Check<'a> {
             return Ok(None);
         }
         Ok(Some(Overwrite { directory, gone, is_dataset, action: self.action(is_dataset) }))
+    }
+
+    /// The client has found no other files in the directory, so all that were uploaded from it earlier are gone.
+    async fn examine_uploads(&self, directory: Directory) -> Result<Option<Overwrite>> {
+        let view = self.load.replica.local();
+        let ledger = StoreLedger::of_uploads(&*view, &self.table)?;
+        let action = self.action(true);
+        blocking(move || {
+            let gone = earlier_uploads(&*view, &ledger, &directory)?;
+            Ok(if gone.is_empty() {
+                None
+            } else {
+                Some(Overwrite { directory, gone, is_dataset: true, action })
+            })
+        })
+        .await?
     }
 
     async fn earlier_loads(&self, directory: &Directory, limit: usize) -> Result<BTreeMap<String, LoadedBy>> {
@@ -313,8 +359,8 @@ pub(super) fn warning(selector: &Selector<'_>, overwrites: Vec<Overwrite>) -> Re
         // A copy repeats rows without being a sign of an overwrite.
         let lacks_sign = !overwrite.is_dataset && selector.held.contains_key(&first_file.path);
         if !lacks_sign && !new_paths.iter().all(|path| selector.held.contains_key(path)) {
-            let gone = overwrite.gone.keys().next().map_or("", |path| load.source.name_of(path));
-            files.push((gone.to_owned(), describe(load, overwrite)?));
+            let gone = overwrite.gone.keys().next().unwrap_or(&first_file.path);
+            files.push((overwrite.directory.name_of(&load.source, gone), describe(load, overwrite)?));
         }
     }
     let Some((first, description)) = files.first() else { return Ok(None) };
@@ -333,7 +379,7 @@ pub(super) fn warning(selector: &Selector<'_>, overwrites: Vec<Overwrite>) -> Re
 }
 
 fn finding(load: &Load, overwrite: &Overwrite) -> String {
-    let directory = directory_literal(load.source.name_of(&overwrite.directory.first_file.path));
+    let directory = directory_literal(&overwrite.directory.name_of(&load.source, &overwrite.successor()));
     format!("directory {directory} seems rewritten: its loaded files are gone, but the table has their rows")
 }
 
@@ -353,10 +399,18 @@ fn describe(load: &Load, overwrite: &Overwrite) -> Result<Remedy> {
     ))
 }
 
-/// One for each job that loaded the vanished files, because their names could fill any message.
+/// One for each job that loaded the vanished files, because their names could fill any message. Uploads have no directory to name.
 fn revert_statements(load: &Load, overwrite: &Overwrite) -> Result<BTreeSet<String>> {
     let view = &*load.replica.local();
     let table = quote::qualified(load.reader.iter().flat_map(|reader| reader.table_name.splitn(2, '.')));
+    if overwrite.directory.local.is_some() {
+        let paths = overwrite
+            .gone
+            .keys()
+            .map(|path| quote::literal(&overwrite.directory.name_of(&load.source, path)));
+        let paths = Vec::from_iter(BTreeSet::from_iter(paths)).join(", ");
+        return Ok(BTreeSet::from([format!("REVERT FILE {paths} IN {table} FORGET")]));
+    }
     let by_job: BTreeMap<JobId, &String> =
         overwrite.gone.iter().map(|(path, load)| (load.job, path)).collect();
     let mut statements = BTreeSet::new();
@@ -383,32 +437,38 @@ fn is_inbox(earlier: &BTreeMap<String, LoadedBy>, directory: &Directory) -> bool
     earlier.len() > MAX_REPLACED_FILES && earlier_bytes > directory.new_bytes.saturating_mul(MAX_SHRINKAGE)
 }
 
-/// The directories of the files that the load will read, unless they are intact. Only its client can see those of an upload.
+/// The directories of the files that the load will read, unless they are intact. Those of uploads are known only if the client
+/// reports them as new.
 async fn directories_of(selector: &Selector<'_>, files: &SelectedFiles) -> Result<Vec<Directory>> {
     let prefix = selector.load.source.prefix.as_str();
+    let mut by_partition: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for local in selector.load.client_facts()?.new_directories {
+        by_partition.entry(directory_of(&upload_prefix(&local)).to_owned()).or_default().push(local);
+    }
     let mut directories: BTreeMap<String, Directory> = BTreeMap::new();
     let mut after = None;
     for _ in 0..MAX_JOB_FILES / PAGE {
         let page = files.page(&*selector.load.replica.local(), after, PAGE)?;
         let Some((last, _)) = page.last() else { break };
         after = Some(*last);
-        for (_, JobFile { path, version, .. }) in page {
-            let own = directory_of(&path);
-            if path.starts_with(UPLOAD_FOLDER)
-                || selector.intact_directories.contains(own)
-                || selector.is_held(&path)?
-            {
+        for (_, file) in page {
+            let own = directory_of(&file.path);
+            let local = by_partition
+                .get(own)
+                .into_iter()
+                .flatten()
+                .find(|local| local_path(local, &file.path).is_some());
+            let is_intact = file.path.starts_with(UPLOAD_FOLDER) || selector.intact_directories.contains(own);
+            if local.is_none() && is_intact || selector.is_held(&file.path)? {
                 continue;
             }
-            let is_cut_by_prefix = prefix.len() > own.len() && path.starts_with(prefix);
-            let directory = directories.entry(own.to_owned()).or_insert_with(|| Directory {
-                prefix: if is_cut_by_prefix { prefix } else { own }.to_owned(),
-                first_file: FileEntry { path: path.clone(), version: version.clone() },
-                new_paths: BTreeSet::new(),
-                new_bytes: 0,
-            });
-            directory.new_bytes += version.size;
-            directory.new_paths.insert(path);
+            let is_cut_by_prefix =
+                local.is_none() && prefix.len() > own.len() && file.path.starts_with(prefix);
+            let directory = directories
+                .entry(local.map_or(own, String::as_str).to_owned())
+                .or_insert_with(|| Directory::new(if is_cut_by_prefix { prefix } else { own }, &file, local));
+            directory.new_bytes += file.version.size;
+            directory.new_paths.insert(file.path);
         }
         tokio::task::yield_now().await;
     }
@@ -446,6 +506,27 @@ fn earlier_loads(
         }
         after = Some(path);
     }
+    Ok(loads)
+}
+
+/// The uploads from a local directory whose rows belong in the table, other than earlier versions of its new files. Blocks.
+fn earlier_uploads(
+    view: &dyn ReadView,
+    ledger: &StoreLedger,
+    directory: &Directory,
+) -> Result<BTreeMap<String, LoadedBy>> {
+    let local = directory.local.as_deref().unwrap_or_default();
+    let new_files: HashSet<String> =
+        directory.new_paths.iter().filter_map(|path| local_path(local, path)).collect();
+    let mut loads = BTreeMap::new();
+    ledger.visit_paths(view, &directory.prefix, &mut |path| {
+        if local_path(local, path).is_some_and(|file| !new_files.contains(&file))
+            && let Some(load) = latest_live(&ledger.loads(view, path)?)
+        {
+            loads.insert(path.to_owned(), load.by.clone());
+        }
+        Ok(())
+    })?;
     Ok(loads)
 }
 
