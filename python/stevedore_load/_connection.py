@@ -8,7 +8,7 @@ import subprocess
 import time
 import uuid
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, TypeAlias
 
@@ -17,18 +17,19 @@ from adbc_driver_manager import Error as DriverError
 
 from . import _server
 from ._address import reject_directory
+from ._conversion import Target, convert_frame, convert_records
 from ._dbapi import AdbcDelegate
 from ._errors import StevedoreError, of_driver, of_program
-from ._events import FROM_PYTHON, read_events
+from ._events import FROM_PYTHON, Event, read_events
 from ._file_queries import FileCursor, hold_files
-from ._frames import Frame, as_parquet
+from ._frames import Frame
 from ._guesses import explain_guesses, hint_for_frame
 from ._progress import show_progress
-from ._records import Records, read_records
+from ._records import Records
 from ._report import Loaded, issue_warnings, report_of
 from ._result import Result
 from ._session import ignored_state, inherited_options
-from ._sources import FileSource, FrameSource, RecordSource, Sources, classify, to_paths
+from ._sources import FileSource, FrameSource, Sources, classify, to_paths
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -154,8 +155,11 @@ class Connection(AdbcDelegate):
 
         Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
         is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
-        rows replace those that were loaded under the name. A list or generator of dicts counts as a data frame.
+        rows replace those that were loaded under the name.
         With `replace=True`, the new rows replace all rows of the table.
+
+        A list or generator of dicts, or of pages of dicts, repeats like a data frame. In edition 2, it loads like an
+        NDJSON file, but Decimal, datetime and bytes keep their types.
 
         With `tables="{table}.csv"` and `into="shop.{table}"`, a directory loads into several tables, each in its own
         commit. If some fail, the others still load, and the error has `tables` and `failed_tables`.
@@ -191,7 +195,8 @@ class Connection(AdbcDelegate):
             return self._run_load(options, flags, source.paths, subprocess.DEVNULL, use_session)
         if tables is not None:
             raise ValueError("tables is for directories, not for data frames")
-        if format is not None or format_options is not None or header is not None:
+        is_frame = isinstance(source, FrameSource)
+        if format is not None or header is not None or (format_options is not None and is_frame):
             raise ValueError("format, format_options and header are for files, not for data frames")
         if name is None and on_change is not None:
             raise ValueError("on_change needs name, which identifies the earlier version of a data frame")
@@ -200,12 +205,23 @@ class Connection(AdbcDelegate):
         if name == "":
             raise ValueError("name is empty: give the data frame a name, or omit the argument")
         # Names break ties in a keyed table, so a later frame gets a greater one.
-        options |= {"--format": "parquet", "--name": name or f"frame-{time.time_ns()}-{uuid.uuid4()}"}
-        if name is None:
+        options["--name"] = name or f"frame-{time.time_ns()}-{uuid.uuid4()}"
+        is_named = name is not None
+        if not is_named:
             flags.append("--sorts-last")
-        with _convert(source, identify=name is not None) as (file, content_ids):
-            flags += [f"--content-id={content_id}" for content_id in content_ids]
-            return self._run_load(options, flags, ["-"], file, use_session)
+        if isinstance(source, FrameSource):
+            conversion = convert_frame(source.frame, identify=is_named)
+        else:
+            target = self._describe_target(options, flags, use_session)
+            conversion = convert_records(source.records, target, identify=is_named, format_options=format_options)
+        with conversion as converted:
+            options |= {"--format": converted.format, "--format-options": converted.format_options}
+            flags += [f"--content-id={content_id}" for content_id in converted.content_ids]
+            return self._run_load(options, flags, ["-"], converted.file, use_session)
+
+    def _describe_target(self, options: dict[str, str | None], flags: list[str], use_session: bool | None) -> Target:
+        result, _ = self._run_command(options, [*flags, "--describe-target"], ["-"], subprocess.DEVNULL, use_session)
+        return Target(**result["target"])
 
     def _run_load(
         self,
@@ -215,6 +231,19 @@ class Connection(AdbcDelegate):
         stdin: int | IO[bytes],
         use_session: bool | None,
     ) -> Loaded:
+        result, advice = self._run_command(options, flags, sources, stdin, use_session)
+        issue_warnings(result, advice)
+        return report_of(result, advice, str(options["--into"]), "--dry-run" in flags)
+
+    def _run_command(
+        self,
+        options: dict[str, str | None],
+        flags: list[str],
+        sources: list[str],
+        stdin: int | IO[bytes],
+        use_session: bool | None,
+    ) -> tuple[Event, list[str]]:
+        """Returns the result of `stevedore load`, and advice about the session. Raises the command's error."""
         session = self._session_options()
         options = options | {"--transaction": session.get("transaction_id")}
         given = {name: value for name, value in options.items() if value is not None}
@@ -238,16 +267,14 @@ class Connection(AdbcDelegate):
         ):
             printed, errors = process.communicate()
         result = next(read_events([printed]), {})
-        is_dry_run = "--dry-run" in flags
         if not result.get("ok"):
-            error = of_program(result, errors, "load_failed", is_dry_run)
+            error = of_program(result, errors, "load_failed", "--dry-run" in flags)
             if not result:
                 error.kind = "invalid_input" if process.returncode == USAGE_ERROR else "outcome_unknown"
             if error.tables:
                 issue_warnings(result, advice)
             raise error
-        issue_warnings(result, advice)
-        return report_of(result, advice, given["--into"], is_dry_run)
+        return result, advice
 
     def _session_options(self) -> dict[str, str]:
         """Empty without a usable session, without which a load can still run."""
@@ -355,21 +382,6 @@ def _password(environment: dict[str, str]) -> str:
 
 def _columns(names: str | Sequence[str] | None) -> str | None:
     return names if names is None or isinstance(names, str) else ",".join(names)
-
-
-@contextmanager
-def _convert(source: FrameSource | RecordSource, *, identify: bool) -> Iterator[tuple[IO[bytes], list[str]]]:
-    """Yields the rows as a Parquet file, and its content ids."""
-    frame: object
-    with ExitStack() as stack:
-        if isinstance(source, RecordSource):
-            with show_progress("reading dicts") as progress:
-                frame = stack.enter_context(read_records(progress.count_rows(source.records)))
-        else:
-            frame = source.frame
-        with show_progress("converting to Parquet") as progress:
-            converted = stack.enter_context(as_parquet(frame, identify=identify, on_rows=progress.add_rows))
-        yield converted
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Converts dicts to Arrow batches, with types that fit the values of all rows.
+"""Converts dicts to Arrow batches, with types that fit the values of all rows, as tables of edition 1 expect.
 
 pyarrow 27 cannot do that itself: `Table.from_pylist` drops the keys that the first row lacks, and `array` cuts off the
 time of a datetime that follows a date. The rows wait in a temporary file until the last one has settled the types.
@@ -9,20 +9,19 @@ import pickle
 import sys
 import tempfile
 import uuid
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from decimal import Decimal
 from enum import Enum
-from itertools import islice
 from typing import IO, Any, TypeAlias
 
 import pyarrow as pa
 
 from ._errors import StevedoreError
 
-Records: TypeAlias = Iterable[Mapping[str, Any]]
-"""Rows as dicts, in a list, a generator or any other iterable."""
+Records: TypeAlias = Iterable[Mapping[str, Any]] | Iterable[Sequence[Mapping[str, Any]]]
+"""Rows as dicts, or pages of them, in a list, a generator or any other iterable."""
 
 _CHUNK_ROWS = 8192
 _MAX_DECIMAL_DIGITS = 38
@@ -71,18 +70,20 @@ _ARROW_TYPES = {
 _WIDER_THAN_INTEGER = (_Kind.FLOAT, _Kind.DECIMAL)
 
 
-class _BadValue(Exception):
+class BadValue(Exception):
     """Its arguments are a message and a hint."""
 
 
-class _Field:
+class Field:
     """Infers the type of a row, a column or a nested field from its values."""
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, max_keys: int = sys.maxsize) -> None:
         self._path = path
+        self._max_keys = max_keys
         self._kind: _Kind | None = None
-        self._children: dict[str, _Field] = {}
+        self._children: dict[str, Field] = {}
         self._scale = 0
+        self._whole_digits = 0
         self._exceeds_bigint = False
 
     def add(self, value: object) -> object:
@@ -99,13 +100,13 @@ class _Field:
             self._widen(_Kind.LIST)
             element = self._element()
             return [element.add(item) for item in value]
-        if _is_pandas_null(value):
+        if is_pandas_null(value):
             return None
         if isinstance(value, datetime.datetime):
             is_aware = value.utcoffset() is not None
             self._widen(_Kind.AWARE_DATETIME if is_aware else _Kind.NAIVE_DATETIME)
             return value.astimezone(datetime.timezone.utc) if is_aware else value
-        return self.add(self._to_builtin(value))
+        return self.add(to_builtin(value, self._path))
 
     def arrow_type(self) -> pa.DataType:
         if self._kind is _Kind.DICT:
@@ -127,42 +128,49 @@ class _Field:
         elif isinstance(value, Decimal):
             exponent = value.as_tuple().exponent
             if not isinstance(exponent, int) or -exponent > _MAX_DECIMAL_DIGITS:
-                raise _BadValue(f"field '{self._path}' has {value}, which no DECIMAL can hold", "use float or None")
+                raise BadValue(f"field '{self._path}' has {value}, which no DECIMAL can hold", "use float or None")
             self._scale = max(self._scale, -exponent)
+            self._whole_digits = max(self._whole_digits, value.adjusted() + 1 if value else 0)
+            if self._whole_digits + self._scale > _MAX_DECIMAL_DIGITS:
+                message = f"field '{self._path}' needs more than {_MAX_DECIMAL_DIGITS} digits with {value}"
+                raise BadValue(message, "round its values, or use float")
 
     def _widen(self, kind: _Kind) -> None:
         if kind is self._kind or (kind is _Kind.INTEGER and self._kind in _WIDER_THAN_INTEGER):
             return
         if self._kind is not None and not (self._kind is _Kind.INTEGER and kind in _WIDER_THAN_INTEGER):
             message = f"field '{self._path}' mixes {self._kind.value} and {kind.value}"
-            raise _BadValue(message, "convert its values to one type, and use None for a missing value")
+            raise BadValue(message, "convert its values to one type, and use None for a missing value")
         self._kind = kind
 
-    def _field(self, key: object) -> "_Field":
+    def _field(self, key: object) -> "Field":
         if not isinstance(key, str):
-            raise _BadValue(f"the key {key!r} is not a string", "convert the keys with str()")
+            raise BadValue(f"the key {key!r} is not a string", "convert the keys with str()")
         if key not in self._children:
-            self._children[key] = _Field(f"{self._path}.{key}" if self._path else key)
+            if len(self._children) == self._max_keys:
+                raise BadValue(f"field '{self._path}' has too many keys", "use json.dumps")
+            self._children[key] = Field(f"{self._path}.{key}" if self._path else key, self._max_keys)
         return self._children[key]
 
-    def _element(self) -> "_Field":
+    def _element(self) -> "Field":
         if not self._children:
-            self._children[""] = _Field(f"{self._path}[]")
+            self._children[""] = Field(f"{self._path}[]", self._max_keys)
         return self._children[""]
 
-    def _to_builtin(self, value: object) -> object:
-        """Converts NumPy's values and subclasses of built-in types, among others."""
-        if isinstance(value, (uuid.UUID, datetime.time)):
-            return str(value)
-        if isinstance(value, datetime.timedelta):
-            return datetime.timedelta(value.days, value.seconds, value.microseconds)
-        with suppress(pa.ArrowException, OverflowError, TypeError):
-            scalar = pa.scalar(value)
-            # An interval would become a list of three numbers.
-            if not pa.types.is_interval(scalar.type):
-                return scalar.as_py()
-        message = f"field '{self._path}' has a value of type {type(value).__name__}, which cannot be loaded"
-        raise _BadValue(message, "convert it to a built-in type, such as str")
+
+def to_builtin(value: object, path: str) -> object:
+    """Converts NumPy's values and subclasses of built-in types, among others."""
+    if isinstance(value, (uuid.UUID, datetime.time)):
+        return str(value)
+    if isinstance(value, datetime.timedelta):
+        return datetime.timedelta(value.days, value.seconds, value.microseconds)
+    with suppress(pa.ArrowException, OverflowError, TypeError):
+        scalar = pa.scalar(value)
+        # An interval would become a list of three numbers.
+        if not pa.types.is_interval(scalar.type):
+            return scalar.as_py()
+    message = f"field '{path}' has a value of type {type(value).__name__}, which cannot be loaded"
+    raise BadValue(message, "convert it to a built-in type, such as str")
 
 
 @dataclass(frozen=True)
@@ -176,28 +184,49 @@ class RecordBatches:
         return self.batches
 
 
+class RecordSpool:
+    """Keeps records in a file, and infers their types."""
+
+    def __init__(self, file: IO[bytes], max_keys: int = sys.maxsize) -> None:
+        self._file = file
+        self._row = Field("", max_keys)
+        self._chunk: list[object] = []
+        self._stored_chunks = 0
+
+    def add(self, record: Mapping[Any, object]) -> None:
+        if len(self._chunk) == _CHUNK_ROWS:
+            self._store_chunk()
+        self._chunk.append(self._row.add(record))
+
+    def finish(self) -> RecordBatches:
+        self._store_chunk()
+        self._file.seek(0)
+        schema = pa.schema(list(self._row.arrow_type()))
+        return RecordBatches(schema, (_read_batch(self._file, schema) for _ in range(self._stored_chunks)))
+
+    def _store_chunk(self) -> None:
+        pickle.dump(self._chunk, self._file)
+        self._chunk = []
+        self._stored_chunks += 1
+
+
 @contextmanager
 def read_records(records: Iterable[object]) -> Iterator[RecordBatches]:
-    """Consumes all records first. An exception of their generator is raised unchanged."""
-    row = _Field("")
-    copies = _copy_records(records, row)
+    """Consumes all records first."""
     with tempfile.TemporaryFile(prefix="stevedore-records-") as file:
-        chunks = 0
-        while chunk := list(islice(copies, _CHUNK_ROWS)):
-            pickle.dump(chunk, file)
-            chunks += 1
-        file.seek(0)
-        schema = pa.schema(list(row.arrow_type()))
-        yield RecordBatches(schema, (_read_batch(file, schema) for _ in range(chunks)))
+        spool = RecordSpool(file)
+        consume_records(records, spool.add)
+        yield spool.finish()
 
 
-def _copy_records(records: Iterable[object], row: _Field) -> Iterator[object]:
+def consume_records(records: Iterable[object], add: Callable[[Mapping[Any, object]], None]) -> None:
+    """Gives a `BadValue` its row number. An exception of the records' generator is raised unchanged."""
     for number, record in enumerate(records, start=1):
         try:
             if not isinstance(record, Mapping):
-                raise _BadValue(f"expected a dict, not {type(record).__name__}", "pass a dict for every row")
-            yield row.add(record)
-        except _BadValue as error:
+                raise BadValue(f"expected a dict, not {type(record).__name__}", "pass a dict for every row")
+            add(record)
+        except BadValue as error:
             message, hint = error.args
             raise StevedoreError("invalid_input", f"row {number}: {message}", hint, line=number) from None
 
@@ -214,6 +243,6 @@ def _read_batch(file: IO[bytes], schema: pa.Schema) -> pa.RecordBatch:
     return pa.RecordBatch.from_arrays(columns, schema=schema)
 
 
-def _is_pandas_null(value: object) -> bool:
+def is_pandas_null(value: object) -> bool:
     pandas = sys.modules.get("pandas")
     return pandas is not None and (value is pandas.NA or value is pandas.NaT)

@@ -2,7 +2,7 @@
 
 import io
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain, islice
 from typing import TypeAlias
@@ -41,7 +41,7 @@ def classify(source: object) -> FileSource | FrameSource | RecordSource:
         raise TypeError("cannot load several frames: load each into its table, or a workbook with tables='{table}'")
     if isinstance(source, Mapping) and source and all(map(_is_column_name, source)):
         raise TypeError("cannot load a dict: pass [row] for one row, or pyarrow.table(columns) for columns")
-    items = iter(source)
+    items = _flatten_pages(source)
     head = list(islice(items, 1))
     if not head:
         error = StevedoreError("load_failed", "there are no files or rows to load", "skip the call if that is expected")
@@ -52,6 +52,14 @@ def classify(source: object) -> FileSource | FrameSource | RecordSource:
     if isinstance(head[0], Mapping):
         return RecordSource(chain(head, items))
     return FileSource(to_paths(chain(head, items)))
+
+
+def _flatten_pages(items: Iterable[object]) -> Iterator[object]:
+    for item in items:
+        if isinstance(item, (list, tuple)) and (not item or isinstance(item[0], Mapping)):
+            yield from item
+        else:
+            yield item
 
 
 def to_paths(files: object) -> list[str]:

@@ -159,6 +159,9 @@ pub(super) struct LoadArgs {
     /// For the Python module: extend --name so that a keyed table orders it after the loaded files.
     #[arg(long, hide = true, requires = "name")]
     sorts_last: bool,
+    /// For the Python module: report the table's edition and columns, and load nothing.
+    #[arg(long, hide = true, requires = "json")]
+    describe_target: bool,
     /// For the Python module: the open transaction of its connection.
     #[arg(long, hide = true, conflicts_with = "watch")]
     transaction: Option<String>,
@@ -219,7 +222,9 @@ impl LoadArgs {
     async fn dispatch(&self, client: &Client, load: &Load, out: &mut (dyn Write + Send)) -> Result<()> {
         let options = Options::default();
         let outputs = self.server.own_directories().chain(self.rejects.clone()).collect();
-        if let Some(pattern) = self.tables.clone() {
+        if self.describe_target {
+            load::target_description::report(client, load).await
+        } else if let Some(pattern) = self.tables.clone() {
             let request = TablesRequest { pattern, max_tables: self.max_tables, outputs };
             tables::run(client, load, &request, &options, out).await
         } else if self.watch {

@@ -36,6 +36,7 @@ pub(crate) mod session;
 mod sources;
 mod table_options;
 pub(crate) mod tables;
+pub(crate) mod target_description;
 mod upload;
 pub(crate) mod watch;
 mod work;
@@ -55,7 +56,7 @@ use sha2::{Digest, Sha256};
 pub use stevedore_sql::load::Header;
 use stevedore_sql::load::Request;
 pub(crate) use stevedore_sql::load::join_options;
-use stevedore_sql::load::plan::{Audience, ColumnTypes};
+use stevedore_sql::load::plan::{Audience, ColumnTypes, TableDescription};
 use stevedore_sql::quote;
 use stevedore_types::diagnostic::{Diagnostic, Note};
 use stevedore_types::edition::Edition;
@@ -179,7 +180,12 @@ impl Load {
     /// A SQL comment that distinguishes different requests with the same key. The statement cannot, because stage names differ
     /// on every run.
     fn mark(&self) -> String {
-        let load = format!("{:?}", Self { dry_run: false, ..self.clone() });
+        let mut request = Self { dry_run: false, ..self.clone() };
+        // The module derives them from the table, which the first run may have created.
+        if self.is_converted_by_python() && self.format == Some(FormatKind::Parquet) {
+            request.format_options = None;
+        }
+        let load = format!("{request:?}");
         // Keys outlive upgrades, so options added after 0.2.0 count only if they are set.
         let load = load.replace(", on_change: None, force: false, rejects: None", "");
         let load = load.replace(", types: [], exclude: []", "").replace(", content_ids: []", "");
@@ -198,6 +204,11 @@ impl Load {
     /// Whether a table that this load creates is strict.
     fn asks_for_strict(&self) -> bool {
         self.strict || self.edition > Some(Edition::First)
+    }
+
+    /// Whether standard input holds a data frame or dicts.
+    fn is_converted_by_python(&self) -> bool {
+        self.sorts_last || !self.content_ids.is_empty()
     }
 
     fn tolerates_errors(&self) -> bool {
@@ -303,12 +314,8 @@ async fn resolve_target<'a>(
     load: &'a Load,
     watches_markers: bool,
 ) -> Result<(Load, Option<Keyed<'a>>)> {
-    let mut description = client.find_table(&table_name(&load.table, load.database.as_deref())?).await?;
-    let (mut redirected, keyed) = Keyed::resolve(client, load, description.as_ref()).await?;
+    let (mut redirected, keyed, description) = find_target(client, load).await?;
     let table = table_name(&redirected.table, redirected.database.as_deref())?;
-    if let Some(keyed) = &keyed {
-        description = keyed.find_change_table().await?;
-    }
     if load.replace {
         replacement::check_table(load, &table, keyed.is_some())?;
         redirected.force = true;
@@ -328,6 +335,19 @@ async fn resolve_target<'a>(
         redirected.on_change = Some(OnChange::Error);
     }
     Ok((redirected, keyed))
+}
+
+/// Like [`resolve_target`], but changes nothing. Also describes the table that receives the rows, if it exists.
+async fn find_target<'a>(
+    client: &'a Client,
+    load: &'a Load,
+) -> Result<(Load, Option<Keyed<'a>>, Option<TableDescription>)> {
+    let mut description = client.find_table(&table_name(&load.table, load.database.as_deref())?).await?;
+    let (redirected, keyed) = Keyed::resolve(client, load, description.as_ref()).await?;
+    if let Some(keyed) = &keyed {
+        description = keyed.find_change_table().await?;
+    }
+    Ok((redirected, keyed, description))
 }
 
 /// Whether a SQL name has a catalog.

@@ -58,7 +58,9 @@ pub(crate) fn render_error(error: Error) -> Error {
 
 /// What to add to a note or an error, because SQL has no such remedy.
 pub(super) fn for_code(code: &str, load: &Load) -> String {
-    if code != Code::DUPLICATE_CONTENT.as_str() {
+    if code == Code::UNMATCHED_FIELDS.as_str() && load.is_converted_by_python() && !load.evolve {
+        client_text!("; with `--evolve`, the table gains new fields")
+    } else if code != Code::DUPLICATE_CONTENT.as_str() {
         String::new()
     } else if load.replace {
         client_text!("; remove the copy, or skip it with `--exclude`")

@@ -7,6 +7,7 @@ use stevedore_jobs::keyed::define::{current_names, with_current_names};
 use stevedore_parser::ast::ObjectRef;
 use stevedore_state::keyed::{self, KeyedDefinition};
 use stevedore_types::Result;
+use stevedore_types::schema::field_options::FieldOptions;
 
 use super::Listings;
 use super::views::schema_of_view;
@@ -26,8 +27,10 @@ impl Listings {
             Some(keyed) => Some(self.describe_key(&keyed.definition).await?),
             None => None,
         };
-        let columns = self.tables.schema_of(&table).await?.columns;
-        Ok(TableDescription { columns, options: table.options.clone(), key })
+        let schema = self.tables.schema_of(&table).await?;
+        let field_options =
+            FieldOptions::from_properties(self.tables.metadata_of(&table).await?.properties(), &schema);
+        Ok(TableDescription { columns: schema.columns, field_options, options: table.options.clone(), key })
     }
 
     async fn describe_key(&self, definition: &KeyedDefinition) -> Result<TableKey> {

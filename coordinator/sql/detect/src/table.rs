@@ -10,6 +10,7 @@ use stevedore_types::edition::Edition;
 use stevedore_types::options::table;
 use stevedore_types::schema::Column;
 use stevedore_types::schema::checks::Piece;
+use stevedore_types::schema::field_options::FieldOptions;
 
 use crate::FormatOptions;
 
@@ -18,6 +19,8 @@ use crate::FormatOptions;
 #[serde(default)]
 pub struct TableDescription {
     pub columns: Vec<Column>,
+    /// Empty for a server up to 0.6.0.
+    pub field_options: FieldOptions,
     /// As stored, by their names in lower case. The edition supplies the others.
     pub options: BTreeMap<String, String>,
     /// `None` unless the table follows a change table.

@@ -48,6 +48,12 @@ pub fn write_scalar(raw: &[u8], out: &mut Vec<u8>) -> Option<Extended> {
     unescape(content(value)?, out).ok().map(|()| ty)
 }
 
+/// Whether `raw` is a `$binary` object without a subtype, so that BINARY loses nothing of it.
+#[doc(hidden)]
+pub fn is_binary(raw: &[u8]) -> bool {
+    is_extended(raw) && matches!(only_entry(raw), Some((b"$binary", [b'"', ..])))
+}
+
 /// If `raw` is a `$binary` object, replaces the content of `out` with its bytes in the given format.
 pub(crate) fn write_binary(raw: &[u8], format: BinaryFormat, out: &mut Vec<u8>) -> Option<()> {
     let value = entry(raw, b"$binary")?;

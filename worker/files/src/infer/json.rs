@@ -11,7 +11,7 @@ use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use stevedore_decode::json::extended::{Extended, write_scalar};
+use stevedore_decode::json::extended::{Extended, is_binary, write_scalar};
 use stevedore_decode::json::floats::{NAN_PLACEHOLDER, with_numbers_for_floats};
 use stevedore_decode::names::name_unnamed_field;
 use stevedore_decode::parse::inference::{Numbers, time_type};
@@ -247,6 +247,9 @@ impl Objects {
 /// The type of an object such as `{"$numberLong": "5"}`, if a column of that type can hold its value.
 fn extended_type(object: &str) -> Option<ColumnType> {
     let mut text = Vec::new();
+    if is_binary(object.as_bytes()) {
+        return Some(ColumnType::with_relaxed(SqlType::Variant, Some(SqlType::Binary)));
+    }
     Some(match write_scalar(object.as_bytes(), &mut text)? {
         Extended::Timestamp => time_type(&text, Notation::default())?.into(),
         Extended::Integer => Numbers::of_json(&text)?.into(),

@@ -64,6 +64,10 @@ impl ColumnTypes {
         Ok(columns)
     }
 
+    pub fn into_columns(self) -> Vec<Column> {
+        self.columns
+    }
+
     pub fn names(&self) -> Vec<String> {
         self.columns.iter().map(|column| column.name.clone()).collect()
     }
