@@ -99,3 +99,11 @@ def test_a_host_stays_an_address(module, hosts, monkeypatch):
         module._address.reject_directory(address)
     monkeypatch.setattr(module._address, "answers", lambda address: True)
     module._address.reject_directory("sales")
+
+
+def test_load_takes_a_time_zone_before_that_of_the_session(mine, load, tmp_path):
+    (tmp_path / "a.csv").write_text("id,sold\n1,2026-07-01 09:00:00\n")
+    mine.sql("SET timezone = 'Asia/Tokyo'")
+    load(tmp_path / "a.csv", timezone="America/New_York", use_session=True)
+    mine.sql("UNSET timezone")
+    assert mine.sql("SELECT hour(sold) FROM t").fetchall() == [(13,)]

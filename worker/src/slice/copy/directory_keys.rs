@@ -13,7 +13,7 @@ use stevedore_query::scans::hive_partitions::{common_types, is_same_name};
 use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
-use stevedore_types::drift::{Field, Values};
+use stevedore_types::drift::Field;
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::location::hive_partitions::{HivePartitionType, HivePartitionValue};
 use stevedore_types::quote;
@@ -88,6 +88,12 @@ impl KeyRules<'_> {
     }
 }
 
+/// A day of the year is usually padded to three digits.
+fn counts_days(key: &str) -> bool {
+    let key = key.to_lowercase();
+    key == "doy" || key.contains("day")
+}
+
 fn has_key(file: &StageFile, name: &str) -> bool {
     file.folders.iter().any(|key| is_same_name(&key.name, name))
 }
@@ -139,9 +145,8 @@ impl Input {
         let mut fields = Vec::new();
         for HivePartitionValue { name, value } in &self.names[index].folders {
             let Some(value) = value else { continue };
-            let ty = Some(HivePartitionType::default().with(Some(value)).sql_type());
-            let values = Values { lasting_type: ty.clone(), ..Values::default() };
-            fields.push(Field { name: name.clone(), ty, example: Some(value.clone()), values });
+            let ty = HivePartitionType::default().with(Some(value)).sql_type();
+            fields.push(Field { example: Some(value.clone()), ..Field::with_type(name.clone(), ty) });
         }
         fields
     }
@@ -160,7 +165,10 @@ impl Transforms {
     fn doubt_about(&self, key: &HivePartitionValue) -> Option<Note> {
         let value = key.value.as_deref()?;
         let is_null_word = NULL_WORDS.contains(&value);
-        let is_code = value.len() == 3 && value.starts_with('0') && value.parse::<u8>().is_ok();
+        let is_code = value.len() == 3
+            && value.starts_with('0')
+            && value.parse::<u8>().is_ok()
+            && !counts_days(&key.name);
         if !is_null_word && !is_code {
             return None;
         }

@@ -197,7 +197,7 @@ impl Engine {
         }
         problems.check("table", self.bind_field_options(&mut plan, &table, &schema).await);
         problems.check("options", bind_rescued_column(&mut plan, copy, &schema));
-        problems.check("table", timezone::bind(&*self.replica.local(), &table, copy, &mut plan));
+        problems.check("table", timezone::bind(&self.replica, &table, copy, &mut plan));
         if plan.evolution.is_some()
             && let Err(error) = self.require_alter(handle, copy).await
         {

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{Days, Offset, TimeZone, Utc};
+use chrono::{DateTime, Days, Offset, TimeZone};
 use chrono_tz::Tz;
 use futures::FutureExt;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_bind::session::settings::{self, TIMEZONE};
+use stevedore_cluster::replica::Replica;
 use stevedore_detect::remembered;
 use stevedore_jobs::planner::plan::CopyPlan;
 use stevedore_parser::ast::CopyInto;
@@ -18,6 +19,7 @@ use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{self, is_empty_table, is_filled_by_pipes};
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::options::{LOAD_FORMAT, edition};
+use stevedore_types::clock::UnixMillis;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::quote::literal;
 use stevedore_types::{Result, edition};
@@ -29,7 +31,8 @@ use crate::core::Engine;
 const DEFAULT_ZONE: &str = "UTC";
 
 /// Sets the zone of a plan, and the warning if the table's feed has another one.
-pub(super) fn bind(view: &dyn ReadView, table: &Table, copy: &CopyInto, plan: &mut CopyPlan) -> Result<()> {
+pub(super) fn bind(replica: &Replica, table: &Table, copy: &CopyInto, plan: &mut CopyPlan) -> Result<()> {
+    let view = &*replica.local();
     inherit(&mut plan.settings, &table.options)?;
     if copy.options.is_of_pipe || feature_level(view)? < edition::LEVEL {
         return Ok(());
@@ -41,7 +44,7 @@ pub(super) fn bind(view: &dyn ReadView, table: &Table, copy: &CopyInto, plan: &m
     {
         plan.settings.entry(TIMEZONE.to_owned()).or_insert_with(|| only.clone());
     }
-    if usual.iter().any(|zone| has_same_offsets(zone, zone_of(&plan.settings))) {
+    if usual.iter().any(|zone| has_same_offsets(zone, zone_of(&plan.settings), replica.now_ms())) {
         return Ok(());
     }
     PlanOptions::update(&mut plan.settings, |options| {
@@ -137,9 +140,9 @@ fn zone_of(settings: &BTreeMap<String, String>) -> &str {
 }
 
 /// A zone has several names, such as `UTC` and `Etc/UTC`. Compares the days of the past year.
-fn has_same_offsets(one: &str, other: &str) -> bool {
+fn has_same_offsets(one: &str, other: &str, now_ms: UnixMillis) -> bool {
     let (Ok(one), Ok(other)) = (one.parse::<Tz>(), other.parse::<Tz>()) else { return one == other };
-    let now = Utc::now().naive_utc();
+    let now = DateTime::from_timestamp_millis(now_ms).unwrap_or(DateTime::UNIX_EPOCH).naive_utc();
     let mut days = (0..366).map(|age| now - Days::new(age));
     one == other
         || days
