@@ -20,19 +20,27 @@ const SOURCES: [&str; 8] = [
 /// Python has no such mode, and the definitions of feeds are SQL.
 const OTHER_SOURCES: [&str; 2] = ["cli/src/load/watch", "coordinator/sql/detect/src/feed"];
 
-/// Parts of the strings that name an option or a flag without suggesting it, or whose remedy is built from a constant.
-const EXCEPTIONS: [&str; 11] = [
+/// Parts of the strings that may name an option or a flag as text.
+const EXCEPTIONS: &[&str] = &[
+    // They state it, and do not suggest it.
+    "as its values require",
     "CHANGE_FORMAT = DEBEZIUM does not support",
     "files have field names only with",
     "has TYPE = {}, but",
+    // It belongs to another command, or to a mode that `load` or Python lacks.
+    "(--allow-fs)",
+    "(stevedore init",
+    "--marker-file for a strict table",
     "cat PARTS | stevedore load",
-    "read the directory (--allow-fs)",
-    "separates them",
-    "it is a placeholder",
+    "gpg --decrypt",
     "part of a delivery could replace",
     "set ON_ERROR = SKIP_DELIVERY",
-    "--header=no",
-    "--marker-file for a strict table",
+    // `Remedy::from_constant` marks it.
+    "(QUOTE = NONE separates them)",
+    // The renderer's own spelling.
+    "\"--header=no\"",
+    // Debezium's reasons for an unavailable value keep SQL's wording.
+    "it is a placeholder",
 ];
 
 fn product_files(path: &Path, found: &mut Vec<PathBuf>) {

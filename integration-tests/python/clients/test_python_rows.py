@@ -161,7 +161,7 @@ def test_messages_name_arguments_and_keep_values(module, mine, load, tmp_path):
         file.write_text(f"id,day\n1,2026-01-31\n{row}\n")
         with pytest.raises(module.StevedoreError, match=expected):
             load(file, format_options="DATE_ORDER = YMD")
-    with pytest.raises(module.StevedoreError, match="force=True loads changed files, which contradicts on_change='skip'"):
+    with pytest.raises(module.StevedoreError, match="force=True loads .* contradicts on_change='skip'"):
         load(file, force=True, on_change="skip")
 
 

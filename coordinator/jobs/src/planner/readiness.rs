@@ -117,7 +117,7 @@ impl Readiness {
         ]
         .into_iter()
         .filter_map(|(files, reason)| {
-            files.noted(Code::NOT_READY, &format!("not loaded yet because {reason}"), &name_of)
+            files.noted(Code::NOT_READY, format!("not loaded yet because {reason}"), &name_of)
         })
         .collect()
     }

@@ -152,9 +152,17 @@ pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> V
 pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> Option<Note> {
     let mut names = top.cells.iter().enumerate().filter(|(_, cell)| may_be_name(&cell.text()));
     let has_only_names = top.filled() > 0 && names.clone().count() == top.filled();
-    (has_only_names || has_years_as_names(top, below) || names.any(|(column, _)| is_typed(below, column))).then(|| {
-        Note::suggesting(Code::HEADER_GUESS, remedy!("line {} ('{}') is assumed to be a data row; use `PARSE_HEADER = TRUE` to read it as the header", above + top.line, top.shown()))
-    })
+    let may_be_header =
+        has_only_names || has_years_as_names(top, below) || names.any(|(column, _)| is_typed(below, column));
+    if !may_be_header {
+        return None;
+    }
+    let text = remedy!(
+        "line {} ('{}') is assumed to be a data row; use `PARSE_HEADER = TRUE` to read it as the header",
+        above + top.line,
+        top.shown()
+    );
+    Some(Note::suggesting(Code::HEADER_GUESS, text))
 }
 
 /// `region,2024` or `region,2024-05`.
