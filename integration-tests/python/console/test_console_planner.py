@@ -76,7 +76,7 @@ FEEDS = {
     "partial": ({"a.csv": ORDERS, "b.csv": "id,name,floor\n3,Alan,2\n"}, "DEFAULT NULL"),
     "renamed": (
         {
-            f"{name}.csv": f"id,{field}\n" + "".join(f"{n},{PEOPLE[n % 4]}\n" for n in range(first, first + 20))
+            f"{name}.csv": f"id,x,y,{field}\n" + "".join(f"{n},1,2,{PEOPLE[n % 4]}\n" for n in range(first, first + 20))
             for name, field, first in [("a", "full name", 0), ("b", "full_name", 20)]
         },
         "ALIASES ('full name')",
@@ -93,8 +93,8 @@ def test_a_proposed_pipe_is_the_one_that_init_writes(console, tmp_path, feed):
         shown = [console.sql(f"SHOW CREATE {name}")[0] for name in (f"TABLE {feed}", f"PIPE {pipe}")]
         console.sql(f"DROP PIPE {pipe}")
         console.sql(f"DROP TABLE {feed}")
-        text = " ".join(list(row.values())[-1] for row in shown)
-        return text.replace(pipe, "p").replace(f'"default"."{feed}"', f"default.{feed}")
+        text = " ".join(list(row.values())[1] for row in shown)
+        return text.replace(pipe, "p").replace('"', "")
 
     proposal = console.api.get(f"stages/{stage}/proposal", table=feed, mode="continuous", edition=2)
     console.api.post("statements", sql=";\n".join([*proposal["setup"], proposal["load"]]))
