@@ -52,6 +52,13 @@ mod tests {
     use crate::ast::LocationRef;
 
     #[test]
+    fn only_released_keywords_are_quoted() {
+        // Completion offers both words.
+        assert_eq!(identifier("pipes"), "\"pipes\"");
+        assert_eq!(identifier("test"), "test");
+    }
+
+    #[test]
     fn quoted_names_and_paths_parse_to_the_original() {
         for text in ["orders", "Orders", "select", "1st", "a/b \"c\"", "it's \\n <b>"] {
             let table = table_name("default", text);

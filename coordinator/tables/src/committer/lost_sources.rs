@@ -44,7 +44,7 @@ impl LostSources {
                  ALLOW_EXTERNAL_REWRITES = TRUE",
             ));
         }
-        let files = counted(data_files as u64, "data file");
+        let files = counted(data_files, "data file");
         Ok(format!(
             "another engine replaced {files} in snapshot {snapshot_id} and dropped the sources of the rows, which ends \
              {CONSEQUENCE} for their files; OPTIMIZE TABLE keeps the sources, and ALLOW_EXTERNAL_REWRITES = FALSE refuses \
