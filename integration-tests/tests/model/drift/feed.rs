@@ -7,6 +7,7 @@ use stevedore_integration_tests::site::{Site, create_pipe};
 use stevedore_integration_tests::{files, wait};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{Answer, LoadFix, PipeFix, copy_clauses};
+use stevedore_types::edition::Edition;
 
 use super::producer::{Drift, Format, Producer, TrueRow};
 use super::scripts::{Editing, Script};
@@ -34,6 +35,7 @@ pub struct Setup {
     pub format: Format,
     pub route: Route,
     pub select: Select,
+    pub edition: Edition,
     pub evolves: bool,
     /// Evolution may rewrite the table.
     pub rewrites: bool,
@@ -93,9 +95,10 @@ impl Feed {
     pub async fn start(setup: Setup) -> Self {
         let site = Site::start().await;
         let awaited = if setup.awaits_field { ", extra VARCHAR DEFAULT NULL PROVISIONAL" } else { "" };
+        let edition = if setup.edition.is_first() { "" } else { "EDITION = 2 " };
         let table = format!(
             "CREATE OR ALTER TABLE t (id BIGINT NOT NULL, net DECIMAL(10, 2), tax DECIMAL(10, 2), note VARCHAR{awaited}) \
-             STRICT = {} ENABLE_SCHEMA_EVOLUTION = {} EVOLUTION_REWRITE_LIMIT = {}",
+             {edition}STRICT = {} ENABLE_SCHEMA_EVOLUTION = {} EVOLUTION_REWRITE_LIMIT = {}",
             setup.lenient_options.is_none(),
             setup.evolves,
             if setup.rewrites { 1 << 30 } else { 0 }
@@ -158,10 +161,13 @@ impl Feed {
         self.check_rows().await?;
         let warnings = self.warnings().await;
         // The attempt after which a column gets another type is logged.
-        let has_first_values = drift == Drift::AddField && self.setup.awaits_field;
+        let has_first_values =
+            matches!(drift, Drift::AddField | Drift::AddMarkedField) && self.setup.awaits_field;
+        let is_retried = has_first_values || matches!(drift, Drift::MoreDigits | Drift::AddMarkedField);
         let is_expected = |warning: &&String| match warning.starts_with("first_values") {
             true => has_first_values,
-            false => (has_first_values || drift == Drift::MoreDigits) && warning.starts_with("skipped_file"),
+            false if warning.starts_with("unmatched_fields") => drift == Drift::AddMarkedField,
+            false => is_retried && warning.starts_with("skipped_file"),
         };
         match warnings.iter().skip(earlier_warnings).find(|warning| !is_expected(warning)) {
             Some(warning) if is_harmless => Err(Violation::FalseAlarm(warning.clone())),
@@ -173,7 +179,9 @@ impl Feed {
         use Drift::*;
         let has_all_columns = self.truth.last().is_some_and(|row| row.contains_key("note"));
         match drift {
-            AddField => has_all_columns && (self.setup.evolves || self.setup.select == Select::Listed),
+            AddField | AddMarkedField => {
+                has_all_columns && (self.setup.evolves || self.setup.select == Select::Listed)
+            }
             MoreDigits => self.setup.evolves && self.setup.rewrites,
             DropField => self.setup.format == Format::Ndjson && self.setup.select != Select::Listed,
             _ => {

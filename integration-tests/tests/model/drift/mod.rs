@@ -14,6 +14,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use stevedore_integration_tests::settings::{number, seed};
+use stevedore_types::edition::Edition;
 
 use self::feed::{Feed, Route, Select, Setup, Violation};
 use self::producer::{Drift, Format};
@@ -40,6 +41,7 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
         format: FORMATS[(seed as usize + seed as usize / WAYS.len()) % FORMATS.len()],
         route,
         select,
+        edition: if seed % 3 == 1 { Edition::First } else { Edition::Second },
         evolves: select != Select::Listed && random.random(),
         rewrites: random.random(),
         has_markers: route != Route::Upload && random.random(),
@@ -52,7 +54,7 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
         UpperCase,
         WindowsText,
         QuoteNumbers,
-        AddField,
+        if setup.format == Format::Csv && !setup.edition.is_first() { AddMarkedField } else { AddField },
         DropField,
         MoreDigits,
         ShortenedId,
@@ -116,6 +118,7 @@ async fn the_model_finds_the_swap_the_null_and_the_zero_of_other_tables() {
             format,
             route: Route::Copy,
             select,
+            edition: Edition::First,
             evolves: false,
             rewrites: false,
             has_markers: false,

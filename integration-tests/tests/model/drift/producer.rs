@@ -28,6 +28,8 @@ pub enum Drift {
     Gzip,
     Rename(&'static str),
     AddField,
+    /// The first value of the new field is `NA`, which means NULL.
+    AddMarkedField,
     DropField,
     MoreDigits,
     /// A spreadsheet or a DOUBLE has cut the ids.
@@ -80,7 +82,9 @@ impl Producer {
             Drift::Rename(column) => {
                 self.fields.iter_mut().find(|field| field.column == column).unwrap().name += " new"
             }
-            Drift::AddField => self.fields.push(Field { column: "extra", name: "extra".to_owned() }),
+            Drift::AddField | Drift::AddMarkedField => {
+                self.fields.push(Field { column: "extra", name: "extra".to_owned() })
+            }
             Drift::DropField => self.fields.retain(|field| field.column != "note"),
             Drift::RepeatName => {
                 self.fields.insert(1, Field { column: "other", name: self.fields[1].name.clone() })
@@ -89,6 +93,9 @@ impl Producer {
         }
         let count = if drift == Drift::EmptyDay { 0 } else { 3 };
         let mut rows: Vec<TrueRow> = (0..count).map(|_| self.next_row(drift)).collect();
+        if drift == Drift::AddMarkedField {
+            rows[0].insert("extra", "NA".to_owned());
+        }
         let content = match self.format {
             Format::Csv => text(self.csv_lines(&rows, drift), drift),
             Format::Ndjson => text(rows.iter().map(|row| self.json_line(row)).collect(), drift),
@@ -96,6 +103,9 @@ impl Producer {
             Format::Xlsx => self.workbook(&rows),
         };
         self.fields.retain(|field| field.column != "other");
+        if drift == Drift::AddMarkedField {
+            rows[0].remove("extra");
+        }
         if drift == Drift::Marker {
             rows.iter_mut().for_each(|row| drop(row.remove("net")));
         }
