@@ -15,7 +15,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 
 NOON = datetime.datetime(2026, 3, 14, 12, tzinfo=datetime.timezone.utc)
 TYPED = {"rate": Decimal("0.123456"), "whole": Decimal(5), "at": NOON, "day": NOON.date(), "raw": b"\xff"}
-TYPES = {"rate": "DECIMAL(38, 6)", "whole": "DECIMAL(38, 0)", "at": "TIMESTAMP", "day": "DATE", "raw": "BINARY"}
+TYPES = {"rate": "DECIMAL(18, 6)", "whole": "DECIMAL(38, 0)", "at": "TIMESTAMP", "day": "DATE", "raw": "BINARY"}
 BOTH_EDITIONS = pytest.mark.parametrize("options", [{"strict": True}, {"edition": 2}], ids=["strict", "edition_2"])
 
 
@@ -40,7 +40,7 @@ def test_text_and_variant_columns_get_plain_json(mine, load):
     nested = '{"price":1.50,"raw":"ff","at":"2026-03-14T12:00:00+00:00","7":"é"}'
     assert mine.sql("SELECT * FROM t").fetchall() == [("1.50", "1.50", nested)] * 2
 
-    mine.sql("CREATE TABLE whole (record VARIANT) EDITION = 2")
+    mine.sql("CREATE TABLE whole (record VARIANT) EDITION = 2 ENABLE_SCHEMA_EVOLUTION = FALSE")
     load([{"price": price}], "whole")
     assert json.loads(mine.sql("SELECT record FROM whole").fetchone()[0]) == {"price": 1.5}
 
