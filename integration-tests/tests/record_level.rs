@@ -280,6 +280,11 @@ CREATE PIPE answered AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO dated FROM @r
 until name IN (SELECT pipe FROM system.fixes) AND name = 'answered'
 ALTER PIPE answered MODIFY COPY FILE_FORMAT = (DATE_ORDER = DMY)
 until name = 'answered' AND loaded_files = 2
+CREATE TABLE second (id BIGINT, at TIMESTAMP) EDITION = 2
+SETTINGS (timezone = 'Asia/Tokyo') COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV)
+SETTINGS (timezone = 'Europe/Paris') COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV) FORCE = TRUE
+! COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV FIELD_DELIMITER = ';') FORCE = TRUE
+ALTER TABLE second UNSET EDITION
 ";
 
 /// Enough files that later listing pages are not sent once the first is known to be loaded.
@@ -311,6 +316,7 @@ fn write_files(folder: &Path) {
     files::write(&folder.join("delivered/_SUCCESS"), "");
     files::write(&folder.join("dated/1.csv"), "id,day\n1,03/04/2026\n");
     files::write(&folder.join("dated/2.csv"), "id,day\n2,25/04/2026\n");
+    files::write(&folder.join("zoned/day=1/1.csv"), "id,at\n1,2026-03-04 12:00:00\n");
     files::write(&folder.join("empty/1.csv"), "");
     files::write(&folder.join("header/1.csv"), "id\n");
     files::write(&folder.join("nd/1.ndjson"), "{\"id\": 1, \"name\": \"a\"}\n{\"id\": 2, \"size\": 1.5}\n");

@@ -4,7 +4,7 @@
 //! decides which versions to upload, and the server only replaces rows.
 
 use stevedore_proto::v1::LocalFileStatus;
-use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, ErrorKind};
 
@@ -44,6 +44,7 @@ impl ChangeRule {
 
 pub(super) fn changed_error(name: &str) -> Error {
     Error::invalid(client_text!("file '{}' has changed since it was loaded, and `--on-change` is error", name))
+        .diagnosed(Diagnostic::from(Code::CHANGED_FILE).with_file(name))
         .hint(client_text!("nothing was loaded; `--on-change replace` replaces its rows, append adds them, and skip ignores the file"))
 }
 

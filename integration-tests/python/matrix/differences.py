@@ -33,15 +33,6 @@ class ExtraWarning:
     reason: str
 
 
-@dataclass(frozen=True)
-class OpenFault:
-    """Cells that should have the delivery's outcome. They fail the test once they do, until the entry is removed."""
-
-    routes: str
-    deliveries: str
-    description: str
-
-
 def lacks_format(extension: str) -> Callable[[Delivery], bool]:
     return lambda delivery: not delivery.paths()[0].endswith(extension)
 
@@ -77,6 +68,12 @@ LIMITS = [
 DIFFERENCES = [
     Difference("explain", "csv_bad_value json_bad_value", "EXPLAIN does not check rows.", {"held": {}}),
     Difference(
+        "console_load",
+        TYPE_CHANGES,
+        "A submitted job runs once. Its button Fix changes the type and submits another, which has nothing to report.",
+        {"warnings": set()},
+    ),
+    Difference(
         "load_replace",
         "csv_changed_file",
         "--replace asks for the current files in place of the loaded ones.",
@@ -90,16 +87,4 @@ EXTRA_WARNINGS = [
     ExtraWarning(LOAD_COMMAND, "format_guess", "`load` stores the planner's notes; elsewhere the user reviews them."),
     ExtraWarning("load_replace", "reloaded_file", "--replace loads with FORCE, and only hides this in its own report."),
     ExtraWarning("pipe init console_pipe", "skipped_change", "A pipe reports a changed file under this code."),
-]
-
-OPEN_FAULTS = [
-    OpenFault("console_load", TYPE_CHANGES, "A load that is submitted as a job does not change a column's type."),
-    OpenFault("explain validation", TYPE_CHANGES, "They do not foresee that COPY changes a column's type."),
-    OpenFault(LOAD_COMMAND, TYPE_CHANGES, "`load` prints schema_changed for a new type, but does not store it."),
-    OpenFault(
-        "load load_files load_uploads python_path python_frame",
-        "csv_changed_file parquet_changed_file",
-        "The error of `load` for a changed file has neither a code nor a file.",
-    ),
-    OpenFault("load_uploads", "csv_overwritten_partition", "An uploaded partition is added to its earlier rows."),
 ]

@@ -10,9 +10,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pyarrow.parquet as pq
+import requests
 
 from matrix.deliveries import Delivery, Outcome
-from matrix.feed import Feed, Held, format_rows, held_by_error, held_by_text
+from matrix.feed import TIMEOUT_SECONDS, Feed, Held, format_rows, held_by_error, held_by_text
 from support.console_fixture import Row
 from support.coordinator_cluster import wait_for
 
@@ -183,8 +184,20 @@ def propose(feed: Feed, mode: str) -> Row:
 
 
 def console_load(feed: Feed, _files: list[Path], _timezone: str | None) -> Held:
-    error = feed.console.api.load(propose(feed, "once")["load"])["error"]
-    return held_by_text(error["message"]) if error else {}
+    load = feed.console.api.load(propose(feed, "once")["load"])
+    if load["error"]:
+        load = press_fix(feed, load)
+    return held_by_text(load["error"]["message"]) if load["error"] else {}
+
+
+def press_fix(feed: Feed, load: Row) -> Row:
+    """Returns the load that the button starts, or else the failed one."""
+    url = feed.console.url
+    response = requests.post(
+        f"{url}/loads/{load['id']}/fix", headers={"origin": url}, allow_redirects=False, timeout=TIMEOUT_SECONDS
+    )
+    page = response.headers.get("location", "")
+    return feed.console.api.get(page.lstrip("/"), wait=50) if page.startswith("/loads/") else load
 
 
 def console_pipe(feed: Feed, files: list[Path], _timezone: str | None) -> Held:

@@ -11,7 +11,7 @@ import pytest
 
 from clients.conftest import module  # noqa: F401
 from matrix.deliveries import DELIVERIES
-from matrix.differences import DIFFERENCES, EXTRA_WARNINGS, LIMITS, OPEN_FAULTS
+from matrix.differences import DIFFERENCES, EXTRA_WARNINGS, LIMITS
 from matrix.feed import Feed
 from matrix.routes import ROUTES
 from support.console_fixture import Console
@@ -38,11 +38,7 @@ def cells():
         turns.append(routes[0])
         for route in routes:
             part = "diagonal" if route == routes[0] else "rest"
-            faults = [fault for fault in OPEN_FAULTS if names_cell(fault, delivery, route)]
-            marks = [
-                pytest.mark.xfail(reason=fault.description, raises=AssertionError, strict=True) for fault in faults
-            ]
-            yield pytest.param(delivery, route, marks=marks, id=f"{part}-{delivery}-{route}")
+            yield pytest.param(delivery, route, id=f"{part}-{delivery}-{route}")
 
 
 def expected_outcome(delivery, route):

@@ -8,7 +8,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::LoadFix;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::Work;
+use super::{Work, stored_notes};
 use crate::load::upload::Ready;
 use crate::load::{print_diagnosed, remedies};
 
@@ -25,6 +25,7 @@ impl Work<'_> {
         ready: &Ready,
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
+        let mut changes = Vec::new();
         for _ in 0..MAX_ROUNDS {
             let Err(error) = &ended else { break };
             let Some(file) = error.file().filter(|_| error.kind() == ErrorKind::BadData) else { break };
@@ -50,9 +51,13 @@ impl Work<'_> {
                 return ended.map_err(|error| hint.into_iter().fold(error, Error::hint));
             };
             for note in [change].into_iter().chain(warnings) {
-                print_diagnosed(note.diagnostic.code, &note.text);
+                print_diagnosed(note.diagnostic.code.clone(), &note.text);
+                changes.push(note);
             }
             ended = self.run_job(plan, &files, ready, out).await;
+        }
+        if let Some(job) = self.committed.get() {
+            stored_notes::send_more(self.client, &job.id, &changes).await;
         }
         ended
     }

@@ -727,7 +727,7 @@ impl<'a> Work<'a> {
             // The user has not asked for that.
             if note.diagnostic.code == Code::SKIPPED_CHANGE && self.implies_on_change() {
                 note.diagnostic.code = Code::CHANGED_FILE;
-                stored_notes::send_one(self.client, &job.job_id, &note).await;
+                stored_notes::send_more(self.client, &job.job_id, std::slice::from_ref(&note)).await;
             }
             let text = ready.shown(&note.text) + self.detail.addition_to(&note);
             let text = text + &remedies::for_code(note.diagnostic.code.as_str(), self.load);

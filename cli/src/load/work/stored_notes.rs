@@ -16,9 +16,9 @@ pub(super) async fn send(client: &Client, job_id: &str, plan: &Plan, of_upload: 
 }
 
 /// Does nothing if the load had no job.
-pub(super) async fn send_one(client: &Client, job_id: &str, note: &Note) {
+pub(super) async fn send_more(client: &Client, job_id: &str, notes: &[Note]) {
     if !job_id.is_empty() {
-        send_messages(client, job_id, vec![note_message(note)]).await;
+        send_messages(client, job_id, notes.iter().map(note_message).collect()).await;
     }
 }
 

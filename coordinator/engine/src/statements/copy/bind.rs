@@ -1,7 +1,7 @@
 //! Binds a COPY statement to the objects that it names.
 
 use futures::{StreamExt, stream};
-use iceberg::spec::TableMetadata;
+use iceberg::spec::{TableMetadata, TableMetadataRef};
 use stevedore_access::Needs;
 use stevedore_bind::external::ResolvedTable;
 use stevedore_bind::formats::{copy_options_of, declared_format, require_known_options, with_name_matching};
@@ -52,6 +52,8 @@ pub(crate) struct BoundCopy {
     pub(crate) options: CopyOptions,
     pub(crate) plan: CopyPlan,
     pub(crate) manifest: Option<ManifestScope>,
+    /// For a COPY that does not run: the table as its automatic fixes would leave it.
+    pub(crate) fixed_table: Option<TableMetadataRef>,
 }
 
 fn on_error_of(on_error: OnError) -> StateOnError {
@@ -206,7 +208,14 @@ impl Engine {
         }
         let (database, _) = qualified(handle, &copy.table);
         let table_name = format!("{database}.{}", table.name);
-        Ok(Some(BoundCopy { table_name, table, options, plan, manifest: manifest_scope(copy) }))
+        Ok(Some(BoundCopy {
+            table_name,
+            table,
+            options,
+            plan,
+            manifest: manifest_scope(copy),
+            fixed_table: None,
+        }))
     }
 
     /// The input of the selector, for a COPY that does not run.
@@ -253,7 +262,14 @@ impl Engine {
             && self.require_alter(handle, copy).await.is_ok())
     }
 
-    async fn require_alter(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<()> {
+    pub(super) async fn target_metadata(&self, bound: &BoundCopy) -> Result<TableMetadataRef> {
+        match &bound.fixed_table {
+            Some(metadata) => Ok(metadata.clone()),
+            None => self.tables.metadata_of(&bound.table).await,
+        }
+    }
+
+    pub(super) async fn require_alter(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<()> {
         let mut needs = Needs::default();
         needs.relation(Privilege::Alter, &copy.table);
         self.access.require(handle, &needs, &mut Entry::default()).await.map(drop)
@@ -296,7 +312,7 @@ impl Engine {
         let Some(evolution) = &bound.plan.evolution else { return Ok(Vec::new()) };
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         let (files, group) = (stream::iter(files.to_vec()).map(Ok), group_of(&bound.plan.settings)?);
-        let metadata = self.tables.metadata_of(&bound.table).await?;
+        let metadata = self.target_metadata(bound).await?;
         let inspection = Inspection::against(&self.context(), &metadata, metadata.current_schema()).await?;
         let found =
             inspect_files(&self.workers, &group, &source, &bound.plan, evolution, files, &inspection).await?;

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use arrow::array::{Array, AsArray, RecordBatch};
-use futures::TryStreamExt;
+use futures::{FutureExt, TryStreamExt};
 use stevedore_bind::columns::statements::EXPLAIN_COPY;
 use stevedore_bind::execution::Execution;
 use stevedore_bind::names::qualified;
@@ -42,6 +42,8 @@ use crate::core::Engine;
 const MAX_DISPLAYED: usize = 100;
 /// The number of files inspected.
 const SAMPLED_FILES: usize = 8;
+/// An inspected file up to this size is read whole, for values that change the type of a column.
+const MAX_CHECKED_BYTES: u64 = 64 << 20;
 /// The maximum number of files inspected for columns that the table lacks.
 const MAX_EVOLUTION_FILES: usize = 10_000;
 
@@ -190,7 +192,7 @@ impl Engine {
         report.fact("table", None, Some(format!("{database}.{}", copy.table.name)));
         statement_section(&mut report, copy, &parts);
         if let Some(bound) = self.plan_copy(handle, copy, parts, &mut report.problems).await?
-            && let Err(error) = self.explain_load(handle, &mut report, copy, &bound).await
+            && let Err(error) = self.explain_load(handle, &mut report, copy, bound).await
         {
             report.problems.add("files", error);
         }
@@ -202,7 +204,7 @@ impl Engine {
         handle: &StatementHandle,
         report: &mut Report,
         copy: &CopyInto,
-        bound: &BoundCopy,
+        bound: BoundCopy,
     ) -> Result<()> {
         let problems = &mut report.problems;
         if let Some(external) = &bound.table.external {
@@ -222,10 +224,10 @@ impl Engine {
                 problems.add("columns", Error::invalid(message));
             }
         }
-        let mut load = self.previewed_load(handle, bound, Purpose::Explanation).await?;
+        let mut load = self.previewed_load(handle, &bound, Purpose::Explanation).await?;
         load.options.rejects =
             problems.check("options", self.existing_rejects(handle, &bound.options).await).flatten();
-        let found = ListingSummary::predict(&load, bound, problems).await?;
+        let found = ListingSummary::predict(&load, &bound, problems).await?;
         self.files_section(report, &found, &group, |fleet| slots::for_table(fleet, &metadata)).await;
         self.columns_section(handle, report, bound, copy, &schema, &found).await;
         Ok(())
@@ -295,7 +297,7 @@ impl Engine {
         &self,
         handle: &StatementHandle,
         report: &mut Report,
-        bound: &BoundCopy,
+        mut bound: BoundCopy,
         copy: &CopyInto,
         schema: &TableSchema,
         found: &ListingSummary,
@@ -317,11 +319,12 @@ impl Engine {
         if files.is_empty() {
             return;
         }
-        let new = report
-            .problems
-            .check("columns", self.new_columns(handle, bound, files).await)
-            .unwrap_or_default();
-        let files = files.get(..SAMPLED_FILES).unwrap_or(files);
+        let sample = files.get(..SAMPLED_FILES).unwrap_or(files);
+        let mut checked = sample.to_vec();
+        checked.retain(|file| found.counts.contains_key("new") && file.version.size <= MAX_CHECKED_BYTES);
+        let forecast = self.forecast(handle, copy, &mut bound, files, &checked).boxed().await;
+        let new = report.problems.check("columns", forecast).unwrap_or_default();
+        let (bound, files) = (&bound, sample);
         // A transform is compiled and tried on a row, because its types depend on the files.
         if matches!(copy.source, CopySource::Transform(_)) {
             let tried = self.ask_worker(bound, files, &new, CopyQuestion::Rows(Some(1))).await;
@@ -331,10 +334,10 @@ impl Engine {
         }
         let described = self.ask_worker(bound, files, &new, CopyQuestion::Columns).await;
         let Some(batches) = report.problems.check("columns", described) else { return };
-        let Some(metadata) = report.problems.check("columns", self.tables.metadata_of(&bound.table).await)
-        else {
-            return;
-        };
+        let fixed = bound.fixed_table.as_ref().and_then(|metadata| TableSchema::from_metadata(metadata).ok());
+        let mut changed: Vec<&Column> = fixed.iter().flat_map(|fixed| &fixed.columns).collect();
+        changed.retain(|column| schema.column(&column.name).is_none_or(|old| old.ty != column.ty));
+        changed.extend(&new);
         let mut place = 0;
         for batch in &batches {
             let text = |column: usize, row: usize| -> Option<String> {
@@ -361,13 +364,12 @@ impl Engine {
                 }
                 let from = [source.clone(), source_type].into_iter().flatten().collect::<Vec<_>>().join(" ");
                 match (column, ty) {
-                    (Some(column), Some(ty)) if new.iter().any(|new| new.name == column) => {
+                    (Some(column), Some(ty)) if changed.iter().any(|new| new.name == column) => {
                         place += 1;
-                        let (status, detail) =
-                            match metadata.current_schema().as_struct().field_by_name(&column) {
-                                Some(_) => ("widened", "wider than in the table"),
-                                None => ("added", "not in the table yet"),
-                            };
+                        let (status, detail) = match schema.column(&column) {
+                            Some(_) => ("widened", "wider than in the table"),
+                            None => ("added", "not in the table yet"),
+                        };
                         report.column(&column, status, Some(place), format!("{ty}: {detail}"));
                     }
                     (Some(column), Some(ty)) => {

@@ -4,6 +4,7 @@
 //! all non-empty files for RETURN_ALL_ERRORS. Never claims, records or writes anything, and creates no job.
 
 use arrow::datatypes::SchemaRef;
+use futures::FutureExt;
 use stevedore_bind::execution::Execution;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::copy_questions::{CopyQuestion, copy_check};
@@ -33,26 +34,28 @@ impl Engine {
         handle: &StatementHandle,
         copy: &CopyInto,
     ) -> Result<SchemaRef> {
-        let bound = self.bind_copy_plan(handle, copy).await?;
+        let mut bound = self.bind_copy_plan(handle, copy).await?;
         let mode = copy.validation.unwrap_or(ValidationMode::ReturnErrors);
         // The rows also include the columns that the COPY would add.
-        let columns = match mode {
-            ValidationMode::ReturnRows(_) if bound.plan.evolution.is_some() => {
-                self.new_columns(handle, &bound, &self.validated_files(handle, &bound, false).await?.files)
-                    .await?
+        let may_change = bound.plan.evolution.is_some() || !bound.plan.rules()?.edition.is_first();
+        let new_columns = match mode {
+            ValidationMode::ReturnRows(_) if may_change => {
+                let files = self.validated_files(handle, &bound, false).await?.files;
+                self.forecast(handle, copy, &mut bound, &files, &files).boxed().await?
             }
             _ => Vec::new(),
         };
-        let check = self.check_of(&bound, &[], &columns, question_of(mode)).await?;
+        let check = self.check_of(&bound, &[], &new_columns, question_of(mode)).await?;
         self.workers.describe(&handle.group()?, &check).await
     }
 
     pub(crate) async fn validate(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<Execution> {
-        let bound = self.bind_copy_plan(handle, copy).await?;
+        let mut bound = self.bind_copy_plan(handle, copy).await?;
         let mode = copy.validation.unwrap_or(ValidationMode::ReturnErrors);
         let selected = self.validated_files(handle, &bound, mode == ValidationMode::ReturnAllErrors).await?;
-        let columns = self.new_columns(handle, &bound, &selected.files).await?;
-        let check = self.check_of(&bound, &selected.files, &columns, question_of(mode)).await?;
+        let files = &selected.files;
+        let new_columns = self.forecast(handle, copy, &mut bound, files, files).boxed().await?;
+        let check = self.check_of(&bound, files, &new_columns, question_of(mode)).await?;
         self.relay(handle, &selected.annotate(check)).await
     }
 
@@ -64,7 +67,7 @@ impl Engine {
         columns: &[Column],
         question: CopyQuestion,
     ) -> Result<v1::QuerySpec> {
-        let metadata = self.tables.metadata_of(&bound.table).await?;
+        let metadata = self.target_metadata(bound).await?;
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         copy_check(&source, &metadata, &bound.table_name, &bound.plan, files, columns, question)
     }

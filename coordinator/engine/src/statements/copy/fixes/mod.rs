@@ -4,6 +4,7 @@
 //! the privileges of that statement.
 
 mod automatic;
+mod forecast;
 mod rehearsal;
 mod retired_columns;
 mod sample;
@@ -139,9 +140,8 @@ impl Engine {
         hold: &Hold,
     ) -> Result<LoadFix> {
         let purges = bound.options.purge();
-        // A transaction would not see the change.
-        let may_apply = is_strict(&bound.table.options) && handle.transaction.is_none();
-        let rehearsal = Rehearsal::new(self, handle, copy, bound, file).boxed().await?;
+        let may_apply = applies_fixes(handle, &bound);
+        let rehearsal = Rehearsal::new(self, handle, copy, &bound, file).boxed().await?;
         let fix = match hold {
             Hold::Failed(reason) => {
                 let mut fix = search::find_fix(&rehearsal, reason).boxed().await?;
@@ -176,6 +176,11 @@ impl Engine {
         }
         Ok(LoadFix::Held { table, fix })
     }
+}
+
+/// Whether a load applies a fix that has no question. A transaction would not see the change.
+fn applies_fixes(handle: &StatementHandle, bound: &BoundCopy) -> bool {
+    is_strict(&bound.table.options) && handle.transaction.is_none()
 }
 
 /// Asks what becomes of the loaded rows that keep a file out of the table, if there are any. With `has_misfit`, the file has failed

@@ -38,7 +38,7 @@ pub(super) struct Rehearsal<'a> {
     pub(super) engine: &'a Engine,
     pub(super) handle: &'a StatementHandle,
     pub(super) copy: &'a CopyInto,
-    pub(super) bound: BoundCopy,
+    pub(super) bound: &'a BoundCopy,
     pub(super) metadata: TableMetadataRef,
     pub(super) schema: TableSchema,
     pub(super) file: &'a FileEntry,
@@ -52,10 +52,10 @@ impl<'a> Rehearsal<'a> {
         engine: &'a Engine,
         handle: &'a StatementHandle,
         copy: &'a CopyInto,
-        bound: BoundCopy,
+        bound: &'a BoundCopy,
         file: &'a FileEntry,
     ) -> Result<Self> {
-        let metadata = engine.tables.metadata_of(&bound.table).await?;
+        let metadata = engine.target_metadata(bound).await?;
         let schema = TableSchema::from_metadata(&metadata)?;
         let source = engine.stores.resolve(&*engine.replica.local(), &bound.plan.source)?;
         Ok(Self { engine, handle, copy, bound, metadata, schema, file, source, evolved: Mutex::default() })
@@ -70,7 +70,7 @@ impl<'a> Rehearsal<'a> {
         if !self.bound.plan.rules()?.holds_repeated_snapshots() {
             return Ok(None);
         }
-        let load = self.engine.previewed_load(self.handle, &self.bound, Purpose::Explanation).await?;
+        let load = self.engine.previewed_load(self.handle, self.bound, Purpose::Explanation).await?;
         let Some(sampler) = load.sampler() else { return Ok(None) };
         match Snapshots::of_table(&sampler, self.bound.table.id)? {
             Some(snapshots) => snapshots.repetition_by(self.file).await,
@@ -80,7 +80,7 @@ impl<'a> Rehearsal<'a> {
 
     /// The names of the loaded files that have vanished from this file's partition, if they hold it.
     pub(super) async fn overwritten_files(&self) -> Result<Vec<String>> {
-        let load = self.engine.previewed_load(self.handle, &self.bound, Purpose::Explanation).await?;
+        let load = self.engine.previewed_load(self.handle, self.bound, Purpose::Explanation).await?;
         selector::overwritten_by(&load, self.file).await
     }
 
@@ -137,6 +137,16 @@ impl<'a> Rehearsal<'a> {
             .find_map(|batch| batch.columns().first()?.as_string_opt::<i32>()?.iter().next()?);
         serde_json::from_str(json.unwrap_or_default())
             .map_err(|error| Error::internal(format!("a worker returned an invalid profile: {error}")))
+    }
+
+    /// The table after these changes, and the plan with which the COPY would then be bound.
+    pub(super) async fn outcome_of(&self, changes: &[Change]) -> Result<(TableMetadata, CopyPlan)> {
+        let mut plan = self.plan_after(changes).await?;
+        let metadata = self.table_after(changes).await?;
+        let schema = TableSchema::from_metadata(&metadata)?;
+        plan.field_ids = self.target_ids(&plan, &schema);
+        set_field_options(&mut plan, &metadata, &schema)?;
+        Ok((metadata, plan))
     }
 
     async fn plan_after(&self, changes: &[Change]) -> Result<CopyPlan> {
