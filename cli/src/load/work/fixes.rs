@@ -57,7 +57,7 @@ impl Work<'_> {
             ended = self.run_job(plan, &files, ready, out).await;
         }
         if let Some(job) = self.committed.get() {
-            stored_notes::send_more(self.client, &job.id, &changes).await;
+            stored_notes::send_more(self.client, &job.job_id, &changes).await;
         }
         ended
     }
