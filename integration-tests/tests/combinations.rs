@@ -13,6 +13,7 @@ mod keyed;
 mod layout;
 mod overwrites;
 mod pipe_reload;
+mod polls;
 mod problems;
 mod purge;
 mod reloads;

@@ -13,6 +13,7 @@ mod directory_keys;
 mod drift;
 mod driver;
 mod generator;
+mod name_orders;
 mod operations;
 mod oracle;
 mod partitions;

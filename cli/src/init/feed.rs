@@ -47,7 +47,7 @@ pub(super) async fn design(
     let feed = Feed {
         edition: sample.edition,
         notes: sample.notes.clone(),
-        list_seconds: source.list_seconds(table.files),
+        list_seconds: source.list_seconds(table.files).filter(|_| sample.edition.is_first()),
         ..Feed::new(source.pipe_files(table.files), sample.format.shown(), sample.columns.clone())
     };
     let mut designer = Designer { client, source, table, paths: data_paths(table.files), feed };

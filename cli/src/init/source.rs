@@ -168,7 +168,7 @@ impl Source {
         self.markers.delivery_of(&table.selection.directory, path)
     }
 
-    /// `None` keeps the default.
+    /// For edition 1, whose pipes share no budget. `None` keeps the default.
     pub(super) fn list_seconds(&self, table: &TableFiles) -> Option<usize> {
         let listed = self.all_files.iter().filter(|file| file.path.starts_with(&table.selection.directory));
         list_seconds(self.tables.len(), listed.count()).filter(|_| self.is_object_store)

@@ -15,6 +15,7 @@ use stevedore_types::secret::Secret;
 
 use super::CachedRange;
 use super::directory::{DirectoryPage, PageRequest, page_of_listing};
+use super::list_plan::ListPlan;
 use super::table_scope::TableScope;
 
 #[async_trait]
@@ -40,6 +41,11 @@ pub(crate) trait Backend: fmt::Debug + Send + Sync + 'static {
 
     /// Lists all files whose path starts with `prefix`, page by page, in the store's order.
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>>;
+
+    /// Like [`Backend::list`], and may omit the paths that the plan does not need.
+    fn list_with(&self, prefix: String, _plan: ListPlan) -> BoxStream<'static, Result<FileEntry>> {
+        self.list(prefix)
+    }
 
     /// Lists a page of one directory level.
     async fn list_directory(&self, request: PageRequest) -> Result<DirectoryPage> {

@@ -10,7 +10,7 @@ use stevedore_types::location::{Location, is_temporary};
 use stevedore_types::quote::literal;
 
 use super::manifests::{ManifestFault, Manifests, MayBeMissing};
-use super::{FileTally, ListOptions, Store};
+use super::{FileTally, ListOptions, ListPlan, Store};
 
 /// The data files under a prefix, in the order in which the store lists them.
 pub struct DataFiles {
@@ -195,13 +195,18 @@ impl DataFiles {
 impl Store {
     /// Lists the data files under a raw prefix. Like [`Store::list`], but skips marker and hidden files unless they are named.
     pub fn list_data(&self, prefix: &str, options: ListOptions) -> DataFiles {
+        self.list_data_with(prefix, options, ListPlan::default())
+    }
+
+    #[doc(hidden)]
+    pub fn list_data_with(&self, prefix: &str, options: ListOptions, plan: ListPlan) -> DataFiles {
         let store_kind = self.root().kind();
         let rule = Rule {
             // Globs in a URL also count as explicit names.
             explicit: options.files.is_some() || store_kind.is_http(),
             ..Rule::new(FileSelector::new(store_kind, prefix, options.pattern.clone()))
         };
-        DataFiles { listing: self.list(prefix, options), rule, manifests: None }
+        DataFiles { listing: self.list_with(prefix, options, plan), rule, manifests: None }
     }
 
     /// Lists the files that the Redshift manifests under a prefix name. Their URLs must be in `scope`, which is `None` for an

@@ -21,6 +21,7 @@ mod hub;
 mod iceberg;
 mod ipfs;
 mod list;
+mod list_plan;
 mod listing_response;
 pub mod manifests;
 mod markers;
@@ -74,6 +75,8 @@ pub use iceberg::MAX_METADATA_BYTES;
 pub use iceberg::file_io;
 use ipfs::IpfsBackend;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
+#[doc(hidden)]
+pub use list_plan::{KnownPaths, ListPlan, RequestCount};
 pub use markers::{Marker, MarkerFiles};
 #[doc(hidden)]
 pub use object::SSE_TYPE;
@@ -485,13 +488,16 @@ impl Store {
         entry
     }
 
-    fn list_raw(&self, prefix: &str) -> BoxStream<'static, Result<FileEntry>> {
+    fn list_raw(&self, prefix: &str, plan: ListPlan) -> BoxStream<'static, Result<FileEntry>> {
         let full = match self.full_prefix(prefix) {
             Ok(full) => full,
             Err(e) => return futures::stream::once(async move { Err(e) }).boxed(),
         };
         let this = self.clone();
-        self.backend.list(full).map_ok(move |entry| this.below_root(entry)).boxed()
+        self.backend
+            .list_with(full, plan.under_root(self.root.path()))
+            .map_ok(move |entry| this.below_root(entry))
+            .boxed()
     }
 
     /// Resolves a name from FILES relative to a raw prefix.
@@ -603,7 +609,7 @@ impl Store {
             return Err(Error::invalid(format!("'{folder}' is not a directory")));
         }
         let this = self;
-        self.list_raw(folder)
+        self.list_raw(folder, ListPlan::default())
             .map(|entry| async move {
                 this.delete(&entry?.path).await?;
                 Ok::<u64, Error>(1)

@@ -7,7 +7,7 @@ use stevedore_types::error::{Error, ErrorKind, Result};
 use stevedore_types::file_identity::FileEntry;
 pub use stevedore_types::file_selector::StagePattern;
 
-use super::Store;
+use super::{ListPlan, Store};
 
 /// The name prefix of files that are still being written. Listings include them only if the last segment of the requested
 /// prefix also starts with it.
@@ -36,14 +36,27 @@ impl Store {
     /// Streams the files under a raw prefix (relative to the root), in the order of the store or of FILES. HTTP prefixes may
     /// contain globs. If nothing matches, the stream is empty, but a name in FILES that does not exist is an error.
     pub fn list(&self, prefix: &str, options: ListOptions) -> BoxStream<'static, Result<FileEntry>> {
+        self.list_with(prefix, options, ListPlan::default())
+    }
+
+    pub(crate) fn list_with(
+        &self,
+        prefix: &str,
+        options: ListOptions,
+        plan: ListPlan,
+    ) -> BoxStream<'static, Result<FileEntry>> {
         let ListOptions { files, pattern } = options;
         let prefix_len = prefix.len();
         let listed = match files {
             Some(files) => self.explicit(prefix, files),
             None => {
                 let asked = prefix.to_owned();
-                let finished = move |entry: &FileEntry| is_listed(&asked, &entry.path);
-                self.list_raw(prefix).try_filter(move |entry| std::future::ready(finished(entry))).boxed()
+                let after = plan.after.clone();
+                let listed = self.list_raw(prefix, plan).try_filter(move |entry| {
+                    let is_wanted = after.as_ref().is_none_or(|after| entry.path > *after);
+                    std::future::ready(is_wanted && is_listed(&asked, &entry.path))
+                });
+                listed.boxed()
             }
         };
         match pattern {

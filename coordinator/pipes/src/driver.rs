@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::binding::{Binding, CONCURRENT_BINDINGS};
 use crate::bound::Binder;
+use crate::budget::Budgets;
 use crate::lister::{CONCURRENT_LISTINGS, Lister};
 use crate::loader::Loader;
 use crate::stage_monitor::StageMonitor;
@@ -46,6 +47,7 @@ pub fn run(
         binding_turns: Turns::new(CONCURRENT_BINDINGS, MAX_TURN),
         listing_turns: Turns::new(CONCURRENT_LISTINGS, MAX_TURN),
         batch_turns: Turns::for_statements(),
+        budgets: Arc::default(),
     };
     Box::pin(while_leading(status, shutdown, move |term| {
         term.run_until_cancelled_owned(driver.clone().lead(stores.clone())).map(drop)
@@ -60,6 +62,7 @@ struct Driver {
     binding_turns: Turns,
     listing_turns: Turns,
     batch_turns: Turns,
+    budgets: Arc<Budgets>,
 }
 
 impl Driver {
@@ -84,13 +87,15 @@ impl Driver {
     }
 
     async fn run_pipe(self, pipe: Pipe) {
-        let Self { replica, binder, scheduler, binding_turns, listing_turns, batch_turns } = self;
+        let Self { replica, binder, scheduler, binding_turns, listing_turns, batch_turns, budgets } = self;
         let binding = Arc::new(Binding::new(replica.clone(), binder.clone(), binding_turns));
         let listing = async {
             if !pipe.definition.auto_ingest {
                 return;
             }
-            let mut lister = Lister::new(replica.clone(), binding.clone(), listing_turns, pipe.clone());
+            let budget = budgets.join(&pipe.scope);
+            let mut lister =
+                Lister::new(replica.clone(), binding.clone(), listing_turns, budget, pipe.clone());
             let mut pacer = Pacer::new(&replica, format!("listing pipe '{}'", pipe.name));
             loop {
                 pacer.run(panic_as_error(lister.step())).await;

@@ -92,6 +92,13 @@ impl<'a> PipeLedger<'a> {
         Ok(attempts.iter().any(|attempt| attempt.by.loaded_on_ms >= self.pipe.created_on_ms))
     }
 
+    /// Whether the version has content that no load has read. An empty file returns whenever the statement changes.
+    pub(crate) fn is_unread(&self, path: &str, version: &FileVersion) -> Result<bool> {
+        Ok(version.size > 0
+            && matches!(self.status(path, version)?, LedgerStatus::New | LedgerStatus::Changed)
+            && self.verdicts.attempts(self.view, path, version, LoadOutcome::Empty)?.is_empty())
+    }
+
     pub(crate) fn has_failed(&self, path: &str, version: &FileVersion) -> Result<bool> {
         Ok(!self.verdicts.attempts(self.view, path, version, LoadOutcome::Failed)?.is_empty())
     }

@@ -1,91 +1,79 @@
 //! Lists the location of a pipe with AUTO_INGEST periodically: to find new files, or those that events have missed.
+//!
+//! In edition 2, a *poll* lists only the newest names, and a rarer *sweep* lists everything.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use stevedore_cluster::background::{Turns, untracked};
 use stevedore_cluster::replica::Replica;
-use stevedore_state::pipes::{self, Listing, Origin, Pipe, PipeChange, Progress};
+use stevedore_state::keyed::keyed_tables_of;
+use stevedore_state::pipes::{
+    self, LISTING_PACE_LEVEL, Listing, ListingMode, ListingPace, Origin, Pipe, PipeChange, PipeStep,
+    Progress, Sweep,
+};
+use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::store_kind::StoreKind;
-use stevedore_types::{Result, sftp};
 
 use crate::baseline::{self, ExistingFiles};
 use crate::binding::Binding;
 use crate::bound::BoundPipe;
-use crate::listing::{FileSearch, Listed};
+use crate::budget::Membership;
+use crate::listing::{Extent, FileSearch, Listed};
+use crate::pace::{self, RETRY_INTERVAL_MS, listing_interval_ms, sweep_interval_ms};
 use crate::transitions::clipped;
 
-/// All pipes are due when a leader starts. Their listings would slow each other, and then pause for [`IDLE_FACTOR`] times as long.
+/// All pipes are due when a leader starts. Their listings would slow each other, and the pause after each grows with its duration.
 pub(crate) const CONCURRENT_LISTINGS: usize = 64;
-const MIN_POLL_INTERVAL_MS: u64 = 2_000;
-/// Each listing signs in, and servers block clients that do so too often.
-const SFTP_INTERVAL_MS: u64 = 60_000;
-const SWEEP_INTERVAL_MS: u64 = 3_600_000;
 /// The events of files this recent may still arrive, so the files are left to the next listing.
 const EVENT_GRACE_MS: u64 = 60_000;
-const RETRY_INTERVAL_MS: u64 = 10_000;
-/// The pause between listings is at least this multiple of their duration.
-const IDLE_FACTOR: u64 = 20;
-/// A quiet pipe waits this fraction of the time since its last file, within the two limits below.
-const QUIET_DIVISOR: u64 = 15;
-const MAX_SLOWDOWN: u64 = 20;
-const MAX_QUIET_INTERVAL_MS: u64 = 300_000;
 /// A listing that changes nothing is only recorded after this time.
 const RECORD_INTERVAL_MS: i64 = 60_000;
 /// The same for a pipe without LIST_INTERVAL that has been quiet for this long.
 const QUIET_RECORD_INTERVAL_MS: i64 = 300_000;
-
-/// The longest time from the end of a listing to the start of the next, however quiet the pipe is.
-pub fn max_listing_interval_ms(pipe: &Pipe, last: &Listing) -> u64 {
-    listing_interval_ms(pipe, last, u64::MAX)
-}
-
-/// `quiet_ms` is the time without a new file before the end of the last listing.
-fn listing_interval_ms(pipe: &Pipe, last: &Listing, quiet_ms: u64) -> u64 {
-    let definition = &pipe.definition;
-    let of_store =
-        if pipe.scope.store.kind == sftp::SCHEME { SFTP_INTERVAL_MS } else { MIN_POLL_INTERVAL_MS };
-    if last.error.is_some() {
-        let retry_ms = RETRY_INTERVAL_MS.max(of_store);
-        return definition.list_interval_ms.unwrap_or(u64::MAX).min(retry_ms).max(last.duration_ms);
-    }
-    let shortest = if definition.integration.is_some() { SWEEP_INTERVAL_MS } else { of_store };
-    // Object stores charge for each request, which returns 1,000 files. This averages one request a second.
-    let by_requests = if pipe.scope.store.kind == StoreKind::Fs.as_str() { 0 } else { last.files };
-    let busy_ms = shortest.max(by_requests).max(last.duration_ms.saturating_mul(IDLE_FACTOR));
-    let slowed_ms =
-        (quiet_ms / QUIET_DIVISOR).min(busy_ms.saturating_mul(MAX_SLOWDOWN)).min(MAX_QUIET_INTERVAL_MS);
-    definition.list_interval_ms.unwrap_or(busy_ms.max(slowed_ms))
-}
+/// A delivery or a snapshot may get further files for this long after its last one.
+const DELIVERY_MS: i64 = 600_000;
 
 pub(crate) struct Lister {
     replica: Replica,
     binding: Arc<Binding>,
     /// Shared by all pipes.
     turns: Turns,
+    budget: Membership,
     pipe: Pipe,
-    /// May be newer than the recorded one.
-    last: Option<Listing>,
+    /// May be newer than the recorded ones.
+    last: Option<(Listing, ListingPace)>,
     /// Listings of a local directory cost no requests, so they stay frequent. Assumed until the first listing.
     is_local: bool,
 }
 
 impl Lister {
-    pub(crate) fn new(replica: Replica, binding: Arc<Binding>, turns: Turns, pipe: Pipe) -> Self {
-        Self { replica, binding, turns, pipe, last: None, is_local: true }
+    pub(crate) fn new(
+        replica: Replica,
+        binding: Arc<Binding>,
+        turns: Turns,
+        budget: Membership,
+        pipe: Pipe,
+    ) -> Self {
+        Self { replica, binding, turns, budget, pipe, last: None, is_local: true }
     }
 
     /// Lists the files if that is due. Returns when to call it again.
     pub(crate) async fn step(&mut self) -> Result<UnixMillis> {
         let replica = &self.replica;
         let progress = pipes::progress(&*replica.local(), self.pipe.id)?;
-        let last = self.last.as_ref().or(progress.listing.as_ref());
+        let (last, mut pace) = match &self.last {
+            Some((listing, pace)) => (Some(listing), pace.clone()),
+            None => {
+                (progress.listing.as_ref(), pipes::listing_pace(&*replica.local(), self.pipe.id, &progress)?)
+            }
+        };
+        self.budget.set_demand(pace::demand(&pace));
         let served = last.map_or(0, |last| last.request);
         let is_requested = served != progress.listing_requests;
         if let Some(last) = last.filter(|last| !is_requested || last.error.is_some()) {
-            let quiet_ms = if self.is_local { 0 } else { last.ended_on_ms - progress.idle_since(&self.pipe) };
-            let interval_ms = listing_interval_ms(&self.pipe, last, quiet_ms.max(0).unsigned_abs());
+            let interval_ms = listing_interval_ms(&self.pipe, last, &pace, self.quiet_ms(last, &progress));
             let due_ms = last.ended_on_ms.saturating_add_unsigned(interval_ms);
             if due_ms > replica.now_ms() {
                 return Ok(due_ms);
@@ -97,10 +85,18 @@ impl Lister {
             return Ok(replica.now_ms().saturating_add_unsigned(RETRY_INTERVAL_MS));
         };
         self.is_local = bound.source.store.root().kind() == StoreKind::Fs;
+        if is_requested {
+            // Any file may be new, and none is late.
+            pace.poll_start = None;
+        }
+        // Only a complete listing shows that an error has ended.
+        let has_failed = last.is_some_and(|last| last.error.is_some());
+        let extent = self.extent(&bound, &progress, &pace, has_failed)?;
 
         let turn = self.turns.take().await;
+        let started_on_ms = replica.now_ms();
         let started = Instant::now();
-        let (listed, error) = match untracked(self.list(bound, &progress, is_requested)).await {
+        let (listed, error) = match untracked(self.list(&bound, &progress, is_requested, extent)).await {
             Ok(listed) => (listed, None),
             Err(error) => (Listed::default(), Some(clipped(error))),
         };
@@ -112,24 +108,93 @@ impl Lister {
             files: listed.files,
             error,
         };
-        let is_quiet = self.pipe.definition.list_interval_ms.is_none()
-            && listing.ended_on_ms - progress.idle_since(&self.pipe) > QUIET_RECORD_INTERVAL_MS;
-        let record_interval_ms = if is_quiet { QUIET_RECORD_INTERVAL_MS } else { RECORD_INTERVAL_MS };
-        let is_routine = |recorded: &Listing| {
-            (recorded.request, recorded.error.is_some()) == (listing.request, listing.error.is_some())
-                && listing.ended_on_ms - recorded.ended_on_ms < record_interval_ms
-        };
-        if listed.queued > 0 || !progress.listing.as_ref().is_some_and(is_routine) {
-            replica.propose(self.pipe.change(PipeChange::RecordListing(listing.clone()))).await?;
+        let has_queued = listed.queued > 0;
+        let progress = pipes::progress(&*replica.local(), self.pipe.id)?;
+        if listing.error.is_none() {
+            if listed.is_complete {
+                pace.sweep =
+                    Sweep { started_on_ms, duration_ms: listing.duration_ms, requests: listed.requests };
+            }
+            self.update_pace(&mut pace, &bound, &progress, &listing, listed)?;
         }
-        self.last = Some(listing);
+        if has_queued || !self.is_routine(&listing, &pace, &progress)? {
+            self.record(&listing, &pace).await?;
+        }
+        self.last = Some((listing, pace));
         Ok(0)
     }
 
-    async fn list(&self, bound: BoundPipe, progress: &Progress, is_requested: bool) -> Result<Listed> {
+    fn quiet_ms(&self, last: &Listing, progress: &Progress) -> u64 {
+        if self.is_local {
+            return 0;
+        }
+        (last.ended_on_ms - progress.idle_since(&self.pipe)).max(0).unsigned_abs()
+    }
+
+    fn mode(&self, bound: &BoundPipe, progress: &Progress, pace: &ListingPace) -> Result<ListingMode> {
+        let definition = &self.pipe.definition;
+        let is_free = pace.sweep.requests == 0;
+        let has_recent_files = progress.pending_files() > 0
+            || self.replica.now_ms() - progress.idle_since(&self.pipe) < DELIVERY_MS;
+        Ok(if bound.rules.edition.is_first() || definition.list_interval_ms.is_some() || is_free {
+            ListingMode::Unbudgeted
+        } else if definition.integration.is_some() {
+            ListingMode::Events
+        } else if pace.sweep.requests == 1 || bound.purges {
+            ListingMode::Small
+        } else if pace.late_file.is_some() {
+            ListingMode::Unordered
+        } else if pace.poll_start.is_none() {
+            ListingMode::Small
+        } else if has_recent_files && self.loads_files_together(bound)? {
+            ListingMode::Delivering
+        } else {
+            ListingMode::Polling
+        })
+    }
+
+    /// Whether the pipe loads deliveries with markers, or snapshots. A part of one would look like the whole.
+    fn loads_files_together(&self, bound: &BoundPipe) -> Result<bool> {
+        let followers = keyed_tables_of(&*self.replica.local(), bound.table.id)?;
+        Ok(bound.scope.marker_file.is_some() || followers.iter().any(|keyed| keyed.definition.with_ties))
+    }
+
+    fn extent(
+        &self,
+        bound: &BoundPipe,
+        progress: &Progress,
+        pace: &ListingPace,
+        has_failed: bool,
+    ) -> Result<Extent> {
+        let mode = self.mode(bound, progress, pace)?;
+        let start = match (mode, pace.poll_start.clone()) {
+            (ListingMode::Unbudgeted | ListingMode::Events, _) | (_, None) => return Ok(Extent::Sweep(None)),
+            (_, Some(start)) => start,
+        };
+        let interval_ms = sweep_interval_ms(&self.pipe, &pace.sweep, self.budget.stage_demand());
+        let is_sweep_due =
+            pace.sweep.started_on_ms.saturating_add_unsigned(interval_ms) <= self.replica.now_ms();
+        // A pipe that stops listing completely does so after a last sweep, which sees the end of a delivery.
+        let keeps_polling = mode == ListingMode::Polling && pace.mode == ListingMode::Polling;
+        Ok(if !keeps_polling || is_sweep_due || has_failed {
+            Extent::Sweep(Some(start))
+        } else if self.loads_files_together(bound)? {
+            Extent::Probe(start)
+        } else {
+            Extent::Poll(start)
+        })
+    }
+
+    async fn list(
+        &self,
+        bound: &BoundPipe,
+        progress: &Progress,
+        is_requested: bool,
+        extent: Extent,
+    ) -> Result<Listed> {
         let (replica, pipe) = (&self.replica, self.pipe.clone());
         if progress.needs_baseline(&pipe) {
-            baseline::record(replica, &pipe, &bound).await?;
+            baseline::record(replica, &pipe, bound).await?;
         }
         let expects_events = pipe.definition.integration.is_some() && !is_requested;
         let grace_ms = pipe.definition.list_interval_ms.unwrap_or(u64::MAX).min(EVENT_GRACE_MS) as i64;
@@ -141,78 +206,60 @@ impl Lister {
             prefix: pipe.scope.prefix.clone(),
             skipped_times: expects_events.then_some(recent),
             pipe,
-            bound,
+            bound: bound.clone(),
         };
-        search.run(replica).await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use stevedore_state::pipes::{PipeDefinition, PipeId, Scope};
-    use stevedore_types::location::internal_identity;
-
-    use super::*;
-
-    fn interval(definition: &PipeDefinition, files: u64, duration_ms: u64) -> u64 {
-        quiet_interval(definition, files, duration_ms, 0)
+        search.run(replica, extent).await
     }
 
-    fn quiet_interval(definition: &PipeDefinition, files: u64, duration_ms: u64, quiet_ms: u64) -> u64 {
-        let (name, user, folder, prefix) = Default::default();
-        let scope = Scope {
-            ledger: Default::default(),
-            store: internal_identity(1),
-            folder,
-            prefix,
-            pattern: None,
-            marker_file: None,
-        };
-        let pipe = Pipe {
-            id: PipeId(1),
-            name,
-            user,
-            definition: definition.clone(),
-            scope,
-            version: 1,
-            created_on_ms: 0,
-        };
-        listing_interval_ms(
-            &pipe,
-            &Listing { request: 1, ended_on_ms: 0, duration_ms, files, error: None },
-            quiet_ms,
-        )
-    }
-
-    #[test]
-    fn a_quiet_pipe_lists_up_to_twenty_times_less_often_unless_the_interval_is_set() {
-        for (list_interval_ms, files, quiet_seconds, expected_seconds) in [
-            (None, 10, 30, 2),
-            (None, 10, 60, 4),
-            (None, 10, 600, 40),
-            (None, 10, 86_400, 40),
-            (None, 10_000, 86_400, 200),
-            (None, 100_000, 86_400, 300),
-            (None, 1_000_000, 86_400, 1_000),
-            (Some(1_000), 10, 86_400, 1),
-        ] {
-            let definition = PipeDefinition { list_interval_ms, ..PipeDefinition::default() };
-            assert_eq!(
-                quiet_interval(&definition, files, 5, quiet_seconds * 1_000),
-                expected_seconds * 1_000
-            );
+    fn update_pace(
+        &self,
+        pace: &mut ListingPace,
+        bound: &BoundPipe,
+        progress: &Progress,
+        listing: &Listing,
+        listed: Listed,
+    ) -> Result<()> {
+        pace.poll_start = listed.poll_start;
+        if pace.late_file.is_none() {
+            pace.late_file = listed.late_path.map(|path| bound.scope.name_of(&path).to_owned());
         }
+        pace.mode = self.mode(bound, progress, pace)?;
+        if matches!(pace.mode, ListingMode::Unbudgeted | ListingMode::Events) {
+            pace.poll_start = None;
+        }
+        self.budget.set_demand(pace::demand(pace));
+        let small_poll = Listing { duration_ms: 0, files: 0, ..listing.clone() };
+        let next = if pace.mode == ListingMode::Polling && listed.is_complete {
+            (&small_poll, 1)
+        } else {
+            (listing, listed.requests)
+        };
+        pace::schedule(pace, &self.pipe, next, self.budget.stage_demand(), self.quiet_ms(listing, progress));
+        Ok(())
     }
 
-    #[test]
-    fn the_interval_grows_with_the_cost_of_a_listing_unless_it_is_set() {
-        let mut definition = PipeDefinition::default();
-        assert_eq!(interval(&definition, 10, 5), 2_000);
-        assert_eq!(interval(&definition, 10, 1_000), 20_000);
-        assert_eq!(interval(&definition, 100_000, 1_000), 100_000);
-        definition.integration = Some("queue".into());
-        assert_eq!(interval(&definition, 100_000, 1_000), 3_600_000);
-        definition.list_interval_ms = Some(500);
-        assert_eq!(interval(&definition, 100_000, 1_000), 500);
+    /// Whether the recorded listing is recent, and says about the same.
+    fn is_routine(&self, listing: &Listing, pace: &ListingPace, progress: &Progress) -> Result<bool> {
+        let Some(recorded) = &progress.listing else { return Ok(false) };
+        let is_quiet = self.pipe.definition.list_interval_ms.is_none()
+            && listing.ended_on_ms - progress.idle_since(&self.pipe) > QUIET_RECORD_INTERVAL_MS;
+        let record_interval_ms = if is_quiet { QUIET_RECORD_INTERVAL_MS } else { RECORD_INTERVAL_MS };
+        let earlier = pipes::listing_pace(&*self.replica.local(), self.pipe.id, progress)?;
+        let has_new_pace = pace.mode != earlier.mode
+            || pace.mode == ListingMode::Polling && pace.sweep != earlier.sweep
+            || pace.pause_ms > earlier.pause_ms.map(|ms| ms.saturating_mul(2));
+        Ok((recorded.request, recorded.error.is_some()) == (listing.request, listing.error.is_some())
+            && listing.ended_on_ms - recorded.ended_on_ms < record_interval_ms
+            && !has_new_pace)
+    }
+
+    async fn record(&self, listing: &Listing, pace: &ListingPace) -> Result<()> {
+        let listing = listing.clone();
+        let command = if self.replica.level()? >= LISTING_PACE_LEVEL {
+            self.pipe.step(PipeStep::RecordListing { listing, pace: Box::new(pace.clone()) })
+        } else {
+            self.pipe.change(PipeChange::RecordListing(listing))
+        };
+        self.replica.propose(command).await.map(drop)
     }
 }

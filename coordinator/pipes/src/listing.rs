@@ -7,9 +7,11 @@ use std::time::Duration;
 use futures::TryStreamExt;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::blocking;
-use stevedore_state::pipes::{self, FileState, MAX_BACKLOG, NewFile, Origin, Pipe, PipeChange};
+use stevedore_jobs::planner::ledger_paths::complete_listing_plan;
+use stevedore_state::ledger::StoreLedger;
+use stevedore_state::pipes::{self, FileState, MAX_BACKLOG, NewFile, Origin, Pipe, PipeChange, PollStart};
 use stevedore_state::view::ReadView;
-use stevedore_storage::{DataFiles, ListOptions};
+use stevedore_storage::{DataFiles, ListOptions, ListPlan};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::FileEntry;
@@ -19,6 +21,7 @@ use crate::bound::BoundPipe;
 use crate::intake::{chunks, propose_all};
 use crate::labels;
 use crate::ledger_status::{LedgerStatus, PipeLedger};
+use crate::poll_start::PollStartSearch;
 use crate::selection::{Selection, compiled};
 use crate::transitions::is_given_up;
 use crate::warnings::warn_of_listing;
@@ -29,8 +32,23 @@ const PAGE: usize = 1_000;
 const MAX_LISTED_BACKLOG: u64 = MAX_BACKLOG / 2;
 const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// What a listing covers.
+#[derive(Debug)]
+pub(crate) enum Extent {
+    /// Everything. New files before this start are late.
+    Sweep(Option<PollStart>),
+    Poll(PollStart),
+    /// A poll that enqueues nothing. If it finds a file, a sweep follows.
+    Probe(PollStart),
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Listed {
+    pub(crate) is_complete: bool,
+    pub(crate) requests: u64,
+    pub(crate) poll_start: Option<PollStart>,
+    /// The first file that a poll would have missed.
+    pub(crate) late_path: Option<String>,
     pub(crate) files: u64,
     pub(crate) queued: u64,
     /// The time spent waiting for the backlog to shrink.
@@ -48,6 +66,15 @@ pub(crate) struct FileSearch {
     pub(crate) skipped_times: Option<RangeInclusive<UnixMillis>>,
 }
 
+#[derive(Default)]
+struct Screened {
+    /// The files to enqueue.
+    new: Vec<NewFile>,
+    /// Those that are recorded as waiting.
+    waiting: Vec<NewFile>,
+    late_path: Option<String>,
+}
+
 /// ALTER PIPE … REFRESH. Returns the number of files queued.
 pub async fn refresh(
     replica: &Replica,
@@ -62,26 +89,68 @@ pub async fn refresh(
     let skipped_times = modified_after_ms.map(|after_ms| UnixMillis::MIN..=after_ms);
     let search =
         FileSearch { pipe: pipe.clone(), bound, origin: Origin::Request, existing, prefix, skipped_times };
-    Ok(search.run(replica).await?.queued)
+    Ok(search.run(replica, Extent::Sweep(None)).await?.queued)
+}
+
+async fn next_page(files: &mut DataFiles) -> Result<Vec<FileEntry>> {
+    let mut page = Vec::new();
+    while page.len() < PAGE
+        && let Some(file) = files.next().await?
+    {
+        page.push(file);
+    }
+    Ok(page)
 }
 
 impl FileSearch {
-    pub(crate) async fn run(self, replica: &Replica) -> Result<Listed> {
+    pub(crate) async fn run(self, replica: &Replica, extent: Extent) -> Result<Listed> {
         metrics::counter!("stevedore_pipe_listings_total", "pipe" => labels::of_pipe(&self.pipe))
             .increment(1);
-        let (mut files, mut markers) = (self.files()?, self.bound.markers());
-        let (search, mut listed) = (Arc::new(self), Listed::default());
+        let search = Arc::new(self);
+        let outcome = search.list(replica, &extent).await;
+        let (Extent::Poll(start) | Extent::Probe(start)) = extent else {
+            return Ok(outcome?.unwrap_or_default());
+        };
+        match outcome {
+            Ok(Some(listed)) => return Ok(listed),
+            Ok(None) => {}
+            Err(error) if error.is_transient() => return Err(error),
+            // Some stores refuse to start a listing after a path.
+            Err(error) => {
+                tracing::debug!(pipe = search.pipe.name, %error, "a sweep replaces a poll that has failed")
+            }
+        }
+        Ok(search.list(replica, &Extent::Sweep(Some(start))).await?.unwrap_or_default())
+    }
+
+    /// Returns `None` if a poll or a probe has found a reason to sweep.
+    async fn list(self: &Arc<Self>, replica: &Replica, extent: &Extent) -> Result<Option<Listed>> {
+        let (start, polled_after) = match extent {
+            Extent::Sweep(start) => (None, start.as_ref().map(|start| start.after.clone())),
+            Extent::Poll(start) | Extent::Probe(start) => (Some(start), None),
+        };
+        let plan = self.plan(replica, start)?;
+        let (mut files, mut markers) = (self.files(plan.clone())?, self.bound.markers());
+        let mut first_file = start.and_then(|start| start.first_file.as_ref());
+        let mut next_start = PollStartSearch::new(start);
+        let mut listed = Listed { is_complete: start.is_none(), ..Listed::default() };
         loop {
-            let mut page = Vec::new();
-            while page.len() < PAGE
-                && let Some(file) = files.next().await?
-            {
-                page.push(file);
+            let page = next_page(&mut files).await?;
+            if first_file.take().is_some_and(|expected| page.first() != Some(expected)) {
+                return Ok(None);
             }
             let is_last = page.len() < PAGE;
             listed.files += page.len() as u64;
-            let (view, shared) = (replica.local(), search.clone());
-            let (mut new, waiting) = blocking(move || shared.screen(&*view, page)).await??;
+            let (view, search, polled_after) = (replica.local(), self.clone(), polled_after.clone());
+            let screened;
+            (screened, next_start) = blocking(move || -> Result<_> {
+                let selection = Selection::of(&search.bound.scope)?;
+                next_start.add_page(&page, |path| selection.is_data_file(path));
+                Ok((search.screen(&*view, page, polled_after.as_deref())?, next_start))
+            })
+            .await??;
+            let Screened { mut new, waiting, late_path } = screened;
+            listed.late_path = listed.late_path.or(late_path);
             if let Some(markers) = &mut markers {
                 for file in waiting {
                     if markers.covers(&file.path).await? {
@@ -89,19 +158,35 @@ impl FileSearch {
                     }
                 }
             }
+            if matches!(extent, Extent::Probe(_)) && !new.is_empty() {
+                return Ok(None);
+            }
             listed.queued += new.len() as u64;
             for chunk in chunks(new) {
-                while !search.try_enqueue(replica, &chunk).await? {
+                while !self.try_enqueue(replica, &chunk).await? {
                     tokio::time::sleep(BACKLOG_POLL_INTERVAL).await;
                     listed.waited += BACKLOG_POLL_INTERVAL;
                 }
             }
             if is_last {
-                let notes = files.typed_notes(|path| search.bound.scope.name_of(path).to_owned());
-                warn_of_listing(replica, &search.pipe, &search.bound, notes, listed.queued > 0).await?;
-                return Ok(listed);
+                break;
             }
         }
+        // The notes count the files of the whole location.
+        if listed.is_complete {
+            let notes = files.typed_notes(|path| self.bound.scope.name_of(path).to_owned());
+            warn_of_listing(replica, &self.pipe, &self.bound, notes, listed.queued > 0).await?;
+        }
+        Ok(Some(Listed { requests: plan.requests.get(), poll_start: next_start.finish(), ..listed }))
+    }
+
+    fn plan(&self, replica: &Replica, start: Option<&PollStart>) -> Result<ListPlan> {
+        if let Some(start) = start {
+            return Ok(ListPlan { after: Some(start.after.clone()), ..ListPlan::default() });
+        }
+        let BoundPipe { table, scope, .. } = &self.bound;
+        let ledger = StoreLedger::open(&*replica.local(), table, std::slice::from_ref(&scope.store))?;
+        Ok(complete_listing_plan(replica, ledger, &self.prefix))
     }
 
     /// Like [`Self::run`], but fails instead of waiting for the backlog, which the caller itself must load.
@@ -110,7 +195,7 @@ impl FileSearch {
         let search = Arc::new(self);
         while let Some(page) = pages.try_next().await.map_err(|error| error.1)? {
             let (view, shared) = (replica.local(), search.clone());
-            let (new, _) = blocking(move || shared.screen(&*view, page)).await??;
+            let Screened { new, .. } = blocking(move || shared.screen(&*view, page, None)).await??;
             propose_all(replica, &search.pipe, new, PipeChange::Enqueue).await?;
         }
         Ok(())
@@ -118,19 +203,23 @@ impl FileSearch {
 
     /// PATTERN is applied later: it is relative to the pipe's own prefix, and the files that it excludes count toward the
     /// cost of the listing. As in a COPY, having one permits reading the directory of a table.
-    fn files(&self) -> Result<DataFiles> {
+    fn files(&self, plan: ListPlan) -> Result<DataFiles> {
         let any = self.bound.scope.pattern.as_ref().map(|_| compiled(".*"));
         let options = ListOptions { files: None, pattern: any.transpose()? };
-        Ok(self.bound.source.store.list_data(&self.prefix, options))
+        Ok(self.bound.source.store.list_data_with(&self.prefix, options, plan))
     }
 
-    /// Returns the files to enqueue, and those that are recorded as waiting.
-    fn screen(&self, view: &dyn ReadView, page: Vec<FileEntry>) -> Result<(Vec<NewFile>, Vec<NewFile>)> {
+    fn screen(
+        &self,
+        view: &dyn ReadView,
+        page: Vec<FileEntry>,
+        polled_after: Option<&str>,
+    ) -> Result<Screened> {
         let selection = Selection::of(&self.bound.scope)?;
         let ledger = PipeLedger::open(view, &self.pipe, &self.bound)?;
         let progress = pipes::progress(view, self.pipe.id)?;
         let has_records = progress.records() > 0;
-        let (mut new, mut waiting) = (Vec::new(), Vec::new());
+        let Screened { mut new, mut waiting, mut late_path } = Screened::default();
         for FileEntry { path, version } in page {
             if !selection.is_data_file(&path)
                 || self.skipped_times.as_ref().is_some_and(|times| times.contains(&version.last_modified_ms))
@@ -140,6 +229,11 @@ impl FileSearch {
             }
             let status = || ledger.status_of_listed(&path, &version);
             let record = if has_records { pipes::file(view, self.pipe.id, &path)? } else { None };
+            let is_known_version = record
+                .as_ref()
+                .and_then(|known| known.version())
+                .is_some_and(|known| known.same_content(&version));
+            let is_arrival = record.as_ref().is_none_or(|known| known.state.is_final() && !is_known_version);
             let list = match record {
                 None if status()? != LedgerStatus::Done => &mut new,
                 // It waits for a bad file of its delivery, not for the marker.
@@ -153,17 +247,22 @@ impl FileSearch {
                 Some(known) if known.state == FileState::Waiting => &mut waiting,
                 // A file that another statement has loaded is enqueued to remove its record.
                 Some(known)
-                    if known.state.is_final()
-                        && (!known.version().is_some_and(|known| known.same_content(&version))
-                            || !is_given_up(&known, status()?)) =>
+                    if known.state.is_final() && (!is_known_version || !is_given_up(&known, status()?)) =>
                 {
                     &mut new
                 }
                 _ => continue,
             };
+            if is_arrival
+                && late_path.is_none()
+                && polled_after.is_some_and(|after| path.as_str() <= after)
+                && ledger.is_unread(&path, &version)?
+            {
+                late_path = Some(path.clone());
+            }
             list.push(NewFile { path, origin: self.origin, version: Some(version) });
         }
-        Ok((new, waiting))
+        Ok(Screened { new, waiting, late_path })
     }
 
     /// Returns false if the backlog must shrink first. A user's statement does not wait for a pipe that is not loading.

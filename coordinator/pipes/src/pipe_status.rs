@@ -17,6 +17,8 @@ use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
 
+use crate::pace::request_advice;
+
 /// The status shows what a batch is doing once it has run this long.
 const SLOW_BATCH_MS: i64 = 10_000;
 /// The same for a batch that has no slot.
@@ -114,6 +116,10 @@ pub struct PipeStatus {
     pub last_forwarded_message_timestamp: Option<Timestamp>,
     pub last_forwarded_file_path: Option<String>,
     pub last_listing_timestamp: Option<Timestamp>,
+    /// The requests of listings in an object store, at their current pace.
+    pub requests_per_day: Option<u64>,
+    /// How to lower them, if they are many.
+    pub request_advice: Option<String>,
     pub last_pipe_error_timestamp: Option<Timestamp>,
     pub last_pipe_error: Option<String>,
     /// The job of the current batch.
@@ -260,6 +266,8 @@ impl PipeStatus {
         let redact = |error: &str| if may_monitor { error } else { WITHHELD }.to_owned();
         let progress = pipes::progress(view, pipe.id)?;
         let (state, error) = blockers(view, pipe, &progress, with_workers, redact)?.into_iter().min().unzip();
+        let pace =
+            Some(pipes::listing_pace(view, pipe.id, &progress)?).filter(|_| pipe.definition.auto_ingest);
         let oldest = pipes::oldest_wait(view, pipe.id)?;
         let oldest_ms = oldest.as_ref().map(|file| file.received_on_ms);
         let integration = pipe.definition.integration.as_ref();
@@ -311,6 +319,11 @@ impl PipeStatus {
             last_forwarded_message_timestamp: time_of(&progress.last_event),
             last_forwarded_file_path: progress.last_event.map(|(_, name)| name),
             last_listing_timestamp: progress.listing.map(|listing| Timestamp(listing.ended_on_ms)),
+            requests_per_day: pace
+                .as_ref()
+                .map(|pace| pace.requests_per_day)
+                .filter(|requests| *requests > 0),
+            request_advice: pace.and_then(|pace| request_advice(pipe, &pace)),
             last_pipe_error_timestamp: time_of(&progress.last_error),
             last_pipe_error: progress.last_error.map(|(_, error)| redact(&error)),
             job_id: progress.batch,

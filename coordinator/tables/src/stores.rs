@@ -23,7 +23,7 @@ use stevedore_state::sealing::{connection_owner, stage_owner};
 use stevedore_state::view::ReadView;
 use stevedore_storage::egress::EgressPolicy;
 use stevedore_storage::{
-    DataFiles, LeaseArbiter, ListOptions, StagePattern, StoragePolicy, StorageSpec, Store,
+    DataFiles, LeaseArbiter, ListOptions, ListPlan, StagePattern, StoragePolicy, StorageSpec, Store,
     Stores as StoreCache, Warehouse,
 };
 use stevedore_types::feature_level::first_version;
@@ -225,9 +225,9 @@ impl ResolvedSource {
 
     /// Lists the files of a COPY: the data files or, with MANIFEST, those that the manifests name.
     #[doc(hidden)]
-    pub fn files_to_load(&self, manifest: Option<ManifestScope>) -> Result<DataFiles> {
+    pub fn files_to_load(&self, manifest: Option<ManifestScope>, plan: ListPlan) -> Result<DataFiles> {
         let scope = match manifest {
-            None => return self.data_files(),
+            None => return Ok(self.store.list_data_with(&self.prefix, self.list_options()?, plan)),
             Some(_) if self.is_internal() => None,
             Some(ManifestScope::Stage) => Some(self.base.clone()),
             Some(ManifestScope::Bucket) => Some(self.base.store_root()),

@@ -305,7 +305,7 @@ def test_single_tables_come_from_a_file_a_glob_or_a_stage(project: Project) -> N
 def test_secrets_come_from_the_environment_and_the_alert_can_follow(project: Project, s3_endpoint: str) -> None:  # noqa: F811
     use_bucket(project, s3_endpoint, {f"secrets/{table}/1.csv": "id\n1\n" for table in "abc"})
     output = project.init("--kind", "append", source="s3://init/secrets/") + project.apply()
-    assert "LIST_INTERVAL = 3 SECOND" in project.scripts()["a"].read_text()
+    assert "LIST_INTERVAL" not in project.scripts()["a"].read_text()
     project.expect("SELECT id FROM shop.a", (1,))
 
     hook = Webhook()

@@ -13,6 +13,8 @@ mod conditional_delete;
 mod directory;
 mod gcs;
 pub(crate) mod identity;
+mod listing;
+mod pages;
 pub mod renewable;
 pub(crate) mod request_signer;
 mod s3;
@@ -35,7 +37,7 @@ use cloud_store::CloudStore;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 pub(crate) use gcs::gcs;
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::signer::Signer;
@@ -57,6 +59,7 @@ use super::egress::backoff;
 use super::failure::{StoreLabel, changed, status_of};
 use super::pinned::{PinnedFile, ReadAhead};
 use crate::directory::{DirectoryPage, PageRequest};
+use crate::list_plan::ListPlan;
 use crate::listing_response;
 
 /// How long to wait for an asynchronous server-side copy.
@@ -219,48 +222,11 @@ pub(crate) fn endpoint_url(option: &str, text: &str) -> Result<url::Url> {
 #[async_trait]
 impl Backend for ObjectBackend {
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
-        let this = self.clone();
-        let Some(pages) = self.pages.clone() else {
-            // The library lists by whole segments, so filter by the raw prefix here and sort for a stable order.
-            let folder = prefix.rfind('/').map(|slash| Path::from_iter(prefix[..slash].split('/')));
-            let listed = self.store.list(folder.as_ref());
-            return futures::stream::once(async move {
-                let mut found: Vec<FileEntry> = listed
-                    .map_ok(|meta| this.entry(&meta))
-                    .map_err(|e| this.label.explain(e, ""))
-                    .try_filter(|entry| std::future::ready(entry.path.starts_with(&prefix)))
-                    .try_collect()
-                    .await?;
-                found.sort_by(|a, b| a.path.cmp(&b.path));
-                Ok::<_, Error>(futures::stream::iter(found.into_iter().map(Ok)))
-            })
-            .try_flatten()
-            .boxed();
-        };
-        let folder = prefix.trim_end_matches('/').to_owned();
-        let may_be_hidden = self.may_hide(&prefix);
-        let listed = futures::stream::try_unfold(Some(None::<String>), move |state| {
-            let (pages, this, prefix) = (pages.clone(), this.clone(), prefix.clone());
-            async move {
-                let Some(page_token) = state else { return Ok(None) };
-                let options = PaginatedListOptions { page_token, ..Default::default() };
-                let prefix = Some(prefix.as_str()).filter(|p| !p.is_empty());
-                let page = pages.list_paginated(prefix, options).await;
-                let page = this.label.ok(page, "")?;
-                let entries: Vec<FileEntry> =
-                    page.result.objects.iter().map(|meta| this.entry(meta)).collect();
-                let next = page.page_token.map(Some);
-                Ok::<_, Error>(Some((futures::stream::iter(entries.into_iter().map(Ok)), next)))
-            }
-        });
-        let listed = listed.try_flatten();
-        if !may_be_hidden {
-            return without_folder_markers(folder, listed.boxed());
-        }
-        let (this, name) = (self.clone(), folder.clone());
-        let hidden = futures::stream::once(async move { this.find(&name).await });
-        let hidden = hidden.try_filter_map(|entry| std::future::ready(Ok(entry)));
-        without_folder_markers(folder, hidden.chain(listed).boxed())
+        self.list_with(prefix, ListPlan::default())
+    }
+
+    fn list_with(&self, prefix: String, plan: ListPlan) -> BoxStream<'static, Result<FileEntry>> {
+        listing::list(self.clone(), prefix, plan)
     }
 
     async fn list_directory(&self, request: PageRequest) -> Result<DirectoryPage> {
@@ -407,37 +373,6 @@ impl ObjectBackend {
         }
         Ok(())
     }
-}
-
-/// Drops the empty objects that represent directories. Their names end with a slash, except on Azure. There, a marker is an
-/// empty object that equals the prefix or is followed by objects under it.
-fn without_folder_markers(
-    folder: String,
-    entries: BoxStream<'static, Result<FileEntry>>,
-) -> BoxStream<'static, Result<FileEntry>> {
-    let state = (entries, None::<FileEntry>, folder);
-    futures::stream::try_unfold(state, |(mut entries, mut held, folder)| async move {
-        loop {
-            let next = entries.try_next().await?;
-            let is_marker = |entry: &FileEntry, next: Option<&FileEntry>| {
-                entry.version.size == 0
-                    && (entry.path.ends_with('/')
-                        || entry.path == folder
-                        || next.is_some_and(|n| {
-                            n.path.strip_prefix(entry.path.as_str()).is_some_and(|rest| rest.starts_with('/'))
-                        }))
-            };
-            let out = held.take().filter(|entry| !is_marker(entry, next.as_ref()));
-            let ended = next.is_none();
-            held = next;
-            match out {
-                Some(entry) => return Ok(Some((entry, (entries, held, folder)))),
-                None if ended => return Ok(None),
-                None => {}
-            }
-        }
-    })
-    .boxed()
 }
 
 #[derive(Debug)]

@@ -27,6 +27,7 @@ use super::bucket_client::BucketClient;
 use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, identity, renewable, retries};
 use crate::directory::{DirectoryPage, PageRequest};
 use crate::error_chain::carried;
+use crate::list_plan::ListPlan;
 
 /// Used for buckets that do not report a region.
 pub(super) const DEFAULT_REGION: &str = "us-east-1";
@@ -423,8 +424,12 @@ pub(crate) async fn region_of(spec: &StorageSpec) -> object_store::Result<Option
 #[async_trait]
 impl Backend for S3AnyRegion {
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
+        self.list_with(prefix, ListPlan::default())
+    }
+
+    fn list_with(&self, prefix: String, plan: ListPlan) -> BoxStream<'static, Result<FileEntry>> {
         let this = self.clone();
-        futures::stream::once(async move { Ok::<_, Error>(this.bucket().await?.list(prefix)) })
+        futures::stream::once(async move { Ok::<_, Error>(this.bucket().await?.list_with(prefix, plan)) })
             .try_flatten()
             .boxed()
     }

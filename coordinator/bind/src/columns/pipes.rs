@@ -45,6 +45,8 @@ pub const PIPES: Columns = &[
     ("definition", Text),
     ("last_warning", Text),
     ("last_warning_on", Timestamp),
+    ("requests_per_day", UnsignedBigInt),
+    ("request_advice", Text),
 ];
 
 pub const PIPE_FILES: Columns = &[

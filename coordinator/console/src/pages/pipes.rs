@@ -178,6 +178,10 @@ fn facts(pipe: &Pipe) -> Markup {
                 None => dd { @if pipe.auto_ingest { "Polling" } @else { "Requests" } },
             }
             dt { "Last listing" } dd { (time(pipe.last_listing_on)) }
+            @if let Some(requests) = pipe.requests_per_day {
+                dt { "Requests per day" }
+                dd { (count(requests)) @if let Some(advice) = &pipe.request_advice { small { (advice) } } }
+            }
             dt { "Last load" } dd { (time(pipe.last_load_on)) }
             dt { "Warehouse" } dd { (pipe.warehouse) }
             dt { "Owner" } dd { (pipe.owner) }

@@ -39,6 +39,10 @@ pub(crate) struct Pipe {
     pub(crate) warehouse: String,
     pub(crate) owner: String,
     pub(crate) definition: String,
+    /// The requests of listings in an object store, at their current pace.
+    pub(crate) requests_per_day: Option<u64>,
+    /// How to lower them, if they are many.
+    pub(crate) request_advice: Option<String>,
 }
 
 impl Pipe {

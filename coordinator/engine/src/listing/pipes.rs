@@ -68,6 +68,8 @@ fn pipe_row(rights: &Rights, pipe: Pipe, status: PipeStatus) -> Result<Vec<Value
         definition.statement.into(),
         warned_ms.map(|_| warnings.join("\n")).into(),
         warned_ms.into(),
+        status.requests_per_day.into(),
+        status.request_advice.into(),
     ])
 }
 

@@ -16,6 +16,9 @@ mod earlier_uploads;
 pub mod evolution;
 #[doc(hidden)]
 pub mod keyed;
+#[doc(hidden)]
+pub mod ledger_paths;
+#[doc(hidden)]
 pub mod level;
 pub mod plan;
 pub mod planning;
@@ -32,7 +35,6 @@ pub mod screening;
 pub mod slice_commands;
 pub mod slices;
 pub mod slots;
-#[doc(hidden)]
 pub mod source_ledger;
 pub mod spec;
 pub mod splitting;

@@ -2,6 +2,7 @@
 
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::jobs::SkipReason;
+use stevedore_state::ledger::StoreLedger;
 use stevedore_state::pipes::batch_files;
 use stevedore_state::result::ClaimOutcome;
 use stevedore_storage::DataFiles;
@@ -13,6 +14,7 @@ use stevedore_types::{Error, Result};
 use super::{Load, Purpose, Selector, ties};
 use crate::loads::reload::ReloadPlan;
 use crate::planner::deliveries::Deliveries;
+use crate::planner::ledger_paths::complete_listing_plan;
 use crate::planner::screening::{Screened, Screening, changed_error};
 
 /// The limit per statement.
@@ -82,7 +84,12 @@ impl<'a> Listing<'a> {
         let candidates = match (batch, &deliveries) {
             (Some(files), _) => Candidates::Batch(files.into_iter()),
             (None, Some(deliveries)) => Candidates::Listing(Box::new(deliveries.listing()?)),
-            (None, None) => Candidates::Listing(Box::new(source.files_to_load(options.manifest)?)),
+            (None, None) => {
+                let ledger =
+                    StoreLedger::open(&*replica.local(), table, std::slice::from_ref(&source.identity))?;
+                let plan = complete_listing_plan(replica, ledger, &source.prefix);
+                Candidates::Listing(Box::new(source.files_to_load(options.manifest, plan)?))
+            }
         };
         Ok(Self { selector, screening, deliveries, candidates, listed: 0 })
     }

@@ -1,7 +1,7 @@
 //! The problems of pipes.
 
 use stevedore_pipes::fixes::{fixes_of, is_held_for_change};
-use stevedore_pipes::lister::max_listing_interval_ms;
+use stevedore_pipes::pace::max_listing_interval_ms;
 use stevedore_pipes::pipe_status::{PipeState, WITHHELD, blockers, current_warehouse};
 use stevedore_state::alerts::Sender;
 use stevedore_state::pipes::{
@@ -119,7 +119,7 @@ impl Check<'_> {
             self.blockers(&check)?;
             self.failed_files(&check)?;
             self.overdue_files(&check);
-            self.overdue_listing(&check);
+            self.overdue_listing(&check)?;
             self.idleness(&check);
         }
         Ok(())
@@ -283,17 +283,16 @@ impl Check<'_> {
         self.report(check.with_alert(finding));
     }
 
-    fn overdue_listing(&mut self, check: &PipeCheck) {
+    fn overdue_listing(&mut self, check: &PipeCheck) -> Result<()> {
         if !check.pipe.definition.auto_ingest {
-            return;
+            return Ok(());
         }
         let last = check.progress.listing.as_ref();
         // A listing waits while the pipe works off its backlog.
         let progress_ms = if check.progress.backlog() > 0 { check.last_load_ms() } else { 0 };
         let since_ms = last.map_or(0, |last| last.ended_on_ms).max(check.pipe.created_on_ms).max(progress_ms);
-        let expected_ms = last.map_or(0, |last| {
-            max_listing_interval_ms(&check.pipe, last).saturating_add(3 * last.duration_ms)
-        });
+        let pace = pipes::listing_pace(self.view, check.pipe.id, &check.progress)?;
+        let expected_ms = last.map_or(0, |last| max_listing_interval_ms(&check.pipe, last, &pace));
         if since_ms.saturating_add_unsigned(expected_ms).saturating_add(SLACK_MS) < self.now_ms {
             let cause =
                 format!("no listing of its files has ended for {}", format_duration(self.now_ms - since_ms));
@@ -303,6 +302,7 @@ impl Check<'_> {
                 .explained_by(self.found(&check.target.subject, &[STALLED]));
             self.report(check.with_alert(finding));
         }
+        Ok(())
     }
 
     fn idleness(&mut self, check: &PipeCheck) {

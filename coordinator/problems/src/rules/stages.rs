@@ -3,7 +3,7 @@
 use stevedore_state::accounts::Object;
 use stevedore_state::catalog;
 use stevedore_state::keyed::ranking_tables_of;
-use stevedore_state::pipes::{self, Pipe, Rhythm};
+use stevedore_state::pipes::{self, ListingMode, Pipe, Rhythm};
 use stevedore_state::problems::{self, StageSurvey, Subject};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
@@ -23,6 +23,8 @@ const WITHHELD: &str = "withheld: the cause names files, and needs READ on the s
 struct Arrivals {
     last_ms: UnixMillis,
     rhythm: Option<Rhythm>,
+    /// The start of its last sweep, if its other listings are polls.
+    swept_on_ms: Option<UnixMillis>,
 }
 
 impl Check<'_> {
@@ -67,7 +69,12 @@ impl Check<'_> {
             let Some(pipe) = pipes::pipe(self.view, name)? else { continue };
             if pipe.definition.auto_ingest && !pipe.definition.is_paused {
                 let progress = pipes::progress(self.view, pipe.id)?;
-                let arrivals = Arrivals { last_ms: progress.idle_since(&pipe), rhythm: progress.rhythm };
+                let pace = pipes::listing_pace(self.view, pipe.id, &progress)?;
+                let arrivals = Arrivals {
+                    last_ms: progress.idle_since(&pipe),
+                    rhythm: progress.rhythm,
+                    swept_on_ms: (pace.mode == ListingMode::Polling).then_some(pace.sweep.started_on_ms),
+                };
                 all.push((pipe, arrivals));
             }
         }
@@ -77,6 +84,10 @@ impl Check<'_> {
             // Overlapping stages share pipes, and IDLE_ALERT_AFTER says the same.
             let is_known = self.found(&target.subject, &["files_stopped", IDLE, STALLED]).is_some();
             if is_known || !has_stopped(*own, &arrivals) || self.loads_changes(pipe)? {
+                continue;
+            }
+            if may_have_missed_files(*own, &arrivals) {
+                self.leave_undecided(&target, &["files_stopped"]);
                 continue;
             }
             let cause = format!(
@@ -114,6 +125,19 @@ fn has_stopped(own: Arrivals, all: &[Arrivals]) -> bool {
     continuing > 0 && 2 * continuing + 1 >= all.len()
 }
 
+/// Whether the files may have arrived under names that polls skip. A sweep settles that if half of the other pipes had two
+/// deliveries before it: their last ones, or any, judging by their rhythm.
+fn may_have_missed_files(own: Arrivals, all: &[Arrivals]) -> bool {
+    let Some(swept_on_ms) = own.swept_on_ms else { return false };
+    let is_before_sweep = |other: &&Arrivals| {
+        let second_delivery_ms = other.rhythm.map(|rhythm| own.last_ms + 2 * rhythm.longest_gap_ms);
+        other.last_ms > own.last_ms
+            && second_delivery_ms.is_some_and(|ms| ms.min(other.last_ms) < swept_on_ms)
+    };
+    let settled = all.iter().filter(is_before_sweep).count();
+    settled == 0 || 2 * settled + 1 < all.len()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -123,6 +147,7 @@ mod tests {
         let longest_gap_ms = times.windows(2).map(|pair| pair[1] - pair[0]).max();
         Arrivals {
             last_ms: times[times.len() - 1],
+            swept_on_ms: None,
             rhythm: longest_gap_ms
                 .map(|longest_gap_ms| Rhythm { previous_arrival_ms: times[times.len() - 2], longest_gap_ms }),
         }
@@ -142,6 +167,17 @@ mod tests {
         for (case, times, expected) in cases {
             let all: Vec<Arrivals> = times.iter().map(|times| arrivals(times)).collect();
             assert_eq!(has_stopped(all[0], &all), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn only_a_sweep_shows_that_a_polling_pipe_has_stopped() {
+        let others = arrivals(&[1, 101, 201, 301, 401]);
+        for (swept_on_ms, expected) in
+            [(None, false), (Some(150), true), (Some(250), true), (Some(350), false)]
+        {
+            let own = Arrivals { swept_on_ms, ..arrivals(&[0, 100]) };
+            assert_eq!(may_have_missed_files(own, &[own, others]), expected, "{swept_on_ms:?}");
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::changes::{
 use crate::jobs::{FileReport, JobKind, JobSpec, PurgeOutcome, SkipReason, SliceTotals};
 use crate::ledger::LoadStep;
 use crate::members::{Description, MemberCommand};
-use crate::pipes::{DISMISSAL_LEVEL, FORMAT_ANSWER_LEVEL, PipeStep};
+use crate::pipes::{DISMISSAL_LEVEL, FORMAT_ANSWER_LEVEL, LISTING_PACE_LEVEL, PipeStep};
 use crate::sealing::{SealingCommand, SecretLocation};
 use crate::statements::{self, StatementCommand};
 use crate::streams::{NewStream, StreamCommand};
@@ -112,6 +112,7 @@ impl Command {
             } => drift::LEVEL,
             Self::RecordDefinition { object, sql: _ } => object.level(),
             Self::PipeStep { step: PipeStep::RecordFormatAnswer(_), .. } => FORMAT_ANSWER_LEVEL,
+            Self::PipeStep { step: PipeStep::RecordListing { .. }, .. } => LISTING_PACE_LEVEL,
             Self::PipeStep { step: PipeStep::Dismiss(_) | PipeStep::RetryDismissed(_), .. } => {
                 DISMISSAL_LEVEL
             }

@@ -72,6 +72,10 @@ pub(super) fn jobs(pipe: PipeId) -> Key {
     details(pipe).u8(b'j')
 }
 
+pub(super) fn listing_pace(pipe: PipeId) -> Key {
+    details(pipe).u8(b'l')
+}
+
 pub(super) fn empty_file(pipe: PipeId, path: &str) -> Key {
     details(pipe).u8(b'n').text(path)
 }

@@ -14,6 +14,7 @@ mod files;
 mod fixes;
 mod format_answers;
 mod keys;
+mod listing_pace;
 mod progress;
 mod reload;
 pub(crate) mod restore;
@@ -53,6 +54,8 @@ pub use self::fixes::{FileFix, file_fix};
 pub use self::format_answers::{FORMAT_ANSWER_LEVEL, FormatAnswer, OptionChange, format_answers};
 #[doc(hidden)]
 pub use self::keys::pipes as definitions_prefix;
+#[doc(hidden)]
+pub use self::listing_pace::{LISTING_PACE_LEVEL, ListingMode, ListingPace, PollStart, Sweep, listing_pace};
 #[doc(hidden)]
 pub use self::progress::Rhythm;
 pub(crate) use self::progress::list_all_again;

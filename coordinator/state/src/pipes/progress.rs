@@ -100,7 +100,7 @@ pub enum StallCause {
     Execution,
 }
 
-/// A listing of all of a pipe's files.
+/// A listing of a pipe's files. One that was requested covers them all.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listing {
     /// [`Progress::listing_requests`] when the last successful listing started.

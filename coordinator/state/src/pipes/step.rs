@@ -7,7 +7,10 @@ use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
 use super::progress::Changes;
-use super::{Dismissal, FileFix, OptionChange, Pipe, PipeId, Scope, Stall, StallCause, define, keys};
+use super::{
+    Dismissal, FileFix, Listing, ListingPace, OptionChange, Pipe, PipeId, Scope, Stall, StallCause, define,
+    keys,
+};
 use crate::command::Command;
 use crate::keys::read;
 use crate::result::CommandResult;
@@ -47,6 +50,8 @@ pub enum PipeStep {
     RecordStrictDigest { version: u64, digest: Option<String> },
     /// An answer is about to change the pipe's format for its later files. Feature level 6.
     RecordFormatAnswer(Vec<OptionChange>),
+    /// Replaces [`PipeChange::RecordListing`](super::PipeChange::RecordListing). Feature level 6.
+    RecordListing { listing: Listing, pace: Box<ListingPace> },
 }
 
 #[doc(hidden)]
@@ -109,6 +114,10 @@ pub(crate) fn run_step(
         PipeStep::RetryDismissed(paths) => paths.iter().try_for_each(|path| changes.retry_file(path))?,
         PipeStep::RecordFix { path, fix } => changes.record_fix(path, fix)?,
         PipeStep::RecordFormatAnswer(options) => changes.record_format_answer(options)?,
+        PipeStep::RecordListing { listing, pace } => {
+            changes.record_listing(listing)?;
+            changes.writes.put(keys::listing_pace(id), pace)?;
+        }
         PipeStep::RecordStrictDigest { version, digest } => {
             changes.writes.put(keys::strict_digest(id), &(version, digest))?;
         }

@@ -16,6 +16,7 @@ use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::file_selector::{FileSelector, StagePattern};
 use stevedore_types::location::is_temporary;
 
+use crate::planner::ledger_paths::complete_listing_plan;
 use crate::planner::readiness::settled_until_ms;
 use crate::planner::source_ledger::SourceLedger;
 
@@ -84,7 +85,8 @@ impl<'a> Survey<'a> {
                 .iter()
                 .any(|load| load.outcome == LoadOutcome::Loaded))
         };
-        Ok(self.source.files_to_load(self.options.manifest)?.collecting_faults(Box::new(was_loaded)))
+        let plan = complete_listing_plan(self.replica, self.verdicts.ledger().clone(), &self.source.prefix);
+        Ok(self.source.files_to_load(self.options.manifest, plan)?.collecting_faults(Box::new(was_loaded)))
     }
 
     pub(super) async fn run(&mut self, batch: Option<Vec<FileEntry>>) -> Result<()> {

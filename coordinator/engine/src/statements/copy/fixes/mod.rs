@@ -122,7 +122,7 @@ impl Engine {
 
     async fn listed_file(&self, bound: &BoundCopy, name: &str) -> Result<Option<FileEntry>> {
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
-        let mut listing = source.files_to_load(bound.manifest)?;
+        let mut listing = source.files_to_load(bound.manifest, Default::default())?;
         while let Some(file) = listing.next().await? {
             if source.name_of(&file.path) == name {
                 return Ok(Some(file));
