@@ -18,7 +18,6 @@ pub mod evolution;
 pub mod keyed;
 #[doc(hidden)]
 pub mod ledger_paths;
-#[doc(hidden)]
 pub mod level;
 pub mod plan;
 pub mod planning;
@@ -35,6 +34,7 @@ pub mod screening;
 pub mod slice_commands;
 pub mod slices;
 pub mod slots;
+#[doc(hidden)]
 pub mod source_ledger;
 pub mod spec;
 pub mod splitting;
