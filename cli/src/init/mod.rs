@@ -42,11 +42,9 @@ use crate::client::Client;
 use crate::load::selection::Exclusions;
 use crate::load::tables::export::Export;
 use crate::load::tables::grouping::TableFiles;
-use crate::load::tables::survey::Survey;
+use crate::load::tables::survey::{Survey, concurrent_tables};
 use crate::load::{counted, print_diagnosed, print_note};
 use crate::shell::print_message;
-
-const CONCURRENT_TABLES: usize = 4;
 
 /// A table of an export that has files, but no script, or one that was never applied.
 pub(crate) struct MissingTable {
@@ -289,7 +287,8 @@ impl<'a> Generator<'a> {
             let dialect = dialects.get(&table.name).cloned().unwrap_or_default();
             (table, self.sample_table(table, kind, &dialect).await)
         };
-        let mut results = stream::iter(tables.iter().copied()).map(sample).buffered(CONCURRENT_TABLES);
+        let mut results =
+            stream::iter(tables.iter().copied()).map(sample).buffered(concurrent_tables(&self.source.tables));
         let mut sampled = Vec::new();
         while let Some((table, result)) = results.next().await {
             match result {
@@ -343,8 +342,11 @@ impl<'a> Generator<'a> {
                 let decision = feed::design(self.client, self.source, &table, kind).await;
                 (table, decision)
             };
-            let designed: Vec<_> =
-                stream::iter(tables).map(design).buffered(CONCURRENT_TABLES).collect().await;
+            let designed: Vec<_> = stream::iter(tables)
+                .map(design)
+                .buffered(concurrent_tables(&self.source.tables))
+                .collect()
+                .await;
             let mut undecided = Vec::new();
             for (table, decision) in designed {
                 match decision {

@@ -91,7 +91,7 @@ impl Sample {
             planned = export.plan(&request).await;
         }
         let edition = request.edition;
-        let plan = match planned {
+        let mut plan = match planned {
             Ok(plan) => plan,
             Err(error) => {
                 // A header without rows is a guess, which a strict table refuses.
@@ -113,7 +113,10 @@ impl Sample {
         if !has_rows && !plan.format.has_header() {
             return Ok(None);
         }
-        let profile = read_profile(client, &files, &plan, paths.len()).await?;
+        let profile = match plan.profile.take() {
+            Some(profile) => profile,
+            None => read_profile(client, &files, &plan, paths.len()).await?,
+        };
         let producer = plan
             .format
             .get("CHANGE_FORMAT")

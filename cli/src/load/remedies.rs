@@ -115,6 +115,7 @@ fn flags_of(settings: &[Setting]) -> Option<Vec<Setting>> {
                 flags.push(Setting::new("--header", if value == "true" { "yes" } else { "no" }))
             }
             "ON_CHANGE" | "ON_ERROR" | "ON_WARNING" => flags.push(Setting::new(flag, value)),
+            "EXCLUDE" => flags.push(Setting::new(flag, "GLOB")),
             "REJECTS" => flags.push(Setting::new(flag, "FILE")),
             _ if SWITCHES.contains(&flag.as_str()) && value == "true" => flags.push(Setting::new(flag, "")),
             name if FormatKind::ALL.iter().any(|kind| kind.traits().options.contains(&name)) => {

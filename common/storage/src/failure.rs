@@ -1,8 +1,10 @@
 //! Turns store failures into user-facing errors. Each message names the file, the bucket and the endpoint, suggests a remedy,
 //! and contains no secret.
 
-use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::diagnostic::setting::Setting;
+use stevedore_types::diagnostic::{Code, Diagnostic, Remedy};
 use stevedore_types::error::{Error, Result};
+use stevedore_types::remedy;
 
 use super::egress::{ConnectFailed, EgressRefused, StillBusy, connection_hint};
 use super::listing_response::CutOff;
@@ -101,8 +103,9 @@ impl StoreLabel {
                 .hint(MISSING_BUCKET_HINT);
         }
         if matches!(code, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") {
+            let pattern = Remedy::from_phrase("PATTERN".to_owned(), Setting::new("EXCLUDE", "GLOB"));
             return Error::not_supported(format!("reading '{path}', which is archived in {place}"))
-                .hint("restore it to a readable storage class, or exclude it with PATTERN");
+                .suggest(remedy!("restore it to a readable storage class, or exclude it with {}", pattern));
         }
         if let Some((reason, hint)) = setting_at_fault(status, code, &cause) {
             return Error::denied(format!("{place} rejected the request{}: {reason}", of_file())).hint(hint);

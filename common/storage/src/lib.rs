@@ -27,6 +27,7 @@ pub mod manifests;
 mod markers;
 mod object;
 mod pinned;
+mod prefetch;
 pub mod queue;
 mod reply;
 mod response_document;

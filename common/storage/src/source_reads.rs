@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 use super::Store;
 use super::backend::{Backend, BackendFile};
 use super::cached::CachedRange;
+use super::prefetch::StoreIdentity;
 
 const SLOW_READ: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -44,7 +45,14 @@ impl Store {
                 survey: OnceLock::new(),
             })
         });
-        Self { backend: Arc::new(Source { inner: Arc::clone(&self.backend), watchdog }), ..self.clone() }
+        Self {
+            backend: Arc::new(Source {
+                inner: Arc::clone(&self.backend),
+                identity: self.identity(),
+                watchdog,
+            }),
+            ..self.clone()
+        }
     }
 }
 
@@ -148,6 +156,7 @@ impl Watchdog {
 #[derive(Debug, Clone)]
 struct Source {
     inner: Arc<dyn Backend>,
+    identity: StoreIdentity,
     watchdog: Option<Arc<Watchdog>>,
 }
 
@@ -181,6 +190,9 @@ impl Backend for Source {
     }
 
     async fn open(&self, path: &str, version: &FileVersion) -> Result<Arc<dyn BackendFile>> {
+        if let Some(file) = self.identity.take_recent(path, version) {
+            return Ok(file);
+        }
         let inner = self.run(path, version, self.inner.open(path, version)).await?;
         Ok(Arc::new(SourceFile {
             inner,
@@ -278,8 +290,11 @@ mod tests {
         let version = FileVersion { size: 2, etag: None, version: None, last_modified_ms: 0 };
         let prober = Prober { backend: Arc::clone(&inner), given_up: watch::Sender::default() };
         let files = ["a", "slow", "b"].map(|path| (path.to_owned(), version.clone())).into();
-        let source =
-            Source { inner, watchdog: Some(Arc::new(Watchdog { prober, files, survey: OnceLock::new() })) };
+        let source = Source {
+            inner,
+            identity: Store::in_memory().identity(),
+            watchdog: Some(Arc::new(Watchdog { prober, files, survey: OnceLock::new() })),
+        };
         let read = async |path| source.open(path, &version).await?.read(0..2).await;
         let (stalled, slow) = tokio::join!(read("a"), read("slow"));
         let error = stalled.unwrap_err();

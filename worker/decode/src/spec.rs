@@ -155,7 +155,8 @@ pub struct DecodeSpec {
     /// For text formats, replaces `columns` with one column that lists each record's raw fields (for JSON, the whole record).
     /// Used by schema inference.
     pub raw_records: bool,
-    /// If set, an archive is only sampled: about this many records are read from each of its first members.
+    /// If set, an archive is only sampled: about this many records are read from each of its first members. With `raw_records`,
+    /// later records of any block may be omitted.
     pub records_per_member: Option<usize>,
     /// Whether batches also carry their [source records](crate::source_records), and every row error has a full message.
     /// Binary formats then read all columns of a file.

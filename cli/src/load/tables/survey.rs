@@ -24,9 +24,16 @@ use super::grouping::TableFiles;
 use crate::client::{Client, single_value};
 use crate::load::rows_of;
 
-const CONCURRENT_TABLES: usize = 4;
+/// The size of the tables that are examined together. A worker can keep their small files from one statement to the next.
+const CONCURRENT_BYTES: u64 = 16 << 20;
 /// Only the first bytes of a few files are read at a time.
 const LOCAL_MEMORY_BYTES: u64 = 64 << 20;
+
+/// How many of the tables are examined at a time. Small ones mostly wait for their store.
+pub(crate) fn concurrent_tables(tables: &[TableFiles]) -> usize {
+    let sizes = tables.iter().map(|table| table.files.iter().map(|file| file.size).sum::<u64>());
+    (CONCURRENT_BYTES / sizes.max().unwrap_or_default().max(1)).clamp(4, 32) as usize
+}
 
 /// What the user has stated for all tables.
 pub(crate) struct Survey<'a> {
@@ -61,7 +68,7 @@ impl Survey<'_> {
         for group in groups.into_values() {
             let examinations: Vec<_> =
                 group.iter().map(|table| self.examine(table, local.as_ref())).collect();
-            let results = stream::iter(examinations).buffered(CONCURRENT_TABLES);
+            let results = stream::iter(examinations).buffered(concurrent_tables(tables));
             let reports: Vec<TableReports> = results.map(Result::unwrap_or_default).collect().await;
             settled.extend(group.iter().map(|table| table.name.clone()).zip(settle(&reports, self.notation)));
         }

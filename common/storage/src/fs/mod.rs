@@ -92,8 +92,7 @@ impl FsBackend {
 
     /// Returns the canonical path of an existing file or directory.
     fn resolve(&self, path: &str) -> Result<PathBuf> {
-        let named = Path::new("/").join(path);
-        match named.canonicalize() {
+        match opened_path::canonicalize(&Path::new("/").join(path)) {
             Ok(real) if self.allowed(&real) => Ok(real),
             Ok(real) => match &self.scope {
                 Some(scope) if self.is_under_root(&real) => Err(scope.refusal(path)),

@@ -2,6 +2,8 @@
 //!
 //! The planner's queries are ordinary statements of the caller, so each is authorized and audited.
 
+use std::sync::Arc;
+
 use arrow::array::RecordBatch;
 use arrow::util::display::array_value_to_string;
 use futures::future::BoxFuture;
@@ -14,9 +16,11 @@ use stevedore_bind::results::ColumnKind::Text;
 use stevedore_bind::results::{Columns, batch_of};
 use stevedore_bind::session::handle::{NO_SESSION, StatementHandle};
 use stevedore_cluster::security::audit::Entry;
+use stevedore_definitions::fixes::find_renames;
 use stevedore_detect::plan::{
     Files, Layout, Listing, LoadRequest, Rows, Server, Settings, TableDescription, plan,
 };
+use stevedore_jobs::planner::shared_listing::SharedListing;
 use stevedore_parser::ast::{Statement, TableFunction};
 use stevedore_state::catalog::Stage;
 use stevedore_state::external_catalogs;
@@ -45,6 +49,7 @@ const MAX_BYTES: usize = 256 << 20;
 pub struct PlanningServer<'a> {
     engine: &'a Engine,
     caller: StatementHandle,
+    listing: Arc<SharedListing>,
 }
 
 impl<'a> PlanningServer<'a> {
@@ -61,7 +66,7 @@ impl<'a> PlanningServer<'a> {
                 caller.database.clone(),
             )
         };
-        Self { engine, caller }
+        Self { engine, caller, listing: Arc::default() }
     }
 
     pub(super) async fn call(&self, call: &TableFunction, reader: Reader<'_>) -> Result<RecordBatch> {
@@ -69,7 +74,10 @@ impl<'a> PlanningServer<'a> {
         if matches!(reader, Reader::Description) {
             return batch_of(COLUMNS, &[]);
         }
-        let plan = plan(self, &request).await?;
+        let mut plan = plan(self, &request).await?;
+        if let Some(profile) = &mut plan.profile {
+            profile.renames = find_renames(profile, plan.format.kind);
+        }
         let (create_table, copy) =
             (plan.create_table(Layout::OneLine), plan.copy(&request.files, Layout::OneLine));
         // They contain arguments that nothing has checked yet.
@@ -112,10 +120,17 @@ impl<'a> PlanningServer<'a> {
     }
 
     async fn rows_of(&self, statement: StatementHandle) -> Result<Rows> {
+        match self.run(statement.clone()).await {
+            Err(error) if self.listing.skip_archived(&error).await? => self.run(statement.fresh(0)).await,
+            rows => rows,
+        }
+    }
+
+    async fn run(&self, statement: StatementHandle) -> Result<Rows> {
         let engine = self.engine.clone();
         // On its own task, because a thread's stack may not hold one statement within another.
         let (task, execution) = async move { engine.execute(&statement).await }.remote_handle();
-        tokio::spawn(task);
+        tokio::spawn(self.listing.scope(task));
         let mut batches = execution.await.map_err(Error::without_position)?.batches;
         let (mut rows, mut bytes) = (Rows::new(), 0);
         while let Some(batch) = batches.try_next().await? {
@@ -203,17 +218,23 @@ impl Server for PlanningServer<'_> {
 
     fn list<'a>(&'a self, files: &'a Files, limit: usize) -> BoxFuture<'a, Result<Listing>> {
         Box::pin(async move {
-            let (source, _) = self.source(files).await?;
-            let source = self.engine.stores.resolve(&*self.engine.replica.local(), &source)?;
-            let (mut listing, mut files) = (source.data_files()?, Vec::new());
-            while files.len() <= limit
+            let (plan, _) = self.source(files).await?;
+            let source = self.engine.stores.resolve(&*self.engine.replica.local(), &plan)?;
+            let (mut listing, mut entries) = (source.data_files()?, Vec::new());
+            while entries.len() <= limit
                 && let Some(file) = listing.next().await?
             {
                 if file.version.size > 0 {
-                    files.push((source.name_of(&file.path).to_owned(), file.version.size));
+                    entries.push(file);
                 }
             }
-            Ok(Listing { is_complete: files.len() <= limit, files, notes: source.notes(&listing) })
+            let is_complete = entries.len() <= limit;
+            let files = entries
+                .iter()
+                .map(|file| (source.name_of(&file.path).to_owned(), file.version.size))
+                .collect();
+            self.listing.keep(&plan, &source, entries.into(), is_complete);
+            Ok(Listing { is_complete, files, notes: source.notes(&listing) })
         })
     }
 }

@@ -24,6 +24,7 @@ use stevedore_types::case_variants::number_case_variants;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift;
 use stevedore_types::edition::Edition;
+use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
 use stevedore_types::schema::evolution::{EvolutionScope, differences};
@@ -42,6 +43,10 @@ const FILES_PER_REQUEST: usize = 1_000;
 const REQUEST_CONCURRENCY: usize = 4;
 /// The feature level of workers that compare files with a table.
 const COMPARISON_LEVEL: u32 = 3;
+/// An older leader would take over such a load as if its files had been inspected.
+const ON_DEMAND_HEADER_LEVEL: u32 = 6;
+/// The headers of larger files cost little to read in advance, compared with starting their load again.
+const ON_DEMAND_BYTES: u64 = 16 << 20;
 /// A longer note would be truncated.
 const NOTE_BYTES: usize = 200;
 
@@ -220,22 +225,34 @@ pub(super) fn scope(metadata: &TableMetadata, written: &Schema, columns: &[Colum
     }
 }
 
-/// Whether a load starts with the table's columns, and has its files inspected only if one does not fit. Other files have a header or
-/// a schema, which is cheap to read in advance, or only a sample of them is inspected.
-pub(crate) fn inspects_on_demand(view: &dyn ReadView, plan: &CopyPlan) -> Result<bool> {
-    Ok(plan.evolution == Some(EvolutionPlan::ALL_RECORDS)
-        && plan.format.kind.is_json()
-        // Change events declare types, which may be wider than any of their values.
-        && plan.format.change_format.is_none()
-        && plan.rules()?.is_strict()
-        && worker_level(view)? >= drift::LEVEL)
+/// Whether a load starts with the table's columns, and has its files inspected only if one does not fit.
+pub(crate) fn inspects_on_demand(view: &dyn ReadView, job: JobId, plan: &CopyPlan) -> Result<bool> {
+    if plan.evolution != Some(EvolutionPlan::ALL_RECORDS) {
+        return Ok(false);
+    }
+    let mean_bytes = jobs::job(view, job)?.map_or(0, |job| job.bytes / u64::from(job.files.max(1)));
+    let Some(level) = on_demand_level(&plan.format, mean_bytes) else { return Ok(false) };
+    Ok(plan.rules()?.is_strict() && worker_level(view)? >= level)
+}
+
+/// The feature level from which files like these are inspected on demand. `None` if they are inspected in advance.
+fn on_demand_level(format: &FileFormat, mean_bytes: u64) -> Option<u32> {
+    match format.kind {
+        // Change events declare types, which may be wider than any of their values. So do files with a schema.
+        _ if format.change_format.is_some() => None,
+        kind if kind.is_json() => Some(drift::LEVEL),
+        FormatKind::Csv | FormatKind::Tsv | FormatKind::FixedWidth if mean_bytes <= ON_DEMAND_BYTES => {
+            Some(ON_DEMAND_HEADER_LEVEL)
+        }
+        _ => None,
+    }
 }
 
 /// Whether the slices of a job run although its files have not been inspected.
 pub(crate) fn is_unexamined(view: &dyn ReadView, job: JobId, plan: &CopyPlan) -> Result<bool> {
     let known = jobs::job_columns(view, job)?;
     Ok(known.is_some_and(|known| known.rounds == 0 && known.columns.is_empty())
-        && inspects_on_demand(view, plan)?)
+        && inspects_on_demand(view, job, plan)?)
 }
 
 /// Describes how `columns` change a table. `file_of` takes the arguments of [`FileColumns::file_of`].
@@ -413,6 +430,20 @@ mod tests {
         let new = columns.new_to(&table(names)).unwrap();
         assert!(new.iter().all(|column| column.nullable && column.id == 0));
         new.into_iter().map(|column| format!("{} {}", column.name, column.ty)).collect()
+    }
+
+    #[test]
+    fn only_json_and_small_files_with_headers_are_inspected_on_demand() {
+        for (kind, mean_bytes, level) in [
+            (FormatKind::Ndjson, 1 << 30, Some(5)),
+            (FormatKind::Csv, 5_000, Some(6)),
+            (FormatKind::Tsv, 5_000, Some(6)),
+            (FormatKind::Csv, 1 << 30, None),
+            (FormatKind::Xlsx, 5_000, None),
+            (FormatKind::Parquet, 5_000, None),
+        ] {
+            assert_eq!(on_demand_level(&FileFormat::defaults(kind), mean_bytes), level, "{kind}");
+        }
     }
 
     #[test]

@@ -31,6 +31,8 @@ pub(crate) mod removal_slices;
 pub mod row_sample;
 #[doc(hidden)]
 pub mod screening;
+#[doc(hidden)]
+pub mod shared_listing;
 pub mod slice_commands;
 pub mod slices;
 pub mod slots;

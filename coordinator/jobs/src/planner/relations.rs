@@ -11,6 +11,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::copy_files::{file_task, format_json};
 use super::plan::{QueryPlan, RelationPlan, RelationTarget, SchemaQuestion};
+use super::shared_listing::first_files;
 
 /// The maximum number of files that one query may read from stages.
 pub const MAX_QUERY_FILES: usize = 100_000;
@@ -90,12 +91,12 @@ pub async fn relation(view: &dyn ReadView, stores: &Stores, plan: &RelationPlan)
                 order_names: false,
             })
         }
-        RelationTarget::Stage { source, format } => {
-            let source = stores.resolve(view, source)?;
+        RelationTarget::Stage { source: plan, format } => {
+            let source = stores.resolve(view, plan)?;
             v1::relation::Relation::Stage(v1::StageScan {
                 storage: Some(source.access()),
                 file_format: format.as_deref().map(format_json).transpose()?.unwrap_or_default(),
-                files: list_for_query(&source).await?,
+                files: list_for_query(plan, &source).await?,
                 case_sensitive: false,
                 folders_from: source.folders_from,
             })
@@ -108,8 +109,8 @@ pub async fn relation(view: &dyn ReadView, stores: &Stores, plan: &RelationPlan)
     Ok(v1::Relation { name: plan.name.clone(), relation: Some(relation) })
 }
 
-async fn list_for_query(source: &ResolvedSource) -> Result<Vec<v1::FileTask>> {
-    let files = list_first(source, MAX_QUERY_FILES + 1).await?;
+async fn list_for_query(plan: &SourcePlan, source: &ResolvedSource) -> Result<Vec<v1::FileTask>> {
+    let files = list_first(plan, source, MAX_QUERY_FILES + 1).await?;
     if files.len() > MAX_QUERY_FILES {
         return Err(Error::exhausted(format!("more than {MAX_QUERY_FILES} files match"))
             .hint("narrow the path, or add PATTERN or FILES"));
@@ -118,17 +119,11 @@ async fn list_for_query(source: &ResolvedSource) -> Result<Vec<v1::FileTask>> {
 }
 
 /// Lists the first non-empty files.
-async fn list_first(source: &ResolvedSource, max: usize) -> Result<Vec<v1::FileTask>> {
-    let mut listing = source.data_files()?;
-    let mut files = Vec::new();
-    while files.len() < max
-        && let Some(file) = listing.next().await?
-    {
-        if file.version.size > 0 {
-            files.push(file_task(files.len() as u32, &file.path, source.name_of(&file.path), &file.version));
-        }
-    }
-    Ok(files)
+async fn list_first(plan: &SourcePlan, source: &ResolvedSource, max: usize) -> Result<Vec<v1::FileTask>> {
+    let files = first_files(plan, source, max).await?.into_iter().zip(0..);
+    Ok(files
+        .map(|(file, index)| file_task(index, &file.path, source.name_of(&file.path), &file.version))
+        .collect())
 }
 
 /// Builds the scan for a request about files. Fails if there are none.
@@ -145,12 +140,12 @@ async fn schema_scan(
             let files = match max_files {
                 Some(max) => {
                     let max = usize::try_from(*max).unwrap_or(usize::MAX);
-                    list_first(source, max.min(MAX_QUERY_FILES)).await?
+                    list_first(plan, source, max.min(MAX_QUERY_FILES)).await?
                 }
                 None if format.is_none_or(|format| format.kind.is_text()) => {
-                    list_first(source, INFERRED_TEXT_FILES).await?
+                    list_first(plan, source, INFERRED_TEXT_FILES).await?
                 }
-                None => list_for_query(source).await?,
+                None => list_for_query(plan, source).await?,
             };
             (files, v1::SchemaQuestion::InferSchema)
         }
@@ -165,7 +160,7 @@ async fn schema_scan(
         }
         SchemaQuestion::InferFormat { max_files } => {
             let max = max_files.map_or(SAMPLED_FILES, |max| usize::try_from(max).unwrap_or(usize::MAX));
-            (list_first(source, max.clamp(1, MAX_QUERY_FILES)).await?, v1::SchemaQuestion::InferFormat)
+            (list_first(plan, source, max.clamp(1, MAX_QUERY_FILES)).await?, v1::SchemaQuestion::InferFormat)
         }
     };
     if files.is_empty() {

@@ -4,9 +4,11 @@
 //! Each step can be repeated from its start. The columns found are compared with the table's schema, and are reserved only if
 //! the table still has that schema.
 
+mod inspections;
 mod settle;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -27,6 +29,7 @@ use stevedore_types::schema::special_names::reserved_name_note;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
+pub(super) use self::inspections::Inspections;
 pub(super) use self::settle::{external_schema_id, is_unsettled, settle};
 use crate::planner::evolution::{
     FileColumns, Inspection, inspect_files, inspects_on_demand, is_unexamined, widened_column,
@@ -53,9 +56,10 @@ pub(super) async fn reserve(
     source: &ResolvedSource,
     plan: &CopyPlan,
     evolution: &EvolutionPlan,
+    inspections: &Inspections,
 ) -> Result<()> {
-    if !inspects_on_demand(&*context.replica.local(), plan)? {
-        return inspect_and_reserve(context, job, source, plan, evolution).await;
+    if !inspects_on_demand(&*context.replica.local(), job, plan)? {
+        return inspect_and_reserve(context, job, source, plan, evolution, inspections).await;
     }
     while propose(context, job, &metadata_of(context, job).await?, Vec::new()).await?.is_none() {}
     Ok(())
@@ -63,7 +67,7 @@ pub(super) async fn reserve(
 
 /// Starts a load again with the columns of its files, after a slice has found that they may differ from the table's.
 /// Returns whether it has done so. A late report of another slice changes nothing.
-pub(super) async fn examine(context: &Context, job: JobId) -> Result<bool> {
+pub(super) async fn examine(context: &Context, job: JobId, inspections: &Inspections) -> Result<bool> {
     let JobPlan::Copy(plan) = JobPlan::of(context, &context.spec(job)?).await? else { return Ok(false) };
     let view = context.replica.local();
     let (Some(evolution), true) = (&plan.evolution, is_unexamined(&*view, job, &plan)?) else {
@@ -71,7 +75,7 @@ pub(super) async fn examine(context: &Context, job: JobId) -> Result<bool> {
     };
     let source = context.stores.resolve(&*view, &plan.source)?;
     drop(view);
-    inspect_and_reserve(context, job, &source, &plan, evolution).await?;
+    inspect_and_reserve(context, job, &source, &plan, evolution, inspections).await?;
     reopen(context, job).await.map(|()| true)
 }
 
@@ -82,6 +86,7 @@ async fn inspect_and_reserve(
     source: &ResolvedSource,
     plan: &CopyPlan,
     evolution: &EvolutionPlan,
+    inspections: &Inspections,
 ) -> Result<()> {
     let group = context.spec(job)?.group;
     let metadata = match external_table(context, job).await? {
@@ -102,6 +107,8 @@ async fn inspect_and_reserve(
         let error_of = |range| async { check(&inspect(range).await.ok()?).err() };
         return Err(with_faulty_file(context, job, error, error_of).await?);
     }
+    let found = Arc::new(found);
+    inspections.keep(job, metadata.current_schema_id(), Arc::clone(&found));
     // An older leader would commit the rows without the columns.
     if inspection.table.is_none()
         && let Some(table) = external_table(context, job).await?

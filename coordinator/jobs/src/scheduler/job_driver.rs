@@ -82,6 +82,7 @@ pub struct Driver {
     failing: Mutex<HashSet<AttemptKey>>,
     /// The jobs whose files must be inspected before their slices run again. A new leader learns it from the next attempt.
     drifted: Mutex<HashSet<JobId>>,
+    inspections: columns::Inspections,
     helpers: Mutex<Helpers>,
     outages: Outages,
     waits: Waits,
@@ -110,6 +111,7 @@ impl Driver {
             levels: Mutex::default(),
             failing: Mutex::default(),
             drifted: Mutex::default(),
+            inspections: columns::Inspections::default(),
             helpers: Mutex::default(),
             outages,
             waits: Waits::default(),
@@ -251,6 +253,7 @@ impl Driver {
         self.plans.lock().retain(|job, _| live_ids.contains(job));
         self.levels.lock().retain(|job, _| live_ids.contains(job));
         self.drifted.lock().retain(|job| live_ids.contains(job));
+        self.inspections.retain(|job| live_ids.contains(job));
         for &id in live {
             // With many writers, most jobs are already being handled, so skip reading their records.
             if driven.contains(&id) || (policy.class(id) == Class::Tiny && self.is_leased(id)) {
@@ -598,7 +601,7 @@ impl Driver {
         let has_drifted = self.drifted.lock().contains(&id);
         match job.phase {
             JobPhase::Running if has_drifted => {
-                if columns::examine(&self.context, id).await? {
+                if columns::examine(&self.context, id, &self.inspections).await? {
                     for attempt in self.workers.attempts_of(id) {
                         self.cancel(attempt, "the load starts again with other columns");
                     }
@@ -608,10 +611,12 @@ impl Driver {
             }
             // A late report of drift has only interrupted the scheduling.
             JobPhase::Running if !job.all_accepted() && job.reopening.is_none() => Ok(()),
-            JobPhase::Claiming => phases::claim(&self.context, id, self.workers.fleet(&job.group)).await,
+            JobPhase::Claiming => {
+                phases::claim_with(&self.context, id, self.workers.fleet(&job.group), &self.inspections).await
+            }
             JobPhase::Running | JobPhase::Committing => {
                 let started = Instant::now();
-                phases::commit(&self.context, &job).await?;
+                phases::commit_with(&self.context, &job, &self.inspections).await?;
                 metrics::histogram!("stevedore_load_phase_seconds", "phase" => "committing")
                     .record(started.elapsed());
                 Ok(())

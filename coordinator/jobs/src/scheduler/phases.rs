@@ -34,6 +34,15 @@ const PURGE_CONCURRENCY: usize = 16;
 /// # Errors
 /// Listing errors; rejected commands.
 pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Result<()> {
+    claim_with(context, job, fleet, &columns::Inspections::default()).await
+}
+
+pub(super) async fn claim_with(
+    context: &Context,
+    job: JobId,
+    fleet: WorkerCapacity,
+    inspections: &columns::Inspections,
+) -> Result<()> {
     let spec = context.spec(job)?;
     match JobPlan::of(context, &spec).await? {
         JobPlan::Copy(plan) => {
@@ -46,7 +55,7 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
             let load = columns::load_of(context, job, &spec, &plan).await?;
             let claimed = claims::claim_files(&load, job).await?;
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
-                columns::reserve(context, job, &source, &plan, evolution).await?;
+                columns::reserve(context, job, &source, &plan, evolution, inspections).await?;
             }
             let fleet = match claimed.is_empty() {
                 true => fleet,
@@ -89,6 +98,14 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
 /// # Errors
 /// Conflict if the rows no longer fit the table; storage; rejected commands.
 pub async fn commit(context: &Context, job: &Job) -> Result<()> {
+    commit_with(context, job, &columns::Inspections::default()).await
+}
+
+pub(super) async fn commit_with(
+    context: &Context,
+    job: &Job,
+    inspections: &columns::Inspections,
+) -> Result<()> {
     if !deliveries::settle(context, job).await? {
         return Ok(());
     }
@@ -96,7 +113,7 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
     if job.reopening.is_some() {
         return columns::reopen(context, id).await;
     }
-    if !columns::settle(context, job).await? {
+    if !columns::settle(context, job, inspections).await? {
         return Ok(());
     }
     if let Some(table) = job.table

@@ -4,6 +4,7 @@
 //! NULLs, quotes and escapes resolved. A JSON record is a single string. Nothing is parsed further. A malformed record is a row
 //! error. With PARSE_HEADER, the header is returned as the file's first record, with its names as written.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use arrow::array::{ListBuilder, RecordBatch, StringBuilder};
@@ -37,6 +38,8 @@ pub(crate) struct RecordDecoder {
     is_json: bool,
     skips_nulls: bool,
     batch_rows: usize,
+    /// No block needs to yield more records than a sample takes.
+    sample_records: usize,
 }
 
 impl RecordDecoder {
@@ -50,6 +53,7 @@ impl RecordDecoder {
             is_json,
             skips_nulls: spec.format.skip_null_records,
             batch_rows: spec.batch_rows.max(1),
+            sample_records: spec.records_per_member.unwrap_or(usize::MAX),
         }
     }
 
@@ -104,6 +108,19 @@ impl RecordDecoder {
 
 impl BlockDecoder for RecordDecoder {
     fn decode_each(&self, block: TextBlock, each: &mut EachBatch<'_>) -> Result<Option<TextBlock>> {
+        let mut records = 0;
+        let rest = self.decode_block(block, &mut |batch: DecodedBatch| {
+            records += batch.batch.num_rows();
+            let flow = each(batch)?;
+            // One of the records may be the header.
+            Ok(if records > self.sample_records { ControlFlow::Break(()) } else { flow })
+        })?;
+        Ok(rest.filter(|_| records <= self.sample_records))
+    }
+}
+
+impl RecordDecoder {
+    fn decode_block(&self, block: TextBlock, each: &mut EachBatch<'_>) -> Result<Option<TextBlock>> {
         if let Some(elements) = &block.elements {
             return self.decode_elements(&block, elements, each);
         }
@@ -325,6 +342,22 @@ mod tests {
         ];
         assert_eq!(rows, expected);
         assert_eq!(rejected, [8]);
+    }
+
+    #[test]
+    fn a_block_ends_with_its_sample() {
+        let mut spec = DecodeSpec::new(FileFormat::defaults(FormatKind::Csv), Vec::new());
+        (spec.batch_rows, spec.records_per_member) = (1, Some(1));
+        let block = TextBlock {
+            bytes: "a,b\n".repeat(100).into(),
+            first_line: 1,
+            last_line: 100,
+            input_bytes: 400,
+            elements: None,
+            header: None,
+        };
+        let (batches, rest) = RecordDecoder::new(&spec).decode_some(block, usize::MAX).unwrap();
+        assert!(batches.len() == 2 && rest.is_none());
     }
 
     #[test]

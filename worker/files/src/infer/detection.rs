@@ -115,6 +115,8 @@ async fn detect_group(
     asked: Option<&FileFormat>,
     resources: &WorkerResources,
 ) -> Result<Vec<Vec<FileDetection>>> {
+    let small = tasks.iter().filter(|task| task.size <= SMALL_BYTES);
+    let store = &store.prefetch(small.map(|task| (task.path.clone(), version_of(task))).collect()).await;
     let mut small = match asked {
         Some(asked) if !is_first => examine_small(tasks, store, asked, resources).await,
         _ => Vec::new(),

@@ -21,6 +21,7 @@ mod heads;
 #[doc(hidden)]
 pub mod json;
 mod postgres_arrays;
+mod prefetch;
 mod sampling;
 mod text;
 mod wider_types;
@@ -39,6 +40,7 @@ pub use detection::{FileDetection, FormatDetection, detect_format_of};
 #[doc(hidden)]
 pub use encodings::is_utf8_beyond_ascii;
 use futures::{StreamExt, TryStreamExt};
+use prefetch::{Prefetched, prefetch};
 use sampling::text_columns;
 use stevedore_decode::columns_in_sql;
 use stevedore_decode::spec::DecodeSpec;
@@ -61,12 +63,19 @@ use crate::read::{WorkerResources, declared_columns, is_fault_of_file, parquet_f
 
 /// The number of files examined concurrently.
 const FILE_CONCURRENCY: usize = 8;
+/// The same for Parquet files, of which only the footers are read.
+const FOOTER_CONCURRENCY: usize = 64;
 /// The maximum number of records decoded in one batch.
 const BATCH_RECORDS: usize = 1000;
 
-/// A workbook is held in memory as a whole.
-fn concurrency(format: &FileFormat) -> usize {
-    if format.kind == FormatKind::Xlsx { 1 } else { FILE_CONCURRENCY }
+fn concurrency(format: &FileFormat, files: &[FileTask]) -> usize {
+    match format.kind {
+        // A workbook is held in memory as a whole.
+        FormatKind::Xlsx => 1,
+        // So is a Parquet file that cannot be read in ranges.
+        FormatKind::Parquet if files.iter().all(|task| !task.etag.is_empty()) => FOOTER_CONCURRENCY,
+        _ => FILE_CONCURRENCY,
+    }
 }
 
 /// A summary of a Parquet file's footer.
@@ -135,19 +144,14 @@ async fn merge_files(
     resources: &WorkerResources,
 ) -> Result<Merge> {
     let mut merge = Merge::new(format.is_positional(), case_sensitive);
-    let jobs: Vec<_> = files
-        .iter()
-        .cloned()
-        .map(|task| {
-            let (store, format, resources) = (store.clone(), format.clone(), resources.clone());
-            async move {
-                let depth = Depth { records: max_records, finds_times: true, table: None };
-                let found = columns_of(&task, &store, &format, case_sensitive, depth, &resources).await;
-                Ok::<_, Error>((found.map_err(|error| error.in_file(&task.name))?, task.name))
-            }
+    let mut found = prefetch(files, store, resources)
+        .map(|file| async move {
+            let Prefetched { task, store, .. } = &file;
+            let depth = Depth { records: max_records, finds_times: true, table: None };
+            let found = columns_of(task, store, format, case_sensitive, depth, resources).await;
+            Ok::<_, Error>((found.map_err(|error| error.in_file(&task.name))?, task.name.clone()))
         })
-        .collect();
-    let mut found = futures::stream::iter(jobs).buffered(concurrency(format));
+        .buffered(concurrency(format, files));
     while let Some((samples, name)) = found.try_next().await? {
         for sample in samples {
             merge.add(&sample.name(&name), sample.columns);
@@ -200,8 +204,8 @@ pub async fn columns_for_table(
     while !files.is_empty() && left > 0 {
         // Read only as many files concurrently as cannot exceed the record limit together. The last files of a sample are read
         // one by one.
-        let at_once = match format.kind.is_text() {
-            true => (left / sample.records_per_file.max(1)).clamp(1, FILE_CONCURRENCY),
+        let at_once = match format.kind.is_json() {
+            true => (left / sample.records_per_file.max(1)).max(1),
             false => files.len(),
         };
         let (now, later) = files.split_at(at_once.min(files.len()));
@@ -213,20 +217,16 @@ pub async fn columns_for_table(
             finds_times: types.as_ref().is_some_and(|types| types.is_strict),
             table: types.as_ref(),
         };
-        let mut found = futures::stream::iter(now.to_vec())
-            .map(|task| {
-                let (store, format, resources) = (store.clone(), format.clone(), resources.clone());
-                async move {
-                    let found = match format.kind.is_delimited() {
-                        true => {
-                            header_columns(&task, &store, &format, case_sensitive, depth, &resources).await
-                        }
-                        false => columns_of(&task, &store, &format, case_sensitive, depth, &resources).await,
-                    };
-                    (found, task.name)
-                }
+        let mut found = prefetch(now, store, resources)
+            .map(|file| async move {
+                let Prefetched { task, store, .. } = &file;
+                let found = match format.kind.is_delimited() {
+                    true => header_columns(task, store, format, case_sensitive, depth, resources).await,
+                    false => columns_of(task, store, format, case_sensitive, depth, resources).await,
+                };
+                (found, task.name.clone())
             })
-            .buffered(concurrency(format));
+            .buffered(concurrency(format, now));
         while let Some((found, name)) = found.next().await {
             match found {
                 Ok(samples) => {
@@ -392,7 +392,7 @@ async fn first_header(
 ) -> Result<(Vec<String>, bool)> {
     let mut spec = DecodeSpec::new(format.clone(), Vec::new());
     spec.detects_utf8 = detects_utf8;
-    (spec.raw_records, spec.batch_rows) = (true, 1);
+    (spec.raw_records, spec.batch_rows, spec.records_per_member) = (true, 1, Some(1));
     // Dropping the stream stops the read.
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());
     while let Some(batch) = batches.try_next().await? {
@@ -449,8 +449,7 @@ pub async fn first_record_fields(
     resources: &WorkerResources,
 ) -> Option<usize> {
     let mut spec = DecodeSpec::new(format.clone(), Vec::new());
-    spec.raw_records = true;
-    spec.batch_rows = 1;
+    (spec.raw_records, spec.batch_rows, spec.records_per_member) = (true, 1, Some(1));
     let spec = Arc::new(spec);
     for task in files.iter().filter(|task| task.size > 0).take(FILE_CONCURRENCY) {
         // Dropping the stream stops the read.

@@ -10,13 +10,19 @@ use super::{Input, Ready};
 
 pub(super) fn stop_at_drift(input: &Input, index: usize, event: Result<Ready>) -> Result<Ready> {
     let may_need_columns = match &event {
-        Ok(Ready::Rows(rows)) => rows.errors.iter().any(|error| error.fault.kind == FaultKind::InvalidValue),
+        Ok(Ready::Rows(rows)) => {
+            let kinds = [FaultKind::InvalidValue, FaultKind::Undescribed];
+            rows.errors.iter().any(|error| kinds.contains(&error.fault.kind))
+        }
         // A field that no column takes fails its file.
         Ok(Ready::Other(FileEvent::Failed(error))) | Err(error) => {
             matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::BadData)
         }
-        // A nested one is only noted.
-        Ok(Ready::Other(FileEvent::Finished(_))) => input.has_finding(index, &Code::UNMATCHED_FIELDS),
+        // One that is nested, or comes from a header or a directory, is only noted.
+        Ok(Ready::Other(FileEvent::Finished(_))) => {
+            input.has_finding(index, &Code::UNMATCHED_FIELDS)
+                || input.has_finding(index, &Code::PROBABLE_RENAME)
+        }
         Ok(Ready::Other(_)) => false,
     };
     if may_need_columns {

@@ -4,6 +4,8 @@
 //! with fields that the table lacks. An external catalog cannot reserve field ids, so it gets the changes just before the rows,
 //! and the slices run again unless they wrote the resulting schema.
 
+use std::sync::Arc;
+
 use futures::{StreamExt, stream};
 use iceberg::spec::{Schema, TableMetadata};
 use stevedore_cluster::supervisor::blocking;
@@ -20,8 +22,8 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::{
-    Changes, MAX_ROUNDS, PAGE, change_external, claimed_files, external_table, inspection, metadata_of,
-    reserve_again, run_again,
+    Changes, Inspections, MAX_ROUNDS, PAGE, change_external, claimed_files, external_table, inspection,
+    metadata_of, reserve_again, run_again,
 };
 use crate::planner::evolution::{FileColumns, change_notes, inspect_files};
 use crate::planner::plan::{CopyPlan, JobPlan};
@@ -38,7 +40,7 @@ pub(crate) fn is_unsettled(view: &dyn ReadView, job: &Job) -> Result<bool> {
 }
 
 /// Returns whether the job can commit; otherwise its slices run again, or it has ended.
-pub(crate) async fn settle(context: &Context, job: &Job) -> Result<bool> {
+pub(crate) async fn settle(context: &Context, job: &Job, inspections: &Inspections) -> Result<bool> {
     if !is_unsettled(&*context.replica.local(), job)? {
         return Ok(true);
     }
@@ -48,7 +50,7 @@ pub(crate) async fn settle(context: &Context, job: &Job) -> Result<bool> {
     };
     let metadata = metadata_of(context, job.id).await?;
     let base = metadata.schema_by_id(known.schema_id).ok_or_else(|| columns_changed(&spec.table_name))?;
-    let Some(loaded) = LoadedFiles::inspect(context, job, &plan, &metadata, base).await? else {
+    let Some(loaded) = LoadedFiles::inspect(context, job, &plan, &metadata, base, inspections).await? else {
         return Ok(false);
     };
     let changes =
@@ -93,7 +95,7 @@ struct LoadedFiles {
     first: String,
     are_all: bool,
     /// `None` if the job has only one file, or if older workers may run it.
-    columns: Option<FileColumns>,
+    columns: Option<Arc<FileColumns>>,
 }
 
 impl LoadedFiles {
@@ -104,6 +106,7 @@ impl LoadedFiles {
         plan: &CopyPlan,
         metadata: &TableMetadata,
         base: &Schema,
+        inspections: &Inspections,
     ) -> Result<Option<Self>> {
         let (view, record) = (context.replica.local(), job.clone());
         let (has_rows, first) = blocking(move || files_with_rows(&*view, &record)).await??;
@@ -113,6 +116,11 @@ impl LoadedFiles {
         else {
             return Ok(Some(loaded));
         };
+        if loaded.are_all
+            && let Some(columns) = inspections.get(job.id, base.schema_id())
+        {
+            return Ok(Some(Self { columns: Some(columns), ..loaded }));
+        }
         let source = context.stores.resolve(&*context.replica.local(), &plan.source)?;
         let inspect = || {
             let files = claimed_files(context.replica.clone(), job.id)
@@ -131,7 +139,7 @@ impl LoadedFiles {
             )
         };
         let found = worker_requests::retry(context, job.id, &job.group, inspect).await?;
-        Ok(found.map(|columns| Self { columns: Some(columns), ..loaded }))
+        Ok(found.map(|columns| Self { columns: Some(Arc::new(columns)), ..loaded }))
     }
 
     /// Adds notes for the changes that no other statement has made by now.

@@ -139,6 +139,7 @@ impl<'a> Planner<'a> {
         }
         let mut detected = self.detect(table.as_ref()).await?;
         self.check_column_order(&detected, known.map_or(&[], Vec::as_slice)).await?;
+        let mut profiled_format = None;
         let (mut new_columns, profile, is_sampled) = match known {
             Some(known) => {
                 types.difference(&request.table, known)?.inspect(|note| self.note(note));
@@ -147,6 +148,7 @@ impl<'a> Planner<'a> {
             }
             None => {
                 let (profile, depth) = self.sample_new_table(&mut detected, &types).await?;
+                profiled_format = Some(detected.format.clone());
                 let columns = self.new_columns(&mut detected, &profile, &types, depth).await?;
                 (Some(columns), profile, depth != Depth::Whole && detected.format.kind.is_text())
             }
@@ -189,7 +191,9 @@ impl<'a> Planner<'a> {
             row_options.push("LOSSLESS = TRUE".to_owned());
         }
         let Findings { notes, may_have_manifest, .. } = std::mem::take(&mut *self.findings());
+        let is_for_init = request.new_table && self.is_reviewed() && !request.edition.is_first();
         Ok(Plan {
+            profile: (is_for_init && profiled_format.as_ref() == Some(&format)).then_some(profile),
             table: request.table.clone(),
             rejects_late_fields: is_sampled && format.kind.is_json() && may_have_options,
             force: (request.force || settings.copy_options.force()).then_some(request.force),

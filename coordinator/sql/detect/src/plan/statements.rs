@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::OnWarning;
 use stevedore_types::schema::Column;
@@ -82,6 +83,10 @@ pub struct Plan {
     /// Whether a NOT NULL column has no DEFAULT.
     #[serde(default)]
     pub has_required_columns: bool,
+    /// For `init` in edition 2: what the files show when they are read in `format`, so that they are not profiled again.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile: Option<SampleProfile>,
 }
 
 impl Plan {
