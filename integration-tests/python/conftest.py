@@ -1,4 +1,5 @@
 import itertools
+import os
 
 import pytest
 
@@ -8,6 +9,11 @@ from support.suites import Suites
 from stevedore_server import Server, run
 
 numbers = itertools.count(1)
+
+# A developer's profile would make a load run `aws`, which may sign in elsewhere.
+os.environ.pop("AWS_PROFILE", None)
+os.environ.pop("AWS_DEFAULT_PROFILE", None)
+os.environ |= {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
 
 
 def pytest_addoption(parser):

@@ -14,7 +14,8 @@ use stevedore_types::{Error, Result};
 use super::server::ServerArgs;
 use crate::client::Client;
 use crate::json_output;
-use crate::load::environment::Connection;
+use crate::load::access::{Wanted, choose_connection};
+use crate::load::scratch::Scratch;
 use crate::load::{counted, rows_of, table_name};
 use crate::shell::{self, Options};
 use crate::source::FileSource;
@@ -59,18 +60,26 @@ pub(super) async fn run(args: VerifyArgs) -> Result<()> {
         ))
         .hint("end the URL of a directory with a slash"));
     }
-    let connection = Connection::choose(args.connection.as_deref(), &source.url)?;
     let pattern = source.pattern.or(args.pattern).map(|pattern| format!(" PATTERN = {}", literal(&pattern)));
-    let sql = format!(
-        "VERIFY {} FROM {}{}{}",
-        table_name(&args.table, None)?,
-        literal(&(source.url + &source.path)),
-        connection.in_sql(),
-        pattern.unwrap_or_default()
-    );
+    let table = table_name(&args.table, None)?;
     let folders = source.local.into_iter().filter(|folder| folder.is_dir()).collect();
-    let verified = args.server.run(folders, async |client| verify(&client, &sql).await).await;
-    verified.map_err(|error| connection.masked(error.without_position()))
+    let connect_and_verify = async |client: Client| {
+        let scratch = Scratch::new(&client);
+        let wanted = Wanted::Prefix(&source.path);
+        let connection = choose_connection(&scratch, args.connection.as_deref(), &source.url, wanted).await;
+        if let Err(error) = scratch.clear().await {
+            shell::print_message(&format!("note: {error}"));
+        }
+        let connection = connection?;
+        let sql = format!(
+            "VERIFY {table} FROM {}{}{}",
+            literal(&format!("{}{}", source.url, source.path)),
+            connection.in_sql(),
+            pattern.as_deref().unwrap_or_default()
+        );
+        verify(&client, &sql).await.map_err(|error| connection.masked(error))
+    };
+    args.server.run(folders, connect_and_verify).await
 }
 
 async fn verify(client: &Client, sql: &str) -> Result<()> {

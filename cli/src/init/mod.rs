@@ -387,10 +387,8 @@ impl<'a> Generator<'a> {
             };
             let script = render::stage(stage, self.init.tables.as_ref().map(|_| &monitoring))?;
             output::create(&self.output.stage_path(&stage.name), &script)?;
-            if stage.connection.iter().any(|option| option.name == "SESSION_TOKEN") {
-                print_note(
-                    "the credentials in the environment are temporary, and the pipes stall when they expire; use --connection with lasting ones",
-                );
+            if let Some(note) = self.export.connection().and_then(|connection| connection.script_note()) {
+                print_note(note);
             }
         }
         self.output.write_alert(self.target)

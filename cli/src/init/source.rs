@@ -13,7 +13,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::flags::Init;
 use super::names::Target;
 use crate::client::{Client, single_value};
-use crate::load::environment::{ConnectionOption, connection_options};
+use crate::load::environment::{Connection, ConnectionOption};
 use crate::load::print_diagnosed;
 use crate::load::selection::Exclusions;
 use crate::load::tables::export::{Export, ExportRoot};
@@ -88,7 +88,7 @@ impl Source {
         selection: Selection,
     ) -> Result<Self> {
         let pattern = init.tables.as_deref().map(TablePattern::parse).transpose()?;
-        let (location, url, new_stage) = match &export.root {
+        let (location, url, mut new_stage) = match &export.root {
             ExportRoot::Stage { name, directory } => {
                 (format!("@{name}/{directory}"), stage_url(client, name).await?, None)
             }
@@ -97,7 +97,7 @@ impl Source {
                 let stage = NewStage {
                     name: format!("{}_{}", target.prefix(), normalize_name(last_directory)),
                     url: url.clone(),
-                    connection: connection_options(init.connection.as_deref(), url)?,
+                    connection: Vec::new(),
                 };
                 (format!("@{}/", stage.sql_name()), url.clone(), Some(stage))
             }
@@ -112,6 +112,9 @@ impl Source {
             }
             _ => error,
         })?;
+        if let Some(stage) = &mut new_stage {
+            stage.connection = export.connection().map(Connection::script_options).unwrap_or_default();
+        }
 
         let exclusions = Exclusions::parse(&init.exclude)?;
         let mut listing = export.list(&[]).await?;

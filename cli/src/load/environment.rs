@@ -10,13 +10,30 @@ use stevedore_types::location::azure::AzureUri;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
+use super::aws_profile::{self, Profile};
 use super::remedies::client_text;
+
+/// Returns the value of an environment variable.
+pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+pub(super) fn process_variable(name: &str) -> Option<String> {
+    std::env::var(name).ok()
+}
 
 /// The CONNECTION clause that follows the URL in CREATE STAGE. It contains secrets, so it does not implement `Debug`.
 #[derive(Default)]
 pub(crate) struct Connection {
     sql: String,
-    secrets: Vec<String>,
+    options: Vec<ConnectionOption>,
+    source: KeySource,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum KeySource {
+    #[default]
+    Stated,
+    LastingProfile,
+    ExpiringProfile,
 }
 
 /// Each entry is a connection option, whether it is secret, and its variables. The first variable that is set wins.
@@ -48,6 +65,7 @@ const SFTP: Variables = &[
 ];
 
 /// It may contain a secret, so it does not implement `Debug`.
+#[derive(Clone)]
 pub(crate) struct ConnectionOption {
     pub(crate) name: &'static str,
     pub(crate) value: String,
@@ -66,19 +84,20 @@ impl ConnectionOption {
 ///
 /// # Errors
 /// Fails if a key file cannot be read.
-pub(crate) fn connection_options(name: Option<&str>, url: &str) -> Result<Vec<ConnectionOption>> {
+fn connection_options(name: Option<&str>, url: &str) -> Result<Vec<ConnectionOption>> {
     match name {
         Some(name) => Ok(vec![ConnectionOption::plain("CONNECTION_NAME", name)]),
-        None => options_for_url(url, &|name| std::env::var(name).ok()),
+        None => options_for_url(url, &process_variable),
     }
 }
 
-/// The option that a standard credential variable supplies, if it is set.
-pub(crate) fn credential(
-    variable: &str,
-    environment: &dyn Fn(&str) -> Option<String>,
-) -> Result<Option<ConnectionOption>> {
-    let only_this = |name: &str| environment(name).filter(|_| name == variable);
+/// The option that a standard credential variable supplies to a script, if it is set or a profile has it. Blocks.
+pub(crate) fn credential(variable: &str, environment: Environment<'_>) -> Result<Option<ConnectionOption>> {
+    let value = match profile_for_script(variable, environment)? {
+        Some(profile) => profile.variable(variable, environment),
+        None => environment(variable),
+    };
+    let only_this = |name: &str| value.clone().filter(|_| name == variable);
     let mut options = Vec::new();
     for variables in [S3, AZBLOB, GCS, HUB, SFTP] {
         options.extend(read_options(variables, &only_this)?);
@@ -86,10 +105,22 @@ pub(crate) fn credential(
     Ok(options.into_iter().find(|option| option.variable.is_some()))
 }
 
-fn read_options(
-    variables: Variables,
-    environment: &dyn Fn(&str) -> Option<String>,
-) -> Result<Vec<ConnectionOption>> {
+/// A script stores its keys in a stage. So they come only from a profile that the user has selected, and must not expire.
+fn profile_for_script(variable: &str, environment: Environment<'_>) -> Result<Option<Profile>> {
+    const KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
+    if !KEYS.contains(&variable) || KEYS.into_iter().filter_map(environment).any(|value| !value.is_empty()) {
+        return Ok(None);
+    }
+    let Some(name) = aws_profile::selected_name(environment) else { return Ok(None) };
+    let profile = Profile::fetch().map_err(|error| error.context(format!("the AWS profile '{name}'")))?;
+    if profile.expires() {
+        return Err(Error::invalid(format!("the keys of the AWS profile '{name}' expire, so a script cannot store them"))
+            .hint("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to lasting keys, or use a CONNECTION_NAME in the script"));
+    }
+    Ok(Some(profile))
+}
+
+fn read_options(variables: Variables, environment: Environment<'_>) -> Result<Vec<ConnectionOption>> {
     let mut options = Vec::new();
     for &(name, is_secret, candidates) in variables {
         let mut values = candidates.iter().filter_map(|variable| Some((*variable, environment(variable)?)));
@@ -108,7 +139,7 @@ fn read_options(
     Ok(options)
 }
 
-fn options_for_url(url: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Vec<ConnectionOption>> {
+fn options_for_url(url: &str, environment: Environment<'_>) -> Result<Vec<ConnectionOption>> {
     // The server reports invalid URLs.
     let Ok(store_kind) = StoreKind::of_uri(url) else { return Ok(Vec::new()) };
     let variables = match store_kind {
@@ -151,20 +182,55 @@ fn options_for_url(url: &str, environment: &dyn Fn(&str) -> Option<String>) -> R
 
 impl Connection {
     /// The named connection, or else the one that the environment has for the URL.
-    pub(crate) fn choose(name: Option<&str>, url: &str) -> Result<Self> {
-        Ok(Self::of_options(&connection_options(name, url)?))
+    pub(super) fn choose(name: Option<&str>, url: &str) -> Result<Self> {
+        Ok(Self::of_options(connection_options(name, url)?))
     }
 
-    fn of_options(options: &[ConnectionOption]) -> Self {
+    pub(super) fn of_profile(profile: &Profile) -> Result<Self> {
+        let options = read_options(S3, &|name| profile.variable(name, &process_variable))?;
+        let source = if profile.expires() { KeySource::ExpiringProfile } else { KeySource::LastingProfile };
+        Ok(Self { source, ..Self::of_options(options) })
+    }
+
+    fn of_options(options: Vec<ConnectionOption>) -> Self {
         let mut sql = String::new();
-        for option in options {
+        for option in &options {
             let _ = write!(sql, " {} = {}", option.name, literal(&option.value));
         }
         if !sql.is_empty() {
             sql = format!(" CONNECTION = ({})", sql.trim_start());
         }
-        let secrets = options.iter().filter(|option| option.is_secret).map(|option| option.value.clone());
-        Self { sql, secrets: secrets.collect() }
+        Self { sql, options, source: KeySource::Stated }
+    }
+
+    pub(super) fn has_secret(&self) -> bool {
+        self.options.iter().any(|option| option.is_secret)
+    }
+
+    /// The options of a lasting stage. A profile's keys are replaced by variables, and its session token has none.
+    pub(crate) fn script_options(&self) -> Vec<ConnectionOption> {
+        let mut options = self.options.clone();
+        if self.source == KeySource::ExpiringProfile {
+            options.retain(|option| option.name != "SESSION_TOKEN");
+        }
+        options
+    }
+
+    /// What the user must know before a lasting stage gets these credentials.
+    pub(crate) fn script_note(&self) -> Option<&'static str> {
+        match self.source {
+            KeySource::ExpiringProfile => Some(
+                "the keys of the AWS profile expire, so the pipes cannot use them; set AWS_ACCESS_KEY_ID and \
+                 AWS_SECRET_ACCESS_KEY to lasting keys for apply, or use --connection",
+            ),
+            KeySource::LastingProfile => Some(
+                "the files were read with an AWS profile; if AWS_PROFILE names it, apply stores its keys in the stage",
+            ),
+            KeySource::Stated if self.options.iter().any(|option| option.name == "SESSION_TOKEN") => Some(
+                "the credentials in the environment are temporary, and the pipes stall when they expire; use --connection with lasting ones",
+            ),
+            KeySource::Stated => None,
+        }
     }
 
     /// The clause for CREATE STAGE, which may be empty.
@@ -175,7 +241,8 @@ impl Connection {
     /// Masks any secret that ended up in the error.
     pub(crate) fn masked(&self, error: Error) -> Error {
         let text = |text: &str| {
-            self.secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), "***"))
+            let secrets = self.options.iter().filter(|option| option.is_secret);
+            secrets.fold(text.to_owned(), |text, secret| text.replace(secret.value.as_str(), "***"))
         };
         error.without_position().reworded(text)
     }
@@ -190,7 +257,7 @@ mod tests {
         let variable = |name: &str| {
             variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         };
-        Connection::of_options(&options_for_url(url, &variable).unwrap())
+        Connection::of_options(options_for_url(url, &variable).unwrap())
     }
 
     #[test]

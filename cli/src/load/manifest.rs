@@ -15,6 +15,7 @@ use stevedore_storage::manifests::check_entry;
 use stevedore_types::manifest::{self, MAX_BYTES, ManifestEntry};
 use stevedore_types::{Error, Result};
 
+use super::access::{Wanted, choose_connection};
 use super::environment::Connection;
 use super::scratch::Scratch;
 use super::sources::{Sources, StageFiles, below_one_folder, named, stage_path};
@@ -87,7 +88,8 @@ pub(super) async fn expand(
             None => Ok(None),
         },
         _ => {
-            let connection = Connection::choose(load.connection.as_deref(), &url)?;
+            let connection =
+                choose_connection(scratch, load.connection.as_deref(), &url, Wanted::File(name)).await?;
             staged_files(client, scratch, &connection, &url, name)
                 .await
                 .map_err(|error| connection.masked(error))

@@ -7,6 +7,8 @@
 //! Never parses data files itself, because the server may run elsewhere. Never leaves a table half loaded, because COPY INTO is
 //! one transaction. Errors are those of the statements, without positions, since the user did not write the SQL.
 
+pub(crate) mod access;
+mod aws_profile;
 mod changes;
 mod client_facts;
 mod database;
@@ -30,7 +32,7 @@ pub(crate) mod remedies;
 mod remote;
 mod replacement;
 mod report;
-mod scratch;
+pub(crate) mod scratch;
 pub(crate) mod selection;
 pub(crate) mod session;
 mod sources;

@@ -24,7 +24,7 @@ use crate::client::Client;
 const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The temporary objects of one load.
-pub(super) struct Scratch<'a> {
+pub(crate) struct Scratch<'a> {
     client: &'a Client,
     /// Kinds and names, in creation order.
     made: Mutex<Vec<(&'static str, String)>>,
@@ -33,8 +33,12 @@ pub(super) struct Scratch<'a> {
 }
 
 impl<'a> Scratch<'a> {
-    pub(super) fn new(client: &'a Client) -> Self {
+    pub(crate) fn new(client: &'a Client) -> Self {
         Self { client, made: Mutex::new(Vec::new()), last_stage: Mutex::new(None) }
+    }
+
+    pub(super) fn client(&self) -> &Client {
+        self.client
     }
 
     /// Creates a stage and returns its name.
@@ -87,7 +91,7 @@ impl<'a> Scratch<'a> {
     ///
     /// # Errors
     /// The first failure, after trying to drop all objects. If the server is unreachable, the next call tries again.
-    pub(super) async fn clear(&self) -> Result<()> {
+    pub(crate) async fn clear(&self) -> Result<()> {
         let made = std::mem::take(&mut *self.made.lock().unwrap_or_else(PoisonError::into_inner));
         if made.is_empty() {
             return Ok(());

@@ -34,6 +34,7 @@ use super::response_document::{Document, MissingDocument};
 use super::retry::{Attempts, Failure};
 use super::service::{Service, ServiceError};
 use crate::reply::{MAX_BODY_BYTES, read_body, read_error};
+use crate::throttling::Turns;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -343,12 +344,20 @@ struct PolicyService {
     /// Created lazily for the first large upload, because each client loads the system's certificates.
     uploads: OnceLock<reqwest::Client>,
     accept_encoding: HeaderValue,
+    turns: Arc<Turns>,
 }
 
 impl PolicyService {
     fn new(policy: EgressPolicy, patience: Timeouts, accept_encoding: HeaderValue) -> Result<Self> {
         let client = policy.client_with(|builder| builder.read_timeout(patience.answer))?;
-        Ok(Self { policy, patience, client, uploads: OnceLock::new(), accept_encoding })
+        Ok(Self {
+            policy,
+            patience,
+            client,
+            uploads: OnceLock::new(),
+            accept_encoding,
+            turns: Arc::default(),
+        })
     }
 
     /// Returns the client for uploads. It has no read timeout, because nothing is read while a body is being sent.
@@ -365,6 +374,9 @@ impl PolicyService {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (method, started) = (request.method().to_string(), std::time::Instant::now());
         let answer = self.send_in_time(request).await;
+        if answer.as_ref().is_ok_and(|answer| answer.status().is_success()) {
+            self.turns.record_success();
+        }
         let code = match &answer {
             Ok(answer) => answer.status().as_str().to_owned(),
             Err(_) => "none".to_owned(),
@@ -447,7 +459,7 @@ impl HttpService for PolicyService {
                         return Ok(answer);
                     };
                     match busy_attempts.pause(failure, started.elapsed()) {
-                        Some(pause) => tokio::time::sleep(pause).await,
+                        Some(pause) => self.turns.wait(failure, pause).await,
                         None if failure == Failure::Broken => return Ok(answer),
                         None => {
                             let error = StillBusy { last, spent: started.elapsed() };

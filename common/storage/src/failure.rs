@@ -16,6 +16,11 @@ use crate::xml::xml_text;
 /// Distinguishes a missing bucket or container from a missing file, which has the same error kind.
 pub const MISSING_BUCKET_HINT: &str = "check the name in the URL, and ENDPOINT_URL of the connection";
 
+/// The [`StoreLabel::keys`] of anonymous access to S3.
+pub(crate) const NO_S3_KEYS: &str = "ACCESS_KEY_ID and SECRET_ACCESS_KEY";
+
+pub(crate) const NO_SUCH_UPLOAD: &str = "NoSuchUpload";
+
 /// Describes a store in messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoreLabel {
@@ -31,6 +36,9 @@ impl StoreLabel {
     pub(crate) fn keys_hint(&self) -> String {
         if self.keys.is_empty() {
             return "check the permissions of the store".to_owned();
+        }
+        if self.keys == NO_S3_KEYS {
+            return format!("the request was anonymous: use a connection with {NO_S3_KEYS}");
         }
         format!("check {} and the permissions of the connection", self.keys)
     }
@@ -102,6 +110,11 @@ impl StoreLabel {
                 .diagnosed(Code::MISSING_BUCKET)
                 .hint(MISSING_BUCKET_HINT);
         }
+        // The store has completed the upload and its response was lost, or it has aborted it. A HEAD cannot tell which, because
+        // an older object may have the name.
+        if code == NO_SUCH_UPLOAD {
+            return Error::storage(format!("{place} no longer has the upload{}", of_file())).retryable(true);
+        }
         if matches!(code, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") {
             let pattern = Remedy::from_phrase("PATTERN".to_owned(), Setting::new("EXCLUDE", "GLOB"));
             return Error::not_supported(format!("reading '{path}', which is archived in {place}"))
@@ -148,7 +161,8 @@ impl StoreLabel {
             _ if cause.contains("incorrectly configured region")
                 || matches!(code, "PermanentRedirect" | "AuthorizationHeaderMalformed") =>
             {
-                Error::invalid(format!("{place} is in another region")).hint("set REGION of the connection")
+                Error::invalid(format!("{place} is in another region"))
+                    .hint("set REGION of the connection, or AWS_REGION if there is none")
             }
             _ => failed(),
         }

@@ -36,6 +36,7 @@ mod retry_after;
 #[doc(hidden)]
 pub mod service;
 mod sftp;
+mod single_object;
 mod source_reads;
 mod store_cache;
 #[doc(hidden)]
@@ -43,6 +44,7 @@ pub mod table_scope;
 mod table_uri;
 #[cfg(test)]
 mod tests;
+mod throttling;
 mod warehouse;
 mod web;
 mod xml;
@@ -104,6 +106,8 @@ pub use store_cache::Stores;
 use table_scope::{Access, TableScope};
 #[doc(hidden)]
 pub use table_uri::canonical as canonical_uri;
+#[doc(hidden)]
+pub use throttling::timeout_unless_throttled;
 use tokio::sync::Semaphore;
 pub use warehouse::Warehouse;
 

@@ -52,7 +52,8 @@ impl Store {
             None => {
                 let asked = prefix.to_owned();
                 let after = plan.after.clone();
-                let listed = self.list_raw(prefix, plan).try_filter(move |entry| {
+                let listed = self.or_single_object(self.list_raw(prefix, plan), prefix, pattern.as_ref());
+                let listed = listed.try_filter(move |entry| {
                     let is_wanted = after.as_ref().is_none_or(|after| entry.path > *after);
                     std::future::ready(is_wanted && is_listed(&asked, &entry.path))
                 });

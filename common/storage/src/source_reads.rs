@@ -2,10 +2,12 @@
 //! content. A load that can skip such files also stops waiting for them early.
 //!
 //! A slow read is not abandoned for being slow. It only triggers a request for one byte, and the file is given up if that fails
-//! too. The load's other files are probed at the same time, so that their delays do not add up.
+//! too. The load's other files are probed at the same time, so that their delays do not add up. A request that waits for its turn
+//! at a throttling store is not slow.
 
 use std::collections::HashMap;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -24,11 +26,11 @@ use super::Store;
 use super::backend::{Backend, BackendFile};
 use super::cached::CachedRange;
 use super::prefetch::StoreIdentity;
+use super::throttling::timeout_unless_throttled;
 
 const SLOW_READ: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 const PROBE_CONCURRENCY: usize = 256;
-const TICK: Duration = Duration::from_millis(100);
 
 impl Store {
     /// A read-only view for one load. `skippable` lists the load's files, if it can do without those that are not delivered.
@@ -67,13 +69,6 @@ fn unreadable(error: Error) -> Error {
     error.diagnosed(Diagnostic { code, ..known })
 }
 
-/// Counts only the time during which the caller is polled, because its request makes no progress otherwise.
-async fn wait(duration: Duration) {
-    for _ in 0..duration.as_millis() / TICK.as_millis() {
-        tokio::time::sleep(TICK).await;
-    }
-}
-
 #[derive(Debug, Clone)]
 struct Prober {
     backend: Arc<dyn Backend>,
@@ -90,11 +85,9 @@ impl Prober {
                 false => file.stream().await?.try_next().await.map(drop),
             }
         };
-        let result = tokio::select! {
-            biased;
-            result = read => result,
-            () = wait(PROBE_TIMEOUT) => Err(Error::storage("the store keeps failing or does not respond when the file is requested")),
-        };
+        let result = timeout_unless_throttled(PROBE_TIMEOUT, read).await.unwrap_or_else(|| {
+            Err(Error::storage("the store keeps failing or does not respond when the file is requested"))
+        });
         if let Err(error) = result {
             self.given_up.send_modify(|files| drop(files.insert(path.to_owned(), error.retryable(false))));
         }
@@ -135,16 +128,21 @@ impl Watchdog {
         version: &FileVersion,
         request: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        let if_slow = async {
-            wait(SLOW_READ).await;
-            self.suspect(path, version).await;
-            std::future::pending().await
+        let watched = async {
+            let mut request = pin!(request);
+            if let Some(result) = timeout_unless_throttled(SLOW_READ, request.as_mut()).await {
+                return result;
+            }
+            tokio::select! {
+                biased;
+                result = request.as_mut() => result,
+                () = self.suspect(path, version) => request.await,
+            }
         };
         let result = tokio::select! {
             biased;
             Some(error) = self.prober.until_given_up(path) => Err(error),
-            result = request => result,
-            never = if_slow => never,
+            result = watched => result,
         };
         if result.as_ref().is_err_and(Error::is_retryable) {
             self.suspect(path, version).await;
@@ -273,7 +271,7 @@ mod tests {
                 return std::future::pending().await;
             }
             if range.end - range.start > 1 {
-                wait(2 * SLOW_READ + PROBE_TIMEOUT).await;
+                tokio::time::sleep(2 * SLOW_READ + PROBE_TIMEOUT).await;
             }
             Ok(Bytes::new())
         }

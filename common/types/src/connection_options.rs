@@ -32,6 +32,8 @@ pub fn level(option: &str) -> u32 {
         sftp::LEVEL
     } else if NEW_IN_2.contains(&option) {
         2
+    } else if option == "sse_type" {
+        6
     } else {
         0
     }
@@ -97,6 +99,12 @@ pub fn check(kind: impl Into<StoreKind>, value: Lookup<'_>) -> Result<()> {
         return Err(Error::invalid("option SAS_TOKEN is not a shared access signature")
             .hint("use only the query string of the SAS URL, as in sv=…&sig=…"));
     }
+    // A catalog sets other types, which go with a key.
+    if value("sse_type").is_some_and(|name| name == "AES256")
+        && let Some(key) = ["sse_kms_key_id", "master_key"].into_iter().find(|key| has(key))
+    {
+        return conflict("sse_type", key);
+    }
     let Some(key) = value("master_key") else { return Ok(()) };
     if !base64::engine::general_purpose::STANDARD.decode(key).is_ok_and(|key| key.len() == 32) {
         return Err(Error::invalid("option MASTER_KEY must be a 256-bit key in base64"));
@@ -144,6 +152,7 @@ mod tests {
             (S3, &[("session_token", "hush\n")], "SESSION_TOKEN contains a line break"),
             (S3, &[("master_key", "hush")], "256-bit"),
             (S3, &[("master_key", KEY), ("sse_kms_key_id", "k")], "MASTER_KEY and SSE_KMS_KEY_ID"),
+            (S3, &[("sse_type", "AES256"), ("sse_kms_key_id", "k")], "SSE_TYPE and SSE_KMS_KEY_ID"),
         ] {
             let error = check(storage_type, &lookup(pairs)).unwrap_err().to_string();
             assert!(error.contains(expected) && !error.contains("hush"), "{error}");

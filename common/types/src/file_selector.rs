@@ -32,6 +32,12 @@ impl StagePattern {
             })
     }
 
+    /// The empty pattern selects only the file whose name is the prefix.
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.0.as_str() == "^(?:)$"
+    }
+
     /// Whether the pattern matches `rest`, the part of a path after the prefix. If the prefix has no trailing slash, `rest` may
     /// start with one, which the expression may omit.
     pub fn matches(&self, rest: &str) -> bool {

@@ -90,6 +90,7 @@ const S3: StorageTraits = StorageTraits {
         open(&["ROLE_ARN", "AWS_ROLE_ARN"], KeyValue::Text),
         secret(&["EXTERNAL_ID", "AWS_EXTERNAL_ID"]),
         MACHINE_IDENTITY,
+        open(&["SSE_TYPE"], KeyValue::OneOf(&["AES256"])),
         open(&["SSE_KMS_KEY_ID"], KeyValue::Text),
         open(&["CHECKSUM_ALGORITHM"], KeyValue::OneOf(&["sha256", "none"])),
         open(&["REQUESTER_PAYS"], KeyValue::Bool),

@@ -210,10 +210,12 @@ impl Inspection {
         }
         // A retried file is in a batch of its own kind, and may take longer.
         let limit = HEAD_TIMEOUT * (1 + file.attempts.min(3));
-        let head = tokio::time::timeout(limit, source.store.head(&file.path)).await.map_err(|_| {
-            Error::storage("the store keeps failing or does not respond when the file is requested")
-                .retryable(true)
-        });
+        let head = stevedore_storage::timeout_unless_throttled(limit, source.store.head(&file.path))
+            .await
+            .ok_or_else(|| {
+                Error::storage("the store keeps failing or does not respond when the file is requested")
+                    .retryable(true)
+            });
         let mut found = head??.version;
         // Listings have no version ids. They and events must agree that a repeated upload has the same content.
         if found.etag.is_some() && !purges {

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use stevedore_state::pipes::{ALERT_AT_ATTEMPT, FileState, FileUpdate};
-use stevedore_storage::Store;
+use stevedore_storage::{Store, timeout_unless_throttled};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::FileVersion;
 use stevedore_types::location::directory_of;
@@ -22,10 +22,10 @@ pub(crate) async fn detect(store: &Store, failed_path: &str) -> Option<Error> {
     let path = format!("{directory}{PROBE_PREFIX}{}", &failed_path[directory.len()..]);
     let version = FileVersion { size: 1, etag: None, version: None, last_modified_ms: 0 };
     let read = async { store.open(&path, &version).await?.read_all(version.size).await };
-    match tokio::time::timeout(PROBE_TIMEOUT, read).await {
-        Ok(Ok(_)) => None,
-        Ok(Err(error)) if !matches!(error.kind(), ErrorKind::Storage | ErrorKind::Unavailable) => None,
-        Ok(Err(_)) | Err(_) => {
+    match timeout_unless_throttled(PROBE_TIMEOUT, read).await {
+        Some(Ok(_)) => None,
+        Some(Err(error)) if !matches!(error.kind(), ErrorKind::Storage | ErrorKind::Unavailable) => None,
+        Some(Err(_)) | None => {
             let error = Error::unavailable("the store of its files keeps failing or does not respond");
             Some(error.diagnosed(Code::STORE_UNAVAILABLE).hint("the files load when it is available again"))
         }

@@ -48,6 +48,10 @@ pub(super) fn subcommand(name: &str, address: &str, folder: &Path, arguments: &[
         .current_dir(folder)
         .env_remove("RUST_LOG")
         .env("STEVEDORE_ADDR", address)
+        // A developer's profile would make a load run `aws`, which may sign in elsewhere.
+        .env_remove("AWS_PROFILE")
+        .env_remove("AWS_DEFAULT_PROFILE")
+        .envs([("AWS_CONFIG_FILE", "/dev/null"), ("AWS_SHARED_CREDENTIALS_FILE", "/dev/null")])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());

@@ -10,6 +10,7 @@ use tokio::sync::OnceCell;
 use super::grouping::ListedFile;
 use super::pattern::Selection;
 use crate::client::Client;
+use crate::load::access::{Wanted, choose_connection};
 use crate::load::environment::Connection;
 use crate::load::remedies::client_text;
 use crate::load::remote::Remote;
@@ -43,7 +44,7 @@ pub(crate) struct Export<'a> {
     local: Option<FileSource>,
     connection: Option<String>,
     scratch: Scratch<'a>,
-    temporary_stage: OnceCell<String>,
+    temporary_stage: OnceCell<(String, Connection)>,
 }
 
 impl<'a> Export<'a> {
@@ -117,7 +118,7 @@ impl<'a> Export<'a> {
         let root = match &self.root {
             ExportRoot::Stage { name, directory } => format!("@{name}/{directory}"),
             ExportRoot::Url(url) => {
-                let stage = self.temporary_stage.get_or_try_init(|| self.create_stage(url)).await?;
+                let (stage, _) = self.temporary_stage.get_or_try_init(|| self.create_stage(url)).await?;
                 format!("@{stage}/")
             }
         };
@@ -125,9 +126,16 @@ impl<'a> Export<'a> {
         Ok(Files { location: root + &selection.directory, choice })
     }
 
-    async fn create_stage(&self, url: &str) -> Result<String> {
-        let connection = Connection::choose(self.connection.as_deref(), url)?;
-        self.scratch.stage(url, &connection).await.map_err(|error| connection.masked(error))
+    /// The connection for a URL, once [`Self::files`] has chosen it.
+    pub(crate) fn connection(&self) -> Option<&Connection> {
+        self.temporary_stage.get().map(|(_, connection)| connection)
+    }
+
+    async fn create_stage(&self, url: &str) -> Result<(String, Connection)> {
+        let connection =
+            choose_connection(&self.scratch, self.connection.as_deref(), url, Wanted::Prefix("")).await?;
+        let stage = self.scratch.stage(url, &connection).await.map_err(|error| connection.masked(error))?;
+        Ok((stage, connection))
     }
 
     /// Runs the load planner, which changes nothing.

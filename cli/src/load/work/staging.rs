@@ -10,6 +10,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::Work;
+use crate::load::access::{Wanted, choose_connection};
 use crate::load::environment::Connection;
 use crate::load::input::Input;
 use crate::load::remedies::client_text;
@@ -35,7 +36,13 @@ impl Work<'_> {
         let shown = self.load.display_sources();
         match (sources, input) {
             (Sources::Server(target), _) => {
-                let connection = Connection::choose(self.load.connection.as_deref(), &target.url)?;
+                let wanted = match &target.choice {
+                    Choice::Named(names) if let Some(name) = names.first() => Wanted::File(name),
+                    _ => Wanted::Prefix(&target.path),
+                };
+                let connection =
+                    choose_connection(self.scratch, self.load.connection.as_deref(), &target.url, wanted)
+                        .await?;
                 let stage = match self.scratch.stage(&target.url, &connection).await {
                     Ok(stage) => stage,
                     // The path does not exist on this machine, and the server is not allowed to read it.

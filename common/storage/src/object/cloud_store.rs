@@ -1,5 +1,5 @@
 //! Wraps a cloud store of `object_store`, also for callers that use it directly: deletes with plain DELETE requests, aborts
-//! uploads that are dropped unfinished, and explains why a write was denied.
+//! uploads that are dropped unfinished, and explains why a write failed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,8 +17,11 @@ use object_store::{
 use parking_lot::Mutex;
 use stevedore_types::{Error, ErrorKind};
 
+use super::api::Api;
 use super::bucket_client::BucketClient;
 use crate::error_chain::carried;
+use crate::failure::{NO_SUCH_UPLOAD, response_of};
+use crate::service::Service;
 
 const DELETES_IN_FLIGHT: usize = 8;
 
@@ -40,16 +43,30 @@ impl fmt::Debug for CloudStore {
     }
 }
 
-/// Other errors keep their type, because callers match on it.
-fn explain_denial(bucket: &BucketClient, error: object_store::Error, path: &Path) -> object_store::Error {
+/// Explains a denial or a lost upload. Other errors keep their type, because callers match on it.
+fn explain_write(bucket: &BucketClient, error: object_store::Error, path: &Path) -> object_store::Error {
     let explained = bucket.label.describe(&error, path.as_ref());
-    if explained.kind() == ErrorKind::PermissionDenied { carried(explained) } else { error }
+    let code = response_of(Service::General, &error).map(|response| response.code).unwrap_or_default();
+    if explained.kind() != ErrorKind::PermissionDenied {
+        return if code == NO_SUCH_UPLOAD { carried(explained) } else { error };
+    }
+    // S3 does not report which condition of a policy has failed.
+    let keys_hint = bucket.label.keys_hint();
+    if matches!(bucket.api, Api::S3 { credentials: Some(_), .. })
+        && code == "AccessDenied"
+        && explained.hint_text() == Some(&keys_hint)
+    {
+        return carried(explained.hint(format!(
+            "{keys_hint}; if the bucket's policy demands encryption, set SSE_TYPE = 'AES256' or SSE_KMS_KEY_ID"
+        )));
+    }
+    carried(explained)
 }
 
 #[async_trait]
 impl ObjectStore for CloudStore {
     async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        self.store.put_opts(path, payload, options).await.map_err(|e| explain_denial(&self.bucket, e, path))
+        self.store.put_opts(path, payload, options).await.map_err(|e| explain_write(&self.bucket, e, path))
     }
 
     async fn put_multipart_opts(
@@ -61,7 +78,7 @@ impl ObjectStore for CloudStore {
             return Err(carried(Error::not_supported("tags and attributes of multipart uploads")));
         }
         let (store, bucket) = (Arc::clone(&self.uploads), Arc::clone(&self.bucket));
-        let id = store.create_multipart(path).await.map_err(|e| explain_denial(&bucket, e, path))?;
+        let id = store.create_multipart(path).await.map_err(|e| explain_write(&bucket, e, path))?;
         let target = Arc::new(Target { store, bucket, path: path.clone(), id, parts: Mutex::default() });
         Ok(Box::new(Upload { target, started_parts: 0, has_ended: false }))
     }
@@ -121,7 +138,7 @@ impl MultipartUpload for Upload {
         Box::pin(async move {
             let Target { store, bucket, path, id, parts } = &*target;
             let part =
-                store.put_part(path, id, index, data).await.map_err(|e| explain_denial(bucket, e, path))?;
+                store.put_part(path, id, index, data).await.map_err(|e| explain_write(bucket, e, path))?;
             parts.lock().insert(index, part);
             Ok(())
         })
@@ -135,7 +152,7 @@ impl MultipartUpload for Upload {
         }
         let completed = store.complete_multipart(path, id, parts).await;
         self.has_ended = completed.is_ok();
-        completed.map_err(|e| explain_denial(bucket, e, path))
+        completed.map_err(|e| explain_write(bucket, e, path))
     }
 
     async fn abort(&mut self) -> Result<()> {

@@ -18,6 +18,8 @@ mod pages;
 pub mod renewable;
 pub(crate) mod request_signer;
 mod s3;
+mod s3_region;
+mod stored_encoding;
 mod token_client;
 pub(crate) mod vending;
 mod writer;

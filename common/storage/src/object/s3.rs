@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use object_store::StaticCredentialProvider;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider, Checksum};
-use object_store::client::{HttpRequest, HttpRequestBody};
+use object_store::client::{HttpClient, HttpConnector, HttpRequest, HttpRequestBody};
 use object_store::signer::Signer;
+use object_store::{ClientOptions, StaticCredentialProvider};
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::secret::Secret;
@@ -20,10 +20,12 @@ use url::{Host, Url};
 use super::super::StorageSpec;
 use super::super::backend::{Backend, BackendFile, BackendWriter, Presigned};
 use super::super::egress::PolicyConnector;
-use super::super::failure::StoreLabel;
+use super::super::failure::{NO_S3_KEYS, StoreLabel};
 use super::api::Api;
 use super::assume_role::{AssumedRole, Role};
 use super::bucket_client::BucketClient;
+use super::s3_region::{RegionFollower, reported_region};
+use super::stored_encoding::StoredEncoding;
 use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, identity, renewable, retries};
 use crate::directory::{DirectoryPage, PageRequest};
 use crate::error_chain::carried;
@@ -31,7 +33,7 @@ use crate::list_plan::ListPlan;
 
 /// Used for buckets that do not report a region.
 pub(super) const DEFAULT_REGION: &str = "us-east-1";
-/// The parameter with the value of `x-amz-server-side-encryption`. Only catalogs set it. It needs feature level 3.
+/// The parameter with the value of `x-amz-server-side-encryption`. Workers understand it from feature level 3.
 pub const SSE_TYPE: &str = "sse_type";
 const S3_KEYS: &str = "ACCESS_KEY_ID, SECRET_ACCESS_KEY, SESSION_TOKEN";
 
@@ -58,18 +60,20 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
     let keys = match () {
         () if options.customer_key.is_some() => "MASTER_KEY, the credentials",
         () if is_machine => identity::MACHINE_KEYS,
+        () if spec.value("access_key_id").is_none() => NO_S3_KEYS,
         () => S3_KEYS,
     };
     let label =
         StoreLabel { bucket: Some(bucket.to_owned()), place: format!("bucket '{bucket}' at {at}"), keys };
     let (credentials, assumed) = credentials(spec, region, &label)?;
     let in_host = spec.value("enable_virtual_host_style").is_some_and(|v| v.eq_ignore_ascii_case("true"));
+    let client = StoredEncoding::wrap(PolicyConnector::new(spec.policy.egress()).client()?);
     let bucket = Bucket {
         name: bucket,
         region,
         endpoint: endpoint.as_ref(),
         place: if in_host { BucketAddressing::Host } else { BucketAddressing::Path },
-        connector: &PolicyConnector::new(spec.policy.egress()),
+        client: &RegionFollower::wrap(client, region, credentials.clone()),
         options: &options,
     };
     let mut store = bucket.store(credentials, label, None)?;
@@ -199,6 +203,10 @@ pub(super) fn check_region(region: &str) -> Result<()> {
     }
 }
 
+pub(super) fn aws_host(region: &str) -> String {
+    format!("s3.{region}.{}", aws_domain(region))
+}
+
 fn aws_domain(region: &str) -> &'static str {
     if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" }
 }
@@ -288,9 +296,9 @@ fn compatible(
         place: format!("bucket '{name}' at '{}'", address.url.as_str().trim_end_matches('/')),
         keys,
     };
-    let (connector, options) = (&PolicyConnector::new(spec.policy.egress()), &RequestOptions::default());
-    let bucket =
-        Bucket { name, region, endpoint: Some(&address.url), place: address.place, connector, options };
+    let (client, options) =
+        (&PolicyConnector::new(spec.policy.egress()).client()?, &RequestOptions::default());
+    let bucket = Bucket { name, region, endpoint: Some(&address.url), place: address.place, client, options };
     let signer = match (presign, &credentials) {
         (Some(presign), Some(credentials)) => {
             let bucket = Bucket { endpoint: Some(&presign.url), place: presign.place, ..bucket };
@@ -324,6 +332,15 @@ impl Address {
     }
 }
 
+#[derive(Debug)]
+struct ExistingClient(HttpClient);
+
+impl HttpConnector for ExistingClient {
+    fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(self.0.clone())
+    }
+}
+
 /// Where a bucket is and how it is addressed.
 #[derive(Clone, Copy)]
 struct Bucket<'a> {
@@ -331,14 +348,14 @@ struct Bucket<'a> {
     region: &'a str,
     endpoint: Option<&'a Url>,
     place: BucketAddressing,
-    connector: &'a PolicyConnector,
+    client: &'a HttpClient,
     options: &'a RequestOptions,
 }
 
 impl Bucket<'_> {
     /// The URL of the bucket, without a trailing slash.
     fn url(&self) -> String {
-        let of_aws = || format!("https://s3.{}.{}", self.region, aws_domain(self.region));
+        let of_aws = || format!("https://{}", aws_host(self.region));
         let endpoint = self.endpoint.map_or_else(of_aws, |url| url.as_str().trim_end_matches('/').to_owned());
         let in_host = format!("://{}.", self.name);
         match self.place {
@@ -357,7 +374,7 @@ impl Bucket<'_> {
             .with_endpoint(self.url())
             .with_bucket_name(self.name)
             .with_region(self.region)
-            .with_http_connector(self.connector.clone())
+            .with_http_connector(ExistingClient(self.client.clone()))
             .with_retry(retries());
         let builder = self.options.apply(builder)?;
         match credentials {
@@ -380,7 +397,7 @@ impl Bucket<'_> {
             region: self.region.to_owned(),
             requester_pays: self.options.requester_pays,
         };
-        let bucket = BucketClient { client: self.connector.client()?, url: self.url(), api, label };
+        let bucket = BucketClient { client: self.client.clone(), url: self.url(), api, label };
         Ok(ObjectBackend::new(store, bucket, Signing::with(signer)))
     }
 }
@@ -417,8 +434,7 @@ pub(crate) async fn region_of(spec: &StorageSpec) -> object_store::Result<Option
     })?;
     let response = client.execute(request).await;
     let response = response.map_err(|e| object_store::Error::Generic { store: "S3", source: Box::new(e) })?;
-    let region = response.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
-    Ok(region.filter(|region| !region.is_empty() && check_region(region).is_ok()).map(str::to_owned))
+    Ok(reported_region(response.headers()))
 }
 
 #[async_trait]

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod bucket_settings;
 mod conditional_deletes;
 mod directories;
 mod faults;

@@ -134,14 +134,13 @@ impl StoreOptions {
                     lower
                 }
                 KeyValue::OneOf(allowed) => {
-                    let lower = text.to_ascii_lowercase();
-                    if !allowed.contains(&lower.as_str()) {
+                    let Some(known) = allowed.iter().find(|known| known.eq_ignore_ascii_case(text)) else {
                         return Err(Error::invalid(format!(
                             "option {upper} is '{text}'; allowed: {}",
                             allowed.join(", ")
                         )));
-                    }
-                    lower
+                    };
+                    (*known).to_owned()
                 }
                 KeyValue::HttpUrl if kind == StoreKind::Sftp => sftp::normalize_endpoint(text)?,
                 KeyValue::HttpUrl => {

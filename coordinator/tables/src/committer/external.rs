@@ -310,8 +310,9 @@ pub(super) fn check_properties(
         .get(SSE_TYPE)
         .is_some_and(|kind| !kind.eq_ignore_ascii_case("none") && old.get(SSE_TYPE) != Some(kind))
     {
-        return Err(Error::not_supported(format!("the table property '{SSE_TYPE}'"))
-            .hint("set the warehouse option sse_kms_key_id, or the bucket's default encryption"));
+        return Err(Error::not_supported(format!("the table property '{SSE_TYPE}'")).hint(
+            "set the warehouse option sse_type or sse_kms_key_id, or the bucket's default encryption",
+        ));
     }
     let is_writable = |key: &str| {
         [EXTERNAL_PREFIX, OPTION_PREFIX, CREATED_BY, checks::PREFIX, aliases::PREFIX, NULL_IF_PREFIX]

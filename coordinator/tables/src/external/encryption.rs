@@ -67,6 +67,10 @@ impl Encryption {
         if spec.secrets.contains_key(CUSTOMER_KEY) {
             return;
         }
+        // The connection's SSE_TYPE must not weaken what the table requires.
+        if !matches!(self, Self::BucketDefault) {
+            spec.params.remove(SSE_TYPE);
+        }
         if let Self::Kms { key: Some(key), .. } = &self {
             spec.params.entry(KMS_KEY.to_owned()).or_insert_with(|| key.clone());
         }

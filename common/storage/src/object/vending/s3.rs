@@ -7,7 +7,7 @@ use stevedore_types::error::Result;
 use super::{Scope, VendedCredentials};
 use crate::StorageSpec;
 use crate::object::assume_role::{AssumedRole, Role};
-use crate::object::s3::{configured_sts_endpoint, sts_endpoint};
+use crate::object::s3::{SSE_TYPE, configured_sts_endpoint, sts_endpoint};
 use crate::object::{endpoint_of, identity};
 
 pub(super) async fn vend(
@@ -45,6 +45,8 @@ pub(super) async fn vend(
     }
     if let Some(key) = spec.value("sse_kms_key_id") {
         properties.extend([("s3.sse.type", "kms".to_owned()), ("s3.sse.key", key)]);
+    } else if spec.value(SSE_TYPE).is_some() {
+        properties.push(("s3.sse.type", "s3".to_owned()));
     }
     Ok(VendedCredentials::new(properties, expires, "client.refresh-credentials-endpoint"))
 }

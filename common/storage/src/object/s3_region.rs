@@ -1,0 +1,121 @@
+//! Follows S3 to the region of a bucket, as the AWS CLI does. A configured region is often that of the user, not of the bucket.
+//!
+//! `object_store` signs for the configured region, so each request to another one is signed again.
+
+use std::sync::OnceLock;
+
+use async_trait::async_trait;
+use http::{HeaderMap, StatusCode, Uri};
+use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
+use object_store::client::{HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
+use stevedore_types::Error;
+
+use super::s3::{aws_host, check_region};
+
+#[derive(Debug)]
+pub(super) struct RegionFollower {
+    inner: HttpClient,
+    configured: String,
+    /// `None` for anonymous access.
+    credentials: Option<AwsCredentialProvider>,
+    /// Set once another region has accepted a request.
+    found: OnceLock<String>,
+}
+
+impl RegionFollower {
+    pub(super) fn wrap(
+        inner: HttpClient,
+        region: &str,
+        credentials: Option<AwsCredentialProvider>,
+    ) -> HttpClient {
+        HttpClient::new(Self { inner, configured: region.to_owned(), credentials, found: OnceLock::new() })
+    }
+
+    async fn send_to(&self, region: &str, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if let Some(uri) = uri_in_region(request.uri(), &self.configured, region) {
+            *request.uri_mut() = uri;
+        }
+        if let Some(credentials) = &self.credentials {
+            let keys =
+                credentials.get_credential().await.map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
+            let digest =
+                request.headers().get("x-amz-content-sha256").and_then(|text| hex::decode(text).ok());
+            AwsAuthorizer::new(&keys, "s3", region)
+                .with_sign_payload(digest.is_some())
+                .authorize(&mut request, digest.as_deref());
+        }
+        self.inner.execute(request).await
+    }
+}
+
+#[async_trait]
+impl HttpService for RegionFollower {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if let Some(region) = self.found.get() {
+            return self.send_to(region, request).await;
+        }
+        let first = self.inner.execute(request.clone()).await?;
+        let region = match reported_region(first.headers()) {
+            Some(region) if region != self.configured && may_be_misdirected(first.status()) => region,
+            _ => return Ok(first),
+        };
+        let second = self.send_to(&region, request).await?;
+        if !may_be_misdirected(second.status()) {
+            self.found.get_or_init(|| region);
+        } else if first.status() == StatusCode::MOVED_PERMANENTLY {
+            let error = Error::invalid(format!("the bucket is in region '{region}'"))
+                .hint("remove ENDPOINT_URL of the connection, or use the endpoint of that region");
+            return Err(HttpError::new(HttpErrorKind::Unknown, error));
+        }
+        Ok(second)
+    }
+}
+
+/// S3 returns 301 at another region's host, and 400 for another region's signature.
+fn may_be_misdirected(status: StatusCode) -> bool {
+    matches!(status, StatusCode::MOVED_PERMANENTLY | StatusCode::BAD_REQUEST)
+}
+
+pub(super) fn reported_region(headers: &HeaderMap) -> Option<String> {
+    let region = headers.get("x-amz-bucket-region")?.to_str().ok()?;
+    (!region.is_empty() && check_region(region).is_ok()).then(|| region.to_owned())
+}
+
+/// `None` unless the host is that of AWS for the region `from`.
+fn uri_in_region(uri: &Uri, from: &str, to: &str) -> Option<Uri> {
+    let bucket = uri.authority()?.as_str().strip_suffix(&aws_host(from))?;
+    if !bucket.is_empty() && !bucket.ends_with('.') {
+        return None;
+    }
+    format!("{}://{bucket}{}{}", uri.scheme()?, aws_host(to), uri.path_and_query()?).parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn only_the_regional_host_of_aws_changes() {
+        for (uri, expected) in [
+            (
+                "https://s3.us-west-2.amazonaws.com/b/a%20b?x=1",
+                Some("https://s3.eu-north-1.amazonaws.com/b/a%20b?x=1"),
+            ),
+            ("https://b.s3.us-west-2.amazonaws.com/a", Some("https://b.s3.eu-north-1.amazonaws.com/a")),
+            ("https://my-s3.us-west-2.amazonaws.com/b/a", None),
+            ("http://minio:9000/s3.us-west-2.amazonaws.com", None),
+        ] {
+            let moved = uri_in_region(&uri.parse().unwrap(), "us-west-2", "eu-north-1");
+            assert_eq!(moved.map(|uri| uri.to_string()).as_deref(), expected, "{uri}");
+        }
+    }
+
+    #[test]
+    fn a_reported_region_cannot_name_a_host() {
+        let headers =
+            HeaderMap::from_iter([("x-amz-bucket-region".parse().unwrap(), "a.example/".parse().unwrap())]);
+        assert_eq!(reported_region(&headers), None);
+    }
+}
