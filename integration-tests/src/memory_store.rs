@@ -55,6 +55,21 @@ impl MemoryStore {
         self.0.lock().unwrap().current.contains_key(key)
     }
 
+    /// The objects whose keys start with `prefix`, each with the rest of its key.
+    pub fn objects_under(&self, prefix: &str) -> BTreeMap<String, Bytes> {
+        let state = self.0.lock().unwrap();
+        let objects = state.current.iter().filter_map(|(key, version)| {
+            Some((key.strip_prefix(prefix)?.to_owned(), state.versions[*version].content.clone()))
+        });
+        objects.collect()
+    }
+
+    /// Whether an object whose key starts with `prefix` has the content of this version.
+    pub fn has_copy(&self, version: usize, prefix: &str) -> bool {
+        let content = self.0.lock().unwrap().versions[version].content.clone();
+        self.objects_under(prefix).values().any(|copy| *copy == content)
+    }
+
     /// Whether a DELETE request removed this version.
     pub fn was_deleted(&self, version: usize) -> bool {
         self.0.lock().unwrap().versions[version].is_deleted_by_request
@@ -146,6 +161,7 @@ impl State {
                     .body(Body::empty())
                     .unwrap())
             }
+            Method::PUT => self.copy(&key, headers),
             Method::DELETE if !query.contains_key("versionId") => {
                 if let Some(version) = self.current.remove(&key) {
                     self.versions[version].is_deleted_by_request = true;
@@ -154,6 +170,16 @@ impl State {
             }
             _ => Err(UNSUPPORTED),
         }
+    }
+
+    fn copy(&mut self, to: &str, headers: &HeaderMap) -> Result<Response, S3Error> {
+        let from = decode(headers["x-amz-copy-source"].to_str().unwrap());
+        let source = &self.versions[*self.current.get(&from).ok_or(S3Error::MISSING)?];
+        if headers.get("x-amz-copy-source-if-match").is_some_and(|etag| *etag != source.etag) {
+            return Err(CHANGED);
+        }
+        self.put(to, source.content.clone());
+        Ok(Response::new("<CopyObjectResult></CopyObjectResult>".into()))
     }
 
     fn read(&self, version: usize, range: Option<&str>) -> Response {

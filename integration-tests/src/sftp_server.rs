@@ -1,6 +1,7 @@
-//! An SFTP server on loopback with one directory in memory. It can rename by copying, race a rename, and drop a connection.
+//! An SFTP server on loopback with one directory in memory, whose subdirectories are never listed. It can rename by copying,
+//! race a rename, and drop a connection.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -13,6 +14,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 const REGULAR_FILE: u32 = 0o100_644;
+const DIRECTORY: u32 = 0o040_755;
 /// Old enough to have settled.
 const FIRST_SECOND: u32 = 1_700_000_000;
 
@@ -20,6 +22,7 @@ const FIRST_SECOND: u32 = 1_700_000_000;
 pub struct Directory {
     /// The content and the modification time.
     files: BTreeMap<String, (Vec<u8>, u32)>,
+    subdirectories: BTreeSet<String>,
     writes: u32,
     /// A rename changes the modification time.
     pub renames_by_copying: bool,
@@ -37,6 +40,17 @@ impl Directory {
 
     pub fn names(&self) -> Vec<String> {
         self.files.keys().cloned().collect()
+    }
+
+    pub fn content(&self, name: &str) -> Vec<u8> {
+        self.files[name].0.clone()
+    }
+
+    fn attributes(&self, path: &str) -> Result<FileAttributes, StatusCode> {
+        if self.subdirectories.contains(name_of(path)) {
+            return Ok(FileAttributes { permissions: Some(DIRECTORY), ..FileAttributes::empty() });
+        }
+        self.file(path).map(attributes)
     }
 
     fn file(&self, path: &str) -> Result<&(Vec<u8>, u32), StatusCode> {
@@ -196,7 +210,12 @@ impl russh_sftp::server::Handler for Requests {
     }
 
     async fn stat(&mut self, id: u32, path: String) -> Result<Attrs, StatusCode> {
-        self.serve(|directory| directory.file(&path).map(|file| Attrs { id, attrs: attributes(file) })).await
+        self.serve(|directory| directory.attributes(&path).map(|attrs| Attrs { id, attrs })).await
+    }
+
+    async fn mkdir(&mut self, id: u32, path: String, _: FileAttributes) -> Result<Status, StatusCode> {
+        let is_new = self.serve(|directory| directory.subdirectories.insert(name_of(&path).to_owned())).await;
+        if is_new { Ok(success(id)) } else { Err(StatusCode::Failure) }
     }
 
     async fn opendir(&mut self, id: u32, path: String) -> Result<Handle, StatusCode> {
@@ -209,7 +228,8 @@ impl russh_sftp::server::Handler for Requests {
             return Err(StatusCode::Eof);
         }
         let list = |directory: &mut Directory| {
-            directory.files.iter().map(|(name, file)| File::new(name, attributes(file))).collect()
+            let files = directory.files.iter().filter(|(name, _)| !name.contains('/'));
+            files.map(|(name, file)| File::new(name, attributes(file))).collect()
         };
         Ok(Name { id, files: self.serve(list).await })
     }

@@ -443,7 +443,7 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
 #[ignore = "slow"]
 async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
     const PURGE: &str = "COPY INTO t FROM @s/in/ PATTERN = '[0-9]+[.]csv' PURGE = TRUE";
-    // Deletions are recorded in batches of 100, so after 130 there are 30 that are done but not recorded.
+    // These are done, but not yet recorded.
     const DELETED: usize = 130;
     let s3 = S3Server::start(&["bucket"]).await;
     let mut cluster =
@@ -454,12 +454,12 @@ async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
     let (leader, _) = cluster.leader().await;
     s3.hold(Operation::Delete, "/bucket", DELETED);
     let job = submit(&cluster, (leader + 1) % 3, PURGE).await;
-    // Once as many requests are held as run concurrently, none of those that passed is still in flight.
-    s3.wait_until_held(16).await;
+    s3.wait_until_held(MORE_FILES - DELETED).await;
+    let is_there = |file: usize| file_of(&s3, file).exists();
+    let remaining = || (0..MORE_FILES).filter(|file| is_there(*file)).count();
+    wait::until("the other deletions are done", || async { remaining() == MORE_FILES - DELETED }).await;
     let found = find_until(&cluster, "purging", |job| job.phase() == JobPhase::Purging).await;
     assert_eq!(found.rows_loaded, (MORE_FILES * ROWS) as u64);
-    let is_there = |file: usize| file_of(&s3, file).exists();
-    assert_eq!((0..MORE_FILES).filter(|file| is_there(*file)).count(), MORE_FILES - DELETED);
     // A file that is recreated after its deletion, or changed before it, has content that was not loaded.
     let again = (0..MORE_FILES).rev().find(|file| !is_there(*file)).unwrap();
     let changed = (0..MORE_FILES).rev().find(|file| is_there(*file)).unwrap();
@@ -478,6 +478,37 @@ async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
     assert_eq!(left, kept, "exactly what was loaded is gone");
     assert!(s3.folder("bucket/in/not-loaded.csv").exists());
     assert!(s3.folder("bucket/elsewhere/0000.csv").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_leader_is_killed_while_it_purges_to_a_directory() {
+    const MOVE: &str = "COPY INTO t FROM @s/in/ PURGE_TO = '@s/done/'";
+    const MOVED: usize = 20;
+    let s3 = S3Server::start(&["bucket"]).await;
+    let mut cluster = cluster_over(&s3, ClusterConfig::default()).await;
+    // Every second name is taken, by a file of the same size.
+    let mut expected: Vec<String> = (0..FILES).map(|file| files::numbered_csv(file, ROWS)).collect();
+    for file in (0..FILES).step_by(2) {
+        let other = expected[file].replace(',', ";");
+        files::write(&s3.folder(&format!("bucket/done/{file:04}.csv")), &other);
+        expected.push(other);
+    }
+    let (leader, _) = cluster.leader().await;
+    s3.hold_answers(Operation::Write, "/bucket/done/", MOVED);
+    let job = submit(&cluster, (leader + 1) % 3, MOVE).await;
+    // These files are copied at the same time, and none of them is deleted yet.
+    s3.wait_until_held(FILES - MOVED).await;
+    cluster.kill_coordinator(leader);
+    s3.release();
+    assert_committed(&cluster, &s3, &job, FILES, ROWS).await;
+    assert!((0..FILES).all(|file| !file_of(&s3, file).exists()));
+    let archive = s3.folder("bucket/done").read_dir().unwrap();
+    let mut archived: Vec<String> =
+        archive.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+    archived.sort();
+    expected.sort();
+    assert!(archived == expected, "{} files instead of {}, or other ones", archived.len(), expected.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]

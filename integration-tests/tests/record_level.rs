@@ -281,6 +281,8 @@ CREATE PIPE answered AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO dated FROM @r
 until name IN (SELECT pipe FROM system.fixes) AND name = 'answered'
 ALTER PIPE answered MODIFY COPY FILE_FORMAT = (DATE_ORDER = DMY)
 until name = 'answered' AND loaded_files = 2
+CREATE TABLE moved (id BIGINT, row INT, payload VARCHAR)
+COPY INTO moved FROM @raw/moved/ FILE_FORMAT = (TYPE = CSV) PURGE_TO = '@raw/_done/'
 CREATE TABLE second (id BIGINT, at TIMESTAMP) EDITION = 2
 SETTINGS (timezone = 'Asia/Tokyo') COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV)
 SETTINGS (timezone = 'Europe/Paris') COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV) FORCE = TRUE
@@ -305,6 +307,7 @@ fn write_files(folder: &Path) {
         files::write(&folder.join(format!("numbered/{file}.csv")), files::numbered_csv(file, 3));
         files::write(&folder.join(format!("days/day={file}/a.csv")), files::numbered_csv(file + 30, 3));
         files::write(&folder.join(format!("purged/{file}.csv")), files::numbered_csv(file + 10, 3));
+        files::write(&folder.join(format!("moved/{file}.csv")), files::numbered_csv(file + 40, 3));
         files::write(&folder.join(format!("lossless/{file}.csv")), files::numbered_csv(file + 20, 3));
     }
     files::write(&folder.join("bad/1.csv"), "1,1,a\nno number,2,b\n");

@@ -14,6 +14,7 @@ use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::secret::Secret;
 
 use super::CachedRange;
+use super::destination::Destination;
 use super::directory::{DirectoryPage, PageRequest, page_of_listing};
 use super::list_plan::ListPlan;
 use super::table_scope::TableScope;
@@ -93,13 +94,24 @@ pub(crate) trait Backend: fmt::Debug + Send + Sync + 'static {
         Err(self.read_only())
     }
 
-    /// Deletes the version that [`Backend::head`] has just returned, and no later one. Returns false if it was kept.
-    async fn delete_version(&self, _path: &str, _version: &FileVersion) -> Result<bool> {
+    /// Deletes, or moves to a destination, the version that [`Backend::head`] has just returned, and no later one. Returns false
+    /// if it was kept.
+    async fn remove_version(
+        &self,
+        _path: &str,
+        _version: &FileVersion,
+        _to: Option<&Destination>,
+    ) -> Result<bool> {
         Err(self.read_only())
     }
 
-    /// Completes or undoes a [`Backend::delete_version`] that a crash interrupted.
-    async fn resume_deletion(&self, _path: &str, _version: &FileVersion) -> Result<()> {
+    /// Completes or undoes a [`Backend::remove_version`] that a crash interrupted.
+    async fn resume_removal(
+        &self,
+        _path: &str,
+        _version: &FileVersion,
+        _to: Option<&Destination>,
+    ) -> Result<()> {
         Ok(())
     }
 

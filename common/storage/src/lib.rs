@@ -10,6 +10,7 @@ mod backend;
 pub mod buffers;
 mod cached;
 mod data_files;
+mod destination;
 mod directory;
 pub mod egress;
 mod error_chain;
@@ -60,6 +61,7 @@ use backend::{Backend, BackendWriter};
 use bytes::Bytes;
 pub use cached::CachedRange;
 pub use data_files::DataFiles;
+use destination::Destination;
 pub use directory::DirectoryPage;
 use egress::EgressPolicy;
 pub use failure::MISSING_BUCKET_HINT;
@@ -358,6 +360,7 @@ impl Store {
             bucket: None,
             hides_prefix: false,
             copies_later: false,
+            copy_headers: None,
             signing: Signing::NoKey,
             label: StoreLabel { bucket: None, place: "the in-memory store".into(), keys: "" },
         };
@@ -593,11 +596,31 @@ impl Store {
     /// A version that arrives during the call is kept, unless the store lacks conditional deletes. On an object store, it counts
     /// as having arrived after the deletion. Repeat a call that a crash has interrupted.
     pub async fn delete_if_unchanged(&self, path: &str, version: &FileVersion) -> Result<bool> {
-        let full = self.path_to_write(path)?;
-        self.backend.resume_deletion(&full, version).await?;
-        match self.backend.head(&full).await {
+        self.remove_if_unchanged(&self.path_to_write(path)?, version, None).await
+    }
+
+    /// Like [`Store::delete_if_unchanged`], but the file is kept at the path `to`, with a suffix if that is taken. A repeated
+    /// call makes no second copy.
+    #[doc(hidden)]
+    pub async fn move_if_unchanged(&self, file: &FileEntry, to: &str) -> Result<bool> {
+        if file.path == to {
+            return Err(Error::invalid(format!("cannot move '{to}' to itself")));
+        }
+        let destination = Destination::new(self.path_to_write(to)?, file);
+        let _lock = destination.lock().await;
+        self.remove_if_unchanged(&self.path_to_write(&file.path)?, &file.version, Some(&destination)).await
+    }
+
+    async fn remove_if_unchanged(
+        &self,
+        full: &str,
+        version: &FileVersion,
+        to: Option<&Destination>,
+    ) -> Result<bool> {
+        self.backend.resume_removal(full, version, to).await?;
+        match self.backend.head(full).await {
             Ok(entry) if entry.version.same_content(version) => {
-                self.backend.delete_version(&full, &entry.version).await
+                self.backend.remove_version(full, &entry.version, to).await
             }
             Ok(_) => Ok(false),
             Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => Ok(true),

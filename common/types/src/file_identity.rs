@@ -46,6 +46,15 @@ impl FileVersion {
         self.etag.is_some() || self.version.is_some()
     }
 
+    /// The ETag, if it has the form of a hash: MD5, also of several parts, or SHA. Two files that share it have the same content.
+    #[doc(hidden)]
+    pub fn etag_if_hash(&self) -> Option<&str> {
+        self.etag.as_deref().filter(|etag| {
+            let hash = etag.split_once('-').map_or(*etag, |(hash, _)| hash);
+            matches!(hash.len(), 32 | 40 | 64) && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
+        })
+    }
+
     /// Whether `other` has the same content, judging by the store's metadata.
     pub fn same_content(&self, other: &Self) -> bool {
         match (&self.version, &other.version, &self.etag, &other.etag) {

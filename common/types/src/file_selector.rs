@@ -1,6 +1,9 @@
 //! Decides from its path whether a file is data. Loads, pipes, queries, VERIFY and the clients all use this rule.
 
 use regex::Regex;
+use regex_automata::Anchored;
+use regex_automata::hybrid::dfa::DFA;
+use regex_automata::util::{start, syntax};
 
 use crate::location::{can_be_named, is_hidden, is_temporary, refuse_table_directory};
 use crate::store_kind::StoreKind;
@@ -42,6 +45,24 @@ impl StagePattern {
     /// start with one, which the expression may omit.
     pub fn matches(&self, rest: &str) -> bool {
         self.0.is_match(rest) || rest.strip_prefix('/').is_some_and(|rest| self.0.is_match(rest))
+    }
+
+    /// Whether [`Self::matches`] may be true for a text with this beginning. It is true if that cannot be decided.
+    fn may_match_beginning(&self, beginning: &str) -> bool {
+        let mut forms = [beginning].into_iter().chain(beginning.strip_prefix('/'));
+        forms.any(|form| self.rules_out(form) != Some(true))
+    }
+
+    fn rules_out(&self, beginning: &str) -> Option<bool> {
+        let syntax = syntax::Config::new().dot_matches_new_line(true);
+        let automaton = DFA::builder().syntax(syntax).build(self.0.as_str()).ok()?;
+        let mut cache = automaton.create_cache();
+        let mut state =
+            automaton.start_state(&mut cache, &start::Config::new().anchored(Anchored::Yes)).ok()?;
+        for byte in beginning.bytes() {
+            state = automaton.next_state(&mut cache, state, byte).ok()?;
+        }
+        Some(state.is_dead())
     }
 }
 
@@ -87,6 +108,15 @@ impl FileSelector {
 
     pub fn selects(&self, path: &str) -> bool {
         self.exclusion(path).is_none()
+    }
+
+    /// Whether it may select a file in or below a directory, whose path ends with a slash.
+    pub fn may_select_in(&self, directory: &str) -> bool {
+        let Some(rest) = directory.strip_prefix(&self.prefix) else {
+            return self.prefix.starts_with(directory);
+        };
+        !is_hidden(&self.prefix, directory)
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.may_match_beginning(rest))
     }
 
     pub fn exclusion(&self, path: &str) -> Option<Exclusion> {
@@ -151,6 +181,28 @@ mod tests {
         ] {
             assert_eq!(selector("in/", None).exclusion(path), expected, "{path}");
             assert_eq!(selector("in/", None).continuous().exclusion(path), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_directory_is_out_of_reach_only_if_no_name_in_it_is_selected() {
+        for (prefix, pattern, directory, expected) in [
+            ("in/", None, "done/", false),
+            ("in/", None, "in/", true),
+            ("in/", None, "in/done/", true),
+            ("in/", None, "in/_done/", false),
+            ("in/", None, "", true),
+            ("in", None, "in_done/", true),
+            ("done/orders/", None, "done/", true),
+            ("", Some(".*[.]csv"), "done/", true),
+            ("", Some("[^/]*[.]csv"), "done/", false),
+            ("", Some("(orders|items)/.*"), "done/", false),
+            ("", Some("(?i)DONE/a"), "done/", true),
+            ("in", Some("done/.*"), "in/done/", true),
+            ("", Some(r"\bdone\b.*"), "done/", true),
+        ] {
+            let may_select = selector(prefix, pattern).may_select_in(directory);
+            assert_eq!(may_select, expected, "{prefix} {pattern:?} {directory}");
         }
     }
 

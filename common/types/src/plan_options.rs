@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
+use serde::{Deserialize, Serialize};
 
 use crate::load_rules::{self, LoadRules};
 use crate::sql_type::SqlType;
@@ -23,6 +24,7 @@ const LEGACY_ZONES: &str = "__legacy_zones";
 const PROFILE: &str = "__profile";
 const ONLY_NULLS: &str = "__only_nulls";
 const APPENDED_AFTER: &str = "__appended_after";
+const PURGE_TO: &str = "__purge_to";
 
 const KEY_PREFIX: &str = "__";
 const TYPE_TERMINATOR: char = '\0';
@@ -53,6 +55,16 @@ pub struct PlanOptions {
     pub converts_only_nulls: bool,
     /// Limits the rebuild of a follower to the rows that its table has gained after this data sequence number.
     pub appended_after: Option<i64>,
+    /// Only the leader uses it. Workers ignore it.
+    pub purge_to: Option<PurgeTo>,
+}
+
+/// PURGE_TO. Both directories are paths in the store of the load, and are empty or end with a slash.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PurgeTo {
+    /// A file keeps the part of its path that follows this directory.
+    pub base: String,
+    pub directory: String,
 }
 
 impl PlanOptions {
@@ -83,6 +95,7 @@ impl PlanOptions {
             PROFILE => self.wants_profile = true,
             ONLY_NULLS => self.converts_only_nulls = true,
             APPENDED_AFTER => self.appended_after = Some(value.parse()?),
+            PURGE_TO => self.purge_to = Some(serde_json::from_str(value)?),
             _ => {}
         }
         Ok(())
@@ -108,6 +121,9 @@ impl PlanOptions {
         }
         if let Some(sequence) = self.appended_after {
             settings.push((APPENDED_AFTER, sequence.to_string()));
+        }
+        if let Some(purge_to) = &self.purge_to {
+            settings.push((PURGE_TO, serde_json::json!(purge_to).to_string()));
         }
         for (key, is_set) in [
             (PADDED_DIRECTORIES, self.has_padded_directories),
@@ -194,6 +210,7 @@ mod tests {
             wants_profile: false,
             converts_only_nulls: false,
             appended_after: None,
+            purge_to: None,
         };
         assert_eq!(PlanOptions::from_settings(&released).unwrap(), options);
         let mut written = BTreeMap::new();

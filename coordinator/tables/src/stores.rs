@@ -676,7 +676,8 @@ fn stage_location(stage: &Stage) -> LocationPlan {
     }
 }
 
-fn external_location(stage: &str, url: &str, source: &StageSource) -> LocationPlan {
+#[doc(hidden)]
+pub fn external_location(stage: &str, url: &str, source: &StageSource) -> LocationPlan {
     match source {
         StageSource::Named(connection) => {
             LocationPlan::Connection { url: url.to_owned(), connection: connection.clone() }

@@ -215,6 +215,19 @@ def test_purge_of_many_files(sql, openssh, denied):
     assert feed.has_range(len(names))
 
 
+def test_purge_to_creates_directories_and_replaces_no_file(sql, asyncssh):
+    feed = Feed(sql, asyncssh)
+    home = asyncssh.files / "acme"
+    (home / "day").mkdir()
+    for delivery in range(2):
+        for number in range(20):
+            (home / f"day/{number}.csv").write_bytes(csv([100 * delivery + number]))
+        feed.copy(f"PURGE_TO = '@{feed.name}/_done/'")
+        assert os.listdir(home / "day") == []
+    assert sorted(int(path.read_text()) for path in (home / "_done/day").iterdir()) == feed.ids()
+    assert len(feed.ids()) == 40
+
+
 def test_purge_keeps_a_delivery_that_arrives_at_the_last_moment(sql, asyncssh):
     feed = Feed(sql, asyncssh)
     (asyncssh.files / "acme/a.csv").write_bytes(csv([1]))

@@ -29,6 +29,8 @@ use crate::{show, wait};
 
 /// The bucket and directory of the stage `s`.
 pub const STAGE: &str = "lake/in/";
+/// A directory for PURGE_TO.
+pub const ARCHIVE: &str = "lake/done/";
 const EVENT_TOKEN: &str = "a-token-for-events";
 
 /// The values of a result row by column name, as [`show::rows`] formats them.

@@ -215,6 +215,8 @@ pub enum Opt {
     /// FIELD_COUNT = 2.
     FieldCount,
     Purge,
+    /// PURGE_TO. Takes effect with `Purge`.
+    Archive,
     Marker,
     /// Takes effect with `Marker`, and without another ON_ERROR.
     SkipDelivery,

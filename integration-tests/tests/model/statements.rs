@@ -1,6 +1,6 @@
 //! The SQL of the operations.
 
-use stevedore_integration_tests::site::{STAGE, create_pipe};
+use stevedore_integration_tests::site::{ARCHIVE, STAGE, create_pipe};
 use uuid::Uuid;
 
 use super::operations::{
@@ -35,6 +35,7 @@ pub fn unique_name() -> String {
 }
 
 pub fn copy(options: &Options) -> String {
+    let purge_to = format!("PURGE_TO = 's3://{ARCHIVE}'");
     let (mut source, mut clauses) = ("FROM @s", Vec::new());
     let tolerates_errors =
         options.contains(&Opt::Continue) || options.contains(&Opt::SkipFile) || skips_deliveries(options);
@@ -51,6 +52,7 @@ pub fn copy(options: &Options) -> String {
             Opt::AbortWarned => clauses.extend(["ON_WARNING = ABORT", WARNINGS]),
             Opt::Rescue => clauses.extend(rescues(options).then_some("RESCUED_DATA_COLUMN = rest")),
             Opt::FieldCount => clauses.push("FILE_FORMAT = (FORMAT_NAME = 'two_fields')"),
+            Opt::Purge if options.contains(&Opt::Archive) => clauses.push(&purge_to),
             Opt::Purge => clauses.push("PURGE = TRUE"),
             Opt::Marker => clauses.push("MARKER_FILE = '_SUCCESS'"),
             Opt::SkipDelivery => {
@@ -59,7 +61,7 @@ pub fn copy(options: &Options) -> String {
             Opt::Pattern => clauses.push("PATTERN = '.*a[.]csv'"),
             Opt::FirstDay => source = "(id, v) FROM (SELECT id, v FROM @s WHERE day = 1)",
             Opt::RowFilter => source = "(id, v) FROM (SELECT id, v FROM @s WHERE v <> 'first')",
-            Opt::Events | Opt::SmallBatches | Opt::InTransaction => {}
+            Opt::Archive | Opt::Events | Opt::SmallBatches | Opt::InTransaction => {}
         }
     }
     format!("COPY INTO t {source} {}", clauses.join(" "))

@@ -1,23 +1,31 @@
-//! Deletes one version of a local file, and never a later one. All functions block.
+//! Deletes or moves one version of a local file, and never a later one. All functions block.
 //!
 //! File systems have no conditional delete. The file is renamed to a hidden name, where no delivery can replace it, and then
-//! checked: it is deleted or moved back. The hidden name depends only on the file's name and version, so the next attempt finds it
+//! checked: it is removed or renamed back. The hidden name depends only on the file's name and version, so the next attempt finds it
 //! after a crash. Nothing protects a writer that keeps the file open.
 
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, MutexGuard};
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use sha2::{Digest, Sha256};
 use stevedore_types::file_identity::FileVersion;
 use uuid::Uuid;
 
+use super::moves::{move_to_first_free, rename_new};
 use super::version_of;
+use crate::destination::with_suffix;
 use crate::list::UNFINISHED;
 
 /// Loads into two tables may purge the same version at the same time.
 static LOCKS: [Mutex<()>; 256] = [const { Mutex::new(()) }; 256];
+
+/// What becomes of a file that still has its version.
+pub(super) enum Fate {
+    Delete,
+    /// It gets the first of these paths that is free.
+    MoveTo([PathBuf; 2]),
+}
 
 fn lock_hidden_name(file: &Path, version: &FileVersion) -> (PathBuf, MutexGuard<'static, ()>) {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -27,64 +35,56 @@ fn lock_hidden_name(file: &Path, version: &FileVersion) -> (PathBuf, MutexGuard<
 }
 
 /// Returns false if the file has another version, and is kept.
-pub(super) fn delete(file: &Path, version: &FileVersion) -> Result<bool> {
+pub(super) fn remove(file: &Path, version: &FileVersion, fate: &Fate) -> Result<bool> {
     let (hidden, _lock) = lock_hidden_name(file, version);
     match rename_new(file, &hidden) {
-        Ok(()) => delete_or_move_back(&hidden, file, version),
+        Ok(()) => remove_or_rename_back(&hidden, file, version, fate),
         // A full disk, or a mounted bucket, may allow only the deletion.
-        Err(_) => check_and_delete(file, version),
+        Err(_) => check_and_remove(file, version, fate),
     }
 }
 
-/// Finishes a [`delete`] that was interrupted, if there was one.
-pub(super) fn resume(file: &Path, version: &FileVersion) -> Result<()> {
+/// Finishes a [`remove`] that was interrupted, if there was one.
+pub(super) fn resume(file: &Path, version: &FileVersion, fate: &Fate) -> Result<()> {
     let (hidden, _lock) = lock_hidden_name(file, version);
     if hidden.symlink_metadata().is_ok() {
-        delete_or_move_back(&hidden, file, version)?;
+        remove_or_rename_back(&hidden, file, version, fate)?;
     }
     Ok(())
 }
 
-fn check_and_delete(file: &Path, version: &FileVersion) -> Result<bool> {
-    let deleted = match file.metadata() {
-        Ok(meta) if !version_of(&meta).same_content(version) => return Ok(false),
+fn check_and_remove(file: &Path, version: &FileVersion, fate: &Fate) -> Result<bool> {
+    let removed = match (file.metadata(), fate) {
+        (Ok(meta), _) if !version_of(&meta).same_content(version) => return Ok(false),
+        (Ok(_), Fate::MoveTo(paths)) => return move_to_first_free(file, paths).map(|()| true),
         // A link whose target was purged first is deleted too.
-        Err(e) if e.kind() != ErrorKind::NotFound || !file.is_symlink() => Err(e),
+        (Err(e), _) if e.kind() != ErrorKind::NotFound || !file.is_symlink() => Err(e),
         _ => std::fs::remove_file(file),
     };
-    match deleted {
+    match removed {
         Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
         _ => Ok(true),
     }
 }
 
-fn delete_or_move_back(hidden: &Path, file: &Path, version: &FileVersion) -> Result<bool> {
-    let deleted = check_and_delete(hidden, version);
-    if matches!(deleted, Ok(true)) {
-        return deleted;
+fn remove_or_rename_back(hidden: &Path, file: &Path, version: &FileVersion, fate: &Fate) -> Result<bool> {
+    let removed = check_and_remove(hidden, version, fate);
+    if matches!(removed, Ok(true)) {
+        return removed;
     }
     match rename_new(hidden, file) {
-        Err(e) if e.kind() == ErrorKind::AlreadyExists && deleted.is_ok() => {
+        Err(e) if e.kind() == ErrorKind::AlreadyExists && removed.is_ok() => {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
-            let (stem, extensions) = name.split_at(name.find('.').unwrap_or(name.len()));
             let kept =
-                file.with_file_name(format!("{stem}-{:08x}{extensions}", Uuid::new_v4().as_fields().0));
+                file.with_file_name(with_suffix(&name, &format!("{:08x}", Uuid::new_v4().as_fields().0)));
             tracing::warn!(file = %kept.display(), "two files of one name arrived during PURGE; the first was renamed");
             rename_new(hidden, &kept)?;
         }
-        moved => moved?,
+        // The next attempt finds the hidden file.
+        Err(_) if removed.is_err() => {}
+        renamed => renamed?,
     }
-    deleted
-}
-
-/// Renames a file, unless `to` exists.
-fn rename_new(from: &Path, to: &Path) -> Result<()> {
-    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
-        Ok(()) => Ok(()),
-        Err(_) if to.symlink_metadata().is_ok() => Err(ErrorKind::AlreadyExists.into()),
-        // NFS does not support the flag.
-        Err(_) => std::fs::rename(from, to),
-    }
+    removed
 }
 
 #[cfg(test)]
@@ -110,10 +110,27 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("a.csv");
         let (first, second) = (deliver(&file, "1"), deliver(&file, "22"));
-        assert!(!delete(&file, &first).unwrap());
+        assert!(!remove(&file, &first, &Fate::Delete).unwrap());
         assert_eq!(contents(directory.path()), ["22"]);
-        assert!(delete(&file, &second).unwrap());
+        assert!(remove(&file, &second, &Fate::Delete).unwrap());
         assert!(contents(directory.path()).is_empty());
+    }
+
+    #[test]
+    fn a_move_is_finished_after_a_crash_and_replaces_nothing() {
+        let (inbox, archive) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let file = inbox.path().join("a.csv");
+        let fate = Fate::MoveTo(["a.csv", "b.csv"].map(|name| archive.path().join(name)));
+        let first = deliver(&file, "1");
+        std::fs::rename(&file, lock_hidden_name(&file, &first).0).unwrap();
+        let second = deliver(&file, "22");
+        resume(&file, &first, &fate).unwrap();
+        assert!(!remove(&file, &first, &fate).unwrap());
+        assert!(remove(&file, &second, &fate).unwrap());
+        let third = deliver(&file, "333");
+        assert_eq!(remove(&file, &third, &fate).unwrap_err().kind(), ErrorKind::AlreadyExists);
+        assert_eq!(contents(inbox.path()), ["333"]);
+        assert_eq!(contents(archive.path()), ["1", "22"]);
     }
 
     #[test]
@@ -126,7 +143,7 @@ mod tests {
                 before.iter().for_each(|text| drop(deliver(&file, text)));
                 std::fs::rename(&file, lock_hidden_name(&file, &loaded).0).unwrap();
                 after.iter().for_each(|text| drop(deliver(&file, text)));
-                resume(&file, &loaded).unwrap();
+                resume(&file, &loaded, &Fate::Delete).unwrap();
                 assert_eq!(contents(directory.path()), Vec::from_iter(before.into_iter().chain(after)));
             }
         }

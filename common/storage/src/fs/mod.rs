@@ -6,6 +6,7 @@
 
 mod conditional_delete;
 mod listing;
+mod moves;
 mod opened_path;
 pub(super) mod protected;
 
@@ -26,11 +27,13 @@ use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use uuid::Uuid;
 
+use self::conditional_delete::Fate;
 use super::backend::{Backend, BackendFile, BackendWriter};
 use super::cached::CachedRange;
 use super::failure::changed;
 use super::list::UNFINISHED;
 use crate::buffers::BufferPool;
+use crate::destination::Destination;
 use crate::directory::{DirectoryPage, PageRequest};
 use crate::table_scope::{Access, TableScope};
 
@@ -145,6 +148,12 @@ impl FsBackend {
         if self.is_under_root(&file) { Ok(Some(file)) } else { Err(self.refused(path)) }
     }
 
+    /// Creates the directory of a destination.
+    fn fate(&self, to: Option<&Destination>) -> Result<Fate> {
+        let Some([first, second]) = to.map(Destination::candidates) else { return Ok(Fate::Delete) };
+        Ok(Fate::MoveTo([self.prepare(first)?, self.prepare(second)?]))
+    }
+
     fn open_now(&self, path: String, version: FileVersion) -> Result<FsFile> {
         let real = self.resolve(&path)?;
         // Opening a pipe would block until its other end is opened.
@@ -223,6 +232,14 @@ fn explain(e: std::io::Error, path: &str) -> Error {
             ),
         IoKind::StorageFull => Error::exhausted(format!("no space left for '/{path}'")),
         _ => Error::storage(format!("'/{path}': {e}")).retryable(true),
+    }
+}
+
+fn explain_removal(e: std::io::Error, path: &str, to: Option<Destination>) -> Error {
+    match to {
+        Some(to) if e.kind() == IoKind::AlreadyExists => to.taken_error(),
+        Some(to) => explain(e, path).context(format!("moving to '/{}'", to.path)),
+        None => explain(e, path),
     }
 }
 
@@ -346,20 +363,32 @@ impl Backend for FsBackend {
         .await
     }
 
-    async fn delete_version(&self, path: &str, version: &FileVersion) -> Result<bool> {
-        let (this, path, version) = (self.clone(), path.to_owned(), version.clone());
+    async fn remove_version(
+        &self,
+        path: &str,
+        version: &FileVersion,
+        to: Option<&Destination>,
+    ) -> Result<bool> {
+        let (this, path, version, to) = (self.clone(), path.to_owned(), version.clone(), to.cloned());
         blocking(move || {
             let Some(file) = this.to_delete(&path)? else { return Ok(true) };
-            conditional_delete::delete(&file, &version).map_err(|e| explain(e, &path))
+            let fate = this.fate(to.as_ref())?;
+            conditional_delete::remove(&file, &version, &fate).map_err(|e| explain_removal(e, &path, to))
         })
         .await
     }
 
-    async fn resume_deletion(&self, path: &str, version: &FileVersion) -> Result<()> {
-        let (this, path, version) = (self.clone(), path.to_owned(), version.clone());
+    async fn resume_removal(
+        &self,
+        path: &str,
+        version: &FileVersion,
+        to: Option<&Destination>,
+    ) -> Result<()> {
+        let (this, path, version, to) = (self.clone(), path.to_owned(), version.clone(), to.cloned());
         blocking(move || {
             let Some(file) = this.to_delete(&path)? else { return Ok(()) };
-            conditional_delete::resume(&file, &version).map_err(|e| explain(e, &path))
+            let fate = this.fate(to.as_ref())?;
+            conditional_delete::resume(&file, &version, &fate).map_err(|e| explain_removal(e, &path, to))
         })
         .await
     }

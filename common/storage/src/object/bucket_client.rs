@@ -1,4 +1,5 @@
-//! Requests that `object_store` does not offer: deleting a single object, aborting abandoned uploads, and reading the clock.
+//! Requests that `object_store` does not offer: deleting a single object, copying with preconditions, aborting abandoned uploads,
+//! and reading the clock.
 //!
 //! The library deletes only through the bulk APIs, which several S3-compatible stores lack.
 
@@ -9,6 +10,7 @@ use object_store::client::{HttpClient, HttpError, HttpRequest, HttpRequestBody};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::escape::unescape;
 use stevedore_types::error::{Error, Result};
+use stevedore_types::file_identity::FileVersion;
 
 use super::api::Api;
 use crate::failure::{StoreLabel, status_error};
@@ -19,6 +21,8 @@ use crate::xml::xml_text;
 /// The characters that AWS signatures require to be encoded, in a query and in a path.
 const QUERY: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const PATH: AsciiSet = QUERY.remove(b'/');
+
+pub(crate) type Header = (&'static str, String);
 
 pub(crate) struct BucketClient {
     pub(super) client: HttpClient,
@@ -48,13 +52,10 @@ impl BucketClient {
     }
 
     /// Sends one DELETE, with a precondition header if there is one.
-    pub(super) async fn delete_once(
-        &self,
-        path: &str,
-        condition: Option<&(&str, String)>,
-    ) -> Result<Deletion> {
+    pub(super) async fn delete_once(&self, path: &str, condition: Option<&Header>) -> Result<Deletion> {
         let target = format!("/{}", utf8_percent_encode(path, &PATH));
-        let sent = self.execute(self.request(&Method::DELETE, &target, path, condition).await?).await;
+        let headers = condition.map_or(&[][..], std::slice::from_ref);
+        let sent = self.execute(self.request(&Method::DELETE, &target, path, headers).await?).await;
         let may_retry = Reply::is_transient(&sent);
         match sent
             .as_ref()
@@ -74,6 +75,56 @@ impl BucketClient {
             Err(error) if may_retry => Ok(Deletion::Unknown(error)),
             deleted => deleted.map(|()| Deletion::Done),
         }
+    }
+
+    /// Copies an object, if `from` has this version and `to` does not exist. Returns false if the store has refused, because a
+    /// condition is false or because it does not support the request. Some stores ignore the conditions.
+    pub(super) async fn copy_version(
+        &self,
+        from: &str,
+        version: &FileVersion,
+        to: &str,
+        encryption: &[Header],
+    ) -> Result<bool> {
+        let mut headers = self.copy_headers(from, version).await?;
+        headers.extend_from_slice(encryption);
+        let target = format!("/{}", utf8_percent_encode(to, &PATH));
+        let send =
+            || async { Ok(self.execute(self.request(&Method::PUT, &target, to, &headers).await?).await) };
+        let response = self.label.ok(Reply::retrying(send).await?.map_err(transport_error), to)?;
+        match response.status.as_u16() {
+            400 | 404 | 405 | 409 | 412 | 413 | 501 => Ok(false),
+            _ => self.succeeded(response, to).map(|_| true),
+        }
+    }
+
+    /// The source and the preconditions of a copy.
+    async fn copy_headers(&self, from: &str, version: &FileVersion) -> Result<Vec<Header>> {
+        let key = format!("/{}", utf8_percent_encode(from, &PATH));
+        let in_bucket = format!("{}{key}", self.label.bucket.as_deref().unwrap_or_default());
+        let etag = version.etag.as_ref().map(|etag| format!("\"{etag}\""));
+        let headers = match self.api {
+            Api::S3 { .. } => [
+                ("x-amz-copy-source", Some(in_bucket)),
+                ("x-amz-copy-source-if-match", etag),
+                ("if-none-match", Some("*".to_owned())),
+            ],
+            Api::Google { .. } => [
+                ("x-goog-copy-source", Some(in_bucket)),
+                ("x-goog-copy-source-if-generation-match", version.version.clone()),
+                ("x-goog-if-generation-match", Some("0".to_owned())),
+            ],
+            Api::Azure { .. } => {
+                // The source's URL needs the SAS token too.
+                let url = self.request(&Method::GET, &key, from, &[]).await?.uri().to_string();
+                [
+                    ("x-ms-copy-source", Some(url)),
+                    ("x-ms-source-if-match", etag),
+                    ("if-none-match", Some("*".to_owned())),
+                ]
+            }
+        };
+        Ok(headers.into_iter().filter_map(|(name, value)| Some((name, value?))).collect())
     }
 
     /// Aborts the unfinished multipart uploads under a prefix. Returns their number.
@@ -166,13 +217,13 @@ impl BucketClient {
         method: &Method,
         target: &str,
         path: &str,
-        header: Option<&(&str, String)>,
+        headers: &[Header],
     ) -> Result<HttpRequest> {
         let mut request = http::Request::builder().method(method).uri(format!("{}{target}", self.url));
-        if method == Method::DELETE {
+        if method == Method::DELETE || method == Method::PUT {
             request = request.header(CONTENT_LENGTH, 0);
         }
-        if let Some((name, value)) = header {
+        for (name, value) in headers {
             request = request.header(*name, value);
         }
         let mut request = request
@@ -184,7 +235,7 @@ impl BucketClient {
 
     /// Sends an idempotent request without a body, and retries transient failures.
     async fn send(&self, method: Method, target: &str, path: &str) -> Result<Reply> {
-        let send = || async { Ok(self.execute(self.request(&method, target, path, None).await?).await) };
+        let send = || async { Ok(self.execute(self.request(&method, target, path, &[]).await?).await) };
         self.label.ok(Reply::retrying(send).await?.map_err(transport_error), path)
     }
 }

@@ -10,6 +10,7 @@ mod azblob;
 mod bucket_client;
 mod cloud_store;
 mod conditional_delete;
+mod conditional_move;
 mod directory;
 mod gcs;
 pub(crate) mod identity;
@@ -33,7 +34,7 @@ use std::time::{Duration, Instant};
 pub(crate) use assume_role::AssumedRole;
 use async_trait::async_trait;
 pub(crate) use azblob::azblob;
-use bucket_client::BucketClient;
+use bucket_client::{BucketClient, Header};
 use bytes::Bytes;
 use cloud_store::CloudStore;
 use futures::stream::BoxStream;
@@ -53,6 +54,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::secret::Secret;
+use tokio::sync::Semaphore;
 use writer::{ObjectWriter, PartSizes};
 
 use super::StorageSpec;
@@ -60,12 +62,16 @@ use super::backend::{Backend, BackendFile, BackendWriter, Presigned};
 use super::egress::backoff;
 use super::failure::{StoreLabel, changed, status_of};
 use super::pinned::{PinnedFile, ReadAhead};
+use crate::destination::Destination;
 use crate::directory::{DirectoryPage, PageRequest};
 use crate::list_plan::ListPlan;
 use crate::listing_response;
 
 /// How long to wait for an asynchronous server-side copy.
 const COPY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// Bounds the memory of the copies and comparisons that stream through this process. It is never closed.
+static STREAMED_FILES: Semaphore = Semaphore::const_new(4);
 
 /// An `object_store` store, together with its raw-prefix listing and its URL signer.
 #[derive(Clone)]
@@ -79,6 +85,8 @@ pub(crate) struct ObjectBackend {
     pub(crate) hides_prefix: bool,
     /// The store may acknowledge a copy before it is complete.
     pub(crate) copies_later: bool,
+    /// The headers that encrypt a copy as the connection demands. `None` if only the library can request a copy.
+    pub(crate) copy_headers: Option<Vec<Header>>,
     /// The store has refused a conditional delete, and accepted a plain one.
     pub(crate) refuses_conditions: Arc<AtomicBool>,
     pub(crate) signing: Signing,
@@ -131,6 +139,7 @@ impl ObjectBackend {
             pages: Some(store),
             hides_prefix: false,
             copies_later: false,
+            copy_headers: Some(Vec::new()),
             refuses_conditions: Arc::default(),
             signing,
             label: bucket.label.clone(),
@@ -279,15 +288,9 @@ impl Backend for ObjectBackend {
     }
 
     async fn rename(&self, from: &str, to: &str) -> Result<()> {
-        match self.store.copy(&self.path(from)?, &self.path(to)?).await {
-            // S3 returns these statuses for a copy of more than 5 GB.
-            Err(error) if matches!(status_of(&error), Some(400 | 413)) => {
-                self.copy_in_parts(from, to).await?
-            }
-            copied => self.label.ok(copied, from)?,
-        }
+        self.copy(from, to).await?;
         if self.copies_later {
-            self.wait_for_copy(from, to).await?;
+            self.wait_for_copy(from, to, Backend::head(self, from).await?.version.size).await?;
         }
         self.delete(from).await
     }
@@ -299,8 +302,16 @@ impl Backend for ObjectBackend {
         }
     }
 
-    async fn delete_version(&self, path: &str, version: &FileVersion) -> Result<bool> {
-        conditional_delete::delete(self, path, version).await.map(|()| true)
+    async fn remove_version(
+        &self,
+        path: &str,
+        version: &FileVersion,
+        to: Option<&Destination>,
+    ) -> Result<bool> {
+        match to {
+            Some(to) => conditional_move::move_version(self, path, version, to).await,
+            None => conditional_delete::delete(self, path, version).await.map(|()| true),
+        }
     }
 
     async fn presign(&self, upload: bool, path: &str, expires: Duration) -> Result<Presigned> {
@@ -335,8 +346,18 @@ impl Backend for ObjectBackend {
 }
 
 impl ObjectBackend {
+    /// Copies the current version of a file, replacing any file with the new name.
+    async fn copy(&self, from: &str, to: &str) -> Result<()> {
+        match self.store.copy(&self.path(from)?, &self.path(to)?).await {
+            // S3 returns these statuses for a copy of more than 5 GB.
+            Err(error) if matches!(status_of(&error), Some(400 | 413)) => self.copy_in_parts(from, to).await,
+            copied => self.label.ok(copied, from),
+        }
+    }
+
     /// Copies a file through this process.
     async fn copy_in_parts(&self, from: &str, to: &str) -> Result<()> {
+        let _permit = STREAMED_FILES.acquire().await;
         let version = Backend::head(self, from).await?.version;
         let file = PinnedFile::new(self.open(from, &version).await?, from, version);
         let mut chunks = file.chunks(0..file.size(), ReadAhead::default());
@@ -359,8 +380,7 @@ impl ObjectBackend {
     }
 
     /// Waits for an asynchronous copy. Until it completes, the target is empty and the source must not be deleted.
-    async fn wait_for_copy(&self, from: &str, to: &str) -> Result<()> {
-        let size = Backend::head(self, from).await?.version.size;
+    async fn wait_for_copy(&self, from: &str, to: &str, size: u64) -> Result<()> {
         let (began, mut attempt) = (Instant::now(), 1);
         while Backend::head(self, to).await?.version.size != size {
             if began.elapsed() > COPY_TIMEOUT {

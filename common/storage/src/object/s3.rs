@@ -23,10 +23,11 @@ use super::super::egress::PolicyConnector;
 use super::super::failure::{NO_S3_KEYS, StoreLabel};
 use super::api::Api;
 use super::assume_role::{AssumedRole, Role};
-use super::bucket_client::BucketClient;
+use super::bucket_client::{BucketClient, Header};
 use super::s3_region::{RegionFollower, reported_region};
 use super::stored_encoding::StoredEncoding;
 use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, identity, renewable, retries};
+use crate::destination::Destination;
 use crate::directory::{DirectoryPage, PageRequest};
 use crate::error_chain::carried;
 use crate::list_plan::ListPlan;
@@ -77,6 +78,7 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         options: &options,
     };
     let mut store = bucket.store(credentials, label, None)?;
+    store.copy_headers = options.copy_headers();
     match &mut store.signing {
         signing if options.customer_key.is_some() => *signing = Signing::CustomerKey,
         Signing::With { role, upload_headers, .. } => {
@@ -162,6 +164,21 @@ impl RequestOptions {
             has_checksums: spec.value("checksum_algorithm").map_or(by_default, |name| name == "sha256"),
             requester_pays: spec.value("requester_pays").is_some_and(|on| on == "true"),
         }
+    }
+
+    /// See [`ObjectBackend::copy_headers`].
+    fn copy_headers(&self) -> Option<Vec<Header>> {
+        if self.customer_key.is_some() {
+            return None;
+        }
+        let mut headers = Vec::new();
+        if let Some(sse_type) = self.sse_type.as_deref().or(self.kms_key.as_ref().map(|_| "aws:kms")) {
+            headers.push(("x-amz-server-side-encryption", sse_type.to_owned()));
+        }
+        if let Some(key) = &self.kms_key {
+            headers.push(("x-amz-server-side-encryption-aws-kms-key-id", key.clone()));
+        }
+        Some(headers)
     }
 
     fn apply(&self, mut builder: AmazonS3Builder) -> object_store::Result<AmazonS3Builder> {
@@ -482,8 +499,13 @@ impl Backend for S3AnyRegion {
         self.bucket().await?.delete(path).await
     }
 
-    async fn delete_version(&self, path: &str, version: &FileVersion) -> Result<bool> {
-        self.bucket().await?.delete_version(path, version).await
+    async fn remove_version(
+        &self,
+        path: &str,
+        version: &FileVersion,
+        to: Option<&Destination>,
+    ) -> Result<bool> {
+        self.bucket().await?.remove_version(path, version, to).await
     }
 
     async fn presign(&self, upload: bool, path: &str, expires: Duration) -> Result<Presigned> {

@@ -1,4 +1,4 @@
-//! SFTP servers, as sources: listing, reading and deleting.
+//! SFTP servers, as sources: listing, reading, deleting and moving.
 //!
 //! A file's version is its size and its modification time in seconds. Every read compares them after its bytes have arrived, so
 //! it returns nothing from a file that has changed.
@@ -30,6 +30,7 @@ use self::account::Account;
 use self::dispatcher::Dispatcher;
 pub use self::lease::LeaseArbiter;
 use crate::backend::{Backend, BackendFile};
+use crate::destination::Destination;
 use crate::directory::{DirectoryPage, PageRequest};
 use crate::{PinnedFile, ReadAhead, StorageSpec};
 
@@ -81,14 +82,26 @@ impl Backend for SftpBackend {
         self.0.run(|session| async move { session.remove(&path).await }).await
     }
 
-    async fn delete_version(&self, path: &str, version: &FileVersion) -> Result<bool> {
+    async fn remove_version(
+        &self,
+        path: &str,
+        version: &FileVersion,
+        to: Option<&Destination>,
+    ) -> Result<bool> {
         let file = FileEntry { path: path.to_owned(), version: version.clone() };
-        self.0.run(|session| async move { deletion::delete(&session, &file).await }).await
+        let to = to.cloned();
+        self.0.run(|session| async move { deletion::remove(&session, &file, to.as_ref()).await }).await
     }
 
-    async fn resume_deletion(&self, path: &str, version: &FileVersion) -> Result<()> {
+    async fn resume_removal(
+        &self,
+        path: &str,
+        version: &FileVersion,
+        to: Option<&Destination>,
+    ) -> Result<()> {
         let file = FileEntry { path: path.to_owned(), version: version.clone() };
-        self.0.run(|session| async move { deletion::resume(&session, &file).await }).await
+        let to = to.cloned();
+        self.0.run(|session| async move { deletion::resume(&session, &file, to.as_ref()).await }).await
     }
 }
 

@@ -12,6 +12,7 @@ use russh_sftp::client::{Config, RawSftpSession};
 use russh_sftp::extensions::LIMITS;
 use russh_sftp::protocol::{File, FileAttributes, Handle, OpenFlags, StatusCode};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
+use stevedore_types::location::directory_of;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::Semaphore;
 
@@ -166,6 +167,26 @@ impl Session {
             .await
             .map(drop)
             .map_err(|e| self.explain(e, "rename", from))
+    }
+
+    /// Creates a directory and its parents, where they are missing.
+    pub(super) async fn create_directories(&self, path: &str) -> Result<()> {
+        let mut missing = Vec::new();
+        let mut directory = path.trim_end_matches('/');
+        while !directory.is_empty() && if_exists(self.attributes(directory).await)?.is_none() {
+            missing.push(directory);
+            directory = directory_of(directory).trim_end_matches('/');
+        }
+        for directory in missing.into_iter().rev() {
+            if let Err(error) = self.raw.mkdir(absolute(directory), FileAttributes::empty()).await {
+                let error = self.explain(error, "create", directory);
+                // Another operation may have created it.
+                if self.is_broken() || self.attributes(directory).await.is_err() {
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// A missing file is not an error.

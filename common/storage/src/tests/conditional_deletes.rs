@@ -16,6 +16,18 @@ fn honor(current: &mut u32, condition: Option<u32>) -> u16 {
     204
 }
 
+pub(super) fn store_at(scheme: &str, address: SocketAddr) -> Store {
+    let policy = StoragePolicy { allow_private_network: true, ..StoragePolicy::default() };
+    let mut spec = StorageSpec::new(Location::parse(&format!("{scheme}://bucket/")).unwrap(), policy);
+    spec.params.insert("endpoint_url".into(), format!("http://{address}"));
+    spec.params.extend(match scheme {
+        "s3" => Some(("region".into(), "us-east-1".into())),
+        "azblob" => Some(("account_name".into(), "account".into())),
+        _ => None,
+    });
+    Store::build(&spec).unwrap()
+}
+
 /// Deletes generation 1, and returns the generation that remains.
 async fn remaining(scheme: &'static str, delete: Delete) -> u32 {
     let object = Arc::new(Mutex::new(1));
@@ -35,16 +47,7 @@ async fn remaining(scheme: &'static str, delete: Delete) -> u32 {
         };
         std::future::ready(response.body(Body::empty()).unwrap())
     };
-    let address = serve(Router::new().fallback(any(respond))).await;
-    let policy = StoragePolicy { allow_private_network: true, ..StoragePolicy::default() };
-    let mut spec = StorageSpec::new(Location::parse(&format!("{scheme}://bucket/")).unwrap(), policy);
-    spec.params.insert("endpoint_url".into(), format!("http://{address}"));
-    spec.params.extend(match scheme {
-        "s3" => Some(("region".into(), "us-east-1".into())),
-        "azblob" => Some(("account_name".into(), "account".into())),
-        _ => None,
-    });
-    let store = Store::build(&spec).unwrap();
+    let store = store_at(scheme, serve(Router::new().fallback(any(respond))).await);
     let loaded = store.head("a.csv").await.unwrap().version;
     assert!(store.delete_if_unchanged("a.csv", &loaded).await.unwrap());
     *object.lock()

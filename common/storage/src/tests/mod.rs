@@ -4,6 +4,7 @@
 
 mod bucket_settings;
 mod conditional_deletes;
+mod conditional_moves;
 mod directories;
 mod faults;
 mod identities;

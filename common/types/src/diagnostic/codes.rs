@@ -123,7 +123,7 @@ codes! {
     ROLLED_BACK = "rolled_back", LoadWarning, "Files count as loaded, but another engine has rolled their load back.";
     OUTSIDE_TRANSACTION = "outside_transaction", Warning, "A write commits outside its transaction.";
     KEPT_REJECTS = "kept_rejects", Warning, "Earlier rejected rows could not be removed.";
-    PURGE_REFUSED = "purge_refused", Warning, "PURGE could not delete files.";
+    PURGE_REFUSED = "purge_refused", Warning, "PURGE could not delete or move files.";
     LOST_REJECTS = "lost_rejects", Warning, "The rejects table was dropped or altered while an external catalog committed the load.";
     REJECTS_LIMIT = "rejects_limit", Warning, "Rejected rows exceeded REJECTS_LIMIT.";
     RELOADED_FILE = "reloaded_file", LoadInformation, "Loaded files were loaded again.";

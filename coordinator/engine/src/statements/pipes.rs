@@ -166,6 +166,7 @@ impl Engine {
         drop(view);
 
         let scope = self.scope_for_owner(handle, &definition).await?;
+        Box::pin(self.check_purge_to_of_pipe(handle, &create.name, &create.copy, &scope)).await?;
         let (name, user) = (create.name.clone(), handle.user.clone());
         let command = PipeCommand::Create { name, user, definition, scope, if_not_exists, or_replace };
         Ok(Command::Pipe(command))

@@ -101,6 +101,7 @@ impl Engine {
         let file_format =
             create.file_format.as_ref().map(|format| stage_format(&*view, format)).transpose()?;
         require_known_options(&self.replica, &create.copy_options)?;
+        Box::pin(self.check_purge_to_of_stage(handle, &create.name, &kind, &create.copy_options)).await?;
         Ok(Command::CreateStage {
             name: create.name.clone(),
             kind,
@@ -179,6 +180,12 @@ impl Engine {
         }
         if let Some(options) = &alter.copy_options {
             require_known_options(&self.replica, options)?;
+            if stage.is_some() {
+                let kind = url
+                    .zip(source)
+                    .map_or(StageKind::Internal, |(url, source)| StageKind::External { url, source });
+                Box::pin(self.check_purge_to_of_stage(handle, &alter.name, &kind, options)).await?;
+            }
             let earlier = stage.as_ref().map(|stage| copy_options_of(&stage.copy_options));
             let earlier = earlier.transpose()?.unwrap_or_default();
             let monitoring = options.monitoring.or(&earlier.monitoring);

@@ -81,7 +81,10 @@ pub(crate) fn fingerprint_with(
     } = plan;
     // It changes with the table's rows, and loading those must not make rejected files count as new.
     let mut settings = settings.clone();
-    PlanOptions::update(&mut settings, |options| options.load_rules.removes_padding = false)?;
+    PlanOptions::update(&mut settings, |options| {
+        options.load_rules.removes_padding = false;
+        options.purge_to = None;
+    })?;
     settings.remove(CLIENT_FACTS);
     let options =
         (case_sensitive, disable_variant_check, lossless, on_error, evolution, source.folder_columns);

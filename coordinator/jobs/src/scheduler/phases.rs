@@ -2,32 +2,25 @@
 //!
 //! Each can be repeated from its start, because earlier progress is recorded in the state.
 
-use futures::StreamExt;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::worker_level;
 use stevedore_cluster::workers::WorkerCapacity;
 use stevedore_state::command::{Command, NewSlice};
-use stevedore_state::copied_directory::{CopiedDirectory, copied_directory};
-use stevedore_state::jobs::{Job, JobKind, JobPhase, PurgeOutcome};
+use stevedore_state::jobs::{Job, JobKind, JobPhase};
 use stevedore_state::{external_catalogs, jobs};
 use stevedore_tables::context::Context;
-use stevedore_tables::stores::LocationPlan;
-use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use super::job_change::JobChange;
+use super::purge::Purge;
 use super::{
     column_rewrite, columns, deliveries, external_commits, external_rejects, rejected_files, removal,
-    table_commits, transaction_commits, unload, unread_files,
+    table_commits, transaction_commits, unload,
 };
 use crate::planner::plan::JobPlan;
 use crate::planner::{adoption, planning, slice_commands, slots};
 use crate::selector::claims;
-
-/// Files deleted between two progress records.
-const PURGE_CHUNK: usize = 100;
-const PURGE_CONCURRENCY: usize = 16;
 
 /// Claiming: lists and claims the files, plans slices, and seals the job.
 ///
@@ -156,92 +149,17 @@ pub(super) async fn commit_with(
     }
 }
 
-/// Whether the original of a copied data directory may load the same files. Personal stages hold the uploads of clients.
-fn is_shared(place: &LocationPlan, copy: &CopiedDirectory) -> bool {
-    match place {
-        LocationPlan::Connection { .. } | LocationPlan::Inline { .. } => true,
-        LocationPlan::Internal(_) => copy.shares_warehouse,
-        LocationPlan::User(_) | LocationPlan::LaterUser { .. } => false,
-    }
-}
-
-/// Purging: deletes the files that were fully loaded and are unchanged, and records that chunk by chunk. Files that the
-/// store refuses to delete are kept. On the last attempt, so are files that could not be deleted for any other reason.
+/// Purging: deletes or moves the files that were fully loaded and are unchanged, and records that chunk by chunk. Files that
+/// the store refuses to remove are kept. On the last attempt, so are files that could not be removed for any other reason.
 ///
 /// # Errors
 /// Storage; rejected commands.
 pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()> {
     let spec = context.spec(job.id)?;
     external_rejects::commit(context, job, &spec).await?;
-    let (true, JobPlan::Copy(plan)) = (spec.purge, JobPlan::of(context, &spec).await?) else {
-        return context.replica.propose(Command::EndPurge { job: job.id }).await.map(|_| ());
-    };
-    let source = context.stores.resolve(&*context.replica.local(), &plan.source)?;
-    let copy =
-        copied_directory(&*context.replica.local())?.filter(|copy| is_shared(&plan.source.place, copy));
-    let mut after = None;
-    loop {
-        let (page, next) = jobs::purgeable_files(&*context.replica.local(), job, after, PURGE_CHUNK)?;
-        let store = &source.store;
-        let mut refusals = Vec::new();
-        let (mut page, kept) = unread_files::split_off_unread(&*context.replica.local(), job, page)?;
-        let mut purged: Vec<_> = kept.iter().map(|file| (file.file, PurgeOutcome::Kept)).collect();
-        if let Some(copy) = &copy {
-            for file in page.drain(..) {
-                purged.push((file.file, PurgeOutcome::Kept));
-                let cause =
-                    format!("this data directory is a copy, and its original may still need '{}'", file.name);
-                refusals.push(Error::conflict(cause).hint(copy.hint()));
-            }
-        }
-        let mut deletions = futures::stream::iter(page)
-            .map(|file| async move {
-                let deleted = store.delete_if_unchanged(&file.path, &file.version).await;
-                (file, deleted)
-            })
-            .buffer_unordered(PURGE_CONCURRENCY);
-        while let Some((file, deleted)) = deletions.next().await {
-            let outcome = match deleted {
-                Ok(true) => PurgeOutcome::Deleted,
-                Ok(false) => {
-                    tracing::warn!(job = %job.id, file = file.name, "not purged: the file changed after it was loaded");
-                    PurgeOutcome::Changed
-                }
-                Err(error) if is_last_try || !error.is_retryable() => {
-                    tracing::warn!(job = %job.id, file = file.name, %error, "not purged");
-                    refusals.push(error);
-                    PurgeOutcome::Kept
-                }
-                Err(error) => return Err(error),
-            };
-            purged.push((file.file, outcome));
-        }
-        if !purged.is_empty() {
-            let note = |first: &Error| match refusals.len() {
-                1 => format!("PURGE could not delete a file: {first}"),
-                count => format!("PURGE could not delete {count} files: {first}"),
-            };
-            let notes = refusals
-                .first()
-                .map(note)
-                .map(|text| Note::new(Code::PURGE_REFUSED, text))
-                .into_iter()
-                .chain(unread_files::purge_note(&kept))
-                .collect();
-            context
-                .replica
-                .propose(Command::with_notes(job.id, notes, |notes| Command::RecordPurged {
-                    job: job.id,
-                    files: purged,
-                    notes,
-                }))
-                .await?;
-        }
-        match next {
-            Some(next) => after = Some(next),
-            None => break,
-        }
+    if let (true, JobPlan::Copy(plan)) = (spec.purge, JobPlan::of(context, &spec).await?) {
+        Purge::new(context, job, &plan, is_last_try)?.run().await?;
+        stevedore_tables::unpurged::record(context, job, is_last_try).await?;
     }
-    stevedore_tables::unpurged::record(context, job, is_last_try).await?;
     context.replica.propose(Command::EndPurge { job: job.id }).await.map(|_| ())
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use stevedore_integration_tests::site::ARCHIVE;
+
 use super::Driver;
 use crate::model::operations::{Op, Reloading};
 use crate::model::oracle::{Check, Outcome, Rule, Setting, check_pipe_problems};
@@ -17,7 +19,10 @@ const PIPE_FILES: &str = "SELECT file, state, file_state, reason FROM system.pip
 impl Driver {
     pub(super) async fn observe(&self) -> Check {
         // A file that is purged by now must be in the table that is read next.
-        self.oracle.borrow_mut().see_purges(|version| self.site.store.was_deleted(version));
+        let store = &self.site.store;
+        self.oracle
+            .borrow_mut()
+            .see_purges(|version| store.was_deleted(version), |version| store.has_copy(version, ARCHIVE));
         let rows = self.site.run(&read("t")).await;
         self.trace(format_args!(
             "  ids: {}",

@@ -311,6 +311,9 @@ impl Generator {
                 options.push(self.pick(group));
             }
         }
+        if options.contains(&Purge) && self.chance(0.5) {
+            options.push(Archive);
+        }
         if options.contains(&Marker) && self.chance(0.6) {
             options.retain(|option| !matches!(option, Continue | SkipFile));
             options.push(SkipDelivery);

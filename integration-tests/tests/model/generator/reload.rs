@@ -8,7 +8,10 @@ impl Generator {
     pub(super) fn correct_transform(&mut self) -> Vec<Op> {
         let mut options = self.pipe_options();
         options.retain(|option| {
-            !matches!(option, Opt::Purge | Opt::Marker | Opt::Pattern | Opt::FirstDay | Opt::RowFilter)
+            !matches!(
+                option,
+                Opt::Purge | Opt::Archive | Opt::Marker | Opt::Pattern | Opt::FirstDay | Opt::RowFilter
+            )
         });
         let mut ops = vec![Op::CreatePipe([options.clone(), vec![Opt::RowFilter]].concat())];
         ops.extend(self.with_deliveries(Op::Poll));

@@ -39,6 +39,8 @@ pub struct Delivery {
     /// The producer has overwritten or deleted it.
     pub is_withdrawn: bool,
     pub is_purged: bool,
+    /// The directory of PURGE_TO has its content.
+    pub is_archived: bool,
     /// It may have been loaded before the table was emptied, so ADOPT HISTORY may mark it.
     pub is_in_cleared_history: bool,
     /// A statement may have removed its rows before they were seen.
@@ -173,6 +175,7 @@ impl Oracle {
             version,
             is_withdrawn: false,
             is_purged: false,
+            is_archived: false,
             is_in_cleared_history: false,
             may_be_removed: false,
             may_be_reverted: false,

@@ -44,6 +44,8 @@ pub enum Rule {
     /// SKIP_DELIVERY has loaded only a part of a directory.
     PartialDirectory,
     PurgedUnloaded,
+    /// PURGE_TO has deleted a file without keeping a copy.
+    NotArchived,
     NeverLoaded,
     /// A file is reported as failed, skipped or waiting without a cause.
     WronglyHeldBack,

@@ -38,9 +38,10 @@ fn copies_rows(intent: &Intent) -> bool {
 }
 
 impl Oracle {
-    pub fn see_purges(&mut self, was_deleted: impl Fn(usize) -> bool) {
+    pub fn see_purges(&mut self, was_deleted: impl Fn(usize) -> bool, has_copy: impl Fn(usize) -> bool) {
         for delivery in &mut self.deliveries {
             delivery.is_purged = delivery.version.is_some_and(&was_deleted);
+            delivery.is_archived = delivery.version.is_some_and(&has_copy);
         }
     }
 
@@ -227,6 +228,11 @@ impl Oracle {
             let is_loaded = delivery.may_be_removed || delivery.possibly_loaded_with(Opt::Purge);
             if !is_loaded || delivery.content.has_errors() || !delivery.content.is_complete() {
                 return Rule::PurgedUnloaded.broken(format!("{delivery} was deleted from the stage"));
+            }
+            if !delivery.is_archived && !delivery.may_be_removed && delivery.surely_loaded_with(Opt::Archive)
+            {
+                return Rule::NotArchived
+                    .broken(format!("{delivery} is neither in the stage nor in the archive"));
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Binds a COPY statement to the objects that it names.
 
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use iceberg::spec::{TableMetadata, TableMetadataRef};
 use stevedore_access::Needs;
 use stevedore_bind::external::ResolvedTable;
@@ -27,7 +27,7 @@ use stevedore_types::file_identity::FileEntry;
 use stevedore_types::load_rules::PADDING_LEVEL;
 use stevedore_types::location::Location;
 use stevedore_types::manifest::ManifestScope;
-use stevedore_types::plan_options::PlanOptions;
+use stevedore_types::plan_options::{PlanOptions, PurgeTo};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, TableSchema};
@@ -88,6 +88,7 @@ pub(super) struct CopyParts {
     pub(super) source: Option<SourcePlan>,
     pub(super) format: Option<FileFormat>,
     pub(super) options: CopyOptions,
+    purge_to: Option<PurgeTo>,
 }
 
 impl Engine {
@@ -143,13 +144,17 @@ impl Engine {
         if let Some(table) = &table {
             problems.check("options", self.check_load_options(handle, copy, table, &options).await);
         }
-        if let (Some(resolved), true) = (&resolved, options.purge()) {
-            problems.check("options", self.check_purge(handle, copy, &resolved.spec.root).await);
+        let mut purge_to = None;
+        if let (Some(source), Some(resolved), true) = (&source, &resolved, options.purge())
+            && problems.check("options", self.check_purge(handle, copy, &resolved.spec.root).await).is_some()
+        {
+            let bound = self.bind_purge_to(handle, copy, &options, source).boxed().await;
+            purge_to = problems.check("options", bound).flatten();
         }
         problems.check("options", require_known_options(&self.replica, &options));
         let format =
             format.and_then(|format| problems.check("file format", with_name_matching(format, &options)));
-        Ok(CopyParts { table, source, format, options })
+        Ok(CopyParts { table, source, format, options, purge_to })
     }
 
     async fn check_purge(&self, handle: &StatementHandle, copy: &CopyInto, root: &Location) -> Result<()> {
@@ -172,7 +177,7 @@ impl Engine {
         &self,
         handle: &StatementHandle,
         copy: &CopyInto,
-        CopyParts { table, source, format, options }: CopyParts,
+        CopyParts { table, source, format, options, purge_to }: CopyParts,
         problems: &mut Problems,
     ) -> Result<Option<BoundCopy>> {
         let Some(table) = table else { return Ok(None) };
@@ -194,6 +199,7 @@ impl Engine {
         let evolution = problems.check("options", evolution).flatten();
         let mut plan =
             CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
+        PlanOptions { purge_to, ..PlanOptions::default() }.add_to(&mut plan.settings);
         if plan.lossless && legacy::is_legacy_table(&*self.replica.local(), table.id)? {
             PlanOptions { has_padded_directories: true, ..PlanOptions::default() }.add_to(&mut plan.settings);
         }

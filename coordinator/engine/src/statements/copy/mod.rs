@@ -11,6 +11,7 @@ pub(crate) mod format_answers;
 mod load_options;
 mod local_files;
 mod policy;
+mod purge_to;
 pub(crate) mod reload;
 mod rescue;
 mod result;

@@ -149,6 +149,7 @@ fn stated_options(copy: &CopyInto, mut stage: CopyOptions) -> CopyOptions {
     }
     let mut options = copy.options.or(&stage);
     options.marker_file.take_if(|name| name.is_empty());
+    options.purge_to = options.purge_directory().map(str::to_owned);
     options
 }
 

@@ -104,6 +104,8 @@ copy_options! {
         "Lets FIELD_DEFAULT give a NOT NULL column without a DEFAULT the zero of its type.";
     #[doc(hidden)] "SINGLE_FILE_SNAPSHOTS" => single_file_snapshots: bool, Bool, level(5),
         "Whether each snapshot is one file, so that a second one with its date is held.";
+    #[doc(hidden)] "PURGE_TO" => purge_to: String, Text, default("''"), level(6),
+        "Moves the loaded files to this directory after the commit.";
 }
 
 /// MONITOR_FILES and IGNORE_PATTERN.
@@ -244,6 +246,10 @@ impl CopyOptions {
             // It has a mode of its own, which an inherited one would override.
             merged.column_match_mode = self.column_match_mode;
         }
+        if self.purge_directory().is_some() {
+            // An inherited PURGE = FALSE would turn it off.
+            merged.purge = self.purge;
+        }
         if self.on_error.is_none() {
             merged.skips_deliveries = fallback.skips_deliveries;
         }
@@ -331,9 +337,15 @@ impl CopyOptions {
         self.force.unwrap_or(false)
     }
 
-    /// Defaults to false.
+    /// Whether loaded files are deleted or moved. Defaults to false, unless PURGE_TO is set.
     pub fn purge(&self) -> bool {
-        self.purge.unwrap_or(false)
+        self.purge.unwrap_or(self.purge_directory().is_some())
+    }
+
+    /// PURGE_TO, unless PURGE = FALSE overrides it.
+    #[doc(hidden)]
+    pub fn purge_directory(&self) -> Option<&str> {
+        self.purge_to.as_deref().filter(|directory| !directory.is_empty() && self.purge != Some(false))
     }
 
     /// Defaults to false.
@@ -415,6 +427,7 @@ mod tests {
             Duration => "3 SECOND",
             FileName => "'_SUCCESS'",
             Column | Object => "bad_rows",
+            Text => "'@s/done/'",
             List => "(SAMPLE_FILES = 2)",
             _ => "7",
         }
@@ -455,6 +468,21 @@ mod tests {
             let Some(default) = spec.default else { continue };
             let options = parsed(&format!("{} = {default}", spec.name));
             assert_eq!(effect(&options), effect(&CopyOptions::default()), "{}", spec.name);
+        }
+    }
+
+    #[test]
+    fn the_statement_decides_between_keeping_deleting_and_moving() {
+        for (statement, stage, expected) in [
+            ("", "PURGE_TO = '@a'", (true, Some("@a"))),
+            ("PURGE = TRUE", "PURGE_TO = '@a'", (true, Some("@a"))),
+            ("PURGE = FALSE", "PURGE_TO = '@a'", (false, None)),
+            ("PURGE_TO = ''", "PURGE_TO = '@a'", (false, None)),
+            ("PURGE_TO = '' PURGE = TRUE", "PURGE_TO = '@a'", (true, None)),
+            ("PURGE_TO = '@b'", "PURGE = FALSE", (true, Some("@b"))),
+        ] {
+            let options = parsed(statement).or(&parsed(stage));
+            assert_eq!((options.purge(), options.purge_directory()), expected, "{statement}; {stage}");
         }
     }
 

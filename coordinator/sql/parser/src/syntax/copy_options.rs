@@ -60,6 +60,20 @@ impl<'a> Parser<'a> {
         name: &str,
         token: Option<&'a Token>,
     ) -> Result<()> {
+        self.copy_option_value(options, name, token)?;
+        if options.purge == Some(false) && options.purge_to.as_ref().is_some_and(|to| !to.is_empty()) {
+            let error = Error::invalid("PURGE_TO moves the files that PURGE = FALSE would keep");
+            return Err(self.at_token(error.hint("remove one of the two"), token));
+        }
+        Ok(())
+    }
+
+    fn copy_option_value(
+        &mut self,
+        options: &mut CopyOptions,
+        name: &str,
+        token: Option<&'a Token>,
+    ) -> Result<()> {
         let Some((spec, field)) = options.field(name) else {
             let warning = self.foreign_copy_option(name).map_err(|error| self.at_token(error, token))?;
             options.warnings.extend(warning);
