@@ -17,6 +17,7 @@ use stevedore_types::ids::TableId;
 use tokio_util::sync::CancellationToken;
 
 use super::external::refusal_in_copy;
+use super::last_floor::LastFloor;
 use super::refresher::refresh_automatically;
 use super::resync::is_postponed;
 
@@ -50,12 +51,18 @@ fn due_ms(options: &KeyedOptions, status: &KeyedStatus) -> Option<UnixMillis> {
 
 async fn keep_refreshed(context: Context, table: TableId, turns: Turns) {
     let mut pacer = Pacer::new(&context.replica, format!("refreshing keyed table {table}"));
+    let last_floor = LastFloor::default();
     loop {
-        pacer.run(refresh_if_due(&context, table, &turns)).await;
+        pacer.run(refresh_if_due(&context, table, &turns, &last_floor)).await;
     }
 }
 
-async fn refresh_if_due(context: &Context, table: TableId, turns: &Turns) -> Result<UnixMillis> {
+async fn refresh_if_due(
+    context: &Context,
+    table: TableId,
+    turns: &Turns,
+    last_floor: &LastFloor,
+) -> Result<UnixMillis> {
     let replica = &context.replica;
     let view = replica.local();
     let Some(keyed) = keyed::keyed_table(&*view, table)? else { return Ok(NEVER) };
@@ -68,7 +75,7 @@ async fn refresh_if_due(context: &Context, table: TableId, turns: &Turns) -> Res
         return Ok(due_ms);
     }
     let turn = turns.take().await;
-    let result = untracked(refresh_automatically(context, table)).await;
+    let result = untracked(refresh_automatically(context, table, last_floor)).await;
     drop(turn);
     match result {
         Ok(_) => {}

@@ -14,6 +14,7 @@ pub mod driver;
 mod external;
 mod field_ids;
 pub mod guards;
+mod last_floor;
 mod refresher;
 mod resync;
 pub mod retention;

@@ -25,6 +25,7 @@ use super::condition::with_current_names;
 use super::external;
 use super::field_ids::with_current_ids;
 use super::guards::{check_columns, check_owner};
+use super::last_floor::LastFloor;
 use super::resync::{FloorEffect, Resync, UnloadedFiles, is_postponed};
 use crate::refresh::{self, Differences, KeyRules};
 
@@ -32,26 +33,35 @@ use crate::refresh::{self, Differences, KeyRules};
 const MAX_RUNS: u32 = 5;
 
 #[derive(Clone, Copy)]
-struct Request {
+struct Request<'a> {
     is_full: bool,
     is_automatic: bool,
+    last_floor: Option<&'a LastFloor>,
 }
 
 /// Applies all changes that were committed before the call. `is_full` rebuilds the table.
 pub fn refresh(context: &Context, table: TableId, is_full: bool) -> BoxFuture<'_, Result<RowCounts>> {
-    run_with_retries(context, table, Request { is_full, is_automatic: false })
+    run_with_retries(context, table, Request { is_full, is_automatic: false, last_floor: None })
 }
 
 /// Like [`refresh`], but can be [postponed](is_postponed).
-pub(super) fn refresh_automatically(context: &Context, table: TableId) -> BoxFuture<'_, Result<RowCounts>> {
-    run_with_retries(context, table, Request { is_full: false, is_automatic: true })
+pub(super) fn refresh_automatically<'a>(
+    context: &'a Context,
+    table: TableId,
+    last_floor: &'a LastFloor,
+) -> BoxFuture<'a, Result<RowCounts>> {
+    run_with_retries(
+        context,
+        table,
+        Request { is_full: false, is_automatic: true, last_floor: Some(last_floor) },
+    )
 }
 
-fn run_with_retries(
-    context: &Context,
+fn run_with_retries<'a>(
+    context: &'a Context,
     table: TableId,
-    mut request: Request,
-) -> BoxFuture<'_, Result<RowCounts>> {
+    mut request: Request<'a>,
+) -> BoxFuture<'a, Result<RowCounts>> {
     Box::pin(async move {
         // This is not recorded as a failure, because the problem of the copy has the remedy.
         if let Some(refusal) = external::refusal_in_copy(&*context.replica.local(), table)? {
@@ -104,7 +114,7 @@ pub fn verify(context: &Context, table: TableId, group: WorkerGroup) -> BoxFutur
     })
 }
 
-async fn run(context: &Context, table: TableId, request: Request) -> Result<RowCounts> {
+async fn run(context: &Context, table: TableId, request: Request<'_>) -> Result<RowCounts> {
     let (rows, has_new_columns) = run_job(context, table, request).await?;
     if has_new_columns {
         // Records that the table has them, or rebuilds it if its catalog has given them other ids.
@@ -114,7 +124,7 @@ async fn run(context: &Context, table: TableId, request: Request) -> Result<RowC
 }
 
 /// Also returns whether the job has committed columns.
-async fn run_job(context: &Context, table: TableId, request: Request) -> Result<(RowCounts, bool)> {
+async fn run_job(context: &Context, table: TableId, request: Request<'_>) -> Result<(RowCounts, bool)> {
     let replica = &context.replica;
     // Its caller may be gone, and it may lack the latest changes.
     let running = keyed::status(&*replica.read().await?, table)?.running;
@@ -152,7 +162,12 @@ struct Planned {
 }
 
 /// Returns `None` if there are no rows to apply.
-async fn plan(context: &Context, table: TableId, job: JobId, request: Request) -> Result<Option<Planned>> {
+async fn plan(
+    context: &Context,
+    table: TableId,
+    job: JobId,
+    request: Request<'_>,
+) -> Result<Option<Planned>> {
     let replica = &context.replica;
     let before = Tables::load(context, table).await?;
     // Fails before any column is changed.
@@ -181,7 +196,14 @@ async fn plan(context: &Context, table: TableId, job: JobId, request: Request) -
     let group = &keyed.options.warehouse;
     let mut rules = rules_of(&keyed.definition, &changes);
     let mut notes = Vec::new();
-    if let Some(resync) = Resync::open(context, &keyed.definition, &tables.changes, group).await? {
+    let resync = Resync::open(context, &keyed.definition, &tables.changes, group).await?;
+    if let (Some(resync), Some(last)) = (&resync, request.last_floor)
+        && let Some(is_void) = last
+            .if_unchanged(&context.committer, &changes, resync.columns(), since.map(|(_, applied)| applied))
+            .await
+    {
+        rules.delete_also_when(&is_void);
+    } else if let Some(resync) = &resync {
         let is_void = resync.void_condition(to).await?;
         rules.delete_also_when(&is_void);
         if let Some((_, applied)) = since.filter(|(_, applied)| changes.snapshot_by_id(*applied).is_some()) {
@@ -198,6 +220,9 @@ async fn plan(context: &Context, table: TableId, job: JobId, request: Request) -
             since = None;
         }
         notes.extend(resync.late_change_note(&is_void, since.map(|(_, applied)| applied)).await?);
+        if let Some(last) = request.last_floor {
+            last.remember(&context.committer, &changes, resync.columns(), is_void).await;
+        }
     }
     let spec =
         tables.for_planning(rules, group.clone()).refresh_job(context, job, since, new_columns).await?;

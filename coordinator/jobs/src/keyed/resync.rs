@@ -20,6 +20,7 @@ use stevedore_types::{Error, Result, quote};
 
 use super::field_ids::with_current_ids;
 use super::guards::resync_columns;
+use super::last_floor::FloorColumns;
 use crate::planner::keyed::CHANGES;
 use crate::planner::plan::{RelationPlan, RelationTarget};
 use crate::planner::relations::relation;
@@ -86,6 +87,15 @@ impl<'a> Resync<'a> {
             scope: with_ids(definition.resync_scope.as_slice()).pop(),
             key: with_ids(&definition.key),
         }))
+    }
+
+    pub(super) fn columns(&self) -> FloorColumns {
+        FloorColumns {
+            schema_id: self.changes.schema_id,
+            resync_by: self.column.id,
+            sequence: self.sequence.id,
+            scope: self.scope.as_ref().map(|scope| scope.id),
+        }
     }
 
     /// The condition for the changes below the floor of a snapshot.

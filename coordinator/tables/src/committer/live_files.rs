@@ -1,9 +1,12 @@
-//! Finds the data files of a table's current snapshot that compaction could make cheaper to read.
+//! Inspects the data files of a table by their manifests, such as those that compaction could make cheaper to read.
 
 use std::sync::Arc;
 
 use futures::TryStreamExt;
-use iceberg::spec::{ManifestContentType, Struct, TableMetadata, TableMetadataRef};
+use iceberg::spec::{
+    DataFile, ManifestContentType, ManifestEntry, ManifestFile, ManifestStatus, SnapshotRef, Struct,
+    TableMetadata, TableMetadataRef,
+};
 use stevedore_iceberg::position_deletes::DeleteIndex;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_types::schema::ColumnChange;
@@ -92,6 +95,48 @@ impl Committer {
             ids.iter().any(|id| file.null_value_counts().get(id) != Some(&file.record_count()))
         });
         Ok(self.files_where(metadata, 1, may_have_values).await?.is_empty())
+    }
+
+    /// Whether all data files of the current snapshot pass a test.
+    #[doc(hidden)]
+    pub async fn all_live_files_pass(
+        &self,
+        metadata: &TableMetadata,
+        passes: &mut (dyn FnMut(&DataFile) -> bool + Send),
+    ) -> Result<bool> {
+        let manifests = self.live_manifests(metadata).await?;
+        self.all_entries(metadata, &manifests, &mut |entry| !entry.is_alive() || passes(entry.data_file()))
+            .await
+    }
+
+    /// Whether all data files that a snapshot has added pass a test.
+    #[doc(hidden)]
+    pub async fn all_added_files_pass(
+        &self,
+        metadata: &TableMetadata,
+        snapshot: &SnapshotRef,
+        passes: &mut (dyn FnMut(&DataFile) -> bool + Send),
+    ) -> Result<bool> {
+        let mut manifests = self.manifests_of(metadata, snapshot).await?;
+        manifests.retain(|file| file.added_snapshot_id == snapshot.snapshot_id() && file.has_added_files());
+        let mut passes =
+            |entry: &ManifestEntry| entry.status() != ManifestStatus::Added || passes(entry.data_file());
+        self.all_entries(metadata, &manifests, &mut passes).await
+    }
+
+    async fn all_entries(
+        &self,
+        metadata: &TableMetadata,
+        manifests: &[ManifestFile],
+        passes: &mut (dyn FnMut(&ManifestEntry) -> bool + Send),
+    ) -> Result<bool> {
+        let mut loaded = self.load_manifests(metadata, with_content(manifests, ManifestContentType::Data));
+        while let Some((_, manifest)) = loaded.try_next().await? {
+            if !manifest.entries().iter().all(|entry| passes(entry)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     async fn files_where(
