@@ -119,7 +119,8 @@ fn table_bytes(table: &TableMetadata) -> usize {
 
 /// The key of a file that untrusted metadata names. The configuration of a `FileIO` identifies the table that it is confined
 /// to, so one table can neither get nor replace the entries of another.
-fn key(io: &FileIO, location: &str) -> String {
+#[doc(hidden)]
+pub fn key(io: &FileIO, location: &str) -> String {
     let config = io.config().props().values();
     config.flat_map(|value| [value.as_str(), " "]).chain([location]).collect()
 }

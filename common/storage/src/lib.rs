@@ -20,6 +20,7 @@ mod fs;
 mod http;
 mod hub;
 mod iceberg;
+mod immutable_file;
 mod ipfs;
 mod list;
 mod list_plan;
@@ -78,6 +79,8 @@ use hub::HubBackend;
 #[doc(hidden)]
 pub use iceberg::MAX_METADATA_BYTES;
 pub use iceberg::file_io;
+#[doc(hidden)]
+pub use immutable_file::ImmutableFile;
 use ipfs::IpfsBackend;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
 #[doc(hidden)]

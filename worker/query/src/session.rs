@@ -68,7 +68,7 @@ use crate::scans::positions::ScanScope;
 use crate::scans::readers::{Reader, Readers};
 use crate::scans::relations::Sources;
 use crate::scans::stage_scan::StageReader;
-use crate::scans::table_files::ParquetFiles;
+use crate::scans::table_files::{ParquetFiles, TailMemory};
 use crate::scans::table_scan::{IcebergTable, STORE_URL};
 
 /// The number of batches buffered between the CPU threads and the consumer of the results.
@@ -106,6 +106,7 @@ pub struct QueryEngine {
     memory_bytes: usize,
     guard: Arc<MemoryGuard>,
     _watching: AbortOnDropHandle<()>,
+    _clearing_tails: AbortOnDropHandle<()>,
     cpu: CpuThreads,
     sources: Arc<Sources>,
     spill_dir: Arc<Path>,
@@ -257,6 +258,7 @@ impl QueryEngine {
         let sources = Sources {
             stores: config.stores,
             cache: Arc::new(MetadataReader::new(METADATA_CACHE_BYTES)),
+            tails: TailMemory::new(config.memory_bytes),
             stages: config.stages,
             io: io.clone(),
             opened: None,
@@ -268,6 +270,7 @@ impl QueryEngine {
             memory,
             memory_bytes: config.memory_bytes,
             _watching: AbortOnDropHandle::new(io.spawn(Arc::clone(&guard).watch())),
+            _clearing_tails: AbortOnDropHandle::new(io.spawn(sources.tails.cache.clone().clear_regularly())),
             guard,
             cpu: CpuThreads::new(cores)?,
             sources: Arc::new(sources),
@@ -304,6 +307,12 @@ impl QueryEngine {
     #[doc(hidden)]
     pub fn memory_limit(&self) -> usize {
         self.memory_bytes
+    }
+
+    /// Forgets the cached footers and small files.
+    #[doc(hidden)]
+    pub fn clear_tail_cache(&self) {
+        self.sources.tails.cache.clear();
     }
 
     /// Counts as a query in [`Self::oldest_read`] until the result is dropped.

@@ -29,6 +29,7 @@ use stevedore_files::write::TableWriter;
 use stevedore_proto::v1::{
     KeyedMode, MutationSource, QuerySpec, SliceSpec, TableScan, TableTarget, relation,
 };
+use stevedore_query::scans::table_files::Reuse;
 use stevedore_types::Result;
 use stevedore_types::schema::TableSchema;
 
@@ -84,12 +85,20 @@ impl SliceRunner {
         counters: &SliceCounters,
     ) -> Result<Mutated, SliceFailure> {
         let query = source.changes.as_ref().ok_or_else(|| missing("its query"))?;
-        let mut changes = self.row_changes(target_scan(query, &source.target)?, sink).await?;
-        if query.keyed.is_some() {
-            let changes =
-                self.change_by_key(query, changes, keyed::Output { target, table, sink, counters }).await?;
-            return self.finish_changes(changes, spec, table, sink, counters).await;
+        let scan = target_scan(query, &source.target)?;
+        if let Some(work) = &query.keyed {
+            let output = keyed::Output { target, table, sink, counters };
+            let result = match self.change_by_key(query, scan, output).await {
+                Ok(changes) => self.finish_changes(changes, spec, table, sink, counters).await,
+                Err(error) => Err(error.into()),
+            };
+            // A cached file may be damaged, and be restored in the store.
+            if result.is_err() && keyed::reuse_for(work) == Reuse::SmallFiles {
+                self.engine.clear_tail_cache();
+            }
+            return result;
         }
+        let mut changes = self.row_changes(scan, Reuse::Footers, sink).await?;
         if query.sql.is_empty() || !source.rewritten.is_empty() {
             changes.rewrite(&source.rewritten)?;
             return self.finish_changes(changes, spec, table, sink, counters).await;

@@ -29,6 +29,15 @@ use crate::table_metadata::off_the_runtime;
 const SCHEMA: &str = "schema";
 const SPEC: &str = "partition-spec";
 
+/// How many of these manifests to read at a time.
+#[doc(hidden)]
+pub fn read_concurrency<'a>(files: impl IntoIterator<Item = &'a ManifestFile>) -> usize {
+    /// As stored. Parsed manifests take many times as much.
+    const BYTES_IN_FLIGHT: i64 = 2 << 20;
+    let largest = files.into_iter().map(|file| file.manifest_length).fold(1, i64::max);
+    (BYTES_IN_FLIGHT / largest).clamp(8, 128) as usize
+}
+
 /// Reads a manifest with the schema and partition spec in its header, and fills in the values that its entries inherit from the
 /// manifest list.
 ///

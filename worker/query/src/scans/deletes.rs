@@ -119,6 +119,11 @@ pub(super) async fn positions(
             users.entry(key).or_insert((delete, Vec::new())).1.push(data);
         }
     }
+    for (delete, _) in users.values() {
+        if delete.entry.file_format() == DataFileFormat::Parquet {
+            store.expect(delete.entry.file_path(), delete.entry.file_size_in_bytes());
+        }
+    }
     let reads: Vec<_> = users.values().map(|(delete, data)| read_positions(store, delete, data)).collect();
     let mut reads = futures::stream::iter(reads).buffer_unordered(CONCURRENT_FOOTERS);
     let mut all: HashMap<String, RowSet> = HashMap::new();
@@ -242,6 +247,9 @@ pub(crate) async fn key_sets(
     columns: &BTreeMap<i32, (String, DataType)>,
 ) -> Result<Vec<KeySet>> {
     let mut sets: BTreeMap<Vec<i32>, KeySet> = BTreeMap::new();
+    for delete in deletes {
+        files.expect(delete.entry.file_path(), delete.entry.file_size_in_bytes());
+    }
     for delete in deletes {
         let path = delete.entry.data_file().file_path().to_owned();
         let ids = delete.entry.data_file().equality_ids().unwrap_or_default();

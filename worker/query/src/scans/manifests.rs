@@ -9,6 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use iceberg::io::FileIO;
 use iceberg::spec::{Manifest, ManifestContentType, ManifestFile, SnapshotRef, TableMetadata};
 use stevedore_compute::error::from_iceberg;
+use stevedore_iceberg::manifest::read_concurrency;
 use stevedore_iceberg::metadata_cache::MetadataCache;
 use stevedore_iceberg::table_file::{TableFile, has_live_files};
 use stevedore_iceberg::table_metadata::History;
@@ -16,9 +17,6 @@ use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
 use super::row_set::RowSet;
-
-/// The number of manifests read concurrently.
-const CONCURRENCY: usize = 8;
 
 /// Reads and caches table metadata and manifests.
 #[derive(Debug)]
@@ -78,12 +76,13 @@ impl MetadataReader {
         metadata: &TableMetadata,
         manifests: Vec<ManifestFile>,
     ) -> Result<SnapshotFiles> {
+        let concurrency = read_concurrency(&manifests);
         let manifests: Vec<(ManifestFile, Arc<Manifest>)> = futures::stream::iter(manifests)
             .map(|file| async move {
                 let manifest = self.manifest(file_io, metadata, &file).await?;
                 Ok::<_, Error>((file, manifest))
             })
-            .buffered(CONCURRENCY)
+            .buffered(concurrency)
             .try_collect()
             .await?;
         let mut files = SnapshotFiles::default();

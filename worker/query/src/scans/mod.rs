@@ -29,14 +29,15 @@ mod converted;
 pub(crate) mod deletes;
 mod deletion_vectors;
 pub(crate) mod field_ids;
+mod read_ahead;
 mod row_group_readers;
 #[doc(hidden)]
 pub mod row_set;
 mod selected_rows;
-mod small_files;
 pub(crate) mod stored_fields;
 #[doc(hidden)]
 pub mod table_files;
+pub(crate) mod tail_cache;
 
 // The identity and history of rows, for DML and streams.
 pub(crate) mod compared_scan;

@@ -45,7 +45,7 @@ use super::origins::{Origins, unique_part};
 use super::positions::ScanScope;
 use super::row_set::RowSet;
 use super::scan::{Scan, ScanResult, scan_of};
-use super::selected_rows::{Runs, runs_between};
+use super::selected_rows::{Runs, SelectedRows, runs_between};
 use super::source_columns::{CONCURRENT_FOOTERS, FileSources, SourceColumn, read_segments};
 use super::source_filter::SourceFilter;
 use super::table_files::ParquetFiles;
@@ -249,6 +249,11 @@ impl NumberedTable {
         if only_sources {
             // Like a scan without these columns, return the rows of a small table in commit order.
             files.sort_by_key(|file| file.sequence);
+        }
+        if limit.is_none() {
+            for file in &files {
+                self.table.expect(&file.location, file.bytes, file.selected.as_deref());
+            }
         }
         let numbering = Numbering {
             output,
@@ -456,13 +461,18 @@ impl Numbering {
     /// Returns `None` if the file's footer shows that it has no wanted rows.
     async fn open(self: Arc<Self>, scan: FileScan) -> DfResult<Option<OpenFile>> {
         let mut sources = None;
-        if let Some(files) = self.footers.clone() {
-            let segments =
-                read_segments(files, scan.location.clone(), scan.bytes).await.map_err(to_datafusion)?;
+        if let Some(files) = &self.footers {
+            let segments = read_segments(files.clone(), scan.location.clone(), scan.bytes)
+                .await
+                .map_err(to_datafusion)?;
             let sources = sources.insert(FileSources::new(segments, self.uses_order_names, |segment| {
                 self.sources.matches(segment)
             }));
             if self.sources.selects_segments() && !sources.has_wanted_rows() {
+                files.skip(&scan.location);
+                if let Some(delete) = scan.selected.as_deref().and_then(SelectedRows::unread_delete_file) {
+                    files.skip(delete.entry.file_path());
+                }
                 return Ok(None);
             }
         }

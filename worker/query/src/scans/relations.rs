@@ -12,11 +12,10 @@ use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::ipc::reader::StreamReader;
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::MemTable;
-use iceberg::io::FileIO;
 use stevedore_compute::error::from_datafusion;
 use stevedore_files::storage_access::storage_spec;
 use stevedore_proto::v1::{Relation, StorageAccess, TableScan, relation};
-use stevedore_storage::{Stores, file_io};
+use stevedore_storage::Stores;
 use stevedore_types::error::ResultExt;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::{Error, Result};
@@ -28,7 +27,7 @@ use super::origins::Origins;
 use super::source_columns::SourceColumn;
 use super::source_filter::SourceFilter;
 use super::stage_scan::{StageReader, StageTable};
-use super::table_files::ParquetFiles;
+use super::table_files::{ParquetFiles, TailMemory};
 use super::table_scan::IcebergTable;
 use super::{schema_scan, stream_scan};
 use crate::planning::names::RelationColumns;
@@ -42,6 +41,7 @@ const SMALL_FILES: u64 = 1 << 20;
 pub(crate) struct Sources {
     pub(crate) stores: Arc<Stores>,
     pub(crate) cache: Arc<MetadataReader>,
+    pub(crate) tails: TailMemory,
     pub(crate) stages: Arc<dyn StageReader>,
     pub(crate) io: Handle,
     /// The files of the query's only table, if the caller has begun to read them.
@@ -141,16 +141,10 @@ impl Sources {
                 Ok(Provided { columns, provider, name, spelling, is_small: true })
             }
             Some(relation::Relation::Stream(scan)) => {
-                let file_io = self.file_io(scan.warehouse.as_ref())?;
-                let (provider, spelling) = stream_scan::provider(
-                    &scan,
-                    file_io,
-                    &self.cache,
-                    &self.io,
-                    origins,
-                    &mentions.source_columns,
-                )
-                .await?;
+                let files = self.files(scan.warehouse.as_ref())?;
+                let (provider, spelling) =
+                    stream_scan::provider(&scan, files, &self.cache, origins, &mentions.source_columns)
+                        .await?;
                 let is_hidden = |name: &&str| spelling.iter().all(|(planned, _)| planned != name);
                 let names = mentions.source_columns.iter().map(|column| column.name());
                 let hidden = names.filter(is_hidden).map(str::to_owned).collect();
@@ -161,18 +155,17 @@ impl Sources {
         }
     }
 
-    fn file_io(&self, access: Option<&StorageAccess>) -> Result<FileIO> {
+    fn files(&self, access: Option<&StorageAccess>) -> Result<ParquetFiles> {
+        if let Some(files) = &self.opened {
+            return Ok(files.clone());
+        }
         let access = access.ok_or_else(|| Error::internal("a table scan does not specify a warehouse"))?;
-        Ok(file_io(&self.stores.get(&storage_spec(access)?)?))
+        Ok(ParquetFiles::new(self.stores.get(&storage_spec(access)?)?, self.io.clone(), &self.tails))
     }
 
     pub(crate) async fn table(&self, scan: &TableScan) -> Result<IcebergTable> {
-        let file_io = self.file_io(scan.warehouse.as_ref())?;
-        let cache = Arc::clone(&self.cache);
-        let mut table = IcebergTable::open(file_io, scan, cache, self.io.clone()).await?;
-        if let Some(files) = &self.opened {
-            table.read_through(files.clone());
-        }
+        let files = self.files(scan.warehouse.as_ref())?;
+        let mut table = IcebergTable::open(files, scan, Arc::clone(&self.cache)).await?;
         if scan.empty {
             table.forget_snapshot();
         }

@@ -58,6 +58,13 @@ impl SelectedRows {
         }
     }
 
+    pub(super) fn unread_delete_file(&self) -> Option<&TableFile> {
+        match &self.rows {
+            Rows::ExceptFile(delete, read) if !read.initialized() => Some(delete),
+            _ => None,
+        }
+    }
+
     pub(super) async fn runs(&self) -> Result<Runs> {
         let deleted = match &self.rows {
             Rows::Only(rows) => {

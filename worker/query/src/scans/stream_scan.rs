@@ -24,7 +24,6 @@ use datafusion::common::{Column, TableReference};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
-use iceberg::io::FileIO;
 use iceberg::spec::{Operation, SnapshotRef, TableMetadata};
 use stevedore_compute::error::from_datafusion;
 use stevedore_iceberg::position_deletes::DeleteIndex;
@@ -34,7 +33,6 @@ use stevedore_iceberg::table_metadata::History;
 use stevedore_proto::v1::{StreamScan, TableScan};
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
-use tokio::runtime::Handle;
 
 use super::compared_scan::{ComparedTable, IS_UPDATED};
 use super::deletes;
@@ -57,14 +55,13 @@ const OLD: &str = "old";
 /// error.
 pub(crate) async fn provider(
     scan: &StreamScan,
-    file_io: FileIO,
+    store: ParquetFiles,
     cache: &Arc<MetadataReader>,
-    io: &Handle,
     origins: &Arc<Origins>,
     source_columns: &[SourceColumn],
 ) -> Result<(Arc<dyn TableProvider>, Vec<(String, String)>)> {
     let location = &scan.metadata_location;
-    let metadata = cache.table(&file_io, location, History::Whole).await?;
+    let metadata = cache.table(&store.file_io, location, History::Whole).await?;
     let range = (scan.from_snapshot, scan.to_snapshot);
     let ranges =
         row_lineage::explained_ranges(&metadata, range, scan.append_only).map_err(|unexplained| {
@@ -76,15 +73,15 @@ pub(crate) async fn provider(
         order_names: scan.order_names,
         ..TableScan::default()
     };
-    let table = IcebergTable::open(file_io.clone(), &current, Arc::clone(cache), io.clone()).await?;
+    let table = IcebergTable::open(store.clone(), &current, Arc::clone(cache)).await?;
     let mut changed = Vec::new();
     for (from, to) in ranges {
         let from = metadata.snapshot_by_id(from).filter(|_| from != 0);
         let Some(to) = metadata.snapshot_by_id(to) else { continue };
         let files = async {
-            let mut files = cache.changed_files(&file_io, &metadata, from, to).await?;
+            let mut files = cache.changed_files(&store.file_io, &metadata, from, to).await?;
             if let Some(from) = from.filter(|_| !scan.append_only) {
-                add_deleted_rows(&mut files, &table.parquet_files(), cache, &metadata, from).await?;
+                add_deleted_rows(&mut files, &store, cache, &metadata, from).await?;
             }
             Ok::<_, Error>(files)
         };

@@ -2,6 +2,9 @@
 //!
 //! Takes absolute locations in a table's store. Returns readers for DataFusion's Parquet scan. Their requests run on the I/O
 //! runtime, whichever thread polls them, and nearby ranges are coalesced into one request. Errors name the file.
+//!
+//! The first request for a file fetches its *tail*: all of a small file, or the end of a large one, which has its footer. Tails
+//! are [read ahead](super::read_ahead) within a statement, and [cached](super::tail_cache) between statements.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,20 +17,29 @@ use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use iceberg::io::{FileIO, FileRead};
+use iceberg::io::FileIO;
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::{AsyncFileReader, MetadataFetch};
+use parquet::errors::{ParquetError, Result as ParquetResult};
+use parquet::file::FOOTER_SIZE;
 use parquet::file::metadata::{
-    FileMetaData, KeyValue, PageIndexPolicy, ParquetMetaData, ParquetMetaDataBuilder, ParquetMetaDataReader,
+    FileMetaData, FooterTail, KeyValue, PageIndexPolicy, ParquetMetaData, ParquetMetaDataBuilder,
+    ParquetMetaDataReader,
 };
-use stevedore_compute::error::{from_datafusion, from_iceberg, to_datafusion};
+use stevedore_compute::error::{from_datafusion, to_datafusion};
 use stevedore_compute::execution::progress::{ScanCursor, ScanProgress};
 use stevedore_files::range_cache::CachedRanges;
 use stevedore_files::unlisted_columns;
-use stevedore_types::{Error, Result};
+use stevedore_iceberg::metadata_cache;
+use stevedore_storage::{ImmutableFile, Store, file_io};
+use stevedore_types::store_kind::StoreKind;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::small_files::SmallFiles;
+use super::read_ahead::{Fetch, HeldTail, REQUEST_BYTES, ReadAhead};
+use super::tail_cache::TailCache;
 
 /// The number of bytes read from the end of a file, which usually gets the footer in one request.
 pub(crate) const FOOTER_BYTES: usize = 64 << 10;
@@ -36,44 +48,158 @@ const MAX_FOOTER_BYTES: u64 = 256 << 20;
 /// Ranges separated by at most this many bytes are read in one request.
 const GAP_BYTES: u64 = 1 << 20;
 
+/// A remote file of up to this size is fetched whole, which takes less time than a second request.
+const SMALL_FILE_BYTES: u64 = 1 << 20;
+/// One statement takes half of it: 256 requests, which reach the rate that object stores allow.
+const MAX_READ_AHEAD_BYTES: usize = 512 * REQUEST_BYTES;
+const MAX_CACHE_BYTES: usize = 256 << 20;
+
+/// The memory for tails, which the statements of a worker share.
+#[derive(Debug, Clone)]
+pub(crate) struct TailMemory {
+    pub(crate) cache: TailCache,
+    read_ahead: Arc<Semaphore>,
+}
+
+impl TailMemory {
+    pub(crate) fn new(query_memory: usize) -> Self {
+        Self {
+            cache: TailCache::new(MAX_CACHE_BYTES.min(query_memory / 16)),
+            read_ahead: Arc::new(Semaphore::new(MAX_READ_AHEAD_BYTES.min(query_memory / 8))),
+        }
+    }
+}
+
+/// What a statement shares with earlier and later ones. It does not notice if that part of a file is lost or damaged meanwhile.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reuse {
+    Nothing,
+    /// The footers of large files.
+    Footers,
+    /// Also small files.
+    SmallFiles,
+}
+
 /// Opens Parquet files of a table's store for reading on the I/O runtime.
 #[derive(Debug, Clone)]
 pub struct ParquetFiles {
     pub(crate) file_io: FileIO,
     pub(crate) io: Handle,
-    pub(crate) small: Arc<SmallFiles>,
-    pub(crate) cached: Option<CachedRanges>,
+    store: Store,
+    ahead: Arc<ReadAhead>,
+    tails: TailCache,
+    reuse: Reuse,
+    cached: Option<CachedRanges>,
 }
 
 impl ParquetFiles {
-    /// Reads through a cache, except for files so small that one request returns them whole.
+    pub(super) fn new(store: Store, io: Handle, memory: &TailMemory) -> Self {
+        Self {
+            file_io: file_io(&store),
+            io,
+            store,
+            ahead: Arc::new(ReadAhead::new(Arc::clone(&memory.read_ahead))),
+            tails: memory.cache.clone(),
+            reuse: Reuse::Footers,
+            cached: None,
+        }
+    }
+
+    /// Local files are neither read ahead nor cached: the operating system does both.
+    #[doc(hidden)]
+    pub fn is_remote(&self) -> bool {
+        self.store.root().kind() != StoreKind::Fs
+    }
+
+    #[doc(hidden)]
+    pub fn with_reuse(self, reuse: Reuse) -> Self {
+        Self { reuse, ..self }
+    }
+
+    /// Reads through a cache of ranges, except for files that are no larger than a request for a footer.
     #[doc(hidden)]
     pub fn with_cache(self, cached: Option<CachedRanges>) -> Self {
         Self { cached, ..self }
     }
 
+    /// Announces a file. Once any file is opened, the announced ones are read ahead in this order.
+    #[doc(hidden)]
+    pub fn expect(&self, location: &str, size: u64) {
+        if self.is_remote() {
+            self.ahead.expect(location, size);
+        }
+    }
+
+    /// Frees what was read ahead of a file that will not be opened after all.
+    pub(super) fn skip(&self, location: &str) {
+        self.ahead.take(location);
+    }
+
     pub(crate) fn open(&self, location: &str, size: u64) -> Result<TableFileReader> {
-        let input = self.file_io.new_input(location)?;
-        Ok(TableFileReader {
-            input: Arc::new(input),
-            reader: None,
-            content: self.small.take(location),
-            cached: self.cached.clone(),
-            size,
-            io: self.io.clone(),
-            file_index: None,
-            cursor: None,
-        })
+        let file = Arc::new(ImmutableFile::new(&self.store, location, size)?);
+        let (tail, requested) = match self.ahead.take(location) {
+            Some(HeldTail::Kept(tail)) => (tail, None),
+            Some(HeldTail::Requested(fetch)) => (Bytes::new(), Some(fetch)),
+            None => (Bytes::new(), None),
+        };
+        self.ahead.advance(
+            |size| self.tail_bytes(size),
+            |location, size| match ImmutableFile::new(&self.store, location, size) {
+                Ok(file) => self.fetch_tail(Arc::new(file)),
+                Err(error) => AbortOnDropHandle::new(self.io.spawn(std::future::ready(Err(error)))),
+            },
+        );
+        Ok(TableFileReader { files: self.clone(), file, tail, requested, file_index: None, cursor: None })
     }
 
     /// Reads the footer of a file whose rows may be read next.
-    pub(super) async fn footer(&self, location: &str, size: u64) -> Result<Arc<ParquetMetaData>> {
+    #[doc(hidden)]
+    pub async fn footer(&self, location: &str, size: u64) -> Result<Arc<ParquetMetaData>> {
         let mut reader = self.open(location, size)?;
         let footer = reader.get_metadata(None).await.map_err(|e| from_datafusion(&e.into()))?;
-        if let Some(content) = &reader.content {
-            self.small.keep(location, content);
-        }
+        self.ahead.keep(location, reader.tail_to_keep(&footer));
         Ok(footer)
+    }
+
+    fn tail_bytes(&self, size: u64) -> u64 {
+        // The cache of ranges keeps the few columns that a refresh reads, for far more files than fit in memory.
+        let is_whole = size <= SMALL_FILE_BYTES && self.is_remote() && self.cached.is_none();
+        if is_whole { size } else { size.min(FOOTER_BYTES as u64) }
+    }
+
+    /// Returns `None` if this statement does not share the file's tail.
+    fn cache_key(&self, file: &ImmutableFile) -> Option<String> {
+        let needed = if file.size() <= SMALL_FILE_BYTES { Reuse::SmallFiles } else { Reuse::Footers };
+        if self.reuse < needed || !self.is_remote() {
+            return None;
+        }
+        Some(format!("{} {}", metadata_cache::key(&self.file_io, file.uri()), file.size()))
+    }
+
+    fn fetch_tail(&self, file: Arc<ImmutableFile>) -> Fetch {
+        let (tails, key) = (self.tails.clone(), self.cache_key(&file));
+        let range = file.size() - self.tail_bytes(file.size())..file.size();
+        let read = self.read_range(file, range);
+        AbortOnDropHandle::new(self.io.spawn(async move {
+            if let Some(key) = key
+                && let Some(tail) = tails.get(&key).await
+            {
+                return Ok(tail);
+            }
+            read.await
+        }))
+    }
+
+    fn read_range(&self, file: Arc<ImmutableFile>, range: Range<u64>) -> BoxFuture<'static, Result<Bytes>> {
+        let cached = self.cached.clone().filter(|_| file.size() > FOOTER_BYTES as u64);
+        Box::pin(async move {
+            let read = file.read(range.clone());
+            let bytes = match cached {
+                Some(cached) => cached.get_or_read(file.uri(), range, read).await,
+                None => read.await,
+            };
+            bytes.map_err(|error| read_error(file.uri(), error))
+        })
     }
 
     /// Runs a read on the I/O runtime.
@@ -90,75 +216,75 @@ impl ParquetFiles {
 
 /// Reads ranges of one file.
 pub struct TableFileReader {
-    input: Arc<iceberg::io::InputFile>,
-    reader: Option<Arc<dyn FileRead>>,
-    /// The whole file, if the request for its footer would cover it anyway.
-    content: Option<Bytes>,
-    cached: Option<CachedRanges>,
-    size: u64,
-    io: Handle,
+    files: ParquetFiles,
+    file: Arc<ImmutableFile>,
+    /// Empty until it is fetched.
+    tail: Bytes,
+    /// Set if the tail is being read ahead.
+    requested: Option<Fetch>,
     /// The file's index in its scan, if it should be recorded in the metadata.
     file_index: Option<usize>,
     cursor: Option<ScanCursor>,
 }
 
 impl TableFileReader {
-    async fn read(&mut self, ranges: Vec<Range<u64>>) -> parquet::errors::Result<Vec<Bytes>> {
-        if self.size <= FOOTER_BYTES as u64 && self.content.is_none() && self.reader.is_none() {
-            let input = Arc::clone(&self.input);
-            let content = self.on_io(async move { input.read().await }).await?;
-            self.content = Some(content).filter(|content| content.len() as u64 == self.size);
-        }
-        // Ranged reads report a file that is shorter than its manifest or footer states.
-        if let Some(content) = &self.content
-            && ranges.iter().all(|range| range.start <= range.end && range.end <= content.len() as u64)
-        {
-            return Ok(ranges
-                .iter()
-                .map(|range| content.slice(range.start as usize..range.end as usize))
-                .collect());
-        }
-        let (input, reader) = (Arc::clone(&self.input), self.reader.clone());
-        let cached = self.cached.clone();
-        let task = self.on_io(async move {
-            let reader = match reader {
-                Some(reader) => reader,
-                None => Arc::from(input.reader().await?),
-            };
-            let reads = ranges.into_iter().map(|range| {
-                let reader = Arc::clone(&reader);
-                let cached = cached.clone();
-                let input = Arc::clone(&input);
-                async move {
-                    let read = reader.read(range.clone());
-                    match cached {
-                        Some(cached) => cached.get_or_read(input.location(), range, read).await,
-                        None => read.await,
-                    }
-                }
-            });
-            let bytes = futures::future::try_join_all(reads).await?;
-            Ok::<_, iceberg::Error>((reader, bytes))
-        });
-        let (reader, bytes) = task.await?;
-        self.reader = Some(reader);
-        Ok(bytes)
+    fn tail_start(&self) -> u64 {
+        self.file.size().saturating_sub(self.tail.len() as u64)
     }
 
-    async fn on_io<T: Send + 'static>(
-        &self,
-        read: impl Future<Output = iceberg::Result<T>> + Send + 'static,
-    ) -> parquet::errors::Result<T> {
-        let result =
-            self.io.spawn(read).await.map_err(|e| parquet::errors::ParquetError::External(Box::new(e)))?;
-        result.map_err(|e| parquet::errors::ParquetError::External(Box::new(read_error(&self.input, e))))
+    async fn load_tail(&mut self) -> ParquetResult<()> {
+        if self.tail.is_empty() {
+            let fetch =
+                self.requested.take().unwrap_or_else(|| self.files.fetch_tail(Arc::clone(&self.file)));
+            self.tail = fetch.await.map_err(external)?.map_err(external)?;
+        }
+        Ok(())
+    }
+
+    /// All of a small file, and otherwise only the footer and the page indexes.
+    fn tail_to_keep(&self, footer: &ParquetMetaData) -> &[u8] {
+        if self.tail_start() == 0 {
+            return &self.tail;
+        }
+        let end = self.tail.last_chunk::<FOOTER_SIZE>().and_then(|end| FooterTail::try_new(end).ok());
+        let footer_bytes = end.map_or(0, |end| end.metadata_length()) + FOOTER_SIZE;
+        let chunks = footer.row_groups().iter().flat_map(|group| group.columns());
+        let indexes = chunks.flat_map(|chunk| [chunk.column_index_offset(), chunk.offset_index_offset()]);
+        let distances =
+            indexes.flatten().map(|offset| self.file.size().saturating_sub(offset.unsigned_abs()));
+        let bytes = distances.fold(footer_bytes as u64, u64::max);
+        &self.tail[self.tail.len().saturating_sub(bytes as usize)..]
+    }
+
+    async fn read(&mut self, ranges: Vec<Range<u64>>) -> ParquetResult<Vec<Bytes>> {
+        if self.file.size() <= FOOTER_BYTES as u64 {
+            self.load_tail().await?;
+        }
+        let start = self.tail_start();
+        // Ranged reads report a range that ends after the file.
+        let is_in_tail = |range: &Range<u64>| {
+            start <= range.start && range.start <= range.end && range.end <= self.file.size()
+        };
+        if ranges.iter().all(is_in_tail) {
+            let slice = |range: Range<u64>| {
+                self.tail.slice((range.start - start) as usize..(range.end - start) as usize)
+            };
+            return Ok(ranges.into_iter().map(slice).collect());
+        }
+        let reads = ranges.into_iter().map(|range| self.files.read_range(Arc::clone(&self.file), range));
+        let reads = futures::future::try_join_all(reads);
+        self.files.on_io(reads).await.map_err(external)
     }
 }
 
-fn read_error(input: &iceberg::io::InputFile, error: iceberg::Error) -> Error {
-    let error = from_iceberg(error).context(format!("reading '{}'", input.location()));
+fn external(error: impl std::error::Error + Send + Sync + 'static) -> ParquetError {
+    ParquetError::External(Box::new(error))
+}
+
+fn read_error(location: &str, error: Error) -> Error {
+    let error = error.context(format!("reading '{location}'"));
     match error.kind() {
-        stevedore_types::ErrorKind::NotFound => error.hint(
+        ErrorKind::NotFound => error.hint(
             "another program may have deleted it: restore it or, for a data file in the built-in catalog, \
              give up its rows with ALTER TABLE … DROP MISSING FILES and recreate any stream that still needs them",
         ),
@@ -167,16 +293,13 @@ fn read_error(input: &iceberg::io::InputFile, error: iceberg::Error) -> Error {
 }
 
 impl AsyncFileReader for TableFileReader {
-    fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, parquet::errors::Result<Bytes>> {
+    fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, ParquetResult<Bytes>> {
         async move { Ok(self.read(vec![range]).await?.pop().unwrap_or_default()) }.boxed()
     }
 
-    fn get_byte_ranges(
-        &mut self,
-        ranges: Vec<Range<u64>>,
-    ) -> BoxFuture<'_, parquet::errors::Result<Vec<Bytes>>> {
+    fn get_byte_ranges(&mut self, ranges: Vec<Range<u64>>) -> BoxFuture<'_, ParquetResult<Vec<Bytes>>> {
         async move {
-            if self.cached.is_some() {
+            if self.files.cached.is_some() {
                 // Separate column chunks also serve the scans that select other columns with them.
                 return self.read(ranges).await;
             }
@@ -207,18 +330,23 @@ impl AsyncFileReader for TableFileReader {
     fn get_metadata<'a>(
         &'a mut self,
         options: Option<&'a ArrowReaderOptions>,
-    ) -> BoxFuture<'a, parquet::errors::Result<Arc<ParquetMetaData>>> {
+    ) -> BoxFuture<'a, ParquetResult<Arc<ParquetMetaData>>> {
         async move {
             let column = options.map_or(PageIndexPolicy::Skip, ArrowReaderOptions::column_index_policy);
             let offset = options.map_or(PageIndexPolicy::Skip, ArrowReaderOptions::offset_index_policy);
-            let (size, file_index) = (self.size, self.file_index);
+            self.load_tail().await?;
+            let (size, file_index) = (self.file.size(), self.file_index);
             let metadata = ParquetMetaDataReader::new()
                 .with_column_index_policy(column)
                 .with_offset_index_policy(offset)
-                .with_prefetch_hint(Some(FOOTER_BYTES))
-                .load_and_finish(FooterReader(self), size)
+                .with_prefetch_hint(Some(self.tail.len()))
+                .load_and_finish(FooterReader(&mut *self), size)
                 .await?;
             let metadata = unlisted_columns::restore(metadata)?;
+            // Only now, so that a damaged footer is never cached.
+            if let Some(key) = self.files.cache_key(&self.file) {
+                self.files.tails.insert(key, self.tail_to_keep(&metadata)).await;
+            }
             Ok(Arc::new(match file_index {
                 Some(file_index) => with_file_index(metadata, file_index),
                 None => metadata,
@@ -231,13 +359,22 @@ impl AsyncFileReader for TableFileReader {
 struct FooterReader<'a>(&'a mut TableFileReader);
 
 impl MetadataFetch for FooterReader<'_> {
-    fn fetch(&mut self, range: Range<u64>) -> BoxFuture<'_, parquet::errors::Result<Bytes>> {
-        if range.end.saturating_sub(range.start) <= MAX_FOOTER_BYTES {
-            return self.0.get_bytes(range);
+    fn fetch(&mut self, range: Range<u64>) -> BoxFuture<'_, ParquetResult<Bytes>> {
+        let reader = &mut *self.0;
+        async move {
+            if range.end.saturating_sub(range.start) > MAX_FOOTER_BYTES {
+                let (file, limit) = (reader.file.uri(), MAX_FOOTER_BYTES >> 20);
+                return Err(external(Error::bad_data(format!("the footer of '{file}' exceeds {limit} MiB"))));
+            }
+            let start = reader.tail_start();
+            if range.start < start && start <= range.end {
+                // The tail grows to the whole footer, so that it can be cached.
+                let missing = reader.get_bytes(range.start..start).await?;
+                reader.tail = [&missing[..], &reader.tail[..]].concat().into();
+            }
+            reader.get_bytes(range).await
         }
-        let (file, limit) = (self.0.input.location(), MAX_FOOTER_BYTES >> 20);
-        let error = Error::bad_data(format!("the footer of '{file}' exceeds {limit} MiB"));
-        std::future::ready(Err(parquet::errors::ParquetError::External(Box::new(error)))).boxed()
+        .boxed()
     }
 }
 
@@ -310,14 +447,60 @@ impl ParquetFileReaderFactory for ReaderFactory {
         let mut reader = self.files.open(location, file.object_meta.size).map_err(to_datafusion)?;
         reader.file_index = file_index.filter(|_| self.names_files);
         let part = file.range.map(|part| part.start.unsigned_abs()..part.end.unsigned_abs());
-        reader.cursor = Some(self.progress.begin(part.unwrap_or(0..reader.size)));
+        reader.cursor = Some(self.progress.begin(part.unwrap_or(0..file.object_meta.size)));
         Ok(Box::new(reader))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use arrow::array::{ArrayRef, Int64Array, RecordBatch};
+    use parquet::arrow::ArrowWriter;
+    use parquet::file::properties::WriterProperties;
+    use stevedore_storage::table_scope::TableScope;
+
     use super::*;
+
+    /// Eight bytes for each row.
+    fn parquet(rows: i64, group_rows: usize) -> Bytes {
+        let values: ArrayRef = Arc::new(Int64Array::from_iter_values(0..rows));
+        let batch = RecordBatch::try_from_iter([("n", values)]).unwrap();
+        let properties = WriterProperties::builder()
+            .set_dictionary_enabled(false)
+            .set_max_row_group_row_count(Some(group_rows));
+        let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), Some(properties.build())).unwrap();
+        writer.write(&batch).unwrap();
+        writer.into_inner().unwrap().into()
+    }
+
+    #[tokio::test]
+    async fn a_later_statement_reuses_only_what_it_may() {
+        for (rows, group_rows, needed) in [
+            (100, 100, Reuse::SmallFiles),
+            (100_000, 100_000, Reuse::SmallFiles),
+            (200_000, 200_000, Reuse::Footers),
+            // The footer exceeds the first request.
+            (200_000, 100, Reuse::Footers),
+        ] {
+            let (store, memory) = (Store::in_memory(), TailMemory::new(256 << 20));
+            let content = parquet(rows, group_rows);
+            let (location, size) = (store.uri("a"), content.len() as u64);
+            let statement =
+                |store: Store, reuse| ParquetFiles::new(store, Handle::current(), &memory).with_reuse(reuse);
+            store.put("a", content).await.unwrap();
+            statement(store.clone(), Reuse::SmallFiles).footer(&location, size).await.unwrap();
+            store.delete("a").await.unwrap();
+            for reuse in [Reuse::Nothing, Reuse::Footers, Reuse::SmallFiles] {
+                let footer = statement(store.clone(), reuse).footer(&location, size).await;
+                let found = footer.ok().map(|footer| footer.file_metadata().num_rows());
+                assert_eq!(found, (reuse >= needed).then_some(rows), "{rows} rows, {reuse:?}");
+            }
+            let other_table = statement(store.confined(TableScope::default()), Reuse::SmallFiles);
+            assert!(other_table.footer(&location, size).await.is_err());
+        }
+    }
 
     #[test]
     fn ranges_that_almost_touch_are_one_request() {

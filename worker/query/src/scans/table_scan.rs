@@ -28,7 +28,6 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::union::UnionExec;
-use iceberg::io::FileIO;
 use iceberg::spec::{
     DataFile, NestedField, NestedFieldRef, PrimitiveType, SnapshotRef, TableMetadata, Transform, Type,
 };
@@ -44,7 +43,6 @@ use stevedore_iceberg::{encryption, row_lineage, row_source};
 use stevedore_proto::v1::TableScan;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
-use tokio::runtime::Handle;
 
 use super::converted::{self, TypeChange};
 use super::deletes::{self, Applicable, EqualityDeleteExec, KeySet};
@@ -58,7 +56,7 @@ use super::scan::{PACKED, Scan, ScanResult, estimated_size, scan_of};
 use super::selected_rows::{SelectedRows, SelectingSource};
 use super::source_filter::SourceFilter;
 use super::stored_fields::Names;
-use super::table_files::{FOOTER_BYTES, ParquetFiles, ReaderFactory, TableFileReader};
+use super::table_files::{FOOTER_BYTES, ParquetFiles, ReaderFactory, Reuse, TableFileReader};
 use super::{extremes, literals, pruning};
 use crate::planning::optimizer::has_full_scans;
 use crate::planning::spelling::planned_names;
@@ -106,15 +104,14 @@ impl IcebergTable {
     /// # Errors
     /// Fails if the metadata cannot be read, the snapshot no longer exists, or a column has an unsupported type.
     pub(crate) async fn open(
-        file_io: FileIO,
+        files: ParquetFiles,
         scan: &TableScan,
         cache: Arc<MetadataReader>,
-        io: Handle,
     ) -> Result<Self> {
         let snapshot_id = scan.snapshot_id;
         let history = if snapshot_id == 0 { History::Current } else { History::Whole };
         let metadata = match scan.metadata_json.as_str() {
-            "" => cache.table(&file_io, &scan.metadata_location, history).await?,
+            "" => cache.table(&files.file_io, &scan.metadata_location, history).await?,
             json => serde_json::from_str(json)
                 .map(Arc::new)
                 .map_err(|e| Error::internal(format!("the metadata of a table scan is invalid: {e}")))?,
@@ -166,7 +163,7 @@ impl IcebergTable {
             Err(error) => Names::Damaged(error),
         };
         Ok(Self {
-            files: ParquetFiles { file_io, io, small: Arc::default(), cached: None },
+            files,
             metadata,
             contents: snapshot.map_or(Contents::Nothing, Contents::Snapshot),
             columns,
@@ -251,8 +248,9 @@ impl IcebergTable {
         self.stored.fields().len() - 1
     }
 
-    pub(super) fn read_through(&mut self, files: ParquetFiles) {
-        self.files = files;
+    #[doc(hidden)]
+    pub fn with_reuse(self, reuse: Reuse) -> Self {
+        Self { files: self.files.with_reuse(reuse), ..self }
     }
 
     #[doc(hidden)]
@@ -489,6 +487,8 @@ impl IcebergTable {
         let mut data = self.prune(state, filters, self.share(all.data));
         if state.config().target_partitions() == 1 {
             data.sort_by_key(|file| file.sequence);
+        } else {
+            data.sort_by_key(|file| std::cmp::Reverse(file.entry.file_size_in_bytes()));
         }
         tracing::debug!(files = total, read = data.len(), "planned a table scan");
 
@@ -505,6 +505,13 @@ impl IcebergTable {
         let pushdown = Pushdown { condition: self.condition(state, filters), limit };
         let mut plans = Vec::new();
         for files in groups.into_values() {
+            // Under a limit, the first file may be enough.
+            if limit.is_none() {
+                for (file, applicable) in &files {
+                    let (location, size) = (file.entry.file_path(), file.entry.file_size_in_bytes());
+                    self.expect(location, size, applicable.selected.as_deref());
+                }
+            }
             let data_files = files.iter().map(|(file, _)| file.entry.data_file());
             let readers =
                 useful_readers(data_files.map(|file| (file.file_size_in_bytes(), file.split_offsets())));
@@ -521,6 +528,14 @@ impl IcebergTable {
             return Ok(Arc::new(EmptyExec::new(Arc::new(self.schema.project(&wanted)?))));
         }
         UnionExec::try_new(plans).map_err(|e| from_datafusion(&e))
+    }
+
+    /// Announces that a data file will be scanned.
+    pub(super) fn expect(&self, location: &str, size: u64, selected: Option<&SelectedRows>) {
+        self.files.expect(location, size);
+        if let Some(delete) = selected.and_then(SelectedRows::unread_delete_file) {
+            self.files.expect(delete.entry.file_path(), delete.entry.file_size_in_bytes());
+        }
     }
 
     /// Scans files that share the same equality deletes. Reads the requested columns, then the key columns.
@@ -769,13 +784,12 @@ fn hidden(name: &str) -> String {
     format!("\u{0}{name}")
 }
 
-/// Spreads files over at most `partitions` groups of similar size. A single group keeps the given order. DataFusion splits
+/// Spreads files over at most `partitions` groups, which have similar sizes if the largest files come first. DataFusion splits
 /// large files further at row group boundaries.
-fn spread(mut files: Vec<PartitionedFile>, partitions: usize) -> Vec<FileGroup> {
+fn spread(files: Vec<PartitionedFile>, partitions: usize) -> Vec<FileGroup> {
     if partitions <= 1 {
         return vec![FileGroup::new(files)];
     }
-    files.sort_by_key(|file| std::cmp::Reverse(file.object_meta.size));
     let count = partitions.clamp(1, files.len().max(1));
     let mut groups: Vec<(u64, Vec<PartitionedFile>)> = vec![(0, Vec::new()); count];
     for file in files {

@@ -109,7 +109,7 @@ impl SliceRunner {
         mode: DeleteFiles,
         sink: &mut dyn BatchSink,
     ) -> Result<()> {
-        let table = self.engine.table(&changes.scan).await?;
+        let table = changes.table()?.clone();
         let chosen = files_getting_deletes(changes, mode, &table.metadata());
         let mut reads = Vec::new();
         for (index, rows) in std::mem::take(&mut changes.marks) {
@@ -138,7 +138,7 @@ impl SliceRunner {
         if changes.purpose != Purpose::ConvertColumns {
             return Ok(Checks::default());
         }
-        let old = self.engine.table(&changes.scan).await?.metadata();
+        let old = changes.table()?.metadata();
         let mut checks = checks::applicable(&target.properties, table)?;
         checks.retain(|check| {
             check.columns.iter().any(|column| old.current_schema().field_by_id(column.id).is_none())
@@ -147,8 +147,7 @@ impl SliceRunner {
     }
 
     /// For each column, the format of the strings that ALTER TABLE converts.
-    async fn formats_of_converted(
-        &self,
+    fn formats_of_converted(
         changes: &RowChanges,
         target: &TableTarget,
         table: &TableSchema,
@@ -156,7 +155,7 @@ impl SliceRunner {
         if changes.purpose != Purpose::ConvertColumns {
             return Ok(Vec::new());
         }
-        let old = self.engine.table(&changes.scan).await?.metadata();
+        let old = changes.table()?.metadata();
         let format = |column: &Column| {
             let is_converted = old.current_schema().field_by_id(column.id).is_none();
             let json = target.properties.get(&format_property(column.id)).filter(|_| is_converted);
@@ -176,7 +175,7 @@ impl SliceRunner {
     ) -> Result<RowChanges, SliceFailure> {
         let target = spec.target.as_ref().ok_or_else(|| missing("the target table"))?;
         let checks = self.checks_of_converted(&changes, target, table).await?;
-        let formats = self.formats_of_converted(&changes, target, table).await?;
+        let formats = Self::formats_of_converted(&changes, target, table)?;
         let files = changes.to_copy();
         if files.is_empty() {
             return Ok(changes);
@@ -193,9 +192,9 @@ impl SliceRunner {
             traceparent: spec.traceparent.clone(),
             ..QuerySpec::default()
         };
-        let mut planned = self.engine.plan_on(&copy, changes.store.clone()).await?;
+        let mut planned = self.engine.plan_on(&copy, Some(changes.table()?.parquet_files())).await?;
         if changes.purpose == Purpose::Compact {
-            let metadata = self.engine.table(&changes.scan).await?.metadata();
+            let metadata = changes.table()?.metadata();
             planned = planned.sorted_by(|rows| sort_order::keys(&metadata, rows))?;
             if let Some(order_id) = sort_order::id(&metadata) {
                 sink.declare_sorted(order_id);

@@ -11,8 +11,8 @@ use stevedore_compute::error::from_datafusion;
 use stevedore_files::write::BatchSink;
 use stevedore_proto::v1::TableScan;
 use stevedore_query::scans::row_set::RowSet;
-use stevedore_query::scans::table_files::ParquetFiles;
-use stevedore_query::scans::table_scan::DataFileInfo;
+use stevedore_query::scans::table_files::Reuse;
+use stevedore_query::scans::table_scan::{DataFileInfo, IcebergTable};
 use stevedore_types::row_action::RowAction;
 use stevedore_types::{Error, Result};
 
@@ -44,25 +44,26 @@ pub(super) struct RowChanges {
     pub(super) done: Mutated,
     /// Set if the new files store the sources of their rows.
     pub(super) sources: Option<SourceTranslator>,
-    /// Holds the small files whose footers `sources` has read.
-    pub(super) store: Option<ParquetFiles>,
+    /// The table of `scan`. It holds the small files whose footers `sources` has read.
+    table: Option<IcebergTable>,
 }
 
 impl SliceRunner {
     /// Starts to change the files of a numbered scan. [`Self::finish_changes`] must get the same sink.
-    pub(super) async fn row_changes(&self, scan: &TableScan, sink: &mut dyn BatchSink) -> Result<RowChanges> {
-        let scanned = self.engine.table(scan).await?;
+    pub(super) async fn row_changes(
+        &self,
+        scan: &TableScan,
+        reuse: Reuse,
+        sink: &mut dyn BatchSink,
+    ) -> Result<RowChanges> {
+        let scanned = self.engine.table(scan).await?.with_reuse(reuse);
         let files = scanned.file_list().await?;
         let sources = sink.sources().map(|registry| {
             let memory = self.engine.reservation("sources of rewritten rows");
             SourceTranslator::new(scanned.parquet_files(), files.clone(), Arc::clone(registry), memory)
         });
         let memory = self.engine.reservation("rows that a statement changes");
-        Ok(RowChanges {
-            sources,
-            store: Some(scanned.parquet_files()),
-            ..RowChanges::new(scan.clone(), files, memory)
-        })
+        Ok(RowChanges { sources, table: Some(scanned), ..RowChanges::new(scan.clone(), files, memory) })
     }
 }
 
@@ -79,8 +80,12 @@ impl RowChanges {
             memory,
             done,
             sources: None,
-            store: None,
+            table: None,
         }
+    }
+
+    pub(super) fn table(&self) -> Result<&IcebergTable> {
+        self.table.as_ref().ok_or_else(|| missing("the table to modify"))
     }
 
     /// Records the changes in a batch. Returns two masks: rows that carry new values (updates and inserts), and inserts.

@@ -81,6 +81,7 @@ impl SourceTranslator {
         let is_unread = |index: &usize| matches!(self.translations.get(*index), Some(None));
         let read = |index: usize| {
             let (store, file) = &self.files[index];
+            store.expect(&file.location, file.bytes);
             read_segments(store.clone(), file.location.clone(), file.bytes)
                 .map_ok(move |segments| (index, segments))
         };

@@ -38,8 +38,9 @@ use std::sync::Arc;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::BoxFuture;
 use stevedore_files::range_cache::CachedRanges;
-use stevedore_proto::v1::{KeyedMode, KeyedWork, QuerySpec};
+use stevedore_proto::v1::{KeyedMode, KeyedWork, QuerySpec, TableScan};
 use stevedore_query::scans::positions::Positions;
+use stevedore_query::scans::table_files::Reuse;
 use stevedore_types::Result;
 use stevedore_types::plan_options::PlanOptions;
 
@@ -79,7 +80,7 @@ struct Keyed<'a> {
     changes: Arc<Table>,
     target: Arc<Table>,
     share: Share,
-    /// Set only for an incremental refresh. Rebuilds and VERIFY must notice lost or damaged files.
+    /// Set only for an incremental refresh.
     key_cache: Option<CachedRanges>,
     pass_memory: MemoryReservation,
     /// For the positions that outlast a pass.
@@ -90,16 +91,26 @@ pub(super) fn keeps_lineage(query: &QuerySpec) -> Result<bool> {
     Ok(PlanOptions::from_settings(&query.settings)?.keeps_row_lineage)
 }
 
+/// Successive refreshes read the same small files. Rebuilds and VERIFY must notice lost or damaged files.
+pub(super) fn reuse_for(work: &KeyedWork) -> Reuse {
+    if work.mode() == KeyedMode::Apply { Reuse::SmallFiles } else { Reuse::Nothing }
+}
+
+fn work_of(query: &QuerySpec) -> Result<&KeyedWork> {
+    query.keyed.as_ref().ok_or_else(|| missing("the definition of the keyed table"))
+}
+
 impl SliceRunner {
-    /// Writes the new rows, and adds the old ones to `changes`. Boxed to save compile time.
+    /// Writes the new rows, and returns the old ones in the `target`. Boxed to save compile time.
     pub(super) fn change_by_key<'a>(
         &'a self,
         query: &'a QuerySpec,
-        changes: RowChanges,
+        target: &'a TableScan,
         output: Output<'a>,
     ) -> BoxFuture<'a, Result<RowChanges>> {
         Box::pin(async move {
-            let keyed = Keyed::open(self, query).await?;
+            let changes = self.row_changes(target, reuse_for(work_of(query)?), &mut *output.sink);
+            let (changes, keyed) = futures::try_join!(changes, Keyed::open(self, query))?;
             match keyed.work.mode() {
                 KeyedMode::Apply => keyed.apply_with_cache(changes, output).await,
                 KeyedMode::Rebuild => keyed.rebuild(changes, output).await,
@@ -112,10 +123,10 @@ impl SliceRunner {
 
 impl<'a> Keyed<'a> {
     async fn open(runner: &'a SliceRunner, query: &'a QuerySpec) -> Result<Self> {
-        let work = query.keyed.as_ref().ok_or_else(|| missing("the definition of the keyed table"))?;
+        let work = work_of(query)?;
         let (mut changes, target) = futures::try_join!(
-            Table::open(runner, query, &work.changes),
-            Table::open(runner, query, &work.target)
+            Table::open(runner, query, work, &work.changes),
+            Table::open(runner, query, work, &work.target)
         )?;
         let scan = scan_of(query, &work.target)?;
         let rules = Rules::bind(work, &changes.table.metadata(), &changes.schema)?;

@@ -4,17 +4,20 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use datafusion::logical_expr::Expr;
+use futures::future::try_join_all;
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
-use stevedore_proto::v1::{QuerySpec, Relation, TableScan, relation};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use stevedore_iceberg::table_file::TableFile;
+use stevedore_proto::v1::{KeyedWork, QuerySpec, Relation, TableScan, relation};
 use stevedore_query::scans::origins::Origins;
 use stevedore_query::scans::positions::ScanScope;
-use stevedore_query::scans::table_files::ParquetFiles;
+use stevedore_query::scans::source_columns::CONCURRENT_FOOTERS;
+use stevedore_query::scans::table_files::{ParquetFiles, Reuse};
 use stevedore_query::scans::table_scan::{DataFileInfo, IcebergTable};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Result, quote};
 
-use super::Keyed;
+use super::{Keyed, reuse_for};
 use crate::slice::{SliceRunner, missing};
 
 pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
@@ -43,17 +46,54 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) async fn open(runner: &SliceRunner, query: &QuerySpec, name: &str) -> Result<Self> {
+    pub(super) async fn open(
+        runner: &SliceRunner,
+        query: &QuerySpec,
+        work: &KeyedWork,
+        name: &str,
+    ) -> Result<Self> {
         let scan = scan_of(query, name)?.clone();
-        let scan =
+        let mut scan =
             TableScan { numbered: true, part: 0, parts: 1, current_columns: true, order_names: true, ..scan };
-        let table = runner.engine.table(&scan).await?;
-        Ok(Self {
+        if name == work.changes
+            && let Ok(Relation { relation: Some(relation::Relation::Stream(stream)), .. }) =
+                relation_of(query, &work.stream)
+        {
+            // This is the current snapshot. Naming it caches the metadata with the history that the stream needs.
+            scan.snapshot_id = stream.to_snapshot;
+        }
+        let reuse = reuse_for(work);
+        let table = runner.engine.table(&scan).await?.with_reuse(reuse);
+        let table = Self {
             relation: Relation { name: name.to_owned(), relation: Some(relation::Relation::Table(scan)) },
             schema: TableSchema::from_metadata(&table.metadata())?,
             files: table.file_list().await?,
             table,
-        })
+        };
+        if reuse == Reuse::SmallFiles && table.table.parquet_files().is_remote() {
+            table.cache_newest_files().await;
+        }
+        Ok(table)
+    }
+
+    /// Some of the data and delete files of the last commit.
+    fn newest_files(&self) -> Vec<&TableFile> {
+        let all = self.files.iter().flat_map(|file| file.deletes.iter().chain([&file.file]));
+        let newest = all.clone().map(|file| file.sequence).max();
+        all.filter(|file| Some(file.sequence) == newest).take(CONCURRENT_FOOTERS).collect()
+    }
+
+    /// Fetches the newest files together. The scans of a refresh would miss them in the cache one after another.
+    async fn cache_newest_files(&self) {
+        let store = self.table.parquet_files();
+        let mut reads = Vec::new();
+        for file in self.newest_files() {
+            reads.push(store.footer(file.entry.file_path(), file.entry.file_size_in_bytes()).boxed());
+        }
+        // A scan reports the error if it needs the file.
+        if let Err(error) = try_join_all(reads).await {
+            tracing::debug!(%error, "the newest files of a table were not cached");
+        }
     }
 
     /// The column that a scan selects by this name.
@@ -94,9 +134,9 @@ impl Keyed<'_> {
         list: Vec<String>,
         scope: ScanScope,
     ) -> Result<(Batches, Arc<Origins>)> {
-        let is_remote = !table.table.metadata().location().starts_with("file:");
-        let cache = self.key_cache.clone().filter(|_| is_remote);
-        self.read_files(table.table.parquet_files().with_cache(cache), table, list, scope).await
+        let files = table.table.parquet_files();
+        let cache = self.key_cache.clone().filter(|_| files.is_remote());
+        self.read_files(files.with_cache(cache), table, list, scope).await
     }
 
     async fn read_files(
@@ -121,7 +161,8 @@ impl Keyed<'_> {
             scan.order_names = true;
         }
         let query = self.select(&stream, self.rules.select_streamed());
-        Ok(self.runner.engine.query(&query).await?.boxed())
+        let planned = self.runner.engine.plan_on(&query, Some(self.changes.table.parquet_files())).await?;
+        Ok(self.runner.engine.execute(planned).await?.boxed())
     }
 
     fn select(&self, relation: &Relation, list: Vec<String>) -> QuerySpec {
