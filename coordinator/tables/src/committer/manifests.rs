@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures::future::try_join_all;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::io::FileIO;
@@ -9,7 +11,7 @@ use iceberg::spec::{
     Manifest, ManifestContentType, ManifestFile, ManifestListWriter, ManifestMetadata, Schema, SchemaRef,
     SnapshotRef, TableMetadata, UNASSIGNED_SEQUENCE_NUMBER,
 };
-use stevedore_iceberg::manifest::ManifestWriter;
+use stevedore_iceberg::manifest::{ManifestWriter, read_concurrency};
 use stevedore_iceberg::partitioning;
 use stevedore_iceberg::table_file::{TableFile, has_live_files};
 use stevedore_types::Result;
@@ -20,7 +22,7 @@ use super::{Committer, failed};
 
 /// Files times columns. When parsed, this many statistics take about 10 MB.
 const STATISTICS_PER_MANIFEST: usize = 20_000;
-/// Manifests read concurrently.
+/// Manifest lists read concurrently.
 pub(super) const CONCURRENCY: usize = 8;
 
 /// The maximum number of files in a new manifest, so that scan planning can read manifests in parallel. The limit is lower
@@ -96,8 +98,10 @@ impl Committer {
             let io = io.clone();
             async move { Ok((file, self.read_manifest(&io?, metadata, file).await?)) }
         };
+        let files = Vec::from_iter(files);
+        let concurrency = read_concurrency(files.iter().copied());
         let loads: Vec<_> = files.into_iter().map(load).collect();
-        stream::iter(loads).buffered(CONCURRENCY).boxed()
+        stream::iter(loads).buffered(concurrency).boxed()
     }
 
     /// A manifest writer for a snapshot. `None` means a future snapshot.
@@ -129,11 +133,18 @@ impl Committer {
         snapshot: &NewSnapshot,
     ) -> Result<()> {
         let io = self.files.table(metadata)?;
+        let mut writes = Vec::new();
         for (location, bytes) in &snapshot.unwritten {
-            let write = async { io.new_output(location)?.write(bytes.clone()).await };
-            write.await.map_err(|e| failed("writing a manifest", e))?;
-            self.cache.keep_manifest(&io, location, bytes).await;
+            writes.push(self.write_encoded(&io, location, bytes));
         }
+        try_join_all(writes).await?;
+        Ok(())
+    }
+
+    async fn write_encoded(&self, io: &FileIO, location: &str, bytes: &Bytes) -> Result<()> {
+        let write = async { io.new_output(location)?.write(bytes.clone()).await };
+        write.await.map_err(|e| failed("writing a manifest", e))?;
+        self.cache.keep_manifest(io, location, bytes).await;
         Ok(())
     }
 

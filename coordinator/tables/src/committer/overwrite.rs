@@ -29,7 +29,7 @@ impl Committer {
         let mut change = files.change().clone();
         let added = self.write_added(&base.metadata, &mut snapshot, &files).await?;
         written.extend(added.iter().map(|manifest| manifest.manifest_path.clone()));
-        let mut removal = Removal::new(self, &base.metadata, &snapshot, &mut change);
+        let mut removal = Removal::new(self, &base.metadata, &mut snapshot, &mut change);
         let mut loaded = self.load_manifests(metadata, &live);
         while let Some((file, manifest)) = loaded.try_next().await? {
             removal.replaces(file, &manifest, |_| true).await?;

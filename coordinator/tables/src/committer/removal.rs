@@ -39,7 +39,7 @@ struct OpenManifest {
 pub(super) struct Removal<'a> {
     committer: &'a Committer,
     metadata: &'a TableMetadata,
-    snapshot: &'a NewSnapshot,
+    snapshot: &'a mut NewSnapshot,
     change: &'a mut Change,
     open: Vec<OpenManifest>,
     /// The manifests to take over even if they lose no file.
@@ -52,7 +52,7 @@ impl<'a> Removal<'a> {
     pub(super) fn new(
         committer: &'a Committer,
         metadata: &'a TableMetadata,
-        snapshot: &'a NewSnapshot,
+        snapshot: &'a mut NewSnapshot,
         change: &'a mut Change,
     ) -> Self {
         Self {
@@ -128,7 +128,7 @@ impl<'a> Removal<'a> {
             None => {
                 let writer = self.committer.manifest_writer(
                     self.metadata,
-                    Some(self.snapshot),
+                    Some(&*self.snapshot),
                     &kind.schema,
                     kind.spec_id,
                     kind.content,
@@ -147,10 +147,14 @@ impl<'a> Removal<'a> {
         Ok(())
     }
 
-    /// Returns the replacement manifests.
+    /// Returns the replacement manifests. Those that are not full are left to the snapshot to write, which saves a round trip.
     pub(super) async fn finish(mut self) -> Result<Vec<ManifestFile>> {
-        let writes: Vec<_> = self.open.into_iter().map(|open| write_manifest(open.writer)).collect();
-        self.written.extend(futures::future::try_join_all(writes).await?);
+        let encodings: Vec<_> = self.open.into_iter().map(|open| open.writer.encode()).collect();
+        let encoded = futures::future::try_join_all(encodings).await;
+        for (file, _, bytes) in encoded.map_err(|e| failed("writing a manifest", e))? {
+            self.snapshot.unwritten.push((file.manifest_path.clone(), bytes.into()));
+            self.written.push(file);
+        }
         Ok(self.written)
     }
 }

@@ -79,7 +79,7 @@ impl Committer {
             self.merge_in_background(metadata, &snapshot, &mut live);
             (Vec::new(), live)
         } else {
-            let removal = Removal::new(self, metadata, &snapshot, &mut change);
+            let removal = Removal::new(self, metadata, &mut snapshot, &mut change);
             self.without(metadata, &live, affected, base, removal).await?
         };
         let mut manifests = self.write_added(metadata, &mut snapshot, &files).await?;
