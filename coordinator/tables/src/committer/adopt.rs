@@ -7,10 +7,10 @@ use stevedore_storage::Store;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use super::create::missing_log_properties;
 use super::external::check_supported;
 use super::external_files::is_within;
 use super::external_limits::check_columns;
+use super::metadata_log::missing_log_properties;
 use super::pending::apply_updates;
 use super::sweep::file_name;
 use super::{Committer, METADATA_SUFFIX, Totals, failed, load_record};

@@ -9,6 +9,7 @@ use stevedore_types::schema::{TableSchema, default_property, type_property};
 use stevedore_types::{Error, Result};
 
 use super::layout::{partition_spec, with_cluster_key};
+use super::metadata_log::log_properties;
 use super::pending::build;
 use super::{Committer, failed};
 
@@ -62,22 +63,6 @@ impl Committer {
         self.cache.keep_table(metadata_location.clone(), metadata.clone()).await;
         Ok(Created { metadata, metadata_location, schema })
     }
-}
-
-/// Each commit leaves a metadata file behind. These properties limit how many the metadata log lists; older ones are deleted.
-pub(super) fn log_properties() -> HashMap<String, String> {
-    let properties = [
-        ("write.metadata.delete-after-commit.enabled", "true"),
-        ("write.metadata.previous-versions-max", "10"),
-    ];
-    properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
-}
-
-/// The [`log_properties`] that a table does not set.
-pub(super) fn missing_log_properties(metadata: &TableMetadata) -> HashMap<String, String> {
-    let mut properties = log_properties();
-    properties.retain(|name, _| !metadata.properties().contains_key(name));
-    properties
 }
 
 pub(crate) fn new_metadata(new: &NewTable) -> Result<TableMetadata> {

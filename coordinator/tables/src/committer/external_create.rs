@@ -9,8 +9,8 @@ use stevedore_iceberg::{table_metadata, table_updates};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use super::create::log_properties;
 use super::external::{check_properties, check_supported};
+use super::metadata_log::log_properties;
 use super::{Committer, ExternalCommit, METADATA_SUFFIX, PendingCommit, Prepared, external_limits, failed};
 
 const FIRST_PARTITION_FIELD_ID: i32 = 1000;

@@ -152,7 +152,7 @@ impl Committer {
         now_ms: UnixMillis,
     ) -> Result<PendingCommit> {
         check_writable(metadata)?;
-        let mut properties = super::create::missing_log_properties(metadata);
+        let mut properties = super::metadata_log::missing_log_properties(metadata);
         properties.insert(LAST_EXPIRY.to_owned(), now_ms.to_string());
         let updates = vec![
             TableUpdate::RemoveSnapshots { snapshot_ids: snapshots.to_vec() },

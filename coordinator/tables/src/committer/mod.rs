@@ -42,6 +42,7 @@ pub mod load_record;
 mod lost_sources;
 mod manifests;
 mod merges;
+mod metadata_log;
 mod missing_files;
 pub mod options;
 mod overwrite;
@@ -308,8 +309,14 @@ impl Committer {
     /// Applies `pending` to the metadata at `location`, and writes the result as the next metadata file.
     #[doc(hidden)]
     pub async fn write_version(&self, location: &str, pending: &PendingCommit) -> Result<Prepared> {
-        let built = pending.apply(&*self.load(location).await?, Some(location))?;
-        self.write_next(location, built, pending.totals, pending.written.clone()).await
+        let base = self.load(location).await?;
+        let now_ms =
+            self.cluster.as_ref().map_or(base.last_updated_ms(), |Cluster(replica)| replica.now_ms());
+        let mut pending = pending.clone();
+        // First, so that a limit in the other updates wins.
+        pending.updates.splice(..0, metadata_log::limit_update(&base, now_ms));
+        let built = pending.apply(&base, Some(location))?;
+        self.write_next(location, built, pending.totals, pending.written).await
     }
 
     /// Writes `metadata` as the version after `current_location`.

@@ -620,7 +620,7 @@ async fn small_manifests_are_merged_and_their_files_keep_their_history() {
     assert_eq!(sequences.len(), commits - (manifests.len() - 1));
     assert!(sequences.len() > SMALL_MANIFESTS_MAX);
     assert_eq!(warehouse.planned(&location).await.len(), commits);
-    assert_eq!(metadata.metadata_log().len(), 10);
+    assert_eq!(metadata.metadata_log().len(), commits.min(100));
 }
 
 #[tokio::test]
