@@ -29,6 +29,7 @@ struct State {
     versions: Vec<Object>,
     current: BTreeMap<String, usize>,
     is_versioned: bool,
+    has_kms: bool,
     /// The bytes of GET responses and of PUT requests, by key.
     bytes_read: HashMap<String, u64>,
     bytes_written: HashMap<String, u64>,
@@ -89,6 +90,11 @@ impl MemoryStore {
         self.0.lock().unwrap().is_versioned = true;
     }
 
+    /// From now on, as under SSE-KMS, each new object gets an ETag that looks like an MD5 sum, but says nothing about its content.
+    pub fn enable_kms(&self) {
+        self.0.lock().unwrap().has_kms = true;
+    }
+
     pub(crate) fn routes(&self) -> Router {
         let state = self.0.clone();
         let respond = move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| async move {
@@ -112,7 +118,9 @@ fn decode(text: &str) -> String {
 
 impl State {
     fn put(&mut self, key: &str, content: Bytes) -> usize {
-        let (version, etag) = (self.versions.len(), format!("\"{:x}\"", Md5::digest(&content)));
+        let version = self.versions.len();
+        let hash = if self.has_kms { Md5::digest(version.to_string()) } else { Md5::digest(&content) };
+        let etag = format!("\"{hash:x}\"");
         self.versions.push(Object { content, etag, modified: Utc::now(), is_deleted_by_request: false });
         self.current.insert(key.to_owned(), version);
         version

@@ -5,6 +5,7 @@ mod bad_files;
 mod change_retention;
 mod column_changes;
 mod constraints;
+mod copies;
 mod corrections;
 mod dismissal;
 mod fixes;

@@ -3,7 +3,10 @@
 //! The algorithm is CRC-64/NVME. Values are stored in the ledger, so it must never change. It detects accidental differences,
 //! not forged ones.
 
+use std::ops::Range;
+
 use crc_fast::{CrcAlgorithm, Digest};
+use serde::{Deserialize, Serialize};
 
 const ALGORITHM: CrcAlgorithm = CrcAlgorithm::Crc64Nvme;
 
@@ -36,6 +39,23 @@ impl Checksum {
     /// The checksum of the bytes so far.
     pub fn value(&self) -> u64 {
         self.0.finalize()
+    }
+}
+
+/// The checksum of a whole file, or of the part of it that a load has fetched.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileChecksum {
+    /// Of the bytes in `ranges`, joined.
+    pub value: u64,
+    /// In order, and none touches the next. So they are the same however the file was split among its readers.
+    pub ranges: Vec<Range<u64>>,
+}
+
+impl FileChecksum {
+    /// The ranges of a checksum that covers a whole file.
+    pub fn whole_file(size: u64) -> Vec<Range<u64>> {
+        std::iter::once(0..size).collect()
     }
 }
 

@@ -24,10 +24,11 @@ use stevedore_proto::v1::worker_service_server::WorkerService;
 use stevedore_proto::v1::{coordinator_message, worker_message};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, FileOutcome, FileReport, SliceState, SliceTotals};
-use stevedore_state::ledger::{Checksums, LedgerChange};
+use stevedore_state::ledger::{Checksums, LedgerChange, LoadStep};
 use stevedore_state::warnings::{Finding, Findings};
 use stevedore_state::worker_groups::worker_group;
 use stevedore_status::{diagnosed_error_of, diagnostic_of, error_info, query_notes, status_of};
+use stevedore_types::checksum::{Checksum, FileChecksum};
 use stevedore_types::diagnostic::{Diagnostic, Note, Remedies};
 use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
@@ -298,12 +299,15 @@ impl WorkerSessions {
         };
         let command = command.diagnosed(diagnostics);
         // Proposed in this order, so that the job cannot commit first, and together, so that they share a write to the log.
-        let ((), staged) =
-            futures::join!(self.record_checksums(job, &chunk.files), self.replica.propose_for(command));
+        let ((), (), staged) = futures::join!(
+            self.record_checksums(job, &chunk.files),
+            self.record_partial_checksums(job, &chunk.files),
+            self.replica.propose_for(command)
+        );
         staged.map(|ReportStaged| ())
     }
 
-    /// Losing checksums only means that a new ETag counts as a change.
+    /// Losing checksums means that a new ETag counts as a change, and that the leader reads the files to find copies.
     async fn record_checksums(&self, job: JobId, files: &[v1::FileReport]) {
         let loaded = files.iter().filter(|file| file.outcome() == v1::FileOutcome::Loaded);
         let checksums: Checksums = loaded.filter_map(|file| Some((file.file, file.checksum?))).collect();
@@ -312,6 +316,20 @@ impl WorkerSessions {
         }
         let change = LedgerChange::RecordChecksums(checksums);
         if let Err(error) = self.replica.propose(Command::ChangeLedger { job, change }).await {
+            tracing::debug!(%job, %error, "checksums were not recorded");
+        }
+    }
+
+    async fn record_partial_checksums(&self, job: JobId, files: &[v1::FileReport]) {
+        let partial =
+            files.iter().filter(|file| file.outcome() == v1::FileOutcome::Loaded && !file.fetched.is_empty());
+        let checksums: Vec<_> =
+            partial.map(|file| (FileIndex(file.file), joined_checksum(&file.fetched))).collect();
+        if checksums.is_empty() {
+            return;
+        }
+        let step = LoadStep::RecordPartialChecksums(checksums);
+        if let Err(error) = self.replica.propose(Command::LoadStep { job, step }).await {
             tracing::debug!(%job, %error, "checksums were not recorded");
         }
     }
@@ -344,6 +362,15 @@ impl WorkerSessions {
 async fn send(outbox: &mpsc::Sender<v1::CoordinatorMessage>, message: coordinator_message::Message) {
     // A closed session needs no response.
     let _ = outbox.send(v1::CoordinatorMessage { message: Some(message) }).await;
+}
+
+fn joined_checksum(fetched: &[v1::RangeChecksum]) -> FileChecksum {
+    let mut joined = FileChecksum { value: 0, ranges: Vec::new() };
+    for range in fetched {
+        joined.value = Checksum::combine(joined.value, range.checksum, range.end.saturating_sub(range.start));
+        joined.ranges.push(range.start..range.end);
+    }
+    joined
 }
 
 fn attempt_of(slice: &v1::SliceRef) -> Result<AttemptKey> {

@@ -555,6 +555,16 @@ pub fn filled_by_pipes(table: TableId, generation: u64) -> Key {
 pub fn contents(table: TableId, generation: u64) -> Key {
     ledger_annex(table, generation).u8(b'i')
 }
+/// Takes the place of [`contents`] from feature level 6 on. A file has an entry for each of its digests.
+#[doc(hidden)]
+pub fn digests(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'I')
+}
+/// The checksums that cover only some ranges of their files, by job and file index.
+#[doc(hidden)]
+pub fn partial_checksums(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'C')
+}
 /// The checksums of a job's files, in pages.
 pub fn checksums(table: TableId, generation: u64, job: JobId) -> Key {
     ledger_annex(table, generation).u8(b'c').job(job)

@@ -6,6 +6,7 @@
 //! the backup, unless the table has been truncated since.
 
 use serde::{Deserialize, Serialize};
+use stevedore_types::checksum::FileChecksum;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::{FileVersion, StoreIdentity};
@@ -484,6 +485,19 @@ pub fn put_unread(
 ) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
         Ok(TableLedger::of(&require(view, table)?).put_unread(writes, load.job, &[(load.file, unread)])?)
+    })
+}
+
+#[doc(hidden)]
+pub fn put_partial_checksum(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    table: TableId,
+    load: LoadId,
+    checksum: &FileChecksum,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| {
+        Ok(TableLedger::of(&require(view, table)?).put_partial_checksum(writes, load, checksum)?)
     })
 }
 

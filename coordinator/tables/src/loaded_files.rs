@@ -44,10 +44,13 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
     }
     // The ledger, if any of the job's files may have a mark in it.
     let mut marks = None;
+    // Likewise for partial checksums.
+    let mut partial = None;
     if let Some(ledger) = TableLedger::of_job(job).filter(|_| is_level_3) {
         let mut facts = ledger.facts(view, job.id)?;
         facts.purges |= spec.purge;
         marks = (facts.adoption.is_some() || ledger.has_unread(view)?).then_some(ledger);
+        partial = ledger.has_partial_checksums(view)?.then_some(ledger);
         if facts != JobFacts::default() {
             lines.add(&Line::Facts(facts))?;
         }
@@ -74,9 +77,15 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
             };
             match file.status {
                 FileStatusKind::Loaded | FileStatusKind::PartiallyLoaded => {
+                    let load = LoadId { job: job.id, file: file.file };
+                    if let Some(ledger) = partial
+                        && let Some(checksum) = ledger.partial_checksum(view, load)?
+                    {
+                        lines.add(&Line::PartialChecksum(file.file, checksum))?;
+                    }
                     lines.add(&Line::File(entry))?;
                     if let Some(ledger) = marks {
-                        add_marks(view, ledger, LoadId { job: job.id, file: file.file }, &mut lines)?;
+                        add_marks(view, ledger, load, &mut lines)?;
                     }
                 }
                 FileStatusKind::Failed if records_failures => {

@@ -20,6 +20,8 @@ pub enum Op {
     /// Drops the events that have not been sent yet.
     LoseEvents,
     EnableVersioning,
+    /// Equal files get different ETags.
+    EnableKms,
     /// Applies to the whole history: staged files have titles for HEADER_PATTERN, and local ones are NDJSON with `null` records.
     AddNoise,
     /// Applies to the whole history, which must have no archives: files are read in parts of about two rows.
@@ -134,6 +136,7 @@ impl Op {
                 | Self::Withdraw(_)
                 | Self::LoseEvents
                 | Self::EnableVersioning
+                | Self::EnableKms
                 | Self::AddNoise
                 | Self::SplitFiles
                 | Self::SmallSlices

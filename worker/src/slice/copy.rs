@@ -29,8 +29,8 @@ use stevedore_decode::binding::Contract;
 use stevedore_decode::spec::ExpectedColumns;
 use stevedore_files::infer::first_record_fields;
 use stevedore_files::read::{
-    Checksums, FileEvent, FileRead, JoinedFiles, Joining, ReadOptions, WorkerResources, file_columns,
-    read_files_for,
+    Checksums, FetchedRanges, FileEvent, FileRead, JoinedFiles, Joining, ReadOptions, WorkerResources,
+    file_columns, read_files_hashing,
 };
 use stevedore_files::storage_access::storage_spec;
 use stevedore_files::write::foreign_types;
@@ -44,6 +44,7 @@ use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::splitting::work_factor;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 use stevedore_walk::value_facts::ValueFacts;
 
@@ -79,6 +80,7 @@ pub(super) struct Input {
     /// Compiles transforms for files whose columns differ from those that `transform` expects.
     transforms: Option<Arc<Transforms>>,
     checksums: Checksums,
+    fetched: Option<FetchedRanges>,
     pub(super) on_warning: OnWarning,
     pub(super) resources: WorkerResources,
 }
@@ -359,7 +361,8 @@ impl Input {
         let spec = Arc::new(transform.spec().clone());
         let consumer =
             ReadOptions { filter: transform.row_filter().cloned(), checksums: self.checksums, ..consumer };
-        let reads = read_files_for(tasks, self.store.clone(), spec, self.resources.clone(), consumer);
+        let (store, resources) = (self.store.clone(), self.resources.clone());
+        let reads = read_files_hashing(tasks, store, spec, resources, consumer, self.fetched.clone());
         self.transformed(transform, first, reads)
     }
 
@@ -475,7 +478,7 @@ impl SliceRunner {
         counters: &SliceCounters,
     ) -> Result<TaskEnd, SliceFailure> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
-        let (_, format) = self.source_of(scan)?;
+        let (store, format) = self.source_of(scan)?;
         let mut policy = ErrorPolicy::new(source.on_error.as_ref(), format.kind);
         policy.skips_unreadable = source.skips_unreadable;
         let mut states: Vec<FileState> = scan.files.iter().map(FileState::new).collect();
@@ -485,8 +488,11 @@ impl SliceRunner {
             (true, false) => Checksums::WithoutExtraReads,
             (true, true) => Checksums::Always,
         };
+        // A local file takes no requests, and `stevedore load` compares it with its upload by the whole checksum.
+        let is_partial_enough = source.takes_partial_checksums && store.root().kind() != StoreKind::Fs;
+        let fetched = (checksums == Checksums::Always && is_partial_enough).then(FetchedRanges::default);
         let input = match self.prepare(source, target, table, settings, None).await? {
-            Prepared::Input(input) => Input { checksums, ..*input },
+            Prepared::Input(input) => Input { checksums, fetched, ..*input },
             Prepared::Unreadable(errors) => {
                 let on_warning = PlanOptions::from_settings(settings)?.load_rules.on_warning;
                 for (file, task) in states.iter_mut().zip(&scan.files) {
@@ -522,6 +528,9 @@ impl SliceRunner {
                 && (input.files[index].size == 0 || input.transform.excludes_path(&input.names[index]));
             if report.is_pruned {
                 report.set_outcome(FileOutcome::Empty);
+            }
+            if let Some(fetched) = &input.fetched {
+                report.fetched = fetched.take(task);
             }
         }
         input.add_notes(&mut end.files, &states);
@@ -611,6 +620,7 @@ impl SliceRunner {
             transform,
             transforms: Some(transforms),
             checksums: Checksums::Never,
+            fetched: None,
             on_warning,
             resources: self.resources.clone(),
         };

@@ -10,6 +10,8 @@ const FILE_BYTES: usize = 256;
 const GOOD_FILE_BYTES: usize = 88;
 /// The additional JSON size of a checksum.
 const CHECKSUM_BYTES: usize = 32;
+/// The JSON size of one range of a partial checksum.
+const RANGE_BYTES: usize = 48;
 /// The maximum number of characters kept of an error message.
 const ERROR_LENGTH: usize = 2000;
 /// The maximum number of characters kept of a note.
@@ -67,7 +69,7 @@ impl SliceReport {
             let size = if is_good { GOOD_FILE_BYTES } else { FILE_BYTES + texts };
             // The command may have a remedy twice: in the note and in the first error.
             let remedies: usize = file.remedies.iter().map(|remedy| 2 * json_bytes(remedy)).sum();
-            let size = size + bound_notes(&mut file.warnings) + remedies;
+            let size = size + bound_notes(&mut file.warnings) + remedies + file.fetched.len() * RANGE_BYTES;
             make_room(&mut chunk, &mut bytes, size + file.checksum.map_or(0, |_| CHECKSUM_BYTES));
             chunk.files.push(file);
         }

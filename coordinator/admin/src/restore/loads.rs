@@ -186,6 +186,18 @@ pub(super) fn replay(
                         )?)?;
                     }
                 }
+                Line::PartialChecksum(file, checksum) => {
+                    if let Some((id, ..)) = &job {
+                        let load = LoadId { job: *id, file };
+                        seed.write(&restore::put_partial_checksum(
+                            &seed.view(),
+                            now_ms,
+                            table,
+                            load,
+                            &checksum,
+                        )?)?;
+                    }
+                }
                 Line::Stream(moved) => moves.push(moved),
                 Line::File(mut file) => {
                     if let Some((id, ..)) = job.as_ref().filter(|_| file.purged) {

@@ -11,7 +11,7 @@ use stevedore_state::ledger::{Comparison, FileLoad, LoadId, LoadOutcome, LoadedB
 use stevedore_state::view::ReadView;
 use stevedore_tables::file_versions::{FileVersions, local_store};
 use stevedore_tables::stores::ResolvedSource;
-use stevedore_types::file_identity::{FileVersion, OnChange, StoreIdentity};
+use stevedore_types::file_identity::{FileEntry, FileVersion, OnChange, StoreIdentity};
 use stevedore_types::file_selector::{FileSelector, StagePattern};
 use stevedore_types::{Error, Result};
 
@@ -69,24 +69,38 @@ impl Inventory {
             started_ms: replica.now_ms(),
         };
         let mut files = source.data_files()?;
+        let mut ahead = Vec::new();
         while let Some(file) = files.next().await? {
-            if !inventory.matches_pattern(&file.path) {
-                continue;
+            if inventory.matches_pattern(&file.path) {
+                ahead.push(file);
             }
+            if ahead.len() >= screening.look_ahead() {
+                inventory.add_listed(&mut screening, std::mem::take(&mut ahead)).await?;
+            }
+        }
+        inventory.add_listed(&mut screening, ahead).await?;
+        Ok(inventory)
+    }
+
+    async fn add_listed(&mut self, screening: &mut Screening<'_>, files: Vec<FileEntry>) -> Result<()> {
+        if screening.look_ahead() > 0 {
+            screening.read_ahead(&files).await?;
+        }
+        for file in files {
             let Screened { earlier_load, comparisons, superseded, .. } = screening.screen(&file, 0).await?;
-            inventory.superseded.extend(superseded);
+            self.superseded.extend(superseded);
             let of_upload = |load: LoadedBy| {
                 (load.id(), Comparison { is_same: load.version == file.version, version: load.version })
             };
-            inventory.identical.extend(
+            self.identical.extend(
                 comparisons
                     .into_iter()
                     .chain(earlier_load.map(of_upload))
                     .filter(|(_, compared)| compared.is_same),
             );
-            inventory.add(file.path, Some(file.version))?;
+            self.add(file.path, Some(file.version))?;
         }
-        Ok(inventory)
+        Ok(())
     }
 
     fn matches_pattern(&self, path: &str) -> bool {

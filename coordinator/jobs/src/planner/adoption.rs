@@ -17,6 +17,7 @@ use stevedore_state::ledger::{
 use stevedore_state::pipes;
 use stevedore_state::view::ReadView;
 use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::checksum::FileChecksum;
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::{Error, Result};
@@ -25,6 +26,8 @@ use super::copy::{Findings, change_ledger, record_of};
 
 /// Files read from the state, and accepted, at a time.
 const PAGE: usize = 300;
+/// Each may have 12 kB of ranges.
+const PARTIAL_CHECKSUMS_PER_COMMAND: usize = 4;
 
 /// Claims and accepts the files, and seals the job. Returns `false` if the job is no adoption.
 ///
@@ -67,13 +70,23 @@ pub(crate) async fn run(replica: &Replica, source: &ResolvedSource, job: JobId) 
                 .map(|_| true);
         }
         let histories = histories.clone();
-        let files = blocking(move || {
+        let page = blocking(move || {
             let page = jobs::job_files(&*view, job, planned_files.checked_sub(1).map(FileIndex), PAGE)?;
             page.iter()
                 .map(|(_, file)| histories.adopted(&*view, &file.path, &file.version))
-                .collect::<Result<_>>()
+                .collect::<Result<Vec<_>>>()
         });
-        let step = LoadStep::AcceptAdopted { first: FileIndex(planned_files), files: files.await?? };
+        let (files, partial): (Vec<_>, Vec<_>) = page.await??.into_iter().unzip();
+        // First, because a new leader continues after the accepted files.
+        let partial: Vec<_> = (planned_files..)
+            .zip(partial)
+            .filter_map(|(file, checksum)| Some((FileIndex(file), checksum?)))
+            .collect();
+        for checksums in partial.chunks(PARTIAL_CHECKSUMS_PER_COMMAND) {
+            let step = LoadStep::RecordPartialChecksums(checksums.to_vec());
+            replica.propose(Command::LoadStep { job, step }).await?;
+        }
+        let step = LoadStep::AcceptAdopted { first: FileIndex(planned_files), files };
         replica.propose(Command::LoadStep { job, step }).await?;
     }
 }
@@ -209,19 +222,26 @@ impl Histories {
         Ok((files, last))
     }
 
-    fn adopted(&self, view: &dyn ReadView, path: &str, version: &FileVersion) -> Result<AdoptedFile> {
+    /// Also returns the checksum of a file that was fetched in part.
+    fn adopted(
+        &self,
+        view: &dyn ReadView,
+        path: &str,
+        version: &FileVersion,
+    ) -> Result<(AdoptedFile, Option<FileChecksum>)> {
         let Some((earlier, load)) = self.find(view, path, version)? else {
-            return Ok(AdoptedFile::default());
+            return Ok((AdoptedFile::default(), None));
         };
         let ledger = earlier.verdicts.ledger().table();
-        Ok(AdoptedFile {
+        let file = AdoptedFile {
             rows: load.by.rows,
             errors: load.by.errors,
             checksum: ledger.checksum(view, load.by.id())?,
             unread: ledger.unread_of(view, &load.by)?,
             is_reverted: load.is_reverted,
             is_purged: load.by.purged,
-        })
+        };
+        Ok((file, ledger.partial_checksum(view, load.by.id())?))
     }
 }
 

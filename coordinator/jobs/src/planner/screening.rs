@@ -19,6 +19,7 @@ use stevedore_state::result::ClaimOutcome;
 use stevedore_storage::{FileTally, Store};
 use stevedore_tables::committer::options::is_strict;
 use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::checksum::FileChecksum;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange, StoreIdentity};
 use stevedore_types::location::{is_temporary, signatures};
@@ -30,7 +31,7 @@ use stevedore_types::uploaded_file::{UNNAMED_INPUT, UPLOAD_FOLDER, split_upload_
 use stevedore_types::{Error, Result, remedy};
 
 use self::tallies::{DELIVERED_AGAIN, FORCED, OF_REPLACED_TABLE, SIGNED_AGAIN, Tallies};
-use super::content;
+use super::content::{self, ChecksumRead, Evidence};
 use super::copied_files::CopiedFiles;
 use super::earlier_uploads::EarlierUploads;
 use super::plan::CopyPlan;
@@ -171,6 +172,10 @@ pub struct Screening<'a> {
     replaced: Option<Verdicts>,
     copied: CopiedFiles,
     tallies: Tallies,
+    /// Whether one of the last files was read for a comparison.
+    is_comparing: bool,
+    /// Of the files that were read last.
+    checksums: Vec<(ChecksumRead, Result<u64>)>,
 }
 
 struct Namesake {
@@ -236,6 +241,8 @@ impl<'a> Screening<'a> {
             replaced,
             copied,
             tallies: Tallies::default(),
+            is_comparing: false,
+            checksums: Vec::new(),
         })
     }
 
@@ -318,32 +325,93 @@ impl<'a> Screening<'a> {
     }
 
     /// A pipe does not wait for one file that the store fails to deliver.
-    fn store_of(&self, file: &FileEntry) -> Store {
-        self.source.store.for_load(self.options.pipe.map(|_| vec![(file.path.clone(), file.version.clone())]))
+    fn store_of<'f>(&self, files: impl IntoIterator<Item = &'f FileEntry>) -> Store {
+        let files = files.into_iter().map(|file| (file.path.clone(), file.version.clone()));
+        self.source.store.for_load(self.options.pipe.map(|_| files.collect()))
     }
 
-    /// Reads a file only to recognize a reverted version, or if the statement has ON_CHANGE.
-    async fn compare(&self, file: &FileEntry, verdict: &mut Verdict) -> Result<Vec<(LoadId, Comparison)>> {
+    /// How many files the caller should pass to [`Self::read_ahead`] before it screens them. Looking ahead doubles the reads of the
+    /// ledger, so it is 0 until a file had to be compared.
+    pub(crate) fn look_ahead(&self) -> usize {
+        if self.is_comparing { content::GROUP_FILES } else { 0 }
+    }
+
+    /// Reads those of the next files that [`Self::screen`] would compare, all at once.
+    pub(crate) async fn read_ahead(&mut self, files: &[FileEntry]) -> Result<()> {
+        let mut reads = Vec::new();
+        for file in files {
+            let verdict = self.verdicts.of_own_path(&*self.replica.local(), &file.path, &file.version)?;
+            for (_, evidence) in self.evidence(file, &verdict)? {
+                if let Evidence::Checksum(loaded) = evidence {
+                    reads.push(ChecksumRead { file: file.clone(), ranges: loaded.ranges });
+                }
+            }
+        }
+        reads.dedup();
+        self.is_comparing = !reads.is_empty();
+        let store = self.store_of(reads.iter().map(|read| &read.file));
+        let checksums = content::checksums(&store, &reads).await?;
+        self.checksums = reads.into_iter().zip(checksums).collect();
+        Ok(())
+    }
+
+    /// The loads that a file must be compared with, by their position in the verdict. A file is read only to recognize a reverted
+    /// version, or if the statement has ON_CHANGE.
+    fn evidence(&self, file: &FileEntry, verdict: &Verdict) -> Result<Vec<(usize, Evidence)>> {
         let on_change = self.options.on_change;
-        if verdict.loads.is_empty()
-            || verdict.status == VersionStatus::Loaded
-            || !self.rule.needs_status(on_change)
-        {
-            return Ok(Vec::new());
+        let mut found = Vec::new();
+        if verdict.status == VersionStatus::Loaded || !self.rule.needs_status(on_change) {
+            return Ok(found);
         }
         let current = verdict
             .current()
             .filter(|load| on_change.is_some() && !load.by.purged && !self.rule.force)
             .map(|load| load.by.id());
-        let compared = verdict
-            .loads
-            .iter_mut()
-            .filter(|load| load.is_excluded() || Some(load.by.id()) == current)
-            .collect();
-        let comparisons =
-            content::compare(self.replica, self.table, (&self.store_of(file), file), compared).await?;
-        verdict.status = VersionStatus::of(&verdict.loads, &file.version);
+        for (position, load) in verdict.loads.iter().enumerate() {
+            if (load.is_excluded() || Some(load.by.id()) == current)
+                && let Some(evidence) = content::evidence(&*self.replica.local(), self.table, file, load)?
+            {
+                found.push((position, evidence));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Compares a file with those of its loads for which size and ETag do not tell, and updates the verdict.
+    async fn compare(
+        &mut self,
+        file: &FileEntry,
+        verdict: &mut Verdict,
+    ) -> Result<Vec<(LoadId, Comparison)>> {
+        let mut comparisons = Vec::new();
+        for (position, evidence) in self.evidence(file, verdict)? {
+            let is_same = match evidence {
+                Evidence::Same => true,
+                Evidence::Checksum(FileChecksum { value, ranges }) => {
+                    self.checksum(ChecksumRead { file: file.clone(), ranges }).await? == value
+                }
+            };
+            let load = &mut verdict.loads[position];
+            let compared = load.compared.insert(Comparison { version: file.version.clone(), is_same });
+            comparisons.push((load.by.id(), compared.clone()));
+        }
+        if !comparisons.is_empty() {
+            verdict.status = VersionStatus::of(&verdict.loads, &file.version);
+        }
         Ok(comparisons)
+    }
+
+    async fn checksum(&mut self, read: ChecksumRead) -> Result<u64> {
+        if let Some((_, checksum)) = self.checksums.iter().find(|(known, _)| *known == read) {
+            return checksum.clone();
+        }
+        self.is_comparing = true;
+        let checksum = content::checksum(&self.store_of([&read.file]), &read.file, &read.ranges).await?;
+        if self.checksums.len() > content::GROUP_FILES {
+            self.checksums.clear();
+        }
+        self.checksums.push((read, Ok(checksum)));
+        Ok(checksum)
     }
 
     /// Under PURGE, another version is another delivery even if the earlier file was not deleted. The exception is a file that
@@ -358,7 +426,7 @@ impl<'a> Screening<'a> {
             && !self.options.on_change.is_some_and(OnChange::loads)
             && self.replica.level()? >= 3
             && self.was_left_by_purge(&file.path, &load.by)?
-            && !content::may_continue(self.replica, self.table, (&self.store_of(file), file), &load.by)
+            && !content::may_continue(self.replica, self.table, (&self.store_of([file]), file), &load.by)
                 .await?;
         Ok(is_new.then(|| load.by.id()))
     }

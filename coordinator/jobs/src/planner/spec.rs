@@ -8,6 +8,7 @@ use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
 use stevedore_proto::v1;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{self, JobSpec, RejectsTable};
+use stevedore_state::ledger::contents::CHECKSUM_LEVEL;
 use stevedore_state::level::feature_level;
 use stevedore_state::streams::streams_on;
 use stevedore_state::transactions;
@@ -111,6 +112,7 @@ async fn slice_of_plan(
             copy.takes_all = job.max_files.is_some();
             let options = jobs::load_options(view, id)?;
             copy.needs_checksums = options.on_change.is_some();
+            copy.takes_partial_checksums = feature_level(view)? >= CHECKSUM_LEVEL;
             copy.skips_unreadable = skips_unreadable(view, &options)?;
             if let Some(table) = &options.rejects {
                 copy.rejects = Some(rejects(view, context, id, table).await?);

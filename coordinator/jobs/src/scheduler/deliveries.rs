@@ -1,6 +1,7 @@
 //! Before a job commits, takes out the loaded files whose outcome only the leader can decide: those whose delivery has failed,
 //! those that lack rows where a whole file is required, and copies of files that stay in the table.
 
+mod checksums;
 mod copies;
 mod moves;
 
@@ -18,9 +19,11 @@ use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::ids::{FileIndex, JobId};
 
+use self::checksums::Comparison;
 use super::removal::{skips_short_versions, with_rows_to_replace};
 use crate::planner::deliveries::{Fault, Faults, propose, withhold};
 use crate::planner::screening::NOW_EMPTY;
+use crate::selector::Copies;
 
 /// Files read from the state at a time.
 const PAGE: usize = 1_000;
@@ -34,16 +37,35 @@ pub(super) async fn settle(context: &Context, job: &Job) -> Result<bool> {
         return Ok(true);
     }
     let has_deliveries = deliveries::has_deliveries(&*replica.local(), id)?;
-    let moves = deliveries::moves(&*replica.local(), id)?;
-    if !has_deliveries && moves.is_empty() && !skips_short_versions(replica, id)? {
-        return Ok(true);
+    let comparison = Comparison::run(context, job).await?;
+    let Copies { moves, undecided, .. } = &comparison.copies;
+    let mut has_changed = comparison.skip_copies(context, id).await?;
+    if !has_changed && (has_deliveries || !moves.is_empty() || skips_short_versions(replica, id)?) {
+        let view = replica.read().await?;
+        let Some(current) = jobs::job(&*view, id)?.filter(Job::is_ready) else { return Ok(false) };
+        let mut outcomes = blocking(move || Outcomes::read(&*view, &current)).await??;
+        has_changed = skip_short_files(context, id, &mut outcomes, has_deliveries).await?;
+        has_changed |= has_deliveries && withhold_failed(context, id, &mut outcomes, undecided).await?;
+        has_changed = has_changed || moves::skip_duplicates(context, id, moves, outcomes.loaded).await?;
     }
-    let view = replica.read().await?;
-    let Some(current) = jobs::job(&*view, id)?.filter(Job::is_ready) else { return Ok(false) };
-    let mut outcomes = blocking(move || Outcomes::read(&*view, &current)).await??;
-    let mut has_changed = skip_short_files(context, id, &mut outcomes, has_deliveries).await?;
-    has_changed |= has_deliveries && withhold_failed(context, id, &mut outcomes).await?;
-    Ok(!has_changed && !moves::skip_duplicates(context, id, &moves, outcomes.loaded).await?)
+    if !has_changed {
+        comparison.confirm(context, id).await?;
+    }
+    Ok(!has_changed)
+}
+
+/// Whether [`settle`] has nothing to do for a ready job, so that another job's driver may commit it.
+pub(super) async fn is_settled(context: &Context, job: &Job) -> Result<bool> {
+    if deliveries::has_deliveries(&*context.replica.local(), job.id)? {
+        return Ok(false);
+    }
+    match Comparison::run(context, job).await {
+        Ok(comparison) => Ok(comparison.copies.is_empty()),
+        Err(error) => {
+            tracing::debug!(job = %job.id, %error, "a job is left to its own driver");
+            Ok(false)
+        }
+    }
 }
 
 /// Returns whether there were any files. What the workers noted about them is discarded with their slices.
@@ -84,7 +106,12 @@ async fn skip_short_files(
 }
 
 /// Withholds the loaded files of failed deliveries, and returns whether there were any.
-async fn withhold_failed(context: &Context, id: JobId, outcomes: &mut Outcomes) -> Result<bool> {
+async fn withhold_failed(
+    context: &Context,
+    id: JobId,
+    outcomes: &mut Outcomes,
+    undecided: &[(FileIndex, FileIndex)],
+) -> Result<bool> {
     let replica = &context.replica;
     for file in std::mem::take(&mut outcomes.empty) {
         if with_rows_to_replace(replica, id, vec![file.file]).await?.count() > 0 {
@@ -92,7 +119,7 @@ async fn withhold_failed(context: &Context, id: JobId, outcomes: &mut Outcomes) 
         }
     }
     let mut faults = outcomes.faults();
-    copies::settle(context, id, outcomes, &mut faults).await?;
+    copies::settle(context, id, undecided, outcomes, &mut faults).await?;
     let has_withheld = withhold(replica, id, outcomes.loaded.clone(), &outcomes.members, &faults).await?;
     if has_withheld {
         pause_point("files-withheld").await;

@@ -11,7 +11,7 @@ use iceberg::spec::TableMetadataRef;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::external_catalogs::{CommitStep, Link, MAX_ATTEMPTS, OpenCommit};
-use stevedore_state::jobs::{self, Job};
+use stevedore_state::jobs::{self, Job, copy_guard};
 use stevedore_tables::catalog::{Effects, Observed, RestCatalog, TableChanges, require_link};
 use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
 use stevedore_tables::committer::{Append, Loads, PendingCommit, sweep};
@@ -24,7 +24,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::external_refresh::Refresh;
 use super::job_change::{JobChange, WriteMode};
-use super::{columns, rejected_files};
+use super::{columns, deliveries, rejected_files};
 
 /// Failures in a row on a table that does not change, after which attempts give way to a fence, and a fence to doubt.
 const MAX_STALLED_ATTEMPTS: u32 = 6;
@@ -157,7 +157,7 @@ impl Operation for JobGroup<'_> {
 
         let observed = self.catalog.observed()?;
         let (pending, effects) = match &observed.link.open {
-            None => match self.plan_rows(&observed, self.ready_jobs()?).await? {
+            None => match self.plan_rows(&observed, self.ready_jobs().await?).await? {
                 (Some(pending), jobs) => (pending, Effects::Jobs { jobs, table: self.table.clone() }),
                 (None, _) => return Ok(None),
             },
@@ -174,17 +174,18 @@ impl Operation for JobGroup<'_> {
 }
 
 impl JobGroup<'_> {
-    fn ready_jobs(&self) -> Result<Vec<JobId>> {
-        let view = self.context.replica.local();
+    async fn ready_jobs(&self) -> Result<Vec<JobId>> {
+        let replica = &self.context.replica;
         let mut ready = vec![self.job];
-        for id in jobs::live_jobs_of_table(&*view, self.table.id)? {
-            // Only its own driver knows whether a job has withheld the files of its failed deliveries.
-            if id != self.job
-                && !jobs::deliveries::has_deliveries(&*view, id)?
-                && ready.len() < MAX_GROUP_SIZE
-                && let Some(job) = jobs::job(&*view, id)?.filter(Job::is_ready)
-                && !columns::is_unsettled(&*view, &job)?
-            {
+        let live = jobs::live_jobs_of_table(&*replica.local(), self.table.id)?;
+        for id in live {
+            if id == self.job || ready.len() >= MAX_GROUP_SIZE {
+                continue;
+            }
+            let Some(job) = jobs::job(&*replica.local(), id)?.filter(Job::is_ready) else { continue };
+            let may_join = !columns::is_unsettled(&*replica.local(), &job)?
+                && copy_guard::may_commit(&*replica.local(), id, &ready)?;
+            if may_join && deliveries::is_settled(self.context, &job).await? {
                 ready.push(id);
             }
         }

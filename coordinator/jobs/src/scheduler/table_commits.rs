@@ -57,7 +57,8 @@ pub(super) async fn commit(
         || !change.rejects.is_empty()
         || may_run_again
     {
-        if !may_run_again {
+        // A guarded job runs again if a concurrent one commits a copy of one of its files.
+        if !may_run_again && !jobs::copy_guard::is_guarded(&*context.replica.local(), job)? {
             begin(context, job).await?;
         }
         let finished = runner.run(&mut SingleJob { context, job, spec: &spec, table, change }).await?;
@@ -152,7 +153,7 @@ impl Operation for JobGroup<'_> {
     async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
         if let Some(Conflict::JobsEnded(ended)) = &attempt.conflict {
             for queued in self.jobs.extract_if(.., |queued| ended.contains(&queued.job)) {
-                // The state has recorded how it ended.
+                // The state has recorded how it ended. If it is still live, its driver compares its files again.
                 let _ = queued.done.send(Ok(()));
             }
         }

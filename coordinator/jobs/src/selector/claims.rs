@@ -18,7 +18,8 @@ use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
 use stevedore_state::jobs::deliveries::DeliveryStep;
 use stevedore_state::jobs::{self, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use stevedore_state::keyed::KeyedCommand;
-use stevedore_state::ledger::{LedgerChange, StoreLedger};
+use stevedore_state::ledger::contents::CHECKSUM_LEVEL;
+use stevedore_state::ledger::{LedgerChange, LoadStep, StoreLedger};
 use stevedore_state::result::ClaimOutcome;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Note};
@@ -58,6 +59,9 @@ pub(crate) async fn claim_files(load: &Load, job: JobId) -> Result<Claimed> {
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;
+    if files > 0 && load.stops_copies() && !load.rule.force && replica.level()? >= CHECKSUM_LEVEL {
+        replica.propose(Command::LoadStep { job, step: LoadStep::GuardAgainstCopies }).await?;
+    }
     Ok(Claimed { files, took: started.elapsed(), notes: selector.notes })
 }
 

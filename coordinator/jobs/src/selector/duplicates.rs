@@ -1,33 +1,24 @@
 //! Finds the files of a load that have the content of a loaded file, or of an earlier file of the same load.
-//!
-//! A file whose listing shows no hash is read, but only if another file has its size.
 
 use std::collections::{HashMap, HashSet};
 
-use sha2::{Digest, Sha256};
-use stevedore_cluster::replica::Replica;
-use stevedore_state::jobs::deliveries::members;
+use stevedore_state::jobs::{self, deliveries::members};
 use stevedore_state::ledger::TableLedger;
-use stevedore_state::ledger::contents::{Content, Original};
+use stevedore_state::ledger::contents::{Content, ContentIndex, Original, partition_of};
 use stevedore_storage::FileTally;
-use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
-use stevedore_types::checksum::Checksum;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
-use stevedore_types::store_kind::StoreKind;
-use stevedore_types::uploaded_file::{split_upload_path, upload_path};
+use stevedore_types::uploaded_file::{name_in_upload, split_upload_path};
 
+use super::digests::Digests;
 use super::{Load, SelectedFiles};
 use crate::planner::content::hash;
 use crate::planner::row_sample::RowSampler;
 
 /// Later files of a load are compared with the first ones and with the ledger, but not with each other.
-const MAX_REMEMBERED: usize = 200_000;
-/// What a load reads of local files if ON_WARNING does not depend on the result. A file counts as at least [`MIN_READ_BYTES`].
-const READ_BUDGET: u64 = 64 << 20;
-const MIN_READ_BYTES: u64 = 1 << 20;
+pub(super) const MAX_REMEMBERED: usize = 200_000;
 /// Further duplicates share one note, which does not name their originals.
 const MAX_OWN_NOTES: usize = 2;
 /// A larger file is assumed to have rows.
@@ -35,22 +26,30 @@ const MAX_EMPTY_BYTES: u64 = 64 << 10;
 /// `[]` with some white space.
 const MAX_EMPTY_ARRAY_BYTES: u64 = 8;
 
+/// When files are compared, which determines what is known of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Timing {
+    /// No checksums of workers will follow: in a preview, and in a job below feature level 6.
+    Prediction,
+    /// Only by the listing, so that a job need not read an evident copy.
+    AtClaim,
+    AfterLoad(JobId),
+}
+
 pub(super) struct Duplicates<'a> {
-    replica: &'a Replica,
-    source: &'a ResolvedSource,
-    /// `None` if it has no indexed file, or if FORCE compares the files of the load only with each other.
-    ledger: Option<TableLedger>,
-    replaces: bool,
-    /// Whether uploads of `stevedore load` are compared with files that are read in place.
-    compares_routes: bool,
-    job: Option<JobId>,
+    load: &'a Load,
+    timing: Timing,
+    digests: Digests<'a>,
+    /// `None` if it has no file, or if FORCE compares the files of the load only with each other.
+    index: Option<ContentIndex>,
+    /// The job's store, if the files of other local stores were compared when it claimed its own.
+    route: Option<u32>,
     /// In a preview, which has no claims: the selected files, if they replace their earlier versions.
     selected: HashMap<&'a str, FileIndex>,
-    read_budget: u64,
-    /// The paths of this load by content and partition.
-    seen: HashMap<(Content, String), (FileIndex, String)>,
-    /// The sizes of this load's files that have no listed hash, each with its only file while that is unread.
-    sizes: HashMap<u64, Option<(FileIndex, FileEntry)>>,
+    /// The first files of this load with their contents and partitions, and their paths.
+    first_files: Vec<(FileIndex, String)>,
+    /// Positions in `first_files`, by size, digest and partition.
+    seen: HashMap<(u64, u64, String), usize>,
     /// Empty unless ON_ERROR is SKIP_DELIVERY.
     deliveries: HashMap<FileIndex, u32>,
     /// Files with the content of a file in another delivery, which may yet fail.
@@ -61,7 +60,8 @@ pub(super) struct Duplicates<'a> {
     superseded: HashSet<String>,
     /// Files without rows do not count as copies of each other. Without a sampler, only `[]` is known to have none.
     sampler: Option<RowSampler<'a>>,
-    has_rows: HashMap<Content, bool>,
+    /// Of files in `first_files`.
+    has_rows: HashMap<FileIndex, bool>,
     notes: Vec<Note>,
     others: FileTally,
 }
@@ -70,64 +70,74 @@ impl<'a> Duplicates<'a> {
     pub(super) fn open(
         load: &'a Load,
         files: &'a SelectedFiles,
+        timing: Timing,
         superseded: HashSet<String>,
     ) -> Result<Self> {
-        let Load { replica, source, .. } = load;
-        let on_warning = &load.rules.on_warning;
-        let replaces = load.options.on_change == Some(OnChange::Replace);
+        let view = &*load.replica.local();
         let mut deliveries = HashMap::new();
         let mut selected = HashMap::new();
         match files {
             SelectedFiles::Claimed(job) => {
-                deliveries.extend(
-                    members(&*replica.local(), *job)?.into_iter().map(|(delivery, file)| (file, delivery)),
-                );
+                deliveries.extend(members(view, *job)?.into_iter().map(|(delivery, file)| (file, delivery)));
             }
-            SelectedFiles::Listed(files) if replaces => {
+            SelectedFiles::Listed(files) if load.options.on_change == Some(OnChange::Replace) => {
                 selected.extend(files.iter().map(|file| file.path.as_str()).zip((0..).map(FileIndex)));
             }
             SelectedFiles::Listed(_) => {}
         }
-        let ledger = TableLedger::of(&load.table);
-        let has_originals = !load.rule.force && ledger.has_contents(&*replica.local())?;
-        let is_local = source.is_internal() || source.identity.kind == StoreKind::Fs.as_str();
+        let index =
+            ContentIndex::open(view, TableLedger::of(&load.table), load.job())?.filter(|_| !load.rule.force);
+        let route = match timing {
+            Timing::AfterLoad(job) if load.is_local() && !load.stops_copies() => {
+                jobs::job(view, job)?.map(|job| job.store)
+            }
+            _ => None,
+        };
         Ok(Self {
-            replica,
-            source,
-            ledger: has_originals.then_some(ledger),
-            replaces,
-            compares_routes: is_local
-                && on_warning.is_strict
-                && on_warning.applies_to(&Code::DUPLICATE_CONTENT),
-            read_budget: match on_warning.applies_to(&Code::DUPLICATE_CONTENT) {
-                true => u64::MAX,
-                false if is_local => READ_BUDGET,
-                false => 0,
-            },
-            job: load.job(),
+            load,
+            timing,
+            digests: Digests::open(load, files, timing, index.clone())?,
+            index,
+            route,
             selected,
+            first_files: Vec::new(),
             seen: HashMap::new(),
-            sizes: HashMap::new(),
             deliveries,
             undecided: Vec::new(),
             moves: Vec::new(),
             superseded,
-            sampler: if on_warning.is_strict { load.sampler() } else { None },
+            sampler: if load.rules.is_strict() { load.sampler() } else { None },
             has_rows: HashMap::new(),
             notes: Vec::new(),
             others: FileTally::default(),
         })
     }
 
-    /// Takes the load's next file, and returns a note if it is a duplicate.
-    pub(super) async fn check(&mut self, index: FileIndex, file: &FileEntry) -> Result<Option<Note>> {
-        let Some(content) = self.content_of(index, file).await? else { return Ok(None) };
-        let mut loaded = self.loaded_original(index, file, content)?;
-        if loaded.is_none()
-            && let Some(content) = self.content_on_other_route(file).await?
-        {
-            loaded = self.loaded_original(index, file, content)?;
+    /// Takes the load's next files, and returns a note for each duplicate.
+    pub(super) async fn check(
+        &mut self,
+        files: &[(FileIndex, FileEntry)],
+    ) -> Result<HashMap<FileIndex, Note>> {
+        let mut notes = HashMap::new();
+        for ((index, file), content) in files.iter().zip(self.digests.of_files(files).await?) {
+            if content.size > 0
+                && content.digests().next().is_some()
+                && let Some(note) = self.check_file(*index, file, &content).await?
+            {
+                notes.insert(*index, note);
+            }
+            tokio::task::consume_budget().await;
         }
+        Ok(notes)
+    }
+
+    async fn check_file(
+        &mut self,
+        index: FileIndex,
+        file: &FileEntry,
+        content: &Content,
+    ) -> Result<Option<Note>> {
+        let loaded = self.loaded_original(index, file, content)?;
         let original = match loaded {
             Some(Original { path, is_reverted: true, .. }) => {
                 format!("'{}', which was reverted without FORGET", self.shown(&path))
@@ -144,7 +154,7 @@ impl<'a> Duplicates<'a> {
                 None => return Ok(None),
             },
         };
-        let note = duplicate_note(self.source.name_of(&file.path), &original);
+        let note = duplicate_note(self.load.source.name_of(&file.path), &original);
         if self.notes.len() < MAX_OWN_NOTES {
             self.notes.push(note.clone().naming_file(self.shown(&file.path)));
         } else {
@@ -154,7 +164,7 @@ impl<'a> Duplicates<'a> {
     }
 
     pub(super) fn notes(mut self) -> Vec<Note> {
-        let name_of = |path: &str| self.source.name_of(path).to_owned();
+        let name_of = |path: &str| self.load.source.name_of(path).to_owned();
         self.notes.extend(self.others.noted(
             Code::DUPLICATE_CONTENT,
             "with the content of another file",
@@ -164,35 +174,33 @@ impl<'a> Duplicates<'a> {
     }
 
     fn shown<'p>(&self, path: &'p str) -> &'p str {
-        split_upload_path(path).map_or_else(|| address(self.source.name_of(path)), |(_, name)| name)
-    }
-
-    /// Equal files in different partition directories give different rows.
-    fn partition(path: &str) -> String {
-        path.split_inclusive('/').filter(|part| part.ends_with('/') && part.contains('=')).collect()
+        split_upload_path(path).map_or_else(|| address(self.load.source.name_of(path)), |(_, name)| name)
     }
 
     fn loaded_original(
         &mut self,
         index: FileIndex,
         file: &FileEntry,
-        content: Content,
+        content: &Content,
     ) -> Result<Option<Original>> {
-        let Some(ledger) = self.ledger else { return Ok(None) };
-        let view = self.replica.local();
-        ledger.original(&*view, content, &mut |original| {
-            let is_replaceable = self.replaces && !original.is_reverted;
+        let Some(contents) = &mut self.index else { return Ok(None) };
+        let load = self.load;
+        let view = load.replica.local();
+        contents.original(&*view, content, &mut |original| {
+            let is_replaceable = load.options.on_change == Some(OnChange::Replace) && !original.is_reverted;
             if original.path == file.path {
                 return !is_replaceable && !original.is_reverted;
             }
-            // A URL that was signed again has its own warning.
+            // A URL that was signed again has its own warning, and so has a file of the same name on another route.
             if address(&original.path) == address(&file.path)
+                || (self.route.is_some_and(|own| own != original.store)
+                    && local_name(&original.path) == local_name(&file.path))
                 || self.superseded.contains(&original.path)
-                || Self::partition(&original.path) != Self::partition(&file.path)
+                || partition_of(&original.path) != partition_of(&file.path)
             {
                 return false;
             }
-            let claim = original.claims.iter().find(|claim| Some(claim.job) == self.job);
+            let claim = original.claims.iter().find(|claim| Some(claim.job) == load.job());
             let new_version =
                 claim.map(|claim| claim.file).or(self.selected.get(original.path.as_str()).copied());
             match new_version {
@@ -209,15 +217,16 @@ impl<'a> Duplicates<'a> {
         &mut self,
         index: FileIndex,
         file: &FileEntry,
-        content: Content,
+        content: &Content,
     ) -> Option<(FileIndex, String)> {
-        let original = self.remember(index, file, content)?;
-        let has_rows = match self.has_rows.get(&content) {
+        let (first, path) = self.remember(index, file, content)?;
+        let has_rows = match self.has_rows.get(&first) {
+            _ if matches!(self.timing, Timing::AfterLoad(_)) => true,
             Some(known) => *known,
             None => !self.is_empty(file).await,
         };
-        self.has_rows.insert(content, has_rows);
-        has_rows.then_some(original)
+        self.has_rows.insert(first, has_rows);
+        has_rows.then_some((first, path))
     }
 
     /// Whether a file certainly has no rows.
@@ -228,7 +237,8 @@ impl<'a> Duplicates<'a> {
                 rows.is_ok_and(|rows| rows.iter().all(|batch| batch.num_rows() == 0))
             }
             None if file.version.size <= MAX_EMPTY_ARRAY_BYTES => {
-                let text = hash(&self.source.store, file, Vec::<u8>::new(), Vec::extend_from_slice).await;
+                let text =
+                    hash(&self.load.source.store, file, Vec::<u8>::new(), Vec::extend_from_slice).await;
                 text.is_ok_and(|text| matches!(text.trim_ascii(), b"[]"))
             }
             _ => false,
@@ -240,79 +250,20 @@ impl<'a> Duplicates<'a> {
         &mut self,
         index: FileIndex,
         file: &FileEntry,
-        content: Content,
+        content: &Content,
     ) -> Option<(FileIndex, String)> {
-        let key = (content, Self::partition(&file.path));
-        let earlier = self.seen.get(&key).cloned();
-        if earlier.is_none() && self.seen.len() < MAX_REMEMBERED {
-            self.seen.insert(key, (index, file.path.clone()));
+        let partition = partition_of(&file.path);
+        let keys: Vec<_> =
+            content.digests().map(|digest| (content.size, digest, partition.clone())).collect();
+        if let Some(position) = keys.iter().find_map(|key| self.seen.get(key)) {
+            return Some(self.first_files[*position].clone()).filter(|(_, path)| *path != file.path);
         }
-        earlier.filter(|(_, path)| *path != file.path)
-    }
-
-    /// Returns `None` if the content is unknown, or cannot be that of another file.
-    async fn content_of(&mut self, index: FileIndex, file: &FileEntry) -> Result<Option<Content>> {
-        let (size, listed) = (file.version.size, Content::of_listed(&file.path, &file.version));
-        if size == 0 {
-            return Ok(None);
+        let position = self.first_files.len();
+        if position < MAX_REMEMBERED {
+            self.seen.extend(keys.into_iter().map(|key| (key, position)));
+            self.first_files.push((index, file.path.clone()));
         }
-        if listed.is_some() || size.max(MIN_READ_BYTES) > self.read_budget {
-            return Ok(listed);
-        }
-        let is_loaded = |ledger: TableLedger| ledger.has_content_of_size(&*self.replica.local(), size);
-        if !self.sizes.contains_key(&size) && !self.ledger.map_or(Ok(false), is_loaded)? {
-            if self.sizes.len() < MAX_REMEMBERED {
-                self.sizes.insert(size, Some((index, file.clone())));
-            }
-            return Ok(None);
-        }
-        if let Some((index, first)) = self.sizes.get_mut(&size).and_then(Option::take)
-            && let Some(content) = self.read(&first).await?
-        {
-            self.remember(index, &first, content);
-        }
-        self.read(file).await
-    }
-
-    /// The ledger indexes an upload by its hash, and a file that is read in place by its checksum. Returns the one that the file's
-    /// own route does not use, or `None` if no loaded file can have it.
-    async fn content_on_other_route(&mut self, file: &FileEntry) -> Result<Option<Content>> {
-        let Some(ledger) = self.ledger.filter(|_| self.compares_routes) else { return Ok(None) };
-        let is_size_loaded = ledger.has_content_of_size(&*self.replica.local(), file.version.size)?;
-        if !is_size_loaded {
-            return Ok(None);
-        }
-        if split_upload_path(&file.path).is_some() {
-            return self.read(file).await;
-        }
-        let sha256 = self.read_into(file, Sha256::new(), |hash, bytes| hash.update(bytes)).await?;
-        let Some(sha256) = sha256 else { return Ok(None) };
-        let as_upload = upload_path(&file.path, &sha256.finalize());
-        Ok(Content::of_listed(&as_upload, &file.version))
-    }
-
-    async fn read(&mut self, file: &FileEntry) -> Result<Option<Content>> {
-        let checksum = self.read_into(file, Checksum::default(), Checksum::update).await?;
-        Ok(checksum.map(|checksum| Content { size: file.version.size, digest: checksum.value() }))
-    }
-
-    /// Feeds a file to a hash, and charges the budget. Returns `None` if the file cannot be read.
-    async fn read_into<H: Send + 'static>(
-        &mut self,
-        file: &FileEntry,
-        hasher: H,
-        update: fn(&mut H, &[u8]),
-    ) -> Result<Option<H>> {
-        let is_needed = self.read_budget > READ_BUDGET;
-        self.read_budget = self.read_budget.saturating_sub(file.version.size.max(MIN_READ_BYTES));
-        match hash(&self.source.store, file, hasher, update).await {
-            Ok(hasher) => Ok(Some(hasher)),
-            Err(error) if is_needed && error.is_retryable() => {
-                Err(error.with_file(self.source.name_of(&file.path)))
-            }
-            // The load reports it, under its ON_ERROR.
-            Err(_) => Ok(None),
-        }
+        None
     }
 }
 
@@ -330,4 +281,9 @@ pub(crate) fn in_same_load(name: &str) -> String {
 /// A path without the query string of a URL.
 fn address(path: &str) -> &str {
     path.split_once('?').map_or(path, |(address, _)| address)
+}
+
+/// The name of a file, which is the same for its upload.
+fn local_name(path: &str) -> String {
+    split_upload_path(path).map_or_else(|| name_in_upload(path), |(_, name)| name.to_owned())
 }

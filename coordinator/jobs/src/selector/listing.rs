@@ -1,5 +1,7 @@
 //! Gives the verdict on each listed file, from the ledger and the load's options. Keeps no list of the files.
 
+use std::collections::VecDeque;
+
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::jobs::SkipReason;
 use stevedore_state::ledger::StoreLedger;
@@ -20,6 +22,12 @@ use crate::planner::screening::{Screened, Screening, changed_error};
 /// The limit per statement.
 const MAX_FILES: usize = 10_000_000;
 const MAX_EXPLAINED_FILES: usize = 1_000_000;
+
+struct Candidate {
+    file: FileEntry,
+    /// The manifest that lists the file.
+    manifest: Option<String>,
+}
 
 enum Candidates {
     Listing(Box<DataFiles>),
@@ -64,6 +72,9 @@ pub(super) struct Listing<'a> {
     /// Under ON_ERROR = SKIP_DELIVERY.
     pub(super) deliveries: Option<Deliveries<'a>>,
     candidates: Candidates,
+    /// Taken from `candidates`, and not judged yet.
+    ahead: VecDeque<Candidate>,
+    has_ended: bool,
     pub(super) listed: usize,
 }
 
@@ -91,17 +102,24 @@ impl<'a> Listing<'a> {
                 Candidates::Listing(Box::new(source.files_to_load(options.manifest, plan)?))
             }
         };
-        Ok(Self { selector, screening, deliveries, candidates, listed: 0 })
+        Ok(Self {
+            selector,
+            screening,
+            deliveries,
+            candidates,
+            ahead: VecDeque::new(),
+            has_ended: false,
+            listed: 0,
+        })
     }
 
     /// The next file that is ready, with its verdict for a load that has `taken` files so far.
     pub(super) async fn next(&mut self, taken: u32) -> Result<Option<(FileEntry, Screened)>> {
-        while let Some(file) = self.candidates.next().await? {
+        while let Some(Candidate { file, manifest }) = self.next_candidate().await? {
             self.count_file()?;
             let waits = self.screening.holds_back(&file).await?;
-            let manifest = self.candidates.listed().and_then(DataFiles::manifest);
             let admitted = match &mut self.deliveries {
-                Some(deliveries) => deliveries.admit(&file, manifest, waits)?,
+                Some(deliveries) => deliveries.admit(&file, manifest.as_deref(), waits)?,
                 None if waits => None,
                 None => Some(taken),
             };
@@ -111,6 +129,27 @@ impl<'a> Listing<'a> {
             }
         }
         Ok(None)
+    }
+
+    async fn next_candidate(&mut self) -> Result<Option<Candidate>> {
+        if self.ahead.is_empty() {
+            let look_ahead = self.screening.look_ahead();
+            while !self.has_ended && self.ahead.len() < look_ahead.max(1) {
+                match self.candidates.next().await? {
+                    Some(file) => {
+                        let manifest =
+                            self.candidates.listed().and_then(DataFiles::manifest).map(str::to_owned);
+                        self.ahead.push_back(Candidate { file, manifest });
+                    }
+                    None => self.has_ended = true,
+                }
+            }
+            if look_ahead > 0 {
+                let files: Vec<_> = self.ahead.iter().map(|candidate| candidate.file.clone()).collect();
+                self.screening.read_ahead(&files).await?;
+            }
+        }
+        Ok(self.ahead.pop_front())
     }
 
     fn count_file(&mut self) -> Result<()> {

@@ -9,9 +9,11 @@ use stevedore_state::jobs::{self, ClaimRule, ErrorMode, JobFile, LoadOptions};
 use stevedore_state::view::ReadView;
 use stevedore_tables::context::Context;
 use stevedore_tables::stores::ResolvedSource;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::{FileIndex, JobId, TransactionId};
 use stevedore_types::load_rules::LoadRules;
+use stevedore_types::store_kind::StoreKind;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
@@ -113,6 +115,14 @@ impl Load {
         self.options.marker_file.is_some() || self.options.manifest.is_some()
     }
 
+    pub(crate) fn stops_copies(&self) -> bool {
+        self.rules.on_warning.applies_to(&Code::DUPLICATE_CONTENT)
+    }
+
+    pub(super) fn is_local(&self) -> bool {
+        self.source.is_internal() || self.source.identity.kind == StoreKind::Fs.as_str()
+    }
+
     pub(super) fn checks_reruns(&self) -> bool {
         self.options.marker_file.is_some() && (self.rules.is_strict() || self.rules.skips_deliveries)
     }
@@ -155,6 +165,17 @@ impl SelectedFiles {
                 Ok((start..).map(FileIndex).zip(rest).collect())
             }
         }
+    }
+
+    /// Like [`Self::page`], without the names.
+    pub(super) fn entries(
+        &self,
+        view: &dyn ReadView,
+        after: Option<FileIndex>,
+        limit: usize,
+    ) -> Result<Vec<(FileIndex, FileEntry)>> {
+        let page = self.page(view, after, limit)?.into_iter();
+        Ok(page.map(|(index, JobFile { path, version, .. })| (index, FileEntry { path, version })).collect())
     }
 
     /// Whether a job has already given up on a file, because its delivery has failed.

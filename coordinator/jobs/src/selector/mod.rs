@@ -7,6 +7,7 @@
 pub(crate) mod claims;
 mod client_facts;
 mod contents;
+mod digests;
 pub(crate) mod duplicates;
 mod listing;
 mod load;
@@ -28,13 +29,14 @@ use futures::FutureExt;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobFile};
 use stevedore_state::keyed::BaseFolder;
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::Note;
 use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::FileIndex;
 use stevedore_types::{Error, Result};
 
 pub use self::client_facts::ClientFacts;
+pub(crate) use self::contents::Copies;
 use self::load::SelectedFiles;
 pub use self::load::{Load, Purpose, Reader};
 use self::overwrites::Action;
@@ -87,7 +89,7 @@ impl<'a> Selector<'a> {
         let on_warning = &load.rules.on_warning;
         if load.purpose == Purpose::Validation && load.rules.edition == Edition::First {
             // The released VALIDATION_MODE has no rows for the other checks.
-            if on_warning.applies_to(&Code::DUPLICATE_CONTENT) {
+            if load.stops_copies() {
                 contents::check(self, files, &Reruns::default(), &HashSet::new(), HashSet::new()).await?;
             }
             return Ok(());

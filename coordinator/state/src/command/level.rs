@@ -121,6 +121,13 @@ impl Command {
             {
                 crate::rebuilds::LEVEL
             }
+            Self::LoadStep {
+                job: _,
+                step:
+                    LoadStep::RecordPartialChecksums(_)
+                    | LoadStep::GuardAgainstCopies
+                    | LoadStep::ConfirmNoCopies { .. },
+            } => crate::ledger::contents::CHECKSUM_LEVEL,
             Self::LoadStep { job: _, step: _ } | Self::PipeStep { name: _, id: _, step: _ } => NEW_IN_3,
             Self::Keyed(command) if command.is_new_in_level_5() => crate::keyed::FOLLOWER_LEVEL,
             Self::Keyed(command) if command.is_new_in_level_4() => crate::keyed::BUILD_LEVEL,

@@ -14,7 +14,7 @@ use crate::catalog::tables;
 use crate::changes::JobEnding;
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::end::{abort_by_id, clipped, end_loading};
-use crate::jobs::{self, Job, JobPhase};
+use crate::jobs::{self, Job, JobPhase, copy_guard};
 use crate::restore::{RestoredLoad, put_loads};
 use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{keyed, keys, streams};
@@ -90,10 +90,13 @@ fn begin(writes: &mut WriteSet<'_>, table: TableId, ids: &[JobId]) -> Outcome<Op
     if ids.is_empty() || ids.iter().collect::<BTreeSet<_>>().len() < ids.len() {
         return refuse(Error::invalid("a commit must name each of its jobs once"));
     }
-    for id in ids {
+    for (position, id) in ids.iter().enumerate() {
         let mut job = require(writes, *id)?;
         if job.table != Some(table) || !job.is_ready() {
             return refuse(wrong_phase(&job, "it cannot commit").retryable(true));
+        }
+        if !copy_guard::may_commit(writes.view(), *id, &ids[..position])? {
+            return refuse(copy_guard::conflict(*id));
         }
         job.phase = JobPhase::Committing;
         put(writes, &job)?;

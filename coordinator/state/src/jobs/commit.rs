@@ -14,7 +14,7 @@ use crate::catalog::{self, Table, tables};
 use crate::changes::{JobCommit, TableCommit};
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::end::{abort, leave_loading};
-use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec};
+use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec, copy_guard};
 use crate::keys;
 use crate::ledger::{JobFacts, TableLedger};
 use crate::result::{CommandResult, CommitOutcome, CommitSummary};
@@ -64,6 +64,9 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
     }
     if let Some(transaction) = job.transaction {
         return refuse(Error::conflict(format!("job {} commits with its transaction {transaction}", job.id)));
+    }
+    if !copy_guard::may_commit(writes.view(), job.id, &[])? {
+        return refuse(copy_guard::conflict(job.id));
     }
     let spec = require_spec(writes, job.id)?;
     check_targets(&spec, commit)?;
@@ -140,7 +143,9 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
 fn commits_from_running(writes: &WriteSet<'_>, job: JobId) -> Outcome<bool> {
     Ok(match jobs::job_removal(writes.view(), job)? {
         Some(removal) => removal.first_slice.is_some(),
-        None => jobs::job_columns(writes.view(), job)?.is_some(),
+        None => {
+            jobs::job_columns(writes.view(), job)?.is_some() || copy_guard::is_guarded(writes.view(), job)?
+        }
     })
 }
 
@@ -254,6 +259,7 @@ pub(crate) fn finish(
                 ledger.put_facts(writes, job.id, &JobFacts { purges: true, adoption: None })?;
             }
             crate::pipes::after_commit(writes, job, spec, ledger)?;
+            copy_guard::after_commit(writes, job)?;
         }
     }
     let has_work = jobs::external_rejects::mark_pending(writes, job)? || (spec.purge && job.files > 0);

@@ -2,7 +2,7 @@
 //!
 //! Each job is checked as if it committed alone. A job that has ended or can no longer commit cannot be removed from a version
 //! that is already written. In that case nothing is committed, the result names the job, and the committer builds a new version
-//! without its rows.
+//! without its rows. The same goes for a job that must be [compared again](copy_guard), although it stays live.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::changes::GroupCommit;
 use crate::jobs::commit::{check_layout, check_table, finish, swap_metadata_location};
 use crate::jobs::create::{require, require_spec, wrong_phase};
 use crate::jobs::end::abort;
-use crate::jobs::{self, JobKind};
+use crate::jobs::{self, JobKind, copy_guard};
 use crate::result::{CommandResult, GroupCommitOutcome};
 use crate::streams;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -30,7 +30,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &GroupCommit) -> Outcome
     let mut ended = Vec::new();
     let mut consumed = BTreeSet::new();
     let mut current = None;
-    for id in &commit.jobs {
+    for (position, id) in commit.jobs.iter().enumerate() {
         let mut job = require(writes, *id)?;
         if !job.phase.is_loading() {
             ended.push(*id);
@@ -47,6 +47,10 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &GroupCommit) -> Outcome
         }
         if !spec.consumes.iter().all(|wanted| consumed.insert(wanted.stream)) {
             return refuse(Error::invalid(format!("job {id} consumes a stream that another one consumes")));
+        }
+        if !copy_guard::may_commit(writes.view(), *id, &commit.jobs[..position])? {
+            ended.push(*id);
+            continue;
         }
         match check_table(writes, &spec, target)? {
             Ok(table) => current = Some(table),

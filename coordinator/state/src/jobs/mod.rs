@@ -10,6 +10,8 @@
 pub(crate) mod claim;
 pub(crate) mod columns;
 pub(crate) mod commit;
+#[doc(hidden)]
+pub mod copy_guard;
 pub(crate) mod create;
 mod data_files;
 #[doc(hidden)]

@@ -183,7 +183,8 @@ pub(super) fn accept(
         // A file that nobody has read may have no rows, and such files are not copies of each other.
         let with_rows = (first.0..).zip(files).filter(|(_, adopted)| adopted.rows > 0);
         contents::index_listed(writes, &job, with_rows.map(|(file, _)| FileIndex(file)))?;
-        contents::index_checksums(writes, &job, &checksums)?;
+        let checksums = checksums.into_iter().map(|(file, checksum)| (FileIndex(file), checksum));
+        contents::index_checksums(writes, &job, checksums)?;
     }
     (job.planned_files, job.accepted_parts) = (end, end);
     put(writes, &job)

@@ -54,7 +54,8 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -
         LedgerChange::DropSources => writes.put(keys::drops_sources(id), &())?,
         LedgerChange::RecordChecksums(checksums) => {
             ledger.put_checksums(writes, id, checksums)?;
-            super::contents::index_checksums(writes, &job, checksums)?;
+            let files = checksums.iter().map(|(file, checksum)| (FileIndex(*file), *checksum));
+            super::contents::index_checksums(writes, &job, files)?;
         }
         LedgerChange::RecordComparisons(loads) => {
             for (load, compared) in loads {

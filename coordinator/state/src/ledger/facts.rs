@@ -2,11 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
+use stevedore_types::checksum::FileChecksum;
 use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::{FileIndex, JobId};
 
 use super::adoption::{self, AdoptedFile, Adoption};
-use super::{LoadId, LoadedBy, StoreLedger, TableLedger};
+use super::{LoadId, LoadedBy, StoreLedger, TableLedger, contents};
 use crate::changes::TableCommit;
 use crate::jobs::create::{require, wrong_phase};
 use crate::jobs::deliveries::DeliveryStep;
@@ -65,6 +66,14 @@ pub enum LoadStep {
         first: FileIndex,
         files: Vec<AdoptedFile>,
     },
+    /// The checksums of files of which the job has fetched only some ranges. Feature level 6.
+    RecordPartialChecksums(Vec<(FileIndex, FileChecksum)>),
+    /// The job must not load a copy of a concurrent job's file. Feature level 6.
+    GuardAgainstCopies,
+    /// The leader has compared the job's files with the loads up to this commit. Feature level 6.
+    ConfirmNoCopies {
+        commit_number: u64,
+    },
 }
 
 pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, step: &LoadStep) -> Outcome<CommandResult> {
@@ -88,6 +97,15 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, step: &LoadStep) -> Outc
         LoadStep::CommitRejects(table) => return jobs::external_rejects::commit(writes, id, table),
         LoadStep::CreateAdoption { facts, .. } => ledger.put_facts(writes, id, facts)?,
         LoadStep::AcceptAdopted { first, files } => adoption::accept(writes, ledger, job, *first, files)?,
+        LoadStep::RecordPartialChecksums(files) => {
+            for (file, checksum) in files {
+                ledger.put_partial_checksum(writes, LoadId { job: id, file: *file }, checksum)?;
+            }
+            let checksums = files.iter().map(|(file, checksum)| (*file, checksum.value));
+            contents::index_checksums(writes, &job, checksums)?;
+        }
+        LoadStep::GuardAgainstCopies => jobs::copy_guard::begin(writes, id)?,
+        LoadStep::ConfirmNoCopies { commit_number } => jobs::copy_guard::confirm(writes, id, *commit_number)?,
     }
     Ok(CommandResult::Done)
 }

@@ -28,6 +28,10 @@ pub(crate) fn finalize_entries(writes: &mut WriteSet<'_>, id: JobId, limit: u32)
         let Some(ledger) = TableLedger::of_job(&job) else { continue };
         if drops_checksums {
             writes.delete(ledger.checksum_page(id, FileIndex(index)));
+            let partial = ledger.partial_checksum_key(LoadId { job: id, file: FileIndex(index) });
+            if writes.view().get(&partial)?.is_some() {
+                writes.delete(partial);
+            }
         }
         let key = ledger.entry_key(job.store, &file.path);
         // The entry is missing if its generation has been swept.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
+use stevedore_types::checksum::FileChecksum;
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 
 use super::{Comparison, FileLoad, LoadId, LoadOutcome, LoadedBy, Removal};
@@ -168,7 +169,7 @@ impl TableLedger {
         keys::checksums(self.table, self.generation, job).u32(file.0 / CHECKSUMS_PER_PAGE)
     }
 
-    /// The checksum of the content that a load has read, if it is known.
+    /// The checksum of the whole file that a load has read, if it is known.
     pub fn checksum(self, view: &dyn ReadView, load: LoadId) -> Result<Option<u64>> {
         let page: Option<Checksums> = keys::read(view, &self.checksum_page(load.job, load.file))?;
         Ok(page.and_then(|page| page.get(&load.file.0).copied()))
@@ -192,5 +193,54 @@ impl TableLedger {
             writes.put(key, &page)?;
         }
         Ok(())
+    }
+}
+
+/// Feature level 6: the checksums of files of which a load has fetched only some ranges.
+#[doc(hidden)]
+impl TableLedger {
+    pub(super) fn partial_checksum_key(self, load: LoadId) -> Key {
+        keys::partial_checksums(self.table, self.generation).job(load.job).u32(load.file.0)
+    }
+
+    pub fn has_partial_checksums(self, view: &dyn ReadView) -> Result<bool> {
+        Ok(!view.scan(&keys::partial_checksums(self.table, self.generation), None, 1)?.is_empty())
+    }
+
+    pub fn partial_checksum(self, view: &dyn ReadView, load: LoadId) -> Result<Option<FileChecksum>> {
+        keys::read(view, &self.partial_checksum_key(load))
+    }
+
+    /// The whole or partial checksum of a loaded file of `size` bytes.
+    pub fn file_checksum(self, view: &dyn ReadView, load: LoadId, size: u64) -> Result<Option<FileChecksum>> {
+        match self.checksum(view, load)? {
+            Some(value) => Ok(Some(FileChecksum { value, ranges: FileChecksum::whole_file(size) })),
+            None => self.partial_checksum(view, load),
+        }
+    }
+
+    /// The checksums of a job's whole files from `first` to `last`, and of some neighbors.
+    pub fn checksums_between(
+        self,
+        view: &dyn ReadView,
+        job: JobId,
+        first: FileIndex,
+        last: FileIndex,
+    ) -> Result<Checksums> {
+        let mut all = Checksums::new();
+        for page in first.0 / CHECKSUMS_PER_PAGE..=last.0 / CHECKSUMS_PER_PAGE {
+            let key = self.checksum_page(job, FileIndex(page * CHECKSUMS_PER_PAGE));
+            all.extend(keys::read::<Checksums>(view, &key)?.unwrap_or_default());
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn put_partial_checksum(
+        self,
+        writes: &mut WriteSet<'_>,
+        load: LoadId,
+        checksum: &FileChecksum,
+    ) -> Result<()> {
+        writes.put(self.partial_checksum_key(load), checksum)
     }
 }

@@ -33,6 +33,7 @@ mod catalog;
 mod claims;
 mod cleanup;
 mod columns;
+mod copies;
 mod endings;
 mod external;
 mod external_catalogs;

@@ -16,7 +16,7 @@ use crate::catalog::{self, Table, tables};
 use crate::changes::TableCommit;
 use crate::jobs::commit::finish;
 use crate::jobs::create::{self, require_spec, wrong_phase};
-use crate::jobs::{self, JobPhase};
+use crate::jobs::{self, JobPhase, copy_guard};
 use crate::result::TransactionOutcome;
 use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{keys, streams};
@@ -157,6 +157,15 @@ pub(crate) fn commit(
                 undo(writes, record, TransactionPhase::RolledBack, Some(gone.clone()))?;
                 return Ok(TransactionOutcome::RolledBack(gone));
             }
+        }
+    }
+    // The slices of a prepared job cannot run again.
+    for entry in transaction_jobs(writes.view(), id)? {
+        if entry.prepared.is_some() && !copy_guard::may_commit(writes.view(), entry.job, &[])? {
+            let conflict =
+                copy_guard::conflict(entry.job).hint("nothing was changed; run the transaction again");
+            undo(writes, record, TransactionPhase::RolledBack, Some(conflict.clone()))?;
+            return Ok(TransactionOutcome::RolledBack(conflict));
         }
     }
     let streams = match streams::unmoved(writes.view(), &record.consumes)? {

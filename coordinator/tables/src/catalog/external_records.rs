@@ -110,7 +110,8 @@ pub(super) fn recovery_steps(location: String, bytes: Bytes) -> Result<Vec<Commi
             | Line::Link { .. }
             | Line::Aliases(_)
             | Line::Facts(_)
-            | Line::Unread(..) => {}
+            | Line::Unread(..)
+            | Line::PartialChecksum(..) => {}
         }
     }
     Ok(steps)

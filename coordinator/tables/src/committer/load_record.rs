@@ -17,6 +17,7 @@ use stevedore_state::ledger::aliases::Aliases;
 use stevedore_state::ledger::{JobFacts, Unread};
 use stevedore_state::restore::{LedgerUpdate, RestoredFile};
 use stevedore_state::streams::StreamMove;
+use stevedore_types::checksum::FileChecksum;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::file_identity::{FileVersion, StoreIdentity};
 use stevedore_types::ids::{FileIndex, JobId};
@@ -84,6 +85,9 @@ pub enum Line {
     /// A loaded file that the job did not read in full. Feature level 3.
     #[doc(hidden)]
     Unread(FileIndex, Unread),
+    /// Precedes the line of a loaded file of which the job fetched only some ranges. Feature level 6.
+    #[doc(hidden)]
+    PartialChecksum(FileIndex, FileChecksum),
 }
 
 /// A file's entry in a record.

@@ -36,6 +36,7 @@ impl Driver {
             Op::Mark(directory) => drop(site.put(&format!("{directory}_SUCCESS"), "")),
             Op::LoseEvents => self.events.borrow_mut().clear(),
             Op::EnableVersioning => site.store.enable_versioning(),
+            Op::EnableKms => site.store.enable_kms(),
             Op::AddNoise | Op::SplitFiles | Op::SmallSlices | Op::MergeOnRead | Op::Key(_) => {}
             Op::NameKeyedTable => self.names_keyed_table.set(true),
             Op::ApplyChanges => {

@@ -123,6 +123,9 @@ impl Generator {
     fn history(&mut self, seed: u64) -> Vec<Op> {
         let mut ops = vec![Op::EnableVersioning, Op::EnableEvolution];
         ops.retain(|_| self.chance(0.4));
+        if seed % 3 == 1 {
+            ops.push(Op::EnableKms);
+        }
         if self.has_pipe {
             ops.extend([self.pipe(), Op::Backup]);
         }

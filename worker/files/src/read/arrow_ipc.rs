@@ -72,7 +72,7 @@ pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
         _whole = memory.reserve_base(size, &job.priority).await;
         Ranges::Memory(pinned.read_all(SMALL_FILE).await?)
     } else {
-        Ranges::of(pinned).await?
+        Ranges::of(pinned).await?.hashed_for(job)
     };
     let layout = layout(&ranges, size, &cpu).await?;
     let part = part_of(&job.task).map(|(start, end)| start..end);

@@ -121,6 +121,9 @@ impl FileJob {
         if totals.checksum.is_some() || self.checksums == Checksums::Never {
             return Ok(totals);
         }
+        if self.hasher.as_ref().is_some_and(|hasher| hasher.finish(&self.task)) {
+            return Ok(totals);
+        }
         let checksum = match self.fetched.clone() {
             Some(whole) => Some(self.resources.cpu.run(move || Ok(Checksum::of(&whole))).await?),
             None if totals.bytes == 0 => Some(Checksum::default().value()),

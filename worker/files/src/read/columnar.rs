@@ -26,6 +26,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
+use super::fetched::RangeHasher;
 use super::filtered::Filtering;
 use super::open::{open, part_of, version_of};
 use super::parquet_source::{ParquetFooter, ParquetSource, unknown_footer_size};
@@ -43,6 +44,7 @@ const ROW_BY_ROW: usize = 2;
 #[derive(Debug, Clone)]
 pub(super) enum Ranges {
     Pinned(PinnedFile),
+    Hashed(PinnedFile, Arc<RangeHasher>),
     Memory(Bytes),
 }
 
@@ -59,13 +61,21 @@ impl Ranges {
     pub(super) async fn of_job(job: &FileJob) -> Result<Self> {
         match &job.fetched {
             Some(whole) => Ok(Self::Memory(whole.clone())),
-            None => Self::of(open(job).await?).await,
+            None => Ok(Self::of(open(job).await?).await?.hashed_for(job)),
+        }
+    }
+
+    pub(super) fn hashed_for(self, job: &FileJob) -> Self {
+        match (self, &job.hasher) {
+            (Self::Pinned(file), Some(hasher)) => Self::Hashed(file, Arc::clone(hasher)),
+            (ranges, _) => ranges,
         }
     }
 
     pub(super) async fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         match self {
             Self::Pinned(file) => file.read_ranges(ranges).await,
+            Self::Hashed(file, hasher) => hasher.read(file, ranges).await,
             Self::Memory(whole) => slices(whole, ranges),
         }
     }

@@ -13,6 +13,7 @@ mod arrow_ipc;
 mod avro;
 mod checksum;
 mod columnar;
+mod fetched;
 mod filtered;
 mod joined;
 mod open;
@@ -46,6 +47,9 @@ pub use checksum::file_checksum;
 #[doc(hidden)]
 pub use columnar::filters_in_memory;
 pub use columnar::{parquet_columns, parquet_footer};
+#[doc(hidden)]
+pub use fetched::FetchedRanges;
+use fetched::RangeHasher;
 use futures::stream::{BoxStream, StreamExt};
 pub use joined::{JoinedFiles, Joining};
 pub use open::version_of;
@@ -202,6 +206,8 @@ struct FileJob {
     joining: Option<Arc<Joining>>,
     filter: Option<Arc<dyn RowFilter>>,
     checksums: Checksums,
+    /// Set if the consumer takes the checksums of some ranges for that of the file.
+    hasher: Option<Arc<RangeHasher>>,
     resources: WorkerResources,
     /// The start time, which determines its order among other files.
     begun: Instant,
@@ -298,6 +304,7 @@ struct Reader {
     spec: Arc<DecodeSpec>,
     resources: WorkerResources,
     consumer: ReadOptions,
+    fetched: Option<FetchedRanges>,
 }
 
 /// Lets the consumer of [`read_files_for`] skip the rest of the current file. Prefetched data is discarded and the next file
@@ -339,6 +346,7 @@ impl Reader {
                 joining: self.consumer.joining.clone(),
                 filter: self.consumer.filter.clone(),
                 checksums: self.consumer.checksums,
+                hasher: self.fetched.clone().map(|results| Arc::new(RangeHasher::new(results))),
                 resources: self.resources.clone(),
                 begun: Instant::now(),
                 priority: Arc::clone(&priority),
@@ -496,12 +504,25 @@ pub fn read_files_for(
     resources: WorkerResources,
     consumer: ReadOptions,
 ) -> BoxStream<'static, FileRead> {
+    read_files_hashing(tasks, store, spec, resources, consumer, None)
+}
+
+/// Like [`read_files_for`]. With `fetched`, a file that is read in ranges gets its checksums there, and is not read again.
+#[doc(hidden)]
+pub fn read_files_hashing(
+    tasks: Vec<FileTask>,
+    store: Store,
+    spec: Arc<DecodeSpec>,
+    resources: WorkerResources,
+    consumer: ReadOptions,
+    fetched: Option<FetchedRanges>,
+) -> BoxStream<'static, FileRead> {
     let mut spec = spec;
     // The worker's limit applies, whatever the caller specified.
     Arc::make_mut(&mut spec).max_block_bytes = resources.settings.limits.max_block_bytes;
     let waiting = tasks.into_iter().enumerate().peekable();
     let in_flight = VecDeque::new();
-    let reader = Reader { waiting, in_flight, group_files: 1, store, spec, resources, consumer };
+    let reader = Reader { waiting, in_flight, group_files: 1, store, spec, resources, consumer, fetched };
     futures::stream::unfold(reader, |mut reader| async move {
         let read = reader.next().await?;
         Some((read, reader))

@@ -68,6 +68,7 @@ async fn find_field(jobs: &[FileJob], spec: &DecodeSpec) -> Vec<Result<bool>> {
         spec: Arc::clone(&probe),
         joining: None,
         checksums: Checksums::Never,
+        hasher: None,
         out: out.clone(),
         ..job.clone()
     });

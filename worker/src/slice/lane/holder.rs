@@ -12,8 +12,8 @@ use stevedore_files::read::{count_lines, file_checksum, version_of};
 use stevedore_files::write::BatchSink;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
-    CopySource, ErrorMode, FileReport, FileTask, LaneTask, OnError, ReadPortion, RejectedRows, Rejects,
-    SliceSpec, StageScan, TableTarget, TaskEnd, lane_task,
+    CopySource, ErrorMode, FileOutcome, FileReport, FileTask, LaneTask, OnError, ReadPortion, RejectedRows,
+    Rejects, SliceSpec, StageScan, TableTarget, TaskEnd, lane_task,
 };
 use stevedore_status::error_of;
 use stevedore_types::file_format::FileFormat;
@@ -291,10 +291,14 @@ impl Holder<'_> {
 
     async fn finish(self) -> Result<Vec<FileReport>> {
         let (mut files, Lane { runner, source, tasks, has_sources, .. }) = (self.reports.finish(), self.lane);
-        // The checksum of a truncated file lets a later load recognize its completed upload.
         for (report, task) in files.iter_mut().zip(*tasks).filter(|(_, task)| *has_sources && task.parts <= 1)
         {
-            if report.is_incomplete
+            let lacks_ranges = source.needs_checksums
+                && source.takes_partial_checksums
+                && report.outcome() == FileOutcome::Loaded
+                && report.fetched.is_empty();
+            // The checksum of a truncated file lets a later load recognize its completed upload.
+            if (report.is_incomplete || lacks_ranges)
                 && report.checksum.is_none()
                 && let Some(scan) = &source.scan
             {

@@ -10,6 +10,7 @@
 //! helper's failure never fails the slice. Whenever an output is in doubt, the holder reads that portion itself, so errors are
 //! those of a sequential read. Data files with rows of a skipped file are discarded and written again ([`passes`]).
 
+mod fetched_ranges;
 mod flight_data;
 mod holder;
 mod older_workers;

@@ -9,6 +9,7 @@ use stevedore_types::checksum::Checksum;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::splitting::counts_from_part;
 
+use super::fetched_ranges;
 use super::portions::Portion;
 use crate::slice::errors::mark_incomplete;
 use crate::slice::unreadable::is_reported_unreadable;
@@ -30,6 +31,8 @@ pub(super) struct Reports<'a> {
     /// The checksum of the file up to `checksum_end`.
     checksum: u64,
     checksum_end: u64,
+    /// Whether one of those parts has not reported the ranges that it fetched.
+    lacks_ranges: bool,
     /// Why the rest of that file cannot be read.
     read_error: String,
     errors: u64,
@@ -53,6 +56,7 @@ impl<'a> Reports<'a> {
             records: 0,
             checksum: 0,
             checksum_end: 0,
+            lacks_ranges: false,
             read_error: String::new(),
             errors: 0,
         }
@@ -136,6 +140,8 @@ impl<'a> Reports<'a> {
                 self.checksum = Checksum::combine(self.checksum, checksum, part.end - part.start);
                 self.checksum_end = part.end;
             }
+            self.lacks_ranges |= report.fetched.is_empty();
+            open.fetched.extend(&report.fetched);
             warnings::add_part(open, &report);
             // Older helpers have only this.
             if open.note.is_empty() && report.warnings.is_empty() && !report.is_incomplete {
@@ -183,6 +189,9 @@ impl<'a> Reports<'a> {
         if std::mem::take(&mut report.is_incomplete) && (report.rows > 0 || task.parts > 1) {
             mark_incomplete(&mut report, &task.name, Some(&*read_error).filter(|error| !error.is_empty()));
         }
+        if std::mem::take(&mut self.lacks_ranges) {
+            report.fetched.clear();
+        }
         report.checksum = (self.checksum_end == task.size).then_some(self.checksum);
         (self.end, self.records, self.checksum, self.checksum_end) = (0, 0, 0, 0);
         self.done.push(report);
@@ -196,7 +205,14 @@ impl<'a> Reports<'a> {
     }
 
     pub(super) fn finish(mut self) -> Vec<FileReport> {
-        for (report, _) in self.done.iter_mut().zip(self.tasks).filter(|(_, task)| task.parts > 1) {
+        for (report, task) in self.done.iter_mut().zip(self.tasks) {
+            let fetched = std::mem::take(&mut report.fetched);
+            if task.parts <= 1 {
+                if report.outcome() == FileOutcome::Loaded && !report.is_incomplete {
+                    fetched_ranges::put(report, fetched, task.size);
+                }
+                continue;
+            }
             report.checksum = None;
             // The coordinator adds the lines of earlier parts to an error's line, but row numbers already count from the file's
             // start.

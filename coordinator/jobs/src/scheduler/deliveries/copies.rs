@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 
 use stevedore_state::command::Command;
-use stevedore_state::jobs::deliveries;
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
@@ -18,10 +17,10 @@ use crate::selector::duplicates::{duplicate_note, in_same_load};
 pub(super) async fn settle(
     context: &Context,
     job: JobId,
+    copies: &[(FileIndex, FileIndex)],
     outcomes: &Outcomes,
     faults: &mut Faults,
 ) -> Result<()> {
-    let copies = deliveries::copies(&*context.replica.local(), job)?;
     if copies.is_empty() {
         return Ok(());
     }
@@ -32,7 +31,7 @@ pub(super) async fn settle(
         .members
         .iter()
         .filter(|(delivery, file)| !faults.contains_key(delivery) && outcomes.loaded.contains(file));
-    let found = duplicates(loading.copied(), &copies, stops);
+    let found = duplicates(loading.copied(), copies, stops);
     let mut notes = Vec::new();
     for (delivery, copy, original) in found {
         let name = name_of(context, job, copy)?;

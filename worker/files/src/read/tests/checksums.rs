@@ -80,3 +80,39 @@ async fn the_checksums_of_parts_combine_to_that_of_the_file() {
         assert_eq!((start, combined), (task.size, Checksum::of(&content)), "{kind}");
     }
 }
+
+#[tokio::test]
+async fn the_fetched_bytes_are_hashed_once_and_are_the_same_for_any_parts() {
+    let (store, content) = (Store::in_memory(), parquet_file(50_000, 10_000));
+    let task = put(&store, 0, "large.parquet", content.clone()).await;
+    let mut coverages = Vec::new();
+    for parts in [vec![(0, 0)], vec![(0, 140_002), (140_002, task.size)]] {
+        let mut is_covered = vec![false; content.len()];
+        for (range_start, range_end) in parts {
+            let part = FileTask { range_start, range_end, ..task.clone() };
+            let fetched = FetchedRanges::default();
+            let options = ReadOptions { checksums: Checksums::Always, ..ReadOptions::default() };
+            let (spec, resources) = (spec(FormatKind::Parquet), resources(64 << 20));
+            let mut reads = read_files_hashing(
+                vec![part.clone()],
+                store.clone(),
+                spec,
+                resources,
+                options,
+                Some(fetched.clone()),
+            );
+            while let Some(read) = reads.next().await {
+                assert!(!matches!(read.event, FileEvent::Finished(FileTotals { checksum: Some(_), .. })));
+            }
+            let ranges = fetched.take(&part);
+            assert!(ranges.is_sorted_by(|a, b| a.end <= b.start));
+            for range in ranges {
+                let bytes = range.start as usize..range.end as usize;
+                assert_eq!(range.checksum, Checksum::of(&content[bytes.clone()]));
+                is_covered[bytes].fill(true);
+            }
+        }
+        coverages.push(is_covered);
+    }
+    assert!(coverages[0] == coverages[1] && coverages[0][4]);
+}
