@@ -37,6 +37,11 @@ def classify(method: str, url: str, size: int) -> Request:
     return Request("LIST" if "list-type" in url else method.replace("POST", "PUT"), kind, size)
 
 
+def store_environment(store: SlowS3) -> dict[str, str]:
+    environment = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_REGION": "us-east-1"}
+    return environment | dict.fromkeys(["AWS_ENDPOINT_URL", "AWS_EC2_METADATA_SERVICE_ENDPOINT"], store.endpoint)
+
+
 class RecordedWarehouse:
     def __init__(self, store: SlowS3) -> None:
         self.store = store
@@ -57,9 +62,7 @@ class RecordedWarehouse:
         return requests
 
     def environment(self) -> dict[str, str]:
-        environment = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_REGION": "us-east-1"}
-        environment |= dict.fromkeys(["AWS_ENDPOINT_URL", "AWS_EC2_METADATA_SERVICE_ENDPOINT"], self.store.endpoint)
-        return environment
+        return store_environment(self.store)
 
     def cluster(self, folder: Path, size: int, **environment: str) -> Cluster:
         cluster = Cluster(folder, size, folder, config="", warehouse_url=WAREHOUSE)

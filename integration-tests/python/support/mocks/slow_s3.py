@@ -32,6 +32,10 @@ class SlowS3(ThreadingTCPServer):
         self.uploads: dict[str, dict[int, bytes]] = {}
         self.upload_ids = itertools.count()
         self.requests: list[str] = []
+        self.etag_format = '"{:032x}"'
+
+    def etag(self, data: bytes) -> str:
+        return self.etag_format.format(id(data))
 
     def take_counts(self) -> Counter[str]:
         """The requests since the last call, by class: LIST, GET (with HEAD) and PUT (with POST and DELETE)."""
@@ -53,10 +57,6 @@ def slow_s3(latency_seconds: float, bytes_per_second: float) -> Iterator[SlowS3]
 def element(name: str, *children: str, **texts: object) -> str:
     leaves = "".join(f"<{tag}>{escape(str(text))}</{tag}>" for tag, text in texts.items())
     return f"<{name}>{leaves}{''.join(children)}</{name}>"
-
-
-def etag(data: bytes) -> str:
-    return f'"{id(data):032x}"'
 
 
 def listed_object(key: str, data: bytes, tag: str) -> str:
@@ -123,7 +123,7 @@ class Handler(StreamRequestHandler):
         data = self.server.objects.get(key)
         if data is None:
             return self.respond(404, element("Error", Code="NoSuchKey"))
-        return self.respond(*read_object(data, etag(data), self.headers.get("range", "")))
+        return self.respond(*read_object(data, self.server.etag(data), self.headers.get("range", "")))
 
     def list_objects(self, query: dict[str, str]) -> None:
         prefix, delimiter = query.get("prefix", ""), query.get("delimiter")
@@ -135,7 +135,7 @@ class Handler(StreamRequestHandler):
             if delimiter and (end := key.find(delimiter, len(prefix))) >= 0:
                 entries[key[: end + 1]] = element("CommonPrefixes", Prefix=key[: end + 1])
             else:
-                entries[key] = listed_object(key, data, etag(data))
+                entries[key] = listed_object(key, data, self.server.etag(data))
         names = sorted(name for name in entries if name > after)
         page = names[: int(query.get("max-keys", KEYS_PER_PAGE))][:KEYS_PER_PAGE]
         paging = (
@@ -151,13 +151,13 @@ class Handler(StreamRequestHandler):
             self.respond(200, element("InitiateMultipartUploadResult", Bucket=BUCKET, Key=key, UploadId=upload))
         elif "partNumber" in query:
             uploads[query["uploadId"]][int(query["partNumber"])] = body
-            self.respond(200, headers={"ETag": etag(body)})
+            self.respond(200, headers={"ETag": self.server.etag(body)})
         elif self.command == "DELETE":
             (uploads if "uploadId" in query else objects).pop(query.get("uploadId", key), None)
             self.respond(204)
         elif "uploadId" in query:
             objects[key] = b"".join(part for _, part in sorted(uploads.pop(query["uploadId"]).items()))
-            self.respond(200, element("CompleteMultipartUploadResult", Key=key, ETag=etag(objects[key])))
+            self.respond(200, element("CompleteMultipartUploadResult", Key=key, ETag=self.server.etag(objects[key])))
         elif "delete" in query:
             keys = [unescape(name) for name in re.findall("<Key>(.*?)</Key>", body.decode())]
             for name in keys:
@@ -167,4 +167,4 @@ class Handler(StreamRequestHandler):
             self.respond(412, element("Error", Code="PreconditionFailed"))
         else:
             objects[key] = body
-            self.respond(200, headers={"ETag": etag(body)})
+            self.respond(200, headers={"ETag": self.server.etag(body)})

@@ -1,0 +1,138 @@
+"""Upper bounds for the requests and trips of everyday jobs, with the source and the warehouse in an object store.
+
+The bounds for trips leave room for requests that a busy machine sends late. docs/speed.md has the usual figures.
+"""
+
+import io
+import random
+import subprocess
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from stevedore_server import Server, run
+from support.gated_store import gated_store
+from support.mocks.slow_s3 import BUCKET
+from support.recorded_warehouse import WAREHOUSE, store_environment
+
+COLUMNS = "id BIGINT, city VARCHAR, amount DECIMAL(18, 2)"
+ROWS_PER_FILE = 10
+
+
+class Lake:
+    """The stage `s` is the directory `source`."""
+
+    def __init__(self, gate, server, connection):
+        self.gate = gate
+        self.server = server
+        self.connection = connection
+
+    def sql(self, statement):
+        return run(self.connection, statement)
+
+    def cost_of(self, statement):
+        return self.gate.measure(lambda: self.sql(statement))
+
+    def put(self, name, data):
+        self.gate.store.objects[f"source/{name}"] = data
+
+    def put_orders(self, directory, numbers):
+        for number in numbers:
+            ids = range(number * ROWS_PER_FILE, (number + 1) * ROWS_PER_FILE)
+            lines = "".join(f"{1_000_000 + id},city {id % 7},10.{id % 90 + 10}\n" for id in ids)
+            self.put(f"{directory}/{number:06}.csv", f"id,city,amount\n{lines}".encode())
+
+    def count(self, table):
+        return self.sql(f"SELECT count(*) AS n FROM {table}")[0]["n"]
+
+    def fill_by_commits(self, commits):
+        self.sql(f"CREATE TABLE t ({COLUMNS}) EDITION = 2 AUTO_OPTIMIZE = FALSE")
+        for number in range(commits):
+            self.put_orders("t", [number])
+            self.sql("COPY INTO t FROM @s/t/")
+
+
+@pytest.fixture
+def lake(tmp_path):
+    with gated_store() as gate:
+        environment = store_environment(gate.store)
+        arguments = [f"--warehouse={WAREHOUSE}"]
+        server = Server(tmp_path / "data", allow_private_network=True, arguments=arguments, environment=environment)
+        with server, server.connect() as connection:
+            gate.client_pids.add(server.process.pid)
+            lake = Lake(gate, server, connection)
+            keys = "ACCESS_KEY_ID = 'key' SECRET_ACCESS_KEY = 'secret' REGION = 'us-east-1'"
+            connection = f"CONNECTION = (ENDPOINT_URL = '{gate.store.endpoint}' {keys})"
+            lake.sql(f"CREATE STAGE s URL = 's3://{BUCKET}/source/' {connection} FILE_FORMAT = (TYPE = CSV)")
+            yield lake
+
+
+@pytest.mark.parametrize("etag_format", ['"{:032x}"', '"0x8D{:013X}"'], ids=["md5", "azure"])
+def test_a_backlog_of_small_files_is_fetched_once_and_together(lake, etag_format):
+    lake.gate.store.etag_format = etag_format
+    lake.put_orders("t", range(400))
+    lake.sql(f"CREATE TABLE t ({COLUMNS}) EDITION = 2")
+    lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=420, trips=16)
+    assert lake.count("t") == 400 * ROWS_PER_FILE
+
+
+def test_a_strict_table_reads_only_the_parquet_columns_that_it_needs(lake):
+    numbers = random.Random(1)
+    columns = {f"c{column}": [numbers.getrandbits(62) for _ in range(100_000)] for column in range(40)}
+    file = io.BytesIO()
+    pq.write_table(pa.table(columns), file, use_dictionary=False)
+    lake.put("t/wide.parquet", file.getvalue())
+    lake.sql("CREATE TABLE t (c3 BIGINT, c27 BIGINT) EDITION = 2")
+    cost = lake.cost_of("COPY INTO t FROM (SELECT c3, c27 FROM @s/t/) FILE_FORMAT = (TYPE = PARQUET)")
+    assert 0 < cost.read_bytes < len(file.getvalue()) / 6
+    assert lake.count("t") == 100_000
+
+
+def test_loaded_files_are_listed_in_concurrent_ranges(lake):
+    for number in range(20_000):
+        lake.put(f"t/{number:06}.csv", b"%d\n" % number)
+    lake.sql("CREATE TABLE t (id BIGINT)")
+    lake.sql("COPY INTO t FROM @s/t/")
+    lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=30, trips=8)
+    assert lake.count("t") == 20_000
+
+
+def test_one_more_file_takes_few_trips(lake):
+    lake.fill_by_commits(3)
+    lake.put_orders("t", [3])
+    lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=8, trips=5)
+
+
+def test_a_keyed_table_refreshes_in_few_trips(lake):
+    lake.sql("CREATE TABLE changes (id BIGINT NOT NULL, version BIGINT NOT NULL) AUTO_OPTIMIZE = FALSE")
+    lake.sql("CREATE TABLE t FROM CHANGES changes ON (id) SEQUENCE BY (version) MAX_DELAY = 1 HOUR")
+    for version in range(4):
+        lake.sql(f"INSERT INTO changes VALUES (1, {version}), ({version + 2}, {version})")
+        cost = lake.cost_of("ALTER TABLE t REFRESH")
+    cost.assert_within(requests=25, trips=12)
+    assert lake.sql("SELECT count(*) AS n, sum(version) AS total FROM t") == [{"n": 5, "total": 9}]
+
+
+def test_scans_fetch_small_files_together(lake):
+    lake.fill_by_commits(12)
+    query = "SELECT city, sum(amount) FROM t GROUP BY city"
+    lake.sql(query)
+    lake.cost_of(query).assert_within(requests=12, trips=3)
+    lake.cost_of("VERIFY t FROM @s/t/").assert_within(requests=40, trips=8)
+
+
+def test_init_profiles_each_file_once(lake, tmp_path):
+    for table in range(10):
+        lake.put_orders(f"export/t{table}", range(20))
+    source = f"s3://{BUCKET}/source/export/"
+    command = [lake.server.program, "init", source, "--tables", "{table}/", "--into", "shop", "--kind", "append"]
+
+    def init():
+        environment = store_environment(lake.gate.store)
+        with subprocess.Popen([*command, "--addr", lake.server.address], cwd=tmp_path, env=environment) as process:
+            lake.gate.client_pids.add(process.pid)
+        assert process.returncode == 0
+
+    lake.gate.measure(init).assert_within(requests=230, trips=25)
+    assert len(list(tmp_path.glob("feeds/*/tables/*.sql"))) == 10
