@@ -22,7 +22,9 @@ fn sorted_entries(directory: &Path) -> Vec<PathBuf> {
 fn trial(name: String, script: &Path, store: Store) -> Trial {
     let script = script.to_owned();
     let test = Trial::test(name, move || {
-        let failures = tokio::runtime::Runtime::new()?.block_on(run_file(&script, store));
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        runtime.enable_all().thread_stack_size(stevedore_worker::THREAD_STACK_BYTES);
+        let failures = runtime.build()?.block_on(run_file(&script, store));
         if failures.is_empty() { Ok(()) } else { Err(failures.join("\n\n").into()) }
     });
     test.with_ignored_flag(store != Store::Fs)
