@@ -15,6 +15,7 @@ pub(crate) const MAX_PARSED_BYTES: usize = 64 << 10;
 const PLAN_CODES: &[Code] = &[
     Code::AMBIGUOUS_DATES,
     Code::AMBIGUOUS_NUMBERS,
+    Code::BROKEN_DEPENDENT,
     Code::CELL_VALUES,
     Code::CHANGED_FILE,
     Code::FILES_DIFFER,
@@ -28,6 +29,7 @@ const PLAN_CODES: &[Code] = &[
     Code::POSSIBLE_TOTAL,
     Code::RECORD_PATH,
     Code::REQUIRED_OPTION,
+    Code::SCHEMA_CHANGED,
     Code::SKIPPED_CHANGE,
     Code::SKIPPED_REVERTED,
     Code::SKIPPED_ROWS,
@@ -76,7 +78,11 @@ pub(crate) async fn add_of_plan(
         return Err(Error::denied("only the user who started a job can add notes to it"));
     }
     let reported = jobs::job_notes(&**rights.view(), &job)?;
-    notes.retain(|note| reported.iter().all(|known| known.diagnostic.code != note.diagnostic.code));
+    // A fix before the job has changed other columns than the job itself.
+    notes.retain(|note| {
+        let code = &note.diagnostic.code;
+        *code == Code::SCHEMA_CHANGED || reported.iter().all(|known| known.diagnostic.code != *code)
+    });
     for Note { diagnostic, .. } in &mut notes {
         if !PLAN_CODES.contains(&diagnostic.code) {
             diagnostic.code = Code::FORMAT_GUESS;

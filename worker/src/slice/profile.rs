@@ -14,8 +14,10 @@ use stevedore_query::scans::hive_partitions::is_same_name;
 use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::drift::{Field, Profile, Stop};
 use stevedore_types::file_format::{FileFormat, MissingFieldAs};
+use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::{Route, TypePolicy};
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::copy::{Input, Prepared, Ready};
@@ -57,7 +59,8 @@ impl SliceRunner {
                         Err(error) => add_failure(&mut profile, error)?,
                     }
                     let names: Vec<&str> = profile.fields.iter().map(|field| field.name.as_str()).collect();
-                    profile.names = unmatched_names(&names, input.transform.spec());
+                    let marked = marked_fields(&profile.fields, rules, &format);
+                    profile.names = unmatched_names(&names, &marked, input.transform.spec());
                     // The fields do not show what only some change events lack.
                     if profile.names.needed.is_empty() && profile.names.optional.is_empty() {
                         profile.names.needed.extend(missing_column);
@@ -113,6 +116,13 @@ async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -
         }
     }
     Ok(None)
+}
+
+/// The fields whose new columns would have a NULL_IF, which a load cannot declare by itself.
+fn marked_fields<'a>(fields: &'a [Field], rules: &LoadRules, format: &FileFormat) -> Vec<&'a str> {
+    let policy = TypePolicy::for_load(rules, format, fields);
+    let marked = fields.iter().filter(|field| !policy.new_column(field, Route::Load).null_markers.is_empty());
+    marked.map(|field| field.name.as_str()).collect()
 }
 
 fn spec_of_new_fields(profile: &Profile, mut format: FileFormat) -> DecodeSpec {

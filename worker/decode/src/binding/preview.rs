@@ -99,22 +99,22 @@ pub fn check_file(fields: &[&str], spec: &DecodeSpec) -> Result<()> {
     } else {
         Binding::new(&fields, &NameIndex::new(fields.iter().copied()), spec)?
     };
-    let Some(mismatch) = unbound(&binding, &fields, spec).stopping(spec).into_iter().next() else {
+    let Some(mismatch) = unbound(&binding, &fields, &[], spec).stopping(spec).into_iter().next() else {
         return Ok(());
     };
     let note = mismatch.note(spec);
     Err(Error::bad_data(spec.contract.rules.on_warning.cause(&note)).diagnosed(note.diagnostic))
 }
 
-/// The names of one file for which it would fail or be held.
-pub fn unmatched_names(fields: &[&str], spec: &DecodeSpec) -> UnmatchedNames {
+/// The names of one file for which it would fail or be held. The `marked` fields need a column with NULL_IF.
+pub fn unmatched_names(fields: &[&str], marked: &[&str], spec: &DecodeSpec) -> UnmatchedNames {
     let fields = effective_names(fields, spec);
     let binding = Binding::of_merged_fields(&fields, spec);
     let mut names = UnmatchedNames::default();
     if fields.is_empty() || spec.format.is_positional() || takes_whole_records(&binding, spec) {
         return names;
     }
-    let unbound = unbound(&binding, &fields, spec);
+    let unbound = unbound(&binding, &fields, marked, spec);
     let mut mismatches = unbound.mismatches(spec);
     mismatches
         .retain(|mismatch| spec.contract.rules.on_warning.applies_to(&mismatch.note(spec).diagnostic.code));
@@ -161,11 +161,11 @@ fn effective_names<'a>(fields: &[&'a str], spec: &'a DecodeSpec) -> Vec<&'a str>
     names
 }
 
-fn unbound(binding: &Binding, fields: &[&str], spec: &DecodeSpec) -> Unbound {
+fn unbound(binding: &Binding, fields: &[&str], marked: &[&str], spec: &DecodeSpec) -> Unbound {
     let mut unbound = binding.unbound(fields, spec);
     if spec.evolves {
-        // The spec already has the columns that the load adds. What is left has no values yet, and is ignored.
-        unbound.fields.clear();
+        // The spec already has the columns that the load adds. The other fields have no values yet, or need a fix for their NULL_IF.
+        unbound.fields.retain(|field| marked.contains(&field.as_str()));
     }
     // Readers omit them unless a column takes them.
     unbound.fields.retain(|field| !spec.format.is_optional_change_field(field));

@@ -254,7 +254,7 @@ impl NdjsonDecoder {
             records.fill(rows_at_once.min(batches.remaining_rows()));
             if let Some((row, name)) = records.unknown().first().filter(|_| spec.evolves) {
                 let place = records.lines().get(*row).map_or(String::new(), |line| format!("line {line}: "));
-                return Err(unknown_field(name, &place));
+                return Err(unknown_field(name, &place, spec));
             }
             if records.rows() == 0 {
                 break;
@@ -372,14 +372,16 @@ fn unsampled_field(name: &str) -> Fault {
 }
 
 /// The error for a field that the table does not have and will not get, because it first appeared after the sampled records.
-fn unknown_field(name: &str, place: &str) -> Error {
+fn unknown_field(name: &str, place: &str, spec: &DecodeSpec) -> Error {
     let shown: String = name.chars().take(100).collect();
-    Error::invalid(format!(
+    let message = format!(
         "{place}field '{shown}' is not a column of the table, and was not in any of the records sampled for \
          new columns"
-    ))
-    .diagnosed(Diagnostic::from(Code::UNKNOWN_FIELD).with_value(shown))
-    .hint(
+    );
+    // Edition 2 also leaves a field without a column if that needs NULL_IF. The file then gets a fix that adds it.
+    let gets_fix = spec.contract.is_strict() && !spec.contract.rules.edition.is_first();
+    let error = if gets_fix { Error::bad_data(message) } else { Error::invalid(message) };
+    error.diagnosed(Diagnostic::from(Code::UNKNOWN_FIELD).with_value(shown)).hint(
         "sample more records with SCHEMA_EVOLUTION = (SAMPLE_FILES = …, SAMPLE_RECORDS_PER_FILE = …, \
          SAMPLE_TOTAL_RECORDS = …), or add the column with ALTER TABLE … ADD COLUMN",
     )
