@@ -419,7 +419,7 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
     assert_ne!(successor, leader);
 
     // While slices write the column.
-    s3.hold(Operation::Read, "/bucket/nd/", 2 * SAMPLED + MORE_FILES / 4);
+    s3.hold(Operation::Read, "/bucket/nd/", SAMPLED + MORE_FILES / 4);
     find_until(&cluster, "running", |job| job.phase() == JobPhase::Running).await;
     s3.wait_until_held(2).await;
     let worker = cluster.busy_worker().await;

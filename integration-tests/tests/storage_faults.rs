@@ -262,3 +262,19 @@ async fn a_purge_that_the_store_refuses_ends_and_is_told() {
     assert!(loading.s3.folder("bucket/in/0000.csv").exists());
     loading.assert_loads_exactly_once().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_is_planned_from_the_files_that_are_not_archived() {
+    let loading = Loading::start(1 << 20).await;
+    let plan = "SELECT create_table FROM plan_load(location => '@s/in/', table_name => 'new')";
+    let archived = S3Error { status: 403, code: "InvalidObjectState", retry_after: None };
+    loading.s3.refuse(Operation::Read, "/bucket/in/", 0, usize::MAX, archived);
+    loading.assert_fails(plan, &["'in/0000.csv'", "archived", "exclude it with PATTERN"]).await;
+
+    loading.s3.forgive();
+    // More than detection examines at first.
+    loading.s3.refuse(Operation::Read, "/bucket/in/000", 0, usize::MAX, archived);
+    let create_table = loading.run(plan).await.concat().concat();
+    assert!(create_table.contains("c2 BIGINT"), "{create_table}");
+    loading.instance.stop().await;
+}

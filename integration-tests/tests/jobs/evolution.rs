@@ -11,9 +11,14 @@ async fn evolving_table() -> (TestInstance, Client, S3Server) {
     (instance, client, s3)
 }
 
+/// Appends blank lines, because a load would not read a small file again after sampling it.
+fn padded(records: &str) -> String {
+    records.to_owned() + &"\n".repeat(300 << 10)
+}
+
 /// Submits a COPY of the file in a directory. Returns once the file has been sampled and a slice is blocked reading it.
 async fn held_load(client: &Client, s3: &S3Server, folder: &str, records: &str) -> String {
-    files::write(&s3.folder(&format!("bucket/{folder}/a.ndjson")), records);
+    files::write(&s3.folder(&format!("bucket/{folder}/a.ndjson")), padded(records));
     // The first read samples the columns.
     s3.hold(Operation::Read, &format!("/bucket/{folder}/"), 1);
     let job = submit(client, &copy(folder), folder).await.job_id;
@@ -57,7 +62,7 @@ async fn two_loads_that_bring_the_same_column_make_one_of_it() {
 async fn two_loads_of_one_transaction_at_once_agree_on_their_columns() {
     let (instance, client, s3) = evolving_table().await;
     let other = instance.client().await;
-    files::write(&s3.folder("bucket/a/a.ndjson"), "{\"id\":1,\"x\":10.0,\"y\":\"a\"}\n");
+    files::write(&s3.folder("bucket/a/a.ndjson"), padded("{\"id\":1,\"x\":10.0,\"y\":\"a\"}\n"));
     files::write(&s3.folder("bucket/b/b.ndjson"), "{\"id\":2,\"x\":20}\n");
     run(&client, "BEGIN").await;
     s3.hold(Operation::Read, "/bucket/a/", 1);
