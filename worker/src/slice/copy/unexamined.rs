@@ -10,10 +10,9 @@ use super::{Input, Ready};
 
 pub(super) fn stop_at_drift(input: &Input, index: usize, event: Result<Ready>) -> Result<Ready> {
     let may_need_columns = match &event {
-        Ok(Ready::Rows(rows)) => {
-            let kinds = [FaultKind::InvalidValue, FaultKind::Undescribed];
-            rows.errors.iter().any(|error| kinds.contains(&error.fault.kind))
-        }
+        // Any bad row can end a file before its new fields are noted.
+        Ok(Ready::Rows(rows)) if input.transform.spec().format.kind.is_delimited() => !rows.errors.is_empty(),
+        Ok(Ready::Rows(rows)) => rows.errors.iter().any(|error| error.fault.kind == FaultKind::InvalidValue),
         // A field that no column takes fails its file.
         Ok(Ready::Other(FileEvent::Failed(error))) | Err(error) => {
             matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::BadData)
