@@ -121,11 +121,10 @@ fn configure(arguments: &[&str]) -> Result<String> {
     // A usage error follows the usage text.
     let reason =
         stderr.rsplit("aws: ").next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
-    Err(Error::invalid(format!(
-        "`aws` failed: {:.MAX_MESSAGE_CHARS$}",
-        reason.trim_start_matches("[ERROR]: ")
-    ))
-    .hint("for SSO, run `aws sso login`"))
+    let reason = reason.trim_start_matches("[ERROR]: ").trim_end_matches('.');
+    let error = Error::invalid(format!("`aws` failed: {reason:.MAX_MESSAGE_CHARS$}"));
+    // Some of its messages about an SSO token name no remedy.
+    Err(if reason.contains("Token") { error.hint("for SSO, run `aws sso login`") } else { error })
 }
 
 #[cfg(test)]
