@@ -73,6 +73,10 @@ fn asked<'a>(query: &'a str, name: &str) -> Option<&'a str> {
     query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }
 
+fn asked_path(query: &str, name: &str) -> String {
+    asked(query, name).unwrap_or("").replace("%2F", "/").replace("%2f", "/")
+}
+
 impl Bucket {
     async fn pass(&self) {
         let mut waiting = None;
@@ -137,8 +141,9 @@ impl Bucket {
     }
 
     fn list(&self, query: &str) -> Response {
-        let prefix = asked(query, "prefix").unwrap_or("").replace("%2F", "/").replace("%2f", "/");
-        let mut next = asked(query, "continuation-token").map_or(0, |token| token.parse().unwrap());
+        let prefix = asked_path(query, "prefix");
+        let first = file_of(&asked_path(query, "start-after")).map_or(0, |file| file + 1);
+        let mut next = asked(query, "continuation-token").map_or(first, |token| token.parse().unwrap());
         let mut page = String::with_capacity(PAGE * 200);
         page.push_str("<?xml version=\"1.0\" encoding=\"UTF-8\"?><ListBucketResult>");
         let state = self.state.borrow();

@@ -88,7 +88,8 @@ async fn what_listing_claiming_and_planning_very_many_files_cost() {
     assert_eq!(in_table, [["2000", "2000", "1999"]]);
 
     // All other files are claimed and planned. Files that are already loaded are not sent through the log.
-    bucket.pass_only(listed / 1_000 + 1);
+    // The pages of loaded files overlap, which takes another request.
+    bucket.pass_only(listed / 1_000 + 2);
     let job = measured.cluster.submit(0, "COPY INTO t FROM @s/in/", "all").await;
     let running = |job: &v1::Job| job.phase() != JobPhase::Claiming;
     let found = measured.cluster.find_job_until("all", patience, "running", running).await;
