@@ -8,6 +8,7 @@ import base64
 import datetime
 import hashlib
 import json
+import math
 import os
 import re
 import tempfile
@@ -100,6 +101,9 @@ class _Writer:
 
     def _extend(self, key: object, value: object) -> object:
         """Refuses a field that also has values of another type, because its column would store the Extended JSON."""
+        if isinstance(value, float) and math.isnan(value):
+            # As in the frame from which `to_dict` has made the record.
+            return None
         if key not in self._typed_fields:
             if not isinstance(value, _TYPED_CLASSES) or self._keeps_json(str(key)):
                 self._examples[key][type(value)] = value

@@ -154,3 +154,8 @@ def test_memory_does_not_grow_with_the_rows(load, name):
         assert tracemalloc.get_traced_memory()[1] < 10_000_000
     finally:
         tracemalloc.stop()
+
+
+def test_the_missing_values_of_a_frame_stay_missing_in_its_records(mine, load):
+    load([{"mass": 3.5, "sex": "f"}, {"mass": float("nan"), "sex": float("nan")}], "t", edition=2)
+    assert mine.sql("SELECT sum(mass), count(mass), count(sex) FROM t").fetchall() == [(3.5, 1, 1)]

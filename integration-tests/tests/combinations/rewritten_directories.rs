@@ -192,3 +192,22 @@ async fn a_directory_is_reverted_only_for_one_job() {
     site.run(&format!("REVERT FILE 'd/' IN t OF JOB '{job}'")).await;
     assert_eq!(site.ids().await, [1, 3, 4]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_returns_at_another_depth_is_held_until_its_revert() {
+    let (flat, deep) = ("month=2/a.csv", "month=2/day=1/a.csv");
+    for (old, new) in [(flat, deep), (deep, flat)] {
+        let site = Site::start().await;
+        site.run("CREATE OR REPLACE TABLE t (id INT, month INT, day INT DEFAULT NULL) EDITION = 2").await;
+        site.put(old, ids_file(1..=2));
+        site.run(COPY).await;
+        site.run("REMOVE @s").await;
+        site.put(new, ids_file(1..=3));
+        let error = site.try_run(&format!("{COPY} ON_CHANGE = REPLACE")).await.unwrap_err().to_string();
+        assert_eq!(site.ids().await, [1, 2]);
+
+        site.run(revert_in(&error)).await;
+        site.run(COPY).await;
+        assert_eq!(site.ids().await, [1, 2, 3]);
+    }
+}

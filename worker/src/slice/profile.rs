@@ -17,7 +17,7 @@ use stevedore_types::file_format::{FileFormat, MissingFieldAs};
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::type_policy::{Route, TypePolicy};
+use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::copy::{Input, Prepared, Ready};
@@ -118,10 +118,10 @@ async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -
     Ok(None)
 }
 
-/// The fields whose new columns would have a NULL_IF, which a load cannot declare by itself.
+/// The fields for which schema evolution adds no column, because of their NULL markers.
 fn marked_fields<'a>(fields: &'a [Field], rules: &LoadRules, format: &FileFormat) -> Vec<&'a str> {
     let policy = TypePolicy::for_load(rules, format, fields);
-    let marked = fields.iter().filter(|field| !policy.new_column(field, Route::Load).null_markers.is_empty());
+    let marked = fields.iter().filter(|field| policy.needs_fix(field));
     marked.map(|field| field.name.as_str()).collect()
 }
 

@@ -53,6 +53,10 @@ impl NullMarkers {
         self.0.insert(column.to_lowercase(), markers);
     }
 
+    pub(crate) fn of_all_columns(&self) -> impl Iterator<Item = &String> {
+        self.0.values().flatten()
+    }
+
     pub fn of_column(&self, column: &str) -> &[String] {
         if self.is_empty() {
             return &[];

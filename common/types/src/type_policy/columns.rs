@@ -37,7 +37,7 @@ pub struct TypePolicy {
     pub allows_provisional: bool,
     /// Some field has both `t` and `f`.
     has_boolean_letters: bool,
-    /// The markers that appear among numbers or dates.
+    /// The markers that appear among numbers or dates, or that the table declares.
     proven_markers: BTreeSet<String>,
 }
 
@@ -67,7 +67,10 @@ impl TypePolicy {
 
     /// For the files of a COPY into an existing table.
     pub fn for_load(rules: &LoadRules, format: &FileFormat, sample: &[Field]) -> Self {
-        Self { has_null_if: !format.null_if.is_empty(), ..Self::new(Self::edition_of(rules, format), sample) }
+        let mut policy = Self::new(Self::edition_of(rules, format), sample);
+        policy.has_null_if = !format.null_if.is_empty();
+        policy.proven_markers.extend(rules.null_markers.of_all_columns().cloned());
+        policy
     }
 
     /// The edition whose types a COPY gets. The newer types need a strict table, which cuts nanoseconds and holds the files that
@@ -97,6 +100,21 @@ impl TypePolicy {
             return as_written;
         }
         column
+    }
+
+    /// Whether a new field has only words such as `NA`, and nothing shows whether they are missing values or text.
+    pub fn has_only_doubtful_markers(&self, Field { values, .. }: &Field) -> bool {
+        !self.edition.is_first()
+            && self.allows_provisional
+            && !self.has_null_if
+            && !values.markers.is_empty()
+            && self.lacks_values(values)
+            && !self.are_missing_values(values)
+    }
+
+    /// Whether a load must leave the column for a new field to a fix, because it cannot declare a NULL_IF or ask a question.
+    pub fn needs_fix(&self, field: &Field) -> bool {
+        !self.new_column(field, Route::Load).null_markers.is_empty() || self.has_only_doubtful_markers(field)
     }
 
     /// What a PROVISIONAL column with the `declared` markers becomes. It keeps those, and the result has only new ones.

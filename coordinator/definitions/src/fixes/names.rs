@@ -99,6 +99,11 @@ pub(super) fn decide(profile: &Profile, situation: &Situation<'_>, fix: &mut Fix
             vec![Answer::new("dropped: files may lack it, and get NULL", changes)],
         ));
     }
+    if situation.takes_new_columns && situation.evolves {
+        let doubtful: Vec<&Field> =
+            new.extract_if(.., |field| situation.types.has_only_doubtful_markers(field)).collect();
+        fix.questions.extend(marker_question(&doubtful, situation));
+    }
     if !new.is_empty() && situation.takes_new_columns {
         let changes: Vec<Change> = new.iter().map(|field| add_column(field, situation)).collect();
         if situation.evolves {
@@ -391,6 +396,32 @@ fn add_alias(column: &Column, field: &Field, situation: &Situation<'_>) -> Chang
 fn make_optional(column: &Column, situation: &Situation<'_>) -> Option<Change> {
     (!situation.key_columns.contains(&column.name))
         .then(|| Change::MakeOptional { column: column.name.clone() })
+}
+
+/// The question for new fields that have only words such as `NA`.
+fn marker_question(fields: &[&Field], situation: &Situation<'_>) -> Option<Question> {
+    let marker = fields.first()?.values.markers.first()?;
+    let waiting_columns = fields.iter().map(|field| Change::AddColumn {
+        column: field.name.clone(),
+        ty: SqlType::String,
+        null_markers: situation.types.markers(&field.values),
+        is_provisional: true,
+    });
+    let answers = vec![
+        Answer::new(
+            "missing: it loads as NULL, and the first other values set the type",
+            waiting_columns.collect(),
+        ),
+        Answer::new(
+            "text: it loads as it is",
+            fields.iter().map(|field| add_column(field, situation)).collect(),
+        ),
+    ];
+    let names = quoted_names(fields.iter().map(|field| field.name.as_str()));
+    Some(Question::new(
+        format!("it adds {names}, with no value but '{marker}'. Is that a missing value, or text?"),
+        answers,
+    ))
 }
 
 fn add_column(field: &Field, situation: &Situation<'_>) -> Change {

@@ -38,8 +38,9 @@ use super::plan::CopyPlan;
 use super::readiness::Readiness;
 use super::source_ledger::SourceLedger;
 
-/// The setting in which `stevedore load` describes its files. It does not affect their rows.
-pub(crate) const CLIENT_FACTS: &str = "__client_facts";
+/// The setting in which `stevedore load` describes its files. It does not affect their rows. Two leading underscores would mark
+/// it as one of the [`PlanOptions`], which discard the keys that they do not know.
+pub(crate) const CLIENT_FACTS: &str = "load_client_facts";
 
 /// The note for files whose new version has no records under ON_CHANGE = REPLACE.
 pub const NOW_EMPTY: &str =

@@ -56,6 +56,17 @@ struct Directory {
     new_bytes: u64,
     /// For uploads: the client's directory. `prefix` then has the uploads of others too.
     local: Option<String>,
+    layout: Layout,
+}
+
+/// Where the new files are, compared with the earlier ones. A partition may be written again with more or fewer levels.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Layout {
+    Same,
+    /// The new files are in subdirectories.
+    Deeper,
+    /// The earlier files were in subdirectories.
+    Flatter,
 }
 
 impl Directory {
@@ -66,6 +77,7 @@ impl Directory {
             new_paths: BTreeSet::new(),
             new_bytes: 0,
             local: local.cloned(),
+            layout: Layout::Same,
         }
     }
 
@@ -240,13 +252,17 @@ impl<'a> Check<'a> {
     }
 
     /// `None` if the directory has no earlier files, or still has one of them, or is an inbox.
-    async fn examine(&self, directory: Directory) -> Result<Option<Overwrite>> {
+    async fn examine(&self, mut directory: Directory) -> Result<Option<Overwrite>> {
         if directory.local.is_some() {
             return self.examine_uploads(directory).await;
         }
-        let oldest = self.earlier_loads(&directory, MAX_REPLACED_FILES + 1).await?;
-        let Some(first_path) = oldest.keys().next() else { return Ok(None) };
         let is_partition = is_in_partition(&directory.first_file.path);
+        let mut oldest = self.earlier_loads(&directory, MAX_REPLACED_FILES + 1).await?;
+        if oldest.is_empty() && is_partition && directory.layout == Layout::Same {
+            directory.layout = Layout::Flatter;
+            oldest = self.earlier_loads(&directory, MAX_REPLACED_FILES + 1).await?;
+        }
+        let Some(first_path) = oldest.keys().next() else { return Ok(None) };
         let marker = job_marker_of(&directory.first_file.path);
         if !is_partition && marker.is_none() && is_inbox(&oldest, &directory) {
             return Ok(None);
@@ -265,7 +281,12 @@ impl<'a> Check<'a> {
         if gone.is_empty() || !is_dataset && is_inbox(&gone, &directory) {
             return Ok(None);
         }
-        Ok(Some(Overwrite { directory, gone, is_dataset, action: self.action(is_dataset) }))
+        let action = match self.action(is_dataset) {
+            // Not all of the earlier files are known to be gone, so their rows are not removed unasked.
+            Action::Ask | Action::Replace if directory.layout != Layout::Same => Action::Hold,
+            action => action,
+        };
+        Ok(Some(Overwrite { directory, gone, is_dataset, action }))
     }
 
     /// The client has found no other files in the directory, so all that were uploaded from it earlier are gone.
@@ -411,10 +432,10 @@ fn revert_statements(load: &Load, overwrite: &Overwrite) -> Result<BTreeSet<Stri
         let paths = Vec::from_iter(BTreeSet::from_iter(paths)).join(", ");
         return Ok(BTreeSet::from([format!("REVERT FILE {paths} IN {table} FORGET")]));
     }
-    let by_job: BTreeMap<JobId, &String> =
-        overwrite.gone.iter().map(|(path, load)| (load.job, path)).collect();
+    let by_job: BTreeMap<(JobId, &str), &String> =
+        overwrite.gone.iter().map(|(path, load)| ((load.job, directory_of(path)), path)).collect();
     let mut statements = BTreeSet::new();
-    for (job, path) in by_job {
+    for ((job, _), path) in by_job {
         // That job may have had another stage.
         let details = TableLedger::of(&load.table).details(view, job)?;
         let directory =
@@ -472,10 +493,31 @@ async fn directories_of(selector: &Selector<'_>, files: &SelectedFiles) -> Resul
         }
         tokio::task::yield_now().await;
     }
-    Ok(directories.into_values().collect())
+    let parents = parent_partitions(selector, &directories);
+    Ok(directories.into_values().chain(parents).collect())
 }
 
-/// The first files directly in a directory whose rows belong in the table, other than the job's. There are none if PURGE has
+/// The partitions that have new files only in subdirectories.
+fn parent_partitions(selector: &Selector<'_>, directories: &BTreeMap<String, Directory>) -> Vec<Directory> {
+    let mut parents: BTreeMap<&str, Directory> = BTreeMap::new();
+    for (path, directory) in directories {
+        let path = path.trim_end_matches('/');
+        let parent = directory_of(path);
+        let is_candidate = directory.local.is_none()
+            && is_in_partition(&directory.first_file.path)
+            && is_in_partition(path)
+            && parent.starts_with(selector.load.source.prefix.as_str())
+            && !directories.contains_key(parent)
+            && !selector.intact_directories.contains(parent);
+        if is_candidate {
+            let first = Directory { prefix: parent.to_owned(), layout: Layout::Deeper, ..directory.clone() };
+            parents.entry(parent).or_insert(first).new_paths.extend(directory.new_paths.iter().cloned());
+        }
+    }
+    parents.into_values().collect()
+}
+
+/// The first files of a directory whose rows belong in the table, other than the job's. There are none if PURGE has
 /// emptied it. Blocks.
 fn earlier_loads(
     view: &dyn ReadView,
@@ -488,7 +530,9 @@ fn earlier_loads(
     let mut after: Option<String> = None;
     for _ in 0..MAX_ENTRIES + directory.new_paths.len() {
         let Some(path) = ledger.paths(view, &directory.prefix, after.as_deref(), 1)?.pop() else { break };
-        if let Some(slash) = path[name_start..].find('/') {
+        if let Some(slash) = path[name_start..].find('/')
+            && directory.layout != Layout::Flatter
+        {
             // Skips the whole subdirectory.
             after = Some(format!("{}{}", &path[..=name_start + slash], char::MAX).max(path));
             continue;

@@ -105,8 +105,7 @@ impl<'a> Collector<'a> {
         let mut declared = Vec::new();
         for (column, field) in sample.columns.iter_mut().zip(fields) {
             let inferred = policy.new_column(&field, Route::Load);
-            if !inferred.null_markers.is_empty() && self.holds_file_for(&field.name) {
-                // A load cannot give a column NULL_IF. The fix of the held file adds it, without a question.
+            if policy.needs_fix(&field) && self.holds_file_for(&field.name) {
                 column.ty = ColumnType::default();
             } else if !self.format.kind.is_text() && !inferred.is_provisional {
                 declared.push((field.name, inferred.ty));
