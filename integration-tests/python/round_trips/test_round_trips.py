@@ -12,6 +12,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from stevedore_server import Server, run
+from support.coordinator_cluster import wait_for
 from support.gated_store import gated_store
 from support.mocks.slow_s3 import BUCKET
 from support.recorded_warehouse import WAREHOUSE, store_environment
@@ -120,6 +121,47 @@ def test_scans_fetch_small_files_together(lake):
     lake.sql(query)
     lake.cost_of(query).assert_within(requests=12, trips=3)
     lake.cost_of("VERIFY t FROM @s/t/").assert_within(requests=40, trips=8)
+
+
+def test_a_stream_of_rewritten_files_reads_both_sides_ahead(lake):
+    lake.sql("CREATE TABLE t (id BIGINT, part INT) PARTITION BY (part) AUTO_OPTIMIZE = FALSE")
+    lake.sql("INSERT INTO t SELECT value, value % 300 FROM range(600)")
+    lake.sql("CREATE STREAM changes ON TABLE t APPEND_ONLY = FALSE")
+    lake.sql("UPDATE t SET id = -id WHERE id >= 300")
+    query = "SELECT count(*) AS n, sum(id) AS total FROM changes"
+    lake.cost_of(query).assert_within(requests=950, trips=50)
+    assert lake.sql(query) == [{"n": 600, "total": 0}]
+
+
+def test_a_footer_is_fetched_once_but_a_lost_file_is_noticed(lake):
+    lake.sql("CREATE TABLE t AS SELECT value AS id, md5(value::VARCHAR) AS hash FROM range(100000)")
+    query = "SELECT sum(id) FROM t"
+    lake.sql(query)
+    lake.cost_of(query).assert_within(requests=1, trips=1)
+    [path] = [path for path in lake.gate.store.objects if path.endswith(".parquet")]
+    del lake.gate.store.objects[path]
+    with pytest.raises(Exception, match="DROP MISSING FILES"):
+        lake.sql(query)
+
+
+def test_automatic_refreshes_read_a_full_load_only_if_changes_may_concern_its_floor(lake):
+    def append(rows, expected_ids):
+        lake.sql(f"INSERT INTO changes VALUES {rows}")
+        wait_for(lambda: lake.count("t") == len(expected_ids))
+        assert [row["id"] for row in lake.sql("SELECT id FROM t ORDER BY id")] == expected_ids
+
+    lake.sql("CREATE TABLE changes (id INT NOT NULL, version INT NOT NULL, loaded INT) AUTO_OPTIMIZE = FALSE")
+    lake.sql(
+        "CREATE TABLE t FROM CHANGES changes ON (id) SEQUENCE BY (version) RESYNC BY (loaded) MAX_DELAY = 0 SECOND"
+    )
+    append("(1, 10, 10), (2, 10, 10)", [1, 2])
+    [full_load] = [path for path in lake.gate.store.objects if "/changes-" in path and path.endswith(".parquet")]
+    append("(3, 11, NULL)", [1, 2, 3])
+    cost = lake.gate.measure(lambda: append("(4, 12, NULL)", [1, 2, 3, 4]))
+    assert cost.requests and not [request for request in cost.requests if full_load in request]
+    append("(5, 9, NULL), (6, 13, NULL)", [1, 2, 3, 4, 6])
+    append("(1, 20, 20)", [1])
+    append("(7, 19, NULL), (8, 21, NULL)", [1, 8])
 
 
 def test_init_profiles_each_file_once(lake, tmp_path):

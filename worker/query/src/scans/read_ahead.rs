@@ -88,6 +88,10 @@ impl ReadAhead {
         Self { budget, state: Mutex::default() }
     }
 
+    pub(super) fn empty_sibling(&self) -> Self {
+        Self::new(Arc::clone(&self.budget))
+    }
+
     /// Queues a file behind those that will be opened before it.
     pub(super) fn expect(&self, location: &str, size: u64) {
         let mut state = self.state.lock();

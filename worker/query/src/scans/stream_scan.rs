@@ -203,7 +203,11 @@ impl Changes {
 
     fn numbered(&self, files: SnapshotFiles) -> NumberedTable {
         let numbers = [&Number::ALL[..], &[Number::RowId], &self.hidden].concat();
-        NumberedTable::new(self.table.with_files(files), numbers, Arc::clone(&self.origins))
+        NumberedTable::new(
+            self.table.with_files(files).with_own_read_ahead(),
+            numbers,
+            Arc::clone(&self.origins),
+        )
     }
 
     fn scan(&self, side: &str, files: SnapshotFiles) -> DfResult<LogicalPlanBuilder> {

@@ -122,6 +122,10 @@ impl ParquetFiles {
         Self { cached, ..self }
     }
 
+    pub(super) fn with_own_read_ahead(self) -> Self {
+        Self { ahead: Arc::new(self.ahead.empty_sibling()), ..self }
+    }
+
     /// Announces a file. Once any file is opened, the announced ones are read ahead in this order.
     #[doc(hidden)]
     pub fn expect(&self, location: &str, size: u64) {

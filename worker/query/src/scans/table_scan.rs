@@ -248,6 +248,11 @@ impl IcebergTable {
         self.stored.fields().len() - 1
     }
 
+    /// For one of several scans of a plan, which may run in another order than they were planned in.
+    pub(super) fn with_own_read_ahead(self) -> Self {
+        Self { files: self.files.with_own_read_ahead(), ..self }
+    }
+
     #[doc(hidden)]
     pub fn with_reuse(self, reuse: Reuse) -> Self {
         Self { files: self.files.with_reuse(reuse), ..self }
