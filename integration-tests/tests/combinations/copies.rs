@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
+use stevedore::client::Client;
 use stevedore_integration_tests::objectstore::Operation;
 use stevedore_integration_tests::site::Site;
 use stevedore_integration_tests::{files, wait};
@@ -58,6 +59,19 @@ async fn of_two_concurrent_loads_of_one_content_only_the_first_adds_it() {
     };
     tokio::join!(site.run("COPY INTO t FROM @s/first/"), second, release);
     assert_eq!(site.ids().await, [1, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_does_not_commit_a_copy_of_a_file_that_was_loaded_meanwhile() {
+    let site = strict_site().await;
+    site.deliver("a.csv", [1]);
+    site.deliver("b.csv", [1]);
+    let session = Client::connect(&site.url()).await.unwrap();
+    session.query("BEGIN").await.unwrap();
+    session.query("COPY INTO t FROM @s/a.csv").await.unwrap();
+    site.run("COPY INTO t FROM @s/b.csv").await;
+    assert_contains(session.query("COMMIT").await.unwrap_err(), "a file with the same content");
+    assert_eq!(site.ids().await, [1]);
 }
 
 /// Eight columns of 800 kB that do not compress.
