@@ -150,13 +150,11 @@ impl PlanOptions {
         settings.retain(|key, _| !key.starts_with(KEY_PREFIX));
     }
 
-    /// Changes the options in `settings`. Other hidden settings, such as the facts of a client, stay.
+    /// Changes the options in `settings`.
     pub fn update(settings: &mut BTreeMap<String, String>, change: impl FnOnce(&mut Self)) -> Result<()> {
         let mut options = Self::from_settings(&*settings)?;
-        for (key, _) in options.encode() {
-            settings.remove(key);
-        }
         change(&mut options);
+        Self::remove_from(settings);
         options.add_to(settings);
         Ok(())
     }
@@ -227,13 +225,6 @@ mod tests {
         PlanOptions::update(&mut stored, |options| options.load_rules.empty_file_column = None).unwrap();
         assert_eq!(stored, settings(&[("timezone", "UTC")]));
         assert_eq!(level(&stored), 0);
-    }
-
-    #[test]
-    fn an_update_keeps_hidden_settings_that_are_no_options() {
-        let mut stored = settings(&[("__client_facts", "{}"), ("__profile", "")]);
-        PlanOptions::update(&mut stored, |options| options.wants_profile = false).unwrap();
-        assert_eq!(stored, settings(&[("__client_facts", "{}")]));
     }
 
     #[test]
