@@ -125,6 +125,18 @@ def test_files_are_purged_and_removed(connection, store, prefix, stage):
     assert store.names(prefix) == [f"{prefix}/c.txt"]
 
 
+def test_purge_to_moves_files_and_replaces_none(connection, store, prefix, stage):
+    store.put(f"{prefix}/done/a.csv", b"0\n")
+    store.put(f"{prefix}/in/a.csv", b"1\n")
+    store.put(f"{prefix}/in/day=1/é b+%41.csv", b"2\n")
+    run(connection, "CREATE TABLE t (id INT)")
+    csv = "FILE_FORMAT = (TYPE = CSV) HIVE_PARTITIONING = FALSE"
+    run(connection, f"COPY INTO t FROM @{stage}/in/ {csv} PURGE_TO = '@{stage}/done/'")
+    assert run(connection, f"LIST @{stage}/in/") == []
+    with_suffix, *others = (row["name"] for row in run(connection, f"LIST @{stage}/done/"))
+    assert with_suffix.startswith("done/a-") and others == ["done/a.csv", "done/day=1/é b+%41.csv"]
+
+
 def test_a_changed_file_is_another_version(connection, store, prefix, stage):
     run(connection, "CREATE TABLE t (id INT)")
     copy = f"COPY INTO t FROM @{stage} FILE_FORMAT = (TYPE = CSV)"

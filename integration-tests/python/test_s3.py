@@ -171,6 +171,18 @@ def test_loaded_files_are_purged(connection, store, prefix, stage):
     assert [key for key in store.keys() if key.startswith(f"{prefix}/")] == [f"{prefix}/b.txt"]
 
 
+def test_purge_to_moves_files_and_replaces_none(connection, store, prefix, stage):
+    store.put(f"{prefix}/done/a.csv", b"0\n")
+    store.put(f"{prefix}/in/a.csv", b"1\n")
+    store.put(f"{prefix}/in/day=1/é b+%41.csv", b"2\n")
+    run(connection, "CREATE TABLE t (id INT)")
+    csv = "FILE_FORMAT = (TYPE = CSV) HIVE_PARTITIONING = FALSE"
+    run(connection, f"COPY INTO t FROM @{stage}/in/ {csv} PURGE_TO = '@{stage}/done/'")
+    assert run(connection, f"LIST @{stage}/in/") == []
+    with_suffix, *others = (row["name"] for row in run(connection, f"LIST @{stage}/done/"))
+    assert with_suffix.startswith("done/a-") and others == ["done/a.csv", "done/day=1/é b+%41.csv"]
+
+
 def test_remove_deletes_files(connection, store, prefix, stage):
     for name in ("a.csv", "b.csv", "c.txt"):
         store.put(f"{prefix}/{name}", b"1\n")

@@ -362,6 +362,11 @@ def test_every_write_has_the_kms_key_and_a_checksum(cloud):
     assert all(request.headers["x-amz-checksum-sha256"] for request in signed if request.body)
     objects = cloud.client.list_objects_v2(Bucket=BUCKET, Prefix=f"{cloud.prefix}/tables/default")["Contents"]
     assert {cloud.client.head_object(Bucket=BUCKET, Key=o["Key"])["SSEKMSKeyId"] for o in objects} == {"alias/tables"}
+    run(connection, "COPY INTO @s/in/ FROM t")
+    run(connection, "COPY INTO t FROM @s/in/ PURGE_TO = '@s/moved/'")
+    objects = cloud.client.list_objects_v2(Bucket=BUCKET, Prefix=f"{cloud.prefix}/")["Contents"]
+    (moved,) = (o["Key"] for o in objects if "/moved/" in o["Key"])
+    assert cloud.client.head_object(Bucket=BUCKET, Key=moved)["SSEKMSKeyId"] == "alias/tables"
     assert "SSE_KMS_KEY_ID" in error_of(connection, "PRESIGN UPLOAD @s/a.csv")
     refusal = error_of(connection, f"COPY INTO {cloud.location(f'SSE_KMS_KEY_ID = {str(1)!r}')} FROM t")
     assert "KMS.NotFoundException" in refusal and "kms:GenerateDataKey" in refusal, refusal

@@ -50,11 +50,7 @@ impl Content {
 /// Known for an upload, and for an ETag that looks like a hash: MD5, also of several parts, or SHA. Equal files may still have
 /// different ones, as under SSE-KMS.
 pub fn listed_digest(path: &str, version: &FileVersion) -> Option<u64> {
-    let is_hash = |etag: &&str| {
-        let hash = etag.split_once('-').map_or(*etag, |(hash, _)| hash);
-        matches!(hash.len(), 32 | 40 | 64) && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
-    };
-    let hash = content_of_upload(path).or_else(|| version.etag.as_deref().filter(is_hash))?;
+    let hash = content_of_upload(path).or_else(|| version.etag_if_hash())?;
     Some(Checksum::of(hash.as_bytes()))
 }
 
