@@ -21,7 +21,9 @@ async fn moved(scheme: &str, copy: CopyHandler) -> (Option<bool>, String) {
     let served = Arc::clone(&objects);
     let respond = move |method: Method, uri: Uri, headers: HeaderMap| {
         let mut objects = served.lock();
-        let name = uri.path().rsplit('/').next().unwrap();
+        // The client for GCS encodes dots.
+        let path = uri.path().replace("%2E", ".");
+        let name = path.rsplit('/').next().unwrap();
         let mut response = Response::builder().header(header::LAST_MODIFIED, "Wed, 01 May 2024 10:00:00 GMT");
         let mut body = "";
         if method == Method::PUT {
