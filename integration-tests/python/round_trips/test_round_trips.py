@@ -4,21 +4,24 @@ The bounds for trips leave room for requests that a busy machine sends late. doc
 """
 
 import io
-import random
 import subprocess
 
+import numpy
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+import requests
 
 from stevedore_server import Server, run
 from support.coordinator_cluster import wait_for
 from support.gated_store import gated_store
+from support.mocks.fake_sqs import object_created
 from support.mocks.slow_s3 import BUCKET
 from support.recorded_warehouse import WAREHOUSE, store_environment
 
 COLUMNS = "id BIGINT, city VARCHAR, amount DECIMAL(18, 2)"
 ROWS_PER_FILE = 10
+TOKEN = "token-of-the-events"
 
 
 class Lake:
@@ -47,6 +50,20 @@ class Lake:
     def count(self, table):
         return self.sql(f"SELECT count(*) AS n FROM {table}")[0]["n"]
 
+    def create_pipe_with_events(self):
+        self.sql(f"CREATE NOTIFICATION INTEGRATION events TYPE = HTTP ENABLED = TRUE HTTP = (TOKEN = '{TOKEN}')")
+        self.sql("CREATE PIPE p AUTO_INGEST = TRUE INTEGRATION = 'events' MAX_DELAY = 0 AS COPY INTO t FROM @s/t/")
+
+    def cost_of_event(self, name, table, rows):
+        """Waits by a statement that sends no requests."""
+
+        def announce_and_wait():
+            url = f"http://127.0.0.1:{self.server.http_port}/v1/events/events?token={TOKEN}"
+            requests.post(url, data=object_created(BUCKET, f"source/{name}"), timeout=60).raise_for_status()
+            wait_for(lambda: self.sql(f"SELECT 1 FROM system.tables WHERE name = '{table}' AND num_rows = {rows}"))
+
+        return self.gate.measure(announce_and_wait)
+
     def fill_by_commits(self, commits):
         self.sql(f"CREATE TABLE t ({COLUMNS}) EDITION = 2 AUTO_OPTIMIZE = FALSE")
         for number in range(commits):
@@ -69,50 +86,57 @@ def lake(tmp_path):
             yield lake
 
 
-@pytest.mark.parametrize("etag_format", ['"{:032x}"', '"0x8D{:013X}"'], ids=["md5", "azure"])
-def test_a_backlog_of_small_files_is_fetched_once_and_together(lake, etag_format):
+@pytest.mark.parametrize(
+    ("etag_format", "files", "trips"), [('"{:032x}"', 2_000, 20), ('"0x8D{:013X}"', 200, 10)], ids=["md5", "azure"]
+)
+def test_a_backlog_of_small_files_is_fetched_once_and_together(lake, etag_format, files, trips):
     lake.gate.store.etag_format = etag_format
-    lake.put_orders("t", range(400))
+    lake.put_orders("t", range(files))
     lake.sql(f"CREATE TABLE t ({COLUMNS}) EDITION = 2")
-    lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=420, trips=16)
-    assert lake.count("t") == 400 * ROWS_PER_FILE
+    lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=files + 20, trips=trips)
+    assert lake.count("t") == files * ROWS_PER_FILE
 
 
 def test_a_strict_table_reads_only_the_parquet_columns_that_it_needs(lake):
-    numbers = random.Random(1)
-    columns = {f"c{column}": [numbers.getrandbits(62) for _ in range(100_000)] for column in range(40)}
+    numbers = numpy.random.default_rng(1)
+    columns = {f"c{column}": numbers.integers(1 << 62, size=500_000) for column in range(40)}
     file = io.BytesIO()
-    pq.write_table(pa.table(columns), file, use_dictionary=False)
+    pq.write_table(pa.table(columns), file, use_dictionary=False, row_group_size=50_000)
     lake.put("t/wide.parquet", file.getvalue())
     lake.sql("CREATE TABLE t (c3 BIGINT, c27 BIGINT) EDITION = 2")
     cost = lake.cost_of("COPY INTO t FROM (SELECT c3, c27 FROM @s/t/) FILE_FORMAT = (TYPE = PARQUET)")
-    assert 0 < cost.read_bytes < len(file.getvalue()) / 6
-    assert lake.count("t") == 100_000
+    cost.assert_within(requests=40, trips=20)
+    assert 8e6 < cost.read_bytes < 12e6
+    assert lake.count("t") == 500_000
 
 
 def test_loaded_files_are_listed_in_concurrent_ranges(lake):
-    for number in range(20_000):
+    for number in range(100_000):
         lake.put(f"t/{number:06}.csv", b"%d\n" % number)
     lake.sql("CREATE TABLE t (id BIGINT)")
-    lake.sql("COPY INTO t FROM @s/t/")
-    lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=30, trips=8)
-    assert lake.count("t") == 20_000
+    assert lake.server.sql_shell("-e", "COPY INTO t FROM @s/t/ RETURN_FAILED_ONLY = TRUE").returncode == 0
+    lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=110, trips=10)
+    assert lake.count("t") == 100_000
 
 
-def test_one_more_file_takes_few_trips(lake):
-    lake.fill_by_commits(3)
-    lake.put_orders("t", [3])
-    lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=8, trips=5)
+def test_a_file_is_committed_within_few_trips_of_its_event(lake):
+    lake.sql(f"CREATE TABLE t ({COLUMNS}) EDITION = 2 AUTO_OPTIMIZE = FALSE")
+    lake.create_pipe_with_events()
+    for number in range(4):
+        lake.put_orders("t", [number])
+        cost = lake.cost_of_event(f"t/{number:06}.csv", "t", rows=(number + 1) * ROWS_PER_FILE)
+    cost.assert_within(requests=8, trips=5)
 
 
-def test_a_keyed_table_refreshes_in_few_trips(lake):
-    lake.sql("CREATE TABLE changes (id BIGINT NOT NULL, version BIGINT NOT NULL) AUTO_OPTIMIZE = FALSE")
-    lake.sql("CREATE TABLE t FROM CHANGES changes ON (id) SEQUENCE BY (version) MAX_DELAY = 1 HOUR")
+def test_a_change_reaches_a_keyed_table_within_few_trips_of_its_event(lake):
+    lake.sql("CREATE TABLE t (id BIGINT NOT NULL, version BIGINT NOT NULL) EDITION = 2 AUTO_OPTIMIZE = FALSE")
+    lake.sql("CREATE TABLE keyed FROM CHANGES t ON (id) SEQUENCE BY (version) MAX_DELAY = 0 SECOND")
+    lake.create_pipe_with_events()
     for version in range(4):
-        lake.sql(f"INSERT INTO changes VALUES (1, {version}), ({version + 2}, {version})")
-        cost = lake.cost_of("ALTER TABLE t REFRESH")
-    cost.assert_within(requests=25, trips=12)
-    assert lake.sql("SELECT count(*) AS n, sum(version) AS total FROM t") == [{"n": 5, "total": 9}]
+        lake.put(f"t/{version}.csv", f"id,version\n1,{version}\n{version + 2},{version}\n".encode())
+        cost = lake.cost_of_event(f"t/{version}.csv", "keyed", rows=version + 2)
+    cost.assert_within(requests=25, trips=14)
+    assert lake.sql("SELECT count(*) AS n, sum(version) AS total FROM keyed") == [{"n": 5, "total": 9}]
 
 
 def test_scans_fetch_small_files_together(lake):
@@ -165,8 +189,8 @@ def test_automatic_refreshes_read_a_full_load_only_if_changes_may_concern_its_fl
 
 
 def test_init_profiles_each_file_once(lake, tmp_path):
-    for table in range(10):
-        lake.put_orders(f"export/t{table}", range(20))
+    for table in range(40):
+        lake.put_orders(f"export/t{table}", range(50))
     source = f"s3://{BUCKET}/source/export/"
     command = [lake.server.program, "init", source, "--tables", "{table}/", "--into", "shop", "--kind", "append"]
 
@@ -176,5 +200,5 @@ def test_init_profiles_each_file_once(lake, tmp_path):
             lake.gate.client_pids.add(process.pid)
         assert process.returncode == 0
 
-    lake.gate.measure(init).assert_within(requests=230, trips=25)
-    assert len(list(tmp_path.glob("feeds/*/tables/*.sql"))) == 10
+    lake.gate.measure(init).assert_within(requests=2_150, trips=30)
+    assert len(list(tmp_path.glob("feeds/*/tables/*.sql"))) == 40

@@ -26,7 +26,9 @@ class Cost:
     read_bytes: int = 0
 
     def assert_within(self, requests: int, trips: int) -> None:
-        report = f"{len(self.requests)} requests in {self.trips} trips:\n" + "\n".join(self.requests[:80])
+        """Also prints the figures, which pytest's option -rP shows."""
+        print(f"{len(self.requests):,} requests, {self.trips} trips, {self.read_bytes / 1e6:.1f} MB read")
+        report = "\n".join(self.requests[:80])
         assert 0 < len(self.requests) <= requests, report
         assert self.trips <= trips, report
 

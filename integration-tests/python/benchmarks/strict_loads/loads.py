@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.strict_loads import our_runs, peer_runs, schemas
-from benchmarks.strict_loads.data import Dataset, documents, feeds, page_views, tables
+from benchmarks.strict_loads.data import Dataset, documents, feeds, many_files, page_views, tables
 from benchmarks.strict_loads.our_engine import ColdStart, OnServer
 
 
@@ -73,6 +73,16 @@ LOADS = {
         "`load` of CSV files in a ZIP archive", tables.zipped_rentals, our_runs.LOAD, peer_runs.zipped_csv
     ),
     "load-tables": Load("`load` of TPC-H's eight tables", tables.tpch, our_runs.LOAD_TPCH, peer_runs.tpch_tables),
+    "small-json": Load("`load` of 10,000 JSON files", many_files.order_documents, our_runs.LOAD, peer_runs.json_files),
+    "small-drifting": Load(
+        "COPY of 300 CSV files that gain columns",
+        many_files.drifting_orders,
+        our_runs.COPY_DRIFTING,
+        peer_runs.csv_by_name,
+    ),
+    "small-partitions": Load(
+        "`load` of 1,095 Parquet partitions", many_files.partitioned_orders, our_runs.LOAD, peer_runs.partitions
+    ),
     "feed-csv": Load("`init` feed that appends CSV", tables.trips_csv, our_runs.APPEND_FEED, peer_runs.typed_trips),
     "feed-json": Load(
         "`init` feed that appends NDJSON",

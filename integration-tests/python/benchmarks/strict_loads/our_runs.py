@@ -18,6 +18,11 @@ def copy_into_declared_table(schema: Schema, file_format: str, is_strict: bool =
     return OnServer(partial(copy_files, file_format=file_format), setup=partial(Session.sql, statement=create))
 
 
+def create_evolving_table(session: Session) -> None:
+    columns = "id BIGINT, placed DATE, buyer BIGINT, channel VARCHAR, price DECIMAL(12, 2), item VARCHAR"
+    session.sql(f"CREATE TABLE t ({columns}) STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE")
+
+
 def load_strictly(session: Session) -> None:
     session.command("load", session.workspace.source, "--into", "t", "--strict")
 
@@ -102,6 +107,7 @@ COPY_PAGE_VIEWS = copy_into_declared_table(
 COPY_DOCUMENTS = copy_into_declared_table({"record": "VARIANT"}, "TYPE = NDJSON")
 COPY_TRIPS = copy_into_declared_table(schemas.TRIPS, "TYPE = CSV PARSE_HEADER = TRUE")
 COPY_TRIPS_LENIENTLY = copy_into_declared_table(schemas.TRIPS, "TYPE = CSV PARSE_HEADER = TRUE", is_strict=False)
+COPY_DRIFTING = OnServer(partial(copy_files, file_format="TYPE = CSV PARSE_HEADER = TRUE"), setup=create_evolving_table)
 LOAD = OnServer(load_strictly)
 LOAD_TPCH = OnServer(load_tpch_tables, export=export_tpch_tables)
 APPEND_FEED = OnServer(run_pipe_copy, setup=create_append_feed)

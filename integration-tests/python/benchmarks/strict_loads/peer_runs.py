@@ -119,6 +119,24 @@ def tpch_tables(source: Path) -> Peers:
     }
 
 
+def json_files(source: Path) -> Peers:
+    return {"DuckDB": DuckDb(f"FROM read_json('{source}/*')"), "chDB": ChDb(f"file('{source}/*', JSONEachRow)")}
+
+
+def csv_by_name(source: Path) -> Peers:
+    return {
+        "DuckDB": DuckDb(f"FROM read_csv('{source}/*', union_by_name = true)"),
+        "Polars": Polars(partial(polars_readers.csv_by_name, source)),
+    }
+
+
+def partitions(source: Path) -> Peers:
+    return {
+        "DuckDB": DuckDb(f"FROM read_parquet('{source}/*/*/*', hive_partitioning = true)"),
+        "Polars": Polars(partial(polars_readers.partitions, source)),
+    }
+
+
 def parquet_to_parquet(source: Path) -> Peers:
     return {
         "DuckDB": DuckDb(f"FROM '{source}/*.parquet'"),

@@ -39,6 +39,18 @@ def inferred_csv(source: Path) -> LazyFrame:
     return pl.scan_csv(source / "*.csv", infer_schema_length=1_000, try_parse_dates=True)
 
 
+def csv_by_name(source: Path) -> LazyFrame:
+    import polars as pl
+
+    return pl.concat([pl.scan_csv(file, try_parse_dates=True) for file in sorted(source.iterdir())], how="diagonal")
+
+
+def partitions(source: Path) -> LazyFrame:
+    import polars as pl
+
+    return pl.scan_parquet(f"{source}/", hive_partitioning=True)
+
+
 def tpch_tables(source: Path) -> dict[str, LazyFrame]:
     import polars as pl
 

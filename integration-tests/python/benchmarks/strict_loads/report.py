@@ -4,6 +4,7 @@ import statistics
 from pathlib import Path
 
 from benchmarks.strict_loads.comparison import OURS, Results
+from benchmarks.strict_loads.data import files_in
 from benchmarks.strict_loads.loads import Load
 
 TITLES = ["Load", "Stevedore, s", "Fastest peer, s", "Peer ÷ Stevedore", "MB written (DuckDB)", "Peak memory, MB"]
@@ -36,7 +37,7 @@ def format_written(results: Results, engine: str) -> str:
 
 
 def describe_load(load: Load, source: Path) -> str:
-    files = source.iterdir() if load.timed_files is None else (source / name for name in load.timed_files)
+    files = files_in(source) if load.timed_files is None else (source / name for name in load.timed_files)
     size = sum(file.stat().st_size for file in files)
     return f"{load.description}, {format_megabytes(size)} MB" if size >= 50_000 else load.description
 

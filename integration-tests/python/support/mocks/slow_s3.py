@@ -128,20 +128,25 @@ class Handler(StreamRequestHandler):
     def list_objects(self, query: dict[str, str]) -> None:
         prefix, delimiter = query.get("prefix", ""), query.get("delimiter")
         after = query.get("continuation-token") or query.get("start-after", "")
-        entries = {}
-        for key, data in self.server.objects.copy().items():
-            if not key.startswith(prefix):
-                continue
-            if delimiter and (end := key.find(delimiter, len(prefix))) >= 0:
-                entries[key[: end + 1]] = element("CommonPrefixes", Prefix=key[: end + 1])
-            else:
-                entries[key] = listed_object(key, data, self.server.etag(data))
-        names = sorted(name for name in entries if name > after)
+        objects = self.server.objects.copy()
+        names = [key for key in objects if key.startswith(prefix)]
+        directories = set()
+        if delimiter:
+            ends = [(key, key.find(delimiter, len(prefix))) for key in names]
+            directories = {key[: end + 1] for key, end in ends if end >= 0}
+            names = [*directories, *(key for key, end in ends if end < 0)]
+        names = sorted(name for name in names if name > after)
         page = names[: int(query.get("max-keys", KEYS_PER_PAGE))][:KEYS_PER_PAGE]
         paging = (
             {"IsTruncated": "true", "NextContinuationToken": page[-1]} if page != names else {"IsTruncated": "false"}
         )
-        self.respond(200, element("ListBucketResult", *(entries[name] for name in page), KeyCount=len(page), **paging))
+        entries = [
+            element("CommonPrefixes", Prefix=name)
+            if name in directories
+            else listed_object(name, objects[name], self.server.etag(objects[name]))
+            for name in page
+        ]
+        self.respond(200, element("ListBucketResult", *entries, KeyCount=len(page), **paging))
 
     def write(self, key: str, query: dict[str, str], body: bytes) -> None:
         objects, uploads = self.server.objects, self.server.uploads

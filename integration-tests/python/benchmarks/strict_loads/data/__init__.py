@@ -21,6 +21,10 @@ def ensure_generated(dataset: Dataset, scale: float, peers_python: str) -> Path:
         unfinished.mkdir(parents=True)
         dataset(Target(unfinished, scale, peers_python))
         unfinished.rename(directory)
-    for file in directory.iterdir():
+    for file in files_in(directory):
         file.read_bytes()
     return directory
+
+
+def files_in(directory: Path) -> list[Path]:
+    return [path for path in directory.rglob("*") if path.is_file()]
