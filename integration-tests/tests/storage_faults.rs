@@ -275,6 +275,6 @@ async fn a_load_is_planned_from_the_files_that_are_not_archived() {
     // More than detection examines at first.
     loading.s3.refuse(Operation::Read, "/bucket/in/000", 0, usize::MAX, archived);
     let create_table = loading.run(plan).await.concat().concat();
-    assert!(create_table.contains("c2 BIGINT"), "{create_table}");
+    assert!(create_table.contains("\"c2\" BIGINT"), "{create_table}");
     loading.instance.stop().await;
 }

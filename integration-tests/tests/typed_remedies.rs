@@ -35,6 +35,8 @@ const EXCEPTIONS: &[&str] = &[
     "gpg --decrypt",
     "part of a delivery could replace",
     "set ON_ERROR = SKIP_DELIVERY",
+    "so the pipes cannot use them",
+    "the pipes stall when they expire",
     // `Remedy::from_constant` marks it.
     "(QUOTE = NONE separates them)",
     // The renderer's own spelling.

@@ -60,16 +60,16 @@ impl Profile {
         profile
     }
 
-    /// `configure` runs `aws configure` with these arguments.
-    fn from_program(configure: &dyn Fn(&[&str]) -> Result<String>) -> Result<Self> {
+    /// `configure` is like [`configure`].
+    fn from_program(configure: &dyn Fn(&[&str]) -> Result<Option<String>>) -> Result<Self> {
         // `aws` fails if the setting is missing.
-        let setting = |name| configure(&["get", name]).ok().filter(|value| !value.is_empty());
-        let keys = match configure(&["export-credentials", "--format", "process"]) {
+        let setting = |name| configure(&["get", name]).ok().flatten().filter(|value| !value.is_empty());
+        let keys = match configure(&["export-credentials", "--format", "process"])? {
             // The parser's message may quote a key.
-            Ok(json) => serde_json::from_str(&json)
+            Some(json) => serde_json::from_str(&json)
                 .map_err(|_| Error::invalid("`aws configure export-credentials` returned no keys"))?,
             // Older versions can show only the keys that are written in the profile.
-            Err(error) if error.message().contains("Invalid choice") => {
+            None => {
                 match (setting("aws_access_key_id"), setting("aws_secret_access_key"), setting("role_arn")) {
                     (Some(access_key_id), Some(secret_access_key), None) => Self {
                         access_key_id,
@@ -83,7 +83,6 @@ impl Profile {
                     }
                 }
             }
-            Err(error) => return Err(error),
         };
         Ok(Self { region: setting("region"), endpoint_url: setting("endpoint_url"), ..keys })
     }
@@ -106,7 +105,8 @@ impl Profile {
     }
 }
 
-fn configure(arguments: &[&str]) -> Result<String> {
+/// Runs `aws configure`. Returns `None` if its version lacks the subcommand.
+fn configure(arguments: &[&str]) -> Result<Option<String>> {
     let output = Command::new("aws")
         .arg("configure")
         .args(arguments)
@@ -115,9 +115,12 @@ fn configure(arguments: &[&str]) -> Result<String> {
         .output()
         .map_err(|error| Error::invalid(format!("cannot run `aws`: {error}")).hint(NEEDS_PROGRAM))?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned());
+        return Ok(Some(String::from_utf8_lossy(&output.stdout).trim().to_owned()));
     }
     let stderr = String::from_utf8_lossy(&output.stderr);
+    if stderr.contains("Invalid choice") {
+        return Ok(None);
+    }
     // A usage error follows the usage text.
     let reason =
         stderr.rsplit("aws: ").next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
@@ -136,7 +139,7 @@ mod tests {
     fn profile(answers: &[(&str, &str)]) -> Result<Profile> {
         Profile::from_program(&|arguments| {
             let answer = answers.iter().find(|(word, _)| arguments.contains(word));
-            answer.map(|(_, text)| (*text).to_owned()).ok_or_else(|| Error::invalid("Invalid choice"))
+            Ok(answer.map(|(_, text)| (*text).to_owned()))
         })
     }
 
