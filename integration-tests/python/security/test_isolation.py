@@ -71,8 +71,8 @@ def test_the_purge_option_of_a_stage_needs_write(ada, new_user):
     assert len(ada.data("LIST @landing")) == 1
 
 
-def test_purge_to_needs_write_where_it_moves_files(ada, new_user, tmp_path_factory):
-    root = next(tmp_path_factory.getbasetemp().glob("isolation[0-9]*")).resolve() / "moves"
+def test_purge_to_needs_write_where_it_moves_files(shop, ada, new_user):
+    root = shop.data_dir.parent / "moves"
     (root / "in").mkdir(parents=True)
     (root / "in/a.csv").write_text("1\n")
     for stage in ("in", "done"):
@@ -87,17 +87,19 @@ def test_purge_to_needs_write_where_it_moves_files(ada, new_user, tmp_path_facto
     ada.data("GRANT WRITE ON STAGE done_box TO mover")
     mover.data(copy + "'@done_box/'")
     assert list(root.rglob("*.csv")) == [root / "done/a.csv"]
+    # Another test lists the allowed folder.
+    (root / "done/a.csv").unlink()
 
 
 def test_purge_to_lends_the_keys_of_a_stage_to_no_other_directory(ada, new_user):
     keys = "CONNECTION = (ENDPOINT_URL = 'http://127.0.0.1:1' ACCESS_KEY_ID = 'a' SECRET_ACCESS_KEY = '{}')"
     ada.data(f"CREATE STAGE keyed URL = 's3://bucket/in/' {keys.format('right')}")
     ada.data("CREATE TABLE lent (a INT)")
-    guest = new_user("guest", "READ, WRITE ON STAGE keyed", "INSERT ON default.lent")
+    borrower = new_user("borrower", "READ, WRITE ON STAGE keyed", "INSERT ON default.lent")
     ada.data(f"CREATE STAGE other_keys URL = 's3://bucket/private/' {keys.format('wrong')}")
-    ada.data("GRANT WRITE ON STAGE other_keys TO guest")
+    ada.data("GRANT WRITE ON STAGE other_keys TO borrower")
     for directory in ("s3://bucket/private/", "@other_keys/"):
-        assert "OWNERSHIP" in error(guest, f"COPY INTO lent FROM @keyed PURGE_TO = '{directory}'")
+        assert "OWNERSHIP" in error(borrower, f"COPY INTO lent FROM @keyed PURGE_TO = '{directory}'")
 
 
 def test_a_user_without_select_reads_no_value_from_errors(ada, new_user):
