@@ -471,11 +471,12 @@ mod tests {
     fn parquet(rows: i64, group_rows: usize) -> Bytes {
         let values: ArrayRef = Arc::new(Int64Array::from_iter_values(0..rows));
         let batch = RecordBatch::try_from_iter([("n", values)]).unwrap();
-        let properties = WriterProperties::builder()
-            .set_dictionary_enabled(false)
-            .set_max_row_group_row_count(Some(group_rows));
+        let properties = WriterProperties::builder().set_dictionary_enabled(false);
         let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), Some(properties.build())).unwrap();
-        writer.write(&batch).unwrap();
+        for start in (0..batch.num_rows()).step_by(group_rows) {
+            writer.write(&batch.slice(start, group_rows)).unwrap();
+            writer.flush().unwrap();
+        }
         writer.into_inner().unwrap().into()
     }
 
