@@ -255,7 +255,9 @@ async fn a_purge_that_the_store_refuses_ends_and_is_told() {
     let jobs = loading.client.jobs().list_jobs(v1::ListJobsRequest::default()).await.unwrap().into_inner();
     let notes = jobs.jobs.into_iter().flat_map(|job| job.notes).collect::<Vec<_>>().join("\n");
     assert!(
-        notes.contains("PURGE could not delete 40 files") && notes.contains("denied by bucket"),
+        notes.contains("PURGE could not delete 40 files")
+            && notes.contains("denied by bucket")
+            && notes.contains("delete them yourself"),
         "{notes}"
     );
     loading.s3.forgive();

@@ -168,6 +168,19 @@ impl StoreLabel {
         }
     }
 
+    /// Like [`StoreLabel::explain`], for a listing. Keys that may read files often lack the permission for it.
+    pub(crate) fn explain_listing(&self, error: object_store::Error) -> Error {
+        let error = self.explain(error, "");
+        let keys_hint = self.keys_hint();
+        if error.hint_text() != Some(&keys_hint) {
+            return error;
+        }
+        error.hint(format!(
+            "{keys_hint}; listing needs a permission of its own, such as s3:ListBucket; without it, give the full path of one \
+             existing file"
+        ))
+    }
+
     /// Applies [`StoreLabel::explain`] to the error of a result.
     pub(crate) fn ok<T>(&self, result: object_store::Result<T>, path: &str) -> Result<T> {
         result.map_err(|e| self.explain(e, path))

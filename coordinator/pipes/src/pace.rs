@@ -28,6 +28,8 @@ const MIN_SWEEP_INTERVAL_MS: u64 = 600_000;
 const SWEEP_GROUPS: u64 = 16;
 /// About five cents a day in S3.
 const MANY_REQUESTS_PER_DAY: u64 = 10_000;
+const FREQUENT_LISTINGS: &str =
+    "frequent listings keep the delay short; use events (INTEGRATION), or set a longer LIST_INTERVAL";
 
 /// The longest time from the end of a listing to the end of the next, however quiet the pipe is.
 pub fn max_listing_interval_ms(pipe: &Pipe, last: &Listing, pace: &ListingPace) -> u64 {
@@ -122,6 +124,10 @@ pub(crate) fn request_advice(pipe: &Pipe, pace: &ListingPace) -> Option<String> 
         _ if definition.list_interval_ms.is_some() => {
             "LIST_INTERVAL makes each listing complete, at a fixed pace; raise it, or unset it for a table with EDITION = 2"
         }
+        // A poll would take one request too.
+        ListingMode::Unbudgeted if definition.integration.is_none() && pace.sweep.requests == 1 => {
+            FREQUENT_LISTINGS
+        }
         ListingMode::Unbudgeted if definition.integration.is_none() => {
             "each listing is complete; set EDITION = 2 on the table to list only the newest names, or use events (INTEGRATION)"
         }
@@ -138,9 +144,7 @@ pub(crate) fn request_advice(pipe: &Pipe, pace: &ListingPace) -> Option<String> 
         ListingMode::Delivering => {
             "each listing is complete while deliveries or snapshots arrive; use events (INTEGRATION) or PURGE"
         }
-        ListingMode::Small | ListingMode::Polling => {
-            "frequent listings keep the delay short; use events (INTEGRATION), or set a longer LIST_INTERVAL"
-        }
+        ListingMode::Small | ListingMode::Polling => FREQUENT_LISTINGS,
     };
     Some(advice.to_owned())
 }
@@ -231,6 +235,17 @@ mod tests {
             Listing { request: 1, ended_on_ms: 0, duration_ms: 0, files: requests * 1_000, error: None };
         schedule(&mut pace, &pipe, (&next, requests), stage, 0);
         (pace.pause_ms.map(|ms| ms / 1_000), pace.requests_per_day)
+    }
+
+    #[test]
+    fn edition_2_is_advised_only_if_a_poll_would_be_shorter() {
+        for (requests, is_advised) in [(1, false), (2, true)] {
+            let sweep = Sweep { requests, ..Sweep::default() };
+            let mode = ListingMode::Unbudgeted;
+            let pace = ListingPace { mode, sweep, requests_per_day: 20_000, ..ListingPace::default() };
+            let advice = request_advice(&pipe(&PipeDefinition::default()), &pace).unwrap_or_default();
+            assert_eq!(advice.contains("EDITION = 2"), is_advised, "{advice}");
+        }
     }
 
     #[test]

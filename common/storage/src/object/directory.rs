@@ -25,7 +25,7 @@ pub(super) async fn page(backend: &ObjectBackend, request: PageRequest) -> Resul
     };
     let listed =
         pages.list_paginated(Some(prefix.as_str()).filter(|prefix| !prefix.is_empty()), options).await;
-    let listed = backend.label.ok(listed, "")?;
+    let listed = listed.map_err(|error| backend.label.explain_listing(error))?;
     // Escaping has preserved the trailing slashes.
     let directories: Vec<String> = listed
         .result

@@ -62,7 +62,8 @@ impl PageSource for Prefix {
     async fn page(&self, Position { after, token }: Position) -> Result<Page> {
         let options = PaginatedListOptions { offset: after.clone(), page_token: token, ..Default::default() };
         let prefix = Some(self.prefix.as_str()).filter(|prefix| !prefix.is_empty());
-        let page = self.backend.label.ok(self.store.list_paginated(prefix, options).await, "")?;
+        let page = self.store.list_paginated(prefix, options).await;
+        let page = page.map_err(|error| self.backend.label.explain_listing(error))?;
         Ok(Page {
             entries: page.result.objects.iter().map(|meta| self.backend.entry(meta)).collect(),
             next: page.page_token.map(|token| Position { after, token: Some(token) }),

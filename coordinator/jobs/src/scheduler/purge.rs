@@ -153,8 +153,12 @@ impl<'a> Purge<'a> {
         if let Some(cause) = first_refusal {
             let verb = if self.to.is_some() { "move" } else { "delete" };
             let text = match refused_files {
-                1 => format!("PURGE could not {verb} a file: {cause}"),
-                count => format!("PURGE could not {verb} {count} files: {cause}"),
+                1 => format!(
+                    "PURGE could not {verb} a file: {cause}; no later load will, so {verb} it yourself"
+                ),
+                count => format!(
+                    "PURGE could not {verb} {count} files: {cause}; no later load will, so {verb} them yourself"
+                ),
             };
             notes.push(Note::new(Code::PURGE_REFUSED, text));
         }
