@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::external::refusal_in_copy;
 use super::last_floor::LastFloor;
 use super::refresher::refresh_automatically;
-use super::resync::is_postponed;
+use super::unloaded_files::{Backlog, Hold, is_postponed};
 
 const POSTPONEMENT: Duration = Duration::from_secs(3);
 const MIN_RETRY: Duration = Duration::from_secs(1);
@@ -42,18 +42,20 @@ async fn lead(context: Context) {
     );
 }
 
-/// When the next refresh starts. `None` if the table is current.
-fn due_ms(options: &KeyedOptions, status: &KeyedStatus) -> Option<UnixMillis> {
+/// When the next refresh starts. `None` if the table is current. `retry_ms` takes the place of the backoff.
+fn due_ms(options: &KeyedOptions, status: &KeyedStatus, retry_ms: Option<UnixMillis>) -> Option<UnixMillis> {
     let batch = status.pending_since_ms.map(|since| since.saturating_add_unsigned(options.max_delay_ms()));
     let delay_ms = |failures: u32| RETRIES.exponential(failures.saturating_sub(1)).as_millis() as i64;
-    batch.max(status.failure.as_ref().map(|failure| failure.last_ms + delay_ms(failure.count)))
+    let backoff = status.failure.as_ref().map(|failure| failure.last_ms + delay_ms(failure.count));
+    batch.max(retry_ms.or(backoff))
 }
 
 async fn keep_refreshed(context: Context, table: TableId, turns: Turns) {
     let mut pacer = Pacer::new(&context.replica, format!("refreshing keyed table {table}"));
     let last_floor = LastFloor::default();
+    let mut hold = Hold::default();
     loop {
-        pacer.run(refresh_if_due(&context, table, &turns, &last_floor)).await;
+        pacer.run(refresh_if_due(&context, table, &turns, &last_floor, &mut hold)).await;
     }
 }
 
@@ -62,6 +64,7 @@ async fn refresh_if_due(
     table: TableId,
     turns: &Turns,
     last_floor: &LastFloor,
+    hold: &mut Hold,
 ) -> Result<UnixMillis> {
     let replica = &context.replica;
     let view = replica.local();
@@ -69,7 +72,16 @@ async fn refresh_if_due(
     if keyed::record(&*view, table)?.dropped_on_ms.is_some() || refusal_in_copy(&*view, table)?.is_some() {
         return Ok(NEVER);
     }
-    let due_ms = due_ms(&keyed.options, &keyed::status(&*view, table)?).unwrap_or(NEVER);
+    let status = keyed::status(&*view, table)?;
+    let mut retry_ms = None;
+    if let Some(failure) = &status.failure {
+        let backlog = Backlog::read(&*view, &keyed)?;
+        hold.observe(backlog, replica.now_ms());
+        retry_ms = hold.retry_ms(backlog, failure.last_ms);
+    } else {
+        *hold = Hold::None;
+    }
+    let due_ms = due_ms(&keyed.options, &status, retry_ms).unwrap_or(NEVER);
     drop(view);
     if due_ms > replica.now_ms() {
         return Ok(due_ms);
@@ -102,7 +114,8 @@ mod tests {
         let due = |pending_since_ms, count| {
             let failure = Failure { error: Error::invalid(""), since_ms: 0, last_ms: 10_000, count };
             let failure = (count > 0).then_some(failure);
-            due_ms(&KeyedOptions::default(), &KeyedStatus { pending_since_ms, failure, ..Default::default() })
+            let status = KeyedStatus { pending_since_ms, failure, ..Default::default() };
+            due_ms(&KeyedOptions::default(), &status, None)
         };
         assert_eq!(due(None, 0), None);
         assert_eq!(due(None, 1), Some(11_000));

@@ -19,8 +19,11 @@ mod refresher;
 mod resync;
 pub mod retention;
 pub mod type_change;
+mod unloaded_files;
 
 pub use build::BuildRequest;
 pub use catch_up::{refresh_or_fail, refresh_pending};
 pub use detach::{prepare_detach, stop_refreshes};
 pub use refresher::{refresh, verify};
+#[doc(hidden)]
+pub use unloaded_files::waits_for_held_files;

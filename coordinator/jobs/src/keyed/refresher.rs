@@ -26,7 +26,8 @@ use super::external;
 use super::field_ids::with_current_ids;
 use super::guards::{check_columns, check_owner};
 use super::last_floor::LastFloor;
-use super::resync::{FloorEffect, Resync, UnloadedFiles, is_postponed};
+use super::resync::{FloorEffect, Resync};
+use super::unloaded_files::{UnloadedFiles, is_postponed};
 use crate::refresh::{self, Differences, KeyRules};
 
 /// Of a refresh that loses races, to a compaction for example.

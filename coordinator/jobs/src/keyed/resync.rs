@@ -8,15 +8,12 @@ use arrow::util::display::array_value_to_string;
 use futures::TryStreamExt;
 use stevedore_proto::v1;
 use stevedore_state::catalog::Table;
-use stevedore_state::keyed::{self, KeyedDefinition, KeyedTable};
-use stevedore_state::pipes::{self, FileState};
-use stevedore_state::view::ReadView;
+use stevedore_state::keyed::KeyedDefinition;
 use stevedore_tables::context::Context;
-use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result, quote};
+use stevedore_types::{Result, quote};
 
 use super::field_ids::with_current_ids;
 use super::guards::resync_columns;
@@ -25,8 +22,6 @@ use crate::planner::keyed::CHANGES;
 use crate::planner::plan::{RelationPlan, RelationTarget};
 use crate::planner::relations::relation;
 
-/// Files that arrive later than this after a refresh was due do not delay it, because a busy pipe always has some.
-const ARRIVAL_WINDOW_MS: i64 = 3_600_000;
 const NOTHING_IS_VOID: &str = "FALSE";
 /// Without the hashes in the name of an upload, which would order files at random.
 const SOURCE_FILE: &str =
@@ -252,58 +247,4 @@ impl<'a> Resync<'a> {
         let (_, batches) = self.context.directory.run(self.group, &query).await?;
         batches.try_collect().await
     }
-}
-
-/// Files that the pipes of a change table know and have not loaded. They may be part of a full load.
-#[derive(Clone, Copy)]
-pub(super) enum UnloadedFiles {
-    None,
-    Queued,
-    Failed,
-}
-
-impl UnloadedFiles {
-    /// `changes` must be from the same view, or its snapshot could lack a file that has left the queue.
-    pub(super) fn find(view: &dyn ReadView, keyed: &KeyedTable, changes: &Table) -> Result<Self> {
-        let mut found = Self::None;
-        if keyed.definition.resync_by.is_none() {
-            return Ok(found);
-        }
-        let pending_since_ms = keyed::status(view, keyed.table)?.pending_since_ms.unwrap_or(UnixMillis::MAX);
-        let due_ms = pending_since_ms.saturating_add_unsigned(keyed.options.max_delay_ms());
-        let last_arrival_ms = due_ms.saturating_add(ARRIVAL_WINDOW_MS);
-        for pipe in pipes::pipes(view)?.iter().filter(|pipe| pipe.scope.ledger.0 == changes.uuid) {
-            let progress = pipes::progress(view, pipe.id)?;
-            if FileState::ALL.into_iter().any(|state| state.is_final() && progress.count(state) > 0) {
-                return Ok(Self::Failed);
-            }
-            if pipes::oldest_wait(view, pipe.id)?.is_some_and(|file| file.received_on_ms <= last_arrival_ms) {
-                found = Self::Queued;
-            }
-        }
-        Ok(found)
-    }
-
-    /// Whether a refresh may remove the rows that a full load lacks. Only an automatic one waits for queued files.
-    pub(super) fn check(self, is_automatic: bool, sql_name: &str) -> Result<()> {
-        match self {
-            Self::Failed => {
-                let message = "a new full load may be incomplete: a pipe of the change table has held files";
-                let hint = format!(
-                    "fix or dismiss the files in system.pipe_files, or accept the load with ALTER TABLE {sql_name} REFRESH FULL"
-                );
-                Err(Error::invalid(message).hint(hint))
-            }
-            Self::Queued if is_automatic => {
-                Err(Error::cancelled("a new full load is still being loaded")
-                    .diagnosed(Code::STALE_KEYED_TABLE))
-            }
-            Self::Queued | Self::None => Ok(()),
-        }
-    }
-}
-
-/// Whether a refresh only has to wait for queued files, which is not a failure.
-pub(super) fn is_postponed(error: &Error) -> bool {
-    error.has_code(&Code::STALE_KEYED_TABLE)
 }

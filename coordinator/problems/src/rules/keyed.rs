@@ -1,5 +1,6 @@
 //! The problems of keyed tables.
 
+use stevedore_jobs::keyed::waits_for_held_files;
 use stevedore_pipes::keyed_status::{Health, WITHHELD};
 use stevedore_state::accounts::Object;
 use stevedore_state::alerts::Sender;
@@ -49,7 +50,10 @@ impl Check<'_> {
     fn refreshes(&mut self, keyed: &KeyedTable, target: &Target) -> Result<()> {
         let warehouse = &keyed.options.warehouse;
         let Health { status, lag_ms, .. } = Health::read(self.view, keyed, true, self.now_ms)?;
+        // It would fail again, and the problem of the pipe has the remedy.
+        let is_blocked = status.failure.is_some() && waits_for_held_files(self.view, keyed)?;
         let refresh = format!("ALTER TABLE {} REFRESH", target.sql_name);
+        let remedy = (!is_blocked).then(|| refresh.clone());
         let mut explanation = None;
         if let Some(copy) = copied_directory(self.view)?
             && external_catalogs::link(self.view, keyed.table)?.is_some()
@@ -66,7 +70,7 @@ impl Check<'_> {
                 ProblemKind::RefreshFailing,
                 failure.error.to_string(),
             )
-            .with_remedy(if needs_rebuild { format!("{refresh} FULL") } else { refresh.clone() })
+            .with_remedy(if needs_rebuild { Some(format!("{refresh} FULL")) } else { remedy.clone() })
             .since(failure.since_ms)
             .latest(failure.last_ms)
             .delayed(Delay::Short)
@@ -84,7 +88,7 @@ impl Check<'_> {
         if lag_ms > keyed.options.max_delay_ms().saturating_add_signed(SLACK_MS) {
             let cause = format!("a change has waited for {}", format_duration(lag_ms.cast_signed()));
             let finding = Finding::new(target, "refresh_behind", ProblemKind::Behind, cause)
-                .with_remedy(refresh)
+                .with_remedy(remedy)
                 .since(status.pending_since_ms)
                 .latest(status.pending_since_ms)
                 .delayed(Delay::Extended)
