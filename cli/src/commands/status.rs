@@ -121,6 +121,9 @@ impl Report {
             let _ =
                 writeln!(text, "… and {} more: SHOW PROBLEMS lists them all", problems.len() - MAX_PROBLEMS);
         }
+        if self.problems.iter().flatten().any(|problem| problem.has_fix) {
+            text.push_str("To answer the questions about held files, run: stevedore fix\n");
+        }
         if let Some(status) = &self.cluster {
             add_processes(&mut text, status);
         }

@@ -1,13 +1,10 @@
 //! Shows the questions about held files and new tables, runs the statements of the answers, and brings the scripts up to date.
 
+mod held_files;
 mod new_tables;
 
-use std::collections::HashSet;
-
 use serde_json::{Value, json};
-use stevedore_coordinator::api::flight_sql::FixRequest;
-use stevedore_types::drift::{Change, Fix, PipeFix, Question};
-use stevedore_types::quote::{identifier, literal};
+use stevedore_types::drift::{Fix, PipeFix, Question};
 use stevedore_types::wording::and_more;
 use stevedore_types::{Error, Result};
 
@@ -15,7 +12,6 @@ use crate::apply::{KEEP_DIRECTIVE, ScriptUpdate, Step, Variables, find_updates, 
 use crate::client::Client;
 use crate::init::Init;
 use crate::json_output;
-use crate::load::rows_of;
 use crate::terminal::{is_interactive, read_answer};
 
 pub(crate) struct Request<'a> {
@@ -67,78 +63,24 @@ impl Request<'_> {
 }
 
 pub(crate) async fn run(client: &Client, request: &Request<'_>, steps: &[Step]) -> Result<()> {
-    let listed: Option<Vec<PipeFix>> = client.fix_request(&FixRequest::List).await?;
-    let mut fixes = listed.ok_or_else(|| Error::invalid("the coordinator is older than this client"))?;
-    fixes.retain(|shared| request.pipe.is_none_or(|pipe| shared.pipe.eq_ignore_ascii_case(pipe)));
+    let fixes = held_files::list(client, request.pipe).await?;
     let prompts = fixes.iter().map(Prompt::for_held_files).collect::<Result<Vec<_>>>()?;
     let stages =
         if request.pipe.is_none() { new_tables::find(client, request, steps).await? } else { Vec::new() };
     let of_stages = stages.iter().flat_map(|stage| &stage.prompts).map(|(prompt, _)| prompt);
     request.check(&prompts.iter().chain(of_stages).collect::<Vec<_>>())?;
     if fixes.is_empty() && stages.is_empty() {
-        print_line(&describe_absence(client, request.pipe).await?);
+        print_line(&held_files::describe_absence(client, request.pipe).await?);
     }
-    let mut changed_pipes = HashSet::new();
-    for (shared, prompt) in fixes.iter().zip(&prompts) {
-        if changed_pipes.contains(&shared.pipe) {
-            print_line(&format!(
-                "{}: '{}' is being tried again; if it stays held, run stevedore fix again",
-                shared.pipe, shared.files[0]
-            ));
-            continue;
-        }
-        let answers = prompt.choose(request).await?;
-        if let Some(answers) = &answers {
-            for sql in shared.statements(answers)? {
-                print_line(&format!("  {sql};"));
-                client.query(&sql).await.map_err(Error::without_position)?;
-            }
-            if shared.fix.changes_for(answers)? != [Change::Dismiss] {
-                changed_pipes.insert(&shared.pipe);
-            }
-        }
-        let mut entry = prompt.to_json(answers.is_some());
-        entry["pipe"] = json!(shared.pipe);
-        entry["table"] = json!(shared.table);
-        entry["files"] = json!(shared.files);
-        entry["likeliest_statements"] = json!(shared.recommended_statements()?.unwrap_or_default());
-        json_output::push("fixes", entry);
-    }
+    let has_changes = held_files::resolve(client, request, fixes).await?;
     for update in find_updates(client, steps).await? {
-        update_script(client, &update, request, !changed_pipes.is_empty()).await?;
+        update_script(client, &update, request, has_changes).await?;
     }
     let mut result = Ok(());
     for stage in &stages {
         result = result.and(stage.resolve(client, request).await);
     }
     result
-}
-
-/// Fails for a pipe that does not exist, or that the user may not see.
-async fn describe_absence(client: &Client, pipe: Option<&str>) -> Result<String> {
-    let mut sql = "SELECT count(nullif(reason, '')), count(*) FROM system.pipe_files \
-                   WHERE state IN ('failed', 'retrying', 'pending', 'loading')"
-        .to_owned();
-    if let Some(pipe) = pipe {
-        let found = client
-            .query(&format!("DESC PIPE {}", identifier(pipe)))
-            .await
-            .map_err(Error::without_position)?;
-        sql += &format!(
-            " AND pipe = {}",
-            literal(&rows_of(&found)?.concat().into_iter().next().unwrap_or_default())
-        );
-    }
-    Ok(match rows_of(&client.query(&sql).await?)?.concat().as_slice() {
-        [count, _] if count != "0" => format!(
-            "files that have failed, but have no fix yet: {count}; run this again shortly, or see their reasons in system.pipe_files"
-        ),
-        // After its table has changed, a pipe tries its held files again.
-        [_, count] if count != "0" => {
-            format!("no file waits for an answer now; files that are being loaded or tried again: {count}")
-        }
-        _ => "no file waits for an answer in the pipes on which you have MONITOR".to_owned(),
-    })
 }
 
 impl Prompt {

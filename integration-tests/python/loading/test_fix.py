@@ -36,6 +36,31 @@ def has_alias(project):
     return "ALIASES" in str(project.sql("SHOW CREATE TABLE shop.orders"))
 
 
+def fix_in_terminal(project, keys):
+    """Returns the standard output."""
+    keyboard, terminal = pty.openpty()
+    os.write(keyboard, keys)
+    streams = {"stdin": terminal, "stdout": subprocess.PIPE, "stderr": terminal}
+    command = project.command("fix", "feeds")
+    result = subprocess.run(command, cwd=project.directory, timeout=TIMEOUT_SECONDS, text=True, check=True, **streams)
+    os.close(keyboard)
+    os.close(terminal)
+    return result.stdout
+
+
+def test_a_backlog_of_several_layouts_takes_one_sitting(project):
+    project.write({"orders/2.csv": "id,amount_eur\n2,20\n", "orders/3.csv": "id,amount_net\n3,30\n"})
+    project.write({"refunds/2.csv": "id,reasons\n2,lost\n"})
+    wait_for(lambda: project.sql("SELECT count(DISTINCT fix) FROM system.fixes") == [(3,)])
+    # The question about refunds is skipped, and not asked again.
+    output = fix_in_terminal(project, b"1\n\n1\n")
+    assert output.count("holds 'refunds/2.csv'") == 1
+    assert project.sql("SELECT id, amount FROM shop.orders ORDER BY id") == [(1, 10), (2, 20), (3, 30)]
+    assert "ALIASES ('amount_eur', 'amount_net')" in project.scripts()["orders"].read_text()
+    assert "no file waits" in fix_in_terminal(project, b"1\n")
+    assert project.sql("SELECT reason FROM shop.refunds ORDER BY id") == [("late",), ("lost",)]
+
+
 def test_an_answer_loads_the_file_and_edits_the_script(project):
     script = project.scripts()["orders"]
     edit(script, "amount BIGINT", "amount BIGINT -- in cents")
@@ -52,12 +77,8 @@ def test_an_answer_loads_the_file_and_edits_the_script(project):
     assert script.read_text() == before
     assert not has_alias(project)
 
-    keyboard, terminal = pty.openpty()
-    os.write(keyboard, b"1\n")
-    command = project.command("fix", "feeds")
-    subprocess.run(command, cwd=project.directory, stdin=terminal, stderr=terminal, timeout=TIMEOUT_SECONDS, check=True)
-    os.close(keyboard)
-    os.close(terminal)
+    assert "run: stevedore fix" in project.stevedore("status")
+    fix_in_terminal(project, b"1\n")
     project.expect("SELECT id, amount FROM shop.orders", (1, 10), (2, 20))
     assert script.read_text() == before.replace("amount BIGINT", "amount BIGINT ALIASES ('total')")
     assert "alter " not in project.apply()
@@ -136,3 +157,24 @@ def test_other_scripts_and_restore_undo_changes_and_say_so(project):
 def test_init_names_the_columns_whose_type_no_value_shows(project):
     project.write({"matches/1.csv": "id,winner,aces\n1,north,\n2,south,\n"})
     assert "no value for 'aces';" in project.init("--kind", "append", "--output", "feeds")
+
+
+@pytest.mark.parametrize(("answer", "amounts"), [(1, [11, 21]), (2, [10, 11, 21])], ids=["replace", "append"])
+def test_a_rewritten_delivery_takes_one_answer(tmp_path, answer, amounts):
+    with start_project(tmp_path) as project:
+        project.write({"orders/run1/part-a.csv": "id,amount\n1,10\n", "orders/run1/_SUCCESS": ""})
+        project.init("--kind", "append", "--output", "feeds")
+        script = project.scripts()["orders"]
+        edit(script, "AUTO_INGEST = TRUE", "AUTO_INGEST = TRUE MAX_DELAY = 0")
+        edit(script, "MARKER_FILE =", "SETTLE_TIME = 0 MARKER_FILE =")
+        project.apply()
+        project.expect("SELECT amount FROM shop.orders", (10,))
+        for name in ("_SUCCESS", "part-a.csv"):
+            (tmp_path / "export/orders/run1" / name).unlink()
+        parts = {"orders/run1/part-b.csv": "id,amount\n1,11\n", "orders/run1/part-c.csv": "id,amount\n2,21\n"}
+        project.write(parts | {"orders/run1/_SUCCESS": ""})
+        query = f"SELECT fix, question FROM system.fixes WHERE answer_number = {answer} AND files = 2"
+        [(fix, question)] = wait_for(lambda: project.sql(query))
+        assert "written again" in question
+        project.stevedore("fix", "feeds", "--answer", f"{fix}={answer}")
+        project.expect("SELECT amount FROM shop.orders", *[(amount,) for amount in amounts])

@@ -124,21 +124,35 @@ pub fn overwritten_partition_question(gone: Vec<String>, replaces: bool) -> Ques
             vec![Change::RevertFiles(gone)],
         )
     } else {
-        Answer::new(
-            "it is a correction: from now on, new files replace the rows of the vanished files of their partition, and a \
-             changed file replaces its earlier rows",
-            vec![Change::SetOnChange(OnChange::Replace)],
-        )
+        replacement_answer("partition")
     };
-    let addition = Answer::new(
-        "it has new rows: from now on, vanished and changed files keep their rows, so a row that is delivered again is doubled",
-        vec![Change::SetOnChange(OnChange::Append)],
-    );
     let doubt = if replaces { ", and it does not match their rows in the table" } else { "" };
     let text = format!(
         "the loaded files of its partition are gone{doubt}. Does it correct the earlier rows, or add to them?"
     );
-    Question { lacks_recommendation: replaces, ..Question::new(text, vec![correction, addition]) }
+    Question { lacks_recommendation: replaces, ..Question::new(text, vec![correction, addition_answer()]) }
+}
+
+/// The question for a file of a delivery that was written again under new names.
+pub fn rewritten_delivery_question() -> Question {
+    let text =
+        "its delivery was written again under new names. Does it correct the earlier rows, or add to them?";
+    Question::new(text, vec![replacement_answer("delivery"), addition_answer()])
+}
+
+fn replacement_answer(unit: &str) -> Answer {
+    let text = format!(
+        "it is a correction: from now on, new files replace the rows of the vanished files of their {unit}, and a changed file \
+         replaces its earlier rows"
+    );
+    Answer::new(text, vec![Change::SetOnChange(OnChange::Replace)])
+}
+
+fn addition_answer() -> Answer {
+    Answer::new(
+        "it has new rows: from now on, vanished and changed files keep their rows, so a row that is delivered again is doubled",
+        vec![Change::SetOnChange(OnChange::Append)],
+    )
 }
 
 /// The question for a file whose snapshot the `loaded` files have already delivered. If it `is_older`, it hardly corrects them.

@@ -226,6 +226,17 @@ pub(crate) async fn superseded_files(load: &Load, job: &Job) -> Result<BTreeMap<
     Ok(superseded)
 }
 
+/// Whether a file is held until ON_CHANGE says what becomes of the earlier files of its delivery.
+pub async fn is_held_as_rerun(load: &Load, file: &FileEntry) -> Result<bool> {
+    let is_decided = matches!(load.options.on_change, Some(OnChange::Append | OnChange::Replace));
+    if is_decided || !load.checks_reruns() {
+        return Ok(false);
+    }
+    let files = SelectedFiles::Listed([load.job_file(file.clone())].into());
+    let note = Reruns::find(load, &files, false).await?.note_for(&file.path);
+    Ok(load.rules.on_warning.first_of(note.as_slice()).is_some())
+}
+
 /// The names of the vanished files that the table's edition would let ON_CHANGE = REPLACE replace with this one.
 pub async fn overwritten_by(load: &Load, file: &FileEntry) -> Result<Vec<String>> {
     if !overwrites::edition_applies(load) {

@@ -20,6 +20,7 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::fixes::{
     overwritten_partition_question, repeated_snapshot_question, reused_name_question,
+    rewritten_delivery_question,
 };
 use stevedore_jobs::selector::snapshots::Repetition;
 use stevedore_parser::ast::{CopyInto, ObjectRef, Statement};
@@ -194,6 +195,9 @@ async fn question_about_loaded_rows(rehearsal: &Rehearsal<'_>, has_misfit: bool)
     // The error of any other COPY names the options.
     if !options.is_of_pipe || replaces && has_misfit {
         return Ok(None);
+    }
+    if rehearsal.is_held_as_rerun().boxed().await? {
+        return Ok(Some(rewritten_delivery_question()));
     }
     let gone = rehearsal.overwritten_files().boxed().await?;
     Ok(if gone.is_empty() { None } else { Some(overwritten_partition_question(gone, replaces)) })

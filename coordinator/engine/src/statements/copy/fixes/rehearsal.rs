@@ -84,6 +84,11 @@ impl<'a> Rehearsal<'a> {
         selector::overwritten_by(&load, self.file).await
     }
 
+    pub(super) async fn is_held_as_rerun(&self) -> Result<bool> {
+        let load = self.engine.previewed_load(self.handle, self.bound, Purpose::Explanation).await?;
+        selector::is_held_as_rerun(&load, self.file).await
+    }
+
     /// A format in the COPY replaces that of its stage, so options that are added to such a format must repeat it.
     pub(super) fn complete_format(&self, changes: &mut Vec<Change>) -> Result<()> {
         let is_set = |name: &str| {
