@@ -1,6 +1,7 @@
 """Runs the feeds that `stevedore init` writes against SeaweedFS, in real time, and prints the memory of each process.
 
     export STEVEDORE_BIN=target/release/stevedore
+    integration-tests/python/run install
     integration-tests/python/run module benchmarks.endurance_benchmark --feeds 100 --minutes 40
 
 The files and the warehouse are in SeaweedFS. Every fifth feed is a keyed table with the change files of AWS DMS, and
@@ -120,6 +121,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> None:
     arguments = parse_arguments()
+    os.environ.setdefault("STEVEDORE_WEED", str(Path.home() / ".cache/stevedore-seaweedfs/conda-forge/bin/weed"))
     with tempfile.TemporaryDirectory() as home, seaweedfs.running(Path(home)) as weed:
         keys = {"aws_access_key_id": seaweedfs.ACCESS_KEY, "aws_secret_access_key": seaweedfs.SECRET_KEY}
         s3 = boto3.client(

@@ -170,7 +170,7 @@ def test_a_rewritten_delivery_takes_one_answer(tmp_path, answer, amounts):
         project.apply()
         project.expect("SELECT amount FROM shop.orders", (10,))
         for name in ("_SUCCESS", "part-a.csv"):
-            (tmp_path / "export/orders/run1" / name).unlink()
+            (project.directory / "export/orders/run1" / name).unlink()
         parts = {"orders/run1/part-b.csv": "id,amount\n1,11\n", "orders/run1/part-c.csv": "id,amount\n2,21\n"}
         project.write(parts | {"orders/run1/_SUCCESS": ""})
         query = f"SELECT fix, question FROM system.fixes WHERE answer_number = {answer} AND files = 2"

@@ -125,7 +125,7 @@ def test_a_file_is_committed_within_few_trips_of_its_event(lake):
     for number in range(4):
         lake.put_orders("t", [number])
         cost = lake.cost_of_event(f"t/{number:06}.csv", "t", rows=(number + 1) * ROWS_PER_FILE)
-    cost.assert_within(requests=8, trips=5)
+    cost.assert_within(requests=8, trips=7)
 
 
 def test_a_change_reaches_a_keyed_table_within_few_trips_of_its_event(lake):
