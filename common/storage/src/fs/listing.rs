@@ -98,9 +98,14 @@ fn is_protected(backend: &FsBackend, entry: &DirEntry) -> bool {
 
 /// Returns `None` for an entry that listings skip. The path of a directory gets a trailing slash.
 fn classify(backend: &FsBackend, entry: DirEntry, path: String) -> Option<(String, Child)> {
-    // A regular file is inside its directory, which is allowed, so its path need not be resolved.
-    if entry.file_type().is_ok_and(|ty| ty.is_file()) {
-        return Some((path, Child::File(entry)));
+    // The entry's directory is canonical and allowed, so only the path of a link must be resolved.
+    match entry.file_type() {
+        Ok(ty) if ty.is_file() => return Some((path, Child::File(entry))),
+        Ok(ty) if ty.is_dir() => {
+            let real = entry.path();
+            return backend.allowed(&real).then(|| (format!("{path}/"), Child::Folder(real)));
+        }
+        _ => {}
     }
     // Follow a link only if its target is allowed.
     let Ok(real) = entry.path().canonicalize() else {
