@@ -127,6 +127,8 @@ impl Model {
             let error = site.try_run(COPY).await.unwrap_err().to_string();
             assert!(error.contains("held for overwritten_directory"), "{error}");
             assert_eq!(site.ids().await, before);
+            // The warning that fails a load is recorded too.
+            self.warnings += 1;
         }
         self.replaces = true;
     }
