@@ -199,7 +199,7 @@ def test_only_an_allowed_empty_snapshot_empties_the_table(project: Project) -> N
     assert "does not change the existing scripts of: held." in advice
     column, clause, option = re.findall(r"'([\w =]*_empty[\w ]*)'", advice)
     script = project.scripts()["held"]
-    text = script.read_text().replace(") STRICT", f", {column}) STRICT").replace("BIGINT NOT NULL", "BIGINT")
+    text = script.read_text().replace(") EDITION", f", {column}) EDITION").replace("BIGINT NOT NULL", "BIGINT")
     script.write_text(text.replace("WITH TIES", f"WITH TIES {clause}").replace("ON_CHANGE", f"{option} ON_CHANGE"))
     project.sql("ALTER PIPE shop_held SET PIPE_EXECUTION_PAUSED = TRUE")
     project.sql("DROP TABLE shop.held")
