@@ -12,6 +12,7 @@ use stevedore_storage::skipped_changed;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Remedies;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::printable::printable;
 
 use super::changes::changed_error;
 use super::older_servers::lacks_client_facts;
@@ -36,11 +37,13 @@ pub(super) struct DryRun<'a> {
 
 impl DryRun<'_> {
     pub(super) async fn print(&self, out: &mut (dyn Write + Send)) -> Result<()> {
-        self.render(&self.explain().await?, out).await?;
+        let explanation = self.explain().await?;
+        self.render(&explanation, out).await?;
         for note in self.ready.notes(self.load) {
             print_diagnosed(note.diagnostic, &note.text);
         }
         if self.options.format == Format::Table {
+            self.print_problems(&explanation, out)?;
             self.print_errors(out).await?;
             writeln!(out, "{}", client_text!("nothing was changed or loaded (`--dry-run`)"))?;
         }
@@ -83,6 +86,19 @@ impl DryRun<'_> {
             }
         }
         self.client.query(&sql).await
+    }
+
+    /// The table cuts long texts short.
+    fn print_problems(&self, explanation: &[RecordBatch], out: &mut (dyn Write + Send)) -> Result<()> {
+        for row in rows_of(explanation)? {
+            if let [section, _, status, _, detail] = row.as_slice()
+                && section == "problem"
+                && status == "error"
+            {
+                writeln!(out, "the load would fail: {}", printable(&self.ready.shown(detail), &[]))?;
+            }
+        }
+        Ok(())
     }
 
     async fn print_errors(&self, out: &mut (dyn Write + Send)) -> Result<()> {
