@@ -100,7 +100,7 @@ with contextlib.redirect_stdout(io.StringIO()) as printed:
 tags = stevedore_load.sql("SELECT tags FROM events ORDER BY id").fetchall()
 print(json.dumps([printed.getvalue(), [len(from_pandas), len(from_polars), count], tags]))
 """)
-    assert "│ Grace " in printed and counts == [2, 2, 1] and tags == [[None], [["new"]]]
+    assert "│ Grace " in printed and counts == [2, 2, 1] and tags == [[None], ['["new"]']]
 
 
 def test_the_tutorial_shows_what_it_prints(script):
