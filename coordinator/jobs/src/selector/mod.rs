@@ -96,8 +96,6 @@ impl<'a> Selector<'a> {
         }
         let ordered = name_order::check(self, files).await;
         self.require(ordered)?;
-        let of_other_routes = other_routes::check(load, files).await;
-        let of_other_routes = self.require(of_other_routes)?;
 
         // Before the search for copies, because a rewritten file may have the content of the one that it replaces.
         let overwrites = load.ask_workers(|| overwrites::find(self, files).boxed()).await?;
@@ -111,6 +109,8 @@ impl<'a> Selector<'a> {
             superseded.extend(replaced.superseded.into_keys());
             self.successors.extend(replaced.new_paths);
         }
+        let of_other_routes = other_routes::check(load, files, &superseded).await;
+        let of_other_routes = self.require(of_other_routes)?;
         contents::check(self, files, &reruns, &of_other_routes, superseded).await?;
 
         // So far, the notes are about files that are new to the table.

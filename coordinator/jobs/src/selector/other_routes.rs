@@ -30,6 +30,7 @@ const MAX_COMPARED_BYTES: u64 = 1 << 30;
 /// An earlier load that may have had the content of a claimed file.
 struct Candidate {
     file: FileEntry,
+    loaded_path: String,
     /// `None` if the content counts as equal without one.
     checksum: Option<u64>,
     /// Whether both are one local file. Otherwise they may be two deliveries.
@@ -39,11 +40,15 @@ struct Candidate {
 pub(super) const COPY_NOTE: &str =
     "counted as new, although the same content was loaded from another location (REVERT undoes a load)";
 
-/// Returns the paths of the copies of loaded files.
+/// Returns the paths of the copies of loaded files. The load removes the rows of the `superseded` paths, so those are no originals.
 ///
 /// # Errors
 /// A retryable conflict if another job has claimed or loaded one of the local files by the other route.
-pub(super) async fn check(load: &Load, files: &SelectedFiles) -> Result<HashSet<String>> {
+pub(super) async fn check(
+    load: &Load,
+    files: &SelectedFiles,
+    superseded: &HashSet<String>,
+) -> Result<HashSet<String>> {
     let source = &load.source;
     if load.rule.force || !source.is_internal() && source.identity != local_store()? {
         return Ok(HashSet::new());
@@ -51,8 +56,9 @@ pub(super) async fn check(load: &Load, files: &SelectedFiles) -> Result<HashSet<
     let view = load.replica.read().await?;
     let (table, store, files) = (load.table.clone(), source.identity.clone(), files.clone());
     let is_pipe = load.options.pipe.is_some();
-    let candidates =
+    let mut candidates =
         blocking(move || candidates(&Routes::open(&*view, &table, &store, is_pipe)?, &files)).await??;
+    candidates.retain(|other| other.is_same_file || !superseded.contains(&other.loaded_path));
     let (mut copies, mut bytes) = (HashSet::new(), 0);
     for of_file in candidates.chunk_by(|a, b| a.file.path == b.file.path) {
         let (file, mut checksum) = (&of_file[0].file, None);
@@ -210,7 +216,12 @@ impl<'a> Routes<'a> {
             let is_comparable = contents.is_some()
                 || (checksum.is_some() || is_unmodified) && load.by.version.size == file.version.size;
             if is_comparable && considered < Some(load.by.commit_number) {
-                found.push(Candidate { file: file.clone(), checksum, is_same_file });
+                found.push(Candidate {
+                    file: file.clone(),
+                    loaded_path: path.to_owned(),
+                    checksum,
+                    is_same_file,
+                });
             }
         }
         Ok(())
