@@ -17,7 +17,7 @@ use crate::load::{counted, rows_of};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(700);
 /// A pipe that makes no progress for this long may be paused, lack workers, or have a long MAX_DELAY.
-const PATIENCE: Duration = Duration::from_secs(90);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) async fn list(client: &Client, pipe: Option<&str>) -> Result<Vec<PipeFix>> {
     let listed: Option<Vec<PipeFix>> = client.fix_request(&FixRequest::List).await?;
@@ -122,7 +122,7 @@ impl Round {
                 progressed = Instant::now();
             } else if has_begun && retried == 0 {
                 return Ok(Some(fixes));
-            } else if progressed.elapsed() > PATIENCE {
+            } else if progressed.elapsed() > PROGRESS_TIMEOUT {
                 let files = if has_begun { counted(retried, "file") } else { "the files".to_owned() };
                 print_line(&format!(
                     "no longer waiting for {files}; SHOW PIPES has the state of each pipe; run stevedore fix again later"
@@ -144,7 +144,7 @@ impl Round {
             pipes.join(", ")
         );
         let count = rows_of(&client.query(&sql).await?)?.concat().concat();
-        count.parse().map_err(|_| Error::internal(format!("'{count}' is no number of files")))
+        count.parse().map_err(|_| Error::internal(format!("'{count}' is not a valid number of files")))
     }
 }
 
