@@ -6,6 +6,7 @@ use std::io::Write as _;
 use clap::Args;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
+use console::{Term, measure_text_width, truncate_str};
 use indicatif::{HumanBytes, HumanDuration};
 use stevedore_coordinator::engine::monitor::{
     DEFAULT_WARNING_HOURS, ObjectType, Problem, ProblemFilter, ProblemKind, process_problems,
@@ -22,6 +23,8 @@ use crate::client::Client;
 /// Maximum number of jobs shown, newest first.
 const MAX_JOBS: usize = 15;
 const MAX_PROBLEMS: usize = 30;
+const MAX_PROBLEMS_IN_TERMINAL: usize = 6;
+const MAX_LINES_PER_PROBLEM: usize = 2;
 const NO_LEADER: &str = "There is no leader: writes are blocked until a majority of coordinators is running.";
 
 #[derive(Debug, Args)]
@@ -51,7 +54,8 @@ pub(super) async fn run(args: StatusArgs) -> Result<()> {
 async fn show(client: Client, args: &StatusArgs) -> Result<()> {
     let report = Report::read(&client, args.warning_hours).await?;
     client.close().await;
-    std::io::stdout().write_all(report.screen(SystemClock.now_ms()).as_bytes())?;
+    let width = Term::stdout().size_checked().map(|(_, columns)| usize::from(columns));
+    std::io::stdout().write_all(report.screen(SystemClock.now_ms(), width).as_bytes())?;
     match report.problem_lines().len() {
         1 if args.check => Err(Error::conflict("1 problem needs attention")),
         count @ 2.. if args.check => Err(Error::conflict(format!("{count} problems need attention"))),
@@ -98,7 +102,8 @@ impl Report {
         lines
     }
 
-    fn screen(&self, now_ms: UnixMillis) -> String {
+    /// `width` is that of the terminal, if there is one.
+    fn screen(&self, now_ms: UnixMillis, width: Option<usize>) -> String {
         let (mut text, all_well) = match &self.cluster {
             Some(status) => (
                 format!("Cluster {}, feature level {}\n", status.cluster_id, status.feature_level),
@@ -113,13 +118,19 @@ impl Report {
         if problems.is_empty() {
             text.push_str(all_well);
         }
-        for problem in problems.iter().take(MAX_PROBLEMS) {
+        let limit = if width.is_some() { MAX_PROBLEMS_IN_TERMINAL } else { MAX_PROBLEMS };
+        let mut is_cut = false;
+        for problem in problems.iter().take(limit) {
             // Names and values from files must not control the terminal.
-            let _ = writeln!(text, "! {}", printable(problem, &[]));
+            let line = format!("! {}", printable(problem, &[]));
+            let room = width.map_or(usize::MAX, |width| width * MAX_LINES_PER_PROBLEM);
+            is_cut |= measure_text_width(&line) > room;
+            let _ = writeln!(text, "{}", truncate_str(&line, room, "…"));
         }
-        if problems.len() > MAX_PROBLEMS {
-            let _ =
-                writeln!(text, "… and {} more: SHOW PROBLEMS lists them all", problems.len() - MAX_PROBLEMS);
+        if problems.len() > limit {
+            let _ = writeln!(text, "… and {} more: SHOW PROBLEMS lists them all", problems.len() - limit);
+        } else if is_cut {
+            text.push_str("SHOW PROBLEMS has the whole causes and remedies.\n");
         }
         if self.problems.iter().flatten().any(|problem| problem.has_fix) {
             text.push_str("To answer the questions about held files, run: stevedore fix\n");
@@ -153,8 +164,9 @@ fn problem_line(problem: &Problem) -> String {
         (ProblemKind::Behind, _) => format!("Keyed table {table} is behind: {cause}"),
     };
     match &problem.remedy {
-        Some(remedy) => format!("{line} [{remedy}]"),
-        None => line,
+        // The first answer of a fix should not be run without reading its question.
+        Some(remedy) if !problem.has_fix => format!("{line} [{remedy}]"),
+        _ => line,
     }
 }
 
@@ -280,9 +292,20 @@ mod tests {
 
     #[test]
     fn a_cluster_that_works_says_so() {
-        let text = Report { cluster: Some(cluster()), jobs: Vec::new(), problems: Ok(Vec::new()) }.screen(0);
+        let text =
+            Report { cluster: Some(cluster()), jobs: Vec::new(), problems: Ok(Vec::new()) }.screen(0, None);
         assert!(text.starts_with("Cluster road, feature level 0\nEverything works.\n"), "{text}");
         assert!(text.contains("\nCoordinators\n") && text.contains("\nJobs: none\n"), "{text}");
+    }
+
+    #[test]
+    fn a_terminal_shows_two_lines_of_a_problem() {
+        let report =
+            Report { cluster: None, jobs: Vec::new(), problems: Err(Error::unavailable("x".repeat(900))) };
+        let text = report.screen(0, Some(80));
+        assert_eq!(text.lines().map(measure_text_width).max(), Some(160), "{text}");
+        assert!(text.contains("SHOW PROBLEMS"), "{text}");
+        assert!(report.screen(0, None).contains(&"x".repeat(900)));
     }
 
     #[test]

@@ -14,6 +14,8 @@ use crate::init::Init;
 use crate::json_output;
 use crate::terminal::{is_interactive, read_answer};
 
+const MAX_SEPARATE_PROMPTS: usize = 3;
+
 pub(crate) struct Request<'a> {
     pub(crate) pipe: Option<&'a str>,
     /// The id of a fix, and the indexes of its answers.
@@ -98,7 +100,7 @@ impl Prompt {
         let mut questions = Vec::new();
         for question in &self.fix.questions {
             let answers: Vec<&str> = question.answers.iter().map(|answer| answer.text.as_str()).collect();
-            questions.push(json!({ "question": question.text, "answers": answers }));
+            questions.push(json!({ "question": question.text, "answers": answers, "has_recommendation": !question.lacks_recommendation }));
         }
         json!({ "id": self.id, "questions": questions, "applied": is_applied })
     }
@@ -114,11 +116,17 @@ impl Prompt {
         if questions.is_empty() {
             print_line(&format!("  {}", fix.summary()));
         }
+        let takes_recommended = request.may_ask() && confirm_recommended(questions).await?;
         let mut answers = Vec::new();
         for question in questions {
+            if takes_recommended && !question.lacks_recommendation {
+                answers.push(0);
+                continue;
+            }
             print_line(&format!("  {}", question.text));
             for (number, answer) in (1..).zip(&question.answers) {
-                print_line(&format!("    {number}. {}", answer.text));
+                let mark = if number == 1 && !question.lacks_recommendation { " (recommended)" } else { "" };
+                print_line(&format!("    {number}. {}{mark}", answer.text));
             }
             if request.may_ask() {
                 let Some(index) = ask(question).await? else { return Ok(None) };
@@ -145,6 +153,20 @@ impl Prompt {
         }
         Ok(Some(answers))
     }
+}
+
+/// Offers to take the recommended answers at once, if there are many.
+async fn confirm_recommended(questions: &[Question]) -> Result<bool> {
+    let recommended: Vec<&Question> =
+        questions.iter().filter(|question| !question.lacks_recommendation).collect();
+    if recommended.len() <= MAX_SEPARATE_PROMPTS {
+        return Ok(false);
+    }
+    for question in &recommended {
+        print_line(&format!("  {}", question.text));
+        print_line(&format!("    {}", question.answers[0].text));
+    }
+    confirm(&format!("Take these {} recommended answers?", recommended.len())).await
 }
 
 async fn ask(question: &Question) -> Result<Option<usize>> {

@@ -112,7 +112,7 @@ fn prompt(stage: &str, key: &str, question: Question, likeliest: String) -> Prom
     Prompt {
         id: format!("{:08x}", Checksum::of(json!([stage, key]).to_string().as_bytes()) as u32),
         subject: format!("stage {stage} has files that no pipe loads"),
-        fix: Fix { changes: Vec::new(), questions: vec![question] },
+        fix: Fix::asking(question),
         likeliest,
     }
 }
@@ -128,7 +128,7 @@ fn table_prompt(stage: &str, table: &MissingTable) -> Prompt {
             table.name
         ),
         answers: vec![Answer::new(format!("yes: {action}"), Vec::new()), Answer::new(IGNORE, Vec::new())],
-        lacks_recommendation: false,
+        ..Question::default()
     };
     prompt(stage, &table.name, question, action)
 }
@@ -137,7 +137,7 @@ fn other_files_prompt(stage: &str, cause: &str) -> Prompt {
     let question = Question {
         text: format!("{cause}. Do these files matter?"),
         answers: vec![Answer::new(IGNORE, Vec::new())],
-        lacks_recommendation: false,
+        ..Question::default()
     };
     prompt(stage, cause, question, acknowledgement(stage))
 }

@@ -2,6 +2,7 @@
 
 use stevedore_sql::load::feed::{DatePattern, Feed, MARKER};
 use stevedore_sql::quote;
+use stevedore_types::drift::EMPTY_COLUMN;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
@@ -27,7 +28,6 @@ const DATE_COLUMN: &str = "_file_date";
 const SNAPSHOT_COLUMN: &str = "_snapshot";
 /// The files whose sequences are compared.
 const MAX_COMPARED_FILES: usize = 8;
-pub(super) const EMPTY_COLUMN: &str = "_empty";
 
 /// A sampled table that has no script yet.
 pub(super) struct NewTable<'a> {

@@ -23,7 +23,7 @@ use std::path::PathBuf;
 
 pub(crate) use choices::shell_word;
 use choices::{Choices, Decision, Proposal};
-use feed::{EMPTY_COLUMN, NewTable};
+use feed::NewTable;
 pub(crate) use flags::{ColumnsFlag, FileOrder, Init, Kind};
 use futures::{StreamExt, stream};
 use names::{Names, Target};
@@ -220,7 +220,7 @@ impl<'a> Generator<'a> {
 
     /// `kept_scripts` has the name and the script of each table.
     fn report_unapplied_flags(&self, kept_scripts: &[(&str, String)]) {
-        let report = |flag: &str, clause: &str, edits: &str| {
+        let report = |flag: &str, clause: &str, remedy: &str| {
             let lacks_clause = |script: &str| {
                 !script.lines().any(|line| !line.starts_with("--") && line.to_uppercase().contains(clause))
             };
@@ -232,18 +232,13 @@ impl<'a> Generator<'a> {
             if !tables.is_empty() {
                 print_note(&format!(
                     "{flag} does not change the existing scripts of: {}. If a script was never applied, delete it and run this command again. \
-                     Otherwise, {edits}. Then pause the pipe, drop the keyed table and its streams, \
-                     run stevedore apply to rebuild them from the loaded rows, and resume the pipe",
+                     Otherwise, {remedy}",
                     tables.join(", ")
                 ));
             }
         };
         if self.init.allow_empty {
-            let edits = format!(
-                "add the last column '{EMPTY_COLUMN} BOOLEAN', remove NOT NULL from the key, \
-                 add 'DELETE WHEN {EMPTY_COLUMN}' after WITH TIES, and add 'EMPTY_FILE_COLUMN = {EMPTY_COLUMN}' to the COPY"
-            );
-            report("--allow-empty", "EMPTY_FILE_COLUMN", &edits);
+            report("--allow-empty", "EMPTY_FILE_COLUMN", "wait for an empty snapshot: one answer of stevedore fix then allows them");
         }
         if let Some(condition) = &self.init.delete_when
             && !condition.eq_ignore_ascii_case("false")
@@ -251,7 +246,10 @@ impl<'a> Generator<'a> {
             report(
                 "--delete-when",
                 "DELETE WHEN",
-                &format!("add DELETE WHEN {condition} to its keyed table"),
+                &format!(
+                    "add DELETE WHEN {condition} to its keyed table. Then pause the pipe, drop the keyed table and its streams, \
+                     run stevedore apply to rebuild them from the loaded rows, and resume the pipe"
+                ),
             );
         }
     }

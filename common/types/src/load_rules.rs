@@ -1,6 +1,6 @@
 //! The options of a COPY from feature level 3 on, as its plan has them in its [`PlanOptions`](crate::plan_options::PlanOptions).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -66,6 +66,9 @@ pub struct LoadRules {
     /// The time zone of the table or of its pipe, if the load has another one. Older workers ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usual_timezone: Option<String>,
+    /// ALTER PIPE … ACCEPT FILES, by the paths of the files whose accepted versions the job loads.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub accepted: BTreeMap<String, drift::Acceptance>,
 }
 
 /// ALTER PIPE … REPLACE FILES: the job loads these files instead of those of a listing, and reverts others in the same commit.
@@ -95,6 +98,8 @@ impl LoadRules {
     fn level_of_columns_and_files(&self) -> u32 {
         if !self.edition.is_first() {
             edition::LEVEL
+        } else if !self.accepted.is_empty() {
+            drift::ACCEPTANCE_LEVEL
         } else if self.correction.is_some() {
             CORRECTION_LEVEL
         } else if !self.provisional.is_empty() || self.single_file_snapshots.is_some() {

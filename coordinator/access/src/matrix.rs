@@ -147,6 +147,7 @@ const EXAMPLES: &[&str] = &[
     "ALTER PIPE p REFRESH",
     "ALTER PIPE p RETRY",
     "ALTER PIPE p DISMISS",
+    "ALTER PIPE p ACCEPT FILES = ('a') WITH REJECT ROWS",
     "ALTER PIPE p ADOPT FILES",
     "ALTER PIPE p RELOAD",
     "ALTER PIPE p REPLACE FILES = ('a') WITH ('b')",
@@ -331,6 +332,7 @@ fn number(statement: &Statement) -> usize {
         Statement::AlterEventSource { .. } => 99,
         Statement::Pipe(_)
         | Statement::AdoptFiles(_)
+        | Statement::AcceptFiles(_)
         | Statement::DismissFiles(_)
         | Statement::ModifyCopy(_)
         | Statement::ReloadFiles(_)

@@ -366,6 +366,9 @@ pub fn needs(statement: &Statement) -> Needs {
         Statement::ModifyCopy(modify) => {
             needs.existing(P::Ownership, On::Pipe(modify.pipe.clone()), modify.if_exists)
         }
+        Statement::AcceptFiles(accept) => {
+            needs.existing(P::Operate, On::Pipe(accept.pipe.clone()), accept.if_exists)
+        }
         Statement::DismissFiles(dismiss) => {
             needs.existing(P::Operate, On::Pipe(dismiss.pipe.clone()), dismiss.if_exists)
         }
@@ -625,7 +628,9 @@ impl Needs {
                 self.relation(P::Alter, &create.changes);
             }
             KeyedAction::Refresh { .. } => self.existing(P::Insert, on, *if_exists),
-            KeyedAction::Set(_) | KeyedAction::Detach => self.existing(P::Alter, on, *if_exists),
+            KeyedAction::Set(_) | KeyedAction::Detach | KeyedAction::AddDeleteWhen(_) => {
+                self.existing(P::Alter, on, *if_exists)
+            }
             KeyedAction::Verify => self.on(P::Select, on),
         }
         for option in action.options() {

@@ -119,9 +119,10 @@ impl<'a> Class<'a> {
             Statement::Keyed(keyed) => match keyed.action {
                 KeyedAction::Verify => listing(VERIFY_KEYED),
                 KeyedAction::Refresh { .. } => command(ResultKind::RowsAndChanges(REFRESH)),
-                KeyedAction::Create(_) | KeyedAction::Set(_) | KeyedAction::Detach => {
-                    command(ResultKind::Nothing)
-                }
+                KeyedAction::Create(_)
+                | KeyedAction::Set(_)
+                | KeyedAction::Detach
+                | KeyedAction::AddDeleteWhen(_) => command(ResultKind::Nothing),
             },
             Statement::Revert(revert) | Statement::RevertDeliveries(revert, _) if revert.dry_run => {
                 listing(REVERT)
@@ -183,7 +184,9 @@ impl<'a> Class<'a> {
             Statement::ReloadFiles(reload) if reload.dry_run => listing(FILES_RELOADED),
             Statement::ReloadFiles(_) => command(ResultKind::RowsAndChanges(FILES_RELOADED)),
             Statement::AdoptIntoTable(_) => command(ResultKind::RowsAndChanges(FILES_ADOPTED)),
-            Statement::ModifyCopy(_) | Statement::ReplaceFiles(_) => command(ResultKind::Nothing),
+            Statement::ModifyCopy(_) | Statement::ReplaceFiles(_) | Statement::AcceptFiles(_) => {
+                command(ResultKind::Nothing)
+            }
             Statement::DismissFiles(_) => command(ResultKind::RowsAndChanges(FILES_DISMISSED)),
             Statement::Pipe(statement) => match statement {
                 PipeStatement::Describe { .. } | PipeStatement::Show { .. } => listing(PIPES),

@@ -90,7 +90,8 @@ function patch(current, next) {
     return;
   }
   for (const name of current.getAttributeNames()) {
-    if (!next.hasAttribute(name)) current.removeAttribute(name);
+    // Only the user opens and closes details.
+    if (!next.hasAttribute(name) && name !== "open") current.removeAttribute(name);
   }
   for (const { name, value } of next.attributes) current.setAttribute(name, value);
   const [children, nextChildren] = [[...current.childNodes], [...next.childNodes]];

@@ -267,6 +267,9 @@ impl Engine {
             Statement::ReloadFiles(reload) => {
                 on_heap(|| crate::statements::copy::reload::run(self, handle, &reload)).await
             }
+            Statement::AcceptFiles(accept) => {
+                on_heap(|| crate::statements::copy::acceptance::run(self, handle, &accept)).await
+            }
             Statement::ReplaceFiles(replace) => {
                 on_heap(|| crate::statements::copy::correction::run(self, handle, &replace)).await
             }

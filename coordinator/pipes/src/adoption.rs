@@ -120,7 +120,7 @@ pub async fn job(
     statement: String,
     adoption: Adoption,
 ) -> Result<Command> {
-    let (spec, options) = binder.bind_job(pipe, job, false).await?;
+    let (spec, options) = binder.bind_job(pipe, job, &[], false).await?;
     let (view, histories) = (replica.local(), adoption.from.clone());
     let purges = spec.purge && blocking(move || all_had_purge(&*view, &histories)).await??;
     let step = LoadStep::CreateAdoption {

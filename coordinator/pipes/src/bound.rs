@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use stevedore_parser::ast::FileMonitoring;
 use stevedore_state::catalog::{Stage, Table};
 use stevedore_state::jobs::{JobSpec, LoadOptions};
-use stevedore_state::pipes::{Pipe, Scope, StallCause};
+use stevedore_state::pipes::{BatchFile, Pipe, Scope, StallCause};
 use stevedore_storage::MarkerFiles;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::Result;
@@ -22,7 +22,13 @@ pub trait Binder: Send + Sync {
     async fn bind(&self, pipe: &Pipe) -> Result<BoundPipe>;
 
     /// The job for a batch of files in the pipe's recorded scope.
-    async fn bind_job(&self, pipe: &Pipe, job: JobId, is_retry: bool) -> Result<(JobSpec, LoadOptions)>;
+    async fn bind_job(
+        &self,
+        pipe: &Pipe,
+        job: JobId,
+        files: &[BatchFile],
+        is_retry: bool,
+    ) -> Result<(JobSpec, LoadOptions)>;
 
     /// Reads a held file again. If its fix has no question, changes the table.
     async fn find_fix(&self, pipe: &Pipe, file: &FileEntry, hold: &Hold) -> Result<LoadFix>;

@@ -348,7 +348,7 @@ impl Loader {
     }
 
     async fn start_batch(&self, job: JobId, files: Vec<BatchFile>, is_retry: bool) -> Result<()> {
-        let (spec, options) = self.binder.bind_job(&self.pipe, job, is_retry).await?;
+        let (spec, options) = self.binder.bind_job(&self.pipe, job, &files, is_retry).await?;
         let mut chunk = 0;
         let stage = |files| {
             chunk += 1;

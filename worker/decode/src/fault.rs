@@ -240,6 +240,13 @@ impl Fault {
         self.option = option.map(str::to_owned).or(self.option.take());
     }
 
+    #[must_use]
+    pub fn without_advice(&self) -> Self {
+        let mut fault = self.clone();
+        fault.advice.clear();
+        fault
+    }
+
     /// The reason and the remedies.
     pub fn explanation(&self) -> String {
         match self.kind {

@@ -4,6 +4,7 @@
 //! first error reported is the first in the file. A transform that depends on column types is recompiled for files with
 //! different types. [`whole_files`] takes over if a bad row can cause its whole file to be skipped.
 
+mod accepted_files;
 mod aliased_fields;
 mod directory_keys;
 mod empty_files;
@@ -48,6 +49,7 @@ use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 use stevedore_walk::value_facts::ValueFacts;
 
+use self::accepted_files::RejectedRows;
 pub(super) use self::directory_keys::KeyRules;
 use self::evolution::Evolving;
 use self::provisional::FirstValues;
@@ -113,6 +115,7 @@ struct Transforms {
     rules: Arc<LoadRules>,
     evolving: Arc<Evolving>,
     first_values: Arc<FirstValues>,
+    rejected_rows: Arc<RejectedRows>,
     /// The paths of the load's sample files.
     sample_names: Arc<[Arc<StageFile>]>,
     compiled: Arc<Mutex<CompiledTransforms>>,
@@ -279,7 +282,7 @@ impl Input {
         let consumer = first_values.iter().fold(consumer, |options, values| values.read_options(options));
         let unexamined =
             evolving.as_ref().is_some_and(|evolving| evolving.is_unexamined).then(|| self.clone());
-        empty_files::add_rows(self, epoch_units::read(self, files, consumer))
+        empty_files::add_rows(self, accepted_files::read(self, files, consumer))
             .inspect(move |(index, event)| {
                 if let (Some(first_values), Ok(event)) = (&first_values, event) {
                     first_values.examine(*index, event);
@@ -587,6 +590,7 @@ impl SliceRunner {
             aliases,
             evolving,
             first_values,
+            rejected_rows: Arc::default(),
             engine: self.engine.clone(),
             source: CopySource { scan: None, ..source.clone() },
             rules: Arc::new(LoadRules::new(table, &target.properties, &format, contract)),

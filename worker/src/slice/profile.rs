@@ -7,12 +7,12 @@ use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
 use futures::StreamExt;
 use stevedore_decode::binding::{Contract, add_fault, unmatched_names};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
-use stevedore_files::infer::profile_fields;
+use stevedore_files::infer::{detect_file, infer_columns, profile_fields, sample_values};
 use stevedore_files::read::{FileEvent, ReadOptions, read_file};
-use stevedore_proto::v1::{CopyCheck, CopySource, ErrorMode, TableTarget};
+use stevedore_proto::v1::{CopyCheck, CopySource, ErrorMode, FileTask, StageScan, TableTarget};
 use stevedore_query::scans::hive_partitions::is_same_name;
 use stevedore_types::diagnostic::{Code, Diagnostic};
-use stevedore_types::drift::{Field, Profile, Stop};
+use stevedore_types::drift::{DetectedLayout, Field, Profile, Stop};
 use stevedore_types::file_format::{FileFormat, MissingFieldAs};
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
@@ -50,29 +50,7 @@ impl SliceRunner {
                 let missing_column = add_faults(&input, source, &mut profile).await?;
                 profile.first_values = input.first_values(0);
                 if check.max_records_per_file > 0 && !profile.fits() {
-                    let (store, format) = self.source_of(scan)?;
-                    let rules = &input.transform.spec().contract.rules;
-                    match profile_fields(task, &store, &format, scan.case_sensitive, rules, &self.resources)
-                        .await
-                    {
-                        Ok(fields) => profile.fields = fields,
-                        Err(error) => add_failure(&mut profile, error)?,
-                    }
-                    let names: Vec<&str> = profile.fields.iter().map(|field| field.name.as_str()).collect();
-                    let marked = marked_fields(&profile.fields, rules, &format);
-                    profile.names = unmatched_names(&names, &marked, input.transform.spec());
-                    // The fields do not show what only some change events lack.
-                    if profile.names.needed.is_empty() && profile.names.optional.is_empty() {
-                        profile.names.needed.extend(missing_column);
-                    }
-                    let spec = Arc::new(spec_of_new_fields(&profile, format));
-                    if !spec.columns.is_empty()
-                        && let Some(Ok(first)) =
-                            read_file(task.clone(), store, spec, self.resources.clone()).next().await
-                    {
-                        add_examples(&mut profile.fields, &first.batch);
-                    }
-                    add_keys(&mut profile, input.key_fields(0), &input.transform.spec().contract);
+                    self.add_fields(&mut profile, &input, scan, task, missing_column).await?;
                 }
             }
             Ok(Prepared::Unreadable(errors)) => {
@@ -80,8 +58,88 @@ impl SliceRunner {
             }
             Err(error) => add_failure(&mut profile, error)?,
         }
+        if check.max_records_per_file > 0 && !profile.fits() {
+            self.add_layout(&mut profile, scan, task).await?;
+        }
         let json: ArrayRef = Arc::new(StringArray::from(vec![serde_json::json!(profile).to_string()]));
         Ok(RecordBatch::try_from_iter([("profile", json)])?)
+    }
+
+    /// `missing_column` is the one for whose absence the file is stopped.
+    async fn add_fields(
+        &self,
+        profile: &mut Profile,
+        input: &Input,
+        scan: &StageScan,
+        task: &FileTask,
+        missing_column: Option<String>,
+    ) -> Result<()> {
+        let (store, format) = self.source_of(scan)?;
+        let spec = input.transform.spec();
+        let rules = &spec.contract.rules;
+        match profile_fields(task, &store, &format, scan.case_sensitive, rules, &self.resources).await {
+            Ok(fields) => profile.fields = fields,
+            Err(error) => add_failure(profile, error)?,
+        }
+        let names: Vec<&str> = profile.fields.iter().map(|field| field.name.as_str()).collect();
+        // Schema evolution adds no column for a file that has none of the table's.
+        let is_unrelated = profile.stop.as_ref().is_some_and(|stop| stop.code == Code::UNRELATED_FILE);
+        let without_column =
+            if is_unrelated { names.clone() } else { marked_fields(&profile.fields, rules, &format) };
+        profile.names = unmatched_names(&names, &without_column, spec);
+        // The fields do not show what only some change events lack.
+        if profile.names.needed.is_empty() && profile.names.optional.is_empty() {
+            profile.names.needed.extend(missing_column);
+        }
+        let is_new = |field: &&Field| profile.names.new.iter().any(|name| is_same_name(name, &field.name));
+        let new_fields: Vec<&Field> = profile.fields.iter().filter(is_new).collect();
+        profile.samples = sample_values(task, &store, &format, &new_fields, &self.resources).await?;
+        let as_text = Arc::new(spec_of_new_fields(profile, format));
+        if !as_text.columns.is_empty()
+            && let Some(Ok(first)) =
+                read_file(task.clone(), store, as_text, self.resources.clone()).next().await
+        {
+            add_examples(&mut profile.fields, &first.batch);
+        }
+        add_keys(profile, input.key_fields(0), &spec.contract);
+        Ok(())
+    }
+
+    /// Detects the file's format, and whether the file can be read at all.
+    async fn add_layout(&self, profile: &mut Profile, scan: &StageScan, task: &FileTask) -> Result<()> {
+        let (store, format) = self.source_of(scan)?;
+        // Detection would describe a member that is not being loaded.
+        if !format.member_pattern.is_empty() {
+            return Ok(());
+        }
+        let detection = match detect_file(task, &store, None, &self.resources).await {
+            Ok(detection) if detection.unfit.is_none() => detection,
+            Err(error) if !is_of_content(&error) => return Err(error),
+            _ => {
+                profile.is_damaged =
+                    !profile.stop.as_ref().is_some_and(|stop| stop.code == Code::CONTAINER_ERROR);
+                return Ok(());
+            }
+        };
+        let mut detected = detection.look.format;
+        if let Some(encoding) = detection.look.likely_encoding {
+            encoding.clone_into(&mut detected.encoding);
+            detected.explicit.push("ENCODING".to_owned());
+        }
+        let is_unexplained = |stop: &Stop| [Code::FILE_ERROR, Code::default()].contains(&stop.code);
+        if profile.stop.as_ref().is_some_and(is_unexplained) {
+            let files = std::slice::from_ref(task);
+            match infer_columns(files, &store, &detected, scan.case_sensitive, usize::MAX, &self.resources)
+                .await
+            {
+                Err(error) if !is_of_content(&error) => return Err(error),
+                outcome => {
+                    profile.is_damaged = outcome.is_err_and(|error| error.kind() == ErrorKind::BadData)
+                }
+            }
+        }
+        profile.layout = Some(DetectedLayout { format: detected, first_record: detection.first_record });
+        Ok(())
     }
 }
 
@@ -90,6 +148,7 @@ async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -
     let skips_bad_rows =
         source.on_error.as_ref().is_some_and(|on_error| on_error.mode() == ErrorMode::Continue);
     let mut bad_rows = 0;
+    let mut last_bad_record = None;
     let mut events = input.read_all(ReadOptions::default());
     while bad_rows < MAX_BAD_ROWS
         && let Some((index, event)) = events.next().await
@@ -97,14 +156,20 @@ async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -
         match event {
             Ok(Ready::Rows(rows)) if !skips_bad_rows => {
                 bad_rows += rows.errors.len();
+                profile.rows += (rows.batch.num_rows() + rows.errors.len()) as u64;
                 for row in &rows.errors {
-                    add_fault(profile, &row.fault, row.line, input.transform.spec());
+                    if add_fault(profile, &row.fault, row.line, input.transform.spec()) {
+                        last_bad_record = Some(row.row);
+                    }
                 }
             }
             Ok(Ready::Other(FileEvent::Failed(error))) | Err(error) => {
                 return add_failure(profile, error).map(|()| None);
             }
             Ok(Ready::Other(FileEvent::Finished(totals))) => {
+                if let Some(records) = &mut profile.bad_records {
+                    records.ends_file = last_bad_record.is_some_and(|row| row + 1 == totals.rows);
+                }
                 if let Some(note) = input.stopping_note(index, totals.rows == 0) {
                     let is_missing = note.diagnostic.code == Code::MISSING_COLUMNS;
                     let column = note.diagnostic.column.clone().filter(|_| is_missing);
@@ -161,13 +226,16 @@ fn add_examples(fields: &mut [Field], batch: &RecordBatch) {
 
 /// Returns the error unless the file's content has caused it.
 fn add_failure(profile: &mut Profile, error: Error) -> Result<()> {
-    let is_of_content =
-        matches!(error.kind(), ErrorKind::BadData | ErrorKind::InvalidInput | ErrorKind::Unsupported);
-    if !is_of_content || is_unreadable(&error) {
+    if !is_of_content(&error) {
         return Err(error);
     }
     add_stop(profile, error.diagnostic().cloned().unwrap_or_default());
     Ok(())
+}
+
+fn is_of_content(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::BadData | ErrorKind::InvalidInput | ErrorKind::Unsupported)
+        && !is_unreadable(error)
 }
 
 fn add_stop(profile: &mut Profile, diagnostic: Diagnostic) {

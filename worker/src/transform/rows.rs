@@ -104,6 +104,15 @@ impl TableRows {
             + self.records.as_ref().map_or(0, |records| records.value_data().len())
     }
 
+    /// Removes the errors that match, and their records.
+    pub(crate) fn take_errors(&mut self, matches: impl Fn(&BadRow) -> bool) -> Vec<BadRow> {
+        if let Some(records) = &mut self.records {
+            let kept = records.iter().zip(&self.errors).filter(|(_, error)| !matches(error));
+            **records = kept.map(|(record, _)| record).collect();
+        }
+        self.errors.extract_if(.., |error| matches(error)).collect()
+    }
+
     /// That of one of `errors`.
     pub(crate) fn raw_record(&self, index: usize) -> Option<&str> {
         self.records.as_ref().map(|records| records.value(index))

@@ -1,7 +1,7 @@
 //! Per-column rules that all transforms of a load share: the epoch unit, lossless casts for types that schema evolution
 //! inferred, and the resulting notes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -20,7 +20,7 @@ use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
 use stevedore_types::sql_type::SqlType;
 
 /// The rules of one load. The default treats all columns the same.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct LoadRules {
     columns: Vec<ColumnRules>,
     /// The index in `columns` for each field id.
@@ -34,7 +34,7 @@ pub(crate) struct LoadRules {
     pub(super) has_empty_expansions: Arc<AtomicBool>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct ColumnRules {
     name: String,
     is_inferred: bool,
@@ -70,6 +70,18 @@ impl LoadRules {
             contract: Arc::new(contract),
             ..Self::default()
         }
+    }
+
+    /// The same load's rules for a file in which these strings are NULL too. Text columns take them as they are.
+    pub(crate) fn with_null_markers(&self, by_column: &BTreeMap<String, Vec<String>>) -> Self {
+        let mut contract = Contract::clone(&self.contract);
+        for (column, values) in by_column {
+            if contract.column(column).is_some_and(|column| column.ty != SqlType::String) {
+                let markers = [contract.rules.null_markers.of_column(column), values].concat();
+                contract.rules.null_markers.set(column, markers);
+            }
+        }
+        Self { contract: Arc::new(contract), ..self.clone() }
     }
 
     /// Rules for a trial run, which count the numbers of one column in `counts` and leave the load's own state unchanged.

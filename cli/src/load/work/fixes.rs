@@ -6,7 +6,7 @@ use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::plan::{Files, Layout, Plan};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::LoadFix;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{ErrorKind, Result};
 
 use super::{Work, stored_notes};
 use crate::load::upload::Ready;
@@ -40,15 +40,18 @@ impl Work<'_> {
             }
             let search = async {
                 let files = self.scratch.reopen(files).await?;
-                let request =
-                    FixRequest::FixCopy { sql: plan.copy(&files, Layout::OneLine), file: file.to_owned() };
+                let request = FixRequest::FixCopy {
+                    sql: plan.copy(&files, Layout::OneLine),
+                    file: file.to_owned(),
+                    reads_all_answers: true,
+                };
                 Ok((self.client.fix_request::<LoadFix>(&request).await?, files))
             };
             // If the search fails, the load still has its own error.
             let Ok((Some(outcome), files)) = self.unless_interrupted(search).await else { break };
             let LoadFix::Applied { change, warnings } = outcome else {
-                let hint = outcome.hint().map(|hint| hint.render(remedies::spell));
-                return ended.map_err(|error| hint.into_iter().fold(error, Error::hint));
+                return ended
+                    .map_err(|error| outcome.advise(error, |hint| hint.render(remedies::spell).into()));
             };
             for note in [change].into_iter().chain(warnings) {
                 print_diagnosed(note.diagnostic.code.clone(), &note.text);

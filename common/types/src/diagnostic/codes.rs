@@ -155,6 +155,7 @@ codes! {
     UNREADABLE_NAME = "unreadable_name", LoadWarning, "Files have names that cannot be read.";
     UNSELECTED_FILES = "unselected_files", LoadInformation, "A directory has files that the load did not select.";
     UNSELECTED_PARTS = "unselected_parts", LoadInformation, "A file has sheets or members that the load did not select.";
+    ACCEPTED_ERRORS = "accepted_errors", LoadInformation, "Bad values were loaded as NULL, or bad rows rejected, as ACCEPT FILES says.";
     SKIPPED_LINES = "skipped_lines", LoadInformation, "Footers, rules or repeated headers were skipped, as the format says.";
     SKIPPED_METADATA = "skipped_metadata", LoadInformation, "Side files, or values in the envelope of records, were skipped.";
     WHOLE_RECORDS = "whole_records", LoadInformation, "A VARIANT column got whole records.";

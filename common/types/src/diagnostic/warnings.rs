@@ -136,13 +136,18 @@ impl OnWarning {
         }
     }
 
-    /// How to accept a warning that stops the load only because the table is strict.
-    fn exception(&self, code: &Code) -> Option<Remedy> {
+    /// The same rule without a warning that stops the load only because the table is strict.
+    pub fn accepting(&self, code: &Code) -> Option<Self> {
         if !self.is_strict || !self.codes.is_empty() {
             return None;
         }
         let mut accepting = self.clone();
         accepting.except.push(code.clone());
+        Some(accepting)
+    }
+
+    fn exception(&self, code: &Code) -> Option<Remedy> {
+        let accepting = self.accepting(code)?;
         let setting = Setting::new("ON_WARNING", accepting.to_string());
         let phrase = Remedy::from_phrase(format!("ON_WARNING = {accepting} in the COPY"), setting);
         Some(remedy!("to turn off this check, use {}", phrase))

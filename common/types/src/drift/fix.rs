@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::statements::{copy_clauses, format_options, table_statements};
-use crate::checksum::Checksum;
-use crate::diagnostic::{Note, Remedy};
+use super::Acceptance;
+use crate::diagnostic::Code;
 use crate::file_identity::OnChange;
 use crate::sql_type::SqlType;
-use crate::{Error, Result, quote, remedy};
+use crate::wording::and_more;
+use crate::{Error, Result};
 
 /// A problem's cause has to stay readable.
 const MAX_QUESTIONS_IN_SUMMARY: usize = 3;
@@ -57,6 +57,15 @@ pub enum Change {
     /// A snapshot may have several files.
     AllowSnapshotParts,
     Dismiss,
+    /// For the held files alone. This and the following changes need feature level 6.
+    Accept(Acceptance),
+    /// The value of ON_WARNING, in SQL.
+    SetOnWarning(String),
+    /// A file without records loads as a delete. The names of the keyed tables, which have no DELETE WHEN yet, are SQL.
+    AllowEmptyFiles {
+        column: String,
+        keyed_tables: Vec<String>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,14 +75,30 @@ pub struct Answer {
     pub changes: Vec<Change>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     pub text: String,
-    /// The likeliest is first. One of them dismisses the file.
+    /// The first does least harm if it is wrong, unless evidence favors another. One of them dismisses the file.
     pub answers: Vec<Answer>,
-    /// Even the first answer may do harm, so nothing suggests or chooses it. Feature level 6.
+    /// No evidence supports the first answer, so nothing suggests or chooses it. This and the following fields need feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_recommendation: bool,
+    /// The start of `text`, which states what was found. Empty if the text quotes the file's error instead.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub cause: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<AffectedColumn>,
+}
+
+/// What a question is about. It has values of the file, but none of the table, which need another privilege.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AffectedColumn {
+    /// `None` for a field that has no column.
+    pub column: Option<String>,
+    /// `None` if the file lacks the column.
+    pub field: Option<String>,
+    pub examples: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +106,15 @@ pub struct Fix {
     /// They need no question.
     pub changes: Vec<Change>,
     pub questions: Vec<Question>,
+    /// The warning for which the file is held, if any. Feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<Code>,
+}
+
+impl Change {
+    fn is_new_in_level_6(&self) -> bool {
+        matches!(self, Self::Accept(_) | Self::SetOnWarning(_) | Self::AllowEmptyFiles { .. })
+    }
 }
 
 impl Answer {
@@ -92,6 +126,12 @@ impl Answer {
         self.changes.contains(&Change::Dismiss)
     }
 
+    pub fn rejects_rows(&self) -> bool {
+        let rejects =
+            |accepted: &Acceptance| accepted.rejects_records || !accepted.rejecting_columns.is_empty();
+        self.changes.iter().any(|change| matches!(change, Change::Accept(accepted) if rejects(accepted)))
+    }
+
     pub fn changes_format(&self) -> bool {
         self.changes.iter().any(|change| matches!(change, Change::SetFormat { .. }))
     }
@@ -99,17 +139,74 @@ impl Answer {
 
 impl Question {
     /// Appends the answer that dismisses the file.
-    pub fn new(text: impl Into<String>, mut answers: Vec<Answer>) -> Self {
+    pub fn new(cause: impl Into<String>, question: &str, mut answers: Vec<Answer>) -> Self {
+        let cause = cause.into();
         answers.push(Answer::new("dismiss the file: none of its rows is loaded", vec![Change::Dismiss]));
-        Self { text: text.into(), answers, lacks_recommendation: false }
+        Self { text: format!("{cause}. {question}"), answers, cause, ..Self::default() }
+    }
+
+    /// For a file whose error, the `reason`, says more than any question could. It stays the file's reason.
+    pub fn about_error(reason: &str, question: &str, answers: Vec<Answer>) -> Self {
+        Self { cause: String::new(), ..Self::new(reason, question, answers) }
+    }
+
+    #[must_use]
+    pub fn recommended_if(self, has_evidence: bool) -> Self {
+        Self { lacks_recommendation: !has_evidence, ..self }
+    }
+
+    #[must_use]
+    pub fn about(self, columns: impl IntoIterator<Item = AffectedColumn>) -> Self {
+        Self { columns: columns.into_iter().collect(), ..self }
+    }
+
+    /// The rest of `text`.
+    pub fn without_cause(&self) -> &str {
+        let rest = self.text.strip_prefix(&self.cause).and_then(|rest| rest.strip_prefix(". "));
+        rest.unwrap_or(&self.text)
     }
 }
 
 impl Fix {
-    /// For a file that no change of the table or its format loads.
-    pub fn dismissal(reason: &str) -> Self {
-        let text = format!("{reason}. Will it be corrected, or should it be dismissed?");
-        Self { changes: Vec::new(), questions: vec![Question::new(text, Vec::new())] }
+    pub fn asking(question: Question) -> Self {
+        Self { questions: vec![question], ..Self::default() }
+    }
+
+    /// For a file that no change of the table or its format loads. Dismissing it is recommended only if it `is_worthless`, as a
+    /// damaged file or a copy is.
+    pub fn dismissal(reason: &str, is_worthless: bool) -> Self {
+        let question =
+            Question::about_error(reason, "Will it be corrected, or should it be dismissed?", Vec::new());
+        Self::asking(question.recommended_if(is_worthless))
+    }
+
+    /// Without what the state and the clients of feature level 5 do not know.
+    #[must_use]
+    pub fn for_level_5(&self) -> Self {
+        let mut questions = Vec::new();
+        for Question { text, answers, .. } in &self.questions {
+            let known = answers.iter().filter(|answer| !answer.changes.iter().any(Change::is_new_in_level_6));
+            questions.push(Question {
+                text: text.clone(),
+                answers: known.cloned().collect(),
+                ..Question::default()
+            });
+        }
+        Self { changes: self.changes.clone(), questions, warning: None }
+    }
+
+    pub fn is_new_in_level_6(&self) -> bool {
+        self.for_level_5() != *self
+    }
+
+    /// Whether the file has no rows that an answer should load, so that a newer snapshot makes it obsolete.
+    pub fn can_be_superseded(&self) -> bool {
+        let keeps_no_rows = |answer: &Answer| {
+            let mut changes = answer.changes.iter();
+            changes.any(|change| matches!(change, Change::Dismiss | Change::AllowEmptyFiles { .. }))
+        };
+        self.dismisses() && self.has_recommendation()
+            || self.questions.iter().any(|question| question.answers.iter().all(keeps_no_rows))
     }
 
     /// The changes for one answer to each question, by its index. A question without one gets its likeliest answer.
@@ -159,7 +256,7 @@ impl Fix {
         self.changes == other.changes && self.choices() == other.choices()
     }
 
-    fn choices(&self) -> Vec<Vec<&[Change]>> {
+    pub(super) fn choices(&self) -> Vec<Vec<&[Change]>> {
         let mut choices = Vec::new();
         for question in &self.questions {
             choices.push(question.answers.iter().map(|answer| answer.changes.as_slice()).collect());
@@ -167,9 +264,30 @@ impl Fix {
         choices
     }
 
+    /// Why the file is held, without advice. `None` if only its error tells that.
+    pub fn reason(&self) -> Option<String> {
+        let causes = self.causes()?;
+        Some(match &self.warning {
+            Some(code) => format!("held for {}: {causes}", code.as_str()),
+            None => causes,
+        })
+    }
+
+    fn causes(&self) -> Option<String> {
+        let causes: Vec<&str> = self.questions.iter().map(|question| question.cause.as_str()).collect();
+        if causes.is_empty() || causes.contains(&"") {
+            return None;
+        }
+        let (shown, others) = causes.split_at(causes.len().min(MAX_QUESTIONS_IN_SUMMARY));
+        Some(shown.join("; ") + &and_more("; ", others.len() as u64))
+    }
+
     pub fn summary(&self) -> String {
         if self.questions.is_empty() {
             return "schema evolution could not change the table as the file needs.".to_owned();
+        }
+        if let Some(causes) = self.causes().filter(|_| self.questions.len() > 1) {
+            return format!("{causes}. There are {} questions.", self.questions.len());
         }
         let shown = self.questions.iter().take(MAX_QUESTIONS_IN_SUMMARY);
         let mut text = shown.map(|question| question.text.as_str()).collect::<Vec<_>>().join(" And ");
@@ -177,134 +295,5 @@ impl Fix {
             text += &format!(" There are {} questions in all.", self.questions.len());
         }
         text
-    }
-}
-
-/// A fix, and the held files of one pipe that share it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PipeFix {
-    pub pipe: String,
-    /// As a name in SQL.
-    pub table: String,
-    /// At least one. The questions quote the first.
-    pub files: Vec<String>,
-    pub fix: Fix,
-    /// Whether the cluster has ALTER PIPE … REPLACE FILES. Otherwise a correction takes two commits.
-    #[serde(default)]
-    pub can_replace_files: bool,
-}
-
-impl PipeFix {
-    /// Changes with the choices and the files, so that an answer never applies to questions that its author has not seen.
-    pub fn id(&self) -> String {
-        let identity = serde_json::json!([self.pipe, self.files, self.fix.changes, self.fix.choices()]);
-        format!("{:08x}", Checksum::of(identity.to_string().as_bytes()) as u32)
-    }
-
-    /// The statements of the first answers, unless one of those may do harm.
-    pub fn recommended_statements(&self) -> Result<Option<Vec<String>>> {
-        self.fix.has_recommendation().then(|| self.statements(&[])).transpose()
-    }
-
-    /// The statements for these [answers](Fix::changes_for), in the order in which they must run.
-    pub fn statements(&self, answers: &[usize]) -> Result<Vec<String>> {
-        let mut changes = self.fix.changes_for(answers)?;
-        let pipe = quote::identifier(&self.pipe);
-        let files: Vec<String> = self.files.iter().map(|file| quote::literal(file)).collect();
-        if changes == [Change::Dismiss] {
-            return Ok(vec![format!("ALTER PIPE {pipe} DISMISS FILES = ({})", files.join(", "))]);
-        }
-        let mut statements = Vec::new();
-        if let Some(clauses) = copy_clauses(&changes) {
-            statements.push(format!("ALTER PIPE {pipe} MODIFY COPY {clauses}"));
-        }
-        let mut replaced = Vec::new();
-        for change in &changes {
-            if let Change::RevertFiles(names) = change {
-                replaced.extend(names.iter().map(|name| quote::literal(name)));
-            }
-        }
-        if self.can_replace_files {
-            changes.retain(|change| !matches!(change, Change::RevertFiles(_)));
-        }
-        statements.extend(table_statements(&self.table, &changes));
-        if replaced.is_empty() {
-            return Ok(statements);
-        }
-        let files = files.join(", ");
-        if self.can_replace_files {
-            statements
-                .push(format!("ALTER PIPE {pipe} REPLACE FILES = ({}) WITH ({files})", replaced.join(", ")));
-        } else {
-            // Only a change of definitions makes the pipe try its files again.
-            statements.push(format!("ALTER PIPE {pipe} RETRY FILES = ({files})"));
-        }
-        Ok(statements)
-    }
-}
-
-/// What became of a file that has failed a COPY.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum LoadFix {
-    /// Schema evolution has changed the table, so the COPY can run again.
-    Applied {
-        #[serde(flatten)]
-        change: Note,
-        /// About other objects that the change affects. Clients of 0.6.0 ignore them.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        warnings: Vec<Note>,
-    },
-    /// `table` is a name in SQL.
-    Held { table: String, fix: Fix },
-    /// Nothing in the file's content explains the failure.
-    Unknown,
-}
-
-impl LoadFix {
-    /// The questions and their likeliest answers, for the error of the COPY. `None` if no change loads the file.
-    pub fn hint(&self) -> Option<Remedy> {
-        if let Self::Held { table, fix } = self
-            && let Some(question) = fix.questions.iter().find(|question| question.lacks_recommendation)
-        {
-            let mut hint = remedy!("{} Correct the file", question.text);
-            for Answer { text, changes } in question.answers.iter().filter(|answer| !answer.dismisses()) {
-                let steps = describe_steps(format_options(changes), &table_statements(table, changes));
-                hint = remedy!("{}, or {}; for that, {}", hint, text, steps);
-            }
-            return Some(hint);
-        }
-        let (summary, options, statements) = self.likeliest()?;
-        Some(remedy!("{} For the likeliest answer, {}", summary, describe_steps(options, &statements)))
-    }
-
-    /// As [`Self::hint`], but as lines of SQL that precede the COPY.
-    pub fn script(&self) -> Option<String> {
-        let (summary, options, statements) = self.likeliest()?;
-        // A value must not end the comment.
-        let comment = |text: String| format!("-- {}\n", text.replace(char::is_control, " "));
-        let mut script = comment(format!("The file is held: {summary} This is the likeliest answer."));
-        script.extend(statements.iter().map(|sql| format!("{sql};\n")));
-        script.extend(options.map(|options| comment(format!("Add {options} to the file format."))));
-        Some(script)
-    }
-
-    /// The summary, the format options and the statements.
-    fn likeliest(&self) -> Option<(String, Option<String>, Vec<String>)> {
-        let Self::Held { table, fix } = self else { return None };
-        if !fix.has_recommendation() {
-            return None;
-        }
-        let changes = fix.changes_for(&[]).ok().filter(|changes| *changes != [Change::Dismiss])?;
-        Some((fix.summary(), format_options(&changes), table_statements(table, &changes)))
-    }
-}
-
-fn describe_steps(format_options: Option<String>, statements: &[String]) -> Remedy {
-    match (format_options, statements.join("; ")) {
-        (Some(options), sql) if sql.is_empty() => remedy!("add `{}` to the file format", options),
-        (Some(options), sql) => remedy!("add `{}` to the file format, and run {}", options, sql),
-        (None, sql) if sql.is_empty() => Remedy::default(),
-        (None, sql) => remedy!("run {}", sql),
     }
 }

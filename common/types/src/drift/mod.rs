@@ -1,16 +1,28 @@
 //! What a file that does not fit its table contains, and the changes under which it loads.
 
+mod acceptance;
 mod fix;
+mod load_fix;
+mod pipe_fix;
 mod profile;
 mod statements;
+mod value_sample;
 
-pub use self::fix::{Answer, Change, Fix, LoadFix, PipeFix, Question};
+pub use self::acceptance::Acceptance;
+pub use self::fix::{AffectedColumn, Answer, Change, Fix, Question};
+pub use self::load_fix::LoadFix;
+pub use self::pipe_fix::PipeFix;
 pub use self::profile::{
-    Digits, Example, Field, Misfits, Profile, Rename, SampleProfile, Stop, UnmatchedNames, Values,
+    BadRecords, DetectedLayout, Digits, Example, Field, Misfits, Profile, Rename, SampleProfile, Stop,
+    UnmatchedNames, Values,
 };
-pub use self::statements::{copy_clauses, table_statements};
+pub use self::statements::{accepted_rows, copy_clauses, table_statements};
+pub use self::value_sample::{Agreement, ValueSample, ValueSampler};
+
+/// The EMPTY_FILE_COLUMN that `init` and fixes add.
+pub const EMPTY_COLUMN: &str = "_empty";
 
 /// The feature level of workers that profile files, and of the state that stores fixes.
 pub const LEVEL: u32 = 5;
-/// The feature level of the state that stores questions without a recommendation.
-pub const RECOMMENDATION_LEVEL: u32 = 6;
+/// The feature level of answers for single files, and of all that [`Fix::for_level_5`] removes.
+pub const ACCEPTANCE_LEVEL: u32 = 6;

@@ -1,11 +1,13 @@
 //! A worker's report on one file, after it has read all of it as a load would.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::ValueSample;
 use crate::diagnostic::Code;
 use crate::diagnostic::setting::Settings;
+use crate::file_format::FileFormat;
 use crate::schema::Column;
 use crate::sql_type::SqlType;
 
@@ -14,6 +16,8 @@ const MAX_EXAMPLES: usize = 3;
 /// A column with more of them holds text.
 const MAX_MARKERS: usize = 8;
 const MAX_NOTATIONS: usize = 4;
+/// An answer lists them, and a load compares each with every field of the column.
+const MAX_TEXTS: usize = 32;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -27,6 +31,36 @@ pub struct Profile {
     pub first_values: BTreeSet<String>,
     /// The first other reason why the file does not load.
     pub stop: Option<Stop>,
+    /// The rows that were read, good or bad. This and the following fields need workers of feature level 6.
+    pub rows: u64,
+    pub bad_records: Option<BadRecords>,
+    /// The values of the new fields, by their names.
+    pub samples: BTreeMap<String, ValueSample>,
+    /// It comes with `fields`.
+    pub layout: Option<DetectedLayout>,
+    /// The file is not a table, or breaks off, in any format.
+    pub is_damaged: bool,
+}
+
+/// The rows whose fault is not a column's value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BadRecords {
+    pub count: u64,
+    pub code: Code,
+    /// Its value is the fault, without advice.
+    pub first: Example,
+    /// The file's last record is one of them, as in a file that is cut off.
+    pub ends_file: bool,
+    /// One of them has absorbed an unknown number of rows.
+    pub swallows_rows: bool,
+}
+
+/// How format detection would read a file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DetectedLayout {
+    pub format: FileFormat,
+    /// The first fields of the first record that it does not skip.
+    pub first_record: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +117,12 @@ pub struct SampleProfile {
     /// The names of the fields, whenever they change from one file to the next. Empty if they change too often.
     pub layouts: Vec<Vec<String>>,
     pub renames: Vec<Rename>,
+    /// The values of the fields that end within the sample, in their last files. They serve only to find `renames`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_values: BTreeMap<String, ValueSample>,
+    /// The same for the fields that begin within it, in their first files.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub first_values: BTreeMap<String, ValueSample>,
 }
 
 /// Fields that have replaced each other.
@@ -143,6 +183,13 @@ pub struct Misfits {
     pub has_text: bool,
     /// Format options that read some of that text as numbers or dates.
     pub notations: Vec<Settings>,
+    /// This and the following fields need workers of feature level 6.
+    pub rows: u64,
+    /// Those of the `rows` that have text.
+    pub text_rows: u64,
+    /// That text, unless `has_unlisted_texts`.
+    pub texts: BTreeSet<String>,
+    pub has_unlisted_texts: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,8 +237,22 @@ impl Misfits {
         if self.markers.len() < MAX_MARKERS {
             self.markers.insert(marker.to_owned());
         } else {
-            self.has_text = true;
+            self.add_text(marker);
         }
+    }
+
+    /// Counts one row.
+    pub fn add_text(&mut self, text: &str) {
+        self.has_text = true;
+        self.text_rows += 1;
+        self.list_text(text);
+    }
+
+    fn list_text(&mut self, text: &str) {
+        if self.texts.len() < MAX_TEXTS {
+            self.texts.insert(text.to_owned());
+        }
+        self.has_unlisted_texts |= !self.texts.contains(text);
     }
 
     pub fn add_digits(&mut self, new: Digits) {
@@ -217,5 +278,9 @@ impl Misfits {
         self.has_times |= other.has_times;
         self.has_nulls |= other.has_nulls;
         self.has_text |= other.has_text;
+        other.texts.iter().for_each(|text| self.list_text(text));
+        self.has_unlisted_texts |= other.has_unlisted_texts;
+        self.rows += other.rows;
+        self.text_rows += other.text_rows;
     }
 }

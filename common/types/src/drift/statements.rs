@@ -1,6 +1,6 @@
 //! Renders changes as SQL.
 
-use super::Change;
+use super::{Acceptance, Change};
 use crate::quote::{identifier, literal};
 use crate::schema::field_options::{FieldOptions, aliases_clause, null_if_clause};
 
@@ -18,6 +18,17 @@ pub(super) fn format_options(changes: &[Change]) -> Option<String> {
     (!assignments.is_empty()).then(|| assignments.join(" "))
 }
 
+/// What the changes accept about the held files alone, if anything.
+pub fn accepted_rows(changes: &[Change]) -> Option<Acceptance> {
+    let mut all: Option<Acceptance> = None;
+    for change in changes {
+        if let Change::Accept(acceptance) = change {
+            all.get_or_insert_default().merge(acceptance);
+        }
+    }
+    all
+}
+
 /// The options that the changes set in a COPY, if any.
 pub fn copy_clauses(changes: &[Change]) -> Option<String> {
     let mut clauses =
@@ -28,6 +39,10 @@ pub fn copy_clauses(changes: &[Change]) -> Option<String> {
                 clauses.push(format!("ON_CHANGE = {}", rule.as_str().to_uppercase()))
             }
             Change::AllowSnapshotParts => clauses.push("SINGLE_FILE_SNAPSHOTS = FALSE".to_owned()),
+            Change::SetOnWarning(rule) => clauses.push(format!("ON_WARNING = {rule}")),
+            Change::AllowEmptyFiles { column, .. } => {
+                clauses.push(format!("EMPTY_FILE_COLUMN = {}", identifier(column)));
+            }
             _ => {}
         }
     }
@@ -65,7 +80,17 @@ pub fn table_statements(table: &str, changes: &[Change]) -> Vec<String> {
                 reverts.extend(files.iter().map(|file| format!("REVERT FILE {} IN {table}", literal(file))));
                 continue;
             }
+            Change::AllowEmptyFiles { column, keyed_tables } => {
+                let column = identifier(column);
+                additions.push(format!("ALTER TABLE {table} ADD COLUMN IF NOT EXISTS {column} BOOLEAN"));
+                additions.extend(
+                    keyed_tables.iter().map(|keyed| format!("ALTER TABLE {keyed} ADD DELETE WHEN {column}")),
+                );
+                continue;
+            }
             Change::SetFormat { .. }
+            | Change::Accept(_)
+            | Change::SetOnWarning(_)
             | Change::SetOnChange(_)
             | Change::AllowSnapshotParts
             | Change::Dismiss => continue,

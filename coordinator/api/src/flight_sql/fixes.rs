@@ -5,16 +5,22 @@ use serde_json::{Value, json};
 use stevedore_engine::monitor::Monitor;
 use stevedore_engine::{DefinitionRecord, Engine, StatementHandle};
 use stevedore_types::Result;
+use stevedore_types::drift::LoadFix;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FixRequest {
-    /// Returns the `PipeFix` of each group of held files.
+    /// As `ListAll`, without the answers that clients of 0.6.0 cannot read.
     List,
+    /// Returns the `PipeFix` of each group of held files.
+    ListAll,
     /// Returns the `LoadFix` for the file that has failed a COPY.
     FixCopy {
         sql: String,
         file: String,
+        /// False from clients of 0.6.0.
+        #[serde(default)]
+        reads_all_answers: bool,
     },
     /// Returns the `Remedies` in the error and the notes of a job, and in the errors of its files.
     GetRemedies {
@@ -51,9 +57,20 @@ impl FixRequest {
     /// `handle` has the caller's session, and no statement.
     pub(super) async fn run(self, engine: &Engine, handle: StatementHandle) -> Result<Value> {
         Ok(match self {
-            Self::List => json!(Monitor::new(engine).fixes(&handle.who).await?),
-            Self::FixCopy { sql, file } => {
-                json!(engine.fix_failed_copy(&StatementHandle { sql, ..handle }, &file).await?)
+            Self::List => {
+                let mut fixes = Monitor::new(engine).fixes(&handle.who).await?;
+                for shared in &mut fixes {
+                    shared.fix = shared.fix.for_level_5();
+                }
+                json!(fixes)
+            }
+            Self::ListAll => json!(Monitor::new(engine).fixes(&handle.who).await?),
+            Self::FixCopy { sql, file, reads_all_answers } => {
+                let mut outcome = engine.fix_failed_copy(&StatementHandle { sql, ..handle }, &file).await?;
+                if let (LoadFix::Held { fix, .. }, false) = (&mut outcome, reads_all_answers) {
+                    *fix = fix.for_level_5();
+                }
+                json!(outcome)
             }
             Self::GetRemedies { job_id } => {
                 json!(crate::job_service::remedies(&engine.rights(&handle.who).await?, job_id.parse()?)?)

@@ -31,6 +31,8 @@ use crate::user::User;
 /// The most rows in each list.
 const MAX_ROWS: usize = 6;
 const MAX_PROBLEMS: usize = 10;
+/// Most are repeated attempts of pipes.
+const MAX_EXAMINED_FAILURES: usize = 60;
 const PERIODS: [(&str, &str); 4] = [("hour", "Hour"), ("day", "Day"), ("week", "Week"), ("month", "Month")];
 const SERIES: [Series; 2] = [
     Series { name: "Rows loaded", value: |volume| volume.rows, format_value: count, format_axis: compact },
@@ -39,7 +41,7 @@ const SERIES: [Series; 2] = [
 
 pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFilter>) -> PageResult {
     let (monitor, who) = (user.monitor(), user.who());
-    let [running, failed] = [(LoadState::Running, MAX_ROWS), (LoadState::Failed, 3 * MAX_ROWS)]
+    let [running, failed] = [(LoadState::Running, MAX_ROWS), (LoadState::Failed, MAX_EXAMINED_FAILURES)]
         .map(|(state, limit)| LoadFilter { state: Some(state), limit: Some(limit), ..LoadFilter::default() });
     let (problems, activity, running, failed, pipes, keyed, tasks, cluster) = tokio::try_join!(
         problems::list(&user),
@@ -146,6 +148,10 @@ async fn failed_loads(user: &User, filter: &LoadFilter) -> Result<Vec<(Load, Str
     let (monitor, who, mut failures) = (user.monitor(), user.who(), Vec::<(Load, String)>::new());
     let first_file = LoadFileFilter { only_errors: true, limit: Some(1), page_token: None };
     for load in monitor.loads(&who, filter).await?.loads {
+        // While a pipe holds a file, a problem has the current advice. Afterwards, the error is obsolete.
+        if load.pipe.is_some() && load.failed_files > Some(0) {
+            continue;
+        }
         let error = match &load.error {
             Some(error) => Some(error.message.clone()),
             // The load's record may have just expired.
@@ -175,7 +181,7 @@ fn failure_table(loads: &[(Load, String)], tasks: &[Task]) -> Markup {
             td { (load_link(&load.id)) }
             td { (table_link(load.database.as_deref(), load.table.as_deref())) }
             td { (load_status(load)) }
-            td.text { (error) }
+            td.line { details { summary { (error) } } }
         };
         (load.created_on, cells)
     });

@@ -75,7 +75,7 @@ fn cells(row: &Row<Problem>) -> Markup {
     html! {
         td {
             @if let Some(address) = object_address(problem) { a href=(address) { (row.name) } } @else { (row.name) }
-            small { (label(problem.object_type.as_str())) }
+            " " span.muted { (label(problem.object_type.as_str())) }
         }
         (detail_cells(problem))
     }
@@ -83,15 +83,17 @@ fn cells(row: &Row<Problem>) -> Markup {
 
 fn detail_cells(problem: &Problem) -> Markup {
     html! {
-        td { (badge(problem_state(problem))) small { (problem.code) } }
+        td { (badge(problem_state(problem))) }
         td { (time(problem.since)) }
-        td.text {
-            (problem.cause)
-            @if let Some(id) = &problem.load { small { "Load " (load_link(id)) } }
-            @if let Some(remedy) = &problem.remedy {
-                small {
-                    "Remedy: "
-                    a href=(url(&["sql"]).with("sql", remedy)) title="Open in the SQL editor" { code { (remedy) } }
+        td.line {
+            details {
+                summary { (problem.cause) }
+                small { "Code " (problem.code) @if let Some(id) = &problem.load { ", load " (load_link(id)) } }
+                @if let Some(remedy) = &problem.remedy {
+                    small {
+                        "Remedy: "
+                        a href=(url(&["sql"]).with("sql", remedy)) title="Open in the SQL editor" { code { (remedy) } }
+                    }
                 }
             }
         }

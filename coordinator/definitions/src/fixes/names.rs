@@ -1,45 +1,22 @@
 //! The changes for a file that lacks columns or has new fields.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use stevedore_types::diagnostic::Code;
-use stevedore_types::drift::{Answer, Change, Field, Fix, Profile, Question};
+use stevedore_types::drift::{AffectedColumn, Agreement, Answer, Change, Field, Fix, Profile, Question};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::{InferredType, Route};
 
+use super::pairs::{Pair, Verdict, are_related, compare_values, find_pairs, holds_field};
+use super::similarity::Name;
 use super::{Situation, listed, quoted_names};
 
-/// The share of letter pairs, in percent, from which two names are alike.
-const SIMILAR_PERCENT: usize = 60;
-const MIN_ABBREVIATION: usize = 3;
 /// The other new fields that a question offers as a column's new name.
 const MAX_OTHER_NAMES: usize = 4;
-/// More pairs than this, which only their types or places suggest, share one question.
-const MAX_SEPARATE_GUESSES: usize = 3;
-/// These bound the comparisons for a file whose keys are data.
-const MAX_PAIRED_NAMES: usize = 1_000;
-const MAX_LETTER_COMPARISONS: usize = 10_000;
-const MAX_COMPARED_LETTERS: usize = 64;
-
-/// Where an unmatched name is: after which matched column, as which of how many unmatched names in a row.
-type Place = (Option<i32>, usize, usize);
-
-/// A missing column, and a new field that may have replaced it.
-struct Pair<'a> {
-    column: &'a Column,
-    field: &'a Field,
-    is_needed: bool,
-    /// In percent. At 100, the names differ only in case and punctuation.
-    similarity: usize,
-    /// As `similarity`, but by single letters. It suffices to choose a pair, but not to call it likely.
-    resemblance: usize,
-    has_same_place: bool,
-    /// Its neighbours are matched, on both sides.
-    is_alone_in_place: bool,
-    has_same_kind: bool,
-}
+/// More pairs than this share one question for each verdict.
+const MAX_SEPARATE_PAIRS: usize = 40;
 
 pub(super) fn decide(profile: &Profile, situation: &Situation<'_>, fix: &mut Fix) -> Option<()> {
     let names = &profile.names;
@@ -53,56 +30,27 @@ pub(super) fn decide(profile: &Profile, situation: &Situation<'_>, fix: &mut Fix
     fix.questions.extend(repetition_question(&repeated, situation));
     let mut needed: Vec<&Column> =
         names.needed.iter().filter_map(|name| situation.table.column(name)).collect();
-    let pairs = best_pairs(profile, situation, &new);
-    let is_unrelated = !new.is_empty() && new.len() == profile.fields.len();
-    if is_unrelated && 2 * pairs.iter().filter(|pair| pair.similarity >= SIMILAR_PERCENT).count() < new.len()
-    {
+    let pairs = find_pairs(profile, situation, &new);
+    let has_only_new_names = !new.is_empty() && new.len() == profile.fields.len();
+    if has_only_new_names && !are_related(&pairs, profile, situation) {
         return None;
     }
-    let is_only_change = needed.len() == 1 && new.len() == 1;
     new.retain(|field| pairs.iter().all(|pair| pair.field.name != field.name));
     needed.retain(|column| pairs.iter().all(|pair| pair.column.id != column.id));
+    decide_pairs(pairs, &new, profile, situation, fix);
 
-    // One answer suffices if a producer has changed the style of its names.
-    let (restyled, others): (Vec<Pair<'_>>, Vec<Pair<'_>>) =
-        pairs.into_iter().partition(|pair| pair.similarity == 100);
-    if !restyled.is_empty() {
-        fix.questions.push(rename_question(&restyled, true, situation));
-    }
-    let candidates: Vec<&Field> = new.iter().copied().chain(others.iter().map(|pair| pair.field)).collect();
-    let is_likely = |pair: &Pair<'_>| pair.is_likely(is_only_change, situation);
-    let (mut guesses, mut others): (Vec<Pair<'_>>, Vec<Pair<'_>>) =
-        others.into_iter().partition(|pair| !is_likely(pair) && pair.resemblance < SIMILAR_PERCENT);
-    if guesses.len() <= MAX_SEPARATE_GUESSES {
-        others.append(&mut guesses);
-    }
-    for pair in others {
-        let other_names = other_name_answers(&pair, &candidates, situation);
-        let is_likely = is_likely(&pair);
-        let mut question = rename_question(&[pair], is_likely, situation);
-        let dismissal = question.answers.len() - 1;
-        question.answers.splice(dismissal..dismissal, other_names);
-        fix.questions.push(question);
-    }
-    if !guesses.is_empty() {
-        fix.questions.push(rename_question(&guesses, false, situation));
-    }
     fix.questions.extend(separated_aliases_question(profile, situation));
     if !needed.is_empty() {
         let changes = needed.iter().map(|column| make_optional(column, situation)).collect::<Option<_>>()?;
-        let text = format!(
-            "it lacks {}. Was that dropped, or is the file broken?",
-            quoted_names(needed.iter().map(|column| column.name.as_str()))
-        );
-        fix.questions.push(Question::new(
-            text,
-            vec![Answer::new("dropped: files may lack it, and get NULL", changes)],
-        ));
+        let cause = format!("it lacks {}", quoted_names(needed.iter().map(|column| column.name.as_str())));
+        let answers = vec![Answer::new("dropped: files may lack it, and get NULL", changes)];
+        let question = Question::new(cause, "Was that dropped, or is the file broken?", answers);
+        fix.questions.push(question.about(needed.iter().map(|column| affected(Some(column), None, profile))));
     }
     if situation.takes_new_columns && situation.evolves {
         let doubtful: Vec<&Field> =
             new.extract_if(.., |field| situation.types.has_only_doubtful_markers(field)).collect();
-        fix.questions.extend(marker_question(&doubtful, situation));
+        fix.questions.extend(marker_question(&doubtful, profile, situation));
     }
     if !new.is_empty() && situation.takes_new_columns {
         let changes: Vec<Change> = new.iter().map(|field| add_column(field, situation)).collect();
@@ -110,37 +58,60 @@ pub(super) fn decide(profile: &Profile, situation: &Situation<'_>, fix: &mut Fix
             fix.changes.extend(changes);
         } else {
             let fields = listed(new.iter().map(|field| describe_field(field, situation)));
-            let text = format!("the table has no column for {fields}. Should it be added?");
-            fix.questions
-                .push(Question::new(text, vec![Answer::new("add it; earlier rows get NULL", changes)]));
+            let answers = vec![Answer::new("add it; earlier rows get NULL", changes)];
+            let question = Question::new(
+                format!("the table has no column for {fields}"),
+                "Should it be added?",
+                answers,
+            );
+            fix.questions.push(question.about(new.iter().map(|field| affected(None, Some(field), profile))));
         }
     }
     Some(())
 }
 
-/// The missing columns and new fields that have similar names and types. Nobody confirms these, and a place alone proves too little.
-pub(super) fn similar_pairs(profile: &Profile, situation: &Situation<'_>) -> Vec<(String, String)> {
-    let names = &profile.names;
-    let new: Vec<&Field> = profile.fields.iter().filter(|field| names.new.contains(&field.name)).collect();
-    let mut pairs = best_pairs(profile, situation, &new);
-    pairs.retain(Pair::is_similar);
-    pairs.iter().map(|pair| (pair.column.name.clone(), pair.field.name.clone())).collect()
+fn decide_pairs(
+    mut pairs: Vec<Pair<'_>>,
+    unpaired: &[&Field],
+    profile: &Profile,
+    situation: &Situation<'_>,
+    fix: &mut Fix,
+) {
+    if situation.evolves && !situation.types.edition.is_first() {
+        let proven = pairs.extract_if(.., |pair| pair.verdict == Verdict::Proven);
+        fix.changes.extend(proven.map(|pair| add_alias(pair.column, pair.field, situation)));
+    }
+    // One answer suffices if a producer has changed the style of its names.
+    let restyled: Vec<Pair<'_>> =
+        pairs.extract_if(.., |pair| pair.is_restyled && pair.verdict >= Verdict::Renamed).collect();
+    if !restyled.is_empty() {
+        fix.questions.push(rename_question(&restyled, profile, situation));
+    }
+    if pairs.len() > MAX_SEPARATE_PAIRS {
+        pairs.sort_by_key(|pair| Reverse(pair.verdict));
+        let groups = pairs.chunk_by(|one, other| one.verdict == other.verdict);
+        fix.questions.extend(groups.map(|group| rename_question(group, profile, situation)));
+        return;
+    }
+    let is_open = |pair: &&Pair<'_>| pair.values != Agreement::Same || pair.verdict < Verdict::Renamed;
+    let open_fields = pairs.iter().filter(is_open).map(|pair| pair.field);
+    let candidates: Vec<&Field> = unpaired.iter().copied().chain(open_fields).collect();
+    for pair in &pairs {
+        let mut question = rename_question(std::slice::from_ref(pair), profile, situation);
+        let dismissal = question.answers.len() - 1;
+        question
+            .answers
+            .splice(dismissal..dismissal, other_name_answers(pair, &candidates, profile, situation));
+        fix.questions.push(question);
+    }
 }
 
-impl Pair<'_> {
-    fn is_similar(&self) -> bool {
-        self.similarity >= SIMILAR_PERCENT && (self.has_same_kind || self.column.ty == SqlType::String)
-    }
-
-    /// A wrong alias puts values into the wrong column, whereas a missed one only splits them between two. So it needs evidence.
-    fn is_likely(&self, is_only_change: bool, situation: &Situation<'_>) -> bool {
-        if self.similarity >= SIMILAR_PERCENT {
-            return self.is_similar();
-        }
-        // A field that the statement does not read may have been there all along.
-        let is_surely_new = situation.takes_new_columns || self.similarity > 0;
-        let has_no_rival = self.is_alone_in_place || (is_only_change && self.is_needed);
-        self.has_same_kind && is_surely_new && has_no_rival
+fn affected(column: Option<&Column>, field: Option<&Field>, profile: &Profile) -> AffectedColumn {
+    let sample = field.and_then(|field| profile.samples.get(&field.name));
+    AffectedColumn {
+        column: column.map(|column| column.name.clone()),
+        field: field.map(|field| field.name.clone()),
+        examples: sample.map(|sample| sample.examples.clone()).unwrap_or_default(),
     }
 }
 
@@ -170,10 +141,13 @@ fn repetition_question(repeated: &[&Field], situation: &Situation<'_>) -> Option
         return None;
     }
     let fields = listed(repeated.iter().map(|field| describe_field(field, situation)));
-    let text =
-        format!("{fields} may be the second field of one name. Is the first of the two the existing column?");
+    let cause = format!("{fields} may be the second field of one name");
     let changes = repeated.iter().map(|field| add_column(field, situation)).collect();
-    Some(Question::new(text, vec![Answer::new("yes: add a column for the second", changes)]))
+    Some(Question::new(
+        cause,
+        "Is the first of the two the existing column?",
+        vec![Answer::new("yes: add a column for the second", changes)],
+    ))
 }
 
 /// For a file that has a column's own name beside one of its aliases, which therefore names something else now.
@@ -196,152 +170,18 @@ fn separated_aliases_question(profile: &Profile, situation: &Situation<'_>) -> O
                 .map(|field| format!("'{}' and its alias {}", column.name, describe_field(field, situation))),
         );
     }
-    let text = format!("it has both {}. Are they different columns now?", listed(descriptions));
+    let cause = format!("it has both {}", listed(descriptions));
     (situation.takes_new_columns && !changes.is_empty()).then(|| {
         Question::new(
-            text,
+            cause,
+            "Are they different columns now?",
             vec![Answer::new("yes: remove the alias, and add a column of that name", changes)],
         )
     })
 }
 
-/// Each column and each field is in at most one pair.
-fn best_pairs<'a>(profile: &'a Profile, situation: &Situation<'a>, new: &[&'a Field]) -> Vec<Pair<'a>> {
-    let names = &profile.names;
-    let (column_places, field_places) = places(profile, situation);
-    let optional = names.optional.iter().filter(|name| !situation.retired_columns.contains(name));
-    let missing = names.needed.iter().map(|name| (name, true)).chain(optional.map(|name| (name, false)));
-    let letters: Vec<Vec<char>> = new.iter().map(|field| letters_of(&field.name)).collect();
-    let compares_letters = (names.needed.len() + names.optional.len()) * new.len() <= MAX_LETTER_COMPARISONS;
-    let mut candidates = Vec::new();
-    for (name, is_needed) in missing.take(MAX_PAIRED_NAMES) {
-        let Some(column) = situation.table.column(name) else { continue };
-        let own_letters = letters_of(&column.name);
-        let place = column_places.get(column.name.as_str());
-        for (field, letters) in new.iter().zip(&letters).take(MAX_PAIRED_NAMES) {
-            let has_same_place = place.is_some() && place == field_places.get(field.name.as_str());
-            let pair = Pair {
-                column,
-                field,
-                is_needed,
-                similarity: similarity(&own_letters, letters),
-                resemblance: if compares_letters { resemblance(&own_letters, letters) } else { 0 },
-                has_same_place,
-                is_alone_in_place: has_same_place && place.is_some_and(|(_, _, count)| *count == 1),
-                has_same_kind: holds_field(&column.ty, field),
-            };
-            if pair.similarity >= SIMILAR_PERCENT || pair.has_same_place || pair.has_same_kind {
-                candidates.push(pair);
-            }
-        }
-    }
-    candidates.sort_by_key(|pair| {
-        let if_clear = |percent: usize| if percent >= SIMILAR_PERCENT { percent } else { 0 };
-        let names = (if_clear(pair.similarity), if_clear(pair.resemblance));
-        Reverse((names, pair.has_same_place, pair.is_needed, pair.resemblance))
-    });
-    let mut paired_columns = HashSet::new();
-    let mut paired_fields = HashSet::new();
-    candidates.retain(|pair| {
-        let is_free = !paired_columns.contains(&pair.column.id) && !paired_fields.contains(&pair.field.name);
-        if is_free {
-            paired_columns.insert(pair.column.id);
-            paired_fields.insert(pair.field.name.clone());
-        }
-        is_free
-    });
-    candidates
-}
-
-/// The places of the columns that are missing, and of the fields that are new.
-fn places<'a>(
-    profile: &'a Profile,
-    situation: &Situation<'a>,
-) -> (HashMap<&'a str, Place>, HashMap<&'a str, Place>) {
-    let mut ids = HashMap::new();
-    for column in &situation.table.columns {
-        ids.extend(
-            situation
-                .field_options
-                .aliases
-                .names_of(&column.name)
-                .map(|name| (name.to_lowercase(), column.id)),
-        );
-    }
-    let fields: Vec<(&str, Option<i32>)> = profile
-        .fields
-        .iter()
-        .map(|field| (field.name.as_str(), ids.get(&field.name.to_lowercase()).copied()))
-        .collect();
-    let present: HashSet<i32> = fields.iter().filter_map(|(_, id)| *id).collect();
-    let mut columns = Vec::new();
-    for Column { id, name, .. } in &situation.table.columns {
-        let is_missing = profile.names.needed.contains(name) || profile.names.optional.contains(name);
-        if present.contains(id) {
-            columns.push((name.as_str(), Some(*id)));
-        } else if is_missing && !situation.retired_columns.contains(name) {
-            columns.push((name.as_str(), None));
-        }
-    }
-    (places_of_unmatched(&columns), places_of_unmatched(&fields))
-}
-
-fn places_of_unmatched<'a>(names: &[(&'a str, Option<i32>)]) -> HashMap<&'a str, Place> {
-    let mut places = HashMap::new();
-    for run in names.chunk_by(|_, (_, id)| id.is_none()) {
-        let anchor = run[0].1;
-        let unmatched = &run[usize::from(anchor.is_some())..];
-        for (number, (name, _)) in unmatched.iter().enumerate() {
-            places.insert(*name, (anchor, number, unmatched.len()));
-        }
-    }
-    places
-}
-
-fn letters_of(name: &str) -> Vec<char> {
-    name.to_lowercase().chars().filter(|letter| letter.is_alphanumeric()).collect()
-}
-
-/// The share of adjacent letters that two names have in common. A name is also like one that it begins or ends, as `lat` does `latitude`.
-fn similarity(one: &[char], other: &[char]) -> usize {
-    if one == other && !one.is_empty() {
-        return 100;
-    }
-    let shared = one.windows(2).filter(|pair| other.windows(2).any(|candidate| candidate == *pair)).count();
-    let pairs = one.len().saturating_sub(1) + other.len().saturating_sub(1);
-    let (short, long) = if one.len() < other.len() { (one, other) } else { (other, one) };
-    let is_abbreviation =
-        short.len() >= MIN_ABBREVIATION && (long.starts_with(short) || long.ends_with(short));
-    (200 * shared / pairs.max(1)).clamp(if is_abbreviation { SIMILAR_PERCENT } else { 0 }, 99)
-}
-
-/// The share of letters that two names have in common, in the same order.
-fn resemblance(one: &[char], other: &[char]) -> usize {
-    // The length of the longest common subsequence with each prefix of `other`.
-    let mut lengths = vec![0; other.len() + 1];
-    for letter in one.iter().take(MAX_COMPARED_LETTERS) {
-        let mut diagonal = 0;
-        for (index, candidate) in other.iter().enumerate() {
-            let above = lengths[index + 1];
-            lengths[index + 1] = if letter == candidate { diagonal + 1 } else { above.max(lengths[index]) };
-            diagonal = above;
-        }
-    }
-    200 * lengths[other.len()] / (one.len() + other.len()).max(1)
-}
-
-fn holds_field(column: &SqlType, field: &Field) -> bool {
-    // Many producers quote their numbers.
-    let is_number = field.example.as_ref().is_some_and(|example| example.parse::<f64>().is_ok());
-    (is_number && column.is_numeric()) || field.ty.as_ref().is_none_or(|ty| is_same_kind(ty, column))
-}
-
-fn is_same_kind(one: &SqlType, other: &SqlType) -> bool {
-    let is_time = |ty: &SqlType| matches!(ty, SqlType::Date | SqlType::Timestamp | SqlType::TimestampTz);
-    one == other || (one.is_numeric() && other.is_numeric()) || (is_time(one) && is_time(other))
-}
-
-fn rename_question(pairs: &[Pair<'_>], is_likely: bool, situation: &Situation<'_>) -> Question {
+/// The `pairs` have one verdict.
+fn rename_question(pairs: &[Pair<'_>], profile: &Profile, situation: &Situation<'_>) -> Question {
     let mut renames = Vec::new();
     let mut additions = Some(Vec::new());
     for Pair { column, field, is_needed, .. } in pairs {
@@ -356,28 +196,51 @@ fn rename_question(pairs: &[Pair<'_>], is_likely: bool, situation: &Situation<'_
             None => additions = None,
         }
     }
+    let verdict = pairs[0].verdict;
+    let has_alternative = additions.is_some();
     let mut answers = vec![Answer::new("renamed: load it into the existing column", renames)];
-    answers.extend(
-        additions.map(|changes| Answer::new("unrelated: one was dropped, and the other is new", changes)),
-    );
-    if !is_likely {
+    let unrelated = "unrelated: one was dropped, and the other is new; loaded rows get NULL in it";
+    answers.extend(additions.map(|changes| Answer::new(unrelated, changes)));
+    if verdict < Verdict::Renamed {
         answers.reverse();
     }
-    let text = format!(
-        "it lacks {} and adds {}. Was that renamed?",
+    let cause = format!(
+        "it lacks {} and adds {}{}",
         listed(pairs.iter().map(|pair| format!("'{}' ({})", pair.column.name, pair.column.ty))),
-        listed(pairs.iter().map(|pair| describe_field(pair.field, situation)))
+        listed(pairs.iter().map(|pair| describe_field(pair.field, situation))),
+        if let [pair] = pairs { describe_agreement(pair.values) } else { "" }
     );
-    Question::new(text, answers)
+    Question::new(cause, "Was that renamed?", answers)
+        .recommended_if(verdict >= Verdict::Renamed || verdict == Verdict::Unrelated && has_alternative)
+        .about(pairs.iter().map(|pair| affected(Some(pair.column), Some(pair.field), profile)))
+}
+
+fn describe_agreement(values: Agreement) -> &'static str {
+    match values {
+        Agreement::Different => ", with other values",
+        Agreement::Unknown => "",
+        Agreement::Alike => ", with similar values",
+        Agreement::Shared | Agreement::Same => ", with the same values",
+    }
 }
 
 /// For the case that the column was renamed, but not to the field of its pair.
-fn other_name_answers(pair: &Pair<'_>, candidates: &[&Field], situation: &Situation<'_>) -> Vec<Answer> {
+fn other_name_answers(
+    pair: &Pair<'_>,
+    candidates: &[&Field],
+    profile: &Profile,
+    situation: &Situation<'_>,
+) -> Vec<Answer> {
     let column = pair.column;
-    let letters = letters_of(&column.name);
+    let name = Name::new(&column.name);
     let mut fields = candidates.to_vec();
     fields.retain(|field| field.name != pair.field.name && holds_field(&column.ty, field));
-    fields.sort_by_cached_key(|field| Reverse(resemblance(&letters, &letters_of(&field.name))));
+    fields.sort_by_cached_key(|field| {
+        Reverse((
+            compare_values(column, field, profile, situation),
+            name.resemblance(&Name::new(&field.name)),
+        ))
+    });
     let answer = |field: &&Field| {
         let mut changes = vec![add_alias(column, field, situation)];
         changes.extend(situation.takes_new_columns.then(|| add_column(pair.field, situation)));
@@ -399,7 +262,7 @@ fn make_optional(column: &Column, situation: &Situation<'_>) -> Option<Change> {
 }
 
 /// The question for new fields that have only words such as `NA`.
-fn marker_question(fields: &[&Field], situation: &Situation<'_>) -> Option<Question> {
+fn marker_question(fields: &[&Field], profile: &Profile, situation: &Situation<'_>) -> Option<Question> {
     let marker = fields.first()?.values.markers.first()?;
     let waiting_columns = fields.iter().map(|field| Change::AddColumn {
         column: field.name.clone(),
@@ -418,10 +281,9 @@ fn marker_question(fields: &[&Field], situation: &Situation<'_>) -> Option<Quest
         ),
     ];
     let names = quoted_names(fields.iter().map(|field| field.name.as_str()));
-    Some(Question::new(
-        format!("it adds {names}, with no value but '{marker}'. Is that a missing value, or text?"),
-        answers,
-    ))
+    let cause = format!("it adds {names}, with no value but '{marker}'");
+    let question = Question::new(cause, "Is that a missing value, or text?", answers);
+    Some(question.about(fields.iter().map(|field| affected(None, Some(field), profile))))
 }
 
 fn add_column(field: &Field, situation: &Situation<'_>) -> Change {

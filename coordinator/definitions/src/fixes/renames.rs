@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use stevedore_types::drift::{Profile, Rename, SampleProfile, UnmatchedNames};
+use stevedore_types::drift::{Field, Profile, Rename, SampleProfile, UnmatchedNames};
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::field_options::FieldOptions;
@@ -10,11 +10,18 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::TypePolicy;
 
-use super::Situation;
-use super::names::similar_pairs;
+use super::pairs::{Verdict, find_pairs};
+use super::{Loader, Situation};
 
-/// A field replaces another only if their names are similar, no file has both, and the old name does not return.
-pub fn find_renames(sample: &SampleProfile, kind: FormatKind) -> Vec<Rename> {
+/// Sets the sample's renames, and removes the values that show them. A field replaces another only if that would be recommended for a
+/// held file, no file has both, and the old name does not return.
+pub fn add_renames(sample: &mut SampleProfile, kind: FormatKind) {
+    sample.renames = find_renames(sample, kind);
+    sample.last_values.clear();
+    sample.first_values.clear();
+}
+
+fn find_renames(sample: &SampleProfile, kind: FormatKind) -> Vec<Rename> {
     let mut chains: Vec<Vec<String>> = Vec::new();
     for next in 1..sample.layouts.len() {
         let (earlier, later) = sample.layouts.split_at(next);
@@ -56,7 +63,7 @@ fn renames_between(
         default: None,
         comment: None,
     };
-    let fields = after.iter().filter_map(|name| sample.field(name).cloned()).collect();
+    let fields: Vec<Field> = after.iter().filter_map(|name| sample.field(name).cloned()).collect();
     let situation = Situation {
         table: &TableSchema { columns: before.iter().zip(1..).map(column).collect() },
         field_options: &FieldOptions::default(),
@@ -69,6 +76,13 @@ fn renames_between(
         partition_columns: &[],
         retired_columns: &[],
         stubborn_columns: &[],
+        loaded_values: &sample.last_values,
+        loader: Loader::Copy,
     };
-    similar_pairs(&Profile { fields, names, ..Profile::default() }, &situation)
+    let profile = Profile { fields, names, samples: sample.first_values.clone(), ..Profile::default() };
+    let new: Vec<&Field> =
+        profile.fields.iter().filter(|field| profile.names.new.contains(&field.name)).collect();
+    let mut pairs = find_pairs(&profile, &situation, &new);
+    pairs.retain(|pair| pair.verdict >= Verdict::Renamed);
+    pairs.iter().map(|pair| (pair.column.name.clone(), pair.field.name.clone())).collect()
 }

@@ -2,8 +2,10 @@
 
 use stevedore_parser::ast::Statement;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::setting::{Setting, Settings};
 use stevedore_types::drift::{
-    Digits, Field, Misfits, SampleProfile, Stop, UnmatchedNames, Values, copy_clauses, table_statements,
+    Change, Digits, Field, Misfits, Stop, UnmatchedNames, Values, accepted_rows, copy_clauses,
+    table_statements,
 };
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
@@ -11,8 +13,21 @@ use stevedore_types::sql_type::SqlType;
 
 use super::*;
 
-/// `traits` has the words for what is true of the table.
+mod bad_rows;
+mod layouts;
+mod renames;
+
 fn fix_for(columns: &str, traits: &str, profile: &Profile) -> Option<Fix> {
+    fix_after(&BTreeMap::new(), columns, traits, profile)
+}
+
+/// `traits` has the words for what is true of the table.
+fn fix_after(
+    loaded_values: &BTreeMap<String, ValueSample>,
+    columns: &str,
+    traits: &str,
+    profile: &Profile,
+) -> Option<Fix> {
     let Statement::CreateTable(create) =
         stevedore_parser::parse(&format!("CREATE TABLE t ({columns})")).unwrap()
     else {
@@ -24,6 +39,8 @@ fn fix_for(columns: &str, traits: &str, profile: &Profile) -> Option<Fix> {
         Vec::from_iter(traits.split(' ').filter_map(|word| word.strip_prefix(prefix)).map(str::to_owned))
     };
     let edition = if traits.contains("edition=2") { Edition::Second } else { Edition::First };
+    let accepted =
+        Acceptance { null_values: [("a".to_owned(), named("accepted="))].into(), ..Acceptance::default() };
     let situation = Situation {
         table: &table,
         field_options: &create.field_options().unwrap(),
@@ -36,20 +53,29 @@ fn fix_for(columns: &str, traits: &str, profile: &Profile) -> Option<Fix> {
         partition_columns: &named("partition="),
         retired_columns: &named("retired="),
         stubborn_columns: &[],
+        loaded_values,
+        loader: if traits.contains("copy") { Loader::Copy } else { Loader::Pipe(&accepted) },
     };
     decide(profile, &situation)
 }
 
-/// The likeliest statements, after the number of questions.
 fn outcome(columns: &str, traits: &str, profile: &Profile) -> String {
-    let Some(fix) = fix_for(columns, traits, profile) else { return "none".to_owned() };
+    describe(fix_for(columns, traits, profile))
+}
+
+/// The statements of the first answers, after the number of questions. A question mark means that they are not recommended.
+fn describe(fix: Option<Fix>) -> String {
+    let Some(fix) = fix else { return "none".to_owned() };
     let changes = fix.changes_for(&[]).unwrap();
-    let mut steps = Vec::from_iter(copy_clauses(&changes));
+    let mut steps =
+        Vec::from_iter(accepted_rows(&changes).map(|acceptance| format!("ACCEPT {}", acceptance.to_sql())));
+    steps.extend(copy_clauses(&changes));
     steps.extend(table_statements("t", &changes));
     let steps = if fix.dismisses() { "dismiss".to_owned() } else { steps.join("; ") };
     format!(
-        "{}: {}",
+        "{}{} {}",
         fix.questions.len(),
+        if fix.has_recommendation() { ':' } else { '?' },
         steps.replace("ALTER TABLE t ", "").replace("COLUMN ", "").replace("IF NOT EXISTS ", "")
     )
 }
@@ -78,7 +104,7 @@ fn missing_columns_and_new_fields() {
             "order_total",
             "",
             "sum",
-            "1: MODIFY order_total ALIASES ('sum')",
+            "1? MODIFY order_total NULL DEFAULT NULL; ADD sum DOUBLE DEFAULT NULL",
         ),
         (
             "",
@@ -111,7 +137,7 @@ fn missing_columns_and_new_fields() {
             "",
             "note",
             "remark",
-            "1: MODIFY note ALIASES ('remark')",
+            "1? ADD remark VARCHAR DEFAULT NULL",
         ),
         (
             "evolves retired=note",
@@ -133,19 +159,19 @@ fn missing_columns_and_new_fields() {
 }
 
 #[test]
-fn names_outrank_places_and_guesses_share_a_question() {
+fn names_outrank_places() {
     let profile = |fields: &str, needed: &str, new: &str| {
         let field = |name: String| Field { name, ty: Some(SqlType::Int32), ..Field::default() };
         let names = UnmatchedNames { needed: words(needed), optional: Vec::new(), new: words(new) };
         Profile { fields: words(fields).into_iter().map(field).collect(), names, ..Profile::default() }
     };
     let abbreviated = profile("id,size,lat", "latitude", "size,lat");
-    let expected = "1: MODIFY latitude ALIASES ('lat'); ADD size INT DEFAULT NULL";
-    assert_eq!(outcome("id INT, latitude INT", "evolves", &abbreviated), expected);
+    let question = fix_for("id INT, latitude INT", "evolves", &abbreviated).unwrap().questions.remove(0);
+    assert_eq!(question.columns[0].field.as_deref(), Some("lat"));
 
     let replaced = profile("id,k,l,m,n", "a,b,c,d", "k,l,m,n");
     let steps = outcome("id INT, a INT, b INT, c INT, d INT", "evolves", &replaced);
-    assert!(steps.starts_with("1: ") && !steps.contains("ALIASES"), "{steps}");
+    assert!(steps.starts_with("4? ") && !steps.contains("ALIASES"), "{steps}");
 
     let stop = Some(Stop { code: Code::PROBABLE_RENAME, options: None });
     let repeated = Profile { stop, ..profile("id,id_2", "", "id_2") };
@@ -215,11 +241,11 @@ fn a_key_or_partition_column_becomes_text_only_by_the_last_answer() {
     let too_fine =
         Misfits { digits: Some(Digits { whole: 1, scale: 30, are_integers: false }), ..base.clone() };
     for (columns, traits, misfits, first, has_recommendation, effect) in [
-        ("a INT", "key=a", &word, "1: dismiss", false, "9 wins over 10"),
-        ("a BIGINT", "key=a", &too_fine, "1: dismiss", false, "9 wins over 10"),
-        ("a INT NOT NULL", "key=a", &marker, "1: dismiss", false, "different keys"),
-        ("a DATE", "key=a", &notation, "1: FILE_FORMAT = (DATE_ORDER = DMY)", false, "different keys"),
-        ("a DATE", "partition=a", &word, "1: dismiss", false, "different partitions"),
+        ("a INT", "key=a", &word, "1? dismiss", false, "9 wins over 10"),
+        ("a BIGINT", "key=a", &too_fine, "1? dismiss", false, "9 wins over 10"),
+        ("a INT", "key=a", &marker, "1? dismiss", false, "different keys"),
+        ("a DATE", "key=a", &notation, "1? FILE_FORMAT = (DATE_ORDER = DMY)", false, "different keys"),
+        ("a DATE", "partition=a", &word, "1? dismiss", false, "different partitions"),
         ("a DATE", "partition=a", &marker, "1: MODIFY a NULL_IF ('NA')", true, "different partitions"),
     ] {
         let profile = Profile { misfits: vec![misfits.clone()], ..Profile::default() };
@@ -272,27 +298,5 @@ fn in_the_second_edition_markers_need_no_question_where_a_column_gets_its_type()
         assert_eq!(outcome("id INT", "evolves edition=2", &Profile { names, ..base.clone() }), as_new);
         let first = Profile { first_values: ["a".to_owned()].into(), ..base };
         assert_eq!(outcome("id INT, a VARCHAR PROVISIONAL", "edition=2", &first), as_first);
-    }
-}
-
-#[test]
-fn a_field_is_renamed_only_if_its_old_name_ends_where_a_similar_one_begins() {
-    for (layouts, expected) in [
-        ("id,total id,totals", "total,totals"),
-        ("id,total id,totals id,totals_eur", "total,totals,totals_eur"),
-        ("id,total id,totals id,total", ""),
-        ("id,total id,total,totals id,totals", ""),
-        ("id,total id,rank", ""),
-        ("id,total rank,id", ""),
-    ] {
-        let field = |name: String| Field { name, ty: Some(SqlType::Int32), ..Field::default() };
-        let sample = SampleProfile {
-            fields: words("id,total,totals,totals_eur,rank").into_iter().map(field).collect(),
-            layouts: layouts.split(' ').map(words).collect(),
-            ..SampleProfile::default()
-        };
-        let renames = find_renames(&sample, FormatKind::Csv);
-        let found: String = renames.iter().map(|rename| rename.names.join(",")).collect();
-        assert_eq!(found, expected, "{layouts}");
     }
 }

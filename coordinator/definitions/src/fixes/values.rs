@@ -1,15 +1,16 @@
 //! The changes for values that their columns reject. The columns with the same kind of values share one question.
 
 use stevedore_types::diagnostic::setting::{Setting, Settings};
-use stevedore_types::drift::{Answer, Change, Fix, Misfits, Question};
+use stevedore_types::drift::{AffectedColumn, Answer, Change, Fix, Misfits, Question};
 use stevedore_types::schema::{Column, converts_to, widens_to};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::wider_type;
 
-use super::{Situation, format_changes, listed};
+use super::bad_rows::{Extent, extent, mild_answers};
+use super::{Situation, listed};
 
-const NUMBER_OPTIONS: [&str; 3] = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "CURRENCY_SYMBOL"];
-const DATE_OPTIONS: [&str; 3] = ["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
+pub(super) const NUMBER_OPTIONS: [&str; 3] = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "CURRENCY_SYMBOL"];
+pub(super) const DATE_OPTIONS: [&str; 3] = ["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
 /// Notations that read some of the same text differently. A hint names only one of them.
 const RIVALS: [(Setting, Setting); 4] = [
     (Setting::DAY_FIRST, Setting::MONTH_FIRST),
@@ -18,11 +19,14 @@ const RIVALS: [(Setting, Setting); 4] = [
     (Setting::DECIMAL_COMMA, Setting::THOUSANDS_COMMA),
 ];
 const REWRITE: &str = ", which rewrites the table";
+/// More columns with text than this share one question for each extent.
+const MAX_SEPARATE_COLUMNS: usize = 12;
 
-type Case<'a> = (&'a Column, &'a Misfits);
+pub(super) type Case<'a> = (&'a Column, &'a Misfits);
 
 #[derive(Default)]
 struct Groups<'a> {
+    without_keys: Vec<Case<'a>>,
     without_values: Vec<Case<'a>>,
     with_markers: Vec<Case<'a>>,
     /// With their new types.
@@ -34,7 +38,8 @@ struct Groups<'a> {
     with_text: Vec<Case<'a>>,
 }
 
-pub(super) fn decide(misfits: &[Misfits], situation: &Situation<'_>, fix: &mut Fix) -> Option<()> {
+/// `rows` is the number of all rows of the file.
+pub(super) fn decide(misfits: &[Misfits], rows: u64, situation: &Situation<'_>, fix: &mut Fix) -> Option<()> {
     let mut groups = Groups::default();
     for found in misfits {
         let column = situation.table.column(&found.column)?;
@@ -48,13 +53,17 @@ pub(super) fn decide(misfits: &[Misfits], situation: &Situation<'_>, fix: &mut F
             }
         }
     }
-    groups.ask(situation, &mut fix.questions)
+    groups.ask(rows, situation, &mut fix.questions)
 }
 
 impl<'a> Groups<'a> {
     /// Returns the wider type that the column needs, if any.
     fn add(&mut self, column: &'a Column, found: &'a Misfits, situation: &Situation<'_>) -> Option<SqlType> {
         let case = (column, found);
+        if found.has_nulls && situation.key_columns.contains(&column.name) {
+            self.without_keys.push(case);
+            return None;
+        }
         if found.has_nulls {
             self.without_values.push(case);
         }
@@ -65,7 +74,7 @@ impl<'a> Groups<'a> {
             self.with_damaged_numbers.push(case);
         } else if situation.stubborn_columns.contains(&column.name)
             || (found.digits.is_some() && wider.is_none())
-            || (!found.has_text && !found.markers.is_empty() && needs_values(column, situation))
+            || (!found.has_text && !found.markers.is_empty() && situation.key_columns.contains(&column.name))
         {
             self.with_text.push(case);
         } else if !found.has_text {
@@ -83,67 +92,129 @@ impl<'a> Groups<'a> {
         None
     }
 
-    fn ask(&self, situation: &Situation<'_>, questions: &mut Vec<Question>) -> Option<()> {
-        if let cases @ [_, ..] = self.without_values.as_slice() {
-            if cases.iter().any(|(column, _)| situation.key_columns.contains(&column.name)) {
+    fn ask(&self, rows: u64, situation: &Situation<'_>, questions: &mut Vec<Question>) -> Option<()> {
+        if let cases @ [_, ..] = self.without_keys.as_slice() {
+            let answers = mild_answers(cases, rows, false, situation);
+            if answers.is_empty() {
                 return None;
             }
-            let changes = cases.iter().map(|(column, _)| Change::AllowNull { column: column.name.clone() });
-            let text = format!("some rows have no value for {}. May it be NULL?", describe_nulls(cases));
-            questions.push(Question::new(text, vec![Answer::new("allow NULL", changes.collect())]));
+            let cause = format!("some rows have no value for the key or sequence {}", describe_nulls(cases));
+            questions.push(question_about(cases, cause, "Is the file wrong?", answers).recommended_if(false));
         }
-        if let cases @ [_, ..] = self.with_markers.as_slice() {
-            let changes = cases.iter().map(|case| set_null_if(case, situation)).collect();
-            let answers = vec![Answer::new("load it as NULL, in no other column", changes)];
-            let markers = cases.iter().map(|(column, found)| {
-                let markers: Vec<String> = found.markers.iter().map(|marker| format!("'{marker}'")).collect();
-                format!("{} in '{}' ({})", markers.join(" and "), column.name, column.ty)
-            });
-            let text = format!("it has {}. Is that a missing value?", listed(markers));
-            let mut question = Question::new(text, answers);
-            // A column cannot get two types.
-            if cases.iter().all(|(_, found)| found.digits.is_none() && !found.has_times) {
-                offer_text(&mut question, cases, situation);
+        if let cases @ [_, ..] = self.without_values.as_slice() {
+            let changes = cases.iter().map(|(column, _)| Change::AllowNull { column: column.name.clone() });
+            let mut answers = vec![Answer::new("allow NULL", changes.collect())];
+            if cases
+                .iter()
+                .all(|(_, found)| !found.has_text && found.markers.is_empty() && found.digits.is_none())
+            {
+                answers.extend(mild_answers(cases, rows, false, situation));
             }
-            questions.push(question);
+            let cause = format!("some rows have no value for {}", describe_nulls(cases));
+            questions.push(question_about(cases, cause, "May it be NULL?", answers));
+        }
+        if !self.with_markers.is_empty() {
+            questions.push(marker_question(&self.with_markers, situation));
         }
         if !self.too_narrow.is_empty() {
             questions.push(widening_question(&self.too_narrow));
         }
         if let cases @ [_, ..] = self.with_damaged_numbers.as_slice() {
-            let text = format!(
-                "it has {}, which seems to have lost digits. Will it be corrected?",
-                describe_values(cases)
-            );
-            // Whatever loads such a file makes different ids equal.
-            let mut question = Question::new(text, Vec::new());
+            let cause = format!("it has {}, which seems to have lost digits", describe_values(cases));
+            // Whatever loads such a row makes different ids equal.
+            let mut question = question_about(cases, cause, "Will it be corrected?", Vec::new());
+            question.answers.extend(mild_answers(cases, rows, false, situation));
             question.answers.extend(as_text(cases, situation));
-            question.lacks_recommendation = harm_of_text(cases, situation).is_some();
-            questions.push(question);
+            questions.push(question.recommended_if(harm_of_text(cases, situation).is_none()));
         }
         for (cases, options) in
             [(&self.with_number_notation, &NUMBER_OPTIONS), (&self.with_date_notation, &DATE_OPTIONS)]
         {
             if !cases.is_empty() {
-                let text = format!("it has {}. Is that another notation, or text?", describe_values(cases));
-                let mut question = Question::new(text, notation_answers(cases, options, situation));
-                offer_text(&mut question, cases, situation);
+                let mut question =
+                    text_question(cases, rows, false, "Is that another notation, or text?", situation)?;
                 // Only trying the notations shows whether exactly one of them fits.
-                question.lacks_recommendation = harm_of_text(cases, situation).is_some();
+                question.answers.splice(..0, notation_answers(cases, options, situation));
                 questions.push(question);
             }
         }
-        if let cases @ [_, ..] = self.with_text.as_slice() {
-            let text = format!("it has {}. Is that text, or is the file wrong?", describe_values(cases));
-            let mut question = Question::new(text, Vec::new());
-            if !offer_text(&mut question, cases, situation) {
-                return None;
-            }
-            question.lacks_recommendation = harm_of_text(cases, situation).is_some();
-            questions.push(question);
+        let mut cases = self.with_text.clone();
+        cases.sort_by_key(|(_, found)| extent(found, rows));
+        let share_questions = cases.len() > MAX_SEPARATE_COLUMNS;
+        for group in
+            cases.chunk_by(|one, other| share_questions && extent(one.1, rows) == extent(other.1, rows))
+        {
+            let is_shifted = group.iter().any(|case| shares_bad_row(case, &self.with_text));
+            questions.push(text_question(group, rows, is_shifted, "Is that a mistake, or text?", situation)?);
         }
         Some(())
     }
+}
+
+fn question_about(cases: &[Case<'_>], cause: String, question: &str, answers: Vec<Answer>) -> Question {
+    let affected = cases.iter().map(|(column, found)| AffectedColumn {
+        column: Some(column.name.clone()),
+        field: Some(column.name.clone()),
+        examples: found.examples.iter().map(|example| example.value.clone()).collect(),
+    });
+    Question::new(cause, question, answers).about(affected)
+}
+
+/// Whether another column has other text in one of the same rows. Markers for missing values would be equal.
+fn shares_bad_row((column, found): &Case<'_>, all: &[Case<'_>]) -> bool {
+    let others = all.iter().filter(|(other, _)| other.id != column.id);
+    let mut examples = others.flat_map(|(_, other)| &other.examples);
+    examples.any(|other| found.examples.iter().any(|own| own.line == other.line && own.value != other.value))
+}
+
+fn marker_question(cases: &[Case<'_>], situation: &Situation<'_>) -> Question {
+    let changes =
+        cases.iter().map(|(column, found)| set_null_if(column, &found.markers, situation)).collect();
+    let answers = vec![Answer::new("load it as NULL, in no other column", changes)];
+    let markers = cases.iter().map(|(column, found)| {
+        let markers: Vec<String> = found.markers.iter().map(|marker| format!("'{marker}'")).collect();
+        format!("{} in '{}' ({})", markers.join(" and "), column.name, column.ty)
+    });
+    let mut question =
+        question_about(cases, format!("it has {}", listed(markers)), "Is that a missing value?", answers);
+    // A column cannot get two types.
+    if cases.iter().all(|(_, found)| found.digits.is_none() && !found.has_times) {
+        offer_text(&mut question, cases, situation);
+    }
+    question
+}
+
+/// `None` if no answer loads the file. VARCHAR comes first only if much of each column is text.
+fn text_question(
+    cases: &[Case<'_>],
+    rows: u64,
+    is_shifted: bool,
+    text: &str,
+    situation: &Situation<'_>,
+) -> Option<Question> {
+    let extents: Vec<Extent> = cases.iter().map(|(_, found)| extent(found, rows)).collect();
+    let is_text = extents.iter().all(|extent| *extent == Extent::Most);
+    let answers = if is_text { Vec::new() } else { mild_answers(cases, rows, is_shifted, situation) };
+    let has_mild_answers = !answers.is_empty();
+    let is_mistake = has_mild_answers && extents.iter().all(|extent| *extent <= Extent::Markers);
+    // Only text is ever NULL, and a keyed table would miss the change of a rejected row.
+    let loses_rows = answers.first().is_some_and(Answer::rejects_rows);
+    let is_safe =
+        !loses_rows || situation.key_columns.is_empty() && cases.iter().all(|(_, found)| found.has_text);
+    let mut count = String::new();
+    if let [(_, found)] = cases
+        && found.text_rows > 1
+    {
+        count = format!(" ({} of {rows} rows)", found.text_rows);
+    }
+    let mut question =
+        question_about(cases, format!("it has {}{count}", describe_values(cases)), text, answers);
+    if !offer_text(&mut question, cases, situation) && !has_mild_answers {
+        return None;
+    }
+    Some(
+        question.recommended_if(is_mistake && is_safe || is_text && harm_of_text(cases, situation).is_none()),
+    )
 }
 
 fn widening_question(columns: &[(Case<'_>, SqlType)]) -> Question {
@@ -152,10 +223,8 @@ fn widening_question(columns: &[(Case<'_>, SqlType)]) -> Question {
     let rewrites = columns.iter().any(|((column, _), ty)| !widens_to(&column.ty, ty));
     let types = listed(columns.iter().map(|(_, ty)| ty.to_string()));
     let answer = Answer::new(format!("widen it to {types}{}", if rewrites { REWRITE } else { "" }), changes);
-    Question::new(
-        format!("it has {}, which that type cannot hold. Is the value right?", describe_values(&cases)),
-        vec![answer],
-    )
+    let cause = format!("it has {}, which that type cannot hold", describe_values(&cases));
+    question_about(&cases, cause, "Is the value right?", vec![answer])
 }
 
 /// A format applies to all columns, so a notation that reads valid values differently is offered only if every column that it
@@ -185,16 +254,24 @@ fn notation_answers(cases: &[Case<'_>], allowed: &[&str], situation: &Situation<
         });
         if is_unanimous || !reads_differently {
             let with_markers = cases.iter().filter(|(_, found)| !found.markers.is_empty());
-            changes.extend(with_markers.map(|case| set_null_if(case, situation)));
+            changes
+                .extend(with_markers.map(|(column, found)| set_null_if(column, &found.markers, situation)));
             answers.push(Answer::new(format!("read this and all later files with {options}"), changes));
         }
     }
     answers
 }
 
-/// No answer may make such a column NULL.
-fn needs_values(column: &Column, situation: &Situation<'_>) -> bool {
-    !column.nullable && situation.key_columns.contains(&column.name)
+/// `None` unless there are options, and all have allowed names.
+fn format_changes(options: &Settings, allowed: &[&str]) -> Option<Vec<Change>> {
+    let mut changes = Vec::new();
+    for Setting { name, value } in &options.0 {
+        if !allowed.contains(&name.as_ref()) {
+            return None;
+        }
+        changes.push(Change::SetFormat { option: name.to_string(), value: value.to_string() });
+    }
+    (!changes.is_empty()).then_some(changes)
 }
 
 /// Adds the answer that makes the columns VARCHAR, if they can become that. It follows the dismissal if it changes the meaning of
@@ -234,20 +311,26 @@ fn as_text(cases: &[Case<'_>], situation: &Situation<'_>) -> Option<Answer> {
         }
         changes.push(set_type(column, SqlType::String));
     }
-    let mut text = format!("keep it as written: make the column VARCHAR{REWRITE}");
+    let mut text = format!(
+        "keep it as written: make the column VARCHAR{REWRITE}, so that its loaded values sort as text"
+    );
     if let Some(harm) = harm_of_text(cases, situation) {
         text += &format!(". {harm}");
     }
     Some(Answer::new(text, changes))
 }
 
-fn set_type(column: &Column, ty: SqlType) -> Change {
+pub(super) fn set_type(column: &Column, ty: SqlType) -> Change {
     Change::SetType { column: column.name.clone(), ty }
 }
 
-fn set_null_if((column, found): &Case<'_>, situation: &Situation<'_>) -> Change {
+pub(super) fn set_null_if<'a>(
+    column: &Column,
+    new: impl IntoIterator<Item = &'a String>,
+    situation: &Situation<'_>,
+) -> Change {
     let mut markers = situation.field_options.null_markers.of_column(&column.name).to_vec();
-    for marker in &found.markers {
+    for marker in new {
         if !markers.contains(marker) {
             markers.push(marker.clone());
         }

@@ -16,7 +16,7 @@ use stevedore_bind::results::ColumnKind::Text;
 use stevedore_bind::results::{Columns, batch_of};
 use stevedore_bind::session::handle::{NO_SESSION, StatementHandle};
 use stevedore_cluster::security::audit::Entry;
-use stevedore_definitions::fixes::find_renames;
+use stevedore_definitions::fixes::add_renames;
 use stevedore_detect::plan::{
     Files, Layout, Listing, LoadRequest, Rows, Server, Settings, TableDescription, plan,
 };
@@ -76,7 +76,7 @@ impl<'a> PlanningServer<'a> {
         }
         let mut plan = plan(self, &request).await?;
         if let Some(profile) = &mut plan.profile {
-            profile.renames = find_renames(profile, plan.format.kind);
+            add_renames(profile, plan.format.kind);
         }
         let (create_table, copy) =
             (plan.create_table(Layout::OneLine), plan.copy(&request.files, Layout::OneLine));

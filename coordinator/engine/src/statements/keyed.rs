@@ -7,7 +7,7 @@ use stevedore_bind::external::external_name;
 use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
-use stevedore_jobs::keyed::{BuildRequest, define, guards, prepare_detach, refresh, verify};
+use stevedore_jobs::keyed::{BuildRequest, define, guards, prepare_detach, refresh, stop_refreshes, verify};
 use stevedore_parser::ast::{CreateKeyed, CreateMode, CreateTable, KeyedAction, KeyedOption, KeyedStatement};
 use stevedore_pipes::keyed_status::redacted_refresh_error;
 use stevedore_state::accounts::Object;
@@ -18,8 +18,10 @@ use stevedore_state::keyed::{
 use stevedore_state::{Command, CommandResult, catalog, jobs};
 use stevedore_tables::committer::options::{MERGE_ON_READ, WRITE_MODE};
 use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::drift::ACCEPTANCE_LEVEL;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::checks::Check;
 use stevedore_types::{Error, Result};
 
 use super::constraints::Relay;
@@ -67,6 +69,9 @@ impl KeyedStatements<'_> {
             }
             (KeyedAction::Set(given), Some(keyed)) => self.set(keyed, given).await,
             (KeyedAction::Detach, Some(keyed)) => self.detach(&keyed).await,
+            (KeyedAction::AddDeleteWhen(condition), Some(keyed)) => {
+                self.add_delete_when(&keyed, condition).await
+            }
         }
     }
 
@@ -228,6 +233,20 @@ impl KeyedStatements<'_> {
             context.directory.put_notes(handle.id, &handle.user, vec![Note::new(Code::SKIPPED_CHANGE, text)]);
         }
         Ok(detached)
+    }
+
+    /// A running refresh would commit rows under the earlier definition, so this waits for it.
+    async fn add_delete_when(&self, keyed: &KeyedTable, condition: &Check) -> Result<Execution> {
+        let Self { engine, handle } = *self;
+        engine.replica.require_level(ACCEPTANCE_LEVEL, "ALTER TABLE … ADD DELETE WHEN")?;
+        self.require_on_changes(keyed, Privilege::Select).await?;
+        let context = &engine.context();
+        let worker = Relay(engine, handle);
+        let Some(command) = define::add_delete_when(context, keyed, condition, &worker).await? else {
+            return Ok(Execution::nothing());
+        };
+        let _lock = stop_refreshes(context, keyed).await?;
+        engine.proposer.command(handle, Command::Keyed(command)).await
     }
 
     async fn set(&self, keyed: KeyedTable, given: &[KeyedOption]) -> Result<Execution> {

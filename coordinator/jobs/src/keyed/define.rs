@@ -7,7 +7,7 @@ use stevedore_iceberg::converted_fields::current_id;
 use stevedore_parser::ast::{CreateKeyed, CreateTable, KeyedOption, duration_text};
 use stevedore_parser::quote::identifier;
 use stevedore_state::catalog::Table;
-use stevedore_state::keyed::{self, DeleteWhen, KeyedDefinition, KeyedOptions, KeyedTable};
+use stevedore_state::keyed::{self, DeleteWhen, KeyedCommand, KeyedDefinition, KeyedOptions, KeyedTable};
 use stevedore_state::tasks;
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::seals::Seals;
@@ -37,14 +37,7 @@ pub async fn bind(
     check_change_table(&*context.replica.local(), changes, create)?;
     let metadata = context.committer.load(&changes.metadata_location).await?;
     let schema = constraints::effective_schema(&metadata)?;
-    let condition = |check: &Check| {
-        let fields = field_ids(&schema, "DELETE WHEN", check.columns.iter().map(|column| &column.name))?;
-        Ok::<_, Error>(DeleteWhen {
-            text: check.condition(&schema, identifier),
-            sql: check.sql.clone(),
-            fields,
-        })
-    };
+    let condition = |check: &Check| bind_condition(check, &schema);
     let partitions = create.table.partition_by.iter().map(|field| &field.column);
     let mut layout = field_ids(&schema, "PARTITION BY", partitions)?;
     layout.extend(field_ids(&schema, "CLUSTER BY", &create.table.cluster_key()?)?);
@@ -75,6 +68,41 @@ pub async fn bind(
         compile(condition, columns.clone(), worker).await?;
     }
     Ok((definition, CreateTable { columns, ..create.table.clone() }))
+}
+
+fn bind_condition(check: &Check, schema: &TableSchema) -> Result<DeleteWhen> {
+    let fields = field_ids(schema, "DELETE WHEN", check.columns.iter().map(|column| &column.name))?;
+    Ok(DeleteWhen { text: check.condition(schema, identifier), sql: check.sql.clone(), fields })
+}
+
+/// The command that gives a keyed table its first DELETE WHEN. `None` if it has that one already.
+pub async fn add_delete_when(
+    context: &Context,
+    keyed: &KeyedTable,
+    check: &Check,
+    worker: &dyn RunOnWorker,
+) -> Result<Option<KeyedCommand>> {
+    if keyed.definition.follows_all_rows() {
+        return Err(Error::invalid(
+            "a follower has every row of its change table, so it cannot have DELETE WHEN",
+        ));
+    }
+    let changes = keyed::record(&*context.replica.local(), keyed.definition.change_table)?;
+    let metadata = context.committer.load(&changes.metadata_location).await?;
+    let schema = constraints::effective_schema(&metadata)?;
+    let condition = bind_condition(check, &schema)?;
+    if let Some(known) = &keyed.definition.delete_when {
+        if known.sql == condition.sql {
+            return Ok(None);
+        }
+        return Err(Error::invalid(format!("the table already has DELETE WHEN {}", known.text))
+            .hint("to change that, replace the table with CREATE OR REPLACE TABLE … FROM CHANGES"));
+    }
+    let definition = KeyedDefinition { delete_when: Some(condition.clone()), ..keyed.definition.clone() };
+    Seals::load(&context.committer, &changes).await?.check_definition(&definition)?;
+    let columns = schema.columns.into_iter().map(|column| Column { id: 0, default: None, ..column });
+    compile(check, columns.collect(), worker).await?;
+    Ok(Some(KeyedCommand::AddDeleteWhen { table: keyed.table, condition, schema_id: changes.schema_id }))
 }
 
 fn check_clauses(context: &Context, create: &CreateKeyed) -> Result<()> {

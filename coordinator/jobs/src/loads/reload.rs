@@ -192,6 +192,13 @@ impl ReloadPlan {
             .map_err(|e| Error::internal(format!("the files of a reload cannot be read: {e}")))
     }
 
+    pub fn reloaded_files(&self) -> impl Iterator<Item = &FileEntry> {
+        self.files.iter().filter_map(|planned| match &planned.decision {
+            Decision::Reload { file, .. } => Some(file),
+            Decision::Keep(_) | Decision::KeepFormat(_) => None,
+        })
+    }
+
     /// The files that the job claims.
     pub(crate) fn into_reloaded_files(self) -> Vec<FileEntry> {
         let reloaded = self.files.into_iter().filter_map(|planned| match planned.decision {

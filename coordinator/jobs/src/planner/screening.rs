@@ -85,6 +85,7 @@ pub(crate) fn fingerprint_with(
     let mut settings = settings.clone();
     PlanOptions::update(&mut settings, |options| {
         options.load_rules.removes_padding = false;
+        options.load_rules.accepted.clear();
         options.purge_to = None;
     })?;
     settings.remove(CLIENT_FACTS);

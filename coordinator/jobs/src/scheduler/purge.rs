@@ -1,5 +1,7 @@
 //! PURGE and PURGE_TO: removes the files of a committed job from their location, by deleting or moving them.
 
+use std::collections::HashSet;
+
 use futures::StreamExt;
 use stevedore_state::command::Command;
 use stevedore_state::copied_directory::{CopiedDirectory, copied_directory};
@@ -29,6 +31,8 @@ pub(super) struct Purge<'a> {
     job: &'a Job,
     source: ResolvedSource,
     to: Option<PurgeTo>,
+    /// The files whose bad values or rows were accepted. The table lacks those, so they are kept.
+    accepted_paths: HashSet<String>,
     /// Set if the original of this data directory may load the same files.
     copy: Option<CopiedDirectory>,
     is_last_try: bool,
@@ -58,11 +62,13 @@ impl<'a> Purge<'a> {
         is_last_try: bool,
     ) -> Result<Self> {
         let view = context.replica.local();
+        let options = PlanOptions::from_settings(&plan.settings)?;
         Ok(Self {
             context,
             job,
             source: context.stores.resolve(&*view, &plan.source)?,
-            to: PlanOptions::from_settings(&plan.settings)?.purge_to,
+            to: options.purge_to,
+            accepted_paths: options.load_rules.accepted.into_keys().collect(),
             copy: copied_directory(&*view)?.filter(|copy| is_shared(&plan.source.place, copy)),
             is_last_try,
         })
@@ -73,9 +79,11 @@ impl<'a> Purge<'a> {
         let mut after = None;
         loop {
             let (page, next) = jobs::purgeable_files(&*replica.local(), self.job, after, CHUNK)?;
-            let (files, unread) = unread_files::split_off_unread(&*replica.local(), self.job, page)?;
+            let (mut files, unread) = unread_files::split_off_unread(&*replica.local(), self.job, page)?;
             let mut progress = Progress::default();
             progress.outcomes.extend(unread.iter().map(|file| (file.file, PurgeOutcome::Kept)));
+            let accepted = files.extract_if(.., |file| self.accepted_paths.contains(&file.path));
+            progress.outcomes.extend(accepted.map(|file| (file.file, PurgeOutcome::Kept)));
             let result = self.remove_all(files, &mut progress).await;
             self.record(progress, &unread).await?;
             result?;

@@ -80,10 +80,14 @@ pub(super) struct Listing<'a> {
 
 impl<'a> Listing<'a> {
     pub(super) async fn open(load: &'a Load) -> Result<Self> {
+        Self::of_files(load, batch_of(load).await?).await
+    }
+
+    /// Lists the location unless there is a `batch`.
+    pub(super) async fn of_files(load: &'a Load, batch: Option<Vec<FileEntry>>) -> Result<Self> {
         let Load { replica, table, source, options, .. } = load;
         let mut selector = Selector::new(load);
         selector.require(ties::check(load))?;
-        let batch = batch_of(load).await?;
         let mut deliveries = None;
         // A validation also reads the files of deliveries that would not load.
         if load.rules.skips_deliveries && load.purpose != Purpose::Validation {

@@ -41,6 +41,14 @@ impl<'a> Preview<'a> {
         Ok(Self { listing: Listing::open(load).await?, files: Vec::new() })
     }
 
+    /// The first reason for which the load would hold a file that arrives alone, without reading its rows.
+    pub async fn reason_to_hold(load: &'a Load, file: &FileEntry) -> Result<Option<Note>> {
+        let mut preview =
+            Self { listing: Listing::of_files(load, Some(vec![file.clone()])).await?, files: Vec::new() };
+        preview.next().await?;
+        Ok(preview.finish().await?.held.remove(&file.path))
+    }
+
     /// The next file, with the verdict of the ledger. Only [`Self::finish`] tells whether a selected file is held.
     pub async fn next(&mut self) -> Result<Option<(FileEntry, Screened)>> {
         let index = FileIndex(self.files.len() as u32);

@@ -50,10 +50,10 @@ impl Loader {
                 }
                 Ok(LoadFix::Held { table, mut fix }) => {
                     if serde_json::json!(fix).to_string().len() > CHUNK_BYTES {
-                        fix = Fix::dismissal(&file.reason);
+                        fix = Fix::dismissal(&file.reason, false);
                     }
-                    if self.replica.level()? < drift::RECOMMENDATION_LEVEL {
-                        fix.questions.iter_mut().for_each(|question| question.lacks_recommendation = false);
+                    if self.replica.level()? < drift::ACCEPTANCE_LEVEL {
+                        fix = fix.for_level_5();
                     }
                     let fix = Box::new(FileFix { version: entry.version, table, fix });
                     self.replica
@@ -85,7 +85,7 @@ impl Loader {
             return Ok(());
         }
         let mut fixes = fixes_of(&*self.replica.local(), &self.pipe)?;
-        fixes.retain(|shared| shared.fix.dismisses() && shared.fix.has_recommendation());
+        fixes.retain(|shared| shared.fix.can_be_superseded());
         let mut superseded = Vec::new();
         for name in fixes.into_iter().flat_map(|shared| shared.files) {
             if self.binder.is_superseded(&self.pipe, &name).await? {

@@ -278,6 +278,7 @@ impl Resolver<'_> {
             | S::Procedure(_)
             | S::Pipe(_)
             | S::AdoptFiles(_)
+            | S::AcceptFiles(_)
             | S::DismissFiles(_)
             | S::ModifyCopy(_)
             | S::ReloadFiles(_)

@@ -104,9 +104,11 @@ impl Command {
             Self::ChangeLedger { job: _, change: _ } | Self::RemoveLoads { job: _, round: _, step: _ } => {
                 NEW_IN_2
             }
-            Self::PipeStep { step: PipeStep::RecordFix { fix, .. }, .. } if !fix.fix.has_recommendation() => {
-                drift::RECOMMENDATION_LEVEL
+            Self::PipeStep { step: PipeStep::RecordFix { fix, .. }, .. } if fix.fix.is_new_in_level_6() => {
+                drift::ACCEPTANCE_LEVEL
             }
+            Self::PipeStep { step: PipeStep::Accept { .. }, .. } => drift::ACCEPTANCE_LEVEL,
+            Self::Keyed(crate::keyed::KeyedCommand::AddDeleteWhen { .. }) => drift::ACCEPTANCE_LEVEL,
             Self::PipeStep {
                 step: PipeStep::RecordFix { .. } | PipeStep::RecordStrictDigest { .. }, ..
             } => drift::LEVEL,

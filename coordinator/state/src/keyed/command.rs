@@ -9,7 +9,7 @@ use super::build::{self, BUILD_LEVEL, KeyedBuild};
 use super::guards::check_idle;
 use super::status::{fail, mark_pending, succeed};
 use super::{
-    KeyedDefinition, KeyedOptions, KeyedTable, base_folder, full_name, keyed_table, keys, record,
+    DeleteWhen, KeyedDefinition, KeyedOptions, KeyedTable, base_folder, full_name, keyed_table, keys, record,
     retention_conflict,
 };
 use crate::accounts::{self, Object};
@@ -75,6 +75,13 @@ pub enum KeyedCommand {
         table: TableId,
         error: Error,
     },
+    /// Refused if the table has a condition. The next refresh is a rebuild. Feature level 6.
+    AddDeleteWhen {
+        table: TableId,
+        condition: DeleteWhen,
+        /// That of the change table, against which the condition was checked.
+        schema_id: i32,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,7 +115,10 @@ impl KeyedCommand {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Create { .. } | Self::Build { .. } => "create_keyed_table",
-            Self::SetOptions { .. } | Self::SetBaseFolder { .. } | Self::Detach { .. } => "alter_keyed_table",
+            Self::SetOptions { .. }
+            | Self::SetBaseFolder { .. }
+            | Self::Detach { .. }
+            | Self::AddDeleteWhen { .. } => "alter_keyed_table",
             Self::Reset { .. } | Self::Followed { .. } | Self::Unchanged { .. } | Self::Failed { .. } => {
                 "refresh_keyed_table"
             }
@@ -143,6 +153,20 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &KeyedCommand) -> Outcome<
             retention_conflict(writes.view(), change_table)?
                 .filter(|_| to.change_retention_ms.is_some())
                 .map_or(Ok(()), refuse)?;
+        }
+        KeyedCommand::AddDeleteWhen { table, condition, schema_id } => {
+            check_idle(writes, *table)?;
+            let mut keyed = require(writes, *table)?;
+            let change_table = keyed.definition.change_table;
+            if keyed.definition.delete_when.is_some()
+                || record(writes.view(), change_table)?.schema_id != *schema_id
+            {
+                return refuse(changed_concurrently(writes, *table)?);
+            }
+            keyed.definition.delete_when = Some(condition.clone());
+            put(writes, &keyed)?;
+            put_stream(writes, &keyed, None)?;
+            retention_conflict(writes.view(), change_table)?.map_or(Ok(()), refuse)?;
         }
         KeyedCommand::Detach { table } => {
             check_idle(writes, *table)?;

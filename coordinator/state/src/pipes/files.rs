@@ -334,13 +334,14 @@ impl Changes<'_, '_> {
                 }
                 _ => false,
             };
-            let name = self.pipe.scope.name_of(path);
+            let mut new = new.clone();
+            self.take_reason_from_fix(&mut new)?;
             if has_failed || new.attempts > known.attempts {
-                self.progress.last_error =
-                    Some((self.writes.now_ms, format!("file '{name}': {}", new.reason)));
+                self.progress.last_error = Some((self.writes.now_ms, self.error_of(&new)));
             }
+            let name = self.pipe.scope.name_of(path);
             failed.extend(has_failed.then(|| (name.to_owned(), new.reason.clone())));
-            self.insert(new.clone())?;
+            self.insert(new)?;
         }
         if failed.is_empty() {
             return Ok(());

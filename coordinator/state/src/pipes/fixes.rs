@@ -9,9 +9,11 @@ use stevedore_types::drift::Fix;
 use stevedore_types::file_identity::FileVersion;
 
 use super::progress::Changes;
-use super::{PipeFile, PipeId, keys};
+use super::{FileState, PipeFile, PipeId, keys};
 use crate::keys::read;
 use crate::view::ReadView;
+
+const MAX_REASON_CHARS: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileFix {
@@ -30,10 +32,33 @@ impl Changes<'_, '_> {
     /// Does nothing if the file has been retried or forgotten meanwhile.
     pub(super) fn record_fix(&mut self, path: &str, fix: &FileFix) -> Result<()> {
         let file = super::file(self.writes.view(), self.pipe.id, path)?;
-        if file.is_some_and(|file| file.version().is_some()) {
-            self.writes.put(keys::fix(self.pipe.id, path), fix)?;
+        let Some(mut file) = file.filter(|file| file.version().is_some()) else { return Ok(()) };
+        self.writes.put(keys::fix(self.pipe.id, path), fix)?;
+        let earlier_error = self.error_of(&file);
+        if self.take_reason_from_fix(&mut file)? {
+            let error = self.error_of(&file);
+            if let Some((_, last)) =
+                self.progress.last_error.as_mut().filter(|(_, last)| *last == earlier_error)
+            {
+                *last = error;
+            }
+            // Its revision stays, so that a running batch still records its result.
+            self.writes.put(keys::file(self.pipe.id, path), &file)?;
         }
         Ok(())
+    }
+
+    /// The error of a load has advice about the file's first fault. Only the fix should advise, so its cause replaces that error.
+    pub(super) fn take_reason_from_fix(&self, file: &mut PipeFile) -> Result<bool> {
+        let is_held = file.state == FileState::Failed || file.state == FileState::Retrying;
+        let stored = if is_held { file_fix(self.writes.view(), self.pipe.id, file)? } else { None };
+        let Some(reason) = stored.and_then(|stored| stored.fix.reason()) else { return Ok(false) };
+        file.reason = reason.chars().take(MAX_REASON_CHARS).collect();
+        Ok(true)
+    }
+
+    pub(super) fn error_of(&self, file: &PipeFile) -> String {
+        format!("file '{}': {}", self.pipe.scope.name_of(&file.path), file.reason)
     }
 
     pub(super) fn forget_fix(&mut self, path: &str) -> Result<()> {

@@ -47,6 +47,10 @@ pub(super) fn batch(pipe: PipeId, job: JobId) -> Key {
     batches(pipe).job(job)
 }
 
+pub(super) fn accepted_files(pipe: PipeId) -> Key {
+    details(pipe).u8(b'c')
+}
+
 pub(super) fn days(pipe: PipeId) -> Key {
     details(pipe).u8(b'd')
 }

@@ -3,6 +3,7 @@
 //! A pipe's file records are a to-do list. They never decide whether a file is loaded: each batch is an ordinary COPY job,
 //! which claims its files in the table's ledger. A record that is lost or repeated therefore only costs time.
 
+mod accepted_files;
 mod alerts;
 mod baseline;
 mod batch;
@@ -29,6 +30,8 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::accepted_files::{acceptance, all_accepted, has_accepted_files};
 pub use self::alerts::{Alert, AlertKind, alerts};
 #[doc(hidden)]
 pub use self::baseline::baseline_pages;
@@ -50,7 +53,6 @@ pub use self::files::{
 };
 #[doc(hidden)]
 pub use self::fixes::{FileFix, file_fix};
-#[doc(hidden)]
 pub use self::format_answers::{FORMAT_ANSWER_LEVEL, FormatAnswer, OptionChange, format_answers};
 #[doc(hidden)]
 pub use self::keys::pipes as definitions_prefix;

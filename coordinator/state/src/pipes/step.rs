@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::diagnostic::Note;
+use stevedore_types::drift::Acceptance;
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
@@ -52,6 +53,8 @@ pub enum PipeStep {
     RecordFormatAnswer(Vec<OptionChange>),
     /// Replaces [`PipeChange::RecordListing`](super::PipeChange::RecordListing). Feature level 6.
     RecordListing { listing: Listing, pace: Box<ListingPace> },
+    /// ALTER PIPE … ACCEPT FILES. Feature level 6.
+    Accept { files: Vec<FileEntry>, acceptance: Acceptance },
 }
 
 #[doc(hidden)]
@@ -113,6 +116,9 @@ pub(crate) fn run_step(
         PipeStep::Dismiss(dismissals) => changes.dismiss(dismissals)?,
         PipeStep::RetryDismissed(paths) => paths.iter().try_for_each(|path| changes.retry_file(path))?,
         PipeStep::RecordFix { path, fix } => changes.record_fix(path, fix)?,
+        PipeStep::Accept { files, acceptance } => {
+            files.iter().try_for_each(|file| changes.accept(file, acceptance))?
+        }
         PipeStep::RecordFormatAnswer(options) => changes.record_format_answer(options)?,
         PipeStep::RecordListing { listing, pace } => {
             changes.record_listing(listing)?;

@@ -67,10 +67,11 @@ impl Model {
             self.script.apply_again(&self.site).await.unwrap();
         }
         if matches!(step, Step::WordInKey(_) | Step::WordInSequence(_)) {
+            // The first answer has rejected the row, which the producer then delivers again.
+            self.versions.insert(DAYS[1], version);
             self.check().await;
-            self.site.put(&name, file(Step::Nothing, version));
-            let is_loaded = async || self.site.pipe_files().await.is_empty();
-            self.site.advance_until("the correction loads", is_loaded).await;
+            self.site.put(&format!("{version:02}-again.csv"), file(Step::Nothing, version));
+            self.site.settle().await;
         }
         self.versions.extend(DAYS.map(|day| (day, version)));
         self.check().await;

@@ -6,7 +6,7 @@ use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_integration_tests::site::{Site, create_pipe};
 use stevedore_integration_tests::{files, wait};
 use stevedore_types::diagnostic::Code;
-use stevedore_types::drift::{Answer, LoadFix, PipeFix, copy_clauses};
+use stevedore_types::drift::{Answer, Change, Fix, LoadFix, PipeFix, copy_clauses};
 use stevedore_types::edition::Edition;
 
 use super::producer::{Drift, Format, Producer, TrueRow};
@@ -89,6 +89,23 @@ pub struct Feed {
     truth: Vec<TrueRow>,
     deliveries: u32,
     last: Loaded,
+}
+
+/// The first answers, unless nothing is recommended. That may happen only if the values cannot show whether a field was renamed.
+fn choose_answers(fix: &Fix, drift: Drift) -> Result<Vec<usize>, String> {
+    let adds_alias =
+        |answer: &Answer| answer.changes.iter().any(|change| matches!(change, Change::SetAliases { .. }));
+    let mut answers = Vec::new();
+    for question in &fix.questions {
+        let answer = match drift {
+            _ if !question.lacks_recommendation => Some(0),
+            Drift::Rename(_) => question.answers.iter().position(adds_alias),
+            Drift::Replace => question.answers.iter().position(|answer| !adds_alias(answer)),
+            _ => None,
+        };
+        answers.push(answer.ok_or_else(|| format!("no recommendation: {}", question.text))?);
+    }
+    Ok(answers)
 }
 
 impl Feed {
@@ -184,6 +201,7 @@ impl Feed {
             }
             MoreDigits => self.setup.evolves && self.setup.rewrites,
             DropField => self.setup.format == Format::Ndjson && self.setup.select != Select::Listed,
+            Replace => !has_all_columns,
             _ => {
                 matches!(
                     drift,
@@ -209,19 +227,23 @@ impl Feed {
             self.remove(name).await;
             return Ok(());
         }
-        let changes = shared.fix.changes_for(&[]).unwrap();
+        let answers = &choose_answers(&shared.fix, drift)?;
+        let changes = shared.fix.changes_for(answers).unwrap();
         let Some(clauses) = copy_clauses(&changes) else {
-            self.run_all(shared.statements(&[])).await?;
+            self.run_all(shared.statements(answers)).await?;
             return self.load(name).await;
         };
-        // The producer returns to its usual format with the next file.
+        // The producer returns to its usual format with the next file, which loads under the patterns of a title and a total.
         let option = clauses.strip_prefix("FILE_FORMAT = (").and_then(|rest| rest.strip_suffix(')')).unwrap();
         match self.setup.route {
             Route::Upload => self.upload(name, Some(option)).await,
             Route::Pipe => {
-                self.run_all(shared.statements(&[])).await?;
+                self.run_all(shared.statements(answers)).await?;
                 self.load(name).await?;
                 self.script.apply_again(&self.site).await?;
+                if drift == Drift::TitleAndTotal {
+                    return Ok(());
+                }
                 self.run_all(Ok(vec![create_pipe("", &self.setup.copy(""))])).await
             }
             Route::Copy | Route::Task => {
@@ -234,11 +256,12 @@ impl Feed {
         let client = self.site.client();
         if self.setup.route == Route::Pipe {
             let listed =
-                async || client.fix_request::<Vec<PipeFix>>(&FixRequest::List).await.unwrap().unwrap();
+                async || client.fix_request::<Vec<PipeFix>>(&FixRequest::ListAll).await.unwrap().unwrap();
             self.site.advance_until("the file has a fix", async || !listed().await.is_empty()).await;
             return Ok(listed().await.remove(0));
         }
-        let request = FixRequest::FixCopy { sql: self.setup.copy(""), file: name.to_owned() };
+        let request =
+            FixRequest::FixCopy { sql: self.setup.copy(""), file: name.to_owned(), reads_all_answers: true };
         match client.fix_request(&request).await {
             Ok(Some(LoadFix::Held { table, fix })) => Ok(PipeFix {
                 pipe: String::new(),

@@ -1,7 +1,8 @@
 //! A model test of strict tables, whose producer drifts.
 //!
 //! Every loaded value must be what its file said, in the column that the file meant. Any other file must be held, with a fix whose
-//! likeliest answers then load it. A harmless variation must load without a warning. Afterwards, `apply` must neither fail
+//! first answers then load it, if they are recommended. Otherwise the user knows the answer, which must be among the others.
+//! A harmless variation must load without a warning. Afterwards, `apply` must neither fail
 //! nor undo what an answer or schema evolution has changed.
 
 mod changes;
@@ -64,7 +65,10 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
     ];
     drifts.extend(["id", "net", "net"].map(Rename));
     if setup.format == Format::Csv {
-        drifts.extend([DecimalComma, Semicolons, PaddedDelimiter, Marker]);
+        drifts.extend([DecimalComma, Semicolons, PaddedDelimiter, Marker, StrayWord, TitleAndTotal]);
+    }
+    if select != Select::Listed {
+        drifts.push(Replace);
     }
     if matches!(setup.format, Format::Csv | Format::Xlsx) && select != Select::Listed {
         drifts.push(RepeatName);

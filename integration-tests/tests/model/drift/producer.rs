@@ -27,6 +27,12 @@ pub enum Drift {
     /// The file is compressed under its usual name.
     Gzip,
     Rename(&'static str),
+    /// An unrelated field takes the place of `note`, and has values of the same type.
+    Replace,
+    /// One number is a word that means nothing.
+    StrayWord,
+    /// For one file, a title precedes the header, and a total follows the rows.
+    TitleAndTotal,
     AddField,
     /// The first value of the new field is `NA`, which means NULL.
     AddMarkedField,
@@ -85,6 +91,12 @@ impl Producer {
             Drift::AddField | Drift::AddMarkedField => {
                 self.fields.push(Field { column: "extra", name: "extra".to_owned() })
             }
+            Drift::Replace => {
+                let field = self.fields.iter_mut().find(|field| field.column == "note");
+                field
+                    .into_iter()
+                    .for_each(|field| *field = Field { column: "currency", name: "currency".to_owned() });
+            }
             Drift::DropField => self.fields.retain(|field| field.column != "note"),
             Drift::RepeatName => {
                 self.fields.insert(1, Field { column: "other", name: self.fields[1].name.clone() })
@@ -96,6 +108,9 @@ impl Producer {
         if drift == Drift::AddMarkedField {
             rows[0].insert("extra", "NA".to_owned());
         }
+        if drift == Drift::StrayWord {
+            rows[1].insert("net", "t.b.c.".to_owned());
+        }
         let content = match self.format {
             Format::Csv => text(self.csv_lines(&rows, drift), drift),
             Format::Ndjson => text(rows.iter().map(|row| self.json_line(row)).collect(), drift),
@@ -105,6 +120,9 @@ impl Producer {
         self.fields.retain(|field| field.column != "other");
         if drift == Drift::AddMarkedField {
             rows[0].remove("extra");
+        }
+        if drift == Drift::StrayWord {
+            rows[1].remove("net");
         }
         if drift == Drift::Marker {
             rows.iter_mut().for_each(|row| drop(row.remove("net")));
@@ -125,13 +143,14 @@ impl Producer {
             "net" => format!("{}.25", id * 100),
             "tax" => format!("{id}.5"),
             "note" => format!("order {id}"),
+            "currency" => "EUR".to_owned(),
             _ => id.to_string(),
         };
         self.fields.iter().map(|field| (field.column, value(field.column))).collect()
     }
 
     fn is_text(&self, field: &Field) -> bool {
-        self.quotes_numbers || field.column == "note"
+        self.quotes_numbers || ["note", "currency"].contains(&field.column)
     }
 
     fn csv_lines(&self, rows: &[TrueRow], drift: Drift) -> Vec<String> {
@@ -152,6 +171,10 @@ impl Producer {
         lines.extend(rows.iter().map(|row| line(&|field| value(row, field))));
         if drift == Drift::WindowsText {
             lines.push(line(&|_| String::new()));
+        }
+        if drift == Drift::TitleAndTotal {
+            lines.splice(..0, ["Orders of the day".to_owned(), String::new()]);
+            lines.push(line(&|field| if field.column == "id" { "Total" } else { "" }.to_owned()));
         }
         lines
     }

@@ -1,7 +1,8 @@
 //! Sorts the bad rows of a file into its profile, by the kind of change that would load them.
 
 use stevedore_types::diagnostic::setting::Settings;
-use stevedore_types::drift::{Misfits, Profile, Stop};
+use stevedore_types::drift::{Acceptance, BadRecords, Example, Misfits, Profile, Stop};
+use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::{TypePolicy, is_marker};
 
@@ -11,32 +12,81 @@ use crate::parse::notation::Notation;
 use crate::parse::null_markers::is_zero_date;
 use crate::spec::DecodeSpec;
 
-/// Adds the fault of the row that starts on `line`.
-pub fn add_fault(profile: &mut Profile, fault: &Fault, line: u64, spec: &DecodeSpec) {
-    let column = fault.column_name().and_then(|name| spec.contract.column(name));
-    match (fault.kind, column, fault.value.as_deref()) {
-        // No type makes a repeated header or a footer a row.
-        (FaultKind::InvalidValue, Some(column), Some(value)) if value.eq_ignore_ascii_case(&column.name) => {
-            add_stop(profile, fault, Some("SKIP_REPEATED_HEADERS = TRUE"));
+/// Adds the fault of the row that starts on `line`. Returns whether it is a bad record, and not a column's value.
+pub fn add_fault(profile: &mut Profile, fault: &Fault, line: u64, spec: &DecodeSpec) -> bool {
+    let Some(column) = rejecting_column(fault, spec) else {
+        let options = if is_repeated_header(fault) {
+            Some("SKIP_REPEATED_HEADERS = TRUE")
+        } else {
+            fault.option.as_deref()
+        };
+        add_stop(profile, fault, options);
+        // The names of the file explain an unknown field.
+        let is_bad_record = fault.kind != FaultKind::UnknownField;
+        if is_bad_record {
+            add_bad_record(profile, fault, line);
         }
-        (FaultKind::InvalidValue, Some(column), Some(value)) if !fault.has_line_advice => {
-            let misfits = profile.misfits_of(&column.name);
+        return is_bad_record;
+    };
+    let misfits = profile.misfits_of(&column.name);
+    misfits.rows += 1;
+    match fault.value.as_deref().filter(|_| fault.kind == FaultKind::InvalidValue) {
+        Some(value) => {
             add_value(misfits, value, &column.ty, fault.option.as_deref(), spec);
             misfits.add_example(line, value);
         }
-        (FaultKind::NullValue | FaultKind::MissingField, Some(column), _) => {
-            let misfits = profile.misfits_of(&column.name);
+        None => {
             misfits.has_nulls = true;
             misfits.add_example(line, "");
         }
-        _ => add_stop(profile, fault, fault.option.as_deref()),
     }
+    false
+}
+
+/// Whether an answer rejects the row with this fault.
+pub fn is_accepted(fault: &Fault, acceptance: &Acceptance, spec: &DecodeSpec) -> bool {
+    let is_named = |name: &str| {
+        acceptance.rejecting_columns.iter().any(|column| column.to_lowercase() == name.to_lowercase())
+    };
+    let is_of_record = rejecting_column(fault, spec).is_none() && fault.kind != FaultKind::UnknownField;
+    !fault.swallows_rows
+        && (fault.column_name().is_some_and(is_named) || acceptance.rejects_records && is_of_record)
+}
+
+/// The column that cannot take the row's value, or needs one. No type makes a repeated header or a footer a row.
+fn rejecting_column<'a>(fault: &Fault, spec: &'a DecodeSpec) -> Option<&'a Column> {
+    let is_of_column = match fault.kind {
+        FaultKind::InvalidValue => {
+            fault.value.is_some() && !fault.has_line_advice && !is_repeated_header(fault)
+        }
+        FaultKind::NullValue | FaultKind::MissingField => true,
+        _ => false,
+    };
+    if is_of_column { spec.contract.column(fault.column_name()?) } else { None }
+}
+
+fn is_repeated_header(fault: &Fault) -> bool {
+    let names = fault.value.as_deref().zip(fault.column_name());
+    fault.kind == FaultKind::InvalidValue
+        && names.is_some_and(|(value, name)| value.eq_ignore_ascii_case(name))
 }
 
 fn add_stop(profile: &mut Profile, fault: &Fault, options: Option<&str>) {
     profile
         .stop
         .get_or_insert_with(|| Stop { code: fault.diagnostic().code, options: options.map(str::to_owned) });
+}
+
+fn add_bad_record(profile: &mut Profile, fault: &Fault, line: u64) {
+    let records = profile.bad_records.get_or_insert_with(|| BadRecords {
+        count: 0,
+        code: fault.diagnostic().code,
+        first: Example { line, value: fault.without_advice().to_string() },
+        ends_file: false,
+        swallows_rows: false,
+    });
+    records.count += 1;
+    records.swallows_rows |= fault.swallows_rows;
 }
 
 fn add_value(misfits: &mut Misfits, shown: &str, ty: &SqlType, options: Option<&str>, spec: &DecodeSpec) {
@@ -54,7 +104,7 @@ fn add_value(misfits: &mut Misfits, shown: &str, ty: &SqlType, options: Option<&
     } else if *ty == SqlType::Date && is_timestamp(text.as_bytes(), notation, spec) {
         misfits.has_times = true;
     } else {
-        misfits.has_text = true;
+        misfits.add_text(value);
         options.and_then(Settings::parse).iter().for_each(|options| misfits.add_notation(options));
     }
 }

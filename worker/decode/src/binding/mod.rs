@@ -20,7 +20,7 @@ use stevedore_types::{Error, Result, remedy};
 pub use self::contract::Contract;
 pub(crate) use self::contract::Need;
 pub(crate) use self::edges::{EDGE_RECORDS, Edges};
-pub use self::misfits::add_fault;
+pub use self::misfits::{add_fault, is_accepted};
 pub use self::mismatch::unmatched_keys_note;
 pub(crate) use self::mismatch::{Unbound, missing_columns_note, newly_repeated_name};
 pub(crate) use self::paths::{PathSearch, Sighting, sightings_in_schema};

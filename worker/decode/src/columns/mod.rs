@@ -78,6 +78,8 @@ pub(crate) struct ColumnInfo {
     pub(crate) ty: SqlType,
     pub(crate) nullable: bool,
     pub(crate) has_default: bool,
+    /// Whether a number, time or boolean that is only white space is NULL.
+    pub(crate) takes_blanks: bool,
     /// The encoding of the files.
     pub(crate) encoding: &'static str,
     pub(crate) notation: Notation,
@@ -213,6 +215,9 @@ impl Marks<'_> {
     #[cold]
     fn unparsed(&mut self, row: usize, value: &[u8], reason: &str) {
         let column = self.column;
+        if column.takes_blanks && value.trim_ascii().is_empty() {
+            return self.null(row);
+        }
         self.rejects.reject_with(self.base + row, |unparsed| unparsed.describe(column, value, reason));
     }
 

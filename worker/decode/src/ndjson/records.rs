@@ -13,6 +13,8 @@ use stevedore_types::case_variants::unnumbered;
 
 use super::row_paths::RowPaths;
 use super::shape::Shape;
+use stevedore_types::file_format::FormatKind;
+
 use crate::blocks::TextBlock;
 use crate::json::floats::is_float_word;
 use crate::json::paths::Location;
@@ -21,6 +23,7 @@ use crate::json::unescape::{LONE_SURROGATE_IN_FILE, unescape};
 use crate::names::UNNAMED_FIELD;
 use crate::parse::Reason;
 use crate::spec::DecodeSpec;
+use crate::xml::coerce::is_blank;
 
 /// The names of the requested fields.
 #[derive(Debug)]
@@ -193,6 +196,8 @@ pub(crate) struct Records<'a> {
     pub(crate) tell_unknown: bool,
     /// Whether that list omits the fields whose value is `null`.
     ignores_nulls: bool,
+    /// The records were XML, where an empty element has no value either.
+    is_xml: bool,
     /// The unmatched fields, each with its record.
     unknown: Vec<(usize, String)>,
     /// The first unmatched field whose name is not cached.
@@ -229,6 +234,7 @@ impl<'a> Records<'a> {
             any_required: required.iter().any(|required| *required),
             tell_unknown: false,
             ignores_nulls: spec.ignores_empty_fields(),
+            is_xml: spec.format.kind == FormatKind::Xml,
             unknown: Vec::new(),
             unremembered: None,
             inexact: Vec::new(),
@@ -500,7 +506,10 @@ impl<'a> Records<'a> {
                                 missing -= usize::from(span.1 == MISSING);
                                 *span = (start as u32, end);
                             }
-                            FieldTarget::Unknown if self.ignores_nulls && bytes[start] == b'n' => {}
+                            FieldTarget::Unknown
+                                if self.ignores_nulls
+                                    && (bytes[start] == b'n'
+                                        || self.is_xml && is_blank(&bytes[start..at])) => {}
                             FieldTarget::Unknown if self.tell_unknown => self.note_unknown(index),
                             FieldTarget::Unknown => {}
                             FieldTarget::AnyCase(slots) => {

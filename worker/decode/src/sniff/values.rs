@@ -334,7 +334,11 @@ fn text_column_notes(format: &FileFormat, table: &[Record<'_>], columns: &[Colum
 fn odd_one(table: &[Record<'_>], place: usize, notation: Notation) -> Option<String> {
     let (mut read, mut others, mut first) = (0, 0, None);
     for text in values_of(table, place) {
-        if notation::type_of(text.as_bytes(), notation).is_some() {
+        // Codes such as `007` are meant to be text, but hardly `09.91`.
+        let is_padded_amount = matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..])
+            && text.contains('.')
+            && notation.is_number(text.as_bytes());
+        if notation::type_of(text.as_bytes(), notation).is_some() && !is_padded_amount {
             read += 1;
         } else {
             others += 1;

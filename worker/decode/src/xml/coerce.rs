@@ -31,7 +31,7 @@ pub(crate) fn scalar(value: &[u8], ty: &SqlType) -> Option<Range<usize>> {
     (*ty == SqlType::String || !is_blank(&value[text.clone()])).then_some(text)
 }
 
-fn is_blank(value: &[u8]) -> bool {
+pub(crate) fn is_blank(value: &[u8]) -> bool {
     let Some(mut text) = value.strip_prefix(b"\"") else { return false };
     while let [b' ', rest @ ..] | [b'\\', b'n' | b't', rest @ ..] = text {
         text = rest;

@@ -67,6 +67,14 @@ struct Merged {
     column: FileColumn,
     files: usize,
     names: Vec<String>,
+    span: FieldSpan,
+}
+
+/// The first and the last file that have a field, by their indexes. An archive is one file.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct FieldSpan {
+    pub(super) first_file: usize,
+    pub(super) last_file: usize,
 }
 
 /// The columns of the files so far.
@@ -81,7 +89,9 @@ pub(super) struct Merge {
     index_by_name: HashMap<String, usize>,
     /// The index of the first column with each lowercased name.
     folded: HashMap<String, usize>,
+    /// Each member of an archive counts.
     files: usize,
+    ended_files: usize,
     /// The indexes of a file's columns, if they differ from those of the file before.
     layouts: Vec<Vec<usize>>,
 }
@@ -95,6 +105,7 @@ impl Merge {
             index_by_name: HashMap::new(),
             folded: HashMap::new(),
             files: 0,
+            ended_files: 0,
             layouts: Vec::new(),
         }
     }
@@ -138,16 +149,29 @@ impl Merge {
                     merged_column.column.ty.add(column.ty);
                     merged_column.column.nullable |= column.nullable;
                     merged_column.files += 1;
+                    merged_column.span.last_file = self.ended_files;
                     if merged_column.names.len() < MAX_NAMES {
                         merged_column.names.push(file.to_owned());
                     }
                 }
-                None => self.columns.push(Merged { column, files: 1, names: vec![file.to_owned()] }),
+                None => {
+                    let span = FieldSpan { first_file: self.ended_files, last_file: self.ended_files };
+                    self.columns.push(Merged { column, files: 1, names: vec![file.to_owned()], span });
+                }
             }
         }
         if self.layouts.len() <= MAX_LAYOUTS && self.layouts.last() != Some(&layout) {
             self.layouts.push(layout);
         }
+    }
+
+    /// Follows the last member of a file.
+    pub(super) fn end_file(&mut self) {
+        self.ended_files += 1;
+    }
+
+    pub(super) fn spans(&self) -> Vec<FieldSpan> {
+        self.columns.iter().map(|merged| merged.span).collect()
     }
 
     pub(super) fn profile(self) -> SampleProfile {
@@ -158,7 +182,7 @@ impl Merge {
             fields: self.columns.iter().map(|merged| merged.column.profile()).collect(),
             partial: partial.map(|merged| merged.column.name.clone()).collect(),
             layouts: layouts.iter().map(|layout| layout.iter().map(name).collect()).collect(),
-            renames: Vec::new(),
+            ..SampleProfile::default()
         }
     }
 

@@ -24,6 +24,7 @@ mod postgres_arrays;
 mod prefetch;
 mod sampling;
 mod text;
+mod value_samples;
 mod wider_types;
 
 use std::sync::Arc;
@@ -56,6 +57,8 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, ErrorKind, Result};
 use text::Matching;
+#[doc(hidden)]
+pub use value_samples::sample_values;
 use wider_types::WiderTypes;
 
 pub use crate::compat::in_infer::*;
@@ -127,8 +130,10 @@ pub async fn profile_files(
     max_records: usize,
     resources: &WorkerResources,
 ) -> Result<drift::SampleProfile> {
-    let mut profile =
-        merge_files(files, store, format, case_sensitive, max_records, resources).await?.profile();
+    let merge = merge_files(files, store, format, case_sensitive, max_records, resources).await?;
+    let spans = merge.spans();
+    let mut profile = merge.profile();
+    value_samples::add_changing_values(&mut profile, &spans, files, store, format, resources).await?;
     if format.kind.is_json() && !case_sensitive {
         number_case_variants(profile.fields.iter_mut().map(|field| &mut field.name), &[]);
     }
@@ -156,6 +161,7 @@ async fn merge_files(
         for sample in samples {
             merge.add(&sample.name(&name), sample.columns);
         }
+        merge.end_file();
     }
     Ok(merge)
 }

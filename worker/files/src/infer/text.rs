@@ -62,6 +62,10 @@ impl FieldTypes {
         }
         if !self.ty.is_string() {
             let ty = match text.starts_with('{') {
+                // Edition 2 loads it as NULL into any other type.
+                false if text.trim_ascii().is_empty() => {
+                    Some(ColumnType::with_relaxed(SqlType::String, None))
+                }
                 true => {
                     Arrays::of(text, |element| type_of(element, nan, notation.nested())).map(ColumnType::from)
                 }

@@ -93,6 +93,7 @@ impl Input {
             let mut found = self.findings_of(index, state.has_no_records());
             found.notes.retain(|note| !report.is_incomplete || note.diagnostic.code != Code::INCOMPLETE_FILE);
             report.has_unread_parts = found.has_unread_parts;
+            found.notes.extend(self.acceptance_note(index));
             found.notes.iter().for_each(|note| add_note(report, note));
             if state.has_no_records() && self.should_have_records(index) {
                 empty.add(state.name());

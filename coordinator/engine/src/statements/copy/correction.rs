@@ -16,6 +16,7 @@ use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 
+use super::acceptance;
 use super::bind::BoundCopy;
 use super::for_pipe::{owners_handle, pipe_copy};
 use crate::core::Engine;
@@ -55,6 +56,7 @@ async fn create_job(
     let mut copy = engine.bind_copy_plan(&owner, &statement).await?;
     check_table(engine, handle, &copy).await?;
     let files = held_files(engine, pipe, &copy, &replace.corrections).await?;
+    acceptance::add_to_plan(&mut copy.plan, &*engine.replica.local(), pipe, &files)?;
     PlanOptions::update(&mut copy.plan.settings, |options| {
         options.load_rules.correction = Some(Correction { files, replaced: replace.loaded.clone() });
         options.load_rules.skips_deliveries = false;

@@ -11,6 +11,7 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_bind::session::settings::WAREHOUSE;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
+use stevedore_definitions::fixes::Loader;
 use stevedore_jobs::planner::plan::EvolutionPlan;
 use stevedore_jobs::planner::screening::{fingerprint, selection_digest};
 use stevedore_parser::ast::{CopyInto, FileMonitoring, LocationRef, Statement};
@@ -21,7 +22,7 @@ use stevedore_state::accounts::sponsors::require_for_stage;
 use stevedore_state::accounts::{self, Identity, Object, Rights};
 use stevedore_state::catalog::{self, Stage, Table};
 use stevedore_state::jobs::{JobSpec, LoadOptions};
-use stevedore_state::pipes::{self, Pipe, PipeDefinition, Scope, StallCause};
+use stevedore_state::pipes::{self, BatchFile, Pipe, PipeDefinition, Scope, StallCause};
 use stevedore_tables::committer::options::evolution_rewrite_limit;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::clock::UnixMillis;
@@ -36,7 +37,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::policy::Policy;
-use super::timezone;
+use super::{acceptance, timezone};
 use crate::core::Engine;
 
 /// How long CREATE PIPE waits for the listing of the files that START_WITH = NEW excludes.
@@ -72,7 +73,13 @@ impl<E: Deref<Target = Engine> + Send + Sync> Binder for PipeBinder<E> {
         bind_pipe(&self.engine, pipe).await
     }
 
-    async fn bind_job(&self, pipe: &Pipe, job: JobId, is_retry: bool) -> Result<(JobSpec, LoadOptions)> {
+    async fn bind_job(
+        &self,
+        pipe: &Pipe,
+        job: JobId,
+        files: &[BatchFile],
+        is_retry: bool,
+    ) -> Result<(JobSpec, LoadOptions)> {
         let engine = &*self.engine;
         let (copy, handle) =
             pipe_copy(engine, &StatementHandle { id: job.0, ..owners_handle(&engine.replica, pipe)? })
@@ -87,6 +94,8 @@ impl<E: Deref<Target = Engine> + Send + Sync> Binder for PipeBinder<E> {
         {
             bound.plan.evolution = bound.plan.evolution.map(|_| EvolutionPlan::ALL_RECORDS);
         }
+        let entries = files.iter().map(|file| &file.entry);
+        acceptance::add_to_plan(&mut bound.plan, &*engine.replica.local(), pipe, entries)?;
         timezone::remember(engine, &handle, &copy, &bound).await;
         let (spec, mut options) = engine.copy_job(&handle, bound).await?;
         let table =
@@ -160,8 +169,10 @@ fn fix_for_pipe<'a>(
             return Ok(LoadFix::Unknown);
         }
         let (copy, handle) = pipe_copy(engine, &owners_handle(&engine.replica, pipe)?).await?;
-        let bound = engine.bind_copy_plan(&handle, &copy).await?;
-        engine.fix_for_file(&handle, &copy, bound, file, hold).await
+        let mut bound = engine.bind_copy_plan(&handle, &copy).await?;
+        acceptance::add_to_plan(&mut bound.plan, &*engine.replica.local(), pipe, [file])?;
+        let accepted = pipes::all_accepted(&*engine.replica.local(), pipe.id)?;
+        engine.fix_for_file(&handle, &copy, bound, file, hold, Loader::Pipe(&accepted)).await
     })
 }
 

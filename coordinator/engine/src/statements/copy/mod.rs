@@ -1,5 +1,6 @@
 //! COPY INTO a table.
 
+pub(crate) mod acceptance;
 mod bind;
 pub(crate) mod correction;
 mod empty_files;
@@ -100,7 +101,7 @@ impl Engine {
             };
             match self.fix_for_copy(handle, copy, file, fixes::Tables::Strict).boxed().await {
                 LoadFix::Applied { change, warnings } => changes.extend([change].into_iter().chain(warnings)),
-                outcome => return Err(outcome.hint().into_iter().fold(error, Error::suggest)),
+                outcome => return Err(outcome.advise(error, |hint| hint)),
             }
         }
         Err(Error::internal("a COPY has ended without a result"))

@@ -24,6 +24,7 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
+use super::acceptance;
 use super::bind::BoundCopy;
 use super::for_pipe::{owners_handle, pipe_copy};
 use crate::core::Engine;
@@ -78,8 +79,9 @@ async fn prepare(
     if !reload.dry_run {
         wait_for_batch(engine, pipe).await?;
     }
-    let bound = BoundReload::bind(engine, handle, pipe).await?;
+    let mut bound = BoundReload::bind(engine, handle, pipe).await?;
     let plan = bound.survey(engine, pipe, reload).await?;
+    acceptance::add_to_plan(&mut bound.copy.plan, &*engine.replica.local(), pipe, plan.reloaded_files())?;
     Ok((bound, plan))
 }
 

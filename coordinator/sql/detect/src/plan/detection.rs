@@ -1,7 +1,7 @@
 //! Runs format detection on the files of a plan.
 
 use futures::{StreamExt, TryStreamExt};
-use stevedore_types::diagnostic::{Code, Note, Remedy};
+use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -30,8 +30,21 @@ impl Planner<'_> {
         let applies = |note: &&Note| known.is_none() || note.diagnostic.code != Code::TEXT_BECAUSE_OF_VALUE;
         self.findings()
             .notes
-            .extend(detected.notes.iter().filter(applies).map(|note| graded(note, &detected)));
+            .extend(detected.notes.iter().filter(applies).map(|note| self.graded(note, &detected)));
         Ok(detected)
+    }
+
+    fn graded(&self, note: &Note, detected: &Detected) -> Note {
+        if !self.request.edition.is_first() && is_about_generations(note) {
+            let Diagnostic { file, value, .. } = &note.diagnostic;
+            let text = format!(
+                "'{}' and '{}' have mostly different columns; their names differ only in a date, so they count as one table",
+                value.as_deref().unwrap_or_default(),
+                file.as_deref().unwrap_or_default()
+            );
+            return Note::new(Code::LOAD_PLAN, text);
+        }
+        grade_separator(note, detected)
     }
 
     /// Options with a TYPE replace the stage's format, and others amend it.
@@ -80,8 +93,24 @@ impl Planner<'_> {
     }
 }
 
+/// Whether the note compares the columns of two files whose names differ only in their digits, and have a year.
+fn is_about_generations(note: &Note) -> bool {
+    let Diagnostic { code, file: Some(file), value: Some(other), .. } = &note.diagnostic else {
+        return false;
+    };
+    let has_year = |name: &str| {
+        name.split(|c: char| !c.is_ascii_digit())
+            .any(|digits| digits.len() >= 4 && (digits.starts_with("19") || digits.starts_with("20")))
+    };
+    let without_digits = |name: &str| name.replace(|c: char| c.is_ascii_digit(), "");
+    *code == Code::FILES_DIFFER
+        && has_year(file)
+        && has_year(other)
+        && without_digits(file) == without_digits(other)
+}
+
 /// A guess about the point in 1.840 can change values by a factor of 1,000. It is a warning unless earlier loads confirm it.
-fn graded(note: &Note, detected: &Detected) -> Note {
+fn grade_separator(note: &Note, detected: &Detected) -> Note {
     const SEPARATOR: &str = "DECIMAL_SEPARATOR";
     let is_remembered = detected.format.has_option(SEPARATOR) && detected.to_remember.is_none();
     let mut note = note.clone();

@@ -22,6 +22,7 @@ pub enum KeyedAction {
     Set(Vec<KeyedOption>),
     Detach,
     Verify,
+    AddDeleteWhen(Box<Check>),
 }
 
 /// CREATE TABLE … FROM CHANGES.
@@ -71,6 +72,7 @@ impl KeyedAction {
             Self::Set(_) => "ALTER TABLE SET",
             Self::Detach => "ALTER TABLE DETACH CHANGES",
             Self::Verify => "VERIFY",
+            Self::AddDeleteWhen(_) => "ALTER TABLE ADD DELETE WHEN",
         }
     }
 
@@ -78,7 +80,7 @@ impl KeyedAction {
         match self {
             Self::Create(create) => &create.options,
             Self::Set(options) => options,
-            Self::Refresh { .. } | Self::Detach | Self::Verify => &[],
+            Self::Refresh { .. } | Self::Detach | Self::Verify | Self::AddDeleteWhen(_) => &[],
         }
     }
 }

@@ -54,7 +54,7 @@ pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
 pub use mutation::Replace;
 pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
 #[doc(hidden)]
-pub use pipe::{AdoptFiles, Adopted, DismissFiles, ModifyCopy, ReloadFiles, ReplaceFiles};
+pub use pipe::{AcceptFiles, AdoptFiles, Adopted, DismissFiles, ModifyCopy, ReloadFiles, ReplaceFiles};
 pub use pipe::{CreatePipe, PipeFiles, PipeOption, PipeStatement};
 #[doc(hidden)]
 pub use problem::Acknowledge;
@@ -432,6 +432,8 @@ pub enum Statement {
     ReloadFiles(ReloadFiles),
     #[doc(hidden)]
     ReplaceFiles(ReplaceFiles),
+    #[doc(hidden)]
+    AcceptFiles(AcceptFiles),
     /// Compares the files at a location with the ledger and the rows of a table.
     Verify {
         table: ObjectRef,
@@ -670,6 +672,7 @@ impl Statement {
             Self::OptimizeTable { .. } | Self::RewriteTable { .. } => "OPTIMIZE TABLE",
             Self::Revert(_) | Self::RevertDeliveries(..) => "REVERT",
             Self::AdoptFiles(_)
+            | Self::AcceptFiles(_)
             | Self::DismissFiles(_)
             | Self::ModifyCopy(_)
             | Self::ReloadFiles(_)

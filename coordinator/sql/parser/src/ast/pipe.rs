@@ -111,6 +111,15 @@ pub struct DismissFiles {
     pub files: Option<Vec<String>>,
 }
 
+/// ALTER PIPE … ACCEPT FILES.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AcceptFiles {
+    pub pipe: String,
+    pub if_exists: bool,
+    pub files: Vec<String>,
+    pub acceptance: stevedore_types::drift::Acceptance,
+}
+
 /// ALTER PIPE … RELOAD.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReloadFiles {

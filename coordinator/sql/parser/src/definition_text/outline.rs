@@ -97,6 +97,14 @@ impl Outline {
             (is_layout && rest.get(at + 1).is_some_and(|next| next.is_word("BY")))
                 || (has_value && names.any(|name| rest[*at].is_word(name)))
         };
+        if let Some(start) =
+            outer(rest).find(|at| rest[*at].is_word("DELETE") && starts_keyed_clause(rest, *at))
+        {
+            let is_end = |at: &usize| *at > start + 2 && (is_option(at) || starts_keyed_clause(rest, *at));
+            let end = outer(rest).find(is_end).unwrap_or(rest.len());
+            // A condition can be added, but not changed.
+            self.add(Key::Option("DELETE WHEN".to_owned()), &rest[start..end], "delete when".to_owned());
+        }
         for option in split_before(rest, outer(rest).filter(is_option)) {
             self.add(Key::Option(word_of(text, &option[0])), option, identity_of(text, option));
         }
@@ -212,6 +220,16 @@ fn assignments(tokens: &[Token]) -> Vec<&[Token]> {
 fn is_assignment(tokens: &[Token], at: usize) -> bool {
     matches!(tokens[at].tok, Tok::Word(_))
         && tokens.get(at + 1).is_some_and(|next| next.is_sym("=") || next.is_sym("=>"))
+}
+
+fn starts_keyed_clause(tokens: &[Token], at: usize) -> bool {
+    let clauses =
+        [("DELETE", "WHEN"), ("SEQUENCE", "BY"), ("WITH", "TIES"), ("RESYNC", "BY"), ("UNCHANGED", "VALUE")];
+    let next = tokens.get(at + 1);
+    tokens[at].is_word("ON")
+        || clauses
+            .iter()
+            .any(|(first, second)| tokens[at].is_word(first) && next.is_some_and(|next| next.is_word(second)))
 }
 
 fn starts_check(tokens: &[Token], at: usize) -> bool {

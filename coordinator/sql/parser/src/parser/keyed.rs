@@ -145,6 +145,9 @@ impl Parser<'_> {
         if !self.is_kw_at(1, "CACHE") && self.eat_kw("REFRESH") {
             return Ok(Some(KeyedAction::Refresh { is_full: self.eat_kw("FULL") }));
         }
+        if self.eat_kws(&["ADD", "DELETE", "WHEN"]) {
+            return Ok(Some(KeyedAction::AddDeleteWhen(Box::new(self.delete_condition()?))));
+        }
         if self.eat_kw("DETACH") {
             return self.expect_kw("CHANGES").map(|()| Some(KeyedAction::Detach));
         }

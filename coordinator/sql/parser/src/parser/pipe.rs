@@ -2,14 +2,15 @@
 
 use std::mem::discriminant;
 
+use stevedore_types::drift::Acceptance;
 use stevedore_types::file_format::OptionValue;
 use stevedore_types::options::{find_option, names_of, pipe};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
-    AdoptFiles, Adopted, CopyInto, CopyOptions, CreatePipe, DismissFiles, GivenName, ModifyCopy, OnError,
-    PipeFiles, PipeOption, PipeStatement, ReloadFiles, ReplaceFiles, Statement, duration_text,
+    AcceptFiles, AdoptFiles, Adopted, CopyInto, CopyOptions, CreatePipe, DismissFiles, GivenName, ModifyCopy,
+    OnError, PipeFiles, PipeOption, PipeStatement, ReloadFiles, ReplaceFiles, Statement, duration_text,
 };
 use crate::statement_text::text_of;
 use crate::syntax::Parser;
@@ -101,6 +102,9 @@ impl Parser<'_> {
             let files = self.optional_files()?;
             return Ok(Statement::DismissFiles(DismissFiles { pipe: name, if_exists, files }));
         }
+        if self.eat_kw("ACCEPT") {
+            return self.accept_files(name, if_exists);
+        }
         if self.eat_kw("ADOPT") {
             return self.adopt(name, if_exists);
         }
@@ -120,7 +124,7 @@ impl Parser<'_> {
         }
         let is_set = self.eat_kw("SET");
         if !is_set && !self.eat_kw("UNSET") {
-            return Err(self.expected("ADOPT, DISMISS, MODIFY COPY, RELOAD, REPLACE FILES, SET, UNSET, REFRESH or RETRY").hint(
+            return Err(self.expected("ACCEPT FILES, ADOPT, DISMISS, MODIFY COPY, RELOAD, REPLACE FILES, SET, UNSET, REFRESH or RETRY").hint(
                 "SET PIPE_EXECUTION_PAUSED pauses or resumes a pipe; CREATE OR ALTER PIPE changes its COPY",
             ));
         }
@@ -167,6 +171,33 @@ impl Parser<'_> {
         self.expect_kw("WITH")?;
         let corrections = self.files()?;
         Ok(Statement::ReplaceFiles(ReplaceFiles { pipe, if_exists, loaded, corrections }))
+    }
+
+    /// `FILES = (…) WITH { column NULL_IF (…) | [column] REJECT ROWS } [, …]`.
+    fn accept_files(&mut self, pipe: String, if_exists: bool) -> Result<Statement> {
+        self.expect_kw("FILES")?;
+        self.expect_equals()?;
+        let files = self.files()?;
+        self.expect_kw("WITH")?;
+        let mut acceptance = Acceptance::default();
+        loop {
+            if self.eat_kws(&["REJECT", "ROWS"]) {
+                acceptance.rejects_records = true;
+            } else {
+                let column = self.name("a column, or REJECT ROWS")?.text;
+                if self.eat_kws(&["REJECT", "ROWS"]) {
+                    acceptance.rejecting_columns.insert(column);
+                } else if self.eat_kw("NULL_IF") {
+                    let values = self.list_of(|parser| parser.string("a string in single quotes"))?;
+                    acceptance.null_values.entry(column).or_default().extend(values);
+                } else {
+                    return Err(self.expected("NULL_IF or REJECT ROWS"));
+                }
+            }
+            if !self.eat_sym(",") {
+                return Ok(Statement::AcceptFiles(AcceptFiles { pipe, if_exists, files, acceptance }));
+            }
+        }
     }
 
     /// `[FILES = (…)]`.

@@ -3,7 +3,8 @@
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::{Change, LoadFix, table_statements};
-use stevedore_types::schema::field_options::{FieldOptions, null_if_clause};
+use stevedore_types::quote::identifier;
+use stevedore_types::schema::field_options::{FieldOptions, aliases_clause, null_if_clause};
 
 use super::rehearsal::Rehearsal;
 use super::{other_statement, table_in_sql};
@@ -46,6 +47,7 @@ fn change_note(changes: &[Change], rehearsal: &Rehearsal<'_>) -> Note {
     let file = rehearsal.file_name();
     let options = FieldOptions::from_properties(rehearsal.metadata.properties(), &rehearsal.schema);
     let mut parts = Vec::new();
+    let mut first_rename = None;
     for change in changes {
         match change {
             Change::AddColumn { column, ty, .. } => parts.push(format!("added '{column}' ({ty})")),
@@ -53,6 +55,11 @@ fn change_note(changes: &[Change], rehearsal: &Rehearsal<'_>) -> Note {
                 parts.push(format!("'{column}' became {ty}, the type of its first values"));
             }
             Change::SetType { column, ty } => parts.push(format!("widened '{column}' to {ty}")),
+            Change::SetAliases { column, names } => {
+                let Some((field, earlier)) = names.split_last() else { continue };
+                parts.push(format!("'{column}' now also loads the renamed field '{field}'"));
+                first_rename.get_or_insert((column, earlier));
+            }
             _ => {}
         }
         if let Change::AddColumn { column, null_markers: markers, .. } | Change::SetNullIf { column, markers } =
@@ -62,6 +69,16 @@ fn change_note(changes: &[Change], rehearsal: &Rehearsal<'_>) -> Note {
             parts.push(format!("'{column}' has {}", null_if_clause(markers)));
         }
     }
-    let diagnostic = Diagnostic::from(Code::SCHEMA_CHANGED).with_file(file);
-    Note::new(diagnostic, format!("the schema changed: {}", parts.join(", "))).naming_file(file)
+    // A stored warning may be cut short, so the remedy is first.
+    let mut text = "the schema changed".to_owned();
+    if let Some((column, earlier)) = first_rename {
+        text += &format!(
+            " (to undo a rename, run ALTER TABLE {} MODIFY COLUMN {} {} DEFAULT NULL, add a column for the field, and reload its files)",
+            table_in_sql(rehearsal.handle, rehearsal.copy),
+            identifier(column),
+            aliases_clause(earlier)
+        );
+    }
+    text += &format!(": {}", parts.join(", "));
+    Note::new(Diagnostic::from(Code::SCHEMA_CHANGED).with_file(file), text).naming_file(file)
 }

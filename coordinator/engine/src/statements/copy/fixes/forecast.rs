@@ -3,6 +3,7 @@
 use arrow::array::AsArray;
 use futures::{FutureExt, TryStreamExt};
 use stevedore_bind::session::handle::StatementHandle;
+use stevedore_definitions::fixes::Loader;
 use stevedore_jobs::planner::copy_questions::CopyQuestion;
 use stevedore_parser::ast::{CopyInto, OnError};
 use stevedore_types::Result;
@@ -11,6 +12,7 @@ use stevedore_types::schema::Column;
 
 use super::super::bind::BoundCopy;
 use super::rehearsal::Rehearsal;
+use super::search::Finding;
 use super::{applies_fixes, search};
 use crate::core::Engine;
 use crate::jobs::MAX_RUNS;
@@ -40,8 +42,9 @@ impl Engine {
         }
         for file in self.first_failing_files(handle, bound, checked, &new_columns).await? {
             let rehearsal = Rehearsal::new(self, handle, copy, bound, file).boxed().await?;
-            let fix = search::find_fix(&rehearsal, "").boxed().await?;
-            if let Some(fix) = fix.filter(|fix| fix.questions.is_empty()) {
+            if let Finding::Fix(fix) = search::find_fix(&rehearsal, "", Loader::Copy).boxed().await?
+                && fix.questions.is_empty()
+            {
                 let (metadata, plan) = rehearsal.outcome_of(&fix.changes).boxed().await?;
                 bound.fixed_table = Some(metadata.into());
                 bound.plan = plan;

@@ -4,7 +4,10 @@
 //! the privileges of that statement.
 
 mod automatic;
+mod empty_snapshots;
 mod forecast;
+mod loaded_files;
+mod loaded_values;
 mod rehearsal;
 mod retired_columns;
 mod sample;
@@ -19,7 +22,7 @@ use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::fixes::{
-    overwritten_partition_question, repeated_snapshot_question, reused_name_question,
+    Loader, overwritten_partition_question, repeated_snapshot_question, reused_name_question,
     rewritten_delivery_question,
 };
 use stevedore_jobs::selector::snapshots::Repetition;
@@ -27,6 +30,7 @@ use stevedore_parser::ast::{CopyInto, ObjectRef, Statement};
 use stevedore_pipes::bound::Hold;
 use stevedore_state::worker_level::worker_level;
 use stevedore_tables::committer::options::is_strict;
+use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{self, Change, Fix, LoadFix, Question};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
@@ -34,6 +38,8 @@ use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use self::rehearsal::Rehearsal;
+use self::search::Finding;
+pub(super) use self::search::key_columns;
 use super::bind::BoundCopy;
 use crate::core::Engine;
 
@@ -105,7 +111,7 @@ impl Engine {
                 return Ok(LoadFix::Unknown);
             }
             let Some(file) = self.listed_file(&bound, name).await? else { return Ok(LoadFix::Unknown) };
-            self.fix_for_file(handle, copy, bound, &file, &Hold::Failed(String::new())).await
+            self.fix_for_file(handle, copy, bound, &file, &Hold::Failed(String::new()), Loader::Copy).await
         };
         let timed_out = || Err(Error::unavailable("the file is too large"));
         let outcome =
@@ -139,23 +145,13 @@ impl Engine {
         bound: BoundCopy,
         file: &FileEntry,
         hold: &Hold,
+        loader: Loader<'_>,
     ) -> Result<LoadFix> {
         let purges = bound.options.purge();
         let may_apply = applies_fixes(handle, &bound);
         let rehearsal = Rehearsal::new(self, handle, copy, &bound, file).boxed().await?;
         let fix = match hold {
-            Hold::Failed(reason) => {
-                let mut fix = search::find_fix(&rehearsal, reason).boxed().await?;
-                if let Some(question) = question_about_loaded_rows(&rehearsal, fix.is_some()).boxed().await? {
-                    if fix.is_none() && search::is_loadable(&rehearsal).boxed().await? {
-                        fix = Some(Fix::default());
-                    }
-                    if let Some(fix) = fix.as_mut().filter(|fix| !fix.dismisses()) {
-                        fix.questions.insert(0, question);
-                    }
-                }
-                fix.unwrap_or_else(|| Fix::dismissal(reason))
-            }
+            Hold::Failed(reason) => fix_for_failure(&rehearsal, reason, loader).boxed().await?,
             Hold::Changed => {
                 let mut question = reused_name_question(purges);
                 if rehearsal.bound.table.external.is_some() {
@@ -163,7 +159,7 @@ impl Engine {
                         .answers
                         .retain(|answer| answer.changes != [Change::SetOnChange(OnChange::Replace)]);
                 }
-                let mut fix = Fix { changes: Vec::new(), questions: vec![question] };
+                let mut fix = Fix::asking(question);
                 search::remove_refused_answers(&rehearsal, &mut fix).boxed().await?;
                 fix
             }
@@ -184,11 +180,36 @@ fn applies_fixes(handle: &StatementHandle, bound: &BoundCopy) -> bool {
     is_strict(&bound.table.options) && handle.transaction.is_none()
 }
 
+async fn fix_for_failure(rehearsal: &Rehearsal<'_>, reason: &str, loader: Loader<'_>) -> Result<Fix> {
+    let mut fix = match search::find_fix(rehearsal, reason, loader).boxed().await? {
+        Finding::Fix(fix) => fix,
+        Finding::Fits => {
+            if let Some((code, question)) = question_about_loaded_rows(rehearsal, false).boxed().await? {
+                return Ok(Fix { warning: Some(code), ..Fix::asking(question) });
+            }
+            let is_worthless = rehearsal.file.version.size == 0 || rehearsal.is_copy().boxed().await?;
+            return Ok(Fix::dismissal(reason, is_worthless));
+        }
+        Finding::Damaged => return Ok(Fix::dismissal(reason, true)),
+        Finding::Unknown => return Ok(Fix::dismissal(reason, false)),
+    };
+    if !fix.dismisses()
+        && let Some((code, question)) = question_about_loaded_rows(rehearsal, true).boxed().await?
+    {
+        fix.questions.insert(0, question);
+        fix.warning = Some(code);
+    }
+    Ok(fix)
+}
+
 /// Asks what becomes of the loaded rows that keep a file out of the table, if there are any. With `has_misfit`, the file has failed
 /// for its content.
-async fn question_about_loaded_rows(rehearsal: &Rehearsal<'_>, has_misfit: bool) -> Result<Option<Question>> {
+async fn question_about_loaded_rows(
+    rehearsal: &Rehearsal<'_>,
+    has_misfit: bool,
+) -> Result<Option<(Code, Question)>> {
     if let Some(Repetition { loaded, is_older }) = rehearsal.repeated_snapshot().boxed().await? {
-        return Ok(Some(repeated_snapshot_question(loaded, is_older)));
+        return Ok(Some((Code::REPEATED_SNAPSHOT, repeated_snapshot_question(loaded, is_older))));
     }
     let options = &rehearsal.bound.options;
     let replaces = options.on_change == Some(OnChange::Replace);
@@ -197,10 +218,14 @@ async fn question_about_loaded_rows(rehearsal: &Rehearsal<'_>, has_misfit: bool)
         return Ok(None);
     }
     if rehearsal.is_held_as_rerun().boxed().await? {
-        return Ok(Some(rewritten_delivery_question()));
+        return Ok(Some((Code::REWRITTEN_DELIVERY, rewritten_delivery_question())));
     }
     let gone = rehearsal.overwritten_files().boxed().await?;
-    Ok(if gone.is_empty() { None } else { Some(overwritten_partition_question(gone, replaces)) })
+    Ok(if gone.is_empty() {
+        None
+    } else {
+        Some((Code::OVERWRITTEN_DIRECTORY, overwritten_partition_question(gone, replaces)))
+    })
 }
 
 pub(super) fn table_in_sql(handle: &StatementHandle, copy: &CopyInto) -> String {

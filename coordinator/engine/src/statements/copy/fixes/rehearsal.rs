@@ -16,15 +16,18 @@ use stevedore_jobs::planner::copy_questions::file_profile;
 use stevedore_jobs::planner::evolution::{Inspection, inspect_files};
 use stevedore_jobs::planner::plan::{ColumnRewritePlan, CopyPlan};
 use stevedore_jobs::selector::snapshots::{Repetition, Snapshots};
-use stevedore_jobs::selector::{self, Purpose};
+use stevedore_jobs::selector::{self, Preview, Purpose};
 use stevedore_parser::ast::{CopyInto, FileFormatRef, Statement};
 use stevedore_parser::definition_text::with_copy_options;
 use stevedore_tables::committer::redefine::TableEdits;
 use stevedore_tables::committer::{assign_ids, converted_columns};
 use stevedore_tables::stores::ResolvedSource;
-use stevedore_types::drift::{Change, Profile, copy_clauses};
+use stevedore_types::diagnostic::Code;
+use stevedore_types::drift::{Change, EMPTY_COLUMN, Profile, accepted_rows, copy_clauses};
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, ColumnChange, TableSchema};
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use tokio::sync::Mutex;
 
@@ -63,6 +66,18 @@ impl<'a> Rehearsal<'a> {
 
     pub(super) fn file_name(&self) -> &str {
         self.source.name_of(&self.file.path)
+    }
+
+    /// Runs a query with the privileges of the load.
+    pub(super) async fn query(&self, sql: String) -> Result<Vec<RecordBatch>> {
+        self.engine.execute(&other_statement(self.handle, sql)).await?.batches.try_collect().await
+    }
+
+    /// Whether the file is held because another one has its content.
+    pub(super) async fn is_copy(&self) -> Result<bool> {
+        let load = self.engine.previewed_load(self.handle, self.bound, Purpose::Explanation).await?;
+        let reason = Preview::reason_to_hold(&load, self.file).await?;
+        Ok(reason.is_some_and(|note| note.diagnostic.code == Code::DUPLICATE_CONTENT))
     }
 
     /// The loaded files of this file's snapshot, if they hold it.
@@ -155,6 +170,25 @@ impl<'a> Rehearsal<'a> {
     }
 
     async fn plan_after(&self, changes: &[Change]) -> Result<CopyPlan> {
+        // A COPY cannot be bound with a column that its table does not have yet.
+        let mut of_copy = changes.to_vec();
+        let empty_files =
+            of_copy.extract_if(.., |change| matches!(change, Change::AllowEmptyFiles { .. })).last();
+        let mut plan = self.plan_with_options(&of_copy).await?;
+        let mut accepted = self.bound.plan.rules()?.accepted;
+        if let Some(acceptance) = accepted_rows(changes) {
+            accepted.entry(self.file.path.clone()).or_default().merge(&acceptance);
+        }
+        PlanOptions::update(&mut plan.settings, |options| {
+            options.load_rules.accepted = accepted;
+            if let Some(Change::AllowEmptyFiles { column, .. }) = empty_files {
+                options.load_rules.empty_file_column = Some(column);
+            }
+        })?;
+        Ok(plan)
+    }
+
+    async fn plan_with_options(&self, changes: &[Change]) -> Result<CopyPlan> {
         let Some(clauses) = copy_clauses(changes) else { return Ok(self.bound.plan.clone()) };
         let handle = other_statement(self.handle, with_copy_options(&self.handle.sql, &clauses)?);
         let (Statement::CopyIntoTable(mut copy), handle) =
@@ -169,6 +203,9 @@ impl<'a> Rehearsal<'a> {
     async fn table_after(&self, changes: &[Change]) -> Result<TableMetadata> {
         let table = &self.bound.table;
         let (mut edits, retyped) = table_edits(changes);
+        edits
+            .added
+            .retain(|column| column.name != EMPTY_COLUMN || self.schema.column(EMPTY_COLUMN).is_none());
         let mut metadata = TableMetadata::clone(&self.metadata);
         if converted_columns(&metadata, &retyped)?.is_empty() {
             for ColumnChange { name, ty, .. } in retyped {
@@ -264,7 +301,10 @@ fn table_edits(changes: &[Change]) -> (TableEdits, Vec<ColumnChange>) {
             }
             Change::AllowNull { column } => change_of(&mut edits.modified, column).nullable = Some(true),
             Change::SetType { column, ty } => change_of(&mut retyped, column).ty = Some(ty.clone()),
+            Change::AllowEmptyFiles { column, .. } => edits.added.push(Column::new(column, SqlType::Boolean)),
             Change::SetFormat { .. }
+            | Change::Accept(_)
+            | Change::SetOnWarning(_)
             | Change::SetOnChange(_)
             | Change::RevertFiles(_)
             | Change::AllowSnapshotParts

@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use stevedore_bind::session::handle::StatementHandle;
-use stevedore_definitions::fixes::find_renames;
+use stevedore_definitions::fixes::add_renames;
 use stevedore_detect::FormatOptions;
 use stevedore_detect::plan::{Choice, Depth, Files, MAX_FILES, profile_sample};
 use stevedore_types::drift::{self, SampleProfile};
@@ -31,7 +31,7 @@ impl Engine {
             let depth = Depth::First { files: MAX_FILES, records };
             let mut profile =
                 profile_sample(&PlanningServer::new(self, handle), &files, &format, depth).await?;
-            profile.renames = find_renames(&profile, format.kind);
+            add_renames(&mut profile, format.kind);
             Ok(profile)
         })
     }

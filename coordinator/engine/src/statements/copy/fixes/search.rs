@@ -1,61 +1,137 @@
 //! Alternates between deciding on a fix and rehearsing it, until the file loads under it.
 
-use stevedore_definitions::fixes::{Situation, decide, layout_question};
+use stevedore_definitions::fixes::{Layout, Loader, Situation, decide, possible_layouts, warning_question};
 use stevedore_jobs::planner::table_size::TableSize;
-use stevedore_state::keyed::{KeyedDefinition, keyed_tables_of};
+use stevedore_state::keyed::{KeyedTable, keyed_tables_of};
 use stevedore_tables::committer::layout::used_columns;
 use stevedore_tables::committer::options::{evolution_may_rewrite, is_strict, takes_new_columns};
-use stevedore_types::drift::{Answer, Change, Fix, Profile};
+use stevedore_types::diagnostic::Code;
+use stevedore_types::drift::{Answer, Change, Fix, Profile, Stop};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::TypePolicy;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result, quote};
 
 use super::super::evolution::takes_appended_columns;
+use super::empty_snapshots::question_for_empty_file;
+use super::loaded_values::sample_loaded_values;
 use super::rehearsal::Rehearsal;
 use super::retired_columns::find_retired_columns;
+use super::table_in_sql;
 
 /// A row shows only its first bad value, so one row can take a round for each of its columns.
 const MAX_ROUNDS: usize = 300;
+/// Turning these checks off would lose rows, or whole columns of a file that may belong elsewhere.
+const ESSENTIAL_WARNINGS: [Code; 7] = [
+    Code::EMPTY_FILE,
+    Code::FIRST_VALUES,
+    Code::INCOMPLETE_FILE,
+    Code::MISSING_COLUMNS,
+    Code::PROBABLE_RENAME,
+    Code::UNREAD_RECORDS,
+    Code::UNSAFE_CHANGES,
+];
 
-/// `None` if no change loads the file, or if its content is not why it has failed.
+pub(super) enum Finding {
+    Fix(Fix),
+    /// The file's content is not why it has failed.
+    Fits,
+    /// It is not a table, or breaks off.
+    Damaged,
+    /// No change is known that loads it.
+    Unknown,
+}
+
+/// `reason` is the error of the file's load.
 ///
 /// # Errors
 /// The file cannot be read, or no worker is available.
-pub(super) async fn find_fix(rehearsal: &Rehearsal<'_>, reason: &str) -> Result<Option<Fix>> {
-    let profile = match rehearsal.profile(&[], is_strict(&rehearsal.bound.table.options)).await {
-        Err(error) if is_refusal(&error) => return Ok(None),
-        profile => profile?,
+pub(super) async fn find_fix(rehearsal: &Rehearsal<'_>, reason: &str, loader: Loader<'_>) -> Result<Finding> {
+    let with_fields = is_strict(&rehearsal.bound.table.options);
+    let Some(profile) = unless_refused(rehearsal.profile(&[], with_fields).await)? else {
+        return Ok(Finding::Unknown);
     };
     if profile.fits() {
-        return Ok(None);
+        return Ok(Finding::Fits);
     }
-    if let Some(mut question) = layout_question(&profile, reason)
-        && let Some(answer) = question.answers.iter_mut().find(|answer| answer.changes_format())
-    {
-        rehearsal.complete_format(&mut answer.changes)?;
-        let layout = &answer.changes;
-        if is_accepted(rehearsal.check(layout).await)?
-            && let Some(mut fix) =
-                fix_table(rehearsal, layout, rehearsal.profile(layout, true).await?).await?
+    let fix = match fix_content(rehearsal, &profile, loader).await? {
+        Some(fix) => Some(fix),
+        None if matches!(loader, Loader::Pipe(_)) && !profile.is_damaged => {
+            fix_warning(rehearsal, &profile, reason).await?
+        }
+        None => None,
+    };
+    let code = profile.stop.map(|stop| stop.code);
+    Ok(match fix {
+        Some(fix) => Finding::Fix(Fix { warning: code.filter(Code::is_warning), ..fix }),
+        None if profile.is_damaged || code == Some(Code::INCOMPLETE_FILE) => Finding::Damaged,
+        None => Finding::Unknown,
+    })
+}
+
+/// Another layout wins if it leaves fewer questions about the table.
+async fn fix_content(
+    rehearsal: &Rehearsal<'_>,
+    profile: &Profile,
+    loader: Loader<'_>,
+) -> Result<Option<Fix>> {
+    let of_table = fix_table(rehearsal, &[], profile.clone(), loader).await?;
+    let questions = of_table.as_ref().map_or(usize::MAX, |fix| fix.questions.len());
+    for layout in possible_layouts(profile, &rehearsal.bound.plan.format) {
+        if questions > 0
+            && let Some(fix) = fix_with_layout(rehearsal, layout, loader).await?
+            && fix.questions.len() <= questions
         {
-            fix.questions.insert(0, question);
             return try_formats(rehearsal, fix, 1).await.map(Some);
         }
     }
-    match fix_table(rehearsal, &[], profile).await? {
+    match of_table {
         Some(fix) => try_formats(rehearsal, fix, 0).await.map(Some),
         None => Ok(None),
     }
 }
 
-/// Whether nothing in the file's content keeps it out of the table.
-pub(super) async fn is_loadable(rehearsal: &Rehearsal<'_>) -> Result<bool> {
-    match rehearsal.profile(&[], false).await {
-        Err(error) if is_refusal(&error) => Ok(false),
-        profile => Ok(profile?.fits()),
+/// The first question of the fix is about the layout.
+async fn fix_with_layout(
+    rehearsal: &Rehearsal<'_>,
+    mut layout: Layout,
+    loader: Loader<'_>,
+) -> Result<Option<Fix>> {
+    let Some((mut changes, mut profile)) = try_layout(rehearsal, &layout).await? else { return Ok(None) };
+    // Semicolons often come with decimal commas.
+    if let Some(with_notations) = layout.with_notations().filter(|_| !profile.misfits.is_empty())
+        && let Some(tried) = try_layout(rehearsal, &with_notations).await?
+        && tried.1.misfits.is_empty()
+    {
+        layout = with_notations;
+        (changes, profile) = tried;
     }
+    let Some(mut fix) = fix_table(rehearsal, &changes, profile, loader).await? else { return Ok(None) };
+    fix.questions.insert(0, layout.question(changes));
+    Ok(Some(fix))
+}
+
+/// `None` if the COPY refuses the layout.
+async fn try_layout(rehearsal: &Rehearsal<'_>, layout: &Layout) -> Result<Option<(Vec<Change>, Profile)>> {
+    let mut changes = layout.changes();
+    rehearsal.complete_format(&mut changes)?;
+    let profile = unless_refused(rehearsal.profile(&changes, true).await)?;
+    Ok(profile.map(|profile| (changes, profile)))
+}
+
+/// For a file that a warning holds, although its values fit. The error of any other COPY names the same options.
+async fn fix_warning(rehearsal: &Rehearsal<'_>, profile: &Profile, reason: &str) -> Result<Option<Fix>> {
+    let question = match profile.stop.as_ref().map(|Stop { code, .. }| code) {
+        Some(code) if *code == Code::EMPTY_FILE => question_for_empty_file(rehearsal)?,
+        Some(code) if code.is_warning() && !ESSENTIAL_WARNINGS.contains(code) => {
+            warning_question(code, &rehearsal.bound.plan.rules()?.on_warning, reason)
+        }
+        _ => None,
+    };
+    let Some(question) = question else { return Ok(None) };
+    let tried = unless_refused(rehearsal.profile(&question.answers[0].changes, false).await)?;
+    Ok(tried.is_some_and(|profile| profile.fits()).then(|| Fix::asking(question)))
 }
 
 /// Returns a fix under which the file loads with the `layout`, if each question gets its first answer that leaves the format alone.
@@ -63,15 +139,14 @@ async fn fix_table(
     rehearsal: &Rehearsal<'_>,
     layout: &[Change],
     mut profile: Profile,
+    loader: Loader<'_>,
 ) -> Result<Option<Fix>> {
     let Rehearsal { engine, bound, metadata, schema, .. } = rehearsal;
     let options = &bound.table.options;
-    let mut key_columns = Vec::new();
+    let keyed_tables = keyed_tables_of(&*engine.replica.local(), bound.table.id)?;
     let mut partition_columns = used_columns(metadata);
-    for keyed in keyed_tables_of(&*engine.replica.local(), bound.table.id)? {
-        let KeyedDefinition { key, sequence, partition, .. } = keyed.definition;
-        key_columns.extend(column_names(schema, &[key, sequence].concat()));
-        partition_columns.extend(column_names(schema, &partition));
+    for keyed in &keyed_tables {
+        partition_columns.extend(column_names(schema, &keyed.definition.partition));
     }
     let mut types = TypePolicy::for_load(&bound.plan.rules()?, &bound.plan.format, &profile.fields);
     types.allows_provisional = bound.table.external.is_none();
@@ -83,14 +158,18 @@ async fn fix_table(
         takes_new_columns: takes_appended_columns(rehearsal.copy),
         evolves: is_strict(options) && takes_new_columns(options),
         may_rewrite: evolution_may_rewrite(options, TableSize::at(metadata, None).bytes),
-        key_columns: &key_columns,
+        key_columns: &key_columns(&keyed_tables, schema),
         partition_columns: &partition_columns,
         retired_columns: &find_retired_columns(rehearsal, &profile.names).await,
         stubborn_columns: &[],
+        loaded_values: &sample_loaded_values(rehearsal, &profile.names).await,
+        loader,
     };
     let mut stubborn = Vec::new();
     let mut tried = Vec::new();
     let mut remaining = profile.clone();
+    // A missing column can cause them, so they count only if they remain after the other changes.
+    profile.bad_records = None;
     for _ in 0..MAX_ROUNDS {
         if remaining.fits() && tried.is_empty() {
             return Ok(Some(Fix::default()));
@@ -105,10 +184,14 @@ async fn fix_table(
         }
         remove_refused_answers(rehearsal, &mut fix).await?;
         let Some(changes) = table_changes(&fix) else {
-            // Only another notation may load it. The plain dismissal would be recommended.
-            return Ok(Some(fix).filter(|fix| has_format_answers(fix) || !fix.has_recommendation()));
+            // Only another format may load it, if anything does.
+            return Ok(Some(fix).filter(has_format_answers));
         };
         if changes == tried {
+            if profile.bad_records.is_none() && remaining.bad_records.is_some() {
+                profile.bad_records = remaining.bad_records.take();
+                continue;
+            }
             let known = stubborn.len();
             let columns = remaining.misfits.iter().map(|misfits| misfits.column.clone());
             stubborn.extend(columns.filter(|column| !stubborn.contains(column)).collect::<Vec<_>>());
@@ -117,10 +200,11 @@ async fn fix_table(
             }
             continue;
         }
-        remaining = match rehearsal.profile(&[layout, &changes].concat(), false).await {
-            Err(error) if is_refusal(&error) => return Ok(None),
-            remaining => remaining?,
+        let Some(rehearsed) = unless_refused(rehearsal.profile(&[layout, &changes].concat(), false).await)?
+        else {
+            return Ok(None);
         };
+        remaining = rehearsed;
         if remaining.fits() {
             return Ok(Some(fix));
         }
@@ -128,9 +212,20 @@ async fn fix_table(
             profile.misfits_of(&misfits.column).merge(misfits);
         }
         profile.first_values.extend(remaining.first_values.iter().cloned());
+        profile.rows = profile.rows.max(remaining.rows);
         tried = changes;
     }
     Ok(None)
+}
+
+/// The columns by which keyed tables identify or order their changes.
+pub(in crate::statements::copy) fn key_columns(
+    keyed_tables: &[KeyedTable],
+    schema: &TableSchema,
+) -> Vec<String> {
+    let ids =
+        keyed_tables.iter().flat_map(|keyed| keyed.definition.key.iter().chain(&keyed.definition.sequence));
+    column_names(schema, &Vec::from_iter(ids.copied()))
 }
 
 fn column_names(schema: &TableSchema, ids: &[i32]) -> Vec<String> {
@@ -138,7 +233,7 @@ fn column_names(schema: &TableSchema, ids: &[i32]) -> Vec<String> {
     columns.map(|column| column.name.clone()).collect()
 }
 
-/// A PROVISIONAL column that cannot be converted, for example because a keyed table's DELETE WHEN reads it.
+/// A PROVISIONAL column that cannot be converted, for example because a keyed table's DELETE WHEN reads it, or UPDATE has given it text.
 async fn refused_first_type(
     rehearsal: &Rehearsal<'_>,
     profile: &Profile,
@@ -148,12 +243,24 @@ async fn refused_first_type(
         if let Change::SetType { column, ty } = change
             && *ty != SqlType::String
             && profile.first_values.contains(column)
-            && !is_accepted(rehearsal.check(std::slice::from_ref(change)).await)?
+            && (!is_accepted(rehearsal.check(std::slice::from_ref(change)).await)?
+                || has_other_values(rehearsal, column, ty).await?)
         {
             return Ok(Some(column.clone()));
         }
     }
     Ok(None)
+}
+
+/// False if the load's owner may not read the table.
+async fn has_other_values(rehearsal: &Rehearsal<'_>, column: &str, ty: &SqlType) -> Result<bool> {
+    let table = table_in_sql(rehearsal.handle, rehearsal.copy);
+    let column = quote::name(column);
+    let sql = format!(
+        "SELECT 1 FROM {table} WHERE {column} IS NOT NULL AND TRY_CAST({column} AS {ty}) IS NULL LIMIT 1"
+    );
+    let batches = unless_refused(rehearsal.query(sql).await)?.unwrap_or_default();
+    Ok(batches.iter().any(|batch| batch.num_rows() > 0))
 }
 
 /// The changes with the first answers that change only the table. `None` if a question has no such answer.
@@ -215,13 +322,13 @@ async fn try_formats(rehearsal: &Rehearsal<'_>, mut fix: Fix, settled: usize) ->
             }
             kept.push(answer);
         }
-        // If the file loads under several, it does not show which is right, and keeping the text is the only safe guess.
-        let notations = kept.iter().filter(|answer| answer.changes_format()).count();
+        let notations = kept.iter().take_while(|answer| answer.changes_format()).count();
+        // If the file loads under several, it does not show which is right, and any of them could misread values.
         if notations > 1 && !kept[notations].dismisses() {
             kept[..=notations].rotate_right(1);
         }
-        if notations == 1 {
-            fix.questions[number].lacks_recommendation = false;
+        if notations > 0 {
+            fix.questions[number].lacks_recommendation = notations > 1;
         }
         fix.questions[number].answers = kept;
     }
@@ -240,9 +347,13 @@ fn is_refusal(error: &Error) -> bool {
         && !error.diagnostic().is_some_and(|found| found.code.is_of_store())
 }
 
-fn is_accepted(outcome: Result<()>) -> Result<bool> {
+fn unless_refused<T>(outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
-        Err(error) if is_refusal(&error) => Ok(false),
-        outcome => outcome.map(|()| true),
+        Err(error) if is_refusal(&error) => Ok(None),
+        outcome => outcome.map(Some),
     }
+}
+
+fn is_accepted(outcome: Result<()>) -> Result<bool> {
+    Ok(unless_refused(outcome)?.is_some())
 }

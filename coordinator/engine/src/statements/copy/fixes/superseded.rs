@@ -54,7 +54,7 @@ impl Engine {
 }
 
 /// The expression with which a COPY fills its target at `position`, with the file's name as a literal. `None` unless it reads that name.
-fn select_item_for_file(copy: &str, position: usize, file: &str) -> Option<String> {
+pub(super) fn select_item_for_file(copy: &str, position: usize, file: &str) -> Option<String> {
     let tokens = token_ranges(copy).ok()?;
     let start = tokens.iter().position(|token| copy[token.clone()].eq_ignore_ascii_case("SELECT"))?;
     let mut item = String::new();
