@@ -1,6 +1,7 @@
 //! Pipes, corrections and table changes in combination, one scenario each. The model test draws such histories at random.
 
 mod adoption;
+mod answers;
 mod bad_files;
 mod change_retention;
 mod column_changes;

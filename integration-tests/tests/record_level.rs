@@ -288,6 +288,8 @@ SETTINGS (timezone = 'Asia/Tokyo') COPY INTO second FROM @raw/zoned/ FILE_FORMAT
 SETTINGS (timezone = 'Europe/Paris') COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV) FORCE = TRUE
 ! COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV FIELD_DELIMITER = ';') FORCE = TRUE
 ALTER TABLE second UNSET EDITION
+ALTER PIPE holding ACCEPT FILES = ('nd/1.ndjson') WITH REJECT ROWS
+ALTER TABLE today ADD DELETE WHEN id < 0
 ";
 
 /// Enough files that later listing pages are not sent once the first is known to be loaded.

@@ -238,7 +238,11 @@ impl<'a> Generator<'a> {
             }
         };
         if self.init.allow_empty {
-            report("--allow-empty", "EMPTY_FILE_COLUMN", "wait for an empty snapshot: one answer of stevedore fix then allows them");
+            report(
+                "--allow-empty",
+                "EMPTY_FILE_COLUMN",
+                "wait for an empty snapshot: one answer of stevedore fix then allows them",
+            );
         }
         if let Some(condition) = &self.init.delete_when
             && !condition.eq_ignore_ascii_case("false")

@@ -17,6 +17,7 @@ const PAGES: &[(&str, &str)] = pages![
     "guide/event-sources",
     "guide/external-catalogs",
     "guide/file-formats",
+    "guide/fixes",
     "guide/iceberg-catalog",
     "guide/jobs-and-flight-sql",
     "guide/keyed-tables",

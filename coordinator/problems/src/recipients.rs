@@ -175,13 +175,17 @@ fn notice(finding: &Finding, is_named: bool, owner: Option<&Rights>) -> Result<N
         Alerting::Due { sender, .. } if is_named => Some(sender.clone()),
         _ => None,
     };
+    let mut cause: String = problem.cause.chars().take(MAX_CAUSE_CHARS).collect();
+    if problem.has_fix && problem.remedy.is_none() {
+        cause += " No answer is recommended; to choose one, run: stevedore fix";
+    }
     Ok(Notice {
         object_type: problem.object_type.as_str().to_owned(),
         database: problem.database,
         name: problem.name,
         code: problem.code,
         severity: problem.severity.as_str().to_owned(),
-        cause: problem.cause.chars().take(MAX_CAUSE_CHARS).collect(),
+        cause,
         remedy: problem.remedy,
         failed_files: finding.failed_files,
         kind: finding.alert_kind(),

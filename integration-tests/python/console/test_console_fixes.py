@@ -8,6 +8,8 @@ import requests
 from support.console_fixture import TIMEOUT_SECONDS, Console
 from support.coordinator_cluster import wait_for
 
+SINGLE_CSV = "FILE_FORMAT = (TYPE = CSV OUTPUT_HEADER = TRUE) SINGLE = TRUE USE_RAW_PATH = TRUE INCLUDE_QUERY_ID = FALSE"
+
 
 def test_a_button_applies_the_chosen_answer_with_the_privileges_of_its_statements(tmp_path):
     with Console(tmp_path, accounts=True) as console:
@@ -27,8 +29,23 @@ def test_a_button_applies_the_chosen_answer_with_the_privileges_of_its_statement
 
         assert "&lt;b&gt;" not in send(console.user("OPERATE ON PIPE p"), "GET", "/problems/fixes?pipe=p").text
         assert not send(console.user("MONITOR ON PIPE p"), "POST", action).ok
-        assert send(console.api, "POST", action).ok
-        wait_for(lambda: console.ids("scores") == [1, 2])
+        applied = send(console.api, "POST", action)
+        assert "Applied 1 statement." in applied.text
+        address = applied.url.removeprefix(console.url)
+        wait_for(lambda: "The files have loaded." in send(console.api, "GET", address).text)
+        assert console.ids("scores") == [1, 2]
+
+        # Loaded values need SELECT, and a question without a recommendation needs a choice.
+        console.sql("INSERT INTO scores VALUES (3, 73100)")
+        console.sql(f"COPY INTO @{stage}/b.csv FROM (SELECT 4 AS id, 70000 AS bonus) {SINGLE_CSV}")
+        console.sql("ALTER PIPE p REFRESH")
+        wait_for(lambda: console.sql("SELECT * FROM system.fixes"))
+        page = send(console.api, "GET", "/problems/fixes?pipe=p").text
+        assert "73100" in page
+        assert 'method="post" action="/problems/fixes' not in page
+        page = send(console.user("MONITOR ON PIPE p"), "GET", "/problems/fixes?pipe=p").text
+        assert "70000" in page
+        assert "73100" not in page
 
 
 def test_the_fix_of_a_failed_copy_opens_in_the_editor(tmp_path):

@@ -11,7 +11,7 @@ from support.coordinator_cluster import wait_for
 from support.init_fixture import TIMEOUT_SECONDS, start_project
 
 KEEP = "-- stevedore: keep server changes\n"
-ALIAS = "ALTER TABLE shop.orders MODIFY COLUMN amount ALIASES ('total')"
+ALIAS = "ALTER TABLE shop.orders MODIFY COLUMN amount ALIASES ('amounts')"
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ def test_an_answer_loads_the_file_and_edits_the_script(project):
     script = project.scripts()["orders"]
     edit(script, "amount BIGINT", "amount BIGINT -- in cents")
     before = script.read_text()
-    project.write({"orders/2.csv": "id,total\n2,20\n"})
+    project.write({"orders/2.csv": "id,amounts\n2,20\n"})
     wait_for(lambda: project.sql("SELECT * FROM system.fixes"))
 
     [fix] = json.loads(project.stevedore("fix", "feeds", "--json"))["fixes"]
@@ -80,7 +80,7 @@ def test_an_answer_loads_the_file_and_edits_the_script(project):
     assert "run: stevedore fix" in project.stevedore("status")
     fix_in_terminal(project, b"1\n")
     project.expect("SELECT id, amount FROM shop.orders", (1, 10), (2, 20))
-    assert script.read_text() == before.replace("amount BIGINT", "amount BIGINT ALIASES ('total')")
+    assert script.read_text() == before.replace("amount BIGINT", "amount BIGINT ALIASES ('amounts')")
     assert "alter " not in project.apply()
 
 
@@ -107,7 +107,7 @@ def test_two_answers_about_one_column_survive_apply_from_any_checkout(project):
     # The user's own edit wins, but not unannounced.
     project.sql(ALIAS)
     edit(script, "'amount_net'", "'net'")
-    assert "undoes changes that were made on the server: column amount ALIASES ('total')" in project.apply()
+    assert "undoes changes that were made on the server: column amount ALIASES ('amounts')" in project.apply()
 
 
 def test_apply_names_the_options_of_a_stage_that_it_undoes(project):
@@ -125,7 +125,7 @@ def test_apply_names_the_options_of_a_stage_that_it_undoes(project):
 def test_apply_changes_only_what_the_script_has_changed(project):
     scripts = project.scripts()
     project.sql(ALIAS)
-    project.write({"orders/2.csv": "id,total\n2,20.5\n"})
+    project.write({"orders/2.csv": "id,amounts\n2,20.5\n"})
     project.expect("SELECT id, amount::DOUBLE FROM shop.orders", (1, 10), (2, 20.5))
     edit(scripts["orders"], "id BIGINT", "id BIGINT COMMENT 'the order'")
     assert "kept from the server" in project.apply()

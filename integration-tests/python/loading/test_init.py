@@ -15,6 +15,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from loading.test_how_to import s3_client, s3_endpoint, wait_until  # noqa: F401
+from support.coordinator_cluster import wait_for
 from support.init_fixture import TIMEOUT_SECONDS, Project, start_project
 from support.mocks.cloud_mocks import serving
 from support.mocks.webhook import Webhook
@@ -194,19 +195,13 @@ def test_only_an_allowed_empty_snapshot_empties_the_table(project: Project) -> N
     project.expect_held("held/01-01-2026.csv")
     project.expect("SELECT id FROM shop.held", (1,))
 
-    assert "use EMPTY_FILE_COLUMN" in str(project.sql("SELECT reason FROM system.pipe_files"))
-    advice = project.init(*flags, "--allow-empty")
-    assert "does not change the existing scripts of: held." in advice
-    column, clause, option = re.findall(r"'([\w =]*_empty[\w ]*)'", advice)
-    script = project.scripts()["held"]
-    text = script.read_text().replace(") EDITION", f", {column}) EDITION").replace("BIGINT NOT NULL", "BIGINT")
-    script.write_text(text.replace("WITH TIES", f"WITH TIES {clause}").replace("ON_CHANGE", f"{option} ON_CHANGE"))
-    project.sql("ALTER PIPE shop_held SET PIPE_EXECUTION_PAUSED = TRUE")
-    project.sql("DROP TABLE shop.held")
-    project.sql("DROP STREAM shop.held_unchecked")
-    project.apply()
-    project.sql("ALTER PIPE shop_held SET PIPE_EXECUTION_PAUSED = FALSE")
+    assert "does not change the existing scripts of: held." in project.init(*flags, "--allow-empty")
+    [(fix,)] = wait_for(lambda: project.sql("SELECT fix FROM system.fixes WHERE answer LIKE 'it is really empty%'"))
+    directory = str(project.scripts()["held"].parents[2])
+    project.stevedore("fix", directory, "--answer", f"{fix}=1")
     project.expect("SELECT id FROM shop.held")
+    assert "WITH TIES DELETE WHEN _empty" in project.scripts()["held"].read_text()
+    assert "alter " not in project.apply()
 
 
 def test_a_date_order_joins_later_parts_and_holds_files_without_a_date(project: Project) -> None:

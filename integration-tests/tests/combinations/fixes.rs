@@ -33,7 +33,7 @@ pub(super) async fn follow_remedy(site: &Site) -> String {
     remedy
 }
 
-async fn values(site: &Site, expression: &str) -> Vec<String> {
+pub(super) async fn values(site: &Site, expression: &str) -> Vec<String> {
     let rows = site.run(&format!("SELECT {expression} AS found FROM t ORDER BY id")).await;
     rows.iter().map(|row| row["found"].clone()).collect()
 }
@@ -43,7 +43,7 @@ async fn one_fix_covers_all_faults_of_two_files_and_survives_a_restart() {
     let site = site_with("id INT, country VARCHAR, score INT, rate INT, stop INT, gone INT", "").await;
     site.put("a.csv", "id,country,score,rate,stop,gone\n1,DE,4,5,427,0\n");
     site.put("b.csv", "id,country,score,rate,stop\n2,NA,NA,1.5,S1\n3,ZA,3,2.125,428\n");
-    site.put("c.csv", "id,country,score,rate,stop\n4,FR,NA,0.25,S2\n");
+    site.put("c.csv", "id,country,score,rate,stop\n4,FR,NA,0.25,S1\n");
     site.pipe("").await;
     problem(&site).await;
     site.restart().await;
@@ -56,7 +56,7 @@ async fn one_fix_covers_all_faults_of_two_files_and_survives_a_restart() {
     assert_eq!(values(&site, "country").await, ["DE", "NA", "ZA", "FR"]);
     assert_eq!(values(&site, "score").await, ["4", "NULL", "3", "NULL"]);
     assert_eq!(values(&site, "rate").await, ["5.0000", "1.5000", "2.1250", "0.2500"]);
-    assert_eq!(values(&site, "stop").await, ["427", "S1", "428", "S2"]);
+    assert_eq!(values(&site, "stop").await, ["427", "NULL", "428", "NULL"]);
     assert_eq!(site.run("SELECT * FROM system.fixes").await, []);
 }
 
@@ -208,12 +208,12 @@ async fn abbreviations_are_paired_and_another_name_can_be_chosen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn short_rows_load_only_by_the_second_answer() {
+async fn short_rows_load_only_by_an_answer_that_is_not_recommended() {
     let site = site_with("id INT, v VARCHAR", "").await;
     site.put("a.csv", "id,v\n1\n2,x\n");
     site.pipe("").await;
-    assert_eq!(problem(&site).await["remedy"], "ALTER PIPE p DISMISS FILES = ('a.csv')");
-    site.run(&site.run("SELECT statements FROM system.fixes WHERE answer_number = 2").await[0]["statements"])
+    assert_eq!(problem(&site).await["remedy"], "NULL");
+    site.run(&site.run("SELECT statements FROM system.fixes WHERE answer LIKE 'load such rows%'").await[0]["statements"])
         .await;
     site.advance_until("the file loads", async || site.ids().await == [1, 2]).await;
 }
@@ -291,11 +291,11 @@ async fn a_word_in_a_sequence_has_no_remedy_but_a_notation_in_a_key_has() {
     site.put("b.csv", "id,day,version\n2,2026-03-31,pending\n");
     assert_eq!(problem(&site).await["remedy"], "NULL");
     let answers = site.run("SELECT answer, statements FROM system.fixes ORDER BY answer_number").await;
-    assert_contains(&answers[0]["statements"], "DISMISS");
-    assert_contains(&answers[1]["answer"], "9 wins over 10");
+    assert_contains(&answers[0]["statements"], "version REJECT ROWS");
+    assert_contains(&answers[2]["answer"], "9 wins over 10");
     let error = site.try_run("COPY INTO t FROM @s").await.unwrap_err();
-    assert_contains(error, "Correct the file, or keep it as written");
-    site.run(&answers[0]["statements"]).await;
+    assert_contains(error, "Correct the file, or choose (1) reject 1 row");
+    site.run(&answers[1]["statements"]).await;
 
     site.put("c.csv", "id,day,version\n3,31/03/2026,10\n");
     assert_contains(follow_remedy(&site).await, "DATE_ORDER = DMY");
@@ -304,10 +304,10 @@ async fn a_word_in_a_sequence_has_no_remedy_but_a_notation_in_a_key_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_word_in_a_partition_column_has_no_remedy() {
+async fn a_partition_column_of_words_has_no_remedy() {
     let site = Site::start().await;
     site.run("CREATE OR REPLACE TABLE t (id INT, day DATE) PARTITION BY (day) STRICT = TRUE").await;
-    site.put("a.csv", "id,day\n1,unknown\n");
+    site.put("a.csv", "id,day\n1,Mon\n2,Tue\n3,Wed\n4,Thu\n5,Fri\n");
     site.pipe("").await;
     assert_eq!(problem(&site).await["remedy"], "NULL");
 }

@@ -31,7 +31,7 @@ async fn warnings(site: &Site, code: &str) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_correction_with_a_renamed_column_replaces_the_first_file() {
     let site = site_with("SINGLE_FILE_SNAPSHOTS = TRUE").await;
-    site.put("2 (1).csv", "day,order_id\n2,3\n");
+    site.put("2 (1).csv", "day,ids\n2,3\n");
     assert_contains(&problem(&site).await["cause"], "2 (1).csv");
     while !site.pipe_files().await.is_empty() {
         assert_eq!(newest_ids(&site).await, ["2"]);

@@ -24,7 +24,8 @@ async fn a_held_file_among_many_is_kept_and_loads_when_the_table_changes() {
     site.pipe("FILE_FORMAT = (TYPE = NDJSON) PURGE = TRUE").await;
     assert_eq!(site.pipe_files().await, ["25.json: failed"]);
     assert!(site.has_file("25.json"));
-    site.advance_until("the alert arrives", async || site.alerts().concat().contains("ALIASES ('w')")).await;
+    site.advance_until("the alert arrives", async || site.alerts().concat().contains("run: stevedore fix"))
+        .await;
 
     site.restart().await;
     site.run("ALTER TABLE t MODIFY COLUMN v ALIASES ('w')").await;

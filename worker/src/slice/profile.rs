@@ -116,7 +116,7 @@ impl SliceRunner {
             Ok(detection) if detection.unfit.is_none() => detection,
             Err(error) if !is_of_content(&error) => return Err(error),
             _ => {
-                profile.is_damaged =
+                profile.is_damaged |=
                     !profile.stop.as_ref().is_some_and(|stop| stop.code == Code::CONTAINER_ERROR);
                 return Ok(());
             }
@@ -134,7 +134,7 @@ impl SliceRunner {
             {
                 Err(error) if !is_of_content(&error) => return Err(error),
                 outcome => {
-                    profile.is_damaged = outcome.is_err_and(|error| error.kind() == ErrorKind::BadData)
+                    profile.is_damaged |= outcome.is_err_and(|error| error.kind() == ErrorKind::BadData)
                 }
             }
         }
@@ -171,6 +171,7 @@ async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -
                     records.ends_file = last_bad_record.is_some_and(|row| row + 1 == totals.rows);
                 }
                 if let Some(note) = input.stopping_note(index, totals.rows == 0) {
+                    profile.is_damaged = note.diagnostic.code == Code::INCOMPLETE_FILE;
                     let is_missing = note.diagnostic.code == Code::MISSING_COLUMNS;
                     let column = note.diagnostic.column.clone().filter(|_| is_missing);
                     add_stop(profile, note.diagnostic);

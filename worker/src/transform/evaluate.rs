@@ -61,8 +61,10 @@ impl Rows {
         file: &StageFile,
     ) -> Result<(Self, Failures)> {
         let (member, faults) = (decoded.member(), decoded.faults());
-        let records =
-            transform.spec.keeps_records.then(|| SourceRecords::detach(&mut decoded)).transpose()?;
+        // The row that stands for an empty file has no record.
+        let has_records = transform.spec.keeps_records
+            && decoded.batch.columns().last().is_some_and(|last| last.as_any_dictionary_opt().is_some());
+        let records = has_records.then(|| SourceRecords::detach(&mut decoded)).transpose()?;
         let DecodedBatch { batch, row_numbers: numbers, lines, mut defaulted, .. } = decoded;
         let mut failures = Failures { errors: Vec::new(), records, member };
         let mut last_name = None;

@@ -253,6 +253,12 @@ impl Code {
         !matches!(self.severity(), Severity::LoadInformation | Severity::Information)
     }
 
+    /// Whether a row, a file or a statement has failed, whatever ON_WARNING says.
+    #[doc(hidden)]
+    pub fn is_error(&self) -> bool {
+        self.severity() == Severity::Error
+    }
+
     /// Whether equal warnings about several files are stored once at this feature level.
     pub fn is_lasting(&self, level: u32) -> bool {
         self.spec().and_then(|spec| spec.lasting_level).is_some_and(|first| level >= first)

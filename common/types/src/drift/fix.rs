@@ -59,6 +59,8 @@ pub enum Change {
     Dismiss,
     /// For the held files alone. This and the following changes need feature level 6.
     Accept(Acceptance),
+    /// Nothing holds the files any longer.
+    Retry,
     /// The value of ON_WARNING, in SQL.
     SetOnWarning(String),
     /// A file without records loads as a delete. The names of the keyed tables, which have no DELETE WHEN yet, are SQL.
@@ -113,7 +115,7 @@ pub struct Fix {
 
 impl Change {
     fn is_new_in_level_6(&self) -> bool {
-        matches!(self, Self::Accept(_) | Self::SetOnWarning(_) | Self::AllowEmptyFiles { .. })
+        matches!(self, Self::Accept(_) | Self::Retry | Self::SetOnWarning(_) | Self::AllowEmptyFiles { .. })
     }
 }
 
@@ -266,7 +268,10 @@ impl Fix {
 
     /// Why the file is held, without advice. `None` if only its error tells that.
     pub fn reason(&self) -> Option<String> {
-        let causes = self.causes()?;
+        let mut causes = self.causes()?;
+        if let Some(rest) = causes.strip_prefix("it ") {
+            causes = format!("the file {rest}");
+        }
         Some(match &self.warning {
             Some(code) => format!("held for {}: {causes}", code.as_str()),
             None => causes,

@@ -55,7 +55,9 @@ impl LoadFix {
         let changes = likeliest_changes(fix)?;
         let steps = describe_steps(table, &changes);
         match fix.questions.as_slice() {
-            [question] if accepted_rows(&changes).is_some() => describe_answers(table, question),
+            [question] if question.answers.iter().any(Answer::rejects_rows) => {
+                describe_answers(table, question)
+            }
             [question] => Some(remedy!("{} For the likeliest answer, {}", question.without_cause(), steps)),
             [] => Some(remedy!("{} To load it, {}", fix.summary(), steps)),
             questions => {
@@ -92,9 +94,9 @@ fn likeliest_changes(fix: &Fix) -> Option<Vec<Change>> {
 fn describe_answers(table: &str, question: &Question) -> Option<Remedy> {
     let mut answers = question.answers.iter().filter(|answer| !answer.dismisses()).peekable();
     answers.peek()?;
-    let mut hint = remedy!("{} Correct the file", question.without_cause());
-    for Answer { text, changes } in answers {
-        hint = remedy!("{}, or {}; for that, {}", hint, text, describe_steps(table, changes));
+    let mut hint = remedy!("{} Correct the file, or choose", question.without_cause());
+    for (number, Answer { text, changes }) in (1..).zip(answers) {
+        hint = remedy!("{} ({}) {}: {}.", hint, number, text, describe_steps(table, changes));
     }
     Some(hint)
 }

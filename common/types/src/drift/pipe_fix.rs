@@ -64,11 +64,11 @@ impl PipeFix {
         }
         statements.extend(table_statements(&self.table, &changes));
         statements.extend(of_copy);
-        if replaced.is_empty() {
+        if replaced.is_empty() && !changes.contains(&Change::Retry) {
             return Ok(statements);
         }
         let files = files.join(", ");
-        if self.can_replace_files {
+        if self.can_replace_files && !replaced.is_empty() {
             statements
                 .push(format!("ALTER PIPE {pipe} REPLACE FILES = ({}) WITH ({files})", replaced.join(", ")));
         } else {

@@ -90,6 +90,7 @@ pub fn table_statements(table: &str, changes: &[Change]) -> Vec<String> {
             }
             Change::SetFormat { .. }
             | Change::Accept(_)
+            | Change::Retry
             | Change::SetOnWarning(_)
             | Change::SetOnChange(_)
             | Change::AllowSnapshotParts

@@ -1,7 +1,5 @@
 //! A small summary of a column's values, which shows whether another column has the same ones.
 
-use std::collections::VecDeque;
-
 use chrono::{NaiveDate, NaiveTime};
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +27,7 @@ pub enum Agreement {
     Unknown,
     /// They have the same range or shape, as unrelated columns may have too.
     Alike,
-    /// The column had most of the values, and hardly by chance.
+    /// The column had most of the values, or nearly those, and hardly by chance.
     Shared,
     /// It had nearly all of them, and they are many.
     Same,
@@ -43,6 +41,8 @@ pub struct ValueSample {
     count: usize,
     distinct: Sketch,
     runs: Sketch,
+    /// The runs of rounded numbers. They recur where each delivery updates the figures of the same rows.
+    rounded_runs: Sketch,
     /// `None` without values.
     spread: Option<Spread>,
     /// The values are flags, small integers, or numbers or days without gaps. Unrelated columns share those.
@@ -80,8 +80,6 @@ impl Eq for Spread {}
 pub struct ValueSampler {
     examples: Vec<String>,
     hashes: Vec<u32>,
-    run: VecDeque<u32>,
-    runs: Vec<u32>,
     numbers: Vec<f64>,
     /// In days.
     times: Vec<f64>,
@@ -103,7 +101,6 @@ impl ValueSampler {
             self.examples.push(text.chars().take(MAX_EXAMPLE_CHARS).collect());
         }
         self.hashes.push(hash);
-        self.add_to_run(hash);
         self.numbers.extend(parse_number(text));
         self.times.extend(parse_days(text));
         self.lengths.push(text.len());
@@ -112,22 +109,12 @@ impl ValueSampler {
         self.flags += usize::from(FLAGS.iter().any(|flag| flag.eq_ignore_ascii_case(text)));
     }
 
-    fn add_to_run(&mut self, hash: u32) {
-        if self.run.len() == RUN_LENGTH {
-            self.run.pop_front();
-        }
-        self.run.push_back(hash);
-        let run = self.run.make_contiguous();
-        let distinct = (0..run.len()).filter(|index| !run[..*index].contains(&run[*index])).count();
-        if run.len() == RUN_LENGTH && distinct >= MIN_DISTINCT_IN_RUN {
-            self.runs.push(run.iter().fold(0, |all: u32, hash| all.rotate_left(5).wrapping_mul(31) ^ hash));
-        }
-    }
-
     /// A sample with fewer hashes is smaller, but shows less about columns with many more distinct values than it has.
     pub fn finish(mut self, max_hashes: usize) -> ValueSample {
         let count = self.hashes.len();
         let is_most = |part: usize| percent(part, count) >= NEARLY_ALL_PERCENT;
+        let runs = self.hashes.windows(RUN_LENGTH).filter_map(hash_of_run).collect();
+        let rounded_runs = rounded_runs(&self.numbers);
         let (spread, is_dense) = if count == 0 {
             (None, false)
         } else if is_most(self.numbers.len()) {
@@ -150,11 +137,36 @@ impl ValueSampler {
             examples: self.examples,
             count,
             distinct: Sketch::new(self.hashes, max_hashes),
-            runs: Sketch::new(self.runs, max_hashes),
+            runs: Sketch::new(runs, max_hashes),
+            rounded_runs: Sketch::new(rounded_runs, max_hashes),
             spread,
             is_dense,
         }
     }
+}
+
+/// `None` if too few of the values differ.
+fn hash_of_run(run: &[u32]) -> Option<u32> {
+    let distinct = (0..run.len()).filter(|index| !run[..*index].contains(&run[*index])).count();
+    let hash = run.iter().fold(0, |all: u32, hash| all.rotate_left(5).wrapping_mul(31) ^ hash);
+    (distinct >= MIN_DISTINCT_IN_RUN).then_some(hash)
+}
+
+/// Omits sorted runs, which unrelated columns of the same range share.
+fn rounded_runs(numbers: &[f64]) -> Vec<u32> {
+    let rounded: Vec<f64> = numbers.iter().map(|number| round_to_two_digits(*number)).collect();
+    let hashes: Vec<u32> = rounded.iter().map(|number| hash_of_number(*number)).collect();
+    let is_sorted = |run: &[f64]| run.is_sorted() || run.iter().rev().is_sorted();
+    let runs = rounded.windows(RUN_LENGTH).zip(hashes.windows(RUN_LENGTH));
+    runs.filter(|(run, _)| !is_sorted(run)).filter_map(|(_, hashes)| hash_of_run(hashes)).collect()
+}
+
+fn round_to_two_digits(number: f64) -> f64 {
+    if !number.is_normal() {
+        return 0.0;
+    }
+    let unit = 10f64.powf(number.abs().log10().floor() - 1.0);
+    (number / unit).round() * unit
 }
 
 fn percent(part: usize, all: usize) -> usize {
@@ -178,11 +190,15 @@ fn parse_days(text: &str) -> Option<f64> {
 
 /// Equal for a number or a time in any type.
 fn hash_of(text: &str) -> u32 {
-    let hash = match parse_number(text).or_else(|| parse_days(text)) {
-        Some(number) => Checksum::of(&(number + 0.0).to_le_bytes()),
-        None => Checksum::of(text.as_bytes()),
-    };
-    hash as u32
+    match parse_number(text).or_else(|| parse_days(text)) {
+        Some(number) => hash_of_number(number),
+        None => Checksum::of(text.as_bytes()) as u32,
+    }
+}
+
+fn hash_of_number(number: f64) -> u32 {
+    // The addition removes the sign of a zero.
+    Checksum::of(&(number + 0.0).to_le_bytes()) as u32
 }
 
 /// Whether a quarter of the sorted numbers are followed by the next one that their decimal places allow, or are small integers.
@@ -243,7 +259,8 @@ impl ValueSample {
         if is_telling && known_percent >= Some(NEARLY_ALL_PERCENT) && self.distinct.total >= MANY_VALUES {
             return Agreement::Same;
         }
-        if has_same_order || is_telling && known_percent >= Some(50) {
+        let is_updated = self.rounded_runs.percent_in(&earlier.rounded_runs) >= Some(50);
+        if has_same_order || is_telling && (is_updated || known_percent >= Some(50)) {
             return Agreement::Shared;
         }
         // Categories would recur.
@@ -328,6 +345,7 @@ mod tests {
         let towns = words("Aldby Brinton Corfe Dunlow Elsham Fenwick Garth Holme Ivel Jarrow Kelby Lund");
         let reversed: Vec<String> = towns.iter().rev().cloned().collect();
         let ages = numbers(3_000, |n| 18 + scrambled(n) % 70);
+        let totals = |added: u64| numbers(10, |n| (11 + n * 37 % 29) * 100_000 + 4_321 + added);
         for (earlier, new, expected) in [
             (towns.clone(), reversed, Same),
             (towns.clone(), words("Aldby Corfe Moor"), Shared),
@@ -345,6 +363,13 @@ mod tests {
             (numbers(40, |n| 5_001 + n), numbers(40, |n| 741 + n), Different),
             (numbers(40, |n| 12 + n * 7), numbers(40, |n| 1_200 + n * 700), Different),
             (numbers(40, |n| n % 7), numbers(40, |n| (n + 41) % 7), Shared),
+            (totals(0), totals(310), Shared),
+            (
+                totals(0),
+                totals(0).into_iter().map(|total| total.replacen('1', "2", 1)).rev().collect(),
+                Alike,
+            ),
+            (numbers(40, |n| 1_000 + n * 150), numbers(40, |n| 1_001 + n * 150), Alike),
             (words("1.50 22.25 300"), words("1.5 22.250 300.0"), Shared),
             (words("2026-01-01 2026-01-02"), words("2026-01-03T10:00:00"), Alike),
             (words("2026-01-01 2026-01-02"), words("7"), Different),

@@ -40,7 +40,7 @@ fn bad_cells(found: &Misfits) -> u64 {
 pub(super) fn extent(found: &Misfits, rows: u64) -> Extent {
     let count = bad_cells(found);
     let is_most = 2 * count >= rows;
-    let words_recur = has_few_words(found) && count >= 3 * found.texts.len() as u64;
+    let words_recur = words_recur(found);
     match count {
         // Workers below feature level 6 do not count.
         0 => Extent::Most,
@@ -52,8 +52,20 @@ pub(super) fn extent(found: &Misfits, rows: u64) -> Extent {
     }
 }
 
+pub(super) fn words_recur(found: &Misfits) -> bool {
+    has_few_words(found) && bad_cells(found) >= 3 * found.texts.len() as u64
+}
+
 fn has_few_words(found: &Misfits) -> bool {
-    (1..=MAX_MARKERS).contains(&found.texts.len())
+    (1..=MAX_MARKERS).contains(&found.texts.len()) && !has_figures(found)
+}
+
+/// Digits with separators, such as `02134` or `1.103.700`, are a value that NULL would lose. `00.00.0000` and `99.99.9999` are not.
+pub(super) fn has_figures(found: &Misfits) -> bool {
+    found.texts.iter().any(|text| {
+        text.contains(|letter| ('1'..='8').contains(&letter))
+            && text.chars().all(|letter| letter.is_ascii_digit() || ".,' ".contains(letter))
+    })
 }
 
 /// The answers that keep the types of the columns, from the least harmful. If a row `is_shifted`, its other values are in the wrong

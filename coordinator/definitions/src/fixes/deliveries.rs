@@ -87,6 +87,19 @@ pub fn repeated_snapshot_question(loaded: Vec<String>, is_older: bool) -> Questi
     question
 }
 
+/// The question for a sound file that was held for another one of its snapshot, which has not loaded.
+pub fn failed_rival_question() -> Question {
+    let answer = Answer::new(
+        "yes: load it; a corrected version of the other file can still replace it",
+        vec![Change::Retry],
+    );
+    Question::new(
+        "it arrived with another file for its snapshot, which has not loaded",
+        "Should this one load?",
+        vec![answer],
+    )
+}
+
 /// The question for a snapshot without records. A failed export looks the same, so nothing is recommended. The `keyed_tables` have no
 /// DELETE WHEN yet, and the `required` columns would refuse the row that stands for the file.
 pub fn empty_snapshot_question(column: &str, keyed_tables: Vec<String>, required: Vec<String>) -> Question {

@@ -24,8 +24,8 @@ use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::type_policy::TypePolicy;
 
 pub use self::deliveries::{
-    empty_snapshot_question, overwritten_partition_question, repeated_snapshot_question,
-    reused_name_question, rewritten_delivery_question, warning_question,
+    empty_snapshot_question, failed_rival_question, overwritten_partition_question,
+    repeated_snapshot_question, reused_name_question, rewritten_delivery_question, warning_question,
 };
 pub use self::layouts::{Layout, possible_layouts};
 pub use self::renames::add_renames;

@@ -199,7 +199,7 @@ fn rename_question(pairs: &[Pair<'_>], profile: &Profile, situation: &Situation<
     let verdict = pairs[0].verdict;
     let has_alternative = additions.is_some();
     let mut answers = vec![Answer::new("renamed: load it into the existing column", renames)];
-    let unrelated = "unrelated: one was dropped, and the other is new; loaded rows get NULL in it";
+    let unrelated = "unrelated: one was dropped, and the other is new";
     answers.extend(additions.map(|changes| Answer::new(unrelated, changes)));
     if verdict < Verdict::Renamed {
         answers.reverse();

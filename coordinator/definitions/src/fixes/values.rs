@@ -6,7 +6,7 @@ use stevedore_types::schema::{Column, converts_to, widens_to};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::wider_type;
 
-use super::bad_rows::{Extent, extent, mild_answers};
+use super::bad_rows::{Extent, extent, has_figures, mild_answers, words_recur};
 use super::{Situation, listed};
 
 pub(super) const NUMBER_OPTIONS: [&str; 3] = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "CURRENCY_SYMBOL"];
@@ -144,7 +144,8 @@ impl<'a> Groups<'a> {
         for group in
             cases.chunk_by(|one, other| share_questions && extent(one.1, rows) == extent(other.1, rows))
         {
-            let is_shifted = group.iter().any(|case| shares_bad_row(case, &self.with_text));
+            let is_shifted =
+                group.iter().any(|case| !words_recur(case.1) && shares_bad_row(case, &self.with_text));
             questions.push(text_question(group, rows, is_shifted, "Is that a mistake, or text?", situation)?);
         }
         Some(())
@@ -196,7 +197,9 @@ fn text_question(
     let is_text = extents.iter().all(|extent| *extent == Extent::Most);
     let answers = if is_text { Vec::new() } else { mild_answers(cases, rows, is_shifted, situation) };
     let has_mild_answers = !answers.is_empty();
-    let is_mistake = has_mild_answers && extents.iter().all(|extent| *extent <= Extent::Markers);
+    let is_mistake = has_mild_answers
+        && extents.iter().all(|extent| *extent <= Extent::Markers)
+        && !cases.iter().any(|(_, found)| has_figures(found));
     // Only text is ever NULL, and a keyed table would miss the change of a rejected row.
     let loses_rows = answers.first().is_some_and(Answer::rejects_rows);
     let is_safe =

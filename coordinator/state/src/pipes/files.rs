@@ -335,12 +335,13 @@ impl Changes<'_, '_> {
                 _ => false,
             };
             let mut new = new.clone();
-            self.take_reason_from_fix(&mut new)?;
+            let advice =
+                if self.take_reason_from_fix(&mut new)? { "; to answer, run: stevedore fix" } else { "" };
             if has_failed || new.attempts > known.attempts {
                 self.progress.last_error = Some((self.writes.now_ms, self.error_of(&new)));
             }
             let name = self.pipe.scope.name_of(path);
-            failed.extend(has_failed.then(|| (name.to_owned(), new.reason.clone())));
+            failed.extend(has_failed.then(|| (name.to_owned(), new.reason.clone() + advice)));
             self.insert(new)?;
         }
         if failed.is_empty() {

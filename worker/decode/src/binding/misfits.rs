@@ -2,6 +2,7 @@
 
 use stevedore_types::diagnostic::setting::Settings;
 use stevedore_types::drift::{Acceptance, BadRecords, Example, Misfits, Profile, Stop};
+use stevedore_types::file_format::quoted;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::{TypePolicy, is_marker};
@@ -105,8 +106,18 @@ fn add_value(misfits: &mut Misfits, shown: &str, ty: &SqlType, options: Option<&
         misfits.has_times = true;
     } else {
         misfits.add_text(value);
-        options.and_then(Settings::parse).iter().for_each(|options| misfits.add_notation(options));
+        let options = options.map(str::to_owned).or_else(|| notation_with_suffix(text, ty));
+        options.as_deref().and_then(Settings::parse).iter().for_each(|options| misfits.add_notation(options));
     }
+}
+
+/// The option that may read `9.95%`, or a time that ends in the name of its zone, as Java writes it. Errors do not suggest these.
+fn notation_with_suffix(text: &str, ty: &SqlType) -> Option<String> {
+    if ty.is_numeric() {
+        return text.ends_with('%').then(|| "CURRENCY_SYMBOL = '%'".to_owned());
+    }
+    let zone = &text[text.rfind('[').filter(|_| text.ends_with(']'))?..];
+    Some(format!("TIMESTAMP_FORMAT = {}", quoted(&format!("%Y-%m-%dT%H:%M:%S%.f%z{zone}"))))
 }
 
 fn is_timestamp(text: &[u8], notation: Notation, spec: &DecodeSpec) -> bool {

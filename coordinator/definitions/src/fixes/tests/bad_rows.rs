@@ -22,6 +22,9 @@ fn a_column_becomes_text_first_only_if_much_of_it_is_text() {
         ("a INT", "", "closed", 40, 40, "1? ACCEPT a NULL_IF ('closed')"),
         ("a INT", "accepted=n.d.", "n.d.", 1, 40, "1: MODIFY a NULL_IF ('n.d.')"),
         ("a INT", "copy", "n.d.", 1, 40, "1: MODIFY a NULL_IF ('n.d.')"),
+        ("a INT", "", "02134", 1, 40, "1? ACCEPT a NULL_IF ('02134')"),
+        ("a INT", "", "2,2", 8, 40, "1? ACCEPT a NULL_IF ('2,2')"),
+        ("a DATE", "", "00.00.0000", 8, 40, "1: MODIFY a NULL_IF ('00.00.0000')"),
         ("a INT", "copy", "v w x y", 1, 40, "1: ACCEPT a REJECT ROWS"),
         ("a INT NOT NULL", "", "n.d.", 1, 40, "1: ACCEPT a REJECT ROWS"),
         ("a INT", "key=a", "n.d.", 1, 40, "1? ACCEPT a REJECT ROWS"),
@@ -63,6 +66,17 @@ fn a_row_whose_values_have_shifted_is_rejected() {
         ..Profile::default()
     };
     assert_eq!(outcome("a INT, b DATE", "", &profile), "2: ACCEPT a REJECT ROWS, b REJECT ROWS");
+}
+
+#[test]
+fn words_that_recur_in_several_columns_are_no_shift() {
+    let profile = Profile {
+        misfits: vec![texts("a", "masked", 4), texts("b", "masked", 4)],
+        rows: 68,
+        ..Profile::default()
+    };
+    let fix = fix_for("a INT, b INT", "", &profile).unwrap();
+    assert!(fix.questions.iter().all(|question| !question.answers[0].rejects_rows()), "{fix:?}");
 }
 
 #[test]

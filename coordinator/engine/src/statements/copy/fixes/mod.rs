@@ -22,8 +22,8 @@ use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::fixes::{
-    Loader, overwritten_partition_question, repeated_snapshot_question, reused_name_question,
-    rewritten_delivery_question,
+    Loader, failed_rival_question, overwritten_partition_question, repeated_snapshot_question,
+    reused_name_question, rewritten_delivery_question,
 };
 use stevedore_jobs::selector::snapshots::Repetition;
 use stevedore_parser::ast::{CopyInto, ObjectRef, Statement};
@@ -187,7 +187,14 @@ async fn fix_for_failure(rehearsal: &Rehearsal<'_>, reason: &str, loader: Loader
             if let Some((code, question)) = question_about_loaded_rows(rehearsal, false).boxed().await? {
                 return Ok(Fix { warning: Some(code), ..Fix::asking(question) });
             }
-            let is_worthless = rehearsal.file.version.size == 0 || rehearsal.is_copy().boxed().await?;
+            let code = rehearsal.reason_to_hold().boxed().await?;
+            if code.is_none() && matches!(loader, Loader::Pipe(_)) && may_have_lost_to_rival(rehearsal)? {
+                return Ok(Fix {
+                    warning: Some(Code::REPEATED_SNAPSHOT),
+                    ..Fix::asking(failed_rival_question())
+                });
+            }
+            let is_worthless = rehearsal.file.version.size == 0 || code == Some(Code::DUPLICATE_CONTENT);
             return Ok(Fix::dismissal(reason, is_worthless));
         }
         Finding::Damaged => return Ok(Fix::dismissal(reason, true)),
@@ -200,6 +207,16 @@ async fn fix_for_failure(rehearsal: &Rehearsal<'_>, reason: &str, loader: Loader
         fix.warning = Some(code);
     }
     Ok(fix)
+}
+
+/// Of two new files for one snapshot, a load takes the newer and holds the other, even if the newer then fails.
+fn may_have_lost_to_rival(rehearsal: &Rehearsal<'_>) -> Result<bool> {
+    let Rehearsal { engine, bound, file, .. } = rehearsal;
+    if !bound.plan.rules()?.holds_repeated_snapshots() || file.version.size == 0 {
+        return Ok(false);
+    }
+    let loaded = loaded_files::loaded_files(&*engine.replica.local(), &bound.table)?;
+    Ok(loaded.iter().all(|other| other.status.path != file.path))
 }
 
 /// Asks what becomes of the loaded rows that keep a file out of the table, if there are any. With `has_misfit`, the file has failed

@@ -73,11 +73,10 @@ impl<'a> Rehearsal<'a> {
         self.engine.execute(&other_statement(self.handle, sql)).await?.batches.try_collect().await
     }
 
-    /// Whether the file is held because another one has its content.
-    pub(super) async fn is_copy(&self) -> Result<bool> {
+    /// The code of the warning that would hold the file for another reason than its rows, if it arrived alone.
+    pub(super) async fn reason_to_hold(&self) -> Result<Option<Code>> {
         let load = self.engine.previewed_load(self.handle, self.bound, Purpose::Explanation).await?;
-        let reason = Preview::reason_to_hold(&load, self.file).await?;
-        Ok(reason.is_some_and(|note| note.diagnostic.code == Code::DUPLICATE_CONTENT))
+        Ok(Preview::reason_to_hold(&load, self.file).await?.map(|note| note.diagnostic.code))
     }
 
     /// The loaded files of this file's snapshot, if they hold it.
@@ -304,6 +303,7 @@ fn table_edits(changes: &[Change]) -> (TableEdits, Vec<ColumnChange>) {
             Change::AllowEmptyFiles { column, .. } => edits.added.push(Column::new(column, SqlType::Boolean)),
             Change::SetFormat { .. }
             | Change::Accept(_)
+            | Change::Retry
             | Change::SetOnWarning(_)
             | Change::SetOnChange(_)
             | Change::RevertFiles(_)

@@ -23,10 +23,9 @@ use super::table_in_sql;
 /// A row shows only its first bad value, so one row can take a round for each of its columns.
 const MAX_ROUNDS: usize = 300;
 /// Turning these checks off would lose rows, or whole columns of a file that may belong elsewhere.
-const ESSENTIAL_WARNINGS: [Code; 7] = [
+const ESSENTIAL_WARNINGS: [Code; 6] = [
     Code::EMPTY_FILE,
     Code::FIRST_VALUES,
-    Code::INCOMPLETE_FILE,
     Code::MISSING_COLUMNS,
     Code::PROBABLE_RENAME,
     Code::UNREAD_RECORDS,
@@ -64,8 +63,8 @@ pub(super) async fn find_fix(rehearsal: &Rehearsal<'_>, reason: &str, loader: Lo
     };
     let code = profile.stop.map(|stop| stop.code);
     Ok(match fix {
-        Some(fix) => Finding::Fix(Fix { warning: code.filter(Code::is_warning), ..fix }),
-        None if profile.is_damaged || code == Some(Code::INCOMPLETE_FILE) => Finding::Damaged,
+        Some(fix) => Finding::Fix(Fix { warning: code.filter(|code| !code.is_error()), ..fix }),
+        None if profile.is_damaged => Finding::Damaged,
         None => Finding::Unknown,
     })
 }
@@ -124,7 +123,7 @@ async fn try_layout(rehearsal: &Rehearsal<'_>, layout: &Layout) -> Result<Option
 async fn fix_warning(rehearsal: &Rehearsal<'_>, profile: &Profile, reason: &str) -> Result<Option<Fix>> {
     let question = match profile.stop.as_ref().map(|Stop { code, .. }| code) {
         Some(code) if *code == Code::EMPTY_FILE => question_for_empty_file(rehearsal)?,
-        Some(code) if code.is_warning() && !ESSENTIAL_WARNINGS.contains(code) => {
+        Some(code) if !code.is_error() && !ESSENTIAL_WARNINGS.contains(code) => {
             warning_question(code, &rehearsal.bound.plan.rules()?.on_warning, reason)
         }
         _ => None,
