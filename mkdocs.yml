@@ -79,6 +79,7 @@ nav:
       - Migrate:
           - From Snowpipe or Databend: guide/migrate.md
           - guide/porting.md
+          - guide/from-duckdb.md
   - Concepts:
       - concepts.md
       - guide/load-history.md
