@@ -37,15 +37,25 @@ pub(super) async fn resolve(client: &Client, request: &Request<'_>, mut fixes: V
     let mut skipped = HashSet::new();
     let mut has_changes = false;
     let mut has_waited = false;
+    let mut unused: BTreeSet<String> =
+        fixes.iter().map(PipeFix::id).filter(|id| request.has_answer_for(id)).collect();
     loop {
         let round = Round::ask(client, request, &fixes, &mut skipped).await?;
         has_changes |= !round.changed_pipes.is_empty();
-        if round.answered.is_empty() || !request.may_ask() {
+        unused.retain(|id| !round.answered.contains(id));
+        if round.answered.is_empty() || !request.may_ask() && unused.is_empty() {
             break;
         }
-        let Some(next) = round.wait_for_retries(client, request.pipe).await? else { return Ok(has_changes) };
+        let Some(next) = round.wait_for_retries(client, request.pipe).await? else { break };
+        // An answer is given once, even if its files are held again.
+        skipped.extend(round.answered.into_iter().filter(|id| request.has_answer_for(id)));
         fixes = next;
         has_waited = true;
+    }
+    for id in unused {
+        print_line(&format!(
+            "the answer to fix {id} was not used, because an earlier answer has changed its table; run stevedore fix again"
+        ));
     }
     if has_waited && fixes.is_empty() {
         print_line(&describe_absence(client, request.pipe).await?);
@@ -73,7 +83,7 @@ impl Round {
         for shared in fixes {
             let prompt = Prompt::for_held_files(shared)?;
             let is_outdated = round.changed_pipes.contains(&shared.pipe);
-            if is_outdated && !request.may_ask() {
+            if is_outdated && !request.may_ask() && !request.has_answer_for(&prompt.id) {
                 print_line(&format!(
                     "{}: '{}' is being tried again; if it stays held, run stevedore fix again",
                     shared.pipe, shared.files[0]
@@ -98,9 +108,9 @@ impl Round {
     }
 
     async fn apply(&mut self, client: &Client, shared: &PipeFix, answers: &[usize]) -> Result<()> {
-        for sql in shared.statements(answers)? {
+        for (earlier, sql) in shared.statements(answers)?.iter().enumerate() {
             print_line(&format!("  {sql};"));
-            client.query(&sql).await.map_err(Error::without_position)?;
+            client.query(sql).await.map_err(|error| explain_failure(error, shared, earlier))?;
         }
         if shared.fix.changes_for(answers)? != [Change::Dismiss] {
             self.changed_pipes.insert(shared.pipe.clone());
@@ -152,6 +162,19 @@ impl Round {
         let count = rows_of(&client.query(&sql).await?)?.concat().concat();
         count.parse().map_err(|_| Error::internal(format!("'{count}' is not a valid number of files")))
     }
+}
+
+/// `earlier` statements of the answer have succeeded.
+fn explain_failure(error: Error, shared: &PipeFix, earlier: usize) -> Error {
+    let mut error = error.without_position();
+    // A user without privileges on a database cannot see it.
+    if error.kind() == ErrorKind::NotFound {
+        error = error.hint(format!("if it exists, you lack ALTER on the table {}", shared.table));
+    }
+    if earlier == 0 {
+        return error;
+    }
+    error.context("the answer is applied only in part, and stevedore fix offers the rest")
 }
 
 /// Fails for a pipe that does not exist, or that the user may not see.

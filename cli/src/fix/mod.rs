@@ -41,12 +41,16 @@ impl Request<'_> {
         self.answers.is_empty() && is_interactive() && !json_output::is_enabled()
     }
 
+    fn has_answer_for(&self, id: &str) -> bool {
+        self.answers.iter().any(|(answered, _)| answered == id)
+    }
+
     /// Checks all answers before any is applied.
     fn check(&self, prompts: &[&Prompt]) -> Result<()> {
         for (id, answers) in self.answers {
             let shared = prompts.iter().find(|prompt| prompt.id == *id).ok_or_else(|| {
                 Error::not_found(format!("fix '{id}' does not exist"))
-                    .hint("its files or its questions have changed; stevedore fix lists the current ones")
+                    .hint("its files or its questions have changed, or you lack MONITOR on its pipe; stevedore fix lists the current ones")
             })?;
             let questions = shared.fix.questions.len();
             if answers.len() != questions.max(1) {

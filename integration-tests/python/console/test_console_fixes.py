@@ -8,7 +8,9 @@ import requests
 from support.console_fixture import TIMEOUT_SECONDS, Console
 from support.coordinator_cluster import wait_for
 
-SINGLE_CSV = "FILE_FORMAT = (TYPE = CSV OUTPUT_HEADER = TRUE) SINGLE = TRUE USE_RAW_PATH = TRUE INCLUDE_QUERY_ID = FALSE"
+SINGLE_CSV = (
+    "FILE_FORMAT = (TYPE = CSV OUTPUT_HEADER = TRUE) SINGLE = TRUE USE_RAW_PATH = TRUE INCLUDE_QUERY_ID = FALSE"
+)
 
 
 def test_a_button_applies_the_chosen_answer_with_the_privileges_of_its_statements(tmp_path):

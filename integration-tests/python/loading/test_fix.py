@@ -61,6 +61,14 @@ def test_a_backlog_of_several_layouts_takes_one_sitting(project):
     assert project.sql("SELECT reason FROM shop.refunds ORDER BY id") == [("late",), ("lost",)]
 
 
+def test_two_answers_for_one_pipe_are_both_applied(project):
+    project.write({"orders/2.csv": "id,amounts\n2,20\n", "orders/3.csv": "id,amount\n3,30\n4,soon\n"})
+    wait_for(lambda: len(project.sql("SELECT DISTINCT fix FROM system.fixes")) == 2)
+    answers = [f"--answer={fix}=1" for (fix,) in project.sql("SELECT DISTINCT fix FROM system.fixes")]
+    assert "was not used" not in project.stevedore("fix", "feeds", *answers)
+    project.expect("SELECT count(*), sum(amount) FROM shop.orders", (4, 60))
+
+
 def test_an_answer_loads_the_file_and_edits_the_script(project):
     script = project.scripts()["orders"]
     edit(script, "amount BIGINT", "amount BIGINT -- in cents")

@@ -71,6 +71,7 @@ async fn an_answer_covers_neither_another_version_nor_another_fault() {
     site.put("a.csv", "id,visits\n1,11\n2,soon\n");
     assert_contains(&problem(&site).await["cause"], "'soon' in 'visits'");
     assert_eq!(values(&site, "visits").await, ["10", "30"]);
+    site.run("ALTER TABLE t MODIFY COLUMN visits NOT NULL").await;
     site.run("CREATE TABLE latest FROM CHANGES t ON (visits)").await;
     for (answer, error) in
         [("visits NULL_IF ('soon')", "key or sequence"), ("nothing REJECT ROWS", "no column")]
@@ -112,7 +113,7 @@ async fn a_fix_has_no_value_of_the_table_and_its_reason_no_advice() {
     assert!(!visible.contains("73100"), "{visible}");
     assert_eq!(
         site.run("SELECT reason FROM system.pipe_files").await[0]["reason"],
-        "held for probable_rename: it lacks 'salary' (INT) and adds 'bonus' (BIGINT, such as '73040'), with similar values"
+        "held for probable_rename: the file lacks 'salary' (INT) and adds 'bonus' (BIGINT, such as '73040'), with similar values"
     );
 }
 
@@ -193,6 +194,23 @@ async fn a_percent_sign_and_the_name_of_a_zone_are_notations() {
     let site = site_with("id INT, rate DOUBLE, at TIMESTAMP").await;
     site.put("a.csv", "id,rate,at\n1,9.95%,2026-07-01T09:00:00+02:00[Europe/Paris]\n");
     site.pipe("").await;
-    follow_remedy(&site).await;
+    // Earlier files may have had fractions.
+    assert_eq!(problem(&site).await["remedy"], "NULL");
+    answer(&site, "read this and all later files with CURRENCY_SYMBOL").await;
     assert_eq!(values(&site, "rate || ' ' || hour(at)").await, ["9.95 7"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_that_have_shifted_load_once_the_column_is_renamed() {
+    let site = site_with("id INT, agency VARCHAR, office VARCHAR").await;
+    let names = |id: u32| format!("Agency {0},Office {0}", id % 12);
+    site.put("a.csv", file("id,agency,office", 0..12, names));
+    site.pipe("").await;
+    site.put("b.csv", file("id,office,suboffice", 12..24, names));
+    let problem = problem(&site).await;
+    assert_contains(&problem["cause"], "its 'office' has the values of 'agency'");
+    assert_eq!(problem["remedy"], "NULL");
+    site.run("ALTER TABLE t RENAME COLUMN office TO suboffice").await;
+    site.advance_until("the file loads", async || site.ids().await.len() == 24).await;
+    assert_eq!(values(&site, "agency || ' ' || suboffice").await[23], "Agency 11 Office 11");
 }

@@ -92,8 +92,12 @@ impl SliceRunner {
             profile.names.needed.extend(missing_column);
         }
         let is_new = |field: &&Field| profile.names.new.iter().any(|name| is_same_name(name, &field.name));
-        let new_fields: Vec<&Field> = profile.fields.iter().filter(is_new).collect();
-        profile.samples = sample_values(task, &store, &format, &new_fields, &self.resources).await?;
+        let (mut sampled, known): (Vec<&Field>, Vec<&Field>) = profile.fields.iter().partition(is_new);
+        // A known name may have passed to the values of a missing column.
+        if !sampled.is_empty() && !profile.names.needed.is_empty() {
+            sampled.extend(known);
+        }
+        profile.samples = sample_values(task, &store, &format, &sampled, &self.resources).await?;
         let as_text = Arc::new(spec_of_new_fields(profile, format));
         if !as_text.columns.is_empty()
             && let Some(Ok(first)) =

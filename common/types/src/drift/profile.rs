@@ -34,7 +34,7 @@ pub struct Profile {
     /// The rows that were read, good or bad. This and the following fields need workers of feature level 6.
     pub rows: u64,
     pub bad_records: Option<BadRecords>,
-    /// The values of the new fields, by their names.
+    /// The values of the new fields, by their names. If a column is missing, those of the other fields too.
     pub samples: BTreeMap<String, ValueSample>,
     /// It comes with `fields`.
     pub layout: Option<DetectedLayout>,

@@ -53,11 +53,11 @@ pub(super) fn extent(found: &Misfits, rows: u64) -> Extent {
 }
 
 pub(super) fn words_recur(found: &Misfits) -> bool {
-    has_few_words(found) && bad_cells(found) >= 3 * found.texts.len() as u64
+    has_few_words(found) && !has_figures(found) && bad_cells(found) >= 3 * found.texts.len() as u64
 }
 
 fn has_few_words(found: &Misfits) -> bool {
-    (1..=MAX_MARKERS).contains(&found.texts.len()) && !has_figures(found)
+    (1..=MAX_MARKERS).contains(&found.texts.len())
 }
 
 /// Digits with separators, such as `02134` or `1.103.700`, are a value that NULL would lose. `00.00.0000` and `99.99.9999` are not.
@@ -105,7 +105,7 @@ fn can_be_null((column, found): &Case<'_>, situation: &Situation<'_>) -> bool {
 }
 
 /// Whether these values were loaded as NULL from an earlier file.
-fn was_accepted((column, found): &Case<'_>, situation: &Situation<'_>) -> bool {
+pub(super) fn was_accepted((column, found): &Case<'_>, situation: &Situation<'_>) -> bool {
     let Loader::Pipe(accepted) = situation.loader else { return false };
     accepted
         .null_values

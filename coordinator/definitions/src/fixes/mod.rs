@@ -29,6 +29,7 @@ pub use self::deliveries::{
 };
 pub use self::layouts::{Layout, possible_layouts};
 pub use self::renames::add_renames;
+pub use self::values::may_change_scale;
 
 /// The names or values that a question quotes.
 const MAX_QUOTED: usize = 5;

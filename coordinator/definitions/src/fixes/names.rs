@@ -10,7 +10,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::{InferredType, Route};
 
 use super::pairs::{Pair, Verdict, are_related, compare_values, find_pairs, holds_field};
-use super::similarity::Name;
+use super::similarity::{Name, SIMILAR_PERCENT};
 use super::{Situation, listed, quoted_names};
 
 /// The other new fields that a question offers as a column's new name.
@@ -204,13 +204,22 @@ fn rename_question(pairs: &[Pair<'_>], profile: &Profile, situation: &Situation<
     if verdict < Verdict::Renamed {
         answers.reverse();
     }
-    let cause = format!(
+    let mut cause = format!(
         "it lacks {} and adds {}{}",
         listed(pairs.iter().map(|pair| format!("'{}' ({})", pair.column.name, pair.column.ty))),
         listed(pairs.iter().map(|pair| describe_field(pair.field, situation))),
         if let [pair] = pairs { describe_agreement(pair.values) } else { "" }
     );
-    Question::new(cause, "Was that renamed?", answers)
+    let mut question = "Was that renamed?".to_owned();
+    if let [Pair { shifted_name: Some(other), column, .. }] = pairs {
+        cause += &format!(", but its '{other}' has the values of '{}'", column.name);
+        question = format!(
+            "If the names have shifted, do not answer yet: give '{other}' its new name with ALTER TABLE … RENAME COLUMN. \
+             Otherwise, was '{}' renamed?",
+            column.name
+        );
+    }
+    Question::new(cause, &question, answers)
         .recommended_if(verdict >= Verdict::Renamed || verdict == Verdict::Unrelated && has_alternative)
         .about(pairs.iter().map(|pair| affected(Some(pair.column), Some(pair.field), profile)))
 }
@@ -234,12 +243,14 @@ fn other_name_answers(
     let column = pair.column;
     let name = Name::new(&column.name);
     let mut fields = candidates.to_vec();
-    fields.retain(|field| field.name != pair.field.name && holds_field(&column.ty, field));
+    let is_similar = |field: &Field| name.similarity(&Name::new(&field.name)) >= SIMILAR_PERCENT;
+    fields.retain(|field| {
+        field.name != pair.field.name && (holds_field(&column.ty, field) || is_similar(field))
+    });
     fields.sort_by_cached_key(|field| {
-        Reverse((
-            compare_values(column, field, profile, situation),
-            name.resemblance(&Name::new(&field.name)),
-        ))
+        let values = compare_values(column, field, profile, situation);
+        let resemblance = name.resemblance(&Name::new(&field.name));
+        Reverse((values >= Agreement::Shared, is_similar(field), values, resemblance))
     });
     let answer = |field: &&Field| {
         let mut changes = vec![add_alias(column, field, situation)];

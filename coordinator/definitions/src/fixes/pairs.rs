@@ -37,6 +37,8 @@ pub(super) struct Pair<'a> {
     pub(super) is_restyled: bool,
     pub(super) values: Agreement,
     pub(super) verdict: Verdict,
+    /// Another column, whose name the file now uses for the values of this one.
+    pub(super) shifted_name: Option<&'a str>,
     similarity: usize,
     /// It suffices to choose a pair, but not to call it a rename.
     resemblance: usize,
@@ -64,17 +66,21 @@ pub(super) fn find_pairs<'a>(
             pairs.push(pair);
         }
     }
-    rivals.retain(|rival| {
-        rival.is_restyled || rival.values != Agreement::Different && rival.evidence() != [false; 3]
-    });
+    rivals.retain(|rival| rival.is_restyled || rival.evidence() != [false; 3]);
     let is_only_change = new.len() == 1 && profile.names.needed.len() == 1;
     let supported: Vec<Pair<'_>> = pairs.iter().filter(|pair| pair.is_supported()).cloned().collect();
     for pair in &mut pairs {
         let is_contested = rivals.iter().any(|rival| rival.contests(pair, &supported));
+        pair.shifted_name = pair.find_shifted_name(profile, situation);
         pair.verdict = pair.judge(is_contested, is_only_change);
         if pair.verdict == Verdict::Renamed && pair.has_unique_values(profile, situation) {
             pair.verdict = Verdict::Proven;
         }
+    }
+    // Beside other renames, similar values are no sign of a new column.
+    if pairs.iter().any(|pair| pair.verdict >= Verdict::Renamed) {
+        let alike = pairs.iter_mut().filter(|pair| pair.is_needed && pair.values == Agreement::Alike);
+        alike.for_each(|pair| pair.verdict = pair.verdict.max(Verdict::Unsure));
     }
     if new.len() == profile.fields.len() {
         judge_together(&mut pairs);
@@ -141,6 +147,11 @@ impl Pair<'_> {
         if chosen.is_restyled {
             return self.is_restyled;
         }
+        // A few words among its numbers give a field other values, so they do not outweigh a name that fits as well.
+        if self.values == Agreement::Different && !self.is_restyled {
+            let fits_as_well = self.is_similar() && self.similarity >= chosen.similarity;
+            return fits_as_well && chosen.values < Agreement::Shared && !is_taken;
+        }
         if chosen.values == Agreement::Same && self.values != Agreement::Same {
             return false;
         }
@@ -156,6 +167,9 @@ impl Pair<'_> {
         if self.is_restyled && !is_contested {
             return Verdict::Proven;
         }
+        if self.shifted_name.is_some() {
+            return Verdict::Unsure;
+        }
         let is_doubtful = is_contested || self.has_other_unit && self.values != Agreement::Same;
         if self.is_supported() {
             return if is_doubtful { Verdict::Unsure } else { Verdict::Renamed };
@@ -163,6 +177,22 @@ impl Pair<'_> {
         let is_possible = self.values != Agreement::Different
             && (self.has_same_place || is_only_change || self.resemblance >= SIMILAR_PERCENT);
         if is_possible || self.is_similar() { Verdict::Unsure } else { Verdict::Unrelated }
+    }
+
+    /// A known field that fits this column better than the pair's field does, and better than it fits its own column.
+    fn find_shifted_name<'a>(&self, profile: &Profile, situation: &Situation<'a>) -> Option<&'a str> {
+        if self.is_restyled {
+            return None;
+        }
+        let has_taken_over = |other: &&Column| {
+            let is_of_other = |field: &&Field| field.name.eq_ignore_ascii_case(&other.name);
+            profile.fields.iter().find(is_of_other).is_some_and(|field| {
+                let own = compare_values(other, field, profile, situation);
+                let taken = compare_values(self.column, field, profile, situation);
+                taken >= Agreement::Shared && taken > own.max(self.values) && own != Agreement::Unknown
+            })
+        };
+        situation.table.columns.iter().find(has_taken_over).map(|other| other.name.as_str())
     }
 
     /// Whether the field has the column's many values, and shares them with no other column or new field.
@@ -208,6 +238,7 @@ fn candidates<'a>(profile: &'a Profile, situation: &Situation<'a>, new: &[&'a Fi
                 is_restyled: closest.is_restyled(field_name),
                 values: compare_values(column, field, profile, situation),
                 verdict: Verdict::Unrelated,
+                shifted_name: None,
                 similarity: closest.similarity(field_name),
                 resemblance: if compares_letters { closest.resemblance(field_name) } else { 0 },
                 has_other_unit: closest.has_other_unit(field_name),

@@ -6,7 +6,7 @@ use stevedore_types::schema::{Column, converts_to, widens_to};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::wider_type;
 
-use super::bad_rows::{Extent, extent, has_figures, mild_answers, words_recur};
+use super::bad_rows::{Extent, extent, has_figures, mild_answers, was_accepted, words_recur};
 use super::{Situation, listed};
 
 pub(super) const NUMBER_OPTIONS: [&str; 3] = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "CURRENCY_SYMBOL"];
@@ -134,7 +134,11 @@ impl<'a> Groups<'a> {
                 let mut question =
                     text_question(cases, rows, false, "Is that another notation, or text?", situation)?;
                 // Only trying the notations shows whether exactly one of them fits.
-                question.answers.splice(..0, notation_answers(cases, options, situation));
+                let (safe, risky) = notation_answers(cases, options, situation);
+                // They are never the first answer.
+                let place = question.answers.iter().position(Answer::dismisses)?.max(1);
+                question.answers.splice(place..place, risky);
+                question.answers.splice(..0, safe);
                 questions.push(question);
             }
         }
@@ -199,7 +203,7 @@ fn text_question(
     let has_mild_answers = !answers.is_empty();
     let is_mistake = has_mild_answers
         && extents.iter().all(|extent| *extent <= Extent::Markers)
-        && !cases.iter().any(|(_, found)| has_figures(found));
+        && cases.iter().all(|case| !has_figures(case.1) || was_accepted(case, situation));
     // Only text is ever NULL, and a keyed table would miss the change of a rejected row.
     let loses_rows = answers.first().is_some_and(Answer::rejects_rows);
     let is_safe =
@@ -230,9 +234,13 @@ fn widening_question(columns: &[(Case<'_>, SqlType)]) -> Question {
     question_about(&cases, cause, "Is the value right?", vec![answer])
 }
 
-/// A format applies to all columns, so a notation that reads valid values differently is offered only if every column that it
-/// could affect needs it.
-fn notation_answers(cases: &[Case<'_>], allowed: &[&str], situation: &Situation<'_>) -> Vec<Answer> {
+/// A format applies to all columns, so a notation that reads valid values differently is safe only if every column that it
+/// could affect needs it. Returns the safe answers, and the others.
+fn notation_answers(
+    cases: &[Case<'_>],
+    allowed: &[&str],
+    situation: &Situation<'_>,
+) -> (Vec<Answer>, Vec<Answer>) {
     let is_affected = |column: &&Column| match column.ty {
         SqlType::Float32 | SqlType::Float64 | SqlType::Decimal(_, 1..) => allowed == NUMBER_OPTIONS,
         SqlType::Date | SqlType::Timestamp | SqlType::TimestampTz => allowed == DATE_OPTIONS,
@@ -249,20 +257,33 @@ fn notation_answers(cases: &[Case<'_>], allowed: &[&str], situation: &Situation<
             }
         }
     }
-    let mut answers = Vec::new();
+    let (mut safe, mut risky) = (Vec::new(), Vec::new());
     for options in candidates {
         let Some(mut changes) = format_changes(&options, allowed) else { continue };
         let reads_differently = changes.iter().any(|change| {
             matches!(change, Change::SetFormat { option, .. } if option == "DECIMAL_SEPARATOR" || situation.format.is_explicit(option))
         });
+        let with_markers = cases.iter().filter(|(_, found)| !found.markers.is_empty());
+        changes.extend(with_markers.map(|(column, found)| set_null_if(column, &found.markers, situation)));
+        let mut answer = Answer::new(format!("read this and all later files with {options}"), changes);
+        if may_change_scale(&answer) {
+            answer.text += ", so that 9% loads as 9, not as 0.09";
+        }
         if is_unanimous || !reads_differently {
-            let with_markers = cases.iter().filter(|(_, found)| !found.markers.is_empty());
-            changes
-                .extend(with_markers.map(|(column, found)| set_null_if(column, &found.markers, situation)));
-            answers.push(Answer::new(format!("read this and all later files with {options}"), changes));
+            safe.push(answer);
+        } else {
+            answer.text += ", which also changes the values of other columns";
+            risky.push(answer);
         }
     }
-    answers
+    (safe, risky)
+}
+
+/// Whether the answer drops a percent sign. The loaded rows may have fractions instead.
+pub fn may_change_scale(answer: &Answer) -> bool {
+    answer.changes.iter().any(|change| {
+        matches!(change, Change::SetFormat { option, value } if option == "CURRENCY_SYMBOL" && value == "'%'")
+    })
 }
 
 /// `None` unless there are options, and all have allowed names.

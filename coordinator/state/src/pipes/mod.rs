@@ -53,6 +53,7 @@ pub use self::files::{
 };
 #[doc(hidden)]
 pub use self::fixes::{FileFix, file_fix};
+#[doc(hidden)]
 pub use self::format_answers::{FORMAT_ANSWER_LEVEL, FormatAnswer, OptionChange, format_answers};
 #[doc(hidden)]
 pub use self::keys::pipes as definitions_prefix;

@@ -42,11 +42,7 @@ fn change(earlier: &str, later: &str, traits: &str) -> String {
     let columns: Vec<String> = earlier.iter().map(|(name, (ty, _))| format!("\"{name}\" {ty}")).collect();
     let profile = Profile {
         fields: later.iter().map(|(name, (ty, _))| Field::with_type(name.clone(), ty.clone())).collect(),
-        samples: later
-            .into_iter()
-            .filter(|(name, _)| names.new.contains(name))
-            .map(|(name, (_, sample))| (name, sample))
-            .collect(),
+        samples: later.into_iter().map(|(name, (_, sample))| (name, sample)).collect(),
         names,
         ..Profile::default()
     };
@@ -74,6 +70,10 @@ fn a_rename_rests_on_values() {
         ("id,new_loans:changes", "id,change:changes,new_loan:hundreds", "1: change", "1: change"),
         // The name and the place disagree.
         ("id,new_loans:totals", "id,change:totals,new_loan:totals", "1?", "1?"),
+        // Two names fit equally.
+        ("id,dose given:totals", "id,dose 1 given:notes,dose 2 given:totals", "1?", "1?"),
+        // Each name has passed to the next column.
+        ("id,region:towns,place:notes", "id,place:towns,regions:notes", "1?", "1?"),
         // Another column had these values too.
         ("id,origin:towns,target:towns", "id,origin:towns,via:towns", "1: via", "1: via"),
         ("id,origin:towns,target:towns", "id,a:towns,b:towns", "2: a,b", "2: a,b"),

@@ -1,6 +1,8 @@
 //! Alternates between deciding on a fix and rehearsing it, until the file loads under it.
 
-use stevedore_definitions::fixes::{Layout, Loader, Situation, decide, possible_layouts, warning_question};
+use stevedore_definitions::fixes::{
+    Layout, Loader, Situation, decide, may_change_scale, possible_layouts, warning_question,
+};
 use stevedore_jobs::planner::table_size::TableSize;
 use stevedore_state::keyed::{KeyedTable, keyed_tables_of};
 use stevedore_tables::committer::layout::used_columns;
@@ -327,7 +329,7 @@ async fn try_formats(rehearsal: &Rehearsal<'_>, mut fix: Fix, settled: usize) ->
             kept[..=notations].rotate_right(1);
         }
         if notations > 0 {
-            fix.questions[number].lacks_recommendation = notations > 1;
+            fix.questions[number].lacks_recommendation = notations > 1 || may_change_scale(&kept[0]);
         }
         fix.questions[number].answers = kept;
     }
