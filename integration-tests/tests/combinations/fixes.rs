@@ -197,7 +197,8 @@ async fn abbreviations_are_paired_and_another_name_can_be_chosen() {
     site.put("a.csv", "id,latitude,size\n1,0.5,10\n");
     site.pipe("").await;
     site.put("b.csv", "lat,rank,area,id\n1.5,7,20,2\n");
-    assert_contains(&problem(&site).await["remedy"], "latitude ALIASES ('lat')");
+    // Beside a rename, 'size' may have been renamed too.
+    assert_eq!(problem(&site).await["remedy"], "NULL");
 
     let query = "SELECT statements FROM system.fixes WHERE question LIKE '%''size''%' AND answer LIKE 'renamed, but to ''rank''%'";
     for sql in site.run(query).await[0]["statements"].split("; ") {

@@ -24,7 +24,7 @@ fn a_column_becomes_text_first_only_if_much_of_it_is_text() {
         ("a INT", "copy", "n.d.", 1, 40, "1: MODIFY a NULL_IF ('n.d.')"),
         ("a INT", "", "02134", 1, 40, "1? ACCEPT a NULL_IF ('02134')"),
         ("a INT", "", "2,2", 8, 40, "1? ACCEPT a NULL_IF ('2,2')"),
-        ("a INT", "accepted=1.2.3", "1.2.3", 8, 40, "1: MODIFY a NULL_IF ('1.2.3')"),
+        ("a INT", "accepted=1.2.3", "1.2.3", 1, 40, "1: MODIFY a NULL_IF ('1.2.3')"),
         ("a DATE", "", "00.00.0000", 8, 40, "1: MODIFY a NULL_IF ('00.00.0000')"),
         ("a INT", "copy", "v w x y", 1, 40, "1: ACCEPT a REJECT ROWS"),
         ("a INT NOT NULL", "", "n.d.", 1, 40, "1: ACCEPT a REJECT ROWS"),
