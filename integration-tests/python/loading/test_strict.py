@@ -63,7 +63,7 @@ def test_a_renamed_key_is_never_invented(feed, flags):
 def test_an_existing_table_becomes_strict(feed):
     feed.sql("CREATE TABLE {t} (id INT)")
     feed.put("1.csv", "id,n\n1,2\n")
-    assert "--on-warning 'abort except (unmatched_fields)'" in feed.load("--strict", succeeds=False)
+    assert "ADD COLUMN IF NOT EXISTS n BIGINT" in feed.load("--strict", succeeds=False)
     assert "warning[unmatched_fields]: " in feed.load("--on-warning", "abort except (unmatched_fields)")
 
 

@@ -79,7 +79,7 @@ pub(super) fn find_pairs<'a>(
     }
     // Beside other renames, similar values are no sign of a new column.
     if pairs.iter().any(|pair| pair.verdict >= Verdict::Renamed) {
-        let alike = pairs.iter_mut().filter(|pair| pair.is_needed && pair.values == Agreement::Alike);
+        let alike = pairs.iter_mut().filter(|pair| pair.values == Agreement::Alike);
         alike.for_each(|pair| pair.verdict = pair.verdict.max(Verdict::Unsure));
     }
     if new.len() == profile.fields.len() {
@@ -94,7 +94,8 @@ pub(super) fn are_related(pairs: &[Pair<'_>], profile: &Profile, situation: &Sit
     // A file without a header has the values of its first row as names.
     let has_value_as_name = pairs.iter().any(|pair| {
         let values = situation.loaded_values.get(&pair.column.name);
-        pair.has_same_place && values.is_some_and(|values| values.could_have(&pair.field.name))
+        let is_number = pair.column.ty.is_numeric() && pair.field.name.parse::<f64>().is_ok();
+        pair.has_same_place && (is_number || values.is_some_and(|values| values.could_have(&pair.field.name)))
     });
     let is_plausible = |pair: &&Pair<'_>| {
         pair.is_similar()

@@ -201,9 +201,9 @@ fn text_question(
     let is_text = extents.iter().all(|extent| *extent == Extent::Most);
     let answers = if is_text { Vec::new() } else { mild_answers(cases, rows, is_shifted, situation) };
     let has_mild_answers = !answers.is_empty();
-    let is_mistake = has_mild_answers
-        && extents.iter().all(|extent| *extent <= Extent::Markers)
-        && cases.iter().all(|case| !has_figures(case.1) || was_accepted(case, situation));
+    let has_new_figures = cases.iter().any(|case| has_figures(case.1) && !was_accepted(case, situation));
+    let is_mistake =
+        has_mild_answers && !has_new_figures && extents.iter().all(|extent| *extent <= Extent::Markers);
     // Only text is ever NULL, and a keyed table would miss the change of a rejected row.
     let loses_rows = answers.first().is_some_and(Answer::rejects_rows);
     let is_safe =
@@ -216,8 +216,14 @@ fn text_question(
     }
     let mut question =
         question_about(cases, format!("it has {}{count}", describe_values(cases)), text, answers);
-    if !offer_text(&mut question, cases, situation) && !has_mild_answers {
+    let can_be_text = offer_text(&mut question, cases, situation);
+    if !can_be_text && !has_mild_answers {
         return None;
+    }
+    // Only text keeps such values.
+    if has_new_figures && can_be_text && harm_of_text(cases, situation).is_none() {
+        let dismissal = question.answers.len() - 1;
+        question.answers[..dismissal].rotate_right(1);
     }
     Some(
         question.recommended_if(is_mistake && is_safe || is_text && harm_of_text(cases, situation).is_none()),
