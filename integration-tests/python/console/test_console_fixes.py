@@ -52,10 +52,10 @@ def test_a_button_applies_the_chosen_answer_with_the_privileges_of_its_statement
 
 def test_the_fix_of_a_failed_copy_opens_in_the_editor(tmp_path):
     with Console(tmp_path) as console:
-        stage = console.stage({"a.csv": "id,total\n1,30\n"}, "FILE_FORMAT = (TYPE = CSV)")
+        stage = console.stage({"a.csv": "id,amounts\n1,30\n"}, "FILE_FORMAT = (TYPE = CSV)")
         console.sql("CREATE TABLE orders (id INT, amount INT) STRICT = TRUE")
         load = console.api.load(f"COPY INTO orders FROM @{stage}")
         address = f"{console.url}/loads/{load['id']}/fix"
         page = html.unescape(requests.post(address, headers={"origin": console.url}, timeout=TIMEOUT_SECONDS).text)
-        assert "adds 'total' (BIGINT, such as '30')" in page
-        assert "ALTER TABLE default.orders MODIFY COLUMN amount ALIASES ('total');" in page
+        assert "adds 'amounts' (BIGINT, such as '30')" in page
+        assert "ALTER TABLE default.orders MODIFY COLUMN amount ALIASES ('amounts');" in page

@@ -32,7 +32,7 @@ def test_later_loads_follow_the_definition(loads):
     assert loads.rows() == [(2, 2, "I"), (3, 5, "I")]
     loads.write({"3.csv": "ID,lsn,op\nA7,1,I\n"})
     error = loads.failed()
-    loads.sql(error[error.index("ALTER TABLE") :])
+    loads.sql(error[error.rindex("ALTER TABLE") :].strip().removesuffix("."))
     loads.loaded()
     assert loads.rows() == [("2", 2, "I"), ("3", 5, "I"), ("A7", 1, "I")]
 

@@ -92,7 +92,7 @@ def test_later_statements_that_share_a_position_are_held(feed):
 def test_a_change_without_a_generated_column_is_held_until_that_is_optional(feed):
     feed.start({"1.json": SNAPSHOT_WITH_GENERATED_COLUMN})
     reason = feed.deliver_held("2.json", CHANGE_WITHOUT_GENERATED_COLUMN)
-    assert "'initial'" in reason and "generated columns" in reason
+    assert "the file lacks 'initial'" in reason
     assert feed.warnings().keys() == {"missing_columns", "skipped_file"}
     assert feed.rows("id, city, initial") == [(1, "Oslo", "O"), (2, "Lima", "L")]
 

@@ -107,7 +107,7 @@ class Loads:
     def follow_load_hint(self, *flags: str, path: str = "") -> str:
         """Runs a load that fails, and again with the statement or flags of its error. Returns the error."""
         error = self.failed(*flags, path=path)
-        if statement := re.search(r"ALTER TABLE .*", error):
+        if statement := re.search(r"ALTER TABLE .*?(?=\. \(2\)|$)", error, re.MULTILINE):
             self.sql(statement[0])
             self.loaded(*flags, path=path)
         else:
