@@ -15,7 +15,11 @@ Held = dict[str, str]
 """The codes of held files, by name."""
 
 # Pipes, the JSON API, EXPLAIN and VALIDATION_MODE report a cause only as text.
-_CODES_BY_MESSAGE = {"has changed since": "changed_file", "invalid value": "invalid_value", ") on line ": "invalid_value"}
+_CODES_BY_MESSAGE = {
+    "has changed since": "changed_file",
+    "invalid value": "invalid_value",
+    ") on line ": "invalid_value",
+}
 # Stored for a file that is held, or that loads only at its second attempt, after a column has changed its type.
 _CODES_OF_ATTEMPTS = {"skipped_file", "first_values"}
 
