@@ -201,6 +201,7 @@ def test_only_an_allowed_empty_snapshot_empties_the_table(project: Project) -> N
     project.stevedore("fix", directory, "--answer", f"{fix}=1")
     project.expect("SELECT id FROM shop.held")
     assert "WITH TIES DELETE WHEN _empty" in project.scripts()["held"].read_text()
+    assert "alter      pipe" not in project.apply()
     assert "alter " not in project.apply()
 
 

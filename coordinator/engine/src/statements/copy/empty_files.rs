@@ -16,7 +16,8 @@ pub(super) fn bind_empty_file_column(
         return Err(Error::invalid(format!("EMPTY_FILE_COLUMN '{name}' is not a column of the table"))
             .hint(format!("run ALTER TABLE … ADD COLUMN {} BOOLEAN", quote::identifier(&name))));
     };
-    if column.ty != SqlType::Boolean || !column.nullable || column.default.is_some() {
+    let has_default = column.default.as_deref().is_some_and(|default| default != "NULL");
+    if column.ty != SqlType::Boolean || !column.nullable || has_default {
         let message = format!("EMPTY_FILE_COLUMN '{name}' must be a BOOLEAN without NOT NULL or a DEFAULT");
         return Err(Error::invalid(message).hint("add such a column, and name it instead"));
     }
