@@ -172,7 +172,8 @@ async fn add_faults(input: &Input, source: &CopySource, profile: &mut Profile) -
             }
             Ok(Ready::Other(FileEvent::Finished(totals))) => {
                 if let Some(records) = &mut profile.bad_records {
-                    records.ends_file = last_bad_record.is_some_and(|row| row + 1 == totals.rows);
+                    records.is_cut_off = last_bad_record.is_some_and(|row| row + 1 == totals.rows)
+                        && input.has_finding(index, &Code::INCOMPLETE_FILE);
                 }
                 if let Some(note) = input.stopping_note(index, totals.rows == 0) {
                     profile.is_damaged = note.diagnostic.code == Code::INCOMPLETE_FILE;

@@ -49,8 +49,8 @@ pub struct BadRecords {
     pub code: Code,
     /// Its value is the fault, without advice.
     pub first: Example,
-    /// The file's last record is one of them, as in a file that is cut off.
-    pub ends_file: bool,
+    /// The file ends within one of them, without a line break.
+    pub is_cut_off: bool,
     /// One of them has absorbed an unknown number of rows.
     pub swallows_rows: bool,
 }

@@ -14,7 +14,7 @@ use super::{Loader, Situation};
 const FEW_CELLS: u64 = 5;
 /// A load describes no more errors of a block, so it could not tell which of them were accepted.
 const MAX_REJECTED_ROWS: u64 = 1_000;
-/// More different words than this are no markers for a missing value.
+/// With more different words than this, they are not markers for a missing value.
 const MAX_MARKERS: usize = 3;
 
 /// How much of a column it cannot take.
@@ -164,7 +164,7 @@ fn describe_widening(cases: &[Case<'_>]) -> String {
         .collect()
 }
 
-/// A file whose only bad record is its last one is probably cut off.
+/// A file whose only bad record is an unfinished last line is probably cut off.
 pub(super) fn records_question(records: &BadRecords, rows: u64, situation: &Situation<'_>) -> Question {
     let mut answers = Vec::new();
     let can_reject = is_few(records.count, rows) && !records.swallows_rows;
@@ -183,8 +183,7 @@ pub(super) fn records_question(records: &BadRecords, rows: u64, situation: &Situ
         let text = "load such rows from all files, even from one that is cut off: missing values become NULL, and extra ones are dropped";
         answers.push(Answer::new(text, vec![change]));
     }
-    let is_syntax = [Code::COLUMN_COUNT, Code::MALFORMED_RECORD].contains(&records.code);
-    let is_cut_off = is_syntax && records.ends_file && records.count == 1;
+    let is_cut_off = records.is_cut_off && records.count == 1;
     let others = if records.count > 1 {
         format!(" ({} in all)", counted(records.count, "bad row"))
     } else {
@@ -194,7 +193,7 @@ pub(super) fn records_question(records: &BadRecords, rows: u64, situation: &Situ
         format!("{} {}: {}{others}", situation.format.kind.unit(), records.first.line, records.first.value);
     let question = if is_cut_off { "Is the file cut off?" } else { "Is the file damaged?" };
     let mut question = Question::new(cause, question, answers);
-    let is_mistake = can_reject && !(is_syntax && records.ends_file) && 2 * records.count < rows;
+    let is_mistake = can_reject && !records.is_cut_off && 2 * records.count < rows;
     if !is_mistake {
         question.answers.rotate_right(1);
     }

@@ -77,11 +77,6 @@ pub(super) fn find_pairs<'a>(
             pair.verdict = Verdict::Proven;
         }
     }
-    // Beside other renames, similar values are no sign of a new column.
-    if pairs.iter().any(|pair| pair.verdict >= Verdict::Renamed) {
-        let alike = pairs.iter_mut().filter(|pair| pair.values == Agreement::Alike);
-        alike.for_each(|pair| pair.verdict = pair.verdict.max(Verdict::Unsure));
-    }
     if new.len() == profile.fields.len() {
         judge_together(&mut pairs);
     }
@@ -175,8 +170,13 @@ impl Pair<'_> {
         if self.is_supported() {
             return if is_doubtful { Verdict::Unsure } else { Verdict::Renamed };
         }
-        let is_possible = self.values != Agreement::Different
-            && (self.has_same_place || is_only_change || self.resemblance >= SIMILAR_PERCENT);
+        let is_possible = match self.values {
+            Agreement::Different => false,
+            Agreement::Unknown => {
+                self.has_same_place || is_only_change || self.resemblance >= SIMILAR_PERCENT
+            }
+            Agreement::Alike | Agreement::Shared | Agreement::Same => true,
+        };
         if is_possible || self.is_similar() { Verdict::Unsure } else { Verdict::Unrelated }
     }
 

@@ -83,7 +83,7 @@ fn add_bad_record(profile: &mut Profile, fault: &Fault, line: u64) {
         count: 0,
         code: fault.diagnostic().code,
         first: Example { line, value: fault.without_advice().to_string() },
-        ends_file: false,
+        is_cut_off: false,
         swallows_rows: false,
     });
     records.count += 1;

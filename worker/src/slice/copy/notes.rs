@@ -38,7 +38,7 @@ impl Input {
         self.transforms.iter().flat_map(|transforms| transforms.first_values.columns_of(index)).collect()
     }
 
-    pub(super) fn has_finding(&self, index: usize, code: &Code) -> bool {
+    pub(in crate::slice) fn has_finding(&self, index: usize, code: &Code) -> bool {
         self.findings_of(index, false).notes.iter().any(|note| note.diagnostic.code == *code)
     }
 

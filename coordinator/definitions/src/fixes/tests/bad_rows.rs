@@ -82,15 +82,15 @@ fn words_that_recur_in_several_columns_are_no_shift() {
 
 #[test]
 fn only_a_file_that_is_cut_off_is_dismissed_for_its_bad_records() {
-    for (code, count, ends_file, swallows_rows, expected) in [
+    for (code, count, is_cut_off, swallows_rows, expected) in [
         (Code::COLUMN_COUNT, 1, false, false, "1: ACCEPT REJECT ROWS"),
         (Code::COLUMN_COUNT, 1, true, false, "1: dismiss"),
         (Code::COLUMN_COUNT, 30, true, false, "1? dismiss"),
         (Code::MALFORMED_RECORD, 1, false, true, "1? dismiss"),
-        (Code::CHECK_VIOLATION, 1, true, false, "1: ACCEPT REJECT ROWS"),
+        (Code::CHECK_VIOLATION, 1, false, false, "1: ACCEPT REJECT ROWS"),
     ] {
         let first = Example { line: 3, value: "bad".to_owned() };
-        let records = BadRecords { count, code, first, ends_file, swallows_rows };
+        let records = BadRecords { count, code, first, is_cut_off, swallows_rows };
         let profile = Profile { bad_records: Some(records), rows: 40, ..Profile::default() };
         assert_eq!(outcome("a INT", "", &profile), expected, "{profile:?}");
     }

@@ -64,6 +64,7 @@ fn a_rename_rests_on_values() {
         ("id,sales_2025:totals", "id,sales_2026:totals", "1?", "1?"),
         // A place and a range could be a coincidence.
         ("id,amount:totals", "id,sum:totals", "1?", "1?"),
+        ("id,amount:totals", "sum:totals,id,currency:currency", "1?", "1?"),
         ("id,amount:totals", "id,amount_net:totals", "1: amount_net", "1: amount_net"),
         ("id,note:notes", "id,notes:notes", "1: notes", "1: notes"),
         // The values outrank the name.
