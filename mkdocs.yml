@@ -112,6 +112,7 @@ nav:
           - guide/file-formats.md
           - guide/csv.md
           - guide/json.md
+          - guide/nested-json.md
           - guide/change-files.md
           - guide/xml.md
           - guide/excel.md

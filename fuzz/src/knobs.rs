@@ -10,6 +10,9 @@ use stevedore_types::sql_type::SqlType;
 
 /// The names used for columns and fields.
 pub const NAMES: [&str; 8] = ["a", "b", "c", "A", "id", "é", "x y", "nested"];
+/// The same under FLATTEN_OBJECTS, where paths can collide, and objects can be columns too.
+const NESTED_NAMES: [&str; 8] =
+    ["a", "a__b", "a__b__c", "A__B", "id", "nested__a", "nested___text", "nested"];
 const TEXTS: [&str; 12] = ["\\N", "", "NULL", "NaN", "-", "\"", "'", "\\", ",", "é", "null", "a"];
 const DELIMITERS: [&str; 13] = [",", "\t", ";", "|", "||", "::", "<->", "é", "\u{1}", " ", "a", "aa", ""];
 const COMMENTS: [&str; 5] = ["#", "//", "a", " ", ""];
@@ -64,22 +67,24 @@ fn option(u: &mut Unstructured<'_>, name: &str) -> Result<OptionValue> {
     Ok(OptionValue::Text((*text).to_owned()))
 }
 
+/// The options that affect decoding, in the order of the bits that select them.
+pub(crate) fn decoding_options(kind: FormatKind) -> impl Iterator<Item = &'static str> {
+    FileFormat::allowed_options(kind).iter().copied().filter(|name| {
+        !["COMPRESSION", "MEMBER_PATTERN", "OUTPUT_HEADER", "QUOTE_STYLE", "ESCAPE_FORMULAS"].contains(name)
+            && !name.starts_with("CHANGE_")
+    })
+}
+
 /// Generates a valid format of the given kind.
 ///
 /// # Errors
 /// Fails if the options contradict each other or the input bytes are unusable.
 pub fn format(u: &mut Unstructured<'_>, kind: FormatKind) -> Result<FileFormat> {
-    // Use only the options that affect decoding.
-    let names = FileFormat::allowed_options(kind).iter();
-    let names = names.filter(|name| {
-        !["COMPRESSION", "MEMBER_PATTERN", "OUTPUT_HEADER", "QUOTE_STYLE", "ESCAPE_FORMULAS"].contains(*name)
-            && !name.starts_with("CHANGE_")
-    });
     let set: u64 = u.arbitrary()?;
     let mut options = vec![("TYPE".to_owned(), OptionValue::Word(kind.as_str().to_owned()))];
-    for (place, name) in names.enumerate() {
-        if set >> place & 1 == 1 || *name == "FIELD_WIDTHS" {
-            options.push(((*name).to_owned(), option(u, name)?));
+    for (place, name) in decoding_options(kind).enumerate() {
+        if set >> place & 1 == 1 || name == "FIELD_WIDTHS" {
+            options.push((name.to_owned(), option(u, name)?));
         }
     }
     // Few inputs are change files, so this option takes a whole byte rather than a bit.
@@ -132,6 +137,7 @@ pub fn sql_type(u: &mut Unstructured<'_>, depth: usize) -> Result<SqlType> {
 /// Fails if the input bytes are unusable.
 pub fn text_spec(u: &mut Unstructured<'_>, format: FileFormat) -> Result<DecodeSpec> {
     let (json, header) = (format.kind.is_json(), format.parse_header);
+    let field_names = if format.flatten_objects { NESTED_NAMES } else { NAMES };
     let mut columns = Vec::new();
     let count = u.int_in_range(1..=4)?;
     for place in 0..count {
@@ -142,7 +148,7 @@ pub fn text_spec(u: &mut Unstructured<'_>, format: FileFormat) -> Result<DecodeS
             source: match flags >> 4 {
                 15 if json => ColumnSource::WholeRow,
                 n if json || header && n < 12 => {
-                    ColumnSource::Name(NAMES[usize::from(n) % NAMES.len()].to_owned())
+                    ColumnSource::Name(field_names[usize::from(n) % field_names.len()].to_owned())
                 }
                 15 => ColumnSource::Position(3),
                 _ => ColumnSource::Position(place),

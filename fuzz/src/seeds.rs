@@ -15,6 +15,7 @@ use arrow_avro::writer::format::AvroOcfFormat;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, Encoding};
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterVersion};
+use stevedore_types::file_format::FormatKind;
 
 use crate::KNOBS;
 
@@ -28,6 +29,7 @@ pub fn write(folder: &Path) -> Done {
     texts(folder)?;
     documents(folder)?;
     change_files(folder)?;
+    flattened_objects(folder)?;
     for nested in [false, true] {
         let batch = batch(nested)?;
         for (n, properties) in parquet_properties().into_iter().enumerate() {
@@ -218,6 +220,27 @@ null
         let mut chosen = knobs(0);
         chosen[PRODUCER_KNOB] = producer;
         save(folder, target, &format!("changes-{producer}"), &chosen, text.as_bytes())?;
+    }
+    Ok(())
+}
+
+fn flattened_objects(folder: &Path) -> Done {
+    /// The bits that select options follow the three bytes of two sizes.
+    const FIRST_OPTION_KNOB: usize = 3;
+    /// The value TRUE, and four VARIANT columns: `a__b`, `a__b__c`, `nested__a` and `a`.
+    const COLUMN_KNOBS: [u8; 10] = [0, 3, 0x10, 6, 0x20, 6, 0x50, 6, 0, 6];
+    let records = r#"{"a":{"b":{"c":1},"z":[{}]},"nested":{"a":NaN}}
+{"a":null,"a__b":2,"nested":{}}
+{"a":{"b":3},"a__b":{"c":4},"nested":5}
+"#;
+    for (target, kind) in [("ndjson", FormatKind::Ndjson), ("json", FormatKind::Json)] {
+        let place = crate::knobs::decoding_options(kind)
+            .position(|name| name == "FLATTEN_OBJECTS")
+            .unwrap_or_default();
+        let mut chosen = knobs(0);
+        let knobs = [&(1_u64 << place).to_le_bytes()[..], &COLUMN_KNOBS].concat();
+        chosen[FIRST_OPTION_KNOB..][..knobs.len()].copy_from_slice(&knobs);
+        save(folder, target, "flattened", &chosen, records.as_bytes())?;
     }
     Ok(())
 }

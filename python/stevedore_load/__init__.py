@@ -90,6 +90,7 @@ def load(
     replace: bool = False,
     edition: int | None = None,
     timezone: str | None = None,
+    flatten: bool = False,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
     return _connection().load(
@@ -126,6 +127,7 @@ def load(
         replace=replace,
         edition=edition,
         timezone=timezone,
+        flatten=flatten,
     )
 
 

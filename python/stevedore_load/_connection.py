@@ -144,13 +144,15 @@ class Connection(AdbcDelegate):
         replace: bool = False,
         edition: int | None = None,
         timezone: str | None = None,
+        flatten: bool = False,
     ) -> Loaded:
         """Loads files, a data frame or dicts into a table, in one commit; the table is created if it does not exist.
 
         `into` is `table` or `database.table`. The other arguments are those of `stevedore load`; without them the
         files' format is detected, and a bad row fails the load.
 
-        `edition=2` gives the table the recommended defaults: it is strict, evolves, and infers exact types.
+        `edition=2` gives the table the recommended defaults: it is strict, evolves, flattens, and infers exact types.
+        `flatten=True` loads the members of JSON and XML objects, and of dicts, as columns such as `user__login`.
         `timezone` is the zone of times without an offset. A table of edition 2 remembers that of its first load.
 
         Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
@@ -158,8 +160,8 @@ class Connection(AdbcDelegate):
         rows replace those that were loaded under the name.
         With `replace=True`, the new rows replace all rows of the table.
 
-        A list or generator of dicts, or of pages of dicts, repeats like a data frame. In edition 2, it loads like an
-        NDJSON file, but Decimal, datetime and bytes keep their types.
+        A list or generator of dicts, or of pages of dicts, repeats like a data frame. In edition 2 or with `flatten`,
+        it loads like an NDJSON file, but Decimal, datetime and bytes keep their types.
 
         With `tables="{table}.csv"` and `into="shop.{table}"`, a directory loads into several tables, each in its own
         commit. If some fail, the others still load, and the error has `tables` and `failed_tables`.
@@ -182,7 +184,7 @@ class Connection(AdbcDelegate):
         options |= {"--edition": None if edition is None else str(edition), "--timezone": timezone}
         switches = {"--force": force, "--with-ties": with_ties, "--no-create": no_create, "--dry-run": dry_run}
         switches |= {"--allow-unrelated-files": allow_unrelated_files, "--strict": strict, "--evolve": evolve}
-        switches |= {"--replace": replace}
+        switches |= {"--replace": replace, "--flatten": flatten}
         flags = [flag for flag, is_set in switches.items() if is_set]
         flags += [f"--exclude={glob}" for glob in to_paths(exclude or ())]
         flags += [f"--types={column}={type_name}" for column, type_name in (types or {}).items()]

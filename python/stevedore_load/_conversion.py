@@ -21,6 +21,7 @@ class Target:
     json_fields: list[str]
     """The lowercase names of the fields whose columns store a JSON object as it is."""
     takes_whole_records: bool
+    flattens: bool
 
     def keeps_json(self, key: str) -> bool:
         return self.takes_whole_records or key.lower() in self.json_fields
@@ -46,9 +47,9 @@ def convert_frame(frame: object, *, identify: bool, format_options: str | None =
 def convert_records(
     records: Iterable[object], target: Target, *, identify: bool, format_options: str | None
 ) -> Iterator[Converted]:
-    """JSON from edition 2 on. Before, Parquet with the types of the values."""
+    """JSON from edition 2 on, and for a table that flattens. Otherwise, Parquet with the types of the values."""
     with ExitStack() as stack:
-        if target.edition >= 2:
+        if target.edition >= 2 or target.flattens:
             with show_progress("reading dicts") as progress:
                 ndjson = as_ndjson(progress.count_rows(records), identify=identify, keeps_json=target.keeps_json)
                 file, content_ids = stack.enter_context(ndjson)

@@ -108,7 +108,7 @@ pub(super) struct LoadArgs {
     #[arg(long, value_enum, default_value = "auto", num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
     #[arg(overrides_with = "header")]
     header: HeaderArg,
-    /// Give the table this edition. 2 is the newest, and recommended: it is strict, evolves, and infers exact types.
+    /// Give the table this edition. 2 is the newest, and recommended: it is strict, evolves, flattens, and infers exact types.
     #[arg(long, value_name = "N", value_parser = Edition::parse)]
     edition: Option<Edition>,
     /// Make the table strict: this and later loads refuse a file whose values could be changed, lost or misplaced.
@@ -117,6 +117,9 @@ pub(super) struct LoadArgs {
     /// Enable schema evolution on the table: new fields become columns, in this and later loads.
     #[arg(long)]
     evolve: bool,
+    /// Load the members of JSON and XML objects as columns, such as user__login, in this and later loads.
+    #[arg(long)]
+    flatten: bool,
     /// Create the table if it does not exist (the default).
     #[arg(long, overrides_with = "no_create")]
     create: bool,
@@ -274,6 +277,7 @@ impl LoadArgs {
             transaction: self.transaction.clone(),
             strict: self.strict,
             evolve: self.evolve,
+            flatten: self.flatten,
             replace: self.replace,
             sorts_last: self.sorts_last,
             edition: self.edition,

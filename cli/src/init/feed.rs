@@ -49,6 +49,7 @@ pub(super) async fn design(
         notes: sample.notes.clone(),
         list_seconds: source.list_seconds(table.files).filter(|_| sample.edition.is_first()),
         ..Feed::new(source.pipe_files(table.files), sample.format.shown(), sample.columns.clone())
+            .remembering(&sample.format)
     };
     let mut designer = Designer { client, source, table, paths: data_paths(table.files), feed };
     let mut proposals = Vec::new();

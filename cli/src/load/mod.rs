@@ -140,6 +140,8 @@ pub struct Load {
     pub sorts_last: bool,
     #[doc(hidden)]
     pub edition: Option<Edition>,
+    #[doc(hidden)]
+    pub flatten: bool,
 }
 
 impl Load {
@@ -198,7 +200,7 @@ impl Load {
             .replace(", strict: false, evolve: false", "")
             .replace(", replace: false, sorts_last: false", "");
         let load = load.replace(", except: [], is_strict: false, harmless: []", "");
-        let load = load.replace(", edition: None", "");
+        let load = load.replace(", edition: None", "").replace(", flatten: false", "");
         let digest = hex::encode(&Sha256::digest(load)[..8]);
         format!("/* stevedore load {digest} */ ")
     }

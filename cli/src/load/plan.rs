@@ -29,6 +29,7 @@ pub(super) fn request(load: &Load, files: &Files, table: &str) -> LoadRequest {
         force: load.force,
         strict: load.strict,
         evolve: load.evolve,
+        flatten: load.flatten,
         edition: load.edition.unwrap_or_default(),
         max_files: MAX_FILES,
         ..LoadRequest::new(files.clone(), table.to_owned())
@@ -41,6 +42,11 @@ pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest) -> Result<
             .map_err(|error| Error::internal(format!("the server's plan cannot be read: {error}"))),
         Err(error) if older_servers::lacks_edition(&error, request.edition) => {
             Err(older_servers::edition_error(request.edition))
+        }
+        Err(error) if request.flatten && older_servers::lacks(&error, "argument flatten") => {
+            Err(Error::not_supported(client_text!("`--flatten` in this cluster"))
+                .diagnosed(Code::FEATURE_LEVEL)
+                .hint("upgrade all coordinators and workers to 0.7.0"))
         }
         Err(error) if older_servers::lacks_planner(&error) => plan::plan(server, request).await,
         Err(error) => Err(error.without_position()),

@@ -15,10 +15,11 @@ use crate::client::Client;
 const PYTHON_VARIABLE: &str = "STEVEDORE_FROM_PYTHON";
 
 /// The flags that take no value.
-const SWITCHES: [&str; 8] = [
+const SWITCHES: [&str; 9] = [
     "--allow-unrelated-files",
     "--dry-run",
     "--evolve",
+    "--flatten",
     "--force",
     "--no-create",
     "--replace",

@@ -29,6 +29,7 @@ pub(crate) async fn report(client: &Client, load: &Load) -> Result<()> {
         "is_strict": is_strict,
         "json_fields": json_fields(&table),
         "takes_whole_records": takes_whole_records,
+        "flattens": load.flatten || table.flattens_objects(),
     });
     json_output::set("target", target);
     Ok(())

@@ -29,6 +29,8 @@ pub mod file_format;
 pub mod file_identity;
 #[doc(hidden)]
 pub mod file_selector;
+#[doc(hidden)]
+pub mod flattening;
 pub mod ids;
 #[doc(hidden)]
 pub mod load_rules;

@@ -178,6 +178,19 @@ pub fn widens_to(from: &SqlType, to: &SqlType) -> bool {
 pub fn converts_to(from: &SqlType, to: &SqlType) -> bool {
     use SqlType::{Boolean, Date, Decimal, Float64, String, Timestamp, TimestampTz, UInt64, Variant};
     let is_wider = match (from, to) {
+        (SqlType::Array(from), SqlType::Array(to)) => converts_to(from, to),
+        (SqlType::Map(key, from), SqlType::Map(same, to)) => key == same && converts_to(from, to),
+        (SqlType::Tuple(from), SqlType::Tuple(to)) => {
+            let mut fields = from.iter().zip(to);
+            from.len() == to.len()
+                && fields.clone().all(|((name, from), (same, to))| {
+                    name == same
+                        && (evolution::extends_to(from, to) && !evolution::adds_fields(from, to)
+                            || converts_to(from, to))
+                })
+                && fields.any(|((_, from), (_, to))| converts_to(from, to))
+        }
+        (SqlType::Array(_) | SqlType::Map(..) | SqlType::Tuple(_), Variant) => true,
         (Decimal(_, scale), Decimal(_, larger)) => larger > scale,
         (Date, Timestamp | TimestampTz | String)
         | (Timestamp | TimestampTz, String)

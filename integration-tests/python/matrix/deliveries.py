@@ -140,9 +140,29 @@ DELIVERIES = {
         json_files('{"id":1}', '{"id":2,"at":"2026-03-01T12:00:00.000000000Z"}'),
         Outcome("id BIGINT, at TIMESTAMP", ["1|", f"2|{AT_NOON}"], warnings=CHANGED),
     ),
+    "json_nested_objects": Delivery(
+        json_files('{"id":1,"user":{"name":"Ada","geo":{"lat":1.25}}}', '{"id":2,"user":null}'),
+        Outcome("id BIGINT, user__name VARCHAR, user__geo__lat DECIMAL(18, 2)", ["1|Ada|1.25", "2||"]),
+    ),
+    "json_map": Delivery(
+        json_files('{"id":1,"visits":{"2026-03-01":4}}', '{"id":2,"visits":{"2026-03-02":7}}'),
+        Outcome("id BIGINT, visits VARIANT", ['1|{"2026-03-01":4}', '2|{"2026-03-02":7}']),
+    ),
     "json_new_nested_key": Delivery(
         json_files('{"id":1,"body":{"a":1}}', '{"id":2,"body":{"a":2,"b":[3]}}'),
-        Outcome("id BIGINT, body VARIANT", ['1|{"a":1}', '2|{"a":2,"b":[3]}']),
+        Outcome("id BIGINT, body__a BIGINT, body__b VARIANT", ["1|1|", "2|2|[3]"], warnings=CHANGED),
+    ),
+    "json_object_becomes_scalar": Delivery(
+        json_files('{"id":1,"body":{"a":1}}', '{"id":2,"body":7}'),
+        Outcome("id BIGINT, body__a BIGINT, body VARIANT", ["1|1|", "2||7"], warnings=CHANGED),
+    ),
+    "json_colliding_paths": Delivery(
+        json_files('{"id":1,"a":{"b":1}}', '{"id":2,"a":{"b":2},"a__b":3}'),
+        Outcome("id BIGINT, a__b BIGINT, a VARIANT", ["1|1|", '2|3|{"b":2}'], warnings=CHANGED),
+    ),
+    "json_renamed_nested_field": Delivery(
+        json_files('{"id":1,"home":{"city":"Oslo"}}', '{"id":2,"home":{"town":"Lima"}}'),
+        Outcome("id BIGINT, home__city VARCHAR", ["1|Oslo"], held={"2.ndjson": "probable_rename"}),
     ),
     "parquet_new_field": Delivery(
         parquet_files(parquet(id=[1]), parquet(id=[2], city=["Lima"])),

@@ -49,6 +49,10 @@ def has_null_marker(delivery: Delivery) -> bool:
     return any(isinstance(text, str) and ",NA" in text for text in delivery.batches[0].values())
 
 
+def has_flattened_objects(delivery: Delivery) -> bool:
+    return "__" in delivery.outcome.columns
+
+
 def needs_table(delivery: Delivery) -> bool:
     return bool(delivery.outcome.held or delivery.outcome.warnings or delivery.timezone)
 
@@ -62,6 +66,7 @@ LIMITS = [
     Limit("python_frame python_dicts", has_directories, "Rows have no directory."),
     Limit("init console_load console_pipe", has_timezone, "They have no argument for a time zone."),
     Limit("query", has_null_marker, "NULL markers belong to the columns of a table."),
+    Limit("query", has_flattened_objects, "A query flattens only if its format says so."),
     Limit("query", needs_table, "A query has no table to hold a file, evolve or remember a zone."),
 ]
 

@@ -456,7 +456,8 @@ impl DecodeSpec {
 
     /// Whether a file is allowed to lack the n-th column, but not expected to.
     pub(crate) fn is_expected(&self, index: usize) -> bool {
-        self.of_table && self.may_lack(index) && !self.contract.is_optional(&self.columns[index].name)
+        let name = &self.columns[index].name;
+        self.of_table && self.may_lack(index) && !self.contract.is_optional(name) && !self.is_nested(name)
     }
 
     /// Whether a load continues if a file lacks the field of the n-th column, and has no other source for it.

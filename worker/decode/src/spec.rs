@@ -8,6 +8,7 @@ use arrow::datatypes::{Field, Schema, SchemaRef};
 use stevedore_types::diagnostic::{Code, Remedy};
 use stevedore_types::error::Error;
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::flattening::split_name;
 use stevedore_types::remedy;
 use stevedore_types::sql_type::SqlType;
 
@@ -361,11 +362,16 @@ impl DecodeSpec {
         };
         match self.format.missing_field_as {
             _ if self.fills_missing_strictly() => has_no_fallback(),
-            MissingFieldAs::Error => !(self.evolves && column.nullable),
+            MissingFieldAs::Error => !(column.nullable && (self.evolves || self.is_nested(&column.name))),
             _ => {
                 self.contract.rules.only_declared_defaults && !self.format.kind.is_json() && has_no_fallback()
             }
         }
+    }
+
+    /// Whether this is the name of a field within an object, which may be absent or `null` as a whole.
+    pub(crate) fn is_nested(&self, name: &str) -> bool {
+        self.format.flatten_objects && split_name(name).0.is_some()
     }
 
     /// Whether a missing column gets its DEFAULT or NULL, and is then judged by [`crate::binding`].

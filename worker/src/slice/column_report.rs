@@ -12,7 +12,7 @@ use futures::StreamExt;
 use stevedore_decode::binding::{Preview, Source, check_file};
 use stevedore_decode::cast::check_field;
 use stevedore_decode::spec::DecodeSpec;
-use stevedore_files::infer::{InferredColumn, infer_columns};
+use stevedore_files::infer::{InferredColumn, infer_columns_for};
 use stevedore_files::read::{FileEvent, ReadOptions};
 use stevedore_proto::v1::{CopyCheck, CopySource, ErrorMode, TableTarget};
 use stevedore_query::scans::hive_partitions::add_inferred;
@@ -75,8 +75,18 @@ impl SliceRunner {
         let spec = input.transform.spec();
         let (store, format) = self.source_of(scan)?;
         let records = usize::try_from(check.max_records_per_file).unwrap_or(usize::MAX).max(1);
-        let infer =
-            |files| infer_columns(files, &store, &format, scan.case_sensitive, records, &self.resources);
+        let flat_columns = spec.contract.flat_columns(format.kind);
+        let infer = |files| {
+            infer_columns_for(
+                &flat_columns,
+                files,
+                &store,
+                &format,
+                scan.case_sensitive,
+                records,
+                &self.resources,
+            )
+        };
         // The coordinator describes the columns of a SELECT.
         let has_select = !source.transform.is_empty();
         let mut rows = Vec::new();

@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
 use futures::StreamExt;
-use stevedore_decode::binding::{Contract, add_fault, unmatched_names};
-use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
+use stevedore_decode::binding::{Contract, add_fault, add_nested_misfits, unmatched_names};
+use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
 use stevedore_files::infer::{detect_file, infer_columns, profile_fields, sample_values};
 use stevedore_files::read::{FileEvent, ReadOptions, read_file};
 use stevedore_proto::v1::{CopyCheck, CopySource, ErrorMode, FileTask, StageScan, TableTarget};
 use stevedore_query::scans::hive_partitions::is_same_name;
 use stevedore_types::diagnostic::{Code, Diagnostic};
-use stevedore_types::drift::{DetectedLayout, Field, Profile, Stop};
+use stevedore_types::drift::{DetectedLayout, Field, Misfits, Profile, Stop};
 use stevedore_types::file_format::{FileFormat, MissingFieldAs};
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
+use stevedore_types::schema::evolution::has_parts;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -49,6 +50,9 @@ impl SliceRunner {
             Ok(Prepared::Input(input)) => {
                 let missing_column = add_faults(&input, source, &mut profile).await?;
                 profile.first_values = input.first_values(0);
+                for misfits in &mut profile.misfits {
+                    misfits.parts = self.find_nested_misfits(&misfits.column, &input, scan, task).await?;
+                }
                 if check.max_records_per_file > 0 && !profile.fits() {
                     self.add_fields(&mut profile, &input, scan, task, missing_column).await?;
                 }
@@ -77,7 +81,9 @@ impl SliceRunner {
         let (store, format) = self.source_of(scan)?;
         let spec = input.transform.spec();
         let rules = &spec.contract.rules;
-        match profile_fields(task, &store, &format, scan.case_sensitive, rules, &self.resources).await {
+        match profile_fields(task, &store, &format, scan.case_sensitive, &spec.contract, &self.resources)
+            .await
+        {
             Ok(fields) => profile.fields = fields,
             Err(error) => add_failure(profile, error)?,
         }
@@ -107,6 +113,36 @@ impl SliceRunner {
         }
         add_keys(profile, input.key_fields(0), &spec.contract);
         Ok(())
+    }
+
+    /// Reads the field of a nested column again, as VARIANT. Returns nothing for any other column.
+    async fn find_nested_misfits(
+        &self,
+        name: &str,
+        input: &Input,
+        scan: &StageScan,
+        task: &FileTask,
+    ) -> Result<Vec<Misfits>> {
+        let of_load = input.transform.spec();
+        let column = of_load.contract.column(name).filter(|column| has_parts(&column.ty));
+        let decoded = of_load.columns.iter().find(|decoded| decoded.name.eq_ignore_ascii_case(name));
+        let Some((column, decoded)) = column.zip(decoded) else { return Ok(Vec::new()) };
+        let (store, format) = self.source_of(scan)?;
+        let as_json = OutputColumn { ty: Some(SqlType::Variant), nullable: true, ..decoded.clone() };
+        let mut spec = DecodeSpec::new(format, vec![as_json]);
+        spec.contract = Arc::clone(&of_load.contract);
+        spec.case_sensitive = of_load.case_sensitive;
+        let mut batches = read_file(task.clone(), store, Arc::new(spec), self.resources.clone());
+        let mut parts = Vec::new();
+        while let Some(Ok(DecodedBatch { batch, .. })) = batches.next().await {
+            let (transform, column) = (Arc::clone(&input.transform), column.clone());
+            let examine = move || {
+                add_nested_misfits(&mut parts, batch.column(0).as_string(), &column, transform.spec())
+                    .map(|()| parts)
+            };
+            parts = self.resources.cpu.run(examine).await?;
+        }
+        Ok(parts)
     }
 
     /// Detects the file's format, and whether the file can be read at all.

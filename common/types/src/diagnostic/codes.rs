@@ -184,6 +184,7 @@ codes! {
     DOUBTFUL_DIALECT = "doubtful_dialect", StrictWarning, "Values may keep escapes, line endings or words that mean NULL.";
     PADDED_FIELDS = "padded_fields", AdvisoryWarning, lasting(6), "A file has spaces beside its delimiters, and TRIM_SPACE is not set.";
     UNMATCHED_DIRECTORY = "unmatched_directory", AdvisoryWarning, lasting(6), "The key of a key=value directory matches no column.";
+    MISSING_NESTED_FIELDS = "missing_nested_fields", AdvisoryWarning, lasting(6), "A file lacks a field of a TUPLE, which is NULL in its rows.";
     DOUBTFUL_DIRECTORY = "doubtful_directory", AdvisoryWarning, lasting(6),
         "The value of a key=value directory loses leading zeros, or loads as the text NULL.";
     OTHER_TIMEZONE = "other_timezone", AdvisoryWarning, lasting(6), "A load reads times in another zone than its table or that table's pipe.";

@@ -104,6 +104,12 @@ pub struct Values {
     pub has_empty_strings: bool,
     /// Some have a backslash that looks like an escape.
     pub has_escapes: bool,
+    /// Under FLATTEN_OBJECTS: they are objects whose keys are data, or too many for columns.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_map: bool,
+    /// Under FLATTEN_OBJECTS: in one of its files, it occurred less often than another key of its object.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_occasional: bool,
 }
 
 /// The fields of several files, for the definition of their table.
@@ -190,6 +196,9 @@ pub struct Misfits {
     /// That text, unless `has_unlisted_texts`.
     pub texts: BTreeSet<String>,
     pub has_unlisted_texts: bool,
+    /// For a nested column: those of its fields or elements, by their [paths](crate::schema::evolution::Difference::path).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<Misfits>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -280,6 +289,9 @@ impl Misfits {
         self.has_text |= other.has_text;
         other.texts.iter().for_each(|text| self.list_text(text));
         self.has_unlisted_texts |= other.has_unlisted_texts;
+        if self.parts.is_empty() {
+            self.parts.clone_from(&other.parts);
+        }
         self.rows += other.rows;
         self.text_rows += other.text_rows;
     }

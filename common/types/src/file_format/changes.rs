@@ -80,6 +80,10 @@ impl FileFormat {
             return Err(Error::invalid(format!("CHANGE_FORMAT = {producer} takes no CHANGE_TIME_FIELD"))
                 .hint("remove it; only AWS DMS has such a column"));
         }
+        if self.flatten_objects {
+            return Err(Error::not_supported(format!("FLATTEN_OBJECTS with CHANGE_FORMAT = {producer}"))
+                .hint("remove FLATTEN_OBJECTS; the columns of a change are those of its source table"));
+        }
         if !producer.file_types().contains(&self.kind) {
             let allowed: Vec<&str> = producer.file_types().iter().map(|kind| kind.as_str()).collect();
             return Err(Error::invalid(format!(

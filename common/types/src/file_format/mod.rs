@@ -176,6 +176,10 @@ pub struct FileFormat {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub sheet_pattern: String,
+    /// FLATTEN_OBJECTS (NDJSON, JSON, XML): the members of nested objects are [fields](crate::flattening) too.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub flatten_objects: bool,
     /// The canonical names of the options that were set, in the statement's order. The other options have their defaults.
     pub explicit: Vec<String>,
     /// Notes about options of other systems that the statement set and that have no effect. Not stored.
@@ -324,6 +328,7 @@ impl FileFormat {
             change_version: ChangeVersion::V1,
             change_time_field: String::new(),
             sheet_pattern: String::new(),
+            flatten_objects: false,
             explicit: Vec::new(),
             warnings: Vec::new(),
         }

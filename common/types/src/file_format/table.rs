@@ -128,6 +128,8 @@ pub(super) const LOAD_ONLY: &[Row] = rows! {
          semicolon.";
     "HEADER_PATTERN" => header_pattern: TEXT, default("''"), level(3),
         "Takes the first matching line as the header, and skips those above it.";
+    "FLATTEN_OBJECTS" => flatten_objects: BOOL, default("FALSE"), level(6),
+        "Reads the members of nested objects as fields, such as `user__login`.";
 };
 
 pub(super) fn all_rows() -> impl Iterator<Item = &'static Row> {

@@ -133,6 +133,7 @@ const NDJSON: FormatTraits = FormatTraits {
         "NULL_IF",
         "ERROR_ON_UNKNOWN_FIELD",
         "RECORD_PATH",
+        "FLATTEN_OBJECTS",
         "SKIP_NULL_RECORDS",
         "CHANGE_FORMAT",
         "CHANGE_VERSION",
@@ -172,6 +173,7 @@ const XML: FormatTraits = FormatTraits {
     options: with_value_options![
         "COMPRESSION",
         "ROW_TAG",
+        "FLATTEN_OBJECTS",
         "DECIMAL_SEPARATOR",
         "NULL_FIELD_AS",
         "MISSING_FIELD_AS",

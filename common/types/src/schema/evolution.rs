@@ -50,6 +50,29 @@ pub fn extends_to(from: &SqlType, to: &SqlType) -> bool {
     }
 }
 
+/// The feature level of a rewrite that changes a nested type.
+pub const NESTED_CONVERSION_LEVEL: u32 = 6;
+
+/// Whether a type has fields or elements that can change their own types.
+pub fn has_parts(ty: &SqlType) -> bool {
+    matches!(ty, Array(_) | Map(..) | Tuple(_))
+}
+
+/// Replaces each scalar type within `ty`, except those of map keys. Paths are those of a [`Difference`].
+pub fn with_scalars(path: &str, ty: &SqlType, replace: &mut dyn FnMut(&str, &SqlType) -> SqlType) -> SqlType {
+    match ty {
+        Array(element) => Array(with_scalars(path, element, replace).into()),
+        Map(key, value) => Map(key.clone(), with_scalars(path, value, replace).into()),
+        Tuple(fields) => Tuple(
+            fields
+                .iter()
+                .map(|(name, ty)| (name.clone(), with_scalars(&format!("{path}.{name}"), ty, replace)))
+                .collect(),
+        ),
+        scalar => replace(path, scalar),
+    }
+}
+
 /// The position of the tuple field that receives a file's field.
 pub fn field_position(fields: &[(String, SqlType)], name: &str) -> Option<usize> {
     let is_same = |other: &str| {

@@ -7,7 +7,7 @@
 use crate::drift::{Digits, Misfits};
 use crate::edition::Edition;
 use crate::merged_type::{MAX_DIGITS, digits, integer_bits};
-use crate::schema::evolution::field_position;
+use crate::schema::evolution::{Difference, adds_fields, differences, field_position, has_parts};
 use crate::schema::{converts_to, widens_to};
 use crate::sql_type::SqlType::{self, Array, Decimal, Int64, Map, Tuple};
 
@@ -183,6 +183,18 @@ fn wider_number(ty: &SqlType, digits: Digits) -> Option<SqlType> {
 /// Whether [`wider_type`] can have turned the `declared` type into the `current` one, by a rewrite.
 pub fn may_result_from_rewrite(declared: &SqlType, current: &SqlType) -> bool {
     let is_wider = match current {
+        // Schema evolution may also have added fields.
+        Array(_) | Map(..) | Tuple(_) => {
+            let mut changes = differences("", Some(declared), current).into_iter();
+            let is_explained = |change: Difference| {
+                change.from.is_none_or(|from| {
+                    !has_parts(&change.to)
+                        && (widens_to(&from, &change.to) || may_result_from_rewrite(&from, &change.to))
+                })
+            };
+            // The reverse finds the fields that only the declaration has.
+            return !adds_fields(current, declared) && changes.all(is_explained);
+        }
         Decimal(MAX_DIGITS, _) => digits(declared).is_some(),
         SqlType::Timestamp => *declared == SqlType::Date,
         _ => false,

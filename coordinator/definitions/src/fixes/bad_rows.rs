@@ -89,7 +89,7 @@ pub(super) fn mild_answers(
         }
     }
     if cases.iter().all(|(_, found)| is_few(bad_cells(found), rows) && found.rows <= MAX_REJECTED_ROWS) {
-        answers.insert(if is_shifted { 0 } else { answers.len() }, reject_rows(cases, situation));
+        answers.insert(if is_shifted { 0 } else { answers.len() }, rejection_answer(cases, situation));
     }
     answers
 }
@@ -133,7 +133,7 @@ fn null_for_all_files(cases: &[Case<'_>], situation: &Situation<'_>) -> Answer {
     Answer::new(format!("load it as NULL, in this and all later files{}", describe_widening(cases)), changes)
 }
 
-fn reject_rows(cases: &[Case<'_>], situation: &Situation<'_>) -> Answer {
+pub(super) fn rejection_answer(cases: &[Case<'_>], situation: &Situation<'_>) -> Answer {
     let rejecting_columns = cases.iter().map(|(column, _)| column.name.clone()).collect();
     let mut changes = vec![Change::Accept(Acceptance { rejecting_columns, ..Acceptance::default() })];
     changes.extend(widenings(cases));

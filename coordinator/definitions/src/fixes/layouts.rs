@@ -1,10 +1,10 @@
 //! The format options under which a held file may load: the difference between its detected format and that of the load.
 
-use stevedore_types::diagnostic::setting::{Setting, Settings};
+use stevedore_types::diagnostic::setting::{NUMBER_OPTIONS, Setting, Settings};
 use stevedore_types::drift::{Answer, Change, DetectedLayout, Profile, Question};
 use stevedore_types::file_format::{FileFormat, FormatKind, quoted};
 
-use super::values::{DATE_OPTIONS, NUMBER_OPTIONS};
+use super::values::DATE_OPTIONS;
 
 /// Options that could drop or misplace the values of a later file without holding it. Patterns replace the counts of lines.
 const UNSAFE_OPTIONS: [&str; 9] = [

@@ -8,6 +8,8 @@ mod deliveries;
 mod first_values;
 mod layouts;
 mod names;
+mod nested_values;
+mod objects;
 mod pairs;
 mod renames;
 mod similarity;
@@ -58,7 +60,7 @@ pub struct Situation<'a> {
     pub key_columns: &'a [String],
     /// The columns by which the table, or a keyed table that follows it, is partitioned or clustered.
     pub partition_columns: &'a [String],
-    /// The columns that the feed's newest files did not have either.
+    /// The columns that the feed's newest files did not have either, or only in some of their objects.
     pub retired_columns: &'a [String],
     /// The columns whose values have not loaded under a milder change than to VARCHAR.
     pub stubborn_columns: &'a [String],

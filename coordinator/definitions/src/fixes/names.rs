@@ -81,6 +81,10 @@ fn decide_pairs(
         let proven = pairs.extract_if(.., |pair| pair.verdict == Verdict::Proven);
         fix.changes.extend(proven.map(|pair| add_alias(pair.column, pair.field, situation)));
     }
+    while let Some(object) = pairs.iter().find_map(|pair| pair.new_object) {
+        let fields: Vec<Pair<'_>> = pairs.extract_if(.., |pair| pair.new_object == Some(object)).collect();
+        fix.questions.push(rename_question(&fields, profile, situation));
+    }
     // One answer suffices if a producer has changed the style of its names.
     let restyled: Vec<Pair<'_>> =
         pairs.extract_if(.., |pair| pair.is_restyled && pair.verdict >= Verdict::Renamed).collect();
@@ -241,15 +245,18 @@ fn other_name_answers(
     situation: &Situation<'_>,
 ) -> Vec<Answer> {
     let column = pair.column;
-    let name = Name::new(&column.name);
+    let name = Name::of_field(&column.name, situation.format);
+    let name_of = |field: &Field| Name::of_field(&field.name, situation.format);
     let mut fields = candidates.to_vec();
-    let is_similar = |field: &Field| name.similarity(&Name::new(&field.name)) >= SIMILAR_PERCENT;
+    let is_similar = |field: &Field| name.similarity(&name_of(field)) >= SIMILAR_PERCENT;
     fields.retain(|field| {
-        field.name != pair.field.name && (holds_field(&column.ty, field) || is_similar(field))
+        field.name != pair.field.name
+            && name.is_beside(&name_of(field))
+            && (holds_field(&column.ty, field) || is_similar(field))
     });
     fields.sort_by_cached_key(|field| {
         let values = compare_values(column, field, profile, situation);
-        let resemblance = name.resemblance(&Name::new(&field.name));
+        let resemblance = name.resemblance(&name_of(field));
         Reverse((values >= Agreement::Shared, is_similar(field), values, resemblance))
     });
     let answer = |field: &&Field| {

@@ -8,10 +8,11 @@ use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 
 use super::Situation;
+use super::objects::pair_objects;
 use super::similarity::{Name, SIMILAR_PERCENT};
 
 /// These bound the comparisons for a file whose keys are data.
-const MAX_PAIRED_NAMES: usize = 1_000;
+pub(super) const MAX_PAIRED_NAMES: usize = 1_000;
 const MAX_LETTER_COMPARISONS: usize = 10_000;
 
 /// Where an unmatched name is: after which matched column, and as which of the unmatched names that follow it.
@@ -39,6 +40,8 @@ pub(super) struct Pair<'a> {
     pub(super) verdict: Verdict,
     /// Another column, whose name the file now uses for the values of this one.
     pub(super) shifted_name: Option<&'a str>,
+    /// Under FLATTEN_OBJECTS: the name of the new object around the field, if that is what may have been renamed.
+    pub(super) new_object: Option<&'a str>,
     similarity: usize,
     /// It suffices to choose a pair, but not to call it a rename.
     resemblance: usize,
@@ -52,9 +55,10 @@ pub(super) fn find_pairs<'a>(
     situation: &Situation<'a>,
     new: &[&'a Field],
 ) -> Vec<Pair<'a>> {
+    let of_objects = pair_objects(profile, situation, new);
+    let mut paired_columns: HashSet<i32> = of_objects.iter().map(|pair| pair.column.id).collect();
+    let mut paired_fields: HashSet<&String> = of_objects.iter().map(|pair| &pair.field.name).collect();
     let candidates = candidates(profile, situation, new);
-    let mut paired_columns = HashSet::new();
-    let mut paired_fields = HashSet::new();
     let mut pairs = Vec::new();
     let mut rivals = Vec::new();
     for pair in candidates {
@@ -80,6 +84,7 @@ pub(super) fn find_pairs<'a>(
     if new.len() == profile.fields.len() {
         judge_together(&mut pairs);
     }
+    pairs.extend(of_objects);
     pairs.sort_by_key(|pair| situation.table.columns.iter().position(|column| column.id == pair.column.id));
     pairs
 }
@@ -111,6 +116,32 @@ fn judge_together(pairs: &mut [Pair<'_>]) {
     for pair in pairs {
         if pair.verdict == Verdict::Proven || keep_places && have_evidence && !pair.has_other_unit {
             pair.verdict = Verdict::Renamed;
+        }
+    }
+}
+
+impl<'a> Pair<'a> {
+    /// For a field of an object that is judged as a whole.
+    pub(super) fn within(
+        new_object: &'a str,
+        column: &'a Column,
+        field: &'a Field,
+        profile: &Profile,
+        situation: &Situation<'_>,
+    ) -> Self {
+        Self {
+            column,
+            field,
+            is_needed: profile.names.needed.contains(&column.name),
+            is_restyled: false,
+            values: compare_values(column, field, profile, situation),
+            verdict: Verdict::Unsure,
+            shifted_name: None,
+            new_object: Some(new_object),
+            similarity: 0,
+            resemblance: 0,
+            has_other_unit: false,
+            has_same_place: true,
         }
     }
 }
@@ -215,20 +246,29 @@ impl Pair<'_> {
 fn candidates<'a>(profile: &'a Profile, situation: &Situation<'a>, new: &[&'a Field]) -> Vec<Pair<'a>> {
     let names = &profile.names;
     let (column_places, field_places) = places(profile, situation);
-    let optional = names.optional.iter().filter(|name| !situation.retired_columns.contains(name));
+    let is_retired = |name: &String| situation.retired_columns.contains(name);
+    // A column that is only seldom filled can still have its name restyled.
+    let optional = names.optional.iter().filter(|name| !is_retired(name) || situation.format.flatten_objects);
     let missing = names.needed.iter().map(|name| (name, true)).chain(optional.map(|name| (name, false)));
-    let field_names: Vec<Name> = new.iter().map(|field| Name::new(&field.name)).collect();
+    let field_names: Vec<Name> =
+        new.iter().map(|field| Name::of_field(&field.name, situation.format)).collect();
     let compares_letters = (names.needed.len() + names.optional.len()) * new.len() <= MAX_LETTER_COMPARISONS;
     let mut candidates = Vec::new();
     for (name, is_needed) in missing.take(MAX_PAIRED_NAMES) {
         let Some(column) = situation.table.column(name) else { continue };
         // The newest alias is what files have called it last.
-        let own_names: Vec<Name> =
-            situation.field_options.aliases.names_of(&column.name).map(Name::new).collect();
+        let own_names: Vec<Name> = situation
+            .field_options
+            .aliases
+            .names_of(&column.name)
+            .map(|name| Name::of_field(name, situation.format))
+            .collect();
         let place = column_places.get(column.name.as_str());
         for (field, field_name) in new.iter().zip(&field_names).take(MAX_PAIRED_NAMES) {
-            let Some(closest) =
-                own_names.iter().max_by_key(|own| (own.is_restyled(field_name), own.similarity(field_name)))
+            let Some(closest) = own_names
+                .iter()
+                .filter(|own| own.is_beside(field_name))
+                .max_by_key(|own| (own.is_restyled(field_name), own.similarity(field_name)))
             else {
                 continue;
             };
@@ -240,12 +280,14 @@ fn candidates<'a>(profile: &'a Profile, situation: &Situation<'a>, new: &[&'a Fi
                 values: compare_values(column, field, profile, situation),
                 verdict: Verdict::Unrelated,
                 shifted_name: None,
+                new_object: None,
                 similarity: closest.similarity(field_name),
                 resemblance: if compares_letters { closest.resemblance(field_name) } else { 0 },
                 has_other_unit: closest.has_other_unit(field_name),
                 has_same_place: place.is_some() && place == field_places.get(field.name.as_str()),
             };
-            if pair.evidence() != [false; 3] || holds_field(&column.ty, field) {
+            let is_possible = pair.evidence() != [false; 3] || holds_field(&column.ty, field);
+            if is_possible && (pair.is_restyled || !is_retired(name)) {
                 candidates.push(pair);
             }
         }

@@ -15,17 +15,17 @@ use super::{Loader, Situation};
 
 /// Sets the sample's renames, and removes the values that show them. A field replaces another only if that would be recommended for a
 /// held file, no file has both, and the old name does not return.
-pub fn add_renames(sample: &mut SampleProfile, kind: FormatKind) {
-    sample.renames = find_renames(sample, kind);
+pub fn add_renames(sample: &mut SampleProfile, kind: FormatKind, flatten_objects: bool) {
+    sample.renames = find_renames(sample, &FileFormat { flatten_objects, ..FileFormat::defaults(kind) });
     sample.last_values.clear();
     sample.first_values.clear();
 }
 
-fn find_renames(sample: &SampleProfile, kind: FormatKind) -> Vec<Rename> {
+fn find_renames(sample: &SampleProfile, format: &FileFormat) -> Vec<Rename> {
     let mut chains: Vec<Vec<String>> = Vec::new();
     for next in 1..sample.layouts.len() {
         let (earlier, later) = sample.layouts.split_at(next);
-        for (old, new) in renames_between(sample, kind, earlier, later) {
+        for (old, new) in renames_between(sample, format, earlier, later) {
             match chains.iter_mut().find(|chain| chain.last() == Some(&old)) {
                 Some(chain) => chain.push(new),
                 None => chains.push(vec![old, new]),
@@ -41,7 +41,7 @@ fn find_renames(sample: &SampleProfile, kind: FormatKind) -> Vec<Rename> {
 
 fn renames_between(
     sample: &SampleProfile,
-    kind: FormatKind,
+    format: &FileFormat,
     earlier: &[Vec<String>],
     later: &[Vec<String>],
 ) -> Vec<(String, String)> {
@@ -50,7 +50,7 @@ fn renames_between(
         let present: HashSet<&String> = layouts.iter().flatten().collect();
         names.iter().filter(|name| !present.contains(name)).cloned().collect::<Vec<_>>()
     };
-    let names = UnmatchedNames {
+    let mut names = UnmatchedNames {
         needed: absent_from(before, later),
         optional: Vec::new(),
         new: absent_from(after, earlier),
@@ -64,17 +64,21 @@ fn renames_between(
         comment: None,
     };
     let fields: Vec<Field> = after.iter().filter_map(|name| sample.field(name).cloned()).collect();
+    let mut occasional = names.needed.clone();
+    occasional.retain(|name| sample.field(name).is_some_and(|field| field.values.is_occasional));
+    names.needed.retain(|name| !occasional.contains(name));
+    names.optional.clone_from(&occasional);
     let situation = Situation {
         table: &TableSchema { columns: before.iter().zip(1..).map(column).collect() },
         field_options: &FieldOptions::default(),
-        format: &FileFormat::defaults(kind),
+        format,
         types: &TypePolicy::new(Edition::First, []),
         takes_new_columns: true,
         evolves: true,
         may_rewrite: true,
         key_columns: &[],
         partition_columns: &[],
-        retired_columns: &[],
+        retired_columns: &occasional,
         stubborn_columns: &[],
         loaded_values: &sample.last_values,
         loader: Loader::Copy,

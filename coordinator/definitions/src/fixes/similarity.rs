@@ -1,5 +1,8 @@
 //! Compares two names.
 
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::flattening::split_name;
+
 /// The share of letter pairs, in percent, from which two names are alike.
 pub(super) const SIMILAR_PERCENT: usize = 60;
 const MIN_ABBREVIATION: usize = 3;
@@ -7,6 +10,8 @@ const MAX_COMPARED_LETTERS: usize = 64;
 
 /// A name, prepared for comparisons.
 pub(super) struct Name {
+    /// Under FLATTEN_OBJECTS, the object that has it, in lower case. The rest describes only its own key.
+    object: Option<String>,
     /// In lower case, and without separators.
     characters: Vec<char>,
     /// Only its letters and digits.
@@ -19,7 +24,17 @@ impl Name {
         let characters: Vec<char> =
             name.to_lowercase().chars().filter(|character| !is_separator(character)).collect();
         let letters = characters.iter().copied().filter(|letter| letter.is_alphanumeric()).collect();
-        Self { characters, letters }
+        Self { object: None, characters, letters }
+    }
+
+    pub(super) fn of_field(name: &str, format: &FileFormat) -> Self {
+        let (object, key) = if format.flatten_objects { split_name(name) } else { (None, name) };
+        Self { object: object.map(str::to_lowercase), ..Self::new(key) }
+    }
+
+    /// Whether both are fields of one object, or of the record.
+    pub(super) fn is_beside(&self, other: &Self) -> bool {
+        self.object == other.object
     }
 
     /// Whether the names differ only in spaces, hyphens, underscores or case.

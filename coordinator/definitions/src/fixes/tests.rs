@@ -44,7 +44,10 @@ fn fix_after(
     let situation = Situation {
         table: &table,
         field_options: &create.field_options().unwrap(),
-        format: &FileFormat::defaults(FormatKind::Csv),
+        format: &FileFormat {
+            flatten_objects: traits.contains("flattens"),
+            ..FileFormat::defaults(FormatKind::Csv)
+        },
         types: &TypePolicy::new(edition, &profile.fields),
         takes_new_columns: true,
         evolves: traits.contains("evolves"),

@@ -1,15 +1,15 @@
 //! The changes for values that their columns reject. The columns with the same kind of values share one question.
 
-use stevedore_types::diagnostic::setting::{Setting, Settings};
+use stevedore_types::diagnostic::setting::{NUMBER_OPTIONS, Setting, Settings};
 use stevedore_types::drift::{AffectedColumn, Answer, Change, Fix, Misfits, Question};
-use stevedore_types::schema::{Column, converts_to, widens_to};
+use stevedore_types::schema::evolution::extends_to;
+use stevedore_types::schema::{Column, converts_to};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::wider_type;
 
 use super::bad_rows::{Extent, extent, has_figures, mild_answers, was_accepted, words_recur};
-use super::{Situation, listed};
+use super::{Situation, listed, nested_values};
 
-pub(super) const NUMBER_OPTIONS: [&str; 3] = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "CURRENCY_SYMBOL"];
 pub(super) const DATE_OPTIONS: [&str; 3] = ["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
 /// Notations that read some of the same text differently. A hint names only one of them.
 const RIVALS: [(Setting, Setting); 4] = [
@@ -18,7 +18,7 @@ const RIVALS: [(Setting, Setting); 4] = [
     (Setting::DECIMAL_COMMA, Setting::DECIMAL_POINT),
     (Setting::DECIMAL_COMMA, Setting::THOUSANDS_COMMA),
 ];
-const REWRITE: &str = ", which rewrites the table";
+pub(super) const REWRITE: &str = ", which rewrites the table";
 /// More columns with text than this share one question for each extent.
 const MAX_SEPARATE_COLUMNS: usize = 12;
 
@@ -36,6 +36,7 @@ struct Groups<'a> {
     with_number_notation: Vec<Case<'a>>,
     with_date_notation: Vec<Case<'a>>,
     with_text: Vec<Case<'a>>,
+    with_nested_text: Vec<Case<'a>>,
 }
 
 /// `rows` is the number of all rows of the file.
@@ -44,7 +45,7 @@ pub(super) fn decide(misfits: &[Misfits], rows: u64, situation: &Situation<'_>, 
     for found in misfits {
         let column = situation.table.column(&found.column)?;
         if let Some(wider) = groups.add(column, found, situation) {
-            let is_free = widens_to(&column.ty, &wider)
+            let is_free = extends_to(&column.ty, &wider)
                 || (situation.may_rewrite && !situation.key_columns.contains(&column.name));
             if situation.evolves && is_free {
                 fix.changes.push(set_type(column, wider));
@@ -66,6 +67,14 @@ impl<'a> Groups<'a> {
         }
         if found.has_nulls {
             self.without_values.push(case);
+        }
+        if !found.parts.is_empty() {
+            let (ty, with_text) = nested_values::type_for_all_values(column, found);
+            if with_text.is_empty() {
+                return Some(ty);
+            }
+            self.with_nested_text.push(case);
+            return None;
         }
         let wider = wider_type(&column.ty, found);
         let is_damaged =
@@ -142,6 +151,9 @@ impl<'a> Groups<'a> {
                 questions.push(question);
             }
         }
+        for (column, found) in &self.with_nested_text {
+            questions.push(nested_values::text_question(column, found, rows, situation));
+        }
         let mut cases = self.with_text.clone();
         cases.sort_by_key(|(_, found)| extent(found, rows));
         let share_questions = cases.len() > MAX_SEPARATE_COLUMNS;
@@ -156,7 +168,12 @@ impl<'a> Groups<'a> {
     }
 }
 
-fn question_about(cases: &[Case<'_>], cause: String, question: &str, answers: Vec<Answer>) -> Question {
+pub(super) fn question_about(
+    cases: &[Case<'_>],
+    cause: String,
+    question: &str,
+    answers: Vec<Answer>,
+) -> Question {
     let affected = cases.iter().map(|(column, found)| AffectedColumn {
         column: Some(column.name.clone()),
         field: Some(column.name.clone()),
@@ -233,7 +250,7 @@ fn text_question(
 fn widening_question(columns: &[(Case<'_>, SqlType)]) -> Question {
     let cases: Vec<Case<'_>> = columns.iter().map(|(case, _)| *case).collect();
     let changes = columns.iter().map(|((column, _), ty)| set_type(column, ty.clone())).collect();
-    let rewrites = columns.iter().any(|((column, _), ty)| !widens_to(&column.ty, ty));
+    let rewrites = columns.iter().any(|((column, _), ty)| !extends_to(&column.ty, ty));
     let types = listed(columns.iter().map(|(_, ty)| ty.to_string()));
     let answer = Answer::new(format!("widen it to {types}{}", if rewrites { REWRITE } else { "" }), changes);
     let cause = format!("it has {}, which that type cannot hold", describe_values(&cases));

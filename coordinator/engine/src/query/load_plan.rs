@@ -76,7 +76,7 @@ impl<'a> PlanningServer<'a> {
         }
         let mut plan = plan(self, &request).await?;
         if let Some(profile) = &mut plan.profile {
-            add_renames(profile, plan.format.kind);
+            add_renames(profile, plan.format.kind, plan.format.flattens_objects());
         }
         let (create_table, copy) =
             (plan.create_table(Layout::OneLine), plan.copy(&request.files, Layout::OneLine));

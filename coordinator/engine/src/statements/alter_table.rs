@@ -9,6 +9,7 @@ use stevedore_bind::execution::Execution;
 use stevedore_bind::external::ResolvedTable;
 use stevedore_bind::names::{qualified, view_of_name};
 use stevedore_bind::session::handle::StatementHandle;
+use stevedore_detect::remembered;
 use stevedore_jobs::keyed::guards;
 use stevedore_parser::ast::{NewField, ObjectRef};
 use stevedore_state::catalog::external::COMMENT;
@@ -321,7 +322,7 @@ impl Engine {
             return Ok(Execution::nothing());
         }
         options::keep_statement_modes(&mut options, &table.options);
-        super::copy::timezone::keep(&mut options, &table.options);
+        remembered::keep(&mut options, &table.options);
         let edit = TableEdit::SetProperties(options::as_properties(&options));
         self.change_table(handle, table, TableChangeKind::Options(options), edit).await
     }

@@ -24,6 +24,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::field_options::FieldOptions;
+use stevedore_types::schema::special_names::readable_names;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -254,7 +255,11 @@ impl Engine {
             .filter(|table| or_replace && options::is_strict(&table.options));
         let target = replaced.as_ref().map(|table| Target { table, change: RowChange::Overwrite });
         check_stage_reads(self, handle, &spec, &relations, target).await?;
-        let columns = columns_of_query(&schema, &create.columns)?;
+        let mut columns = columns_of_query(&schema, &create.columns)?;
+        if !options::edition(&options::checked(&create.table_options())?).is_first() {
+            let names = readable_names(columns.iter().map(|column| column.name.as_str()));
+            columns.iter_mut().zip(names).for_each(|(column, name)| column.name = name);
+        }
         if let Some(name) = external {
             if !consumed(&relations).is_empty() {
                 return Err(Error::not_supported("consuming a stream into an external table"));

@@ -25,6 +25,7 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::evolution::{NESTED_CONVERSION_LEVEL, has_parts};
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, ColumnChange, TableSchema};
 use stevedore_types::sql_type::SqlType;
@@ -188,6 +189,11 @@ pub(super) async fn plan_rewrite(
 
     let mut options = PlanOptions { lossy_columns: request.lossy_columns.to_vec(), ..PlanOptions::default() };
     let schema = TableSchema::from_metadata(metadata)?;
+    if columns.iter().filter_map(|new| schema.column(&new.name)).any(|old| has_parts(&old.ty)) {
+        engine
+            .replica
+            .require_level(NESTED_CONVERSION_LEVEL, "a type change that rewrites a nested column")?;
+    }
     let is_string = |new: &Column| schema.column(&new.name).is_some_and(|old| old.ty == SqlType::String);
     let load_format = request.load_format(&table.options);
     if !load_format.is_empty() && columns.iter().any(is_string) && engine.replica.level()? >= FORMAT_LEVEL {

@@ -6,6 +6,7 @@
 
 use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::flattening::is_within;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result, remedy};
@@ -256,7 +257,12 @@ impl<'a, S: Source> FormatDetector<'a, S> {
     fn for_table(&self, detected: FormatOptions, files: &[FileReport]) -> FormatOptions {
         let key = detected.get("RECORD_PATH").and_then(|path| path.trim_matches('\'').split('.').next());
         let Some((key, known)) = key.zip(self.known.as_deref()) else { return detected };
-        let is_column = |key: &str| known.iter().any(|name| name.to_lowercase() == key.to_lowercase());
+        let flattens = self.table.is_some_and(TableDescription::flattens_objects);
+        let is_column = |key: &str| {
+            known
+                .iter()
+                .any(|name| name.to_lowercase() == key.to_lowercase() || flattens && is_within(name, key))
+        };
         let inner: Vec<String> = files.iter().flat_map(FileReport::names).cloned().collect();
         // A single VARIANT column takes any record.
         let fits_inner = known.len() == 1 || inner.is_empty() || inner.iter().any(|key| is_column(key));

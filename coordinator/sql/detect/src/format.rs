@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 pub use stevedore_types::diagnostic::setting::options;
 use stevedore_types::file_format::{FormatKind, Records};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, flattening};
 
 /// Whether the first record of CSV and TSV files names the columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -121,6 +121,12 @@ impl FormatOptions {
     pub fn has_header(&self) -> bool {
         let mut options = self.options.iter();
         options.any(|(name, value)| name == "PARSE_HEADER" && value.eq_ignore_ascii_case("true"))
+    }
+
+    #[doc(hidden)]
+    pub fn flattens_objects(&self) -> bool {
+        self.get(flattening::OPTION)
+            .is_some_and(|value| value.trim_matches('\'').eq_ignore_ascii_case("true"))
     }
 
     /// Applies the user's `--header` choice.

@@ -4,16 +4,19 @@
 //! The options are stored in the table option LOAD_FORMAT. In order of precedence, a load uses what the user specifies, what the
 //! values in the files prove, what is remembered, and what detection guesses. Loads add to the options but never change one.
 
+use std::collections::BTreeMap;
+
 use stevedore_parser::Statement;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, flattening};
 
 use crate::compare::require_agreement;
 use crate::format::{FormatOptions, join_options};
 use crate::report::FileReport;
 use crate::source::Messages;
 
+pub(crate) const LOAD_FORMAT: &str = "load_format";
 /// Not an option of file formats, so it never becomes part of one.
 const TIMEZONE: &str = "TIMEZONE";
 const DATES: &[&str] = &["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
@@ -31,13 +34,14 @@ const GROUPS: [&[&str]; 6] = [DATES, NUMBERS, CURRENCY, RECORDS, FOOTER, WIDTHS]
 const HEADER: &[&str] = &["PARSE_HEADER", "SKIP_HEADER", "HEADER_PREFIX", "HEADER_PATTERN"];
 
 /// The format of a COPY into a strict table: the `declared` one, with the options of LOAD_FORMAT that it leaves open.
+/// [`inherit_flattening`] adds FLATTEN_OBJECTS.
 ///
 /// # Errors
 /// Invalid input if LOAD_FORMAT is not valid, alone or with those options.
 pub fn complete_format(declared: Option<&FileFormat>, load_format: &str) -> Result<FileFormat> {
     let kind = declared.map(|format| format.kind);
     let remembered = FormatOptions::parse(load_format, kind).map_err(in_option)?;
-    let remembered = remembered.map(|format| format.without(TIMEZONE));
+    let remembered = remembered.map(|format| format.without(TIMEZONE).without(flattening::OPTION));
     let stated = FormatOptions::parse(&declared.map(FileFormat::to_string).unwrap_or_default(), kind)?;
     let format = match (stated, remembered) {
         (Some(stated), Some(remembered)) => completed(stated, remembered),
@@ -65,7 +69,7 @@ pub fn stored_format(load_format: &str) -> Result<FileFormat> {
 #[doc(hidden)]
 pub fn extend_load_format(load_format: &str, added: &str) -> Result<String> {
     let options = stored_options(&join_options(load_format, added))?;
-    options.clone().without(TIMEZONE).check()?;
+    options.clone().without(TIMEZONE).without(flattening::OPTION).check()?;
     let has_type = FormatOptions::parse(load_format, None)?.is_some();
     Ok(if has_type { options.shown() } else { options.listed().trim().to_owned() })
 }
@@ -80,6 +84,46 @@ pub fn timezone(load_format: &str) -> Option<String> {
 #[doc(hidden)]
 pub fn with_timezone(load_format: &str, zone: &str) -> String {
     join_options(load_format, &format!("{TIMEZONE} = '{zone}'")).trim().to_owned()
+}
+
+/// Whether a LOAD_FORMAT has FLATTEN_OBJECTS. `None` if it does not say, or is malformed.
+#[doc(hidden)]
+pub fn flattens_objects(load_format: &str) -> Option<bool> {
+    let Ok(options) = stored_options(load_format) else { return None };
+    options.has_option(flattening::OPTION).then(|| options.flattens_objects())
+}
+
+#[doc(hidden)]
+pub fn with_flattening(load_format: &str) -> String {
+    join_options(load_format, &format!("{} = TRUE", flattening::OPTION)).trim().to_owned()
+}
+
+/// Sets FLATTEN_OBJECTS for a table that remembers it, if the format can have it and does not state it. Unlike the other options, it
+/// decides which columns get the values, so it also applies to a table that is not strict.
+#[doc(hidden)]
+pub fn inherit_flattening(format: &mut FileFormat, load_format: &str) {
+    let is_open =
+        format.kind.is_json() && format.change_format.is_none() && !format.is_explicit(flattening::OPTION);
+    if is_open && flattens_objects(load_format) == Some(true) {
+        format.flatten_objects = true;
+        format.explicit.push(flattening::OPTION.to_owned());
+    }
+}
+
+/// Repeats the time zone and FLATTEN_OBJECTS of a table's `current` options in a `new` LOAD_FORMAT that does not state them, since
+/// scripts and earlier plans may not know them. An empty one clears them.
+#[doc(hidden)]
+pub fn keep(new: &mut BTreeMap<String, String>, current: &BTreeMap<String, String>) {
+    let Some((format, current)) = new.get_mut(LOAD_FORMAT).zip(current.get(LOAD_FORMAT)) else { return };
+    if format.trim().is_empty() {
+        return;
+    }
+    if flattens_objects(current) == Some(true) && flattens_objects(format).is_none() {
+        *format = with_flattening(format);
+    }
+    if let Some(zone) = timezone(current).filter(|_| timezone(format).is_none()) {
+        *format = with_timezone(format, &zone);
+    }
 }
 
 fn stored_options(load_format: &str) -> Result<FormatOptions> {

@@ -12,7 +12,7 @@ use stevedore_types::schema::Column;
 use stevedore_types::schema::checks::Piece;
 use stevedore_types::schema::field_options::FieldOptions;
 
-use crate::FormatOptions;
+use crate::{FormatOptions, remembered};
 
 /// Clients of other releases read this as JSON, so fields are never removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,8 +36,13 @@ impl TableDescription {
         table::is_enabled(&self.options, "strict")
     }
 
+    pub fn flattens_objects(&self) -> bool {
+        self.options.get(remembered::LOAD_FORMAT).and_then(|format| remembered::flattens_objects(format))
+            == Some(true)
+    }
+
     pub(crate) fn remembered_format(&self) -> Result<Option<FormatOptions>> {
-        let Some(options) = self.options.get("load_format") else { return Ok(None) };
+        let Some(options) = self.options.get(remembered::LOAD_FORMAT) else { return Ok(None) };
         FormatOptions::parse(options, None).map_err(|error| error.context("the table's LOAD_FORMAT"))
     }
 }

@@ -16,6 +16,7 @@ pub struct Typing {
     without_values: Vec<String>,
     with_markers: Vec<String>,
     with_words: Vec<String>,
+    maps: Vec<String>,
 }
 
 impl Typing {
@@ -36,6 +37,9 @@ impl Typing {
                 policy.edition.is_first() && *field.ty.as_ref().unwrap_or(&SqlType::String) != column.ty;
             if is_contradicted || fixed.iter().any(|name| column.has_name(name)) {
                 continue;
+            }
+            if field.values.is_map {
+                typing.maps.push(field.name.clone());
             }
             let InferredType { ty, null_markers, is_provisional } = policy.new_column(field, Route::Init);
             if !null_markers.is_empty() {
@@ -72,6 +76,10 @@ impl Typing {
             (
                 &self.with_words,
                 "NA or NULL is loaded as text in {}; if it means a missing value, add NULL_IF to the column",
+            ),
+            (
+                &self.maps,
+                "the keys of {} look like data, or are too many for columns, so each object stays whole as VARIANT",
             ),
         ];
         let filled = lists.into_iter().filter(|(names, _)| !names.is_empty());

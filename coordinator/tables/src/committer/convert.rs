@@ -11,7 +11,8 @@ use stevedore_iceberg::converted_fields::{Predecessor, format_property, lossy_pr
 use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::field_options::null_if_property;
 use stevedore_types::schema::{
-    Column, ColumnChange, TableSchema, aliases, checks, converts_to, default_property, type_property,
+    Column, ColumnChange, TableSchema, aliases, checks, converts_to, default_property, new_iceberg_field,
+    type_property,
 };
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -102,6 +103,9 @@ impl Conversion {
             }
             let mut new = with_type(field, &column.ty)?;
             new.id = column.id;
+            // Nested fields have the ids that follow, as they were reserved.
+            new.field_type
+                .clone_from(&new_iceberg_field(column, column.id, &mut column.id.clone()).field_type);
             *field = new.into();
         }
         let old_fields = schema.as_struct().fields();

@@ -8,6 +8,7 @@ use stevedore_integration_tests::{files, wait};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{Answer, Change, Fix, LoadFix, PipeFix, copy_clauses};
 use stevedore_types::edition::Edition;
+use stevedore_types::flattening::split_name;
 
 use super::producer::{Drift, Format, Producer, TrueRow};
 use super::scripts::{Editing, Script};
@@ -33,6 +34,8 @@ pub enum Select {
 #[derive(Debug, Clone, Copy)]
 pub struct Setup {
     pub format: Format,
+    /// The table flattens JSON whose fields are in an object.
+    pub is_nested: bool,
     pub route: Route,
     pub select: Select,
     pub edition: Edition,
@@ -48,6 +51,12 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// Gives the columns in some SQL the names that they have in the table.
+    fn with_column_names(self, sql: &str) -> String {
+        let nested = ["net", "tax", "note", "extra"].into_iter().filter(|_| self.is_nested);
+        nested.fold(sql.to_owned(), |sql, column| sql.replace(column, &format!("sale__{column}")))
+    }
+
     fn copy(self, format_option: &str) -> String {
         let Self { format, select, has_markers, lenient_options, .. } = self;
         let source = match select {
@@ -55,6 +64,7 @@ impl Setup {
             Select::Star => "FROM (SELECT * FROM @s WHERE tax::DOUBLE > 0)",
             Select::Listed => "(id, net, tax, note) FROM (SELECT id, net, tax, trim(note::VARCHAR) FROM @s)",
         };
+        let source = self.with_column_names(source);
         let markers = if has_markers { "MARKER_FILE = '_SUCCESS' ON_CHANGE = REPLACE" } else { "" };
         format!(
             "COPY INTO t {source} FILE_FORMAT = (TYPE = {format:?} {}) {markers}",
@@ -99,7 +109,7 @@ fn choose_answers(fix: &Fix, drift: Drift) -> Result<Vec<usize>, String> {
     for question in &fix.questions {
         let answer = match drift {
             _ if !question.lacks_recommendation => Some(0),
-            Drift::Rename(_) => question.answers.iter().position(adds_alias),
+            Drift::Rename(_) | Drift::RenameObject => question.answers.iter().position(adds_alias),
             Drift::Replace => question.answers.iter().position(|answer| !adds_alias(answer)),
             _ => None,
         };
@@ -120,6 +130,10 @@ impl Feed {
             setup.evolves,
             if setup.rewrites { 1 << 30 } else { 0 }
         );
+        let mut table = setup.with_column_names(&table);
+        if setup.is_nested {
+            table += " LOAD_FORMAT = 'TYPE = NDJSON FLATTEN_OBJECTS = TRUE'";
+        }
         let copy = setup.copy("");
         let piped = (setup.route == Route::Pipe).then_some(copy.as_str());
         let script = Script::deploy(&site, setup.editing, &table, piped).await;
@@ -130,7 +144,7 @@ impl Feed {
             site,
             script,
             setup,
-            producer: Producer::new(setup.format),
+            producer: Producer::new(setup.format, setup.is_nested),
             truth: Vec::new(),
             deliveries: 0,
             last: Loaded::default(),
@@ -348,7 +362,11 @@ impl Feed {
             |value: &String| value.parse::<f64>().map_or_else(|_| value.clone(), |number| number.to_string());
         let found = stored.iter().map(|row| {
             let values = row.iter().filter(|(_, value)| *value != "NULL");
-            Vec::from_iter(values.map(|(column, value)| format!("{column}={}", plain(value))))
+            let mut cells = Vec::from_iter(
+                values.map(|(column, value)| format!("{}={}", split_name(column).1, plain(value))),
+            );
+            cells.sort();
+            cells
         });
         let expected = self.truth.iter().map(|row| {
             let values =

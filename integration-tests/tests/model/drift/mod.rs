@@ -34,12 +34,14 @@ const WAYS: [(Route, Select); 8] = [
 ];
 
 /// Any 32 consecutive seeds have every format in every way.
-fn draw(seed: u64) -> (Setup, Vec<Drift>) {
+fn draw(seed: u64, is_nested: bool) -> (Setup, Vec<Drift>) {
     use Drift::*;
     let mut random = StdRng::seed_from_u64(seed);
     let (route, select) = WAYS[seed as usize % WAYS.len()];
+    let format = FORMATS[(seed as usize + seed as usize / WAYS.len()) % FORMATS.len()];
     let setup = Setup {
-        format: FORMATS[(seed as usize + seed as usize / WAYS.len()) % FORMATS.len()],
+        format: if is_nested { Format::Ndjson } else { format },
+        is_nested,
         route,
         select,
         edition: if seed % 3 == 1 { Edition::First } else { Edition::Second },
@@ -79,6 +81,9 @@ fn draw(seed: u64) -> (Setup, Vec<Drift>) {
     if setup.has_markers {
         drifts.push(Rerun);
     }
+    if is_nested {
+        drifts.push(RenameObject);
+    }
     drifts.shuffle(&mut random);
     (setup, drifts)
 }
@@ -94,9 +99,19 @@ async fn run(setup: Setup, drifts: &[Drift]) -> Result<(), (Drift, Violation)> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_strict_table_loads_the_truth_or_holds_the_file() {
+    run_seeds(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_table_that_flattens_objects_loads_the_truth_or_holds_the_file() {
+    run_seeds(true).await;
+}
+
+async fn run_seeds(is_nested: bool) {
     let mut failed = Vec::new();
     for seed in seed()..seed() + number("STEVEDORE_MODEL_SEEDS", WAYS.len() as u64) {
-        let (setup, drifts) = draw(seed);
+        let (setup, drifts) = draw(seed, is_nested);
         if let Err((drift, violation)) = Box::pin(run(setup, &drifts)).await {
             println!("seed {seed}, {setup:?}, {drifts:?}\n  at {drift:?}: {violation:?}");
             failed.push(seed);
@@ -120,6 +135,7 @@ async fn the_model_finds_the_swap_the_null_and_the_zero_of_other_tables() {
     ] {
         let setup = Setup {
             format,
+            is_nested: false,
             route: Route::Copy,
             select,
             edition: Edition::First,

@@ -27,6 +27,8 @@ pub enum Drift {
     /// The file is compressed under its usual name.
     Gzip,
     Rename(&'static str),
+    /// The object around the fields gets another name.
+    RenameObject,
     /// An unrelated field takes the place of `note`, and has values of the same type.
     Replace,
     /// One number is a word that means nothing.
@@ -66,14 +68,22 @@ struct Field {
 pub struct Producer {
     format: Format,
     fields: Vec<Field>,
+    /// In JSON, the name of the object that has all fields but the id.
+    object: Option<&'static str>,
     quotes_numbers: bool,
     next_id: u32,
 }
 
 impl Producer {
-    pub fn new(format: Format) -> Self {
+    pub fn new(format: Format, is_nested: bool) -> Self {
         let fields = ["id", "net", "tax", "note"].map(|column| Field { column, name: column.to_owned() });
-        Self { format, fields: fields.into(), quotes_numbers: false, next_id: 1 }
+        Self {
+            format,
+            fields: fields.into(),
+            object: is_nested.then_some("sale"),
+            quotes_numbers: false,
+            next_id: 1,
+        }
     }
 
     /// The next file, and the rows that it means. Changes to names and types last.
@@ -88,6 +98,7 @@ impl Producer {
             Drift::Rename(column) => {
                 self.fields.iter_mut().find(|field| field.column == column).unwrap().name += " new"
             }
+            Drift::RenameObject => self.object = Some("deal"),
             Drift::AddField | Drift::AddMarkedField => {
                 self.fields.push(Field { column: "extra", name: "extra".to_owned() })
             }
@@ -184,7 +195,12 @@ impl Producer {
             true => format!("{:?}: {:?}", field.name, row[field.column]),
             false => format!("{:?}: {}", field.name, row[field.column]),
         });
-        format!("{{{}}}", Vec::from_iter(members).join(", "))
+        let mut members: Vec<String> = members.collect();
+        if let Some(object) = self.object {
+            let nested = members.split_off(1).join(", ");
+            members.push(format!("{object:?}: {{{nested}}}"));
+        }
+        format!("{{{}}}", members.join(", "))
     }
 
     fn parquet(&self, rows: &[TrueRow], drift: Drift) -> Vec<u8> {

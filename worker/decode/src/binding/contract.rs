@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::flattening::FlatColumns;
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::quote;
 use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
@@ -96,6 +98,10 @@ impl Contract {
             }
         }
         (0..fields.len()).filter(|position| !is_taken[*position]).collect()
+    }
+
+    pub fn flat_columns(&self, kind: FormatKind) -> FlatColumns {
+        FlatColumns::of_table(self.columns.values().map(|(column, _)| column), &self.rules.aliases, kind)
     }
 
     pub fn column(&self, name: &str) -> Option<&Column> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use stevedore_types::diagnostic::Note;
+use stevedore_types::flattening::SEPARATOR;
 
 use super::mismatch::Mismatch;
 use super::{Need, Read};
@@ -106,20 +107,26 @@ impl Edge {
 /// A column that ends where one that schema evolution adds begins.
 fn renamed_column(old: &Edge, new: &Edge, spec: &DecodeSpec) -> Option<Mismatch> {
     let contract = &spec.contract;
-    let added: Vec<String> =
-        new.own_paths(old).filter(|path| matches!(contract.need(path), Need::New(_))).cloned().collect();
+    let field_name = |path: &str| match spec.format.flatten_objects {
+        true => path.replace('.', SEPARATOR),
+        false => path.to_owned(),
+    };
+    let mut added: Vec<String> = new.own_paths(old).map(|path| field_name(path)).collect();
+    added.retain(|name| matches!(contract.need(name), Need::New(_)));
     if added.is_empty() || !spec.of_table {
         return None;
     }
     let has_ended = |column: &&str| {
-        let is_source = |path: &str| contract.names_of(column).any(|name| name.eq_ignore_ascii_case(path));
+        let is_source =
+            |path: &str| contract.names_of(column).any(|name| name.eq_ignore_ascii_case(&field_name(path)));
         contract.need(column) <= Need::Optional
             && old.own_paths(new).any(|path| is_source(path))
             && !new.has_path(is_source)
     };
     let columns = (0..spec.matched_columns().len()).map(|column| spec.field_name(column));
     let missing: Vec<String> = columns.filter(has_ended).map(str::to_owned).collect();
-    (!missing.is_empty()).then_some(Mismatch::ProbableRename { missing, new: added })
+    let has_vanished = |object: &str| !new.has_path(|path| field_name(path).eq_ignore_ascii_case(object));
+    Mismatch::probable_rename(missing, added, &has_vanished, spec)
 }
 
 /// A path of the SELECT that ends where an unread field begins beside it, or beside one of its parents.

@@ -1,6 +1,6 @@
 //! Sorts the bad rows of a file into its profile, by the kind of change that would load them.
 
-use stevedore_types::diagnostic::setting::Settings;
+use stevedore_types::diagnostic::setting::{NUMBER_OPTIONS, Settings};
 use stevedore_types::drift::{Acceptance, BadRecords, Example, Misfits, Profile, Stop};
 use stevedore_types::file_format::quoted;
 use stevedore_types::schema::Column;
@@ -90,7 +90,13 @@ fn add_bad_record(profile: &mut Profile, fault: &Fault, line: u64) {
     records.swallows_rows |= fault.swallows_rows;
 }
 
-fn add_value(misfits: &mut Misfits, shown: &str, ty: &SqlType, options: Option<&str>, spec: &DecodeSpec) {
+pub(super) fn add_value(
+    misfits: &mut Misfits,
+    shown: &str,
+    ty: &SqlType,
+    options: Option<&str>,
+    spec: &DecodeSpec,
+) {
     let unquoted = shown.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let value = unquoted.filter(|_| spec.format.kind.is_json()).unwrap_or(shown);
     let text = value.trim_ascii();
@@ -98,9 +104,13 @@ fn add_value(misfits: &mut Misfits, shown: &str, ty: &SqlType, options: Option<&
     let notation = if spec.format.kind.is_text() { spec.cast.notation } else { Notation::default() };
     let unsigned = text.strip_prefix('+').filter(|rest| rest.contains('.')).unwrap_or(text);
     let digits = Numbers::of_field(unsigned.as_bytes(), &notation).and_then(Numbers::digits);
+    // The advice for a row may also be about the layout of its file.
+    let suggested = options.and_then(Settings::parse).unwrap_or_default();
+    let has_other_notation =
+        suggested.0.iter().any(|setting| NUMBER_OPTIONS.contains(&setting.name.as_ref()));
     if text.is_empty() || is_marker(text) || is_zero_date(text) {
         misfits.add_marker(value);
-    } else if let Some(digits) = digits.filter(|_| ty.is_numeric() && options.is_none()) {
+    } else if let Some(digits) = digits.filter(|_| ty.is_numeric() && !has_other_notation) {
         misfits.add_digits(digits);
     } else if *ty == SqlType::Date && is_timestamp(text.as_bytes(), notation, spec) {
         misfits.has_times = true;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::MissingFieldAs;
+use stevedore_types::flattening::{is_within, renamed_paths};
 use stevedore_types::quote;
 use stevedore_types::schema::field_options::aliases_clause;
 use stevedore_types::sql_type::SqlType;
@@ -171,10 +172,14 @@ impl Unbound {
             let newest = added.iter().map(|name| contract.need(name)).max()?;
             missing.retain(|name| contract.need(name) < newest);
         }
-        Some(Mismatch::ProbableRename {
-            missing: missing.into_iter().map(str::to_owned).collect(),
-            new: unknown.iter().cloned().chain(added.into_iter().rev().map(str::to_owned)).collect(),
-        })
+        let missing = missing.into_iter().map(str::to_owned).collect();
+        let new = unknown.iter().cloned().chain(added.into_iter().rev().map(str::to_owned)).collect();
+        let has_vanished = |object: &str| {
+            let mut present = (0..spec.matched_columns().len())
+                .filter(|column| self.columns.binary_search(column).is_err());
+            !present.any(|column| is_within(spec.field_name(column), object))
+        };
+        Mismatch::probable_rename(missing, new, &has_vanished, spec)
     }
 
     /// Nothing records which fields earlier files had, so any unread field beside a missing one may be its new name.
@@ -246,6 +251,20 @@ pub(crate) fn missing_columns_note(names: Vec<String>, spec: &DecodeSpec) -> Not
     Mismatch::MissingColumns(names).note(spec)
 }
 
+/// For the fields of a TUPLE whose absence does not stop a file, because schema evolution may have added them. `None` if the column
+/// is declared optional. `paths` is not empty.
+pub(crate) fn missing_nested_fields_note(column: &str, paths: &[String], spec: &DecodeSpec) -> Option<Note> {
+    if spec.contract.column(column)?.default.is_some() {
+        return None;
+    }
+    let text = format!(
+        "the file lacks {}, so its rows have NULL there; {}",
+        list(paths),
+        allow_missing(column, spec)
+    );
+    Some(Note::new(Diagnostic::from(Code::MISSING_NESTED_FIELDS).with_column(&paths[0]), text))
+}
+
 /// For the directory keys that no column takes, where they do not count as fields. `keys` is not empty.
 pub fn unmatched_keys_note(keys: &[String], spec: &DecodeSpec) -> Note {
     let key = &keys[0];
@@ -257,12 +276,32 @@ pub fn unmatched_keys_note(keys: &[String], spec: &DecodeSpec) -> Note {
     Note::new(Diagnostic::from(Code::UNMATCHED_DIRECTORY).with_column(key), text)
 }
 
+fn may_be_renamed(column: &str, field: &str, has_vanished: &dyn Fn(&str) -> bool) -> bool {
+    renamed_paths(column, field).is_some_and(|(path, _)| path == column || has_vanished(path))
+}
+
 /// Whether a nullable column without a DEFAULT may be missing.
 fn tolerates_missing_fields(spec: &DecodeSpec) -> bool {
     spec.format.kind.is_json() || spec.format.missing_field_as != MissingFieldAs::Error
 }
 
 impl Mismatch {
+    /// Under FLATTEN_OBJECTS, a field can only be renamed within its object, or together with an object that `has_vanished`.
+    pub(super) fn probable_rename(
+        mut missing: Vec<String>,
+        new: Vec<String>,
+        has_vanished: &dyn Fn(&str) -> bool,
+        spec: &DecodeSpec,
+    ) -> Option<Self> {
+        if spec.format.flatten_objects {
+            missing.retain(|column| {
+                let mut names = spec.contract.names_of(column);
+                names.any(|name| new.iter().any(|field| may_be_renamed(name, field, has_vanished)))
+            });
+        }
+        (!missing.is_empty()).then_some(Self::ProbableRename { missing, new })
+    }
+
     pub(crate) fn note(&self, spec: &DecodeSpec) -> Note {
         self.typed_note(spec, &|_| None)
     }

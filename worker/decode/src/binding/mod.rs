@@ -8,6 +8,7 @@ mod contract;
 mod edges;
 mod misfits;
 mod mismatch;
+mod nested_misfits;
 mod paths;
 mod preview;
 mod selection;
@@ -22,7 +23,10 @@ pub(crate) use self::contract::Need;
 pub(crate) use self::edges::{EDGE_RECORDS, Edges};
 pub use self::misfits::{add_fault, is_accepted};
 pub use self::mismatch::unmatched_keys_note;
-pub(crate) use self::mismatch::{Unbound, missing_columns_note, newly_repeated_name};
+pub(crate) use self::mismatch::{
+    Unbound, missing_columns_note, missing_nested_fields_note, newly_repeated_name,
+};
+pub use self::nested_misfits::add_nested_misfits;
 pub(crate) use self::paths::{PathSearch, Sighting, sightings_in_schema};
 pub use self::preview::{Preview, Source, check_file, unmatched_names};
 pub use self::selection::{Read, Selection, Step};

@@ -12,6 +12,7 @@ use stevedore_types::sql_type::SqlType;
 
 use super::columns::FileColumn;
 use crate::avro::Conversion;
+use crate::binding::missing_nested_fields_note;
 use crate::binding::{Binding, sightings_in_schema};
 use crate::cast::{self, binary_variant};
 use crate::changes::columnar::{ChangeLayout, flatten_columns, omit_unread_fields};
@@ -271,10 +272,11 @@ fn check_fields(
         spec.report_unmatched(&field, omitted);
     }
     let name = &spec.columns[output].name;
+    let missing = cast::missing_fields(name, &found, wanted);
     if spec.expects_fields_of(name) {
-        for field in cast::missing_fields(name, &found, wanted) {
-            spec.report(Finding::MissingColumn, &field);
-        }
+        missing.iter().for_each(|field| spec.report(Finding::MissingColumn, field));
+    } else if spec.of_table && !missing.is_empty() {
+        missing_nested_fields_note(name, &missing, spec).into_iter().for_each(|note| spec.report_note(note));
     }
     Ok(())
 }

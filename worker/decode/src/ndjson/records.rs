@@ -5,12 +5,15 @@
 //! record does, ignoring case. The last duplicate wins. A table cannot have two columns that differ only in case, so a table
 //! with `id` and `Id_2` loads the field `Id` into `Id_2`. Values of unknown fields are validated and skipped.
 
+mod flattened;
+
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use stevedore_types::case_variants::unnumbered;
 
+use self::flattened::{Keys, NestedNames};
 use super::row_paths::RowPaths;
 use super::shape::Shape;
 use stevedore_types::file_format::FormatKind;
@@ -36,6 +39,8 @@ pub(crate) struct Names {
     numbered: HashMap<Vec<u8>, usize>,
     /// The slots of each alias as it is declared.
     aliases: HashMap<Vec<u8>, Vec<usize>>,
+    /// Only under FLATTEN_OBJECTS.
+    nested: Option<NestedNames>,
 }
 
 /// The slots that a field name in a file maps to.
@@ -58,7 +63,7 @@ impl Names {
                 any_case.entry(name.to_lowercase().into_bytes()).or_default().push(slot);
             }
         }
-        Self { names, exact, any_case, numbered: HashMap::new(), aliases: HashMap::new() }
+        Self { names, exact, any_case, numbered: HashMap::new(), aliases: HashMap::new(), nested: None }
     }
 
     /// An alias matches like a name in another case, so the name itself takes precedence.
@@ -81,6 +86,11 @@ impl Names {
         let fields =
             self.names.iter().enumerate().filter_map(|(slot, name)| Some((unnumbered(name)?.into(), slot)));
         Self { numbered: fields.rev().collect(), ..self }
+    }
+
+    pub(crate) fn with_nested_fields(self, spec: &DecodeSpec) -> Self {
+        let nested = spec.format.flatten_objects.then(|| NestedNames::new(&self.names, spec));
+        Self { nested, ..self }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -136,6 +146,8 @@ pub(crate) enum Problem {
     Null,
     /// A required field is missing.
     Missing(usize),
+    /// Another path gives the same name as this key. See [`Records::describe_collision`].
+    Collision(usize),
 }
 
 /// The span end of a missing field.
@@ -213,6 +225,8 @@ pub(crate) struct Records<'a> {
     problems: Vec<(usize, Problem)>,
     with_floats: Vec<usize>,
     paths: Option<RowPaths>,
+    /// Only under FLATTEN_OBJECTS.
+    keys: Keys,
 }
 
 impl<'a> Records<'a> {
@@ -246,6 +260,7 @@ impl<'a> Records<'a> {
             problems: Vec::new(),
             with_floats: Vec::new(),
             paths: RowPaths::of(spec),
+            keys: Keys::default(),
         }
     }
 
@@ -364,6 +379,7 @@ impl<'a> Records<'a> {
                 walked = self.record_with_floats(first, end, row);
             }
             let problem = match walked {
+                Ok(_) if self.keys.collision.is_some() => self.keys.collision.take().map(Problem::Collision),
                 Ok(0) => None,
                 Ok(_) if !self.any_required => None,
                 Ok(_) => {
@@ -376,6 +392,7 @@ impl<'a> Records<'a> {
                 Err(error) if error.reason == NOT_AN_OBJECT => Some(Problem::NotAnObject),
                 Err(error) => {
                     // Invalid JSON has no fields to report.
+                    self.keys.collision = None;
                     self.unknown.retain(|(record, _)| *record != self.lines.len());
                     self.spans[row..row + slots].fill((0, MISSING));
                     Some(Problem::Invalid { column: error.at.min(end) - start + 1, reason: error.reason })
@@ -394,6 +411,7 @@ impl<'a> Records<'a> {
                 && problem.is_none()
                 && self.elements.is_none()
                 && self.paths.is_none()
+                && self.names.nested.is_none()
                 && self.unknown.is_empty()
                 && !(self.ignores_nulls && self.unmatched().next().is_some())
             {
@@ -484,9 +502,12 @@ impl<'a> Records<'a> {
             let end = skip_space(bytes, end);
             return Err(if end == line_end { not_an_object(at) } else { trailing(end) });
         }
+        let names = self.names;
         at = skip_space(bytes, at + 1);
         if bytes.get(at) == Some(&b'}') {
             at += 1;
+        } else if let Some(nested) = &names.nested {
+            at = self.flattened_record::<FLOATS>(bytes, at, row, nested)?;
         } else {
             let mut next = 0;
             loop {
@@ -496,65 +517,14 @@ impl<'a> Records<'a> {
                 let start = at;
                 let escapes;
                 (at, escapes) = skip_value_of::<FLOATS>(bytes, at, self.max_nesting)?;
-                let end = at as u32 | if escapes { ESCAPES } else { 0 };
-                match known {
-                    Some(index) => {
-                        next = index + 1;
-                        match &self.order[index].target {
-                            FieldTarget::Exact(slot) => {
-                                let span = &mut self.spans[row + slot];
-                                missing -= usize::from(span.1 == MISSING);
-                                *span = (start as u32, end);
-                            }
-                            FieldTarget::Unknown
-                                if self.ignores_nulls
-                                    && (bytes[start] == b'n'
-                                        || self.is_xml && is_blank(&bytes[start..at])) => {}
-                            FieldTarget::Unknown if self.tell_unknown => self.note_unknown(index),
-                            FieldTarget::Unknown => {}
-                            FieldTarget::AnyCase(slots) => {
-                                for slot in slots {
-                                    missing -= other_case(&mut self.spans[row + slot], start, end);
-                                }
-                                self.inexact.push((index, start as u32, end));
-                            }
-                            FieldTarget::Numbered(..) => self.inexact.push((index, start as u32, end)),
-                        }
-                    }
-                    // The name cache is full, so `name_at` left the name in `scratch`.
-                    None => match self.names.target(&self.scratch) {
-                        FieldTarget::Exact(slot) => {
-                            let span = &mut self.spans[row + slot];
-                            missing -= usize::from(span.1 == MISSING);
-                            *span = (start as u32, end);
-                        }
-                        FieldTarget::Unknown if self.tell_unknown || self.unremembered.is_none() => {
-                            let name = String::from_utf8_lossy(&self.scratch).into_owned();
-                            self.unknown.extend(self.tell_unknown.then(|| (self.lines.len(), name.clone())));
-                            self.unremembered.get_or_insert(name);
-                        }
-                        FieldTarget::Unknown => {}
-                        FieldTarget::Numbered(slot, _) => {
-                            missing -= other_case(&mut self.spans[row + slot], start, end)
-                        }
-                        FieldTarget::AnyCase(slots) => {
-                            for slot in slots {
-                                missing -= other_case(&mut self.spans[row + slot], start, end);
-                            }
-                        }
-                    },
-                }
-                if bytes.get(at) != Some(&b',') {
-                    at = skip_space(bytes, at);
-                }
-                match bytes.get(at) {
-                    Some(b',') => at = skip_space(bytes, at + 1),
-                    Some(b'}') => {
-                        at += 1;
+                next = known.map_or(next, |index| index + 1);
+                missing -= self.assign(known, Span { start, end: at, escapes }, row);
+                match after_member(bytes, at)? {
+                    ControlFlow::Continue(key) => at = key,
+                    ControlFlow::Break(end) => {
+                        at = end;
                         break;
                     }
-                    None => return Err(JsonError { at, reason: "unexpected end of the record" }),
-                    Some(_) => return Err(JsonError { at, reason: "expected ',' or '}'" }),
                 }
             }
         }
@@ -567,6 +537,54 @@ impl<'a> Records<'a> {
             Some(b'{') => Err(JsonError { at, reason: SEVERAL_OBJECTS }),
             Some(_) => Err(trailing(at)),
         }
+    }
+
+    /// Gives a field's value to its slots, or notes that it has none. Returns the number of slots that got their first value.
+    #[inline(always)]
+    fn assign(&mut self, known: Option<usize>, value: Span, row: usize) -> usize {
+        let start = value.start;
+        let end = value.end as u32 | if value.escapes { ESCAPES } else { 0 };
+        let Some(index) = known else { return self.assign_unremembered(start, end, row) };
+        let mut filled = 0;
+        match &self.order[index].target {
+            FieldTarget::Exact(slot) => filled = exact_case(&mut self.spans[row + slot], start, end),
+            FieldTarget::Unknown
+                if self.ignores_nulls && self.is_empty_value(&self.bytes[start..value.end]) => {}
+            FieldTarget::Unknown if self.tell_unknown => self.note_unknown(index),
+            FieldTarget::Unknown => {}
+            FieldTarget::AnyCase(slots) => {
+                for slot in slots {
+                    filled += other_case(&mut self.spans[row + slot], start, end);
+                }
+                self.inexact.push((index, start as u32, end));
+            }
+            FieldTarget::Numbered(..) => self.inexact.push((index, start as u32, end)),
+        }
+        filled
+    }
+
+    /// The name cache is full, so the field's name is in `scratch`.
+    #[cold]
+    fn assign_unremembered(&mut self, start: usize, end: u32, row: usize) -> usize {
+        match self.names.target(&self.scratch) {
+            FieldTarget::Exact(slot) => exact_case(&mut self.spans[row + slot], start, end),
+            FieldTarget::Unknown if self.tell_unknown || self.unremembered.is_none() => {
+                let name = String::from_utf8_lossy(&self.scratch).into_owned();
+                self.unknown.extend(self.tell_unknown.then(|| (self.lines.len(), name.clone())));
+                self.unremembered.get_or_insert(name);
+                0
+            }
+            FieldTarget::Unknown => 0,
+            FieldTarget::Numbered(slot, _) => other_case(&mut self.spans[row + slot], start, end),
+            FieldTarget::AnyCase(slots) => {
+                slots.into_iter().map(|slot| other_case(&mut self.spans[row + slot], start, end)).sum()
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn is_empty_value(&self, value: &[u8]) -> bool {
+        value[0] == b'n' || self.is_xml && is_blank(value)
     }
 
     /// Assigns fields to numbered columns, and finds the fields that lost their column to one that differs in case. Returns the
@@ -628,33 +646,57 @@ impl<'a> Records<'a> {
                 return Ok((at + self.order[ahead].text.len(), Some(ahead)));
             }
         }
-        if bytes.get(at) != Some(&b'"') {
-            return Err(JsonError { at, reason: "expected a field name in quotes" });
-        }
-        let (end, escapes) = skip_string(bytes, at + 1)?;
-        let content = &bytes[at + 1..end - 1];
-        let colon = skip_space(bytes, end);
-        if bytes.get(colon) != Some(&b':') {
-            return Err(JsonError { at: colon, reason: "expected ':'" });
-        }
         self.scratch.clear();
-        if escapes {
-            unescape(content, &mut self.scratch)
-                .map_err(|_| JsonError { at, reason: LONE_SURROGATE_IN_FILE })?;
-        } else {
-            self.scratch.extend_from_slice(content);
-        }
+        let (end, colon) = read_key(bytes, at, &mut self.scratch)?;
+        Ok((colon + 1, self.remember_name(&bytes[at..end])))
+    }
+
+    /// Returns the index of the name in `scratch`, unless the cache is full. `written` is how the file has it.
+    fn remember_name(&mut self, written: &[u8]) -> Option<usize> {
         if let Some(index) = self.by_name.get(&self.scratch) {
-            return Ok((colon + 1, Some(*index)));
+            return Some(*index);
         }
         if self.order.len() == REMEMBERED {
-            return Ok((colon + 1, None));
+            return None;
         }
-        let (text, name) = ([&bytes[at..end], b":"].concat(), self.scratch.clone());
+        let (text, name) = ([written, b":"].concat(), self.scratch.clone());
         let target = self.names.target(&self.scratch);
         self.by_name.insert(self.scratch.clone(), self.order.len());
         self.order.push(Known { text, name, is_unmatched: target == FieldTarget::Unknown, target });
-        Ok((colon + 1, Some(self.order.len() - 1)))
+        Some(self.order.len() - 1)
+    }
+}
+
+/// Appends the unescaped key at `at` to `out`. Returns the offsets of its end and of its colon.
+fn read_key(bytes: &[u8], at: usize, out: &mut Vec<u8>) -> Result<(usize, usize), JsonError> {
+    if bytes.get(at) != Some(&b'"') {
+        return Err(JsonError { at, reason: "expected a field name in quotes" });
+    }
+    let (end, escapes) = skip_string(bytes, at + 1)?;
+    let content = &bytes[at + 1..end - 1];
+    let colon = skip_space(bytes, end);
+    if bytes.get(colon) != Some(&b':') {
+        return Err(JsonError { at: colon, reason: "expected ':'" });
+    }
+    if escapes {
+        unescape(content, out).map_err(|_| JsonError { at, reason: LONE_SURROGATE_IN_FILE })?;
+    } else {
+        out.extend_from_slice(content);
+    }
+    Ok((end, colon))
+}
+
+/// Reads what follows a member's value. Returns the offset of the next key or, if the object ends, of its end.
+#[inline(always)]
+fn after_member(bytes: &[u8], mut at: usize) -> Result<ControlFlow<usize, usize>, JsonError> {
+    if bytes.get(at) != Some(&b',') {
+        at = skip_space(bytes, at);
+    }
+    match bytes.get(at) {
+        Some(b',') => Ok(ControlFlow::Continue(skip_space(bytes, at + 1))),
+        Some(b'}') => Ok(ControlFlow::Break(at + 1)),
+        None => Err(JsonError { at, reason: "unexpected end of the record" }),
+        Some(_) => Err(JsonError { at, reason: "expected ',' or '}'" }),
     }
 }
 
@@ -671,6 +713,14 @@ fn not_an_object(at: usize) -> JsonError {
 
 fn trailing(at: usize) -> JsonError {
     JsonError { at, reason: "unexpected text after the value" }
+}
+
+/// Stores a value whose name matches exactly. Returns whether the slot was empty.
+#[inline(always)]
+fn exact_case(span: &mut (u32, u32), start: usize, end: u32) -> usize {
+    let first = span.1 == MISSING;
+    *span = (start as u32, end);
+    usize::from(first)
 }
 
 /// Stores a value whose name matches only when ignoring case, unless there is an exact match. Returns whether the slot was

@@ -28,15 +28,27 @@ pub(crate) fn append_json(
         taken.sort_unstable_by_key(|(address, _)| *address);
         writer.append(row, builder, marks, |out| {
             let Some(record) = records.record(row) else { return };
-            entries(bytes[record.start..record.end].trim_ascii(), |_, key, value| {
-                out.member(key, |out| {
-                    match taken.binary_search_by_key(&value.as_ptr(), |(address, _)| *address) {
-                        Ok(column) => out.remainder(value, taken[column].1),
-                        Err(_) if cells.is_in_null_if(value, &mut scratch) => {}
-                        Err(_) => out.value(value),
-                    }
-                });
-            });
+            write_members(out, bytes[record.start..record.end].trim_ascii(), &taken, cells, &mut scratch);
         });
     }
+}
+
+/// `taken` has the addresses of the loaded values in order, with the types of their columns.
+fn write_members(
+    out: &mut RescueWriter<'_>,
+    object: &[u8],
+    taken: &[(*const u8, &SqlType)],
+    cells: &JsonCells<'_>,
+    scratch: &mut Vec<u8>,
+) {
+    entries(object, |_, key, value| {
+        out.member(key, |out| match taken.binary_search_by_key(&value.as_ptr(), |(address, _)| *address) {
+            Ok(column) => out.remainder(value, taken[column].1),
+            Err(_) if cells.format.flatten_objects && value.starts_with(b"{") => {
+                out.object(|out| write_members(out, value, taken, cells, scratch));
+            }
+            Err(_) if cells.is_in_null_if(value, scratch) => {}
+            Err(_) => out.value(value),
+        });
+    });
 }

@@ -73,7 +73,7 @@ impl NdjsonDecoder {
             }
             slots.push(slot);
         }
-        let names = Names::new(names, spec.case_sensitive).with_aliases(&spec);
+        let names = Names::new(names, spec.case_sensitive).with_aliases(&spec).with_nested_fields(&spec);
         let mut column_formats = Vec::new();
         for column in 0..spec.columns.len() {
             let markers = spec.null_markers_of(column);
@@ -120,7 +120,10 @@ impl NdjsonDecoder {
     fn report_absent(&self, records: &Records<'_>, absent: &mut Vec<usize>, is_first_run: bool) {
         let Some(findings) = self.plan.spec.findings.as_ref().filter(|_| !absent.is_empty()) else { return };
         let before = absent.len();
-        let is_absent = |slot| (0..records.rows()).all(|row| records.value(row, slot).is_none());
+        let is_absent = |slot| {
+            !records.was_in_empty_object(slot)
+                && (0..records.rows()).all(|row| records.value(row, slot).is_none())
+        };
         absent.retain(|column| self.slots[*column].is_some_and(is_absent));
         if is_first_run || absent.len() < before {
             findings.add_absent(absent);
@@ -289,6 +292,7 @@ impl NdjsonDecoder {
                     }
                     Problem::NotAnObject => Fault::malformed("expected an object"),
                     Problem::Null => null_record(),
+                    Problem::Collision(key) => records.describe_collision(*key),
                     Problem::Missing(slot) => missing_faults
                         .entry(*slot)
                         .or_insert_with(|| self.missing_field(*slot, &records, &absent))

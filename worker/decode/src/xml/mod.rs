@@ -19,4 +19,4 @@ pub(crate) use splitter::XmlSplitter;
 /// The deepest nesting of elements. A repeated element takes two levels of JSON, which allows 128.
 pub(crate) const MAX_DEPTH: usize = 64;
 /// The key of an element's text if the element also has attributes.
-const TEXT_KEY: &str = "_text";
+pub(crate) const TEXT_KEY: &str = stevedore_types::flattening::XML_TEXT_KEY;

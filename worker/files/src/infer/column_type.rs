@@ -1,10 +1,13 @@
 //! Infers a column's type incrementally from its values.
 
+use std::sync::LazyLock;
+
 use stevedore_decode::parse::inference::Numbers;
 use stevedore_types::drift;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::{COMMON_MARKERS, merged};
 
+use super::nesting::Nesting;
 use super::postgres_arrays::Arrays;
 
 /// A summary of a column's values so far. Numbers in text are typed only at the end, because the type depends on all of them:
@@ -25,6 +28,8 @@ pub(super) struct ColumnType {
     has_long_text: bool,
     has_empty_strings: bool,
     has_escapes: bool,
+    /// Only under FLATTEN_OBJECTS.
+    nesting: Option<Box<Nesting>>,
 }
 
 const MAX_CODE_BYTES: usize = 3;
@@ -75,6 +80,8 @@ impl ColumnType {
             has_long_text: self.has_long_text,
             has_empty_strings: self.has_empty_strings,
             has_escapes: self.has_escapes,
+            is_map: self.nesting().is_map,
+            is_occasional: self.nesting().is_occasional,
         }
     }
 
@@ -91,6 +98,19 @@ impl ColumnType {
             return self.numbers;
         }
         Some(self.numbers.map_or(Numbers::NOT_FINITE, |numbers| numbers.merge(Numbers::NOT_FINITE)))
+    }
+
+    pub(super) fn nesting(&self) -> &Nesting {
+        static NONE: LazyLock<Nesting> = LazyLock::new(Nesting::default);
+        self.nesting.as_deref().unwrap_or_else(|| &NONE)
+    }
+
+    pub(super) fn nesting_mut(&mut self) -> &mut Nesting {
+        self.nesting.get_or_insert_default()
+    }
+
+    pub(super) fn leave_objects(&mut self) {
+        self.nesting.iter_mut().for_each(|nesting| nesting.parents.clear());
     }
 
     pub(super) fn nan() -> Self {
@@ -117,6 +137,9 @@ impl ColumnType {
         self.has_long_text |= other.has_long_text;
         self.has_empty_strings |= other.has_empty_strings;
         self.has_escapes |= other.has_escapes;
+        if let Some(nesting) = &other.nesting {
+            self.nesting_mut().merge(nesting);
+        }
         match (&mut self.arrays, other.arrays) {
             (Some(arrays), Some(other)) => arrays.add(*other),
             (arrays @ None, other) => *arrays = other,

@@ -1,11 +1,14 @@
 //! Merges the columns of several files, tracking a common type for each column and the files that contain it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use stevedore_types::drift::{Field, SampleProfile};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::flattening::FlatColumns;
 use stevedore_types::sql_type::SqlType;
 
 use super::column_type::ColumnType;
+use super::nesting::{Role, Tree};
 
 /// The maximum number of file names listed per column. Further files are only counted.
 const MAX_NAMES: usize = 20;
@@ -68,6 +71,8 @@ struct Merged {
     files: usize,
     names: Vec<String>,
     span: FieldSpan,
+    /// Under FLATTEN_OBJECTS, the number of its own keys.
+    keys: usize,
 }
 
 /// The first and the last file that have a field, by their indexes. An archive is one file.
@@ -140,6 +145,9 @@ impl Merge {
         let mut used = HashSet::new();
         let mut layout = Vec::new();
         for (index, column) in columns.into_iter().enumerate() {
+            if !self.admits(&column) {
+                continue;
+            }
             let known =
                 if self.by_position { index } else { self.column_index(&column.name, &of_file, &used) };
             used.insert(known);
@@ -156,13 +164,78 @@ impl Merge {
                 }
                 None => {
                     let span = FieldSpan { first_file: self.ended_files, last_file: self.ended_files };
-                    self.columns.push(Merged { column, files: 1, names: vec![file.to_owned()], span });
+                    self.columns.push(Merged {
+                        column,
+                        files: 1,
+                        names: vec![file.to_owned()],
+                        span,
+                        keys: 0,
+                    });
                 }
             }
         }
         if self.layouts.len() <= MAX_LAYOUTS && self.layouts.last() != Some(&layout) {
             self.layouts.push(layout);
         }
+    }
+
+    /// False for a new key of an object that has too many.
+    fn admits(&mut self, column: &FileColumn) -> bool {
+        let Some(parent) = column.ty.nesting().parent() else { return true };
+        if self.index_by_name.contains_key(&column.name)
+            || self.folded.contains_key(&column.name.to_lowercase())
+        {
+            return true;
+        }
+        let Some(parent) = self.folded.get(&parent.to_lowercase()) else { return false };
+        let Merged { column: object, keys, .. } = &mut self.columns[*parent];
+        object.ty.nesting_mut().admits_key(keys)
+    }
+
+    /// Under FLATTEN_OBJECTS, keeps those fields that become columns of the `table`. No file can be added afterwards.
+    ///
+    /// A file in which an object is always `null` or empty does not lack its fields.
+    pub(super) fn flatten(&mut self, format: &FileFormat, table: &FlatColumns) {
+        if !format.flatten_objects {
+            return;
+        }
+        let tree = Tree::new(self.columns.iter().map(|merged| &merged.column).collect(), table, format.kind);
+        let roles = tree.roles();
+        let mut kept = tree.descendants(None);
+        kept.retain(|field| roles[*field].is_column());
+        let places: HashMap<usize, usize> = kept.iter().copied().zip(0..).collect();
+        for layout in &mut self.layouts {
+            let mut fields: HashSet<usize> = layout.iter().copied().collect();
+            for object in layout.iter().copied().filter(|field| roles[*field] == Role::Flattened) {
+                if tree.children(object).iter().all(|member| !fields.contains(member)) {
+                    fields.extend(tree.descendants(Some(object)));
+                }
+            }
+            *layout = fields.iter().filter_map(|field| places.get(field).copied()).collect();
+            layout.sort_unstable();
+        }
+        if self.layouts.len() <= MAX_LAYOUTS {
+            self.layouts.dedup();
+        }
+        let empty_objects = (0..roles.len())
+            .filter(|field| roles[*field] == Role::Flattened && tree.children(*field).is_empty());
+        let mut implied = BTreeMap::new();
+        for object in empty_objects.map(|object| &self.columns[object]) {
+            for name in table
+                .columns_within(&object.column.name)
+                .filter(|name| !self.folded.contains_key(&name.to_lowercase()))
+            {
+                let column = FileColumn { name: name.to_owned(), ty: ColumnType::default(), nullable: true };
+                implied.insert(name, Merged { column, names: object.names.clone(), ..*object });
+            }
+        }
+        let mut fields: Vec<Option<Merged>> = self.columns.drain(..).map(Some).collect();
+        for index in kept {
+            let Some(mut merged) = fields[index].take() else { continue };
+            roles[index].apply(&mut merged.column);
+            self.columns.push(merged);
+        }
+        self.columns.extend(implied.into_values());
     }
 
     /// Follows the last member of a file.

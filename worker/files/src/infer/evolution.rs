@@ -10,6 +10,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::Field;
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::flattening::FlatColumns;
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::sql_type::SqlType;
@@ -78,6 +79,8 @@ impl<'a> Collector<'a> {
         for column in &mut sample.columns {
             if let Some(name) = self.types.column_of_alias(&column.name) {
                 column.name = name.to_owned();
+                // The objects around the alias are not around the column.
+                column.ty.leave_objects();
             }
         }
         let names = || sample.columns.iter().map(|column| column.name.as_str());
@@ -130,6 +133,10 @@ impl<'a> Collector<'a> {
                 self.accept(&file, sample);
             }
         }
+        let flat_columns = self.table.map(|table| {
+            FlatColumns::of_table(&table.schema.columns, &table.rules.aliases, self.format.kind)
+        });
+        self.merge.flatten(self.format, &flat_columns.unwrap_or_default());
         let (fields, files) = self.merge.found();
         let policy = self.policy(&fields);
         let mut found = Vec::new();

@@ -5,6 +5,8 @@
 //! On request, DATE and TIMESTAMP are inferred too, as are the types of MongoDB's Extended JSON and of XML text.
 //! Keys that differ only in case are one column, unless a record has two of them.
 
+mod nested;
+
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
@@ -40,7 +42,11 @@ pub struct Objects {
     notation: Notation,
     is_xml: bool,
     has_number_format: bool,
+    /// Whether the members of objects are collected too.
+    flattens: bool,
     records: u64,
+    /// How many of `spellings` are within objects. They do not count for `column_limit`.
+    nested_fields: usize,
     spellings: Vec<Spelling>,
     /// Indexes of `spellings` by name.
     index_by_name: HashMap<String, usize>,
@@ -59,6 +65,10 @@ struct Spelling {
     last_seen: (u64, usize),
     /// Whether any record contained two spellings of this key.
     are_distinct: bool,
+    /// Under FLATTEN_OBJECTS, how often it has occurred.
+    count: u64,
+    /// The same for the number of its own keys.
+    keys: usize,
 }
 
 impl Objects {
@@ -71,7 +81,9 @@ impl Objects {
             notation: Notation::default(),
             is_xml: false,
             has_number_format: false,
+            flattens: false,
             records: 0,
+            nested_fields: 0,
             spellings: Vec::new(),
             index_by_name: HashMap::new(),
             folded: HashMap::new(),
@@ -93,6 +105,7 @@ impl Objects {
         Self {
             notation: Notation::of(format),
             is_xml: format.kind == FormatKind::Xml,
+            flattens: format.flatten_objects,
             has_number_format: !(format.thousands_separator.is_empty() && format.currency_symbol.is_empty()),
             ..self
         }
@@ -124,34 +137,64 @@ impl Objects {
         };
         let Members(members) = parsed.map_err(|e| format!("invalid JSON: {e}"))?;
         self.records += 1;
+        let mut path = String::new();
         for (name, value) in members {
-            if self.spellings.len() > self.column_limit {
+            if self.is_over_limit() {
                 break;
             }
-            let ty = match value.get() {
-                NAN_PLACEHOLDER if has_float_words => ColumnType::nan(),
-                // The placeholder for Infinity.
-                "0.5" if has_float_words => Numbers::NOT_FINITE.into(),
-                value => self.type_of(value),
-            };
             let index = self.spelling_index(&name);
-            self.spellings[index].ty.add(ty);
-            let first = self.spellings[index].first;
-            let first = &mut self.spellings[first];
-            let (record, other) = std::mem::replace(&mut first.last_seen, (self.records, index));
-            first.are_distinct |= record == self.records && other != index;
+            self.note_spelling(index);
+            if self.flattens {
+                path.clear();
+                path.push_str(&name);
+                self.add_nested_value(index, None, value.get(), &mut path, 0, has_float_words);
+            } else {
+                let ty = self.type_of_member(value.get(), has_float_words);
+                self.spellings[index].ty.add(ty);
+            }
         }
         Ok(())
     }
 
+    fn is_over_limit(&self) -> bool {
+        self.spellings.len() - self.nested_fields > self.column_limit
+    }
+
+    /// `has_float_words` if the record had NaN or Infinity, and has placeholders now.
+    fn type_of_member(&self, value: &str, has_float_words: bool) -> ColumnType {
+        match value {
+            NAN_PLACEHOLDER if has_float_words => ColumnType::nan(),
+            // The placeholder for Infinity.
+            "0.5" if has_float_words => Numbers::NOT_FINITE.into(),
+            value => self.type_of(value),
+        }
+    }
+
+    /// Notes that the current record has this spelling.
+    fn note_spelling(&mut self, index: usize) {
+        let first = self.spellings[index].first;
+        let first = &mut self.spellings[first];
+        let (record, other) = std::mem::replace(&mut first.last_seen, (self.records, index));
+        first.are_distinct |= record == self.records && other != index;
+    }
+
     /// Adds the columns of later records.
     pub(super) fn merge(&mut self, later: Self) {
-        for Spelling { name, ty, are_distinct, .. } in later.spellings {
-            if self.spellings.len() > self.column_limit {
+        for Spelling { name, ty, are_distinct, count, .. } in later.spellings {
+            if self.is_over_limit() {
                 break;
             }
-            let index = self.spelling_index(&name);
+            let index = match ty.nesting().parent() {
+                None => Some(self.spelling_index(&name)),
+                Some(parent) => self
+                    .index_by_name
+                    .get(parent)
+                    .copied()
+                    .and_then(|parent| self.nested_index(&name, parent)),
+            };
+            let Some(index) = index else { continue };
             self.spellings[index].ty.add(ty);
+            self.spellings[index].count += count;
             let first = self.spellings[index].first;
             self.spellings[first].are_distinct |= are_distinct;
         }
@@ -169,7 +212,15 @@ impl Objects {
         };
         self.index_by_name.insert(name.to_owned(), index);
         let (name, ty) = (name.to_owned(), ColumnType::default());
-        self.spellings.push(Spelling { name, ty, first, last_seen: (0, index), are_distinct: false });
+        self.spellings.push(Spelling {
+            name,
+            ty,
+            first,
+            last_seen: (0, index),
+            are_distinct: false,
+            count: 0,
+            keys: 0,
+        });
         index
     }
 
@@ -214,7 +265,8 @@ impl Objects {
         self.columns().into_iter().map(|column| (column.name, column.ty.sql_type())).collect()
     }
 
-    fn columns(self) -> Vec<FileColumn> {
+    fn columns(mut self) -> Vec<FileColumn> {
+        self.mark_occasional_fields();
         let mut columns: Vec<FileColumn> = Vec::new();
         let mut column_of = Vec::with_capacity(self.spellings.len());
         for (index, Spelling { name, ty, first, .. }) in self.spellings.iter().enumerate() {
@@ -234,7 +286,7 @@ impl Objects {
     /// # Errors
     /// Invalid input if there are so many keys that they are data rather than column names.
     pub(super) fn finish(self) -> AnyResult<Vec<FileColumn>> {
-        if self.spellings.len() > MAX_COLUMNS {
+        if self.spellings.len() - self.nested_fields > MAX_COLUMNS {
             return Err(Error::invalid(format!(
                 "the records have more than {MAX_COLUMNS} distinct field names"
             ))

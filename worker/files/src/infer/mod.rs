@@ -20,6 +20,7 @@ mod headers;
 mod heads;
 #[doc(hidden)]
 pub mod json;
+mod nesting;
 mod postgres_arrays;
 mod prefetch;
 mod sampling;
@@ -43,6 +44,7 @@ pub use encodings::is_utf8_beyond_ascii;
 use futures::{StreamExt, TryStreamExt};
 use prefetch::{Prefetched, prefetch};
 use sampling::text_columns;
+use stevedore_decode::binding::Contract;
 use stevedore_decode::columns_in_sql;
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
@@ -52,7 +54,7 @@ use stevedore_types::drift;
 
 use evolution::{Collector, EvolvingTable, FoundColumn};
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::load_rules::LoadRules;
+use stevedore_types::flattening::FlatColumns;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -112,8 +114,24 @@ pub async fn infer_columns(
     max_records: usize,
     resources: &WorkerResources,
 ) -> Result<Vec<InferredColumn>> {
-    let mut columns =
-        merge_files(files, store, format, case_sensitive, max_records, resources).await?.finish();
+    infer_columns_for(&FlatColumns::default(), files, store, format, case_sensitive, max_records, resources)
+        .await
+}
+
+/// Like [`infer_columns`]. Under FLATTEN_OBJECTS, the `table` decides about the objects that it knows.
+#[doc(hidden)]
+pub async fn infer_columns_for(
+    table: &FlatColumns,
+    files: &[FileTask],
+    store: &Store,
+    format: &FileFormat,
+    case_sensitive: bool,
+    max_records: usize,
+    resources: &WorkerResources,
+) -> Result<Vec<InferredColumn>> {
+    let mut merge = merge_files(files, store, format, case_sensitive, max_records, resources).await?;
+    merge.flatten(format, table);
+    let mut columns = merge.finish();
     if format.kind.is_json() && !case_sensitive {
         number_case_variants(columns.iter_mut().map(|column| &mut column.name), &[]);
     }
@@ -130,7 +148,8 @@ pub async fn profile_files(
     max_records: usize,
     resources: &WorkerResources,
 ) -> Result<drift::SampleProfile> {
-    let merge = merge_files(files, store, format, case_sensitive, max_records, resources).await?;
+    let mut merge = merge_files(files, store, format, case_sensitive, max_records, resources).await?;
+    merge.flatten(format, &FlatColumns::default());
     let spans = merge.spans();
     let mut profile = merge.profile();
     value_samples::add_changing_values(&mut profile, &spans, files, store, format, resources).await?;
@@ -258,15 +277,16 @@ pub async fn profile_fields(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
-    rules: &LoadRules,
+    contract: &Contract,
     resources: &WorkerResources,
 ) -> Result<Vec<drift::Field>> {
-    let table = WiderTypes::of_empty_strict_table(TypePolicy::edition_of(rules, format));
+    let table = WiderTypes::of_empty_strict_table(TypePolicy::edition_of(&contract.rules, format));
     let depth = Depth { records: usize::MAX, finds_times: true, table: Some(&table) };
     let mut merge = Merge::new(format.is_positional(), case_sensitive);
     for sample in columns_of(task, store, format, case_sensitive, depth, resources).await? {
         merge.add(&task.name, sample.columns);
     }
+    merge.flatten(format, &contract.flat_columns(format.kind));
     Ok(merge.profile().fields)
 }
 

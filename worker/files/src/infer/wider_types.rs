@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::value::RawValue;
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FileFormat;
+use stevedore_types::flattening::{FlatColumns, SEPARATOR};
 use stevedore_types::schema::evolution::field_position;
 use stevedore_types::schema::{Column, widens_to};
 use stevedore_types::sql_type::SqlType::{self, Array, Decimal, Map, Tuple};
@@ -22,6 +23,8 @@ pub(super) struct WiderTypes {
     indexes: HashMap<String, usize>,
     /// The name of each column of the table, by its lowercase name and aliases.
     names: Arc<HashMap<String, String>>,
+    /// Under FLATTEN_OBJECTS, the objects around `columns`.
+    objects: Arc<FlatColumns>,
     /// Whether new columns get the types of their values in every format.
     pub(super) is_strict: bool,
     pub(super) edition: Edition,
@@ -49,6 +52,11 @@ impl WiderTypes {
             .flat_map(|(index, column)| keys(column).into_iter().map(move |key| (key, index)));
         Self {
             names: Arc::new(names.collect()),
+            objects: Arc::new(FlatColumns::of_table(
+                columns.clone().filter(|_| format.flatten_objects),
+                &table.rules.aliases,
+                format.kind,
+            )),
             is_strict: table.rules.is_strict(),
             edition: TypePolicy::edition_of(&table.rules, format),
             indexes: indexes.collect(),
@@ -98,8 +106,17 @@ impl WiderTypes {
             return;
         }
         for (name, value) in Members::of(record) {
-            if let Some(index) = self.index_of(&name) {
-                self.add_value(index, value.get(), objects);
+            self.add_field(&name, value.get(), objects);
+        }
+    }
+
+    fn add_field(&mut self, name: &str, value: &str, objects: &Objects) {
+        if let Some(index) = self.index_of(name) {
+            self.add_value(index, value, objects);
+        }
+        if value.starts_with('{') && self.objects.has_columns_within(name) {
+            for (key, member) in Members::of(value) {
+                self.add_field(&[name, SEPARATOR, &key].concat(), member.get(), objects);
             }
         }
     }

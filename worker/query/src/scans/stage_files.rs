@@ -194,6 +194,7 @@ impl StageReader for StageFiles {
             _ if format.change_format == Some(ChangeFormat::Debezium) => {
                 self.merged_columns(scan, &format, SAMPLE_FILES).await
             }
+            _ if format.flatten_objects => self.merged_columns(scan, &format, SAMPLE_FILES).await,
             FormatKind::Ndjson | FormatKind::Json | FormatKind::Xml => self.infer_json(scan, &format).await,
             FormatKind::Parquet
             | FormatKind::Orc

@@ -33,8 +33,10 @@ pub(super) async fn design(
     let all_paths = server.query(sql).await?.concat();
 
     let columns = new_columns(user, request, plan, paths.len()).await?;
-    let mut feed =
-        Feed { edition: request.edition, ..Feed::new(files.clone(), plan.format.shown(), columns) };
+    let mut feed = Feed {
+        edition: request.edition,
+        ..Feed::new(files.clone(), plan.format.shown(), columns).remembering(&plan.format)
+    };
     match request.on_change {
         Some(_) => feed.add_rule("ON_CHANGE = REPLACE", "New content under a loaded name replaces its rows."),
         None => feed.append_files(),

@@ -90,6 +90,25 @@ fn a_rename_rests_on_values() {
 }
 
 #[test]
+fn a_nested_field_is_renamed_within_its_object_or_together_with_it() {
+    for (earlier, later, expected) in [
+        ("id,to__town:towns", "id,to__place:towns", "0: to__place"),
+        ("id,to__id,to__town:towns", "id,to__id,from__town:towns", "1:"),
+        // The names are alike only because of their object.
+        ("id,delivery_address__x:totals", "id,delivery_address__y:changes", "1:"),
+        (
+            "id,to__town:towns,to__sum:totals",
+            "id,goal__town:towns,goal__sum:totals",
+            "1: goal__town,goal__sum",
+        ),
+        ("id,ship_to__a:totals,ship_to__b", "id,shipTo__a:totals,shipTo__b", "0: shipTo__a,shipTo__b"),
+        ("id,to__a:totals,to__b:notes", "id,by__a:totals,by__b:notes", "1?"),
+    ] {
+        assert_eq!(change(earlier, later, "evolves edition=2 flattens"), expected, "{earlier} to {later}");
+    }
+}
+
+#[test]
 fn a_sample_has_a_rename_only_if_the_old_name_ends_where_an_agreeing_field_begins() {
     for (layouts, expected) in [
         ("id,total id,totals", "total,totals"),
@@ -112,7 +131,7 @@ fn a_sample_has_a_rename_only_if_the_old_name_ends_where_an_agreeing_field_begin
             sample.last_values.insert(name.clone(), values(kind, false).1);
             sample.first_values.insert(name, values(kind, true).1);
         }
-        add_renames(&mut sample, FormatKind::Csv);
+        add_renames(&mut sample, FormatKind::Csv, false);
         let found: String = sample.renames.iter().map(|rename| rename.names.join(",")).collect();
         assert_eq!(found, expected, "{layouts}");
     }

@@ -9,8 +9,8 @@ use stevedore_types::{Result, quote};
 use crate::core::Engine;
 
 /// The planner's spellings, which show in the name of an expression that has no alias.
-const INTERNAL_SPELLINGS: [&str; 6] =
-    ["__variant_get(", "__cast(", "__try_cast(", "Utf8(", "Int64(", "Float64("];
+const INTERNAL_SPELLINGS: [&str; 7] =
+    ["__variant_get(", "__unnest_placeholder(", "__cast(", "__try_cast(", "Utf8(", "Int64(", "Float64("];
 
 /// A table whose columns a statement may add or rename.
 pub(super) struct AwkwardNames {

@@ -2,7 +2,7 @@
 //!
 //! STRICT only changes defaults: what the statement or the stage states wins.
 
-use stevedore_detect::remembered::complete_format;
+use stevedore_detect::remembered::{complete_format, inherit_flattening};
 use stevedore_parser::ast::{CopyInto, CopyOptions, OnError};
 use stevedore_state::catalog::Table;
 use stevedore_state::keyed::keyed_tables_of;
@@ -42,17 +42,20 @@ impl Policy {
             takes_snapshots: !snapshots.is_empty(),
             has_snapshots_in_parts: feature_level(view)? >= DELIVERY_LEVEL
                 && snapshots.iter().any(|keyed| !keyed.definition.sequence.is_empty()),
-            remembered_format: table.options.get(LOAD_FORMAT).filter(|_| is_strict).cloned(),
+            remembered_format: table.options.get(LOAD_FORMAT).cloned(),
         })
     }
 
     /// `declared` is the format of the statement, or else that of the stage.
     pub(super) fn format(&self, declared: Option<Box<FileFormat>>) -> Result<FileFormat> {
-        let mut format = match (&self.remembered_format, declared) {
+        let mut format = match (self.remembered_format.as_ref().filter(|_| self.is_strict), declared) {
             (Some(remembered), declared) => complete_format(declared.as_deref(), remembered)?,
             (None, Some(declared)) => *declared,
             (None, None) => FileFormat::defaults(FormatKind::Parquet),
         };
+        if let Some(remembered) = &self.remembered_format {
+            inherit_flattening(&mut format, remembered);
+        }
         let states_no_header = format.is_explicit("PARSE_HEADER")
             || format.kind == FormatKind::FixedWidth
             || format.field_delimiter.is_empty();

@@ -64,18 +64,6 @@ pub(crate) fn inherit(
     Ok(())
 }
 
-/// Repeats a table's zone in a `new` LOAD_FORMAT that states none, since scripts and earlier plans do not know it. An empty one
-/// clears it.
-pub(crate) fn keep(new: &mut BTreeMap<String, String>, current: &BTreeMap<String, String>) {
-    if let Some(zone) = remembered_zone(current)
-        && let Some(format) = new.get_mut(LOAD_FORMAT)
-        && !format.trim().is_empty()
-        && remembered::timezone(format).is_none()
-    {
-        *format = remembered::with_timezone(format, &zone);
-    }
-}
-
 /// Stores the zone of a load that is about to run, if its table is still waiting for one. A failure does not stop the load.
 pub(super) async fn remember(engine: &Engine, handle: &StatementHandle, copy: &CopyInto, bound: &BoundCopy) {
     if let Err(error) = try_remember(engine, handle, copy, bound).boxed().await {

@@ -9,6 +9,7 @@ use stevedore_bind::names::qualified;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_definitions::tables::{Declared, Difference, check_keyed, keyed_changes};
+use stevedore_detect::remembered;
 use stevedore_jobs::constraints::{AlterConstraints, CheckedChange};
 use stevedore_jobs::keyed::guards::check_alter;
 use stevedore_jobs::keyed::type_change::follow_before_layout;
@@ -27,7 +28,7 @@ use super::rewrite::without_conversions;
 use super::{Action, CreateOrAlter};
 use crate::statement_results::key_of;
 use crate::statements::constraints::Relay;
-use crate::statements::copy::timezone;
+
 use crate::statements::create_table::{cluster_key, definition};
 use crate::statements::external_tables::check_definition;
 use crate::statements::keyed::{BoundKeyed, KeyedStatements};
@@ -121,7 +122,7 @@ impl CreateOrAlter<'_> {
     ) -> Result<Action> {
         let (engine, handle, external) = (self.engine, self.handle, table.external.as_ref());
         let (_, mut options) = definition(create, create.columns.clone())?;
-        timezone::keep(&mut options, &table.options);
+        remembered::keep(&mut options, &table.options);
         if external.is_some() {
             check_definition(create, &options)?;
         }

@@ -19,7 +19,9 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::wording::counted;
 use stevedore_types::{Error, Result};
 
+use crate::FormatOptions;
 use crate::plan::Files;
+use crate::remembered::with_flattening;
 
 /// The content of a table's definitions.
 pub struct Feed {
@@ -70,6 +72,14 @@ impl Feed {
             pipe_comments: Vec::new(),
             notes: columns.notes,
         }
+    }
+
+    /// Makes every route flatten objects if the pipe does.
+    #[must_use]
+    pub fn remembering(self, format: &FormatOptions) -> Self {
+        let load_format =
+            format.flattens_objects().then(|| with_flattening(&format!("TYPE = {}", format.kind)));
+        Self { load_format, ..self }
     }
 
     pub fn add_rule(&mut self, option: &str, comment: &str) {

@@ -2,6 +2,7 @@
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{ChangeFormat, FormatKind};
+use stevedore_types::flattening::is_within;
 use stevedore_types::schema::Column;
 use stevedore_types::{Result, remedy};
 
@@ -17,7 +18,8 @@ fn has_field(fields: &[String], name: &str) -> bool {
 
 /// The CHANGE_FORMAT whose envelope has these fields.
 pub fn recognize_envelope(fields: &[String]) -> Option<ChangeFormat> {
-    let has = |names: &[&str]| names.iter().all(|name| has_field(fields, name));
+    let has_part = |name: &&str| has_field(fields, name) || fields.iter().any(|field| is_within(field, name));
+    let has = |names: &[&str]| names.iter().all(has_part);
     if has(&["dms_timestamp"]) || has(&["op", "change_seq"]) {
         Some(ChangeFormat::Dms)
     } else if has(&["source_metadata", "payload"]) {

@@ -1,10 +1,12 @@
 //! Column types that replace the inferred ones.
 
+use stevedore_types::flattening::is_within;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result, remedy};
 
 use super::Audience;
+use crate::FormatOptions;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct ColumnTypes {
@@ -62,6 +64,33 @@ impl ColumnTypes {
             column.ty.clone_from(&stated.ty);
         }
         Ok(columns)
+    }
+
+    /// Under FLATTEN_OBJECTS, a stated object is one column in place of its fields, and a stated field of a whole object is added.
+    pub(super) fn with_objects(&self, mut columns: Vec<Column>, format: &FormatOptions) -> Vec<Column> {
+        if !format.flattens_objects() {
+            return columns;
+        }
+        for stated in &self.columns {
+            let is_field = |column: &Column| {
+                is_within(&column.name, &stated.name)
+                    && !self.columns.iter().any(|other| other.has_name(&column.name))
+            };
+            let is_known = columns.iter().any(|column| column.has_name(&stated.name));
+            // An XML element has a column for its text beside those for its attributes.
+            if is_known && stated.ty != SqlType::Variant {
+                continue;
+            }
+            let first_field = columns.iter().position(|column| is_within(&column.name, &stated.name));
+            let object = columns
+                .iter()
+                .position(|column| column.ty == SqlType::Variant && is_within(&stated.name, &column.name));
+            columns.retain(|column| !is_field(column));
+            if let Some(place) = first_field.or(object.map(|place| place + 1)).filter(|_| !is_known) {
+                columns.insert(place, stated.clone());
+            }
+        }
+        columns
     }
 
     pub fn into_columns(self) -> Vec<Column> {

@@ -21,11 +21,12 @@ impl Planner<'_> {
         let format_options = &self.with_change_format(stated, known.unwrap_or_default()).await?;
         let request = Request { format_options, ..self.request.for_detection() };
         let detected = FormatDetector::new(self, request, table, self.request.max_files).format().await;
-        let detected = detected.map_err(|error| match self.findings().mismatch.take() {
+        let mut detected = detected.map_err(|error| match self.findings().mismatch.take() {
             Some(mismatch) if error.kind() == ErrorKind::BadData => error.diagnosed(mismatch),
             _ => error,
         })?;
         detected.format.check().map_err(|error| error.without_position().context("file_format"))?;
+        self.add_flattening(&mut detected, table)?;
         // An existing table has its types already.
         let applies = |note: &&Note| known.is_none() || note.diagnostic.code != Code::TEXT_BECAUSE_OF_VALUE;
         self.findings()

@@ -9,6 +9,7 @@ mod column_types;
 mod detection;
 mod exclusion;
 mod files;
+mod flattening;
 mod later_records;
 mod request;
 mod sampling;
@@ -16,7 +17,6 @@ mod server;
 mod statements;
 mod target;
 
-use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use change_files::{may_wrap_events, recognize_envelope, stored_envelope};
@@ -35,9 +35,11 @@ use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::SampleProfile;
 use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::OnChange;
+use stevedore_types::flattening::{FlatColumns, enclosing_objects};
 use stevedore_types::load_rules::STRICT_LEVEL;
 use stevedore_types::location::hive_partitions::HivePartitionType;
 use stevedore_types::schema::Column;
+use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::TypePolicy;
@@ -164,11 +166,12 @@ impl<'a> Planner<'a> {
             None => FieldOptions::default(),
         };
         target.adapt_format(self, &mut detected);
+        flattening::remember(&mut detected, table.as_ref())?;
         let Detected { format, to_remember, sample, .. } = detected;
 
         let may_have_options = settings.feature_level.is_none_or(|level| level >= OPTIONS_LEVEL);
         let mut load_format = to_remember
-            .filter(|_| may_have_options && !settings.is_external)
+            .filter(|format| may_have_options && (!settings.is_external || format.flattens_objects()))
             .map(|format| format!("LOAD_FORMAT = {}", literal(&format.shown())));
         let mut table_options =
             Vec::from_iter(request.partition_by.as_ref().map(|by| format!("PARTITION BY ({by})")));
@@ -242,7 +245,10 @@ impl<'a> Planner<'a> {
         let mut depth = Depth::choose(self.request, &self.listing, format);
         let mut profile = self.sample_fields(format, depth).await?;
         // A field may first appear beyond the sample.
-        if depth != Depth::Whole && format.kind.is_json() && !types.are_all_in(&profile.columns()) {
+        if depth != Depth::Whole
+            && format.kind.is_json()
+            && !types.are_all_in(&types.with_objects(profile.columns(), format))
+        {
             depth = Depth::Whole;
             profile = self.sample_fields(format, depth).await?;
         }
@@ -265,7 +271,7 @@ impl<'a> Planner<'a> {
         self.note_later_text(detected, &columns).await;
         ambiguous::keep_as_text(&mut columns, &detected.format, &detected.notes);
         self.add_url_keys(&mut columns);
-        let columns = types.apply(columns)?;
+        let columns = types.apply(types.with_objects(columns, &detected.format))?;
         self.check_later_points(detected, &columns, depth).await?;
         self.convert_stated_columns(detected, &columns);
         self.suggest_change_format(&detected.format, &columns);
@@ -325,8 +331,14 @@ impl<'a> Planner<'a> {
         let depth = Depth::First { files: 1, records: 1_000 };
         let mut fields =
             infer_columns(self.server, &self.request.files, format, depth).await.unwrap_or_default();
-        let known: HashSet<String> = known.iter().map(|column| column.name.to_lowercase()).collect();
-        fields.retain(|field| !known.contains(&field.name.to_lowercase()));
+        let known = FlatColumns::of_table(known, &Aliases::default(), format.kind);
+        fields.retain(|field| !known.has_column(&field.name));
+        if format.flattens_objects() {
+            fields.retain(|field| {
+                !known.has_columns_within(&field.name)
+                    && !enclosing_objects(&field.name).any(|object| known.takes_whole(object))
+            });
+        }
         if !fields.is_empty() {
             self.note(&format!("the table has no column for {}", Column::in_sql(&fields)));
         }

@@ -41,6 +41,8 @@ pub struct LoadRequest {
     pub strict: bool,
     /// Whether a new table gets ENABLE_SCHEMA_EVOLUTION.
     pub evolve: bool,
+    /// Whether the format gets FLATTEN_OBJECTS, whatever the edition.
+    pub flatten: bool,
     /// That of a new table.
     pub edition: Edition,
     /// Plans as if the table did not exist.
@@ -68,6 +70,7 @@ impl LoadRequest {
             force: false,
             strict: false,
             evolve: false,
+            flatten: false,
             edition: Edition::First,
             new_table: false,
             all_records: false,
@@ -117,6 +120,7 @@ impl LoadRequest {
             force: flag("force") == Some(true),
             strict: flag("strict") == Some(true),
             evolve: flag("evolve") == Some(true),
+            flatten: flag("flatten") == Some(true),
             edition: edition.map_or(Ok(Edition::First), |number| Edition::parse(&number.to_string()))?,
             new_table: flag("new_table") == Some(true),
             all_records: flag("all_records") == Some(true),
@@ -146,9 +150,10 @@ impl LoadRequest {
         let flags = [
             ("has_header", (self.header != Header::Auto).then_some(self.header == Header::Yes)),
             ("force", Some(self.force)),
-            // Older servers do not know these two.
+            // Older servers do not know these three.
             ("strict", self.strict.then_some(true)),
             ("evolve", self.evolve.then_some(true)),
+            ("flatten", self.flatten.then_some(true)),
             ("new_table", Some(self.new_table)),
             ("all_records", Some(self.all_records)),
         ];

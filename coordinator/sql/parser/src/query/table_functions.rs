@@ -84,6 +84,7 @@ fn signature(function: &str) -> Signature {
                 ("new_table", Holds::Bool),
                 ("strict", Holds::Bool),
                 ("evolve", Holds::Bool),
+                ("flatten", Holds::Bool),
                 ("edition", Holds::Count),
                 ("all_records", Holds::Bool),
                 ("max_file_count", Holds::Count),

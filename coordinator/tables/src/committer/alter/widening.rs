@@ -41,8 +41,8 @@ fn remedy(from: &SqlType, to: &SqlType) -> &'static str {
     match (from, to) {
         (SqlType::String, SqlType::Float32) => "FLOAT would round values; use DOUBLE or DECIMAL",
         (Tuple(_) | Array(_) | Map(..), _) => {
-            "a nested type can gain tuple fields and wider numbers, but must keep its field names and map keys; \
-             for other changes, add a column and fill it"
+            "a nested type can become VARIANT, gain tuple fields, or, in another statement, change the types of its fields as a \
+             column can; it must keep its field names and map keys; for other changes, add a column and fill it"
         }
         _ => {
             "allowed changes: a number to a wider type, DATE to TIMESTAMP, and numbers, dates or booleans to and from \

@@ -22,7 +22,7 @@ use std::ops::ControlFlow;
 
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    Expr, ObjectName, Query, Select, SetExpr, Statement, Visit, Visitor, VisitorMut,
+    Expr, FunctionArguments, ObjectName, Query, Select, SetExpr, Statement, Visit, Visitor, VisitorMut,
 };
 use stevedore_proto::internal::OuterName;
 use stevedore_types::Result;
@@ -57,6 +57,12 @@ pub fn mentioned(tree: &impl Visit) -> BTreeSet<String> {
                 }
                 Expr::CompoundIdentifier(idents) => {
                     self.0.extend(idents.iter().skip(1).map(|ident| ident.value.clone()));
+                }
+                // The parser takes this name for a call without parentheses, which DataFusion plans as a column.
+                Expr::Function(call)
+                    if call.args == FunctionArguments::None && call.name.to_string() == "user" =>
+                {
+                    self.0.insert("user".to_owned());
                 }
                 _ => {}
             }

@@ -26,8 +26,10 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{Change, EMPTY_COLUMN, Profile, accepted_rows, copy_clauses};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::plan_options::PlanOptions;
+use stevedore_types::schema::evolution::adds_fields;
 use stevedore_types::schema::{Column, ColumnChange, TableSchema};
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::widen;
 use stevedore_types::{Error, Result};
 use tokio::sync::Mutex;
 
@@ -143,7 +145,10 @@ impl<'a> Rehearsal<'a> {
         let metadata = self.table_after(changes).await?;
         let schema = TableSchema::from_metadata(&metadata)?;
         let mut evolved = self.evolved_columns(&plan, copy_clauses(changes)).await?;
-        evolved.retain(|column| !changes.iter().any(|change| settles(change, &column.name)));
+        evolved.retain_mut(|column| {
+            let is_settled = changes.iter().any(|change| settles(change, &column.name));
+            !is_settled || keeps_new_fields(column, &schema)
+        });
         assign_ids(&mut evolved, metadata.last_column_id().max(self.bound.table.last_field_id));
         plan.field_ids = self.target_ids(&plan, &schema);
         set_field_options(&mut plan, &metadata, &schema)?;
@@ -266,6 +271,14 @@ fn settles(change: &Change, name: &str) -> bool {
         Change::SetAliases { names, .. } => names.iter().any(|alias| alias.eq_ignore_ascii_case(name)),
         _ => false,
     }
+}
+
+/// Schema evolution still adds the new fields of a nested column whose type has changed in the `schema`. Returns whether there are any.
+fn keeps_new_fields(evolved: &mut Column, schema: &TableSchema) -> bool {
+    let Some(changed) = schema.column(&evolved.name) else { return false };
+    let found = std::mem::replace(&mut evolved.ty, changed.ty.clone());
+    widen(&changed.ty, &mut evolved.ty, &found);
+    adds_fields(&changed.ty, &evolved.ty)
 }
 
 /// Returns the changes of types separately, since they may need a rewrite.

@@ -1,4 +1,6 @@
-//! Finds the columns that a feed has stopped sending. A file that lacks only those shows no sign of a rename.
+//! Finds the columns that a feed has stopped sending. A file that lacks only those gives no evidence of a rename.
+
+use std::collections::HashMap;
 
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
@@ -8,6 +10,7 @@ use stevedore_jobs::planner::plan::EvolutionPlan;
 use stevedore_state::jobs::FileStatus;
 use stevedore_types::drift::UnmatchedNames;
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::flattening::split_name;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Result, quote};
 
@@ -35,6 +38,7 @@ pub(super) async fn find_retired_columns(rehearsal: &Rehearsal<'_>, names: &Unma
 async fn absent_from_newest_files(rehearsal: &Rehearsal<'_>, columns: Vec<String>) -> Result<Vec<String>> {
     let loaded = loaded_files(&*rehearsal.engine.replica.local(), &rehearsal.bound.table)?;
     let newest = newest_files(rehearsal, &loaded).await?;
+    let occasional = occasional_fields(rehearsal, &columns, &newest).await?;
     let mut absent = columns_without_values(rehearsal, columns, &newest).await?;
     for file in newest {
         if absent.is_empty() {
@@ -47,7 +51,39 @@ async fn absent_from_newest_files(rehearsal: &Rehearsal<'_>, columns: Vec<String
             absent = columns_without_values(rehearsal, absent, &recent).await?;
         }
     }
+    absent.extend(occasional);
     Ok(absent)
+}
+
+/// Under FLATTEN_OBJECTS: those of the `columns` that had fewer values in the files than another field of their object, or fewer than
+/// half as many as another field of the record. Such a field is often missing by chance.
+async fn occasional_fields(
+    rehearsal: &Rehearsal<'_>,
+    columns: &[String],
+    files: &[&LoadedFile],
+) -> Result<Vec<String>> {
+    if !rehearsal.bound.plan.format.flatten_objects {
+        return Ok(Vec::new());
+    }
+    let all_columns = rehearsal.schema.columns.iter().map(|column| column.name.clone()).collect();
+    let counts = count_values(rehearsal, all_columns, files).await?;
+    let mut highest_counts: HashMap<Option<&str>, i64> = HashMap::new();
+    for (name, count) in &counts {
+        // A value within an object shows that the record was there.
+        for object in [split_name(name).0, None] {
+            let highest = highest_counts.entry(object).or_default();
+            *highest = (*count).max(*highest);
+        }
+    }
+    let mut occasional = Vec::new();
+    for (name, count) in counts.iter().filter(|(name, _)| columns.contains(name)) {
+        let object = split_name(name).0;
+        let weight = if object.is_some() { 1 } else { 2 };
+        if weight * count < highest_counts[&object] {
+            occasional.push(name.clone());
+        }
+    }
+    Ok(occasional)
 }
 
 /// The columns for which a loaded file has a field. `None` if the COPY can no longer read that version of it.
@@ -76,7 +112,17 @@ async fn columns_without_values(
     columns: Vec<String>,
     files: &[&LoadedFile],
 ) -> Result<Vec<String>> {
-    if files.is_empty() {
+    let counts = count_values(rehearsal, columns, files).await?;
+    Ok(counts.into_iter().filter(|(_, count)| *count == 0).map(|(name, _)| name).collect())
+}
+
+/// How many values each column has in the rows of the files. Empty if the table has no such rows.
+async fn count_values(
+    rehearsal: &Rehearsal<'_>,
+    columns: Vec<String>,
+    files: &[&LoadedFile],
+) -> Result<Vec<(String, i64)>> {
+    if files.is_empty() || columns.is_empty() {
         return Ok(Vec::new());
     }
     let counts: Vec<String> =
@@ -87,13 +133,13 @@ async fn columns_without_values(
         table_in_sql(rehearsal.handle, rehearsal.copy),
         rows_of(files)
     );
-    let mut empty = Vec::new();
+    let mut counted = Vec::new();
     for batch in rehearsal.query(sql).await?.iter().filter(|batch| batch.num_rows() > 0) {
         for (name, count) in columns.iter().zip(batch.columns()) {
-            if count.as_primitive_opt::<Int64Type>().is_some_and(|count| count.value(0) == 0) {
-                empty.push(name.clone());
+            if let Some(count) = count.as_primitive_opt::<Int64Type>() {
+                counted.push((name.clone(), count.value(0)));
             }
         }
     }
-    Ok(empty)
+    Ok(counted)
 }

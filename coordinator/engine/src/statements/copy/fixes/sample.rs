@@ -31,7 +31,7 @@ impl Engine {
             let depth = Depth::First { files: MAX_FILES, records };
             let mut profile =
                 profile_sample(&PlanningServer::new(self, handle), &files, &format, depth).await?;
-            add_renames(&mut profile, format.kind);
+            add_renames(&mut profile, format.kind, format.flattens_objects());
             Ok(profile)
         })
     }

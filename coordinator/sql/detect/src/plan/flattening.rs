@@ -1,0 +1,58 @@
+//! Decides whether a load has FLATTEN_OBJECTS, and makes its table remember that.
+
+use stevedore_types::diagnostic::Code;
+use stevedore_types::file_format::Records;
+use stevedore_types::flattening::{LEVEL, OPTION};
+use stevedore_types::{Error, ErrorKind, Result, remedy};
+
+use super::{Planner, TableDescription};
+use crate::{Detected, FormatOptions};
+
+impl Planner<'_> {
+    /// A stated option wins. Otherwise a table keeps its habit, and a new one of edition 2 flattens. `table` is `None` for a new one.
+    pub(super) fn add_flattening(
+        &self,
+        detected: &mut Detected,
+        table: Option<&TableDescription>,
+    ) -> Result<()> {
+        let format = &detected.format;
+        if self.request.flatten {
+            self.check_flattening(format)?;
+        }
+        let is_habit = match table {
+            Some(table) => table.flattens_objects(),
+            None => !self.request.edition.is_first(),
+        };
+        if self.request.flatten || is_habit && !format.has_option("CHANGE_FORMAT") {
+            detected.format = format.clone().or(OPTION, "TRUE");
+        }
+        Ok(())
+    }
+
+    fn check_flattening(&self, format: &FormatOptions) -> Result<()> {
+        if self.settings.feature_level.is_none_or(|level| level < LEVEL) {
+            let error = Error::not_supported(format!("{OPTION} in this cluster"));
+            return Err(error.diagnosed(Code::FEATURE_LEVEL).hint("upgrade all coordinators and workers"));
+        }
+        // Delimited files have no objects, and an export may have some beside its JSON.
+        if format.kind.traits().records == Records::Columns {
+            let message = remedy!("`--flatten` applies to NDJSON, JSON and XML, not to {}", format.kind);
+            return Err(Error::from_remedy(ErrorKind::Unsupported, message)
+                .hint("omit it: nested columns load as TUPLE, whose fields a query reads as in user.login"));
+        }
+        format.clone().or(OPTION, "TRUE").check().map_err(Error::without_position)
+    }
+}
+
+/// Adds the option to what the table will remember.
+pub(super) fn remember(detected: &mut Detected, table: Option<&TableDescription>) -> Result<()> {
+    if !detected.format.flattens_objects() || table.is_some_and(TableDescription::flattens_objects) {
+        return Ok(());
+    }
+    let earlier = table.map_or(Ok(None), TableDescription::remembered_format)?;
+    let format =
+        detected.to_remember.take().or(earlier).unwrap_or(FormatOptions::of_kind(detected.format.kind));
+    // The table may remember a TYPE that does not have the option.
+    detected.to_remember = FormatOptions::parse(&crate::remembered::with_flattening(&format.shown()), None)?;
+    Ok(())
+}
