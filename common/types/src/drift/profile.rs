@@ -107,7 +107,7 @@ pub struct Values {
     /// Under FLATTEN_OBJECTS: they are objects whose keys are data, or too many for columns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_map: bool,
-    /// Under FLATTEN_OBJECTS: in one of its files, it occurred less often than another key of its object.
+    /// Under FLATTEN_OBJECTS: in one of its files, it or an object around it occurred less often than a key beside it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_occasional: bool,
 }

@@ -60,7 +60,8 @@ pub struct Situation<'a> {
     pub key_columns: &'a [String],
     /// The columns by which the table, or a keyed table that follows it, is partitioned or clustered.
     pub partition_columns: &'a [String],
-    /// The columns that the feed's newest files did not have either, or only in some of their objects.
+    /// The columns that the feed's newest files did not have either. Under FLATTEN_OBJECTS, also the columns and objects that they
+    /// had only occasionally.
     pub retired_columns: &'a [String],
     /// The columns whose values have not loaded under a milder change than to VARCHAR.
     pub stubborn_columns: &'a [String],

@@ -19,14 +19,15 @@ pub(super) fn pair_objects<'a>(
     if !situation.format.flatten_objects {
         return Vec::new();
     }
+    let aliases = &situation.field_options.aliases;
+    let is_in_use = |name: &str| situation.retired_columns.iter().all(|retired| retired != name);
+    let missing = profile.names.needed.iter().chain(&profile.names.optional).filter(|name| is_in_use(name));
     let mut candidates = Vec::new();
     for ((old, new_object), pairs) in candidate_objects(profile, situation, new) {
-        let old_keys = situation.table.columns.iter().filter(|column| is_within(&column.name, old)).count();
+        let old_keys = missing.clone().filter(|column| aliases.names_of(column).any(|name| is_within(name, old))).count();
         let new_keys = new.iter().filter(|field| is_within(&field.name, new_object)).count();
-        // A file often lacks some keys of an object, but rarely adds many.
-        let has_same_keys = 2 * pairs.len() > new_keys && 2 * pairs.len() >= old_keys;
-        let was_in_use = pairs.iter().any(|pair| !situation.retired_columns.contains(&pair.column.name));
-        if has_same_keys && was_in_use {
+        let has_same_keys = 2 * pairs.len() >= new_keys.max(old_keys);
+        if has_same_keys && old_keys > 0 && is_in_use(old) {
             candidates.push((judge(old, new_object, &pairs), old, new_object, pairs));
         }
     }
@@ -64,10 +65,10 @@ fn candidate_objects<'a>(
     for name in profile.names.needed.iter().chain(&profile.names.optional).take(MAX_PAIRED_NAMES) {
         let Some(column) = situation.table.column(name) else { continue };
         for field in new.iter().take(MAX_PAIRED_NAMES) {
-            let Some((old, new_object)) = renamed_paths(&column.name, &field.name) else { continue };
-            let is_object = old != column.name;
-            if is_object
-                && !in_file.contains(&old.to_lowercase())
+            // The newest alias is what files have called it last.
+            let renames = aliases.names_of(&column.name).filter_map(|name| renamed_paths(name, &field.name));
+            let Some((old, new_object)) = renames.filter(|(_, path)| *path != field.name).last() else { continue };
+            if !in_file.contains(&old.to_lowercase())
                 && !in_table.contains(&new_object.to_lowercase())
             {
                 let pair = Pair::within(new_object, column, field, profile, situation);

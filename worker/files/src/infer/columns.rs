@@ -181,14 +181,17 @@ impl Merge {
 
     /// False for a new key of an object that has too many.
     fn admits(&mut self, column: &FileColumn) -> bool {
-        let Some(parent) = column.ty.nesting().parent() else { return true };
-        if self.index_by_name.contains_key(&column.name)
+        let nesting = column.ty.nesting();
+        if nesting.parent().is_none()
+            || self.index_by_name.contains_key(&column.name)
             || self.folded.contains_key(&column.name.to_lowercase())
         {
             return true;
         }
-        let Some(parent) = self.folded.get(&parent.to_lowercase()) else { return false };
-        let Merged { column: object, keys, .. } = &mut self.columns[*parent];
+        let Some(parent) = nesting.known_parent(|name| self.folded.get(&name.to_lowercase()).copied()) else {
+            return false;
+        };
+        let Merged { column: object, keys, .. } = &mut self.columns[parent];
         object.ty.nesting_mut().admits_key(keys)
     }
 
@@ -201,6 +204,7 @@ impl Merge {
         }
         let tree = Tree::new(self.columns.iter().map(|merged| &merged.column).collect(), table, format.kind);
         let roles = tree.roles();
+        let is_occasional = tree.occasional_fields();
         let mut kept = tree.descendants(None);
         kept.retain(|field| roles[*field].is_column());
         let places: HashMap<usize, usize> = kept.iter().copied().zip(0..).collect();
@@ -233,6 +237,7 @@ impl Merge {
         for index in kept {
             let Some(mut merged) = fields[index].take() else { continue };
             roles[index].apply(&mut merged.column);
+            merged.column.ty.nesting_mut().is_occasional = is_occasional[index];
             self.columns.push(merged);
         }
         self.columns.extend(implied.into_values());

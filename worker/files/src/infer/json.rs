@@ -65,9 +65,7 @@ struct Spelling {
     last_seen: (u64, usize),
     /// Whether any record contained two spellings of this key.
     are_distinct: bool,
-    /// Under FLATTEN_OBJECTS, how often it has occurred.
-    count: u64,
-    /// The same for the number of its own keys.
+    /// Under FLATTEN_OBJECTS, the number of its own keys.
     keys: usize,
 }
 
@@ -180,21 +178,19 @@ impl Objects {
 
     /// Adds the columns of later records.
     pub(super) fn merge(&mut self, later: Self) {
-        for Spelling { name, ty, are_distinct, count, .. } in later.spellings {
+        for Spelling { name, ty, are_distinct, .. } in later.spellings {
             if self.is_over_limit() {
                 break;
             }
             let index = match ty.nesting().parent() {
                 None => Some(self.spelling_index(&name)),
-                Some(parent) => self
-                    .index_by_name
-                    .get(parent)
-                    .copied()
-                    .and_then(|parent| self.nested_index(&name, parent)),
+                Some(_) => {
+                    let parent = ty.nesting().known_parent(|parent| self.index_by_name.get(parent).copied());
+                    parent.and_then(|parent| self.nested_index(&name, parent))
+                }
             };
             let Some(index) = index else { continue };
             self.spellings[index].ty.add(ty);
-            self.spellings[index].count += count;
             let first = self.spellings[index].first;
             self.spellings[first].are_distinct |= are_distinct;
         }
@@ -218,7 +214,6 @@ impl Objects {
             first,
             last_seen: (0, index),
             are_distinct: false,
-            count: 0,
             keys: 0,
         });
         index

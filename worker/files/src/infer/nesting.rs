@@ -15,6 +15,9 @@ use super::columns::FileColumn;
 const MAX_KEYS: usize = 200;
 /// So is one with this many, if an average instance has less than a tenth of them.
 const MIN_SPARSE_KEYS: usize = 16;
+/// A few objects show a map if this many keys occur only once, and make up a fifth of all members: more objects will bring more keys.
+const MIN_UNIQUE_KEYS: usize = 8;
+const MIN_COMPARED_OBJECTS: u64 = 5;
 /// The largest objects stay whole if the table would get wider than this.
 const MAX_COLUMNS: usize = 1_000;
 /// A key with this many digits is an id or a date.
@@ -25,6 +28,8 @@ const DIGITS_OF_ID: usize = 4;
 pub(super) struct Nesting {
     /// The names of the objects that have it; `None` is the record. There are several if paths collide.
     pub(super) parents: Vec<Option<String>>,
+    /// How often it has occurred.
+    pub(super) count: u64,
     pub(super) is_object: bool,
     /// Those that are not empty.
     pub(super) objects: u64,
@@ -49,6 +54,7 @@ impl Nesting {
 
     pub(super) fn merge(&mut self, other: &Self) {
         other.parents.iter().for_each(|parent| self.add_parent(parent.as_deref()));
+        self.count += other.count;
         self.is_object |= other.is_object;
         self.objects += other.objects;
         self.members += other.members;
@@ -60,6 +66,11 @@ impl Nesting {
     /// The object that keeps the field if paths collide.
     pub(super) fn parent(&self) -> Option<&str> {
         self.parents.first()?.as_deref()
+    }
+
+    /// The first of its objects that `index_of` knows. A colliding path may have brought the field before the one that keeps it.
+    pub(super) fn known_parent(&self, index_of: impl Fn(&str) -> Option<usize>) -> Option<usize> {
+        self.parents.iter().find_map(|parent| index_of(parent.as_deref()?))
     }
 
     /// Counts a new key among the `keys` of this object, and returns whether it is collected.
@@ -147,6 +158,17 @@ impl<'a> Tree<'a> {
         ordered
     }
 
+    /// For each field, whether it or an object around it is occasional.
+    pub(super) fn occasional_fields(&self) -> Vec<bool> {
+        let mut marks: Vec<bool> = self.fields.iter().map(|field| field.ty.nesting().is_occasional).collect();
+        for field in self.descendants(None) {
+            for member in &self.children[field] {
+                marks[*member] |= marks[field];
+            }
+        }
+        marks
+    }
+
     pub(super) fn roles(&self) -> Vec<Role> {
         let mut roles: Vec<Role> = (0..self.fields.len()).map(|field| self.own_role(field)).collect();
         let ordered = self.descendants(None);
@@ -196,23 +218,32 @@ impl<'a> Tree<'a> {
     fn is_map(&self, object: usize) -> bool {
         let FileColumn { name, ty, .. } = self.fields[object];
         let nesting = ty.nesting();
-        let members = self.children[object].iter().map(|member| self.fields[*member].name.as_str());
+        let members = self.children[object].iter().map(|member| self.fields[*member]);
         if nesting.has_too_many_keys {
             return true;
         }
-        // A few files are no reason to overturn what all earlier ones have shown.
+        let new_members: Vec<&FileColumn> =
+            members.clone().filter(|member| !self.is_in_table(&member.name)).collect();
+        let unique_keys = new_members.iter().filter(|member| member.ty.nesting().count == 1).count();
+        if nesting.objects >= MIN_COMPARED_OBJECTS
+            && unique_keys >= MIN_UNIQUE_KEYS
+            && 5 * unique_keys as u64 >= nesting.members
+        {
+            return true;
+        }
+        // One new key is no reason to overturn what all earlier files have shown.
         if self.table.has_columns_within(name) {
-            let new = members.filter(|member| !self.is_in_table(member)).count();
             let is_member =
                 |column: &&str| split_name(column).0.is_some_and(|parent| parent.eq_ignore_ascii_case(name));
-            return new > 0 && new + self.table.columns_within(name).filter(is_member).count() > MAX_KEYS;
+            let keys = new_members.len() + self.table.columns_within(name).filter(is_member).count();
+            return !new_members.is_empty() && keys > MAX_KEYS
+                || new_members.len() >= MIN_UNIQUE_KEYS && is_sparse(nesting, keys);
         }
         let keys = members.len();
-        let is_sparse = keys >= MIN_SPARSE_KEYS && 10 * nesting.members < nesting.objects * keys as u64;
         let data_keys = members
-            .filter(|member| is_data(member.get(name.len() + SEPARATOR.len()..).unwrap_or_default()))
+            .filter(|member| is_data(member.name.get(name.len() + SEPARATOR.len()..).unwrap_or_default()))
             .count();
-        is_sparse || 2 * data_keys > keys
+        is_sparse(nesting, keys) || 2 * data_keys > keys
     }
 
     fn is_in_table(&self, name: &str) -> bool {
@@ -258,6 +289,10 @@ impl<'a> Tree<'a> {
             excess = excess.saturating_sub(widths[object] - 1);
         }
     }
+}
+
+fn is_sparse(nesting: &Nesting, keys: usize) -> bool {
+    keys >= MIN_SPARSE_KEYS && 10 * nesting.members < nesting.objects * keys as u64
 }
 
 /// Whether a key looks like a number, date, id, path or address, and not like a name that a programmer has chosen.

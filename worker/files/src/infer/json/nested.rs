@@ -41,7 +41,7 @@ impl Objects {
         has_float_words: bool,
     ) {
         let field = &mut self.spellings[index];
-        field.count += 1;
+        field.ty.nesting_mut().count += 1;
         field.ty.nesting_mut().add_parent(parent);
         // The field without a name gets one later, which its members would lack.
         let may_flatten = value.starts_with('{') && depth < MAX_DEPTH && !path.is_empty();
@@ -98,11 +98,12 @@ impl Objects {
         let mut highest_counts: HashMap<Option<&str>, u64> = HashMap::new();
         for field in &self.spellings {
             let highest = highest_counts.entry(field.ty.nesting().parent()).or_default();
-            *highest = field.count.max(*highest);
+            *highest = field.ty.nesting().count.max(*highest);
         }
         let fields = self.spellings.iter();
-        let marks: Vec<bool> =
-            fields.map(|field| field.count < highest_counts[&field.ty.nesting().parent()]).collect();
+        let marks: Vec<bool> = fields
+            .map(|field| field.ty.nesting().count < highest_counts[&field.ty.nesting().parent()])
+            .collect();
         for (field, _) in self.spellings.iter_mut().zip(marks).filter(|(_, is_occasional)| *is_occasional) {
             field.ty.nesting_mut().is_occasional = true;
         }

@@ -113,8 +113,17 @@ fn an_object_with_many_or_sparse_keys_is_a_map() {
     assert_eq!(describe_start("", vec![object((0..200).map(word))]), "a__m__a");
     assert_eq!(describe_start("", vec![object((0..201).map(word))]), "a__m#");
     assert_eq!(describe_start("", vec![object((0..150).map(word)), object((100..250).map(word))]), "a__m#");
-    assert_eq!(describe_start("", (0..15).map(|n| object([word(n)].into_iter())).collect()), "a__m__a");
-    assert_eq!(describe_start("", (0..16).map(|n| object([word(n)].into_iter())).collect()), "a__m#");
+    // Each object has one of so many keys.
+    let sparse = |keys: usize| Vec::from_iter((0..2 * keys).map(|n| object([word(n / 2)].into_iter())));
+    assert_eq!(describe_start("", sparse(15)), "a__m__a");
+    assert_eq!(describe_start("", sparse(16)), "a__m#");
+    assert_eq!(describe_start("a__m__a", sparse(16)), "a__m#");
+    // Each object has a common key, and two of its own.
+    let growing = |objects: usize| {
+        Vec::from_iter((0..objects).map(|n| object([0, 2 * n + 1, 2 * n + 2].map(word).into_iter())))
+    };
+    assert_eq!(describe_start("", growing(4)), "a__m__a");
+    assert_eq!(describe_start("", growing(5)), "a__m#");
     let table: String = (0..200).map(|n| format!("a__m__{} ", word(n))).collect();
     assert_eq!(describe_start(&table, vec![object((0..5).map(word))]), "a__m__a");
     assert_eq!(describe_start(&table, vec![object((200..201).map(word))]), "a__m#");

@@ -1,23 +1,28 @@
 //! Applies a fix that has no question, as schema evolution.
 
-use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::{Change, LoadFix, table_statements};
 use stevedore_types::quote::identifier;
 use stevedore_types::schema::field_options::{FieldOptions, aliases_clause, null_if_clause};
+use stevedore_types::{ErrorKind, Result};
 
-use super::rehearsal::Rehearsal;
+use super::rehearsal::{Rehearsal, table_edits};
 use super::{other_statement, table_in_sql};
 use crate::statements::alter_table::TableEdit;
 
+const MAX_SEPARATE_COLUMNS: usize = 3;
+
 /// Runs ordinary statements, so that they are authorized and audited like those of a user.
 pub(super) async fn apply(rehearsal: &Rehearsal<'_>, changes: &[Change]) -> Result<LoadFix> {
-    let Rehearsal { engine, handle, .. } = *rehearsal;
-    let mut warnings = Vec::new();
-    for sql in table_statements(&table_in_sql(handle, rehearsal.copy), changes) {
-        let statement = other_statement(handle, sql);
-        engine.execute(&statement).await?;
-        warnings.extend(engine.workers.take_notes(statement.id, &statement.user));
+    let mut by_statement = changes.to_vec();
+    let further = take_further_columns(&mut by_statement);
+    let mut warnings = run_statements(rehearsal, &by_statement).await?;
+    match add_columns_at_once(rehearsal, &further).await {
+        // Another load has added one of them.
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            warnings.extend(run_statements(rehearsal, &further).await?)
+        }
+        added => added?,
     }
     // Nobody reads the notes of these statements, so the load reports what they have broken.
     warnings.retain(|note| note.diagnostic.code == Code::BROKEN_DEPENDENT);
@@ -25,6 +30,43 @@ pub(super) async fn apply(rehearsal: &Rehearsal<'_>, changes: &[Change]) -> Resu
         tracing::warn!(%error, "new columns count as declared, so CREATE OR ALTER TABLE must name them");
     }
     Ok(LoadFix::Applied { change: change_note(changes, rehearsal), warnings })
+}
+
+/// Returns their notes.
+async fn run_statements(rehearsal: &Rehearsal<'_>, changes: &[Change]) -> Result<Vec<Note>> {
+    let Rehearsal { engine, handle, .. } = *rehearsal;
+    let mut notes = Vec::new();
+    for sql in table_statements(&table_in_sql(handle, rehearsal.copy), changes) {
+        let statement = other_statement(handle, sql);
+        engine.execute(&statement).await?;
+        notes.extend(engine.workers.take_notes(statement.id, &statement.user));
+    }
+    Ok(notes)
+}
+
+/// Removes the new columns that follow the first few, unless one has attributes. A statement for each of an object's hundred fields
+/// would store as many schemas. Those for the first ones prove the privilege.
+fn take_further_columns(changes: &mut Vec<Change>) -> Vec<Change> {
+    let has_attributes = |change: &Change| matches!(change, Change::AddColumn { null_markers, is_provisional, .. } if *is_provisional || !null_markers.is_empty());
+    if changes.iter().any(has_attributes) {
+        return Vec::new();
+    }
+    let mut additions = 0;
+    let further = changes.extract_if(.., |change| {
+        let is_addition = matches!(change, Change::AddColumn { .. });
+        additions += usize::from(is_addition);
+        is_addition && additions > MAX_SEPARATE_COLUMNS
+    });
+    further.collect()
+}
+
+async fn add_columns_at_once(rehearsal: &Rehearsal<'_>, additions: &[Change]) -> Result<()> {
+    if additions.is_empty() {
+        return Ok(());
+    }
+    let statement = other_statement(rehearsal.handle, rehearsal.handle.sql.clone());
+    let edit = TableEdit::AddColumns(table_edits(additions).0.added);
+    rehearsal.engine.alter_columns(&statement, &rehearsal.copy.table, false, edit).await.map(drop)
 }
 
 /// CREATE OR ALTER TABLE keeps such a column although its statement lacks it.

@@ -282,7 +282,7 @@ fn keeps_new_fields(evolved: &mut Column, schema: &TableSchema) -> bool {
 }
 
 /// Returns the changes of types separately, since they may need a rewrite.
-fn table_edits(changes: &[Change]) -> (TableEdits, Vec<ColumnChange>) {
+pub(super) fn table_edits(changes: &[Change]) -> (TableEdits, Vec<ColumnChange>) {
     let mut edits = TableEdits::default();
     let mut retyped = Vec::new();
     for change in changes {

@@ -1,6 +1,6 @@
 //! Finds the columns that a feed has stopped sending. A file that lacks only those gives no evidence of a rename.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
@@ -10,7 +10,7 @@ use stevedore_jobs::planner::plan::EvolutionPlan;
 use stevedore_state::jobs::FileStatus;
 use stevedore_types::drift::UnmatchedNames;
 use stevedore_types::file_identity::FileEntry;
-use stevedore_types::flattening::split_name;
+use stevedore_types::flattening::{enclosing_objects, split_name};
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Result, quote};
 
@@ -55,8 +55,8 @@ async fn absent_from_newest_files(rehearsal: &Rehearsal<'_>, columns: Vec<String
     Ok(absent)
 }
 
-/// Under FLATTEN_OBJECTS: those of the `columns` that had fewer values in the files than another field of their object, or fewer than
-/// half as many as another field of the record. Such a field is often missing by chance.
+/// Under FLATTEN_OBJECTS: those of the `columns`, and of the objects around them, that had fewer values in the files than another field
+/// of their object, or fewer than half as many as another field of the record. Such a field is often missing by chance.
 async fn occasional_fields(
     rehearsal: &Rehearsal<'_>,
     columns: &[String],
@@ -66,24 +66,28 @@ async fn occasional_fields(
         return Ok(Vec::new());
     }
     let all_columns = rehearsal.schema.columns.iter().map(|column| column.name.clone()).collect();
-    let counts = count_values(rehearsal, all_columns, files).await?;
-    let mut highest_counts: HashMap<Option<&str>, i64> = HashMap::new();
-    for (name, count) in &counts {
-        // A value within an object shows that the record was there.
-        for object in [split_name(name).0, None] {
-            let highest = highest_counts.entry(object).or_default();
+    let of_columns = count_values(rehearsal, all_columns, files).await?;
+    // An object counts as its fullest field. `None` is the record.
+    let mut counts: HashMap<Option<&str>, i64> = HashMap::new();
+    for (name, count) in &of_columns {
+        for field in enclosing_objects(name).chain([name.as_str()]).map(Some).chain([None]) {
+            let highest = counts.entry(field).or_default();
             *highest = (*count).max(*highest);
         }
     }
-    let mut occasional = Vec::new();
-    for (name, count) in counts.iter().filter(|(name, _)| columns.contains(name)) {
+    let mut occasional = BTreeSet::new();
+    for name in columns.iter().flat_map(|column| enclosing_objects(column).chain([column.as_str()])) {
         let object = split_name(name).0;
         let weight = if object.is_some() { 1 } else { 2 };
-        if weight * count < highest_counts[&object] {
-            occasional.push(name.clone());
+        if counts
+            .get(&Some(name))
+            .zip(counts.get(&object))
+            .is_some_and(|(own, fullest)| weight * own < *fullest)
+        {
+            occasional.insert(name.to_owned());
         }
     }
-    Ok(occasional)
+    Ok(occasional.into_iter().collect())
 }
 
 /// The columns for which a loaded file has a field. `None` if the COPY can no longer read that version of it.
