@@ -24,7 +24,10 @@ pub(super) fn pair_objects<'a>(
     let missing = profile.names.needed.iter().chain(&profile.names.optional).filter(|name| is_in_use(name));
     let mut candidates = Vec::new();
     for ((old, new_object), pairs) in candidate_objects(profile, situation, new) {
-        let old_keys = missing.clone().filter(|column| aliases.names_of(column).any(|name| is_within(name, old))).count();
+        let old_keys = missing
+            .clone()
+            .filter(|column| aliases.names_of(column).any(|name| is_within(name, old)))
+            .count();
         let new_keys = new.iter().filter(|field| is_within(&field.name, new_object)).count();
         let has_same_keys = 2 * pairs.len() >= new_keys.max(old_keys);
         if has_same_keys && old_keys > 0 && is_in_use(old) {
@@ -67,10 +70,10 @@ fn candidate_objects<'a>(
         for field in new.iter().take(MAX_PAIRED_NAMES) {
             // The newest alias is what files have called it last.
             let renames = aliases.names_of(&column.name).filter_map(|name| renamed_paths(name, &field.name));
-            let Some((old, new_object)) = renames.filter(|(_, path)| *path != field.name).last() else { continue };
-            if !in_file.contains(&old.to_lowercase())
-                && !in_table.contains(&new_object.to_lowercase())
-            {
+            let Some((old, new_object)) = renames.filter(|(_, path)| *path != field.name).last() else {
+                continue;
+            };
+            if !in_file.contains(&old.to_lowercase()) && !in_table.contains(&new_object.to_lowercase()) {
                 let pair = Pair::within(new_object, column, field, profile, situation);
                 candidates.entry((old, new_object)).or_default().push(pair);
             }
