@@ -569,6 +569,14 @@ def test_stevedore_load_creates_the_table_and_skips_loaded_files(lake, tmp_path)
     assert [field.name for field in lake.table().spec().fields] == ["name"]
 
 
+def test_an_external_table_remembers_that_it_flattens(lake):
+    for number, flags in ((1, ["--flatten"]), (2, [])):
+        lake.put(f"{number}.ndjson", f'{{"user": {{"id": {number}}}}}')
+        done = lake.site.server.load(lake.files, "--into", lake.t, *flags)
+        assert done.returncode == 0, done.stderr
+    assert sorted(row["user__id"] for row in lake.table().scan().to_arrow().to_pylist()) == [1, 2]
+
+
 def test_stevedore_load_chooses_types_that_fit_late_records(lake):
     lake.put("a.csv", "id,amount", *(f"{number},1" for number in range(3000)), "3000,2.5")
     done = lake.site.server.load(lake.files, "--into", lake.t)

@@ -34,7 +34,7 @@ def test_values_that_json_lacks_keep_their_types(mine, load, earlier):
 def test_text_and_variant_columns_get_plain_json(mine, load):
     price = Decimal("1.50")
     row = {"text": price, "any": price, "nested": {"price": price, "raw": b"\xff", "at": NOON, 7: "é"}}
-    load([row], edition=2, types={"text": "VARCHAR", "any": "VARIANT"})
+    load([row], edition=2, types={"text": "VARCHAR", "any": "VARIANT", "nested": "VARIANT"})
     mine.sql("ALTER TABLE t MODIFY COLUMN text ALIASES ('label')")
     load([{"Label": price, "any": price, "nested": row["nested"]}])
     nested = '{"price":1.50,"raw":"ff","at":"2026-03-14T12:00:00+00:00","7":"é"}'
@@ -76,8 +76,16 @@ def test_a_value_that_cannot_be_written_names_its_row(module, mine, load, values
 
 def test_the_edition_of_a_keyed_table_is_that_of_its_changes(mine, load):
     load([{"id": 1, "body": {"a": 1}}], key="id", edition=2)
-    load([{"id": 1, "body": {"b": 2}}])
-    assert mine.sql("SELECT body FROM t").fetchall() == [('{"b":2}',)]
+    load([{"id": 1, "body": {"a": 3, "b": 2}}])
+    assert mine.sql("SELECT body__a, body__b FROM t").fetchall() == [(3, 2)]
+
+
+def test_a_table_remembers_that_it_flattens(module, mine, load):
+    load([{"id": 1, "user": {"login": "ada"}}], flatten=True)
+    load([{"id": 2, "user": {"login": "bob"}}])
+    assert mine.sql("SELECT * FROM t ORDER BY id").fetchall() == [(1, "ada"), (2, "bob")]
+    with pytest.raises(module.StevedoreError, match="flatten=True applies to NDJSON, JSON and XML"):
+        load(pandas.DataFrame({"user": [{"login": "cy"}]}), "frames", flatten=True)
 
 
 def test_format_options_apply_in_edition_2(mine, load):

@@ -168,7 +168,7 @@ def test_a_load_creates_its_database_and_mentions_a_lenient_table(project):
 def test_the_remedy_for_a_new_field_has_its_declared_type(loads):
     pyarrow.parquet.write_table(pyarrow.table({"id": [1], "quantity": [5]}), loads.folder / "a.parquet")
     loads.sql("CREATE TABLE t (id BIGINT) STRICT = TRUE")
-    assert "ADD COLUMN quantity BIGINT" in loads.copy_error("TYPE = PARQUET")
+    assert "ADD COLUMN IF NOT EXISTS quantity BIGINT" in loads.copy_error("TYPE = PARQUET")
 
 
 def test_a_replacement_that_would_leave_out_data_is_refused_also_if_the_table_is_not_strict(loads):

@@ -86,6 +86,13 @@ DIFFERENCES = [
     ),
     Difference("load_replace", "parquet_changed_file", "Likewise.", {"held": {}, "rows": ["2"]}),
     Difference("load_replace", "csv_overwritten_partition", "Likewise.", {"held": {}, "rows": ["2|Lima|2026-03-01"]}),
+    Difference(
+        "load_replace",
+        "json_object_becomes_scalar",
+        "--replace loads the first file again, which then fills the new column too.",
+        {"rows": ['1|1|{"a":1}', "2||7"]},
+    ),
+    Difference("load_replace", "json_colliding_paths", "Likewise.", {"rows": ['1|1|{"b":1}', '2|3|{"b":2}']}),
 ]
 
 EXTRA_WARNINGS = [

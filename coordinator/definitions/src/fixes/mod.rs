@@ -60,9 +60,11 @@ pub struct Situation<'a> {
     pub key_columns: &'a [String],
     /// The columns by which the table, or a keyed table that follows it, is partitioned or clustered.
     pub partition_columns: &'a [String],
-    /// The columns that the feed's newest files did not have either. Under FLATTEN_OBJECTS, also the columns and objects that they
+    /// The columns that the feed's newest files did not have either. Under FLATTEN_OBJECTS, also the objects and nested columns that they
     /// had only occasionally.
     pub retired_columns: &'a [String],
+    /// Under FLATTEN_OBJECTS, the columns outside objects that those files seldom had. Only values or a name suggest their rename.
+    pub rare_columns: &'a [String],
     /// The columns whose values have not loaded under a milder change than to VARCHAR.
     pub stubborn_columns: &'a [String],
     /// The values of the newest loaded files, by column. Empty if they are unknown.

@@ -76,7 +76,11 @@ pub(super) fn find_pairs<'a>(
     for pair in &mut pairs {
         let is_contested = rivals.iter().any(|rival| rival.contests(pair, &supported));
         pair.shifted_name = pair.find_shifted_name(profile, situation);
-        pair.verdict = pair.judge(is_contested, is_only_change);
+        // Rare fields often have similar names, as `devDependencies` and `peerDependencies` do.
+        let is_by_chance = situation.rare_columns.contains(&pair.column.name)
+            && !pair.is_restyled
+            && pair.values < Agreement::Shared;
+        pair.verdict = pair.judge(is_contested || is_by_chance, is_only_change);
         if pair.verdict == Verdict::Renamed && pair.has_unique_values(profile, situation) {
             pair.verdict = Verdict::Proven;
         }
@@ -286,7 +290,10 @@ fn candidates<'a>(profile: &'a Profile, situation: &Situation<'a>, new: &[&'a Fi
                 has_other_unit: closest.has_other_unit(field_name),
                 has_same_place: place.is_some() && place == field_places.get(field.name.as_str()),
             };
-            let is_possible = pair.evidence() != [false; 3] || holds_field(&column.ty, field);
+            let is_possible = match situation.rare_columns.contains(name) {
+                true => pair.is_supported(),
+                false => pair.evidence() != [false; 3] || holds_field(&column.ty, field),
+            };
             if is_possible && (pair.is_restyled || !is_retired(name)) {
                 candidates.push(pair);
             }

@@ -79,6 +79,7 @@ fn renames_between(
         key_columns: &[],
         partition_columns: &[],
         retired_columns: &occasional,
+        rare_columns: &[],
         stubborn_columns: &[],
         loaded_values: &sample.last_values,
         loader: Loader::Copy,

@@ -55,6 +55,7 @@ fn fix_after(
         key_columns: &named("key="),
         partition_columns: &named("partition="),
         retired_columns: &named("retired="),
+        rare_columns: &named("rare="),
         stubborn_columns: &[],
         loaded_values,
         loader: if traits.contains("copy") { Loader::Copy } else { Loader::Pipe(&accepted) },

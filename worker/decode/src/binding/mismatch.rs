@@ -254,14 +254,12 @@ pub(crate) fn missing_columns_note(names: Vec<String>, spec: &DecodeSpec) -> Not
 /// For the fields of a TUPLE whose absence does not stop a file, because schema evolution may have added them. `None` if the column
 /// is declared optional. `paths` is not empty.
 pub(crate) fn missing_nested_fields_note(column: &str, paths: &[String], spec: &DecodeSpec) -> Option<Note> {
-    if spec.contract.column(column)?.default.is_some() {
-        return None;
+    let column = spec.contract.column(column).filter(|column| column.default.is_none())?;
+    let mut text = format!("the file lacks {}, so its rows have NULL there", list(paths));
+    if column.nullable {
+        let statement = spec.contract.modify_column(&column.name, "DEFAULT NULL");
+        text += &format!("; if the fields of '{}' are optional, run {statement}", column.name);
     }
-    let text = format!(
-        "the file lacks {}, so its rows have NULL there; {}",
-        list(paths),
-        allow_missing(column, spec)
-    );
     Some(Note::new(Diagnostic::from(Code::MISSING_NESTED_FIELDS).with_column(&paths[0]), text))
 }
 

@@ -15,7 +15,7 @@ use super::columns::FileColumn;
 const MAX_KEYS: usize = 200;
 /// So is one with this many, if an average instance has less than a tenth of them.
 const MIN_SPARSE_KEYS: usize = 16;
-/// A few objects show a map if this many keys occur only once, and make up a fifth of all members: more objects will bring more keys.
+/// Fewer keys that occur only once, or fewer objects, show no map.
 const MIN_UNIQUE_KEYS: usize = 8;
 const MIN_COMPARED_OBJECTS: u64 = 5;
 /// The largest objects stay whole if the table would get wider than this.
@@ -35,6 +35,8 @@ pub(super) struct Nesting {
     pub(super) objects: u64,
     /// Of all objects together.
     pub(super) members: u64,
+    /// Of the largest object.
+    pub(super) most_members: usize,
     pub(super) has_nulls: bool,
     /// Some of its keys were not collected.
     pub(super) has_too_many_keys: bool,
@@ -58,6 +60,7 @@ impl Nesting {
         self.is_object |= other.is_object;
         self.objects += other.objects;
         self.members += other.members;
+        self.most_members = self.most_members.max(other.most_members);
         self.has_nulls |= other.has_nulls;
         self.has_too_many_keys |= other.has_too_many_keys;
         self.is_occasional |= other.is_occasional;
@@ -224,11 +227,7 @@ impl<'a> Tree<'a> {
         }
         let new_members: Vec<&FileColumn> =
             members.clone().filter(|member| !self.is_in_table(&member.name)).collect();
-        let unique_keys = new_members.iter().filter(|member| member.ty.nesting().count == 1).count();
-        if nesting.objects >= MIN_COMPARED_OBJECTS
-            && unique_keys >= MIN_UNIQUE_KEYS
-            && 5 * unique_keys as u64 >= nesting.members
-        {
+        if has_ever_new_keys(nesting, members.len(), &new_members) {
             return true;
         }
         // One new key is no reason to overturn what all earlier files have shown.
@@ -289,6 +288,16 @@ impl<'a> Tree<'a> {
             excess = excess.saturating_sub(widths[object] - 1);
         }
     }
+}
+
+/// Whether keys that occur only once are a fifth of all members, so that more objects will bring more keys. That is not so if one
+/// object has nearly all of them, as when a producer adds fields.
+fn has_ever_new_keys(nesting: &Nesting, keys: usize, new_members: &[&FileColumn]) -> bool {
+    let unique_keys = new_members.iter().filter(|member| member.ty.nesting().count == 1).count();
+    nesting.objects >= MIN_COMPARED_OBJECTS
+        && unique_keys >= MIN_UNIQUE_KEYS
+        && 5 * unique_keys as u64 >= nesting.members
+        && keys >= nesting.most_members + MIN_UNIQUE_KEYS / 2
 }
 
 fn is_sparse(nesting: &Nesting, keys: usize) -> bool {

@@ -109,6 +109,19 @@ fn a_nested_field_is_renamed_within_its_object_or_together_with_it() {
 }
 
 #[test]
+fn a_rare_field_is_paired_only_by_its_values_or_its_name() {
+    for (later, expected) in
+        [("id,amount_net:totals", "1?"), ("id,AMOUNT_:totals", "0: AMOUNT_"), ("id,sum:totals", "1:")]
+    {
+        assert_eq!(
+            change("id,amount:totals", later, "evolves edition=2 flattens rare=amount"),
+            expected,
+            "{later}"
+        );
+    }
+}
+
+#[test]
 fn a_sample_has_a_rename_only_if_the_old_name_ends_where_an_agreeing_field_begins() {
     for (layouts, expected) in [
         ("id,total id,totals", "total,totals"),

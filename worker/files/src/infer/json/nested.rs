@@ -57,6 +57,7 @@ impl Objects {
         nesting.is_object = true;
         nesting.objects += u64::from(!members.is_empty());
         nesting.members += members.len() as u64;
+        nesting.most_members = nesting.most_members.max(members.len());
         let object = path.clone();
         for (key, member) in members {
             if self.is_xml && key == XML_TEXT_KEY {

@@ -124,6 +124,8 @@ fn an_object_with_many_or_sparse_keys_is_a_map() {
     };
     assert_eq!(describe_start("", growing(4)), "a__m__a");
     assert_eq!(describe_start("", growing(5)), "a__m#");
+    let extended = [3, 3, 3, 3, 20].map(|keys| object((0..keys).map(word)));
+    assert_eq!(describe_start("", extended.to_vec()), "a__m__a");
     let table: String = (0..200).map(|n| format!("a__m__{} ", word(n))).collect();
     assert_eq!(describe_start(&table, vec![object((0..5).map(word))]), "a__m__a");
     assert_eq!(describe_start(&table, vec![object((200..201).map(word))]), "a__m#");

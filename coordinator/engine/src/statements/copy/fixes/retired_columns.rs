@@ -21,25 +21,34 @@ use super::table_in_sql;
 /// The rows of a file that is gone do not tell an empty field from a missing one. A column then counts as retired once this many
 /// files have had no value for it.
 const FILES_WITHOUT_VALUES: usize = 10;
+/// With fewer values in a large file, a field is the fullest of its object only by chance.
+const MIN_VALUES: i64 = 5;
 const FIELD_SAMPLE: EvolutionPlan =
     EvolutionPlan { sample_files: 1, sample_records_per_file: 1_000, sample_total_records: 1_000 };
 
-/// The optional columns that none of the feed's newest files had as a field. None, if that is unknown.
-pub(super) async fn find_retired_columns(rehearsal: &Rehearsal<'_>, names: &UnmatchedNames) -> Vec<String> {
+/// The optional columns whose absence is weak evidence of a rename. Each list is that of a `Situation`.
+#[derive(Default)]
+pub(super) struct UnusedColumns {
+    pub(super) retired: Vec<String>,
+    pub(super) rare: Vec<String>,
+}
+
+/// None, if the feed's newest files are unknown.
+pub(super) async fn find_unused_columns(rehearsal: &Rehearsal<'_>, names: &UnmatchedNames) -> UnusedColumns {
     if names.optional.is_empty() || names.new.is_empty() {
-        return Vec::new();
+        return UnusedColumns::default();
     }
-    absent_from_newest_files(rehearsal, names.optional.clone()).await.unwrap_or_else(|error| {
+    unused_in_newest_files(rehearsal, &names.optional).await.unwrap_or_else(|error| {
         tracing::info!(%error, "the fields of the newest loaded files are unknown");
-        Vec::new()
+        UnusedColumns::default()
     })
 }
 
-async fn absent_from_newest_files(rehearsal: &Rehearsal<'_>, columns: Vec<String>) -> Result<Vec<String>> {
+async fn unused_in_newest_files(rehearsal: &Rehearsal<'_>, columns: &[String]) -> Result<UnusedColumns> {
     let loaded = loaded_files(&*rehearsal.engine.replica.local(), &rehearsal.bound.table)?;
     let newest = newest_files(rehearsal, &loaded).await?;
-    let occasional = occasional_fields(rehearsal, &columns, &newest).await?;
-    let mut absent = columns_without_values(rehearsal, columns, &newest).await?;
+    let mut occasional = occasional_fields(rehearsal, columns, &newest).await?;
+    let mut absent = columns_without_values(rehearsal, columns.to_vec(), &newest).await?;
     for file in newest {
         if absent.is_empty() {
             break;
@@ -51,8 +60,9 @@ async fn absent_from_newest_files(rehearsal: &Rehearsal<'_>, columns: Vec<String
             absent = columns_without_values(rehearsal, absent, &recent).await?;
         }
     }
-    absent.extend(occasional);
-    Ok(absent)
+    let rare =
+        occasional.extract_if(.., |name| columns.contains(name) && split_name(name).0.is_none()).collect();
+    Ok(UnusedColumns { retired: [absent, occasional].concat(), rare })
 }
 
 /// Under FLATTEN_OBJECTS: those of the `columns`, and of the objects around them, that had fewer values in the files than another field
@@ -78,12 +88,9 @@ async fn occasional_fields(
     let mut occasional = BTreeSet::new();
     for name in columns.iter().flat_map(|column| enclosing_objects(column).chain([column.as_str()])) {
         let object = split_name(name).0;
+        let Some((own, fullest)) = counts.get(&Some(name)).zip(counts.get(&object)) else { continue };
         let weight = if object.is_some() { 1 } else { 2 };
-        if counts
-            .get(&Some(name))
-            .zip(counts.get(&object))
-            .is_some_and(|(own, fullest)| weight * own < *fullest)
-        {
+        if weight * own < *fullest || *own < MIN_VALUES.min(counts[&None] / 2) {
             occasional.insert(name.to_owned());
         }
     }

@@ -19,7 +19,7 @@ use super::super::evolution::takes_appended_columns;
 use super::empty_snapshots::question_for_empty_file;
 use super::loaded_values::sample_loaded_values;
 use super::rehearsal::Rehearsal;
-use super::retired_columns::find_retired_columns;
+use super::retired_columns::find_unused_columns;
 use super::table_in_sql;
 
 /// A row shows only its first bad value, so one row can take a round for each of its columns.
@@ -151,6 +151,7 @@ async fn fix_table(
     }
     let mut types = TypePolicy::for_load(&bound.plan.rules()?, &bound.plan.format, &profile.fields);
     types.allows_provisional = bound.table.external.is_none();
+    let unused = find_unused_columns(rehearsal, &profile.names).await;
     let situation = Situation {
         table: schema,
         field_options: &FieldOptions::from_properties(metadata.properties(), schema),
@@ -161,7 +162,8 @@ async fn fix_table(
         may_rewrite: evolution_may_rewrite(options, TableSize::at(metadata, None).bytes),
         key_columns: &key_columns(&keyed_tables, schema),
         partition_columns: &partition_columns,
-        retired_columns: &find_retired_columns(rehearsal, &profile.names).await,
+        retired_columns: &unused.retired,
+        rare_columns: &unused.rare,
         stubborn_columns: &[],
         loaded_values: &sample_loaded_values(rehearsal, &profile.names).await,
         loader,
@@ -171,6 +173,7 @@ async fn fix_table(
     let mut remaining = profile.clone();
     // A missing column can cause them, so they count only if they remain after the other changes.
     profile.bad_records = None;
+    profile.misfits.retain(|misfits| !profile.names.needed.contains(&misfits.column));
     for _ in 0..MAX_ROUNDS {
         if remaining.fits() && tried.is_empty() {
             return Ok(Some(Fix::default()));
