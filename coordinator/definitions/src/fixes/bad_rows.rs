@@ -165,7 +165,16 @@ fn describe_widening(cases: &[Case<'_>]) -> String {
 }
 
 /// A file whose only bad record is an unfinished last line is probably cut off.
-pub(super) fn records_question(records: &BadRecords, rows: u64, situation: &Situation<'_>) -> Question {
+///
+/// `None` if fields match by position and no row has the expected number. Any of them may have moved, so the error's advice stays.
+pub(super) fn records_question(
+    records: &BadRecords,
+    rows: u64,
+    situation: &Situation<'_>,
+) -> Option<Question> {
+    if records.code == Code::COLUMN_COUNT && records.count == rows && situation.format.is_positional() {
+        return None;
+    }
     let mut answers = Vec::new();
     let can_reject = is_few(records.count, rows) && !records.swallows_rows;
     if can_reject {
@@ -197,5 +206,5 @@ pub(super) fn records_question(records: &BadRecords, rows: u64, situation: &Situ
     if !is_mistake {
         question.answers.rotate_right(1);
     }
-    question.recommended_if(is_cut_off || is_mistake && situation.key_columns.is_empty())
+    Some(question.recommended_if(is_cut_off || is_mistake && situation.key_columns.is_empty()))
 }

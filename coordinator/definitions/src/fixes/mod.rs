@@ -81,7 +81,7 @@ pub fn decide(profile: &Profile, situation: &Situation<'_>) -> Option<Fix> {
     let misfits = first_values::decide(profile, situation, &mut fix);
     values::decide(&misfits, profile.rows, situation, &mut fix)?;
     if let Some(records) = &profile.bad_records {
-        fix.questions.push(bad_rows::records_question(records, profile.rows, situation));
+        fix.questions.push(bad_rows::records_question(records, profile.rows, situation)?);
     }
     Some(fix)
 }

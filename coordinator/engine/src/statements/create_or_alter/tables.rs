@@ -28,7 +28,6 @@ use super::rewrite::without_conversions;
 use super::{Action, CreateOrAlter};
 use crate::statement_results::key_of;
 use crate::statements::constraints::Relay;
-
 use crate::statements::create_table::{cluster_key, definition};
 use crate::statements::external_tables::check_definition;
 use crate::statements::keyed::{BoundKeyed, KeyedStatements};

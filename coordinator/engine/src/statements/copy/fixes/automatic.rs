@@ -47,7 +47,10 @@ async fn run_statements(rehearsal: &Rehearsal<'_>, changes: &[Change]) -> Result
 /// Removes the new columns that follow the first few, unless one has attributes. A statement for each of an object's hundred fields
 /// would store as many schemas. Those for the first ones prove the privilege.
 fn take_further_columns(changes: &mut Vec<Change>) -> Vec<Change> {
-    let has_attributes = |change: &Change| matches!(change, Change::AddColumn { null_markers, is_provisional, .. } if *is_provisional || !null_markers.is_empty());
+    let has_attributes = |change: &Change| match change {
+        Change::AddColumn { null_markers, is_provisional, .. } => *is_provisional || !null_markers.is_empty(),
+        _ => false,
+    };
     if changes.iter().any(has_attributes) {
         return Vec::new();
     }
