@@ -16,7 +16,7 @@ const NESTED_NAMES: [&str; 8] =
 const TEXTS: [&str; 12] = ["\\N", "", "NULL", "NaN", "-", "\"", "'", "\\", ",", "é", "null", "a"];
 const DELIMITERS: [&str; 13] = [",", "\t", ";", "|", "||", "::", "<->", "é", "\u{1}", " ", "a", "aa", ""];
 const COMMENTS: [&str; 5] = ["#", "//", "a", " ", ""];
-const RECORD_ENDS: [&str; 6] = ["\n", "\r\n", "|", "\u{1e}", ";", "a"];
+const RECORD_ENDS: [&str; 9] = ["\n", "\r\n", "|", "\u{1e}", ";", "a", ",\n", "@@", "¶"];
 const ENCODINGS: [&str; 8] = [
     "UTF-8",
     "utf-16le",
@@ -35,7 +35,7 @@ fn option(u: &mut Unstructured<'_>, name: &str) -> Result<OptionValue> {
         "COMMENT_PREFIX" => u.choose(&COMMENTS)?,
         "DECIMAL_SEPARATOR" => u.choose(&[".", ","])?,
         "DATE_ORDER" => u.choose(&["YMD", "DMY", "MDY"])?,
-        "QUOTE" => u.choose(&["\"", "'", "`", "NONE"])?,
+        "QUOTE" => u.choose(&["\"", "'", "`", "NONE", "^", "a", " "])?,
         "HEADER_PREFIX" => u.choose(&COMMENTS)?,
         "FOOTER_PATTERN" => u.choose(&["^a", "[0-9]$", "^$"])?,
         "SKIP_FOOTER" | "FIELD_GAP" => u.choose(&["0", "1", "2"])?,
@@ -49,7 +49,7 @@ fn option(u: &mut Unstructured<'_>, name: &str) -> Result<OptionValue> {
         "THOUSANDS_SEPARATOR" => u.choose(&["", " "])?,
         "CURRENCY_SYMBOL" => u.choose(&["", "$"])?,
         "RECORD_PATH" => u.choose(&NAMES)?,
-        "ESCAPE" => u.choose(&["", "\\"])?,
+        "ESCAPE" => u.choose(&["", "\\", "\"", "!", " "])?,
         "SKIP_HEADER" => u.choose(&["0", "1", "2", "1000000000000"])?,
         "NULL_DISPLAY" | "NAN_DISPLAY" => u.choose(&TEXTS)?,
         "EMPTY_FIELD_AS" | "QUOTED_EMPTY_FIELD_AS" => u.choose(&["NULL", "STRING", "FIELD_DEFAULT"])?,

@@ -9,6 +9,7 @@
 
 mod content;
 mod date_orders;
+mod dialects;
 mod directory_keys;
 mod drift;
 mod driver;

@@ -9,7 +9,7 @@ use super::apply::VariableArgs;
 use super::server::ServerArgs;
 use crate::client::Client;
 use crate::fix::{self, Request};
-use crate::{apply, json_output};
+use crate::{apply, json_output, terminal};
 
 #[derive(Debug, Args)]
 pub(super) struct FixArgs {
@@ -56,6 +56,7 @@ pub(super) async fn run(args: FixArgs) -> Result<()> {
     let request = Request {
         pipe: args.pipe.as_deref(),
         answers: &args.answer,
+        is_interactive: terminal::is_interactive(),
         copies_changes: args.copy_changes,
         keeps_server_changes: args.keep_server_changes,
         variables: &variables,

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command, Error};
+use stevedore_sql::completion;
 
 /// The subcommand, flags that it lacks, and the hint.
 const HINTS: &[(&str, &[&str], &str)] = &[
@@ -39,9 +40,10 @@ const HINTS: &[(&str, &[&str], &str)] = &[
     ("load", &["--no-header"], "use --header=no"),
     (
         "load",
-        &["--dtype", "--columns", "--schema"],
-        "to set the types of a new table, use --types 'zip=VARCHAR'",
+        &["--names", "--column-names"],
+        "to name the fields of a file without a header, use --columns id,name",
     ),
+    ("load", &["--dtype", "--schema"], "to set the types of a new table, use --types 'zip=VARCHAR'"),
     ("load", &["--table", "--target", "--tgt-object"], "name the table with --into TABLE"),
     (
         "sql",
@@ -52,28 +54,42 @@ const HINTS: &[(&str, &[&str], &str)] = &[
     ("sql", &["-d", "--dbname", "--schema"], "use --database NAME"),
     ("sql", &["-p", "--host", "--port"], "use --addr grpc://HOST:PORT"),
     ("sql", &["-U", "-u", "--username"], "use --user NAME"),
-    ("sql", &["-q", "--query"], "pass statements with --execute or -e"),
+    ("sql", &["-q", "--query"], "pass the statements in quotes, without a flag"),
 ];
 
 /// Subcommands that the program lacks, and the hint.
 const COMMAND_HINTS: &[(&[&str], &str)] = &[
     (
         &["query", "select", "exec", "execute", "run", "shell", "repl"],
-        "run statements with: stevedore sql -e 'SELECT 1'",
+        "run statements with: stevedore sql 'SELECT 1'",
     ),
     (
         &["export", "dump", "unload"],
-        "write a result to a file with: stevedore sql -e 'SELECT * FROM t' -o t.csv",
+        "write a result to a file with: stevedore sql 'SELECT * FROM t' -o t.csv",
     ),
     (
         &["import", "ingest", "copy", "insert"],
-        "load files with: stevedore load orders.csv --into orders --strict",
+        "load files with: stevedore load orders.csv --into orders --edition 2",
     ),
-    (&["tables", "show", "list", "ls"], "list tables with: stevedore sql -e 'SHOW TABLES'"),
+    (&["tables", "show", "list", "ls"], "list tables with: stevedore sql 'SHOW TABLES'"),
     (
-        &["describe", "schema", "preview", "head", "inspect"],
-        "look at a file with: stevedore sql --data-dir data -e \"FROM 'orders.csv' LIMIT 10\"",
+        &["preview", "head", "inspect"],
+        "look at a file with: stevedore sql --data-dir data \"FROM 'orders.csv' LIMIT 10\"",
     ),
+    (
+        &["describe", "desc", "schema", "columns"],
+        "list a table's columns with: stevedore sql 'DESCRIBE orders'",
+    ),
+    (
+        &["revert", "undo", "rollback"],
+        "remove the rows of a file with: stevedore sql \"REVERT FILE 'monday.csv' IN orders\"",
+    ),
+    (&["history", "loads"], "list the loaded files with: stevedore sql \"FROM copy_history('orders')\""),
+    (
+        &["pipe", "pipes"],
+        "list pipes with: stevedore sql 'FROM system.pipes'; stevedore init writes new ones",
+    ),
+    (&["optimize", "compact"], "merge small files with: stevedore sql 'OPTIMIZE TABLE orders COMPACT'"),
     (
         &["serve", "server", "start", "ui"],
         "start a server and its console with: stevedore local --data-dir data",
@@ -83,7 +99,8 @@ const COMMAND_HINTS: &[(&[&str], &str)] = &[
 pub(super) fn parse_with_hints(program: Command, arguments: &[OsString]) -> Result<ArgMatches, Error> {
     let subcommand = arguments.iter().skip(1).find(|argument| program.find_subcommand(argument).is_some());
     program.try_get_matches_from(arguments).map_err(|mut error| {
-        let flag_hint = || subcommand.and_then(|subcommand| find_hint(subcommand.to_str()?, &error));
+        let flag_hint =
+            || subcommand.and_then(|subcommand| find_hint(subcommand.to_str()?, &error)).map(str::to_owned);
         if let Some(hint) = find_command_hint(&error).or_else(flag_hint) {
             error.remove(ContextKind::SuggestedSubcommand);
             error.remove(ContextKind::SuggestedArg);
@@ -93,9 +110,14 @@ pub(super) fn parse_with_hints(program: Command, arguments: &[OsString]) -> Resu
     })
 }
 
-fn find_command_hint(error: &Error) -> Option<&'static str> {
+fn find_command_hint(error: &Error) -> Option<String> {
     let name = error.get(ContextKind::InvalidSubcommand)?.to_string().to_lowercase();
-    COMMAND_HINTS.iter().find(|(names, _)| names.contains(&name.as_str())).map(|(_, hint)| *hint)
+    if let Some((_, hint)) = COMMAND_HINTS.iter().find(|(names, _)| names.contains(&name.as_str())) {
+        return Some((*hint).to_owned());
+    }
+    let first_words = completion::expected("", 0).words;
+    let word = first_words.iter().find(|word| word.eq_ignore_ascii_case(&name))?;
+    Some(format!("{word} starts a SQL statement; run it with: stevedore sql \"{word} …\""))
 }
 
 fn find_hint(subcommand: &str, error: &Error) -> Option<&'static str> {
@@ -125,6 +147,14 @@ mod tests {
                 assert!(message.contains(hint) && message.matches("tip:").count() == 1, "{message}");
             }
         }
+    }
+
+    #[test]
+    fn a_statement_as_a_subcommand_is_a_usage_error_that_names_sql() {
+        let arguments = ["stevedore", "drop", "table", "t"].map(OsString::from);
+        let error = parse_with_hints(Cli::command(), &arguments).unwrap_err();
+        assert!(error.to_string().contains("stevedore sql \"DROP …\""), "{error}");
+        assert_eq!(error.exit_code(), 2);
     }
 
     #[test]

@@ -10,7 +10,7 @@ const TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usag
 
 /// The order of the program's help. Other subcommands follow the last group.
 const COMMAND_GROUPS: &[(&str, &[&str])] = &[
-    ("Commands", &["load", "sql", "quickstart", "init", "apply", "fix", "verify", "put", "get"]),
+    ("Commands", &["quickstart", "init", "apply", "fix", "load", "sql", "verify", "put", "get"]),
     ("Set up this client", &["login", "logout", "completion"]),
     ("Run a server", &["local", "coordinator", "worker"]),
     ("Operate a cluster", &["status"]),
@@ -22,22 +22,26 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "",
         &[
             "quickstart",
-            "load orders.csv --into orders --strict --data-dir ./stevedore-data",
+            "local --data-dir ./stevedore-data --allow-fs ./export",
+            "init export/ --tables '{table}/' --into shop --kind append",
+            "apply feeds",
+            "fix feeds",
+            "load orders.csv --into orders --edition 2 --data-dir ./stevedore-data",
             "sql --data-dir ./stevedore-data",
         ],
     ),
     (
         "load",
         &[
-            "load orders.csv --into orders --strict",
-            "load 's3://acme/events/*.parquet' --into events --strict --partition-by 'day(at)'",
-            "load exports/ --into orders --strict --on-error continue --rejects rejects.csv",
-            "load exports/ --into orders --strict --on-change replace",
-            "load exports/ --into orders --strict --replace",
-            "load exports/ --into orders --strict --dry-run",
-            "load @landing/2024/ --into orders --strict --json",
-            "load incoming/ --into orders --strict --watch",
-            "load export/ --tables '{table}.csv' --into 'shop.{table}' --strict",
+            "load orders.csv --into orders --edition 2",
+            "load 's3://acme/events/*.parquet' --into events --edition 2 --partition-by 'day(at)'",
+            "load exports/ --into orders --edition 2 --on-error continue --rejects rejects.csv",
+            "load exports/ --into orders --edition 2 --on-change replace",
+            "load exports/ --into orders --edition 2 --replace",
+            "load exports/ --into orders --edition 2 --dry-run",
+            "load @landing/2024/ --into orders --edition 2 --json",
+            "load incoming/ --into orders --edition 2 --watch",
+            "load export/ --tables '{table}.csv' --into 'shop.{table}' --edition 2",
         ],
     ),
     (
@@ -48,7 +52,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "init @landing/events/ --into events --kind append",
         ],
     ),
-    ("sql", &["sql", "sql -e 'SHOW TABLES'", "sql -f report.sql --output report.csv"]),
+    ("sql", &["sql", "sql 'SHOW TABLES'", "sql -f report.sql --output report.csv"]),
     (
         "local",
         &[
@@ -109,7 +113,7 @@ const CLIENT_HEADINGS: &[(&str, &[&str])] = &[
 ];
 /// These take precedence over [`CLIENT_HEADINGS`].
 const LOAD_HEADINGS: &[(&str, &[&str])] = &[
-    ("Files and their format", &["name", "format", "header", "exclude", "connection"]),
+    ("Files and their format", &["name", "format", "header", "columns", "pattern", "exclude", "connection"]),
     ("Many tables", &["tables", "max-tables"]),
     ("New tables", &["create", "no-create", "partition-by", "types"]),
     ("Keyed tables", &["key", "sequence-by", "delete-when", "with-ties", "file-order", "allow-empty"]),

@@ -2,15 +2,15 @@
 
 use std::path::PathBuf;
 
-use clap::builder::BoolishValueParser;
 use clap::{Args, FromArgMatches};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
 use crate::client::Client;
-use crate::init::{self, ColumnsFlag, FileOrder, Init, Kind};
-use crate::load::{self, Header};
+use crate::init::{self, FileOrder, Init, Kind};
+use crate::load;
+use crate::load::tables::format_flags::{ColumnsFlag, FormatFlags, HeaderFlag};
 
 #[derive(Debug, Args)]
 pub(super) struct InitArgs {
@@ -22,9 +22,10 @@ pub(super) struct InitArgs {
 
 #[derive(Debug, Args)]
 struct FeedArgs {
-    /// A directory, URL or stage that the server can read. For a single table, also a file or a quoted glob.
+    /// A directory, URL or stage that the server can read. For a single table, also a file or a quoted glob. With
+    /// --tables, also a local workbook.
     source: String,
-    /// The table, or with --tables the database.
+    /// The table, or with --tables the database. A table that exists gets only a pipe.
     #[arg(long, value_name = "NAME")]
     into: String,
     /// What the files are [default: ask on a terminal]
@@ -33,9 +34,12 @@ struct FeedArgs {
     /// The directory for the scripts. Existing scripts are kept.
     #[arg(long, value_name = "DIR", default_value = "feeds")]
     output: PathBuf,
-    /// Where the paths name their tables, such as '{table}/' or '{table}.csv'.
+    /// Where the paths name their tables, such as '{table}/' or '{table}.csv'. For a workbook, it matches the sheets.
     #[arg(long, value_name = "GLOB")]
     tables: Option<String>,
+    /// For a single table: a regular expression that the rest of a file's path must match, such as '.*[.]csv'.
+    #[arg(long, value_name = "REGEX", conflicts_with = "tables")]
+    pattern: Option<String>,
     /// The most tables to accept. Also confirms names that look like dates [default: 100]
     #[arg(long, value_name = "N", requires = "tables")]
     max_tables: Option<usize>,
@@ -57,13 +61,16 @@ struct FeedArgs {
     /// The file format, as for 'stevedore load' [default: detected for each table]
     #[arg(long, overrides_with = "format")]
     format: Option<String>,
-    /// Format options, as in CREATE FILE FORMAT. The rest are detected. Repeatable.
-    #[arg(long, value_name = "OPTIONS")]
+    /// Format options, as in CREATE FILE FORMAT, for all tables or for one: "parts: QUOTE = '^'". The rest are detected. Repeatable.
+    #[arg(long, value_name = "[TABLE:]OPTIONS")]
     format_options: Vec<String>,
-    /// Whether the files have a header line. --header alone means yes [default: detected]
-    #[arg(long, value_name = "yes|no", num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
-    #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true, overrides_with = "header")]
-    header: Option<bool>,
+    /// Whether the files of all tables, or of one, have a header line. --header alone means yes. Repeatable [default: detected]
+    #[arg(long, value_name = "[TABLE=]yes|no", num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
+    #[arg(value_parser = HeaderFlag::parse)]
+    header: Vec<HeaderFlag>,
+    /// The names of the fields of files without a header: id,name, or for one table parts=id,name. Repeatable.
+    #[arg(long, value_name = "[TABLE=]NAMES", value_parser = ColumnsFlag::parse)]
+    columns: Vec<ColumnsFlag>,
     /// Column types, such as 'zip=VARCHAR,price=DECIMAL(10,2)'. The rest are inferred. Repeatable.
     #[arg(long, value_name = "COLUMN=TYPE")]
     types: Vec<String>,
@@ -77,7 +84,7 @@ struct FeedArgs {
 }
 
 /// Reads the arguments that follow `stevedore init`.
-pub(super) fn parse(arguments: &[String]) -> Result<Init> {
+pub(crate) fn parse(arguments: &[String]) -> Result<Init> {
     let command = FeedArgs::augment_args(clap::Command::new("stevedore init").no_binary_name(true));
     let args =
         command.try_get_matches_from(arguments).and_then(|matches| FeedArgs::from_arg_matches(&matches));
@@ -88,6 +95,7 @@ fn init_of(args: FeedArgs) -> Result<Init> {
     Ok(Init {
         source: args.source,
         tables: args.tables,
+        pattern: args.pattern,
         max_tables: args.max_tables,
         exclude: args.exclude,
         connection: args.connection,
@@ -100,16 +108,7 @@ fn init_of(args: FeedArgs) -> Result<Init> {
         delete_when: args.delete_when,
         allow_empty: args.allow_empty,
         format: args.format.map(|name| FormatKind::parse("--format", &name)).transpose()?,
-        format_options: args
-            .format_options
-            .into_iter()
-            .reduce(|a, b| load::join_options(&a, &b))
-            .unwrap_or_default(),
-        header: match args.header {
-            None => Header::Auto,
-            Some(true) => Header::Yes,
-            Some(false) => Header::No,
-        },
+        format_flags: FormatFlags::new(&args.header, &args.format_options, &args.columns),
         types: args.types,
         only_table: None,
         ignore_pattern: None,

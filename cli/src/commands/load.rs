@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use serde_json::json;
 use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
@@ -16,18 +16,12 @@ use stevedore_types::{Error, Result};
 use super::server::ServerArgs;
 use crate::client::Client;
 use crate::json_output;
+use crate::load::tables::format_flags::{ColumnsFlag, FormatFlags, HeaderFlag};
 use crate::load::tables::pattern::PLACEHOLDER;
 use crate::load::tables::{self, TablesRequest};
 use crate::load::watch::{self, Watch};
-use crate::load::{self, Header, KeyOptions, Load};
+use crate::load::{self, KeyOptions, Load};
 use crate::shell::Options;
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum HeaderArg {
-    Auto,
-    Yes,
-    No,
-}
 
 #[derive(Debug, Args)]
 pub(super) struct LoadArgs {
@@ -91,8 +85,9 @@ pub(super) struct LoadArgs {
     /// detected from the files' contents]
     #[arg(long, value_parser = format_kind, overrides_with = "format")]
     format: Option<FormatKind>,
-    /// Format options, as in CREATE FILE FORMAT: "FIELD_DELIMITER = ';' NULL_DISPLAY = ''". The rest are detected. Repeatable.
-    #[arg(long, value_name = "OPTIONS")]
+    /// Format options, as in CREATE FILE FORMAT: "FIELD_DELIMITER = ';' NULL_DISPLAY = ''". The rest are detected. With --tables,
+    /// "parts: QUOTE = '^'" is for one table. Repeatable.
+    #[arg(long, value_name = "[TABLE:]OPTIONS")]
     format_options: Vec<String>,
     /// The time zone of times without an offset, such as America/New_York. A table of edition 2 remembers that of its first load
     /// [default: the table's, or UTC]
@@ -104,10 +99,15 @@ pub(super) struct LoadArgs {
     /// Skip the files whose name or end of path matches this glob, such as '*.md5'. Repeatable.
     #[arg(long, value_name = "GLOB")]
     exclude: Vec<String>,
-    /// Whether CSV, TSV, fixed-width and Excel files have a header line. --header alone means yes.
-    #[arg(long, value_enum, default_value = "auto", num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
-    #[arg(overrides_with = "header")]
-    header: HeaderArg,
+    /// Whether CSV, TSV, fixed-width and Excel files have a header line. --header alone means yes. With --tables,
+    /// --header=regions=no is for one table. Repeatable [default: auto]
+    #[arg(long, value_name = "[TABLE=]yes|no|auto", num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
+    #[arg(value_parser = HeaderFlag::parse)]
+    header: Vec<HeaderFlag>,
+    /// The names of the fields of files without a header, such as id,name. With --tables, parts=id,name is for one table.
+    /// Repeatable.
+    #[arg(long, value_name = "[TABLE=]NAMES", value_parser = ColumnsFlag::parse)]
+    columns: Vec<ColumnsFlag>,
     /// Give the table this edition. 2 is the newest, and recommended: it is strict, evolves, flattens, and infers exact types.
     #[arg(long, value_name = "N", value_parser = Edition::parse)]
     edition: Option<Edition>,
@@ -228,7 +228,8 @@ impl LoadArgs {
         if self.describe_target {
             load::target_description::report(client, load).await
         } else if let Some(pattern) = self.tables.clone() {
-            let request = TablesRequest { pattern, max_tables: self.max_tables, outputs };
+            let request =
+                TablesRequest { pattern, max_tables: self.max_tables, flags: self.format_flags(), outputs };
             tables::run(client, load, &request, &options, out).await
         } else if self.watch {
             let watch =
@@ -239,7 +240,12 @@ impl LoadArgs {
         }
     }
 
+    fn format_flags(&self) -> FormatFlags {
+        FormatFlags::new(&self.header, &self.format_options, &self.columns)
+    }
+
     fn load(&self) -> Load {
+        let stated = self.format_flags().general;
         let key = KeyOptions {
             key: self.key.clone(),
             sequence_by: self.sequence_by.clone(),
@@ -252,12 +258,9 @@ impl LoadArgs {
             table: self.into.clone(),
             database: self.database.clone(),
             format: self.format,
-            format_options: self.format_options.iter().cloned().reduce(|a, b| load::join_options(&a, &b)),
-            header: match self.header {
-                HeaderArg::Auto => Header::Auto,
-                HeaderArg::Yes => Header::Yes,
-                HeaderArg::No => Header::No,
-            },
+            format_options: stated.options,
+            header: stated.header,
+            columns: stated.columns,
             create: self.create || !self.no_create,
             partition_by: self.partition_by.clone(),
             on_error: self.on_error.clone().or_else(|| self.rejects.is_some().then(|| "continue".to_owned())),
@@ -293,6 +296,9 @@ pub(super) async fn run(args: LoadArgs) -> Result<()> {
         json_output::set("tables", json!([]));
     } else if args.into.contains(PLACEHOLDER) {
         eprintln!("note: without --tables, {PLACEHOLDER} in --into is part of the name of one table");
+    }
+    if args.tables.is_none() {
+        args.format_flags().check_tables(&[])?;
     }
     let load = args.load();
     if load.name.is_some() && load.sources != ["-"] {

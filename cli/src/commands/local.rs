@@ -1,6 +1,9 @@
 //! `stevedore local`: runs a coordinator and a worker in one process.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Write;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -18,6 +21,7 @@ use super::vending::VendingArgs;
 use super::{address, asked_to_stop, metrics};
 use crate::config::{CoordinatorFile, IssuerFile, WorkerFile};
 use crate::instance::{Instance, InstanceConfig, instance_memory};
+use crate::local_files::about;
 
 /// The Python module waits 30 seconds for its server to exit.
 const LAST_REFRESH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -125,9 +129,14 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
         audit: args.audit.or(&CoordinatorFile::default()),
     };
     let (scheme, has_tls) = (scheme(config.tls.as_ref()), config.tls.is_some());
-    let http_sql = config.http_sql;
+    let (http_sql, data_dir) = (config.http_sql, config.data_dir.clone());
     let mut instance = Instance::start_with(config, warehouse_options, options, metrics()?).await?;
     let address = &format!("{scheme}://{}", instance.client_address);
+    // The Python module publishes the address of a server that it has started.
+    let _published = match crate::events::is_enabled() {
+        true => None,
+        false => Some(publish_address(&data_dir, scheme, instance.client_address)?),
+    };
     println!("Stevedore is ready: {address}");
     crate::events::Event::Ready { address }.emit();
     if let Some(http) = instance.http_address.filter(|http| http_sql.unwrap_or(http.ip().is_loopback())) {
@@ -144,4 +153,24 @@ pub(super) async fn run(args: LocalArgs) -> Result<()> {
         refreshed = instance.refresh_keyed_tables(tokio::time::sleep(LAST_REFRESH_TIMEOUT)).await;
     }
     instance.stop().await.and(refreshed)
+}
+
+/// Lets the Python module find the server that has a data directory. It trusts the address while the returned file is open.
+fn publish_address(data_dir: &Path, scheme: &str, mut address: SocketAddr) -> Result<File> {
+    if address.ip().is_unspecified() {
+        address.set_ip(if address.is_ipv4() {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            Ipv6Addr::LOCALHOST.into()
+        });
+    }
+    let (draft, path) = (data_dir.join("server.address.new"), data_dir.join("server.address"));
+    let publish = || {
+        let mut file = File::create(&draft)?;
+        write!(file, "{scheme}://{address}")?;
+        file.lock()?;
+        std::fs::rename(&draft, &path)?;
+        Ok(file)
+    };
+    publish().map_err(about(&path))
 }

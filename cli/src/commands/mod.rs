@@ -37,6 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+pub(crate) use init::parse as parse_init;
 use stevedore_server::http_port::Metrics;
 use stevedore_server::telemetry::{LogFormat, Telemetry, TelemetryConfig};
 use stevedore_server::{process_metrics, telemetry};
@@ -95,7 +96,7 @@ enum Command {
     Certs(certs::CertsArgs),
     /// Show cluster health: problems, coordinators, workers and jobs.
     Status(status::StatusArgs),
-    /// Run a guided tour that generates, loads and queries sample files.
+    /// Watch sample files become tables, a changed file be held and fixed, and a bad one be reverted.
     Quickstart {
         /// The directory for the sample files, tables and catalog. Each run starts clean.
         #[arg(long, default_value = "./stevedore-quickstart")]

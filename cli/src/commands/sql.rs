@@ -19,7 +19,10 @@ use crate::shell::{self, Escaping, Format, Options, OutputFile};
 pub(super) struct SqlArgs {
     #[command(flatten)]
     server: ServerArgs,
-    /// Statements to run, separated by ';'. Without -e or -f, opens the shell, or reads standard input if it is not a terminal.
+    /// Statements to run, separated by ';'. Without any, opens the shell, or reads standard input if it is not a terminal.
+    #[arg(value_name = "SQL", value_parser = parse_statements, conflicts_with_all = ["execute", "file"])]
+    statements: Option<String>,
+    /// The statements, as a flag.
     #[arg(
         short = 'e',
         visible_short_alias = 'c',
@@ -34,8 +37,6 @@ pub(super) struct SqlArgs {
     /// Start in this database, written as in USE.
     #[arg(long)]
     database: Option<String>,
-    #[arg(hide = true, value_name = "ARGUMENT", value_parser = refuse_argument)]
-    _argument: Option<String>,
     /// The output format [default: by the extension of --output, or else table]
     #[arg(long, value_enum)]
     format: Option<Format>,
@@ -54,8 +55,14 @@ pub(super) struct SqlArgs {
     in_transaction: bool,
 }
 
-fn refuse_argument(_: &str) -> Result<String, &'static str> {
-    Err("pass statements with -e, as in stevedore sql -e 'SELECT 1', or a file with -f")
+/// A single word is more likely a file, a database or a part of a statement without quotes.
+fn parse_statements(text: &str) -> Result<String, &'static str> {
+    if !text.trim().contains(char::is_whitespace) {
+        return Err(
+            "put statements in quotes, as in stevedore sql 'SELECT 1'; name a file with -f, and a database with --database",
+        );
+    }
+    Ok(text.to_owned())
 }
 
 pub(super) async fn run(args: SqlArgs) -> Result<()> {
@@ -80,7 +87,7 @@ pub(super) async fn run(args: SqlArgs) -> Result<()> {
 impl SqlArgs {
     /// Returns the statements to run, or `None` to open the shell.
     fn script(&self) -> Result<Option<String>> {
-        match (&self.execute, &self.file) {
+        match (self.execute.as_ref().or(self.statements.as_ref()), &self.file) {
             (Some(text), _) => Ok(Some(text.clone())),
             (None, Some(file)) => std::fs::read_to_string(file)
                 .map(Some)
@@ -118,7 +125,7 @@ async fn speak(args: &SqlArgs, client: &Client, script: Option<&str>, target: Ta
         }
         Some(text) => run_script(args, client, text, &options, target).await,
         None if args.output.is_some() || options.format == Format::Parquet => Err(Error::invalid(
-            "--output and --format parquet require statements from -e, -f or standard input",
+            "--output and --format parquet require statements from an argument, -f or standard input",
         )),
         None => shell::prompt(client, &options).await,
     }

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(700);
 /// A pipe that makes no progress for this long may be paused, lack workers, or have a long MAX_DELAY.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
 
-pub(super) async fn list(client: &Client, pipe: Option<&str>) -> Result<Vec<PipeFix>> {
+pub(crate) async fn list(client: &Client, pipe: Option<&str>) -> Result<Vec<PipeFix>> {
     let listed: Option<Vec<PipeFix>> = match client.fix_request(&FixRequest::ListAll).await {
         // A coordinator of 0.6.0 does not know that request.
         Err(error) if error.kind() == ErrorKind::InvalidInput => {

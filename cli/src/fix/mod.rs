@@ -3,6 +3,7 @@
 mod held_files;
 mod new_tables;
 
+pub(crate) use held_files::list;
 use serde_json::{Value, json};
 use stevedore_types::drift::{Fix, PipeFix, Question};
 use stevedore_types::wording::and_more;
@@ -12,7 +13,7 @@ use crate::apply::{KEEP_DIRECTIVE, ScriptUpdate, Step, Variables, find_updates, 
 use crate::client::Client;
 use crate::init::Init;
 use crate::json_output;
-use crate::terminal::{is_interactive, read_answer};
+use crate::terminal::read_answer;
 
 const MAX_SEPARATE_PROMPTS: usize = 3;
 
@@ -20,6 +21,8 @@ pub(crate) struct Request<'a> {
     pub(crate) pipe: Option<&'a str>,
     /// The id of a fix, and the indexes of its answers.
     pub(crate) answers: &'a [(String, Vec<usize>)],
+    /// Whether somebody can answer questions.
+    pub(crate) is_interactive: bool,
     pub(crate) copies_changes: bool,
     pub(crate) keeps_server_changes: bool,
     pub(crate) variables: &'a Variables,
@@ -38,7 +41,7 @@ struct Prompt {
 
 impl Request<'_> {
     fn may_ask(&self) -> bool {
-        self.answers.is_empty() && is_interactive() && !json_output::is_enabled()
+        self.answers.is_empty() && self.is_interactive && !json_output::is_enabled()
     }
 
     fn has_answer_for(&self, id: &str) -> bool {

@@ -1,6 +1,7 @@
 //! Decides the columns, the keyed table and the load rules of one table from its kind, its sample and the user's choices.
 
 use stevedore_sql::load::feed::{DatePattern, Feed, MARKER};
+use stevedore_sql::load::plan::TableDescription;
 use stevedore_sql::quote;
 use stevedore_types::drift::EMPTY_COLUMN;
 use stevedore_types::file_format::ChangeFormat;
@@ -10,6 +11,7 @@ use stevedore_types::{Error, Result};
 
 use super::choices::{Choices, Decision};
 use super::deletes;
+use super::existing_table::ExistingTable;
 use super::file_order::{OrderedFiles, Sequence, is_part};
 use super::flags::{FileOrder, Kind};
 use super::keys::{self, Uniqueness};
@@ -23,9 +25,9 @@ use crate::client::Client;
 use crate::load::KeyOptions;
 use crate::load::tables::grouping::TableFiles;
 
-const DATE_COLUMN: &str = "_file_date";
+pub(super) const DATE_COLUMN: &str = "_file_date";
 /// The sequence of a directory that is overwritten. It is constant, because each run replaces the rows of the one before.
-const SNAPSHOT_COLUMN: &str = "_snapshot";
+pub(super) const SNAPSHOT_COLUMN: &str = "_snapshot";
 /// The files whose sequences are compared.
 const MAX_COMPARED_FILES: usize = 8;
 
@@ -35,6 +37,7 @@ pub(super) struct NewTable<'a> {
     pub(super) names: Names,
     pub(super) sample: Sample,
     pub(super) choices: Choices,
+    pub(super) existing: Option<ExistingTable>,
 }
 
 pub(super) async fn design(
@@ -44,11 +47,20 @@ pub(super) async fn design(
     kind: Kind,
 ) -> Result<Decision<Feed>> {
     let sample = &table.sample;
+    let existing = table.existing.as_ref().map(|existing| &existing.description);
+    let edition = existing.map_or(sample.edition, TableDescription::edition);
+    // Other tables have no rule for the fields that a file lacks.
+    let format = if existing.is_none_or(TableDescription::is_strict) {
+        sample.format.shown()
+    } else {
+        sample.format.in_sql()
+    };
     let feed = Feed {
-        edition: sample.edition,
+        edition,
         notes: sample.notes.clone(),
-        list_seconds: source.list_seconds(table.files).filter(|_| sample.edition.is_first()),
-        ..Feed::new(source.pipe_files(table.files), sample.format.shown(), sample.columns.clone())
+        list_seconds: source.list_seconds(table.files).filter(|_| edition.is_first()),
+        target_columns: sample.target_columns.clone(),
+        ..Feed::new(source.pipe_files(table.files), format, sample.columns.clone())
             .remembering(&sample.format)
     };
     let mut designer = Designer { client, source, table, paths: data_paths(table.files), feed };
@@ -83,6 +95,10 @@ pub(super) async fn design(
         Kind::Snapshots => designer.follow_snapshots(ordered.as_ref()).await?,
     }
     let Designer { mut feed, paths, .. } = designer;
+    // Changes have a rule of their own.
+    if sample.has_open_end && kind != Kind::Changes {
+        feed.add_rule("ON_WARNING = SKIP_FILE", "A value after the last delimiter of a line holds its file.");
+    }
     feed.wait_for_markers(&source.markers, &table.files.selection.directory, &paths);
     // A replicated table gets files only when it changes.
     let scheduled_paths = if sample.producer.is_none() { paths.as_slice() } else { &[] };
@@ -90,7 +106,10 @@ pub(super) async fn design(
         Some(FileOrder::Date(pattern)) => feed.alert_when_idle(Some(pattern), scheduled_paths),
         _ => feed.alert_when_idle(None, scheduled_paths),
     }
-    feed.rename_reserved_columns()?;
+    match &table.existing {
+        Some(existing) => existing.complete(&mut feed, kind != Kind::Append)?,
+        None => feed.rename_reserved_columns()?,
+    }
     Ok(Decision::Made(feed))
 }
 

@@ -8,12 +8,13 @@ use stevedore_sql::load::feed::DatePattern;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 
-use crate::load::tables::grouping::{TableFiles, normalize_name};
+use crate::load::tables::format_flags::{ColumnsFlag, FormatFlags, StatedFormat};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Init {
     pub(crate) source: String,
     pub(crate) tables: Option<String>,
+    pub(crate) pattern: Option<String>,
     pub(crate) max_tables: Option<usize>,
     pub(crate) exclude: Vec<String>,
     pub(crate) connection: Option<String>,
@@ -26,8 +27,7 @@ pub(crate) struct Init {
     pub(crate) delete_when: Option<String>,
     pub(crate) allow_empty: bool,
     pub(crate) format: Option<FormatKind>,
-    pub(crate) format_options: String,
-    pub(crate) header: Header,
+    pub(crate) format_flags: FormatFlags,
     pub(crate) types: Vec<String>,
     /// For `stevedore fix`: no other script is written.
     pub(crate) only_table: Option<String>,
@@ -38,6 +38,7 @@ pub(crate) struct Init {
 impl Init {
     /// The flags with which another table of the same export gets its script.
     pub(super) fn shared_flags(&self, kind: Option<Kind>) -> Vec<String> {
+        let StatedFormat { header, options, columns } = &self.format_flags.general;
         let mut values = vec![
             ("into", Some(self.into.clone())),
             ("tables", self.tables.clone()),
@@ -46,8 +47,9 @@ impl Init {
             ("file-order", self.file_order.as_ref().map(|order| order.text().to_owned())),
             ("delete-when", self.delete_when.clone()),
             ("format", self.format.map(|kind| kind.to_string().to_lowercase())),
-            ("format-options", Some(self.format_options.clone()).filter(|options| !options.is_empty())),
-            ("header", (self.header != Header::Auto).then(|| (self.header == Header::Yes).to_string())),
+            ("format-options", options.clone()),
+            ("header", (*header != Header::Auto).then(|| (*header == Header::Yes).to_string())),
+            ("columns", (!columns.is_empty()).then(|| columns.join(","))),
         ];
         for (flag, columns) in [("key", &self.key), ("sequence-by", &self.sequence_by)] {
             let general = columns.iter().filter(|flag| flag.table.is_none());
@@ -95,28 +97,6 @@ pub(crate) enum Kind {
     Snapshots,
 }
 
-/// `[TABLE=]COLUMN,…`
-#[derive(Debug, Clone)]
-pub(crate) struct ColumnsFlag {
-    table: Option<String>,
-    columns: Vec<String>,
-}
-
-impl ColumnsFlag {
-    pub(crate) fn parse(text: &str) -> std::result::Result<Self, &'static str> {
-        let (table, list) = match text.split_once('=') {
-            Some((table, list)) => (Some(normalize_name(table)), list),
-            None => (None, text),
-        };
-        let columns: Vec<String> =
-            list.split(',').map(|name| name.trim().trim_matches('"').to_owned()).collect();
-        if columns.iter().any(String::is_empty) {
-            return Err("expected column names, such as id or order_items=order_id,line");
-        }
-        Ok(Self { table, columns })
-    }
-}
-
 /// A table's own flags replace the general ones. Repeated flags add columns, as in `stevedore load`.
 pub(super) fn columns_for(flags: &[ColumnsFlag], table: &str) -> Vec<String> {
     let scope = flags.iter().find_map(|flag| flag.table.as_deref().filter(|name| *name == table));
@@ -124,8 +104,8 @@ pub(super) fn columns_for(flags: &[ColumnsFlag], table: &str) -> Vec<String> {
 }
 
 /// A mistyped name would silently give its table the general key.
-pub(super) fn check_table_names(init: &Init, tables: &[TableFiles]) -> Result<()> {
-    let known: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
+pub(super) fn check_table_names(init: &Init, known: &[&str]) -> Result<()> {
+    init.format_flags.check_tables(known)?;
     for (flag, values) in [("--key", &init.key), ("--sequence-by", &init.sequence_by)] {
         let mut names = values.iter().filter_map(|value| value.table.as_deref());
         if let Some(name) = names.find(|name| !known.contains(name)) {

@@ -5,6 +5,7 @@
 
 mod choices;
 mod deletes;
+mod existing_table;
 mod feed;
 mod file_order;
 mod flags;
@@ -23,26 +24,29 @@ use std::path::PathBuf;
 
 pub(crate) use choices::shell_word;
 use choices::{Choices, Decision, Proposal};
+use existing_table::ExistingTable;
 use feed::NewTable;
-pub(crate) use flags::{ColumnsFlag, FileOrder, Init, Kind};
+pub(crate) use flags::{FileOrder, Init, Kind};
 use futures::{StreamExt, stream};
-use names::{Names, Target};
+use names::Target;
 use output::Output;
 pub(crate) use render::recorded_flags;
-use sample::Sample;
+use sample::{Sample, Sampling};
 use source::Source;
 use stevedore_sql::load::dialect::{Notation, Settled};
 use stevedore_sql::load::feed::Feed;
 use stevedore_types::diagnostic::Code;
-use stevedore_types::file_format::ChangeFormat;
+use stevedore_types::file_format::{ChangeFormat, FormatKind};
 use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::client::Client;
+use crate::load::remedies::Scope;
 use crate::load::selection::Exclusions;
 use crate::load::tables::export::Export;
 use crate::load::tables::grouping::TableFiles;
 use crate::load::tables::survey::{Survey, concurrent_tables};
+use crate::load::tables::workbook::Workbook;
 use crate::load::{counted, print_diagnosed, print_note};
 use crate::shell::print_message;
 
@@ -87,10 +91,14 @@ async fn with_generator<T>(
 ) -> Result<T> {
     let target = Target::parse(&init.into, init.tables.is_some())?;
     target.require_catalog(client).await?;
-    let (directory, selection) = source::split_argument(init)?;
+    let workbook = match &init.tables {
+        Some(pattern) => Workbook::open(&init.source, init.format, pattern, init.max_tables).await?,
+        None => None,
+    };
+    let (directory, selection) = source::split_argument(init, workbook.is_some())?;
     let export = Export::open(client, &directory, init.connection.as_deref())?;
     let work = async {
-        let source = Source::list(client, &export, init, &target, selection).await?;
+        let source = Source::list(client, &export, init, &target, selection, workbook).await?;
         let output = Output::new(&init.output, &target);
         work(Generator { client, init, export: &export, target: &target, source: &source, output }).await
     };
@@ -123,16 +131,16 @@ struct Tally {
 }
 
 impl Tally {
-    fn fail(&mut self, table: &TableFiles, error: &Error) {
+    fn fail(&mut self, table: &str, error: &Error) {
         self.failed += 1;
-        print_message(&format!("error: table {}: {error}", table.name));
+        print_message(&format!("error: table {table}: {error}"));
     }
 }
 
 impl<'a> Generator<'a> {
     async fn run(&self) -> Result<()> {
         let source = self.source;
-        flags::check_table_names(self.init, &source.tables)?;
+        flags::check_table_names(self.init, &source.table_names())?;
         self.check_stage().await?;
         let mut new = Vec::new();
         let mut kept_scripts = Vec::new();
@@ -144,6 +152,9 @@ impl<'a> Generator<'a> {
             }
         }
         let mut tally = Tally { failed: source.unlisted, ..Tally::default() };
+        for (name, error) in source.refused.iter().filter(|_| only_table.is_none()) {
+            tally.fail(name, error);
+        }
         let mut chosen_kind = self.init.kind;
         if !new.is_empty() {
             let kind = self.choose_kind(&new).await?;
@@ -277,14 +288,13 @@ impl<'a> Generator<'a> {
         kind: Kind,
         tally: &mut Tally,
     ) -> Result<Vec<NewTable<'a>>> {
-        let survey = Survey {
-            client: self.client,
-            export: self.export,
-            format: self.init.format,
-            format_options: &self.init.format_options,
-            notation: Notation::OfExport,
+        let Self { client, export, init, source, .. } = *self;
+        let flags = &init.format_flags;
+        let survey = Survey { client, export, format: init.format, flags, notation: Notation::OfExport };
+        let dialects = &match &source.workbook {
+            Some(workbook) => workbook.dialects(flags).await,
+            None => survey.run(&source.tables).await?,
         };
-        let dialects = &survey.run(&self.source.tables).await?;
         let sample = |table: &'a TableFiles| async move {
             let dialect = dialects.get(&table.name).cloned().unwrap_or_default();
             (table, self.sample_table(table, kind, &dialect).await)
@@ -296,7 +306,7 @@ impl<'a> Generator<'a> {
             match result {
                 Ok(Some(table)) => sampled.push(table),
                 Ok(None) => skip_empty_table(table),
-                Err(error) => tally.fail(table, &error),
+                Err(error) => tally.fail(&table.name, &error),
             }
         }
         // One producer has written all tables, so each shows how the others write booleans and missing values.
@@ -316,25 +326,27 @@ impl<'a> Generator<'a> {
     ) -> Result<Option<NewTable<'a>>> {
         self.source.refuse_excluded_files(table)?;
         let names = self.target.names(&table.name, kind)?;
-        self.refuse_taken_names(table, &names, kind).await?;
-        let choices = Choices::from_flags(self.init, &table.name);
-        let sample =
-            Sample::read(self.client, self.export, self.init, table, kind, &choices, dialect).await?;
-        Ok(sample.map(|sample| NewTable { files: table, names, sample, choices }))
-    }
-
-    /// An inferred definition would remove an existing table's constraints, and a pipe could load its rows again.
-    async fn refuse_taken_names(&self, table: &TableFiles, names: &Names, kind: Kind) -> Result<()> {
-        self.target.refuse_collision(&table.name, kind, &self.source.tables, &|table| {
+        let Self { client, export, init, source, .. } = *self;
+        self.target.refuse_collision(&table.name, kind, &source.tables, &|table| {
             self.output.table_path(table).exists()
         })?;
-        for name in names.change_table.iter().chain([&names.table]) {
-            if self.client.find_table(name).await?.is_some() {
-                return Err(Error::already_exists(format!("{name} already exists, and init defines only new tables"))
-                    .hint("choose another --into, skip its files with --exclude, or write its script from SHOW CREATE TABLE"));
-            }
-        }
-        Ok(())
+        let existing = ExistingTable::find(client, &names).await?;
+        let choices = Choices::from_flags(init, &table.name);
+        let sampling = Sampling {
+            stated: match &source.workbook {
+                Some(workbook) => workbook.stated_format(&table.name, &init.format_flags),
+                None => init.format_flags.of(&table.name),
+            },
+            format: init.format.or(source.workbook.is_some().then_some(FormatKind::Xlsx)),
+            scope: Scope::among(source.tables.len(), &table.name),
+            is_one_of_sheets: source.workbook.is_some(),
+            existing: existing.as_ref(),
+            choices: &choices,
+            dialect,
+            kind,
+        };
+        let sample = Sample::read(client, export, init, table, sampling).await?;
+        Ok(sample.map(|sample| NewTable { files: table, names, sample, choices, existing }))
     }
 
     /// Repeats for the tables whose proposals the user accepts.
@@ -358,11 +370,11 @@ impl<'a> Generator<'a> {
                             tally.producers.extend(table.sample.producer);
                             tally.without_idle_alert += usize::from(feed.idle_hours.is_none());
                         }
-                        Err(error) => tally.fail(table.files, &error),
+                        Err(error) => tally.fail(&table.files.name, &error),
                     },
                     Ok(Decision::Proposed(proposals)) => undecided.push((table, proposals)),
                     Err(_) if !table.sample.has_rows => skip_empty_table(table.files),
-                    Err(error) => tally.fail(table.files, &error),
+                    Err(error) => tally.fail(&table.files.name, &error),
                 }
             }
             tables = confirm(undecided, tally).await?;
@@ -371,7 +383,7 @@ impl<'a> Generator<'a> {
     }
 
     fn write_table(&self, table: &NewTable<'_>, feed: &Feed) -> Result<()> {
-        let script = render::table(&table.names, feed)?;
+        let script = render::table(&table.names, feed, table.existing.is_none())?;
         output::create(&self.output.table_path(&self.target.table(&table.files.name)?), &script)?;
         for note in &feed.notes {
             print_note(&format!("table {}: {note}", table.files.name));
@@ -387,7 +399,8 @@ impl<'a> Generator<'a> {
                 flags: self.init.shared_flags(kind),
                 ignore_pattern: Exclusions::whole_pattern(&self.init.exclude)?,
             };
-            let script = render::stage(stage, self.init.tables.as_ref().map(|_| &monitoring))?;
+            let has_all_files = self.init.tables.is_some() && self.source.workbook.is_none();
+            let script = render::stage(stage, has_all_files.then_some(&monitoring))?;
             output::create(&self.output.stage_path(&stage.name), &script)?;
             if let Some(note) = self.export.connection().and_then(|connection| connection.script_note()) {
                 print_note(note);
@@ -423,7 +436,10 @@ async fn confirm<'a>(
         } else if !table.sample.has_rows {
             skip_empty_table(table.files);
         } else {
-            tally.fail(table.files, &Error::invalid(evidence).hint(format!("if that is right, add {flags}")));
+            tally.fail(
+                &table.files.name,
+                &Error::invalid(evidence).hint(format!("if that is right, add {flags}")),
+            );
         }
     }
     Ok(accepted)

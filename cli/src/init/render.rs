@@ -129,7 +129,8 @@ pub(super) fn describe_files(files: &Files) -> String {
     }
 }
 
-pub(super) fn table(names: &Names, feed: &Feed) -> Result<String> {
+/// `is_new` says whether the script defines the table that the files load into.
+pub(super) fn table(names: &Names, feed: &Feed, is_new: bool) -> Result<String> {
     let mut script = source_comment(&describe_files(&feed.files));
     script += &format!("{KEEP_DIRECTIVE}\n");
     script.extend(feed.notes.iter().map(|note| comment(&format!("Check: {note}"))));
@@ -140,7 +141,9 @@ pub(super) fn table(names: &Names, feed: &Feed) -> Result<String> {
         sql += &format!(" {EXTERNAL_ENCODING}");
     }
     let comments = ["Up to 10 GB, the table is rewritten if a number or date needs a wider type.".to_owned()];
-    script += &statement(&comments, &sql)?;
+    if is_new {
+        script += &statement(&comments, &sql)?;
+    }
     if let Some(change_table) = &names.change_table {
         let mut sql = format!("CREATE OR ALTER TABLE {} FROM CHANGES {change_table}", names.table);
         if !feed.keyed_clauses.is_empty() {
@@ -226,7 +229,8 @@ mod tests {
             checked_key: vec![text.to_owned()],
             ..Feed::new(files, "TYPE = CSV".to_owned(), columns)
         };
-        let script = table(&Target::parse(into, true).unwrap().names("t", kind).unwrap(), &feed).unwrap();
+        let script =
+            table(&Target::parse(into, true).unwrap().names("t", kind).unwrap(), &feed, true).unwrap();
         assert!(mentions_files(&script, &feed.files));
         script
     }

@@ -3,27 +3,29 @@
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::dialect::Settled;
 use stevedore_sql::load::feed::{Columns, Refinement, profiled_records};
-use stevedore_sql::load::plan::{Audience, ColumnTypes, Files, LoadRequest, Plan};
+use stevedore_sql::load::plan::{Audience, ColumnTypes, FieldNames, Files, LoadRequest, Plan};
 use stevedore_sql::load::typing::settle_notes;
-use stevedore_sql::load::{FormatOptions, Header, join_options};
-use stevedore_sql::quote::literal;
+use stevedore_sql::load::{FormatOptions, join_options};
+use stevedore_sql::quote::{self, literal};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::SampleProfile;
 use stevedore_types::edition::Edition;
-use stevedore_types::file_format::ChangeFormat;
+use stevedore_types::file_format::{ChangeFormat, FormatKind};
 use stevedore_types::schema::Column;
 use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, Result};
 
 use super::choices::Choices;
+use super::existing_table::ExistingTable;
 use super::flags::{Init, Kind};
 use super::producers::{self, Envelope, encoded_values, settings};
 use super::source::data_paths;
 use crate::client::Client;
-use crate::load::remedies::{render_error, render_text};
+use crate::load::remedies::Scope;
 use crate::load::rows_of;
 use crate::load::tables::empty::lacks_rows;
 use crate::load::tables::export::Export;
+use crate::load::tables::format_flags::StatedFormat;
 use crate::load::tables::grouping::TableFiles;
 
 /// The fields that CHANGE_FORMAT adds.
@@ -44,6 +46,24 @@ pub(super) struct Sample {
     pub(super) has_rows: bool,
     pub(super) producer: Option<ChangeFormat>,
     pub(super) notes: Vec<String>,
+    /// See [`Plan::has_open_end`].
+    pub(super) has_open_end: bool,
+    /// See [`Plan::target_columns`].
+    pub(super) target_columns: Vec<String>,
+    /// The names of the fields, if neither the files nor inference give them.
+    field_names: Vec<String>,
+}
+
+/// What is known about a table before its files are read.
+pub(super) struct Sampling<'a> {
+    pub(super) kind: Kind,
+    pub(super) format: Option<FormatKind>,
+    pub(super) stated: StatedFormat,
+    pub(super) dialect: &'a Settled,
+    pub(super) choices: &'a Choices,
+    pub(super) existing: Option<&'a ExistingTable>,
+    pub(super) scope: Scope<'a>,
+    pub(super) is_one_of_sheets: bool,
 }
 
 impl Sample {
@@ -53,26 +73,26 @@ impl Sample {
         export: &Export<'_>,
         init: &Init,
         table: &TableFiles,
-        kind: Kind,
-        choices: &Choices,
-        dialect: &Settled,
+        sampling: Sampling<'_>,
     ) -> Result<Option<Self>> {
+        let Sampling { kind, format, stated, dialect, choices, existing, scope, is_one_of_sheets } = sampling;
         let paths = data_paths(table);
         if paths.is_empty() {
             return Ok(None);
         }
         let files = export.files(&table.selection).await?;
         let mut request = LoadRequest {
-            format: init.format,
-            format_options: init.format_options.clone(),
-            header: init.header,
+            format,
+            format_options: stated.options().to_owned(),
+            header: stated.header,
+            columns: stated.columns.clone(),
             types: (!init.types.is_empty()).then(|| init.types.join(",")),
-            strict: true,
+            strict: existing.is_none(),
             edition: Edition::NEWEST,
-            new_table: true,
-            ..LoadRequest::new(files.clone(), "sampled".to_owned())
+            new_table: existing.is_none(),
+            ..LoadRequest::new(files.clone(), existing.map_or("sampled", |table| &table.name).to_owned())
         };
-        let mut notes = Vec::new();
+        let mut settled = Vec::new();
         let envelope = match kind {
             Kind::Changes => Some(Envelope::read(client, &files).await),
             Kind::Append | Kind::Snapshots => None,
@@ -80,15 +100,14 @@ impl Sample {
         if let Some(options) = envelope.as_ref().and_then(|envelope| envelope.format_options(&paths, choices))
         {
             // Of two values for an option, the later one counts.
-            request.format_options = join_options(&options, &init.format_options);
+            request.format_options = join_options(&options, stated.options());
         } else {
-            dialect.apply(&mut request.format_options, &mut request.header);
-            notes.extend(dialect.notes.iter().filter(|_| init.header == Header::Auto).cloned());
+            settled = dialect.apply(&mut request);
         }
-        let mut planned = export.plan(&request).await;
+        let mut planned = export.plan(&request, &settled).await;
         if planned.as_ref().is_err_and(|error| error.has_code(&Code::FEATURE_LEVEL)) {
             request.edition = Edition::First;
-            planned = export.plan(&request).await;
+            planned = export.plan(&request, &settled).await;
         }
         let edition = request.edition;
         let mut plan = match planned {
@@ -97,41 +116,51 @@ impl Sample {
                 // A header without rows is a guess, which a strict table refuses.
                 request.strict = false;
                 request.edition = Edition::First;
-                match export.plan(&request).await {
+                match export.plan(&request, &settled).await {
                     Ok(plan) if lacks_rows(client, &files, &plan).await => plan,
                     _ => {
                         let shown =
                             format!("{}/{}", init.source.trim_end_matches('/'), table.selection.directory);
-                        return Err(
-                            render_error(error).reworded(|text| text.replace(&files.location, &shown))
-                        );
+                        return Err(scope
+                            .render_error(with_selecting_flag(error, init))
+                            .reworded(|text| text.replace(&files.location, &shown)));
                     }
                 }
             }
         };
+        if let Some(existing) = existing {
+            existing.adapt(&mut plan).map_err(|error| scope.render_error(error))?;
+        }
         let has_rows = !lacks_rows(client, &files, &plan).await;
         if !has_rows && !plan.format.has_header() {
             return Ok(None);
         }
         let profile = match plan.profile.take() {
             Some(profile) => profile,
-            None => read_profile(client, &files, &plan, paths.len()).await?,
+            None if existing.is_some() => SampleProfile::default(),
+            None => {
+                let mut profile = read_profile(client, &files, &plan, paths.len()).await?;
+                FieldNames(&stated.columns).rename_in(&mut profile);
+                profile
+            }
         };
         let producer = plan
             .format
             .get("CHANGE_FORMAT")
             .and_then(|name| ChangeFormat::parse("", name.trim_matches('\'')).ok());
         let declared = ColumnTypes::parse(&init.types, Audience::Cli)?.names();
-        let list = plan.new_columns.unwrap_or_default();
+        let list = plan.new_columns.or_else(|| existing.map(ExistingTable::file_columns)).unwrap_or_default();
         let fields: Vec<String> = list.iter().map(|column| column.name.clone()).collect();
         // A producer's files declare their types, or encode values as its recipe expects.
         let mut fixed = match producer {
             Some(_) => fields.clone(),
             None => declared.clone(),
         };
-        notes.extend(plan.notes);
+        let mut notes = plan.notes;
+        // The other sheets have scripts of their own.
+        notes.retain(|note| note.diagnostic.code != Code::OTHER_SHEETS || !is_one_of_sheets);
         fixed.extend(settle_notes(&mut notes, &profile, &TypePolicy::new(edition, &profile.fields)));
-        let notes = notes.iter().map(|note| render_text(&note.text, &note.diagnostic.remedies));
+        let notes = notes.iter().map(|note| scope.render_text(&note.text, &note.diagnostic.remedies));
         let mut notes: Vec<String> = notes.collect();
         if kind != Kind::Changes
             && let Some(producer) = producers::recognize(&fields, &paths)
@@ -141,8 +170,22 @@ impl Sample {
             ));
         }
         let columns = Columns { list, ..Columns::default() };
-        let mut sample =
-            Self { files, edition, format: plan.format, columns, profile, fixed, has_rows, producer, notes };
+        let is_positional = plan.format.kind.is_delimited() && !plan.format.has_header();
+        let takes_column_names = existing.is_some() && is_positional && stated.columns.is_empty();
+        let mut sample = Self {
+            field_names: if takes_column_names { fields } else { stated.columns },
+            has_open_end: plan.has_open_end,
+            target_columns: plan.target_columns,
+            files,
+            edition,
+            format: plan.format,
+            columns,
+            profile,
+            fixed,
+            has_rows,
+            producer,
+            notes,
+        };
         let lacks_schemas =
             sample.format.kind.is_json() && envelope.is_some_and(|envelope| !envelope.has("schema"));
         if lacks_schemas && sample.is_checked(ChangeFormat::Debezium) {
@@ -177,13 +220,32 @@ impl Sample {
     /// What follows FROM in a query of some files. Their paths are relative to the table's directory.
     pub(super) fn relation(&self, paths: &[&str]) -> String {
         let names: Vec<String> = paths.iter().map(|path| literal(path)).collect();
-        format!(
+        let files = format!(
             "{} (FILE_FORMAT => ({}), FILES => ({}))",
             literal(&self.files.location),
             self.format.in_sql(),
             names.join(", ")
-        )
+        );
+        if self.field_names.is_empty() {
+            return files;
+        }
+        let fields = self
+            .field_names
+            .iter()
+            .zip(1..)
+            .map(|(name, position)| format!("${position} AS {}", quote::name(name)));
+        format!("(SELECT {} FROM {files})", fields.collect::<Vec<_>>().join(", "))
     }
+}
+
+/// The planner proposes a pattern as for SQL.
+fn with_selecting_flag(error: Error, init: &Init) -> Error {
+    let Some(hint) = error.hint_text().filter(|_| error.has_code(&Code::FILES_DIFFER)) else { return error };
+    let hint = match init.tables {
+        Some(_) => format!("{hint}; --tables selects files, as in '{{table}}/*.csv'"),
+        None => format!("{hint}; --pattern takes a pattern"),
+    };
+    error.hint(hint)
 }
 
 pub(super) async fn query(client: &Client, sql: &str) -> Result<Vec<Vec<String>>> {

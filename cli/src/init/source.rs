@@ -1,5 +1,6 @@
 //! The location of the files: its tables, its markers, and the stage through which the pipes read it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use stevedore_sql::load::feed::Markers;
@@ -19,6 +20,7 @@ use crate::load::selection::Exclusions;
 use crate::load::tables::export::{Export, ExportRoot};
 use crate::load::tables::grouping::{Grouping, ListedFile, TableFiles, normalize_name};
 use crate::load::tables::pattern::{Selection, TablePattern};
+use crate::load::tables::workbook::Workbook;
 use crate::shell::print_message;
 use crate::source::{GLOB, absolute, format_of, split};
 
@@ -41,6 +43,10 @@ impl NewStage {
 
 pub(super) struct Source {
     pub(super) tables: Vec<TableFiles>,
+    /// The tables that get no script, by their names.
+    pub(super) refused: BTreeMap<String, Error>,
+    /// Set if the tables are its sheets.
+    pub(super) workbook: Option<Workbook>,
     /// `None` if the source is a stage.
     pub(super) new_stage: Option<NewStage>,
     /// The number of local paths that could not be listed, each of which may be a table.
@@ -55,12 +61,16 @@ pub(super) struct Source {
 }
 
 /// Splits the source into a directory and the files in it. A single table can also be a file or a glob.
-pub(super) fn split_argument(init: &Init) -> Result<(String, Selection)> {
+pub(super) fn split_argument(init: &Init, is_workbook: bool) -> Result<(String, Selection)> {
     let text = init.source.as_str();
     let path = Path::new(text);
     let names_files = path.is_file() || text.contains(GLOB) || format_of(text).is_some();
-    if init.tables.is_some() || path.is_dir() || !names_files {
-        return Ok((text.to_owned(), Selection::default()));
+    if init.tables.is_some() && !is_workbook || path.is_dir() || !names_files {
+        return Ok((text.to_owned(), Selection { rest: init.pattern.clone(), ..Selection::default() }));
+    }
+    if init.pattern.is_some() {
+        return Err(Error::invalid(format!("'{text}' and --pattern both select files"))
+            .hint("give only the directory, or omit --pattern"));
     }
     let (directory, prefix, rest) = if path.is_file() {
         let (directory, name) = split_directory(text);
@@ -86,6 +96,7 @@ impl Source {
         init: &Init,
         target: &Target,
         selection: Selection,
+        workbook: Option<Workbook>,
     ) -> Result<Self> {
         let pattern = init.tables.as_deref().map(TablePattern::parse).transpose()?;
         let (location, url, mut new_stage) = match &export.root {
@@ -125,26 +136,41 @@ impl Source {
         for error in &listing.errors {
             print_message(&format!("error: {error}"));
         }
-        let tables = match &pattern {
-            Some(pattern) => {
-                let grouping = Grouping::new(pattern, &listing.files, init.max_tables)?;
-                for note in grouping.notes {
-                    print_diagnosed(note.diagnostic, &note.text);
-                }
-                grouping.tables
+        let grouping = match (&workbook, &pattern) {
+            (None, Some(pattern)) => Grouping::new(pattern, &listing.files, init.max_tables)?,
+            _ => {
+                let files = single_table(init, target, selection, &listing.files)?;
+                let with_name = |sheet: &TableFiles| TableFiles { name: sheet.name.clone(), ..files.clone() };
+                let (tables, notes) = match &workbook {
+                    Some(Workbook { grouping, .. }) => {
+                        (grouping.tables.iter().map(with_name).collect(), grouping.notes.clone())
+                    }
+                    None => (vec![files], Vec::new()),
+                };
+                Grouping { tables, refused: BTreeMap::new(), notes }
             }
-            None => vec![single_table(init, target, selection, &listing.files)?],
         };
+        let Grouping { tables, refused, notes } = grouping;
+        for note in notes {
+            print_diagnosed(note.diagnostic, &note.text);
+        }
         Ok(Self {
             markers: Markers::among(listing.files.iter().map(|file| file.path.as_str())),
             unlisted: listing.errors.len(),
             all_files: listing.files,
             tables,
+            refused,
+            workbook,
             new_stage,
             location,
             is_object_store: !is_local && !url.starts_with("sftp://"),
             excluded,
         })
+    }
+
+    /// Including the refused ones.
+    pub(super) fn table_names(&self) -> Vec<&str> {
+        self.tables.iter().map(|table| &table.name).chain(self.refused.keys()).map(String::as_str).collect()
     }
 
     /// The present and future files of a table.
@@ -212,7 +238,12 @@ fn single_table(
             .diagnosed(Code::NO_MATCHING_FILE)
             .hint("at least one file is needed to infer the columns"));
     }
-    Ok(TableFiles { name: normalize_name(&target.table("")?), name_in_path: String::new(), selection, files })
+    Ok(TableFiles {
+        name: normalize_name(&target.table("t")?),
+        name_in_path: String::new(),
+        selection,
+        files,
+    })
 }
 
 fn refuse_output_in_source(output: &Path, url: &str) -> Result<()> {
@@ -247,7 +278,8 @@ mod tests {
             ("@s/in/o_*", "@s/in/", Some("o_[^/]*")),
             ("@s/*/orders/", "@s/", Some("[^/]*/orders/.*")),
         ] {
-            let found = split_argument(&Init { source: source.to_owned(), ..Init::default() }).unwrap();
+            let found =
+                split_argument(&Init { source: source.to_owned(), ..Init::default() }, false).unwrap();
             assert_eq!((found.0.as_str(), found.1.pattern().as_deref()), (directory, pattern));
         }
     }

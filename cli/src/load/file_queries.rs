@@ -2,13 +2,15 @@
 //!
 //! Each path is loaded into a temporary table, so a query sees exactly the columns, types and warnings of a load. The table is
 //! named after its file, which makes `orders.id` work, and has a database of its own. The server needs no access to the files.
+//! Only the path of a COPY becomes a URL, which the server must be allowed to read.
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use stevedore_coordinator::api::flight_sql::CATALOG;
-use stevedore_sql::file_references::{FileReference, file_references};
+use stevedore_sql::file_references::{Argument, FileReference, copied_path, file_references};
+use stevedore_sql::load::plan::escaped;
 use stevedore_sql::quote;
 use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::scratch_names::PREFIX;
@@ -23,6 +25,17 @@ use super::work::Detail;
 use super::{Load, blocking, print_note, rows_of, run_one};
 use crate::client::Client;
 use crate::shell::Options;
+use crate::source::FileSource;
+
+/// The arguments of `read_csv` that mean the same as a format option.
+const FORMAT_ARGUMENTS: [(&str, &str); 6] = [
+    ("header", "PARSE_HEADER"),
+    ("delim", "FIELD_DELIMITER"),
+    ("sep", "FIELD_DELIMITER"),
+    ("quote", "QUOTE"),
+    ("escape", "ESCAPE"),
+    ("encoding", "ENCODING"),
+];
 
 /// A statement in which tables have taken the place of any files.
 pub(crate) struct WithFiles<'a> {
@@ -38,6 +51,9 @@ impl<'a> WithFiles<'a> {
         options: &Options,
         is_in_transaction: bool,
     ) -> Result<Self> {
+        if let Some(source) = client.reads_files.then(|| copied_path(sql)).flatten() {
+            return Ok(Self { sql: with_url(sql, &source, &std::env::current_dir()?)?.into(), tables: None });
+        }
         let files = if client.reads_files { file_references(sql) } else { Vec::new() };
         if files.is_empty() {
             return Ok(Self { sql: sql.into(), tables: None });
@@ -64,25 +80,33 @@ impl<'a> WithFiles<'a> {
     }
 }
 
+#[derive(PartialEq, Eq)]
+struct FormattedPath {
+    path: String,
+    format_options: Option<String>,
+}
+
 /// The temporary tables of a statement.
 struct FileTables {
     client: Client,
     options: Options,
     is_in_transaction: bool,
     databases: Vec<String>,
-    /// Paths, and the SQL names of their tables.
-    tables: Vec<(String, String)>,
+    /// Paths with their format options, and the SQL names of their tables.
+    tables: Vec<(FormattedPath, String)>,
 }
 
 impl FileTables {
     async fn rewrite(&mut self, sql: &str, files: Vec<FileReference>) -> Result<String> {
         let mut rewritten = String::new();
         let mut copied = 0;
-        for FileReference { path, range } in files {
-            let table = match self.tables.iter().find(|(known, _)| *known == path) {
+        for FileReference { path, arguments, range } in files {
+            let is_string = !sql[range.clone()].ends_with(')');
+            let file = FormattedPath { path, format_options: format_options(&arguments)? };
+            let table = match self.tables.iter().find(|(known, _)| *known == file) {
                 Some((_, table)) => table.clone(),
-                None if self.is_table(&path).await? => continue,
-                None => self.load(path).await?,
+                None if is_string && self.is_table(&file.path).await? => continue,
+                None => self.load(file).await?,
             };
             rewritten.extend([&sql[copied..range.start], &table]);
             copied = range.end;
@@ -99,7 +123,8 @@ impl FileTables {
         Ok(!self.first_column(&sql).await?.is_empty())
     }
 
-    async fn load(&mut self, path: String) -> Result<String> {
+    async fn load(&mut self, file: FormattedPath) -> Result<String> {
+        let path = &file.path;
         // A transaction does not see tables that are newer than it.
         if self.is_in_transaction {
             return Err(Error::not_supported(format!("reading the file '{path}' in a transaction"))
@@ -107,10 +132,15 @@ impl FileTables {
         }
         let database = format!("{PREFIX}{}", Uuid::now_v7().simple());
         self.client.query(&format!("CREATE DATABASE {database}")).await?;
-        let table = format!("{database}.{}", quote::name(&table_name_of(&path)));
+        let table = format!("{database}.{}", quote::name(&table_name_of(path)));
         self.databases.push(database);
-        let load =
-            Load { sources: vec![path.clone()], table: table.clone(), create: true, ..Load::default() };
+        let load = Load {
+            sources: vec![path.clone()],
+            table: table.clone(),
+            format_options: file.format_options.clone(),
+            create: true,
+            ..Load::default()
+        };
         // The future of a load is not `Send`, but those of the shell's public functions are.
         let (client, options, runtime) = (self.client.clone(), self.options.clone(), Handle::current());
         let loaded = blocking(move || {
@@ -120,6 +150,7 @@ impl FileTables {
                 &load,
                 &options,
                 Detail::Hidden,
+                None,
                 &interrupt,
                 &mut report,
             )))
@@ -128,7 +159,7 @@ impl FileTables {
         // The hint may name flags of that command.
         loaded.map_err(|error| error.context("reading files as stevedore load does"))?;
         let table = format!("{CATALOG}.{table}");
-        self.tables.push((path, table.clone()));
+        self.tables.push((file, table.clone()));
         Ok(table)
     }
 
@@ -172,10 +203,42 @@ impl FileTables {
     }
 }
 
+/// Replaces the path of a COPY with the URL that `stevedore load` uses, so that both share the table's history.
+fn with_url(sql: &str, FileReference { path, range, .. }: &FileReference, current: &Path) -> Result<String> {
+    let FileSource { url, path: prefix, pattern, .. } = FileSource::parse(path, current)?;
+    let source = match pattern.as_deref() {
+        None => quote::literal(&(url + &prefix)),
+        Some("") => format!("{} FILES = ({})", quote::literal(&url), quote::literal(&prefix)),
+        Some(rest) => {
+            format!("{} PATTERN = {}", quote::literal(&url), quote::literal(&(escaped(&prefix) + rest)))
+        }
+    };
+    Ok([&sql[..range.start], &source, &sql[range.end..]].concat())
+}
+
+fn format_options(arguments: &[Argument]) -> Result<Option<String>> {
+    let mut options = Vec::new();
+    let mut unknown = Vec::new();
+    for Argument { name, value } in arguments {
+        match FORMAT_ARGUMENTS.iter().find(|(known, _)| known == name) {
+            Some((_, option)) => options.push(format!("{option} = {value}")),
+            None => unknown.push(name.as_str()),
+        }
+    }
+    if !unknown.is_empty() {
+        let known = FORMAT_ARGUMENTS.map(|(name, _)| name).join(", ");
+        return Err(Error::not_supported(format!("reading a file with {}", unknown.join(", ")))
+            .hint(format!("a query takes {known}; stevedore load takes all format options, and types")));
+    }
+    Ok((!options.is_empty()).then(|| options.join(" ")))
+}
+
 /// The directories of the files that a script reads. An embedded instance that may read them needs no upload.
 pub(crate) fn folders(script: &str, current: &Path) -> Vec<PathBuf> {
     let statements = split_script_with_positions(script).unwrap_or_default();
-    let paths = statements.iter().flat_map(|(_, sql)| file_references(sql)).map(|file| file.path);
+    let files =
+        statements.iter().flat_map(|(_, sql)| file_references(sql).into_iter().chain(copied_path(sql)));
+    let paths = files.map(|file| file.path);
     super::local_folders(&Vec::from_iter(paths), current).unwrap_or_default()
 }
 

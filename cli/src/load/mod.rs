@@ -26,6 +26,7 @@ mod loaded_files;
 mod manifest;
 pub(crate) mod older_servers;
 mod plan;
+mod questions;
 mod rejects;
 mod rejects_file;
 pub(crate) mod remedies;
@@ -57,7 +58,6 @@ use scratch::Scratch;
 use sha2::{Digest, Sha256};
 pub use stevedore_sql::load::Header;
 use stevedore_sql::load::Request;
-pub(crate) use stevedore_sql::load::join_options;
 use stevedore_sql::load::plan::{Audience, ColumnTypes, TableDescription};
 use stevedore_sql::quote;
 use stevedore_types::diagnostic::{Diagnostic, Note};
@@ -68,8 +68,9 @@ use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY};
 use stevedore_types::schema::Column;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
+use tables::format_flags::StatedFormat;
 use upload::Uploads;
-use work::{Detail, Work};
+use work::{Detail, Member, Work};
 
 use crate::client::Client;
 pub use crate::compat::in_load::*;
@@ -142,6 +143,9 @@ pub struct Load {
     pub edition: Option<Edition>,
     #[doc(hidden)]
     pub flatten: bool,
+    /// The names of the fields of files without a header.
+    #[doc(hidden)]
+    pub columns: Vec<String>,
 }
 
 impl Load {
@@ -200,14 +204,30 @@ impl Load {
             .replace(", strict: false, evolve: false", "")
             .replace(", replace: false, sorts_last: false", "");
         let load = load.replace(", except: [], is_strict: false, harmless: []", "");
-        let load = load.replace(", edition: None", "").replace(", flatten: false", "");
+        let load =
+            load.replace(", edition: None", "").replace(", flatten: false", "").replace(", columns: []", "");
         let digest = hex::encode(&Sha256::digest(load)[..8]);
         format!("/* stevedore load {digest} */ ")
     }
 
     /// Whether a table that this load creates is strict.
     fn asks_for_strict(&self) -> bool {
-        self.strict || self.edition > Some(Edition::First)
+        self.strict || self.asks_for_later_edition()
+    }
+
+    fn asks_for_later_edition(&self) -> bool {
+        self.edition > Some(Edition::First)
+    }
+
+    /// The load of one table of `--tables`.
+    fn for_table(&self, name: &str, stated: StatedFormat) -> Self {
+        Self {
+            table: tables::target::fill_template(&self.table, name),
+            header: stated.header,
+            format_options: stated.options,
+            columns: stated.columns,
+            ..self.clone()
+        }
     }
 
     /// Whether standard input holds a data frame or dicts.
@@ -290,7 +310,7 @@ pub async fn run(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     load.check()?;
-    run_one(client, load, options, Detail::Full, &Interrupt::listen(), out).await
+    run_one(client, load, options, Detail::Full, None, &Interrupt::listen(), out).await
 }
 
 async fn run_one(
@@ -298,6 +318,7 @@ async fn run_one(
     load: &Load,
     options: &Options,
     detail: Detail,
+    member: Option<Member<'_>>,
     interrupt: &Interrupt,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
@@ -306,6 +327,7 @@ async fn run_one(
     let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, changes::ChangeRule::of(load)));
     let work = Work::new(client, load, &table, options, &scratch, &uploads, interrupt)
         .feeding(keyed.as_ref())
+        .among_tables(member)
         .showing(detail);
     let result = work.run(out).await;
     work.clean_up().await;

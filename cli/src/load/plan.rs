@@ -2,14 +2,14 @@
 
 use stevedore_sql::ast::CopyOptions;
 use stevedore_sql::load::plan::{self, Audience, Files, LoadRequest, Plan};
-use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::remedies::client_text;
+use super::remedies::{Scope, client_text};
 use super::remote::Remote;
 use super::upload::Ready;
 use super::work::Detail;
-use super::{Load, older_servers, print_diagnosed, print_note, rows_of};
+use super::{Load, older_servers, print_diagnosed, print_note, questions, rows_of};
 use crate::client::Client;
 
 /// Maximum number of files that are checked against the format.
@@ -22,6 +22,7 @@ pub(super) fn request(load: &Load, files: &Files, table: &str) -> LoadRequest {
         format: load.format,
         format_options: load.format_options.clone().unwrap_or_default(),
         header: load.header,
+        columns: load.columns.clone(),
         types: (!load.types.is_empty()).then(|| load.types.join(",")),
         partition_by: load.partition_by.clone(),
         on_error: load.on_error.clone(),
@@ -36,7 +37,8 @@ pub(super) fn request(load: &Load, files: &Files, table: &str) -> LoadRequest {
     }
 }
 
-pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest) -> Result<Plan> {
+/// `settled` has the notes about what the other tables of an export have added to the request.
+pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest, settled: &[Note]) -> Result<Plan> {
     let plan: Plan = match server.client.query(&format!("SELECT details FROM {}", request.call())).await {
         Ok(batches) => serde_json::from_str(&rows_of(&batches)?.concat().concat())
             .map_err(|error| Error::internal(format!("the server's plan cannot be read: {error}"))),
@@ -44,30 +46,40 @@ pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest) -> Result<
             Err(older_servers::edition_error(request.edition))
         }
         Err(error) if request.flatten && older_servers::lacks(&error, "argument flatten") => {
-            Err(Error::not_supported(client_text!("`--flatten` in this cluster"))
-                .diagnosed(Code::FEATURE_LEVEL)
-                .hint("upgrade all coordinators and workers to 0.7.0"))
+            Err(needs_upgrade(&client_text!("`--flatten`")))
+        }
+        Err(error) if !request.columns.is_empty() && older_servers::lacks(&error, "argument columns") => {
+            Err(needs_upgrade(&client_text!("`--columns`")))
         }
         Err(error) if older_servers::lacks_planner(&error) => plan::plan(server, request).await,
         Err(error) => Err(error.without_position()),
     }?;
     let load = server.load;
-    let plan = plan.with_rules(&CopyOptions {
+    let mut plan = plan.with_rules(&CopyOptions {
         on_warning: load.on_warning.clone(),
         rescued_data_column: load.rescued_data_column.clone(),
         allow_unrelated_files: load.allow_unrelated_files.then_some(true),
         ..CopyOptions::default()
     });
-    plan.check_warnings().map(|()| plan)
+    match plan.check_with(settled) {
+        Ok(()) => Ok(plan),
+        Err(error) => Err(questions::with_first_rows(error, server.client, &request.files, &plan).await),
+    }
 }
 
-pub(super) fn print_notes(plan: &Plan, ready: &Ready, is_dry_run: bool, detail: Detail) {
+fn needs_upgrade(flag: &str) -> Error {
+    Error::not_supported(format!("{flag} in this cluster"))
+        .diagnosed(Code::FEATURE_LEVEL)
+        .hint("upgrade all coordinators and workers to 0.7.0")
+}
+
+pub(super) fn print_notes(plan: &Plan, ready: &Ready, is_dry_run: bool, detail: Detail, scope: Scope<'_>) {
     for note in &plan.notes {
         let is = |code| !is_dry_run && note.diagnostic.code == code;
         let selects_sheets = plan.format.has_option("SHEET") || plan.format.has_option("SHEET_PATTERN");
         // The job reports sheets that nobody has chosen to skip, and `--tables` those that are in no table.
         let is_reported_elsewhere = is(Code::OTHER_SHEETS) && (!selects_sheets || detail == Detail::Sheet);
-        let mut text = note.text.clone();
+        let mut text = scope.render_text(&note.text, &note.diagnostic.remedies);
         if is(Code::POSSIBLE_TOTAL) {
             text += &client_text!(" and load again with `--force --on-change replace`");
         }

@@ -48,13 +48,51 @@ pub(super) async fn of_job(client: &Client, job: &v1::Job) -> Remedies {
 }
 
 pub(crate) fn render_text(text: &str, remedies: &Remedies) -> String {
-    let mut parts = [text.to_owned()];
-    remedies.render_in(&mut parts, spell);
-    parts.concat()
+    Scope::AllTables.render_text(text, remedies)
 }
 
 pub(crate) fn render_error(error: Error) -> Error {
-    error.rendered(spell)
+    Scope::AllTables.render_error(error)
+}
+
+/// The tables to which a remedy for the format is to apply.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum Scope<'a> {
+    #[default]
+    AllTables,
+    Table(&'a str),
+}
+
+impl<'a> Scope<'a> {
+    /// For one of the `tables` of a command.
+    pub(crate) fn among(tables: usize, table: &'a str) -> Self {
+        if tables > 1 { Self::Table(table) } else { Self::AllTables }
+    }
+
+    pub(crate) fn render_text(self, text: &str, remedies: &Remedies) -> String {
+        let mut parts = [text.to_owned()];
+        remedies.render_in(&mut parts, |settings| self.spell(settings));
+        parts.concat()
+    }
+
+    pub(crate) fn render_error(self, error: Error) -> Error {
+        error.rendered(|settings| self.spell(settings))
+    }
+
+    fn spell(self, settings: &[Setting]) -> Option<String> {
+        match std::env::var_os(PYTHON_VARIABLE) {
+            Some(_) => as_arguments(settings, self),
+            None => as_flags(settings, self),
+        }
+    }
+
+    /// `separator` follows the name of a table.
+    fn prefix(self, separator: &str) -> String {
+        match self {
+            Self::AllTables => String::new(),
+            Self::Table(table) => format!("{table}{separator}"),
+        }
+    }
 }
 
 /// What to add to a note or an error, because SQL has no such remedy.
@@ -85,25 +123,26 @@ pub(super) fn with_code_hint(error: Error, load: &Load) -> Error {
 
 /// How the user enters the settings. `None` if that is how they are written, or if `load` has no flag for one of them.
 pub(crate) fn spell(settings: &[Setting]) -> Option<String> {
-    if std::env::var_os(PYTHON_VARIABLE).is_some() { as_arguments(settings) } else { as_flags(settings) }
+    Scope::AllTables.spell(settings)
 }
 
-fn as_flags(settings: &[Setting]) -> Option<String> {
+fn as_flags(settings: &[Setting], scope: Scope<'_>) -> Option<String> {
     if settings.iter().all(Setting::is_flag) {
         return None;
     }
-    let words = flags_of(settings)?.into_iter().map(|Setting { name, value }| match (&*name, &*value) {
-        ("--header", "no") => "--header=no".to_owned(),
-        ("--header", _) | (_, "") => name.to_string(),
-        ("--format-options", _) => format!("{name} {}", shell_quoted(&value)),
-        ("--on-warning", _) => format!("{name} '{value}'"),
-        _ => format!("{name} {value}"),
-    });
+    let words =
+        flags_of(settings, scope)?.into_iter().map(|Setting { name, value }| match (&*name, &*value) {
+            ("--header", "yes") | (_, "") => name.to_string(),
+            ("--header", _) => format!("{name}={value}"),
+            ("--format-options", _) => format!("{name} {}", shell_quoted(&value)),
+            ("--on-warning", _) => format!("{name} '{value}'"),
+            _ => format!("{name} {value}"),
+        });
     Some(Vec::from_iter(words).join(" "))
 }
 
 /// The flags that have the effect of the settings.
-fn flags_of(settings: &[Setting]) -> Option<Vec<Setting>> {
+fn flags_of(settings: &[Setting], scope: Scope<'_>) -> Option<Vec<Setting>> {
     let mut flags = Vec::new();
     let mut format_options = Vec::new();
     for setting in settings {
@@ -111,9 +150,11 @@ fn flags_of(settings: &[Setting]) -> Option<Vec<Setting>> {
         let flag = format!("--{}", setting.name.to_lowercase().replace('_', "-"));
         match &*setting.name {
             _ if setting.is_flag() => flags.push(setting.clone()),
+            "TYPE" if matches!(scope, Scope::Table(_)) => format_options.push(setting.clone()),
             "TYPE" => flags.push(Setting::new("--format", value)),
             "PARSE_HEADER" => {
-                flags.push(Setting::new("--header", if value == "true" { "yes" } else { "no" }))
+                let answer = if value == "true" { "yes" } else { "no" };
+                flags.push(Setting::new("--header", scope.prefix("=") + answer));
             }
             "ON_CHANGE" | "ON_ERROR" | "ON_WARNING" => flags.push(Setting::new(flag, value)),
             "EXCLUDE" => flags.push(Setting::new(flag, "GLOB")),
@@ -126,20 +167,37 @@ fn flags_of(settings: &[Setting]) -> Option<Vec<Setting>> {
         }
     }
     if !format_options.is_empty() {
-        flags.push(Setting::new("--format-options", Settings(format_options)));
+        flags.push(Setting::new(
+            "--format-options",
+            format!("{}{}", scope.prefix(": "), Settings(format_options)),
+        ));
     }
     Some(flags)
 }
 
-fn as_arguments(settings: &[Setting]) -> Option<String> {
+fn as_arguments(settings: &[Setting], scope: Scope<'_>) -> Option<String> {
     let mut arguments = Vec::new();
-    for repeated in flags_of(settings)?.chunk_by(|a, b| a.name == b.name) {
+    for repeated in flags_of(settings, scope)?.chunk_by(|a, b| a.name == b.name) {
         let Setting { name: flag, value } = &repeated[0];
-        let name = flag.trim_start_matches('-').replace('-', "_");
+        let name = if flag == "--columns" {
+            "names".to_owned()
+        } else {
+            flag.trim_start_matches('-').replace('-', "_")
+        };
         arguments.push(match &**flag {
             flag if SWITCHES.contains(&flag) => format!("{name}=True"),
             _ if value.is_empty() => format!("`{name}`"),
-            "--header" => format!("header={}", if value == "yes" { "True" } else { "False" }),
+            "--header" => {
+                let answer = if value.ends_with("yes") { "True" } else { "False" };
+                match value.split_once('=') {
+                    Some((table, _)) => format!("header={{{}: {answer}}}", python_string(table)),
+                    None => format!("header={answer}"),
+                }
+            }
+            "--format-options" if matches!(scope, Scope::Table(_)) => {
+                let (table, options) = value.split_once(": ")?;
+                format!("{name}={{{}: {}}}", python_string(table), python_string(options))
+            }
             "--max-tables" => format!("{name}={value}"),
             "--types" => {
                 let (column, ty) = value.rsplit_once('=')?;
@@ -204,8 +262,17 @@ mod tests {
             ),
         ] {
             let remedy = remedy!("`{}`", settings);
-            assert_eq!(remedy.render(as_flags), flags);
-            assert_eq!(remedy.render(as_arguments), arguments);
+            assert_eq!(remedy.render(|settings| as_flags(settings, Scope::AllTables)), flags);
+            assert_eq!(remedy.render(|settings| as_arguments(settings, Scope::AllTables)), arguments);
         }
+    }
+
+    #[test]
+    fn a_remedy_for_one_of_several_tables_names_it() {
+        let (remedy, scope) = (remedy!("`PARSE_HEADER = TRUE TYPE = TSV`"), Scope::among(2, "parts"));
+        let flags = remedy.render(|settings| as_flags(settings, scope));
+        assert_eq!(flags, r#"--header=parts=yes --format-options "parts: TYPE = TSV""#);
+        let arguments = remedy.render(|settings| as_arguments(settings, scope));
+        assert_eq!(arguments, "header={'parts': True}, format_options={'parts': 'TYPE = TSV'}");
     }
 }

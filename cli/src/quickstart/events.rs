@@ -111,10 +111,6 @@ pub(super) struct Payload {
     /// JSON.
     pub(super) payload: String,
     pub(super) logged_micros: i64,
-    /// Tenths of km/h, as in the JSON.
-    pub(super) speed: u64,
-    /// The label of the first detection, as in the JSON.
-    pub(super) first_label: Option<&'static str>,
 }
 
 /// The payload of every fourth frame.
@@ -122,11 +118,9 @@ pub(super) fn payload(index: u64) -> Payload {
     let mut numbers = Numbers::new(3, index);
     let seen = frame(index * 4);
     let speed = numbers.below(1_300);
-    let mut first_label = None;
     let mut detections = String::new();
     for number in 0..numbers.below(4) {
         let label = numbers.one_of(&LABELS);
-        first_label.get_or_insert(label);
         if number > 0 {
             detections.push(',');
         }
@@ -152,8 +146,6 @@ pub(super) fn payload(index: u64) -> Payload {
         logged_micros: seen.captured_micros + 40_000,
         frame_id: seen.frame_id,
         payload,
-        speed,
-        first_label,
     }
 }
 
@@ -204,12 +196,10 @@ mod tests {
     }
 
     #[test]
-    fn payloads_are_json_that_says_what_is_foretold_of_them() {
+    fn payloads_are_json() {
         for index in 0..500 {
-            let payload = payload(index);
-            let json: serde_json::Value = serde_json::from_str(&payload.payload).unwrap();
-            assert_eq!(json["vehicle"]["speed_kmh"].as_f64().unwrap(), payload.speed as f64 / 10.0);
-            assert_eq!(json["detections"][0]["label"].as_str(), payload.first_label);
+            let json: serde_json::Value = serde_json::from_str(&payload(index).payload).unwrap();
+            assert!(json["vehicle"]["speed_kmh"].is_f64() && json["detections"].is_array(), "{json}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Generates the tour's files and the results expected from them.
+//! Generates the sample files of the manual's SQL quickstart.
 //!
 //! These functions block on file I/O. Rows are generated in batches to keep memory use low.
 
@@ -23,13 +23,12 @@ use stevedore_types::{Error, Result};
 use super::events::{self, FRAMES_PER_SESSION, Frame, time_text};
 
 const BATCH: u64 = 8_192;
-/// The dates in the file names: one for each of the two parts, and one for the file that arrives later.
+/// The dates in the file names, one for each of the two parts.
 const DAYS: [&str; 2] = ["2024_08_16", "2024_08_17"];
-const LATE_DAY: &str = "2024_08_18";
 const CSV_HEADER: &str = "frame_id,session_id,frame_index,captured_at,event_type,risk_score";
 /// The line of the bad row in the broken file. The header is line 1.
-pub(super) const BAD_LINE: u64 = 5;
-pub(super) const BAD_FILE_ROWS: u64 = 10;
+const BAD_LINE: u64 = 5;
+const BAD_FILE_ROWS: u64 = 10;
 
 /// The number of rows of each kind.
 #[derive(Debug, Clone, Copy)]
@@ -38,54 +37,21 @@ pub(super) struct Sizes {
     pub(super) frames: u64,
     pub(super) payloads: u64,
     pub(super) embeddings: u64,
-    /// Rows in the file that arrives later.
-    pub(super) late_frames: u64,
 }
 
 impl Default for Sizes {
     fn default() -> Self {
-        Self {
-            sessions: 200,
-            frames: 200 * FRAMES_PER_SESSION,
-            payloads: 50_000,
-            embeddings: 50_000,
-            late_frames: 1_000,
-        }
+        Self { sessions: 200, frames: 200 * FRAMES_PER_SESSION, payloads: 50_000, embeddings: 50_000 }
     }
 }
 
-/// The results that queries over the generated rows must return.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Expected {
-    pub(super) frames: u64,
-    pub(super) payloads: u64,
-    pub(super) late_frames: u64,
-    /// Payloads above 100 km/h whose first detection is a pedestrian.
-    pub(super) fast_pedestrians: u64,
-    /// Near misses and hard brakes in the file that arrives later.
-    pub(super) late_risky: u64,
-}
-
-/// What was generated.
-#[derive(Debug, Clone)]
-pub(super) struct Generated {
-    pub(super) files: u64,
-    pub(super) bytes: u64,
-    pub(super) expected: Expected,
-}
-
-/// Writes all files under `folder`: two Parquet files per data set, plus the frame events as CSV and NDJSON.
+/// Writes all files under `folder`: two Parquet files per data set, plus a third day of frame events, and those as CSV and
+/// NDJSON.
 ///
 /// # Errors
 /// I/O errors, with the file's path.
-pub(super) fn generate(folder: &Path, sizes: Sizes) -> Result<Generated> {
-    let mut generated = Generated { files: 0, bytes: 0, expected: expected(sizes) };
-    let mut write = |name: String, fill: &dyn Fn(&Path) -> Result<()>| {
-        let path = folder.join(&name);
-        generated.bytes += write_file(&path, fill)?;
-        generated.files += 1;
-        Ok::<_, Error>(())
-    };
+pub(super) fn generate(folder: &Path, sizes: Sizes) -> Result<()> {
+    let write = |name: String, fill: &dyn Fn(&Path) -> Result<()>| write_file(&folder.join(name), fill);
     for (part, day) in (0..).zip(DAYS) {
         write(format!("sessions/session_{day}.parquet"), &|path| {
             parquet(path, half(sizes.sessions, part), session_batch)
@@ -106,61 +72,22 @@ pub(super) fn generate(folder: &Path, sizes: Sizes) -> Result<Generated> {
             ndjson(path, half(sizes.frames, part))
         })?;
     }
-    write("broken/frame_events.csv".to_owned(), &|path| small_csv(path, Some(BAD_LINE)))?;
-    Ok(generated)
-}
-
-/// The relative path of the frame events file that arrives later.
-pub(super) fn late_file_name() -> String {
-    format!("frame-events/frame_events_{LATE_DAY}.parquet")
-}
-
-/// Writes one more file with the next frame events.
-///
-/// # Errors
-/// I/O errors, with the file's path.
-pub(super) fn late_file(folder: &Path, expected: &Expected) -> Result<()> {
-    let range = expected.frames..expected.frames + expected.late_frames;
-    write_file(&folder.join(late_file_name()), &|path| parquet(path, range.clone(), frame_batch))?;
-    Ok(())
-}
-
-/// Writes a version of the file that the tour corrects. The one in `broken/` is left for the manual's tutorial.
-pub(super) fn delivery(folder: &Path, bad_line: Option<u64>) -> Result<()> {
-    write_file(&folder.join("delivery/frame_events.csv"), &|path| small_csv(path, bad_line)).map(drop)
+    write("frame-events/frame_events_2024_08_18.parquet".to_owned(), &|path| {
+        parquet(path, sizes.frames..sizes.frames + FRAMES_PER_SESSION, frame_batch)
+    })?;
+    write("broken/frame_events.csv".to_owned(), &broken_csv)
 }
 
 fn half(rows: u64, part: u64) -> Range<u64> {
     if part == 0 { 0..rows / 2 } else { rows / 2..rows }
 }
 
-fn expected(sizes: Sizes) -> Expected {
-    let fast = (0..sizes.payloads)
-        .map(events::payload)
-        .filter(|payload| payload.speed > 1_000 && payload.first_label == Some("pedestrian"));
-    let late_risky = (sizes.frames..sizes.frames + sizes.late_frames)
-        .map(events::frame)
-        .filter(|frame| matches!(frame.event_type, "near_miss" | "hard_brake"));
-    Expected {
-        frames: sizes.frames,
-        payloads: sizes.payloads,
-        late_frames: sizes.late_frames,
-        fast_pedestrians: fast.count() as u64,
-        late_risky: late_risky.count() as u64,
-    }
-}
-
-/// Returns the file's size.
-fn write_file(path: &Path, fill: &dyn Fn(&Path) -> Result<()>) -> Result<u64> {
+fn write_file(path: &Path, fill: &dyn Fn(&Path) -> Result<()>) -> Result<()> {
     let named = || format!("writing '{}'", path.display());
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent).context(named)?;
     }
-    // A pipe ignores this name, so it never sees an incomplete file.
-    let partial = path.with_extension("part");
-    fill(&partial).context(named)?;
-    fs::rename(&partial, path).context(named)?;
-    Ok(fs::metadata(path).context(named)?.len())
+    fill(path).context(named)
 }
 
 fn parquet(path: &Path, rows: Range<u64>, batch_of: fn(Range<u64>) -> Result<RecordBatch>) -> Result<()> {
@@ -272,12 +199,12 @@ fn csv(path: &Path, rows: Range<u64>) -> Result<()> {
     Ok(out.flush()?)
 }
 
-/// The row on `bad_line` has a word where a number belongs.
-fn small_csv(path: &Path, bad_line: Option<u64>) -> Result<()> {
+/// One row has a word where a number belongs.
+fn broken_csv(path: &Path) -> Result<()> {
     let mut out = BufWriter::new(File::create(path)?);
     writeln!(out, "{CSV_HEADER}")?;
     for (line, frame) in (2..).zip((0..BAD_FILE_ROWS).map(events::frame)) {
-        let index = if Some(line) == bad_line { "three".to_owned() } else { frame.frame_index.to_string() };
+        let index = if line == BAD_LINE { "three".to_owned() } else { frame.frame_index.to_string() };
         out.write_all(csv_line(&frame, &index).as_bytes())?;
     }
     Ok(out.flush()?)
@@ -307,8 +234,7 @@ mod tests {
 
     use super::*;
 
-    const SMALL: Sizes =
-        Sizes { sessions: 5, frames: 5_000, payloads: 300, embeddings: 300, late_frames: 10 };
+    const SMALL: Sizes = Sizes { sessions: 5, frames: 5_000, payloads: 300, embeddings: 300 };
 
     fn rows(path: &Path) -> i64 {
         let file = File::open(path).unwrap();
@@ -318,8 +244,7 @@ mod tests {
     #[test]
     fn every_row_is_in_one_of_two_files() {
         let dir = tempfile::tempdir().unwrap();
-        let generated = generate(dir.path(), SMALL).unwrap();
-        assert_eq!(generated.files, 13);
+        generate(dir.path(), SMALL).unwrap();
         for (name, count) in [
             ("sessions/session", 5),
             ("frame-events/frame_events", 5_000),
@@ -330,8 +255,6 @@ mod tests {
                 DAYS.iter().map(|day| rows(&dir.path().join(format!("{name}_{day}.parquet")))).sum();
             assert_eq!(found, count, "{name}");
         }
-        late_file(dir.path(), &generated.expected).unwrap();
-        assert_eq!(rows(&dir.path().join(late_file_name())), 10);
         let lines = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap().lines().count();
         let csv = DAYS.map(|day| lines(&format!("frame-events-csv/frame_events_{day}.csv")));
         assert_eq!(csv.iter().sum::<usize>(), 5_000 + 2);
@@ -341,9 +264,8 @@ mod tests {
     #[test]
     fn two_runs_give_the_same_bytes() {
         let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let first = generate(a.path(), SMALL).unwrap();
-        let second = generate(b.path(), SMALL).unwrap();
-        assert_eq!((first.bytes, first.expected), (second.bytes, second.expected));
+        generate(a.path(), SMALL).unwrap();
+        generate(b.path(), SMALL).unwrap();
         for name in [
             "frame-events/frame_events_2024_08_17.parquet",
             "payloads/frame_payloads_2024_08_16.parquet",
@@ -364,12 +286,5 @@ mod tests {
         let text = fs::read_to_string(dir.path().join("broken/frame_events.csv")).unwrap();
         assert_eq!(text.lines().count() as u64, BAD_FILE_ROWS + 1);
         assert!(text.lines().nth(BAD_LINE as usize - 1).unwrap().contains(",three,"));
-    }
-
-    #[test]
-    fn the_full_sizes_hold_something_to_find() {
-        let expected = expected(Sizes::default());
-        assert!(expected.fast_pedestrians > 100);
-        assert!(expected.late_risky > 10 && expected.late_risky < expected.late_frames);
     }
 }

@@ -4,35 +4,41 @@ use std::path::Path;
 
 use super::folder::TourFolder;
 
-/// Formats a size in megabytes.
-pub(super) fn size(bytes: u64) -> String {
-    format!("{:.1} MB", bytes as f64 / 1e6)
+/// Quotes a word for a shell, if necessary.
+pub(super) fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-=".contains(c);
+    if text.chars().all(is_plain) {
+        text.to_owned()
+    } else if text.contains('\'') && !text.contains(['"', '$', '`', '\\', '!']) {
+        format!("\"{text}\"")
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
 }
 
-/// Quotes a path for a shell, if necessary.
-fn shell_word(path: &Path) -> String {
-    let text = path.display().to_string();
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '/' | '.' | '_' | '-');
-    if text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+/// Relative to the current directory, if the path is in it.
+pub(super) fn shortened(path: &Path) -> &Path {
+    std::env::current_dir().ok().and_then(|current| path.strip_prefix(current).ok()).unwrap_or(path)
 }
 
 pub(super) fn farewell(folder: &TourFolder) -> String {
-    let instance = shell_word(&folder.instance());
-    let files = shell_word(&folder.files());
+    let word = |path: &Path| shell_word(&shortened(path).to_string_lossy());
+    let (instance, files) = (word(&folder.instance()), word(&folder.files()));
     // Use the path that the program was started with, because after `cargo run` it is not on the PATH.
-    let program = shell_word(std::env::args_os().next().unwrap_or_else(|| "stevedore".into()).as_ref());
+    let program =
+        shell_word(&std::env::args_os().next().unwrap_or_else(|| "stevedore".into()).to_string_lossy());
     format!(
         "
 ── Next steps
-Start a server on the same data. Its web console shows this pipeline at http://127.0.0.1:8902/
+See these pipes in the web console, at http://127.0.0.1:8902/
   {program} local --data-dir {instance} --allow-fs {files}
-In another terminal, load more samples or your own files, and open the SQL shell:
-  {program} load {files}/frame-events-csv --into csv_events
-  {program} load {files}/frame-events-ndjson --into json_events
-  {program} load {files}/embeddings --into embeddings
-  {program} sql
-Other engines use the tables through the server's Iceberg REST catalog. In DuckDB:
-  ATTACH 'stevedore' AS lake (TYPE iceberg, ENDPOINT 'http://127.0.0.1:8902/iceberg', AUTHORIZATION_TYPE 'none');
+Load your own files once, without a server:
+  {program} load orders.csv --into orders --edition 2 --data-dir stevedore-data
+Or keep loading them. Start a server, and run the other commands in a second terminal:
+  {program} local --data-dir stevedore-data --allow-fs export
+  {program} init export/ --tables '{{table}}/' --into shop --kind append
+  {program} apply feeds
+A URL such as s3://acme/export/ works in place of a path. There are more samples in {files}.
 "
     )
 }
@@ -42,13 +48,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_words_of_a_shell() {
-        assert_eq!(shell_word(Path::new("/tmp/qs-1/files")), "/tmp/qs-1/files");
-        assert_eq!(shell_word(Path::new("/tmp/it's here")), r"'/tmp/it'\''s here'");
-    }
-
-    #[test]
-    fn sizes_are_in_megabytes() {
-        assert_eq!(size(12_345_678), "12.3 MB");
+    fn texts_become_words_of_a_shell() {
+        assert_eq!(shell_word("/tmp/qs-1/files"), "/tmp/qs-1/files");
+        assert_eq!(shell_word("/tmp/it's here"), "\"/tmp/it's here\"");
+        assert_eq!(shell_word("it's $HOME"), r"'it'\''s $HOME'");
     }
 }

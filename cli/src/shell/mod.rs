@@ -27,9 +27,9 @@ pub(crate) use output::terminal::Escaping;
 pub use output::{Format, render};
 pub(crate) use progress::follow;
 pub use prompt::prompt;
-pub(crate) use run::{job_details, run_interruptible};
+pub(crate) use run::run_interruptible;
 pub use run::{run_script, run_statement, start};
-pub(crate) use summary::{duration, footer};
+pub(crate) use summary::duration;
 
 /// As [`Options::max_rows`], prints every row and truncates no value.
 pub(crate) const ALL_ROWS: usize = usize::MAX;

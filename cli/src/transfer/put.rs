@@ -77,7 +77,13 @@ fn upload_of(local: PathBuf, size: u64, to: &v1::StagePath, auto_compress: bool)
 /// directly in it.
 fn local_files(url: &str) -> Result<Vec<LocalFile>> {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let mut source = FileSource::parse(&format!("fs://{rest}"), Path::new("/"))?;
+    // `file://a.csv` and `file://data/a.csv` are relative, but `file://localhost/a.csv` names a host.
+    let is_relative =
+        rest.split_once('/').is_none_or(|(first, _)| !first.is_empty() && Path::new(first).is_dir());
+    let mut source = match is_relative {
+        true => FileSource::parse(rest, &std::env::current_dir()?)?,
+        false => FileSource::parse(&format!("fs://{rest}"), Path::new("/"))?,
+    };
     if source.pattern.as_deref() == Some("") {
         let file = source.local.clone().unwrap_or_default().join(&source.path);
         if file.is_dir() {
@@ -222,6 +228,14 @@ mod tests {
         assert_eq!(path("in", true), "in/a.csv.gz");
         for name in ["a.PARQUET", "a.csv.gz", "a.csv.zl"] {
             assert!(!upload_of(PathBuf::from(name), 1, &to(""), true).gzip, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_path_without_a_root_is_relative() {
+        for (url, path) in [("file://Cargo.toml", "Cargo.toml"), ("fs://src/li?.rs", "src/lib.rs")] {
+            let found: Vec<_> = local_files(url).unwrap().into_iter().map(|file| file.path).collect();
+            assert_eq!(found, [std::env::current_dir().unwrap().join(path)]);
         }
     }
 }

@@ -21,6 +21,7 @@ const PLAN_CODES: &[Code] = &[
     Code::FILES_DIFFER,
     Code::GARBLED_TEXT,
     Code::HEADER_GUESS,
+    Code::LAYOUT_GUESS,
     Code::LOAD_PLAN,
     Code::NOT_TABULAR,
     Code::NULL_MARKER,

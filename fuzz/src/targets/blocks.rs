@@ -24,8 +24,11 @@ fn cut(mut cutter: BlockSplitter, file: &[u8], piece: usize) -> Result<Vec<TextB
     Ok(blocks)
 }
 
-/// Lines end at the last byte of the record delimiter.
+/// Lines end at the last byte of the record delimiter, unless it is a long one without a line feed.
 fn check_blocks(format: &FileFormat, blocks: &[TextBlock]) {
+    if format.has_long_record_delimiter() && !format.record_delimiter.ends_with('\n') {
+        return;
+    }
     let end = match format.kind {
         FormatKind::Ndjson => b'\n',
         _ => format.record_delimiter.bytes().last().unwrap_or(b'\n'),

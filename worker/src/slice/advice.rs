@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use stevedore_decode::fault::{Fault, FaultKind};
 use stevedore_decode::sniff::Detection;
-use stevedore_files::infer::detect_file;
+use stevedore_files::infer::detect_failed_file;
 use stevedore_files::read::{FileEvent, WorkerResources, is_fault_of_file};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
@@ -110,7 +110,7 @@ impl FormatAdvisor {
         if !self.format.member_pattern.is_empty() {
             return None;
         }
-        detect_file(task, &self.store, None, &self.resources).await.ok()
+        detect_failed_file(task, &self.store, &self.format, &self.resources).await.ok()
     }
 
     /// `fault` is that of a row, unless the whole file has failed.

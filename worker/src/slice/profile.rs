@@ -7,7 +7,7 @@ use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
 use futures::StreamExt;
 use stevedore_decode::binding::{Contract, add_fault, add_nested_misfits, unmatched_names};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
-use stevedore_files::infer::{detect_file, infer_columns, profile_fields, sample_values};
+use stevedore_files::infer::{detect_failed_file, infer_columns, profile_fields, sample_values};
 use stevedore_files::read::{FileEvent, ReadOptions, read_file};
 use stevedore_proto::v1::{CopyCheck, CopySource, ErrorMode, FileTask, StageScan, TableTarget};
 use stevedore_query::scans::hive_partitions::is_same_name;
@@ -152,7 +152,7 @@ impl SliceRunner {
         if !format.member_pattern.is_empty() {
             return Ok(());
         }
-        let detection = match detect_file(task, &store, None, &self.resources).await {
+        let detection = match detect_failed_file(task, &store, &format, &self.resources).await {
             Ok(detection) if detection.unfit.is_none() => detection,
             Err(error) if !is_of_content(&error) => return Err(error),
             _ => {

@@ -1,7 +1,6 @@
 //! Recognizes a new table whose files have no rows. Its columns would all be VARCHAR, also for later loads.
 
 use stevedore_sql::load::plan::{Files, Plan};
-use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind};
@@ -15,12 +14,7 @@ pub(crate) async fn lacks_rows(client: &Client, files: &Files, plan: &Plan) -> b
         return false;
     }
     for group in files.groups() {
-        let (location, pattern) = group.location_and_pattern();
-        let pattern =
-            pattern.map(|pattern| format!(", PATTERN => {}", literal(&pattern))).unwrap_or_default();
-        let format = plan.format.in_sql();
-        let sql =
-            format!("SELECT $1 FROM {} (FILE_FORMAT => ({format}){pattern}) LIMIT 1", literal(&location));
+        let sql = plan.first_rows_query(&group, 1, 1);
         if !client.query(&sql).await.is_ok_and(|batches| batches.iter().all(|batch| batch.num_rows() == 0)) {
             return false;
         }

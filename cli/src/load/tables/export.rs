@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use stevedore_sql::load::plan::{Choice, Files, LoadRequest, Plan};
+use stevedore_types::diagnostic::Note;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::OnceCell;
@@ -139,9 +140,9 @@ impl<'a> Export<'a> {
     }
 
     /// Runs the load planner, which changes nothing.
-    pub(crate) async fn plan(&self, request: &LoadRequest) -> Result<Plan> {
+    pub(crate) async fn plan(&self, request: &LoadRequest, settled: &[Note]) -> Result<Plan> {
         let server = Remote { client: self.client, scratch: &self.scratch, load: &Load::default() };
-        plan::fetch(&server, request).await
+        plan::fetch(&server, request, settled).await
     }
 
     /// The sources of a load that names only these files, so that both loads give them the same names.

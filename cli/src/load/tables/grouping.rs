@@ -42,6 +42,8 @@ pub(crate) struct TableFiles {
 pub(crate) struct Grouping {
     /// At least one, sorted by name.
     pub(crate) tables: Vec<TableFiles>,
+    /// The tables that cannot be loaded, by their names. They are not among `tables`.
+    pub(crate) refused: BTreeMap<String, Error>,
     /// About the files that belong to no table.
     pub(crate) notes: Vec<Note>,
 }
@@ -54,6 +56,7 @@ impl Grouping {
         max_tables: Option<usize>,
     ) -> Result<Self> {
         let mut tables = BTreeMap::<&str, TableFiles>::new();
+        let mut refused = BTreeMap::new();
         let mut unmatched = FileTally::default();
         let mut skipped = FileTally::default();
         for file in files {
@@ -68,15 +71,19 @@ impl Grouping {
                 Some(table) => table.selection.clone(),
                 None => pattern.selection(name)?,
             };
+            let mut refuse = |checked: Result<()>| {
+                if let Err(error) = checked {
+                    refused.entry(normalize_name(name)).or_insert(error);
+                }
+            };
             if pattern.is_directory() && selection.rest.is_some() {
-                refuse_unfinished_file(path)?;
-                refuse_table_directory("", path)?;
+                refuse(refuse_unfinished_file(path).and_then(|()| refuse_table_directory("", path)));
             }
             if name.starts_with(['_', '.']) || is_temporary(name) || is_lock_file(path) {
                 skipped.add(path);
             } else if !is_hidden(&format!("{}{}", selection.directory, selection.prefix), path) {
                 if selection.rest.is_some() {
-                    refuse_unfinished_file(path)?;
+                    refuse(refuse_unfinished_file(path));
                 }
                 let table = tables.entry(name).or_insert_with(|| TableFiles {
                     name: normalize_name(name),
@@ -89,15 +96,16 @@ impl Grouping {
         }
         let mut tables: Vec<TableFiles> = tables.into_values().collect();
         tables.sort_by(|a, b| a.name.cmp(&b.name));
-        if tables.is_empty() {
-            return Err(pattern.no_match(unmatched.first()));
+        refuse_names(&tables, &mut refused);
+        if tables.iter().all(|table| refused.contains_key(&table.name)) {
+            return Err(refused.into_values().next().unwrap_or_else(|| pattern.no_match(unmatched.first())));
         }
         if max_tables.is_none() {
             refuse_table_per_date(&tables)?;
         }
         check_count(&tables, max_tables.unwrap_or(DEFAULT_MAX_TABLES))?;
-        check_names(&tables)?;
         refuse_overlaps(pattern, &tables)?;
+        tables.retain(|table| !refused.contains_key(&table.name));
         let notes = [
             unmatched.noted(
                 Code::UNSELECTED_FILES,
@@ -110,7 +118,20 @@ impl Grouping {
                 str::to_owned,
             ),
         ];
-        Ok(Self { tables, notes: notes.into_iter().flatten().collect() })
+        Ok(Self { tables, refused, notes: notes.into_iter().flatten().collect() })
+    }
+
+    /// Fails if any table is refused, as loads of the first edition do.
+    pub(crate) fn require_all(mut self) -> Result<Self> {
+        match self.refused.pop_first() {
+            Some((_, error)) => Err(error),
+            None => Ok(self),
+        }
+    }
+
+    /// Including the refused ones.
+    pub(crate) fn names(&self) -> Vec<&str> {
+        self.tables.iter().map(|table| &table.name).chain(self.refused.keys()).map(String::as_str).collect()
     }
 
     /// For keyed tables: the files of `orders_changes` must not load into the change table of `orders`.
@@ -188,23 +209,23 @@ fn check_count(tables: &[TableFiles], max_tables: usize) -> Result<()> {
 }
 
 /// `tables` is sorted by name.
-fn check_names(tables: &[TableFiles]) -> Result<()> {
-    if let Some(table) = tables.iter().find(|table| table.name.is_empty()) {
-        return Err(Error::invalid(format!(
-            "the table name in '{}' has no letter or digit",
-            table.first_path()
-        ))
-        .hint(client_text!("rename it, or skip it with `--exclude`")));
-    }
-    match tables.windows(2).find(|pair| pair[0].name == pair[1].name) {
-        Some([first, second]) => Err(Error::invalid(format!(
-            "'{}' and '{}' would both load into table {}",
-            first.first_path(),
-            second.first_path(),
-            first.name
-        ))
-        .hint(client_text!("rename one of them, or skip it with `--exclude`"))),
-        _ => Ok(()),
+fn refuse_names(tables: &[TableFiles], refused: &mut BTreeMap<String, Error>) {
+    for group in tables.chunk_by(|a, b| a.name == b.name) {
+        let problem = match group {
+            [table, ..] if table.name.is_empty() => {
+                format!("the table name in '{}' has no letter or digit", table.first_path())
+            }
+            [first, second, ..] => format!(
+                "'{}' and '{}' would both load into table {}",
+                first.first_path(),
+                second.first_path(),
+                first.name
+            ),
+            _ => continue,
+        };
+        let error =
+            Error::invalid(problem).hint(client_text!("rename such a file, or skip it with `--exclude`"));
+        refused.entry(group[0].name.clone()).or_insert(error);
     }
 }
 
@@ -240,7 +261,7 @@ mod tests {
     fn group(glob: &str, paths: &str, max_tables: Option<usize>) -> Result<Grouping> {
         let files: Vec<_> =
             paths.split(' ').map(|path| ListedFile { path: path.to_owned(), size: 1 }).collect();
-        Grouping::new(&TablePattern::parse(glob)?, &files, max_tables)
+        Grouping::new(&TablePattern::parse(glob)?, &files, max_tables)?.require_all()
     }
 
     #[test]
@@ -287,6 +308,13 @@ mod tests {
             let error = group(glob, paths, None).unwrap_err();
             assert!(error.message().contains(problem), "{paths}: {error}");
         }
+    }
+
+    #[test]
+    fn a_refused_table_leaves_the_others() {
+        let files = ["A/1", "a/1", "b/1"].map(|path| ListedFile { path: path.to_owned(), size: 1 });
+        let grouping = Grouping::new(&TablePattern::parse("{table}/").unwrap(), &files, None).unwrap();
+        assert_eq!((grouping.tables.len(), grouping.names()), (1, vec!["b", "a"]));
     }
 
     #[test]

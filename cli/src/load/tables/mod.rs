@@ -5,13 +5,14 @@
 
 pub(crate) mod empty;
 pub(crate) mod export;
+pub(crate) mod format_flags;
 pub(crate) mod grouping;
 pub(crate) mod pattern;
 mod side_by_side;
 mod summary;
 pub(crate) mod survey;
 pub(crate) mod target;
-mod workbook;
+pub(crate) mod workbook;
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -19,6 +20,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use export::{Export, ExportListing, with_trailing_slash};
+use format_flags::FormatFlags;
 use grouping::{Grouping, TableFiles};
 use pattern::TablePattern;
 use side_by_side::TableLoad;
@@ -34,16 +36,17 @@ use super::changes::ChangeRule;
 use super::interrupt::Interrupt;
 use super::scratch::Scratch;
 use super::upload::Uploads;
-use super::work::Work;
+use super::work::{Member, Work};
 use super::{Load, database, job, print_diagnosed, resolve_target, table_name, watch};
 use crate::client::Client;
-use crate::load::remedies::client_text;
+use crate::load::remedies::{Scope, client_text};
 use crate::shell::{Options, print_message};
 
 #[derive(Debug, Clone)]
 pub(crate) struct TablesRequest {
     pub(crate) pattern: String,
     pub(crate) max_tables: Option<usize>,
+    pub(crate) flags: FormatFlags,
     /// Files and directories that the command writes, and must not take for tables.
     pub(crate) outputs: Vec<PathBuf>,
 }
@@ -71,16 +74,21 @@ pub(crate) async fn run(
     }
     let load = &Load { table: table_template(&load.table), ..load.clone() };
     let database = template_database(&load.table, load.database.as_deref())?;
-    if let Some(workbook) = workbook::Workbook::open(load, request).await? {
+    if let Some(workbook) =
+        workbook::Workbook::open(directory, load.format, &request.pattern, request.max_tables).await?
+    {
+        request.flags.check_tables(&workbook.grouping.names())?;
+        report_notes(load, &workbook.grouping.notes)?;
         if let Some(database) = database {
             database::ensure(client, load, &database, out).await?;
         }
-        return workbook.load_tables(client, load, options, out).await;
+        return workbook.load_tables(client, load, &request.flags, options, out).await;
     }
     let loader = Loader {
         client,
         load,
         options,
+        flags: &request.flags,
         pattern: TablePattern::parse(&request.pattern)?,
         export: Export::open(client, directory, load.connection.as_deref())?,
         interrupt: Interrupt::listen(),
@@ -91,15 +99,19 @@ pub(crate) async fn run(
     for error in &listing.errors {
         print_diagnosed(Code::SKIPPED_FILE, &error.to_string());
     }
-    let grouping = Grouping::new(&loader.pattern, &listing.files, request.max_tables)?;
+    let mut grouping = Grouping::new(&loader.pattern, &listing.files, request.max_tables)?;
+    if !load.asks_for_later_edition() {
+        grouping = grouping.require_all()?;
+    }
+    request.flags.check_tables(&grouping.names())?;
     if load.key.is_some() {
         grouping.refuse_change_table_names()?;
     }
-    loader.report_notes(&grouping.notes)?;
+    report_notes(load, &grouping.notes)?;
     if let Some(database) = database {
         database::ensure(client, load, &database, out).await?;
     }
-    loader.load_tables(&grouping.tables, out).await?;
+    loader.load_tables(grouping, out).await?;
     match listing.errors.into_iter().next() {
         Some(error) => Err(error.context("tables may be missing")),
         None => Ok(()),
@@ -111,6 +123,7 @@ struct Loader<'a> {
     /// The options that all tables share.
     load: &'a Load,
     options: &'a Options,
+    flags: &'a FormatFlags,
     pattern: TablePattern,
     export: Export<'a>,
     interrupt: Interrupt,
@@ -145,27 +158,19 @@ impl Loader<'_> {
         Ok(listing)
     }
 
-    /// Fails instead if `--on-warning` aborts at one of them.
-    fn report_notes(&self, notes: &[Note]) -> Result<()> {
-        if let Some(on_warning) = &self.load.on_warning {
-            on_warning.check(notes)?;
-        }
-        for note in notes {
-            print_diagnosed(note.diagnostic.clone(), &note.text);
-        }
-        Ok(())
-    }
-
-    async fn load_tables(&self, tables: &[TableFiles], out: &mut (dyn Write + Send)) -> Result<()> {
+    async fn load_tables(&self, grouping: Grouping, out: &mut (dyn Write + Send)) -> Result<()> {
+        let Grouping { tables, refused, .. } = grouping;
         let mut loads: Vec<TableLoad<'_>> = Vec::new();
         for (index, table) in tables.iter().enumerate() {
             let directory = with_trailing_slash(&self.load.display_sources());
             let load = Load {
                 sources: vec![directory + &self.pattern.display_with(&table.name_in_path)],
-                table: fill_template(&self.load.table, &table.name),
-                ..self.load.clone()
+                ..self.load.for_table(&table.name, self.flags.of(&table.name))
             };
-            loads.push((load.table.clone(), Box::pin(self.attempt(load, index, tables))));
+            loads.push((load.table.clone(), Box::pin(self.attempt(load, index, &tables))));
+        }
+        for (name, error) in refused {
+            loads.push((fill_template(&self.load.table, &name), Box::pin(std::future::ready(Err(error)))));
         }
         side_by_side::load(loads, self.load, out).await
     }
@@ -173,7 +178,7 @@ impl Loader<'_> {
     async fn attempt(&self, load: Load, index: usize, all: &[TableFiles]) -> Result<String> {
         match self.load_table(&load, index, all).await {
             Err(error) if empty::is_no_rows_error(&error) && !load.asks_for_strict() => {
-                self.report_notes(&[Note::new(Code::EMPTY_FILE, error.to_string())])?;
+                report_notes(self.load, &[Note::new(Code::EMPTY_FILE, error.to_string())])?;
                 Ok(format!("skipped {}: its files have no rows", load.table))
             }
             Err(error) if job::is_lost(&error) && !self.interrupt.is_asked() => {
@@ -215,7 +220,8 @@ impl Loader<'_> {
         let uploads = Uploads::new(client, ChangeRule::of(load));
         let work = Work::new(client, load, &table, self.options, &scratch, &uploads, &self.interrupt)
             .feeding(keyed.as_ref())
-            .for_export(&sources, &dialect);
+            .among_tables(Some(Member { dialect: &dialect, scope: Scope::among(all.len(), &files.name) }))
+            .for_export(&sources);
         let mut report: Vec<u8> = Vec::new();
         let result = work.run(&mut report).await;
         work.clean_up().await;
@@ -233,13 +239,9 @@ impl Loader<'_> {
             let Self { client, load, .. } = *self;
             // The stage of the listing has been dropped.
             let export = Export::open(client, &load.sources.concat(), load.connection.as_deref())?;
-            let survey = Survey {
-                client,
-                export: &export,
-                format: load.format,
-                format_options: load.format_options.as_deref().unwrap_or_default(),
-                notation: Notation::OfEachTable,
-            };
+            let notation =
+                if load.asks_for_later_edition() { Notation::OfExport } else { Notation::OfEachTable };
+            let survey = Survey { client, export: &export, format: load.format, flags: self.flags, notation };
             let dialects = tokio::select! {
                 dialects = survey.run(all) => dialects,
                 () = self.interrupt.asked() => Err(Error::cancelled("interrupted; nothing was loaded")),
@@ -263,6 +265,17 @@ impl Shared {
             None => Ok(()),
         }
     }
+}
+
+/// Fails instead if `--on-warning` aborts at one of them.
+fn report_notes(load: &Load, notes: &[Note]) -> Result<()> {
+    if let Some(on_warning) = &load.on_warning {
+        on_warning.check(notes)?;
+    }
+    for note in notes {
+        print_diagnosed(note.diagnostic.clone(), &note.text);
+    }
+    Ok(())
 }
 
 /// One line, unless this is a dry run.

@@ -32,7 +32,8 @@ impl Summary {
     ) {
         let report = match &result {
             Ok(report) => report.clone(),
-            Err(error) => printable(&format!("failed {table}: {error}"), &[]).to_string(),
+            // A question has several lines. The indent keeps a name with a line break from forging a report.
+            Err(error) => printable(&format!("failed {table}: {error}"), &['\n']).replace('\n', "\n  "),
         };
         // A closed pipe must not stop the other tables.
         let _ = writeln!(out, "{report}");

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use futures::{StreamExt, stream};
 use stevedore_proto::v1::FileTask;
-use stevedore_sql::load::dialect::{Notation, Settled, TableReports, settle};
+use stevedore_sql::load::dialect::{ExportDialect, Notation, Settled, TableReports};
 use stevedore_sql::load::plan::extension;
 use stevedore_sql::load::remembered::complete_format;
 use stevedore_sql::load::{FIRST_FILES, FileReport, FormatOptions};
@@ -20,6 +20,7 @@ use stevedore_worker::infer::detect_all;
 use stevedore_worker::read::WorkerResources;
 
 use super::export::{Export, ExportRoot};
+use super::format_flags::FormatFlags;
 use super::grouping::TableFiles;
 use crate::client::{Client, single_value};
 use crate::load::rows_of;
@@ -35,12 +36,11 @@ pub(crate) fn concurrent_tables(tables: &[TableFiles]) -> usize {
     (CONCURRENT_BYTES / sizes.max().unwrap_or_default().max(1)).clamp(4, 32) as usize
 }
 
-/// What the user has stated for all tables.
 pub(crate) struct Survey<'a> {
     pub(crate) client: &'a Client,
     pub(crate) export: &'a Export<'a>,
     pub(crate) format: Option<FormatKind>,
-    pub(crate) format_options: &'a str,
+    pub(crate) flags: &'a FormatFlags,
     pub(crate) notation: Notation,
 }
 
@@ -66,11 +66,19 @@ impl Survey<'_> {
         }
         let mut settled = HashMap::new();
         for group in groups.into_values() {
+            let general = self.flags.general.options();
             let examinations: Vec<_> =
-                group.iter().map(|table| self.examine(table, local.as_ref())).collect();
+                group.iter().map(|table| self.examine(table, general, local.as_ref())).collect();
             let results = stream::iter(examinations).buffered(concurrent_tables(tables));
             let reports: Vec<TableReports> = results.map(Result::unwrap_or_default).collect().await;
-            settled.extend(group.iter().map(|table| table.name.clone()).zip(settle(&reports, self.notation)));
+            let dialect = ExportDialect::of(&reports, self.notation);
+            for (table, mut reports) in group.into_iter().zip(reports) {
+                let own = self.flags.of(&table.name);
+                if own.options() != general {
+                    reports = self.examine(table, own.options(), local.as_ref()).await.unwrap_or_default();
+                }
+                settled.insert(table.name.clone(), dialect.settle(&reports));
+            }
         }
         Ok(settled)
     }
@@ -81,15 +89,20 @@ impl Survey<'_> {
         Ok(single_value(&rows, "file_format_options")?.contains('='))
     }
 
-    async fn examine(&self, table: &TableFiles, local: Option<&LocalFiles>) -> Result<TableReports> {
+    async fn examine(
+        &self,
+        table: &TableFiles,
+        options: &str,
+        local: Option<&LocalFiles>,
+    ) -> Result<TableReports> {
         let files = table.files.iter().filter(|file| file.size > 0).take(FIRST_FILES);
         let paths: Vec<&str> = files.map(|file| file.path.as_str()).collect();
         let by_name = paths.first().and_then(|path| FormatKind::of_path(path));
-        let mut stated = FormatOptions::parse(self.format_options, self.format)?;
-        if stated.is_none() && !self.format_options.trim().is_empty() {
+        let mut stated = FormatOptions::parse(options, self.format)?;
+        if stated.is_none() && !options.trim().is_empty() {
             // As in the planner, options take their type from the extension. Without one, the type is not known yet.
             let Some(kind) = by_name else { return Ok(TableReports::default()) };
-            stated = FormatOptions::parse(self.format_options, Some(kind))?;
+            stated = FormatOptions::parse(options, Some(kind))?;
         }
         let kind = stated.as_ref().map(|stated| stated.kind).or(by_name);
         if paths.is_empty() || kind.is_some_and(|kind| !matches!(kind, FormatKind::Csv | FormatKind::Tsv)) {
@@ -114,6 +127,27 @@ impl Survey<'_> {
         let sql = format!("SELECT * FROM infer_format({arguments}, max_file_count => {FIRST_FILES})");
         rows_of(&self.client.query(&sql).await?)
     }
+}
+
+/// Like [`Survey::run`], for the tables of a workbook on this machine. Their files are sheets, which `stated` selects.
+pub(super) async fn of_sheets(
+    workbook: &Path,
+    tables: &[TableFiles],
+    stated: &FormatOptions,
+) -> Result<HashMap<String, Settled>> {
+    let workbook = workbook.canonicalize()?;
+    let name = workbook.file_name().unwrap_or_default().to_string_lossy();
+    let local = LocalFiles::open(workbook.parent().unwrap_or(&workbook))?;
+    let rows = local.infer_format(&[&name], Some(stated)).await?;
+    let sheets: Vec<FileReport> = rows.into_iter().map(FileReport::parse).collect::<Result<_>>()?;
+    let reports_of = |table: &TableFiles| {
+        let is_own =
+            |report: &&FileReport| table.files.iter().any(|sheet| report.member() == Some(&sheet.path));
+        TableReports { files: sheets.iter().filter(is_own).cloned().collect(), stated: Some(stated.clone()) }
+    };
+    let reports: Vec<TableReports> = tables.iter().map(reports_of).collect();
+    let dialect = ExportDialect::of(&reports, Notation::OfEachTable);
+    Ok(tables.iter().zip(&reports).map(|(table, own)| (table.name.clone(), dialect.settle(own))).collect())
 }
 
 impl LocalFiles {

@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 
 use staging::{is_unseen, nothing_found};
 use stevedore_proto::v1;
-use stevedore_sql::load::Header;
 use stevedore_sql::load::dialect::{Settled, grade_doubt};
 use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan};
 use stevedore_status::error_of_status;
@@ -48,7 +47,7 @@ use super::{
 };
 use crate::client::Client;
 use crate::json_output;
-use crate::load::remedies::client_text;
+use crate::load::remedies::{Scope, client_text};
 use crate::local_files::LocalFile;
 use crate::shell::Options;
 use crate::source::FileSource;
@@ -77,6 +76,14 @@ impl Detail {
     }
 }
 
+/// One of the tables of `--tables`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Member<'a> {
+    /// What the other tables settle for it, if it is new.
+    pub(super) dialect: &'a Settled,
+    pub(super) scope: Scope<'a>,
+}
+
 /// A load in progress.
 pub(super) struct Work<'a> {
     pub(super) client: &'a Client,
@@ -103,8 +110,7 @@ pub(super) struct Work<'a> {
     settled: &'a [LocalFile],
     /// The files of one table of `--tables`. They replace [`Load::sources`], which then serves only for messages.
     export_sources: Option<&'a Sources>,
-    /// What the other tables of `--tables` settle for a new one.
-    dialect: Option<&'a Settled>,
+    member: Option<Member<'a>>,
     /// The job, once it has committed.
     pub(super) committed: OnceLock<v1::Job>,
 }
@@ -145,7 +151,7 @@ impl<'a> Work<'a> {
             has_joined: AtomicBool::new(false),
             settled: &[],
             export_sources: None,
-            dialect: None,
+            member: None,
             committed: OnceLock::new(),
         }
     }
@@ -154,8 +160,16 @@ impl<'a> Work<'a> {
         Self { keyed, ..self }
     }
 
-    pub(super) fn for_export(self, sources: &'a Sources, dialect: &'a Settled) -> Self {
-        Self { export_sources: Some(sources), dialect: Some(dialect), detail: Detail::Brief, ..self }
+    pub(super) fn for_export(self, sources: &'a Sources) -> Self {
+        Self { export_sources: Some(sources), detail: Detail::Brief, ..self }
+    }
+
+    pub(super) fn among_tables(self, member: Option<Member<'a>>) -> Self {
+        Self { member, ..self }
+    }
+
+    fn scope(&self) -> Scope<'a> {
+        self.member.map(|member| member.scope).unwrap_or_default()
     }
 
     pub(super) fn showing(self, detail: Detail) -> Self {
@@ -223,7 +237,7 @@ impl<'a> Work<'a> {
             Sources::Input => Some(self.unless_interrupted(Input::read(self.load)).await?),
             _ => None,
         };
-        self.attempts(&sources, input.as_ref(), out).await.map_err(remedies::render_error)
+        self.attempts(&sources, input.as_ref(), out).await.map_err(|error| self.scope().render_error(error))
     }
 
     async fn sources(&self) -> Result<Sources> {
@@ -348,15 +362,14 @@ impl<'a> Work<'a> {
             // A new table has nothing to replace, and FORCE would let copies in.
             request.force = false;
         }
-        if let Some(dialect) = self.dialect {
-            dialect.apply(&mut request.format_options, &mut request.header);
-        }
         let mut plan = self.plan(&request).await?;
         if plan.may_have_manifest && self.may_have_side_files(files) && self.finds_side_file(files).await {
             return Err(Error::bad_data("one of the files may be a manifest"));
         }
         self.print_plan(&plan, ready);
-        if self.export_sources.is_some() && empty::lacks_rows(self.client, files, &plan).await {
+        // Provisional columns wait for their types.
+        let needs_rows = !(self.load.asks_for_later_edition() && plan.format.has_header());
+        if self.export_sources.is_some() && needs_rows && empty::lacks_rows(self.client, files, &plan).await {
             return Err(empty::no_rows_error(&self.load.display_sources()));
         }
         let create_table = plan.create_table(Layout::OneLine);
@@ -425,6 +438,11 @@ impl<'a> Work<'a> {
             ended
         };
         if is_new && ended.is_ok() && !plan.is_strict && !is_external && self.detail != Detail::Hidden {
+            if plan.doubts_layout() {
+                print_note(
+                    "if the layout is wrong, drop the new table before you load the files with other options",
+                );
+            }
             note_lenient_table();
         }
         // Saving it is a commit, with which the transaction could conflict.
@@ -449,7 +467,7 @@ impl<'a> Work<'a> {
     }
 
     fn print_plan(&self, plan: &Plan, ready: &Ready) {
-        plan::print_notes(plan, ready, self.load.dry_run, self.detail);
+        plan::print_notes(plan, ready, self.load.dry_run, self.detail, self.scope());
         if plan.is_detected && !self.is_brief() {
             print_message(&format!("format: {}", plan.format.shown()));
         }
@@ -522,9 +540,14 @@ impl<'a> Work<'a> {
 
     /// Its errors name the user's arguments, not the temporary stage.
     async fn plan(&self, request: &LoadRequest) -> Result<Plan> {
+        let dialect = self.member.map(|member| member.dialect).filter(|_| request.new_table);
+        let mut request = request.clone();
+        let settled = dialect.map(|dialect| dialect.apply(&mut request)).unwrap_or_default();
         let (files, shown) = (&request.files, self.load.display_sources());
-        let mut plan =
-            self.unless_interrupted(plan::fetch(&self.server(), request)).await.map_err(|error| {
+        let mut plan = self
+            .unless_interrupted(plan::fetch(&self.server(), &request, &settled))
+            .await
+            .map_err(|error| {
                 if error.kind() == ErrorKind::NotFound
                     && !error.has_code(&Code::MISSING_BUCKET)
                     && !error.has_code(&Code::MISSING_TABLE)
@@ -532,17 +555,15 @@ impl<'a> Work<'a> {
                 {
                     return nothing_found(&files.choice, &shown);
                 }
-                remedies::render_error(error)
+                self.scope()
+                    .render_error(error)
                     .reworded(|text| text.replace(&format!("'{}'", files.location), &format!("'{shown}'")))
             })?;
         if let Some(keyed) = self.keyed {
             keyed.require_columns(&mut plan)?;
         }
-        if let Some(dialect) = self.dialect.filter(|_| request.new_table) {
+        if let Some(dialect) = dialect.filter(|_| self.detail != Detail::Sheet) {
             plan.notes.iter_mut().for_each(grade_doubt);
-            if self.load.header == Header::Auto {
-                plan.notes.extend_from_slice(&dialect.notes);
-            }
             if let Some(on_warning) = &self.load.on_warning {
                 on_warning.check(&plan.notes)?;
             }

@@ -222,6 +222,9 @@ codes! {
 
     // Notes of format detection.
     HEADER_GUESS = "header_guess", DetectionWarning, "It is uncertain whether the first line is a header.";
+    LAYOUT_GUESS = "layout_guess", AdvisoryWarning,
+        "It is uncertain where the table starts, or which delimiter, quote or encoding it has.";
+    LEADING_ZEROS = "leading_zeros", Information, "A sheet shows numbers with leading zeros.";
     RECORD_PATH = "record_path", Information, "It is uncertain which array or element holds the records.";
     NULL_MARKER = "null_marker", Information, "A value is read as NULL.";
     AMBIGUOUS_DATES = "ambiguous_dates", DetectionWarning, "The order or century of dates is uncertain.";

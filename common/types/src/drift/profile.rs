@@ -110,6 +110,9 @@ pub struct Values {
     /// Under FLATTEN_OBJECTS: in one of its files, it or an object around it occurred less often than a key beside it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_occasional: bool,
+    /// The start of the value that made the field text, if many numbers or dates precede it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub late_text: Option<String>,
 }
 
 /// The fields of several files, for the definition of their table.

@@ -7,21 +7,29 @@ use crate::path_pattern;
 
 /// The lines of a footer are held in memory until the file ends.
 const MAX_SKIP_FOOTER: u64 = 10_000;
+const MAX_DELIMITER_BYTES: usize = 20;
 
 impl FileFormat {
     pub(super) fn check(&self) -> Result<()> {
-        let record = self.record_delimiter.as_bytes();
-        if !(record.len() == 1 && record[0].is_ascii() || record == b"\r\n") {
-            return Err(Error::invalid(format!(
-                "option RECORD_DELIMITER is {:?}; expected one byte or '\\r\\n'",
-                self.record_delimiter
-            )));
+        if self.record_delimiter.is_empty() {
+            return Err(Error::invalid("option RECORD_DELIMITER is empty"));
         }
-        if self.field_delimiter.len() > 20 {
+        if self.has_long_record_delimiter() && self.kind != FormatKind::Csv {
             return Err(Error::invalid(format!(
-                "option FIELD_DELIMITER has {} bytes; the maximum is 20",
-                self.field_delimiter.len()
-            )));
+                "option RECORD_DELIMITER is {:?}; expected one byte or '\\r\\n' for {}",
+                self.record_delimiter, self.kind
+            ))
+            .hint("only TYPE = CSV takes a longer one"));
+        }
+        for (option, delimiter) in
+            [("FIELD_DELIMITER", &self.field_delimiter), ("RECORD_DELIMITER", &self.record_delimiter)]
+        {
+            if delimiter.len() > MAX_DELIMITER_BYTES {
+                return Err(Error::invalid(format!(
+                    "option {option} has {} bytes; the maximum is {MAX_DELIMITER_BYTES}",
+                    delimiter.len()
+                )));
+            }
         }
         if matches!(self.kind, FormatKind::Csv | FormatKind::Tsv) {
             self.check_delimiters()?;
@@ -67,6 +75,18 @@ impl FileFormat {
     /// Whether fields may be enclosed in `quote`.
     pub fn has_quotes(&self) -> bool {
         self.kind == FormatKind::Csv && self.has_fields() && !self.quoting_disabled
+    }
+
+    /// Whether RECORD_DELIMITER has several bytes, and is not `\r\n`.
+    #[doc(hidden)]
+    pub fn has_long_record_delimiter(&self) -> bool {
+        self.record_delimiter.len() > 1 && self.record_delimiter != "\r\n"
+    }
+
+    /// ESCAPE, unless it only says that quotes are doubled.
+    #[doc(hidden)]
+    pub fn separate_escape(&self) -> Option<char> {
+        self.escape.filter(|escape| *escape != self.quote || self.quoting_disabled)
     }
 
     /// Checks the options that locate records and fields in a file.
@@ -147,6 +167,9 @@ impl FileFormat {
                 )));
             }
         }
+        if self.has_long_record_delimiter() {
+            return self.check_long_record_delimiter();
+        }
         let record = self.record_delimiter.as_bytes();
         if self.field_delimiter.as_bytes().iter().any(|b| record.contains(b)) {
             return Err(Error::invalid(
@@ -154,6 +177,19 @@ impl FileFormat {
             ));
         }
         Ok(())
+    }
+
+    /// The delimiters may share bytes, as `|` and `|\n` do, unless empty fields would end their record.
+    fn check_long_record_delimiter(&self) -> Result<()> {
+        let empty_fields = self.field_delimiter.repeat(MAX_DELIMITER_BYTES);
+        let record = format!("{empty_fields}{}", self.record_delimiter);
+        if record.find(&self.record_delimiter) == Some(empty_fields.len()) {
+            return Ok(());
+        }
+        Err(Error::invalid(format!(
+            "option RECORD_DELIMITER is {}, which also occurs between empty fields; it must differ from FIELD_DELIMITER",
+            quoted(&self.record_delimiter)
+        )))
     }
 
     /// Checks that a line can start with COMMENT_PREFIX, and that the prefix does not collide with quotes or delimiters.
@@ -177,7 +213,8 @@ impl FileFormat {
     /// Checks that a field can match a NULL_DISPLAY or NULL_IF string, either unquoted or, if quoted NULLs are allowed, quoted.
     fn check_null(&self, option: &str, null: &str) -> Result<()> {
         let csv = self.kind == FormatKind::Csv;
-        let lines: &[char] = if self.record_delimiter.ends_with('\n') { &['\r', '\n'] } else { &[] };
+        let ends_at_line_break = self.record_delimiter.ends_with('\n') && !self.has_long_record_delimiter();
+        let lines: &[char] = if ends_at_line_break { &['\r', '\n'] } else { &[] };
         let what = if self.has_fields() && null.contains(&self.field_delimiter) {
             "the FIELD_DELIMITER"
         } else if null.contains(&self.record_delimiter) {

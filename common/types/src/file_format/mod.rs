@@ -38,7 +38,7 @@ pub struct FileFormat {
     /// TYPE.
     pub kind: FormatKind,
     pub compression: Compression,
-    /// RECORD_DELIMITER (CSV, TSV): one byte, or `\r\n`. `\n` also accepts a preceding `\r`.
+    /// RECORD_DELIMITER (CSV, TSV): one byte or `\r\n`, and in CSV up to 20 bytes. `\n` also accepts a preceding `\r`.
     pub record_delimiter: String,
     /// FIELD_DELIMITER (CSV, TSV): at most 20 bytes. If empty, each line is one field, verbatim.
     pub field_delimiter: String,
@@ -220,6 +220,12 @@ impl FileFormat {
 
     /// The feature level that a member needs to write files in this format.
     pub fn unload_level(&self) -> u32 {
+        let has_new_characters = !['"', '\'', '`'].contains(&self.quote)
+            || self.escape.is_some_and(|escape| escape != '\\')
+            || self.has_long_record_delimiter();
+        if has_new_characters {
+            return 6;
+        }
         let is_new_codec = matches!(self.compression, Compression::Lz4 | Compression::Snappy);
         if self.escape_formulas || is_new_codec { 2 } else { 0 }
     }
@@ -254,6 +260,7 @@ impl FileFormat {
 
     pub(crate) fn needs_earlier_lines(&self) -> bool {
         self.skip_repeated_headers
+            || self.has_long_record_delimiter()
             || [&self.header_prefix, &self.header_pattern, &self.record_path, &self.member_pattern]
                 .iter()
                 .any(|text| !text.is_empty())

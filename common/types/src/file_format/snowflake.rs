@@ -154,8 +154,10 @@ fn effect(kind: FormatKind, name: &str, value: &OptionValue) -> Result<Option<Ef
 /// Snowflake has separate escape characters inside and outside quotes, and ESCAPE is both. Returns a warning if they differ.
 fn merge_unenclosed_escape(value: &OptionValue, options: &mut Vec<Pair>) -> Result<Option<String>> {
     let outside = if value.is_word("NONE") { "" } else { value.as_text(UNENCLOSED)? };
-    if !["", "\\"].contains(&outside) {
-        return Err(Error::invalid(format!(r"option {UNENCLOSED} is '{outside}'; allowed: NONE, '\\'")));
+    if outside.len() > 1 {
+        return Err(Error::invalid(format!(
+            "option {UNENCLOSED} is '{outside}'; expected one ASCII character, or NONE"
+        )));
     }
     if value_of(options, "ESCAPE").map_or(outside.is_empty(), |inside| inside.is_word(outside)) {
         return Ok(None);

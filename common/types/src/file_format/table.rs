@@ -41,11 +41,12 @@ const TYPE: OptionSpec = option("TYPE", ValueType::Keyword(FormatKind::NAMES), "
 const GENERAL: &[Row] = rows! {
     "COMPRESSION" => compression: keyword!(Compression), default("AUTO"),
         "The codec of a text file, which AUTO detects. Binary formats state their own.";
-    "RECORD_DELIMITER" => record_delimiter: TEXT, default(r"'\n'"), "One byte, or `\\r\\n`. `\\n` also accepts `\\r\\n`.";
+    "RECORD_DELIMITER" => record_delimiter: TEXT, default(r"'\n'"),
+        "One byte or `\\r\\n`, and in CSV up to 20 bytes. `\\n` also accepts `\\r\\n`.";
     "FIELD_DELIMITER" => field_delimiter: TEXT, default("','"),
         "Up to 20 bytes, also as `\\xHH`. In TSV, the default is `\\t`. `''` reads each line as one field.";
-    "QUOTE" => quote: QUOTE, default("'\"'"), "What encloses a field: `\"`, `'`, a backtick or NONE.";
-    "ESCAPE" => escape: ESCAPE, default("''"), "`'\\\\'` enables backslash escapes.";
+    "QUOTE" => quote: QUOTE, default("'\"'"), "The ASCII character that encloses a field, or NONE.";
+    "ESCAPE" => escape: ESCAPE, default("''"), "The ASCII character that makes the next one literal, such as `'\\\\'`.";
     "SKIP_HEADER" => skip_header: NUMBER, default("0"),
         "The lines to skip at the start of each file, including empty ones. A multiline field counts once.";
     "TRIM_SPACE" => trim_space: BOOL, default("FALSE"), "Removes white space around fields.";

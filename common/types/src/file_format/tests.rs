@@ -17,8 +17,8 @@ fn options_are_checked_by_type() {
     assert_eq!(csv.to_string(), "TYPE = CSV SKIP_HEADER = 1 FIELD_DELIMITER = '||'");
     for (pairs, message) in [
         (vec![("TYPE", "PARQUET"), ("SKIP_HEADER", "1")], "PARQUET files have no option SKIP_HEADER"),
-        (vec![("TYPE", "CSV"), ("QUOTE", "x")], "allowed: \", ', `"),
-        (vec![("TYPE", "CSV"), ("RECORD_DELIMITER", "ab")], "one byte or"),
+        (vec![("TYPE", "CSV"), ("QUOTE", "xy")], "one ASCII character"),
+        (vec![("TYPE", "TSV"), ("RECORD_DELIMITER", "ab")], "one byte or"),
         (vec![("TYPE", "CSV"), ("SKIP_HEADER", "-1")], "non-negative integer"),
         (vec![("TYPE", "CSV"), ("ENCODING", "replacement")], "option ENCODING is 'replacement'"),
         (vec![("TYPE", "TSV"), ("FIELD_DELIMITER", "\\")], "a TSV delimiter cannot contain a backslash"),

@@ -117,19 +117,24 @@ fn parse_texts(option: &str, value: &OptionValue) -> Result<Vec<String>> {
 }
 
 fn parse_quote(option: &str, value: &OptionValue) -> Result<char> {
-    match value.as_text(option)? {
-        "\"" => Ok('"'),
-        "'" => Ok('\''),
-        "`" => Ok('`'),
-        other => Err(Error::invalid(format!("option {option} is '{other}'; allowed: \", ', `, NONE"))),
-    }
+    parse_character(option, value.as_text(option)?, "NONE")
 }
 
 fn parse_escape(option: &str, value: &OptionValue) -> Result<Option<char>> {
     match value.as_text(option)? {
         "" => Ok(None),
-        "\\" => Ok(Some('\\')),
-        other => Err(Error::invalid(format!("option {option} is '{other}'; allowed: '' (none), '\\\\'"))),
+        text => parse_character(option, text, "''").map(Some),
+    }
+}
+
+/// `none` is the value that turns the option off.
+fn parse_character(option: &str, text: &str, none: &str) -> Result<char> {
+    match text.as_bytes() {
+        [byte] if !matches!(byte, b'\r' | b'\n') => Ok(char::from(*byte)),
+        _ => Err(Error::invalid(format!(
+            "option {option} is {}; expected one ASCII character other than a line break, or {none}",
+            quoted(text)
+        ))),
     }
 }
 

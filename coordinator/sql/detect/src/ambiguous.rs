@@ -91,7 +91,9 @@ fn converted(note: &Note, format: &FormatOptions) -> Option<Note> {
 
 /// Makes the columns of a new table text as the notes say.
 pub(crate) fn keep_as_text(columns: &mut [Column], format: &FormatOptions, notes: &[Note]) {
-    for note in notes.iter().filter(|note| declined(note).is_some()) {
+    for note in
+        notes.iter().filter(|note| declined(note).is_some() || note.diagnostic.code == Code::LEADING_ZEROS)
+    {
         if let Some(at) = position(note, format, columns) {
             columns[at].ty = SqlType::String;
         }

@@ -7,6 +7,7 @@ use stevedore_types::wording::first_quoted;
 use stevedore_types::{Error, Result, remedy};
 
 use crate::format::FormatOptions;
+use crate::notes::is_about_syntax;
 use crate::report::{FileReport, FoundHeader};
 use crate::source::Messages;
 
@@ -59,13 +60,18 @@ pub(crate) fn reject_non_tabular(messages: &dyn Messages, files: &[FileReport]) 
     let all: Vec<&FileReport> = files.iter().collect();
     let mismatched = filter_files(&all, |file| file.problem.is_some());
     if mismatched.len() == all.len() {
-        return Err(Error::bad_data(format!(
-            "file '{}': {}",
-            file.name,
-            messages.with_options(&problem.text)
-        ))
-        .with_file(&file.name)
-        .with_remedies(&problem.diagnostic.remedies));
+        let mut error =
+            Error::bad_data(format!("file '{}': {}", file.name, messages.with_options(&problem.text)))
+                .with_file(&file.name)
+                .with_remedies(&problem.diagnostic.remedies);
+        if let Some(doubt) = file.notes.iter().find(|note| is_about_syntax(note)) {
+            let diagnostic =
+                Diagnostic { option: doubt.diagnostic.option.clone(), ..problem.diagnostic.clone() };
+            error =
+                error.hint(messages.with_options(&doubt.text)).diagnosed(diagnostic.with_file(&file.name));
+            error = error.with_remedies(&doubt.diagnostic.remedies);
+        }
+        return Err(error);
     }
     // A remedy for this file would not suit the others.
     let finding = file.finding().unwrap_or_default();
@@ -208,6 +214,22 @@ pub(crate) fn header(files: &[FileReport], table: Option<&[String]>) -> HeaderCh
         (true, Some(_)) => HeaderChoice::NotColumns,
         (is_likely, _) => HeaderChoice::Guessed(is_likely),
     }
+}
+
+/// Fails for a file with a header, which would become a row if its fields got other `names`.
+pub(crate) fn reject_header(files: &[FileReport], names: &[String]) -> Result<()> {
+    let names = lower_case(Some(names));
+    let Some(file) = files.iter().find(|file| has_certain_header(file, &names)) else { return Ok(()) };
+    let header = file.format.skipped_lines().parse::<u64>().unwrap_or_default() + 1;
+    Err(Error::invalid(format!(
+        "column names were given, but file '{}' seems to have a header ({})",
+        file.base_name(),
+        file.display_record()
+    ))
+    .suggest(remedy!(
+        "use `SKIP_HEADER = {}` to skip that line, or `PARSE_HEADER = FALSE` to load it as a row",
+        header
+    )))
 }
 
 /// Picks the most typical file: preferably not a side file, with a header, and with a column name that many others share.

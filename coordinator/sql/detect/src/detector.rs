@@ -17,7 +17,7 @@ use crate::notes::{self, REGIONAL_OPTIONS};
 use crate::report::FileReport;
 use crate::source::Source;
 use crate::table::TableDescription;
-use crate::{ambiguous, dialect, remembered};
+use crate::{ambiguous, dialect, remembered, table_evidence};
 
 /// Number of files that the format is detected from.
 #[doc(hidden)]
@@ -91,6 +91,8 @@ pub(crate) struct FormatDetector<'a, S> {
     table: Option<&'a TableDescription>,
     /// The names of its columns.
     known: Option<Vec<String>>,
+    /// What the user calls the fields of files without a header.
+    field_names: &'a [String],
 }
 
 impl<'a, S: Source> FormatDetector<'a, S> {
@@ -102,7 +104,11 @@ impl<'a, S: Source> FormatDetector<'a, S> {
         max_files: usize,
     ) -> Self {
         let known = table.map(|table| table.columns.iter().map(|column| column.name.clone()).collect());
-        Self { source, request, max_files, table, known }
+        Self { source, request, max_files, table, known, field_names: &[] }
+    }
+
+    pub(crate) fn naming(self, field_names: &'a [String]) -> Self {
+        Self { field_names, ..self }
     }
 
     /// Returns the format that reads all files.
@@ -119,7 +125,15 @@ impl<'a, S: Source> FormatDetector<'a, S> {
         {
             asked = dialect::of_later_load(earlier, &first, asked.as_ref()).or(asked);
         }
-        let Examined { mut format, first, checked, header } = self.examine(asked.as_ref()).await?;
+        let mut examined = self.examine(asked.as_ref()).await?;
+        if let Some(table) = self.table
+            && let Some(shown) =
+                table_evidence::options(self.source, table, &examined.first, asked.as_ref()).await
+        {
+            examined = self.examine(Some(&shown)).await?;
+            asked = Some(shown);
+        }
+        let Examined { mut format, first, checked, header } = examined;
         if !format.kind.is_text() {
             let (sample, guesses, notes) = Default::default();
             return Ok(Detected { format, to_remember: None, sample, guesses, notes, checked, asked });
@@ -171,6 +185,7 @@ impl<'a, S: Source> FormatDetector<'a, S> {
             Some(TableDescription { columns: known, .. }) => {
                 let for_table = |note| ambiguous::note_for(note, &format, known, earlier.as_ref());
                 notes = notes.into_iter().filter_map(for_table).collect();
+                notes.retain(|note| !table_evidence::is_answered(note, &format, earlier.as_ref()));
             }
             None => notes.extend(notes::few_shared_columns(self.source, &format, files)),
         }
@@ -219,6 +234,10 @@ impl<'a, S: Source> FormatDetector<'a, S> {
             .with_header(self.request.header)
         {
             stated if stated.has_option("PARSE_HEADER") => HeaderChoice::Stated(stated.has_header()),
+            _ if !self.field_names.is_empty() => {
+                compare::reject_header(&first, self.field_names)?;
+                HeaderChoice::Stated(false)
+            }
             _ => compare::header(&first, self.known.as_deref()),
         };
         let mut format = match header {
@@ -293,6 +312,15 @@ impl<'a, S: Source> FormatDetector<'a, S> {
             let first = self.first_with_records(members.as_ref()).await.unwrap_or_default();
             by_content = compare::common_format(self.source, &first).ok().flatten().map(|format| format.kind);
         }
+        if by_content.or(by_name) == Some(FormatKind::Xlsx) {
+            let asked = asked.with_kind(FormatKind::Xlsx);
+            let (known, others) = asked.partition(FormatKind::Xlsx.traits().options);
+            // Earlier releases have accepted the options of CSV.
+            if known.check().is_ok() && others.with_kind(FormatKind::Csv).check().is_ok() && known != asked {
+                self.source.note(&format!("a workbook does not use{}", others.listed()));
+                return Ok(Some(known));
+            }
+        }
         // An option such as FIELD_WIDTHS or QUOTE implies the type of delimited text.
         let implied =
             [FormatKind::Csv, FormatKind::FixedWidth].into_iter().filter(|_| asked.kind.is_delimited());
@@ -339,7 +367,9 @@ impl<'a, S: Source> FormatDetector<'a, S> {
                             .sample(Some(&FormatOptions::of_kind(FormatKind::Csv)), FIRST_FILES)
                             .await
                             .unwrap_or_default();
-                        if all.iter().any(|file| file.problem.is_none()) {
+                        if all.iter().any(|file| {
+                            file.problem.is_none() || file.notes.iter().any(notes::is_about_syntax)
+                        }) {
                             compare::reject_non_tabular(self.source, &all)?;
                         }
                         return Err(error);

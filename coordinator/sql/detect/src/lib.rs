@@ -23,6 +23,7 @@ pub mod remembered;
 mod report;
 mod source;
 mod table;
+mod table_evidence;
 #[doc(hidden)]
 pub mod typing;
 

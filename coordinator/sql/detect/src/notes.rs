@@ -12,6 +12,9 @@ use crate::source::Messages;
 /// Options under which the same text has different values.
 pub(crate) const REGIONAL_OPTIONS: [&str; 2] = ["DATE_ORDER", "DECIMAL_SEPARATOR"];
 
+/// Options that divide a text into records and fields.
+pub(crate) const SYNTAX_OPTIONS: [&str; 4] = ["FIELD_DELIMITER", "RECORD_DELIMITER", "QUOTE", "ESCAPE"];
+
 /// The notes of the files that `format` was detected from. `header` is `None` for JSON.
 pub(crate) fn guesses(
     format: &FormatOptions,
@@ -45,6 +48,11 @@ pub(crate) fn guesses(
                 && suggested(note, "DECIMAL_SEPARATOR").is_some()
                 && format.has_any(&["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"])
             || *code == Code::AMBIGUOUS_DATES && format.has_option("DATE_ORDER")
+            || *code == Code::LAYOUT_GUESS
+                && suggested(note, "ENCODING").is_some()
+                && files.iter().any(|file| file.required("ENCODING") == format.get("ENCODING"))
+            || *code == Code::LAYOUT_GUESS
+                && proposed_syntax(note, format).is_some_and(|other| format.includes(&other))
             || REGIONAL_OPTIONS
                 .iter()
                 .chain(&["FOOTER_PATTERN"])
@@ -136,4 +144,16 @@ pub(crate) fn suggested<'n>(note: &'n Note, option: &str) -> Option<&'n str> {
 pub(crate) fn is_regional(note: &Note) -> bool {
     [Code::AMBIGUOUS_DATES, Code::AMBIGUOUS_NUMBERS].contains(&note.diagnostic.code)
         || REGIONAL_OPTIONS.iter().any(|option| suggested(note, option).is_some())
+}
+
+/// Whether a note doubts how the text is divided into records and fields.
+pub(crate) fn is_about_syntax(note: &Note) -> bool {
+    [Code::LAYOUT_GUESS, Code::DOUBTFUL_DIALECT].contains(&note.diagnostic.code)
+        && SYNTAX_OPTIONS.iter().any(|option| suggested(note, option).is_some())
+}
+
+/// Those of the [`SYNTAX_OPTIONS`] that a note suggests instead of `format`, if any.
+pub(crate) fn proposed_syntax(note: &Note, format: &FormatOptions) -> Option<FormatOptions> {
+    let proposed = FormatOptions::parse(note.diagnostic.option.as_deref()?, Some(format.kind)).ok()??;
+    proposed.has_any(&SYNTAX_OPTIONS).then(|| proposed.only(&SYNTAX_OPTIONS))
 }

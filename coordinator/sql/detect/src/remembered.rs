@@ -152,7 +152,18 @@ fn completed(stated: FormatOptions, mut remembered: FormatOptions) -> FormatOpti
 /// Adds what else a strict table remembers of its first files, so that a pipe needs no format.
 pub(crate) fn with_layout(notation: Option<FormatOptions>, format: &FormatOptions) -> FormatOptions {
     let layout = format.only(&["FIELD_DELIMITER", "ENCODING", "NULL_IF"]).or_all(&format.only(HEADER));
-    notation.iter().fold(layout, FormatOptions::or_all)
+    notation.iter().fold(layout.or_all(&undetected_syntax(format)), FormatOptions::or_all)
+}
+
+/// The quote, escape and line ending of a format, if detection would only propose them.
+pub(crate) fn undetected_syntax(format: &FormatOptions) -> FormatOptions {
+    const LEVEL: u32 = 6;
+    let is_undetected = |option: &&str| {
+        format.has_option(option)
+            && complete_format(None, &format.only(&[option]).shown())
+                .is_ok_and(|format| format.level() >= LEVEL)
+    };
+    format.only(&Vec::from_iter(["QUOTE", "ESCAPE", "RECORD_DELIMITER"].into_iter().filter(is_undetected)))
 }
 
 /// States the defaults that detection has confirmed, where [`complete_format`] would otherwise replace them.

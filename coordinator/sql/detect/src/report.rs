@@ -106,6 +106,17 @@ impl FileReport {
         split_upload_path(path).map_or_else(|| path.rsplit('/').next().unwrap_or_default(), |(_, name)| name)
     }
 
+    /// Its name within an archive or a workbook of which several members were examined.
+    #[doc(hidden)]
+    pub fn member(&self) -> Option<&str> {
+        self.name.split_once("!/").map(|(_, path)| path)
+    }
+
+    /// Whether the first record has this many fields, and then ends with a delimiter.
+    pub(crate) fn has_open_end_after(&self, fields: usize) -> bool {
+        self.field_count == fields + 1 && self.first_record.get(fields).is_none_or(String::is_empty)
+    }
+
     pub(crate) fn names(&self) -> &[String] {
         &self.names
     }
@@ -131,11 +142,8 @@ impl FileReport {
 
 /// The MEMBER_PATTERN or SHEET_PATTERN for the kept members, if all odd files are members or sheets with other names.
 pub fn member_pattern(odd: &[&FileReport], kept: &[&FileReport]) -> Option<String> {
-    fn member<'f>(file: &&'f FileReport) -> Option<&'f str> {
-        file.name.split_once("!/").map(|(_, path)| path)
-    }
-    let odd: Vec<&str> = odd.iter().map(member).collect::<Option<_>>()?;
-    let pattern = name_patterns(&odd, &kept.iter().filter_map(member).collect::<Vec<_>>())?;
+    let odd: Vec<&str> = odd.iter().map(|file| file.member()).collect::<Option<_>>()?;
+    let pattern = name_patterns(&odd, &kept.iter().filter_map(|file| file.member()).collect::<Vec<_>>())?;
     let are_sheets = kept.iter().all(|file| file.format.kind == FormatKind::Xlsx);
     let option = if are_sheets { "SHEET_PATTERN" } else { "MEMBER_PATTERN" };
     Some(format!("{option} = {}", literal(&pattern)))

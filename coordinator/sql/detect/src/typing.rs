@@ -98,7 +98,9 @@ pub fn settle_notes(notes: &mut Vec<Note>, profile: &SampleProfile, policy: &Typ
     notes.retain(|note| {
         note.diagnostic.code != Code::TYPE_GUESS && !is_explained_by_marker(note, profile, policy)
     });
-    let kept_as_text = notes.iter().filter(|note| note.diagnostic.code == Code::TEXT_BECAUSE_OF_VALUE);
+    let kept_as_text = notes
+        .iter()
+        .filter(|note| [Code::TEXT_BECAUSE_OF_VALUE, Code::LEADING_ZEROS].contains(&note.diagnostic.code));
     let columns = kept_as_text.filter_map(|note| note.diagnostic.column.clone()).collect();
     notes.retain(|note| !is_left_to_profile(note, profile, policy));
     columns

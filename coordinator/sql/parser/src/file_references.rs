@@ -7,8 +7,13 @@ use std::ops::Range;
 use crate::lexer::{Tok, Token, tokenize};
 
 /// The statements that only read their relations, or write to one that a string cannot name.
-const READERS: [&str; 10] =
-    ["SELECT", "WITH", "FROM", "DESC", "DESCRIBE", "EXPLAIN", "INSERT", "MERGE", "REPLACE", "CREATE"];
+const READERS: [&str; 12] = [
+    "SELECT", "WITH", "FROM", "DESC", "DESCRIBE", "EXPLAIN", "INSERT", "MERGE", "REPLACE", "CREATE",
+    "DELETE", "UPDATE",
+];
+/// Other programs read a path with these.
+const READ_FUNCTIONS: [&str; 6] =
+    ["read_csv", "read_csv_auto", "read_json", "read_json_auto", "read_ndjson", "read_parquet"];
 const CLAUSES_AFTER_FROM: [&str; 10] =
     ["SELECT", "WHERE", "GROUP", "HAVING", "WINDOW", "QUALIFY", "ORDER", "LIMIT", "WHEN", "VALUES"];
 
@@ -16,8 +21,18 @@ const CLAUSES_AFTER_FROM: [&str; 10] =
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileReference {
     pub path: String,
-    /// The bytes of the statement, with the quotes.
+    /// The further arguments of a function such as `read_csv`.
+    pub arguments: Vec<Argument>,
+    /// The bytes of the statement, with the quotes or the call.
     pub range: Range<usize>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Argument {
+    /// In lower case.
+    pub name: String,
+    /// As it is written.
+    pub value: String,
 }
 
 /// The state within one pair of parentheses.
@@ -37,8 +52,8 @@ pub fn file_references(sql: &str) -> Vec<FileReference> {
     let describes = is_word(tokens.first(), &["DESC", "DESCRIBE"]);
     let mut found = Vec::new();
     let mut outer = Vec::new();
-    // The FROM of COPY itself is followed by a table or a query.
-    let mut scope = Scope { is_query: !is_word(tokens.first(), &["COPY"]), is_in_from: false };
+    // The first FROM of these is followed by their own table or query.
+    let mut scope = Scope { is_query: !is_word(tokens.first(), &["COPY", "DELETE"]), is_in_from: false };
     let mut expects_table = false;
     for (index, token) in tokens.iter().enumerate() {
         let previous = index.checked_sub(1).and_then(|index| tokens.get(index));
@@ -47,9 +62,8 @@ pub fn file_references(sql: &str) -> Vec<FileReference> {
             matches!(&tokens[..index], [.., before, open] if open.is_sym("(") && !before.is_word("TRIM"));
         let is = |words: &[&str]| is_word(Some(token), words);
         match &token.tok {
-            Tok::Str(path) if is_table && is_local_path(path) => {
-                found.push(FileReference { path: path.clone(), range: token.start..token.end });
-            }
+            Tok::Str(text) if is_table && text.contains(['.', '/', '*']) => found.extend(local_file(token)),
+            _ if is_table && is(&READ_FUNCTIONS) => found.extend(read_call(sql, &tokens[index..])),
             Tok::Sym("(" | "[") => {
                 outer.push(scope);
                 scope = Scope { is_query: is_table, is_in_from: is_table };
@@ -74,6 +88,49 @@ pub fn file_references(sql: &str) -> Vec<FileReference> {
     found
 }
 
+/// The path in `COPY INTO t FROM 'orders.csv'`, which a server refuses.
+pub fn copied_path(sql: &str) -> Option<FileReference> {
+    let tokens = tokenize(sql).ok()?;
+    let [copy, _, Token { tok: target, .. }, rest @ ..] = &tokens[..] else { return None };
+    if !copy.is_word("COPY") || matches!(target, Tok::Str(_) | Tok::At(_) | Tok::Uri(_)) {
+        return None;
+    }
+    let from = rest.iter().position(|token| token.is_word("FROM"))?;
+    local_file(rest.get(from + 1)?)
+}
+
+/// Reads a call such as `read_csv('a.csv', header = true)` at the start of `tokens`.
+fn read_call(sql: &str, tokens: &[Token]) -> Option<FileReference> {
+    let [function, open, path, rest @ ..] = tokens else { return None };
+    let path = local_file(path).filter(|_| open.is_sym("("))?.path;
+    let mut arguments = Vec::new();
+    let mut rest = rest;
+    while let [comma, Token { tok: Tok::Word(name), .. }, equals, after @ ..] = rest
+        && comma.is_sym(",")
+        && ["=", "=>", ":="].iter().any(|sign| equals.is_sym(sign))
+    {
+        let (value, following) = after.split_at(end_of_argument(after)?);
+        let value = sql[value.first()?.start..value.last()?.end].to_owned();
+        arguments.push(Argument { name: name.to_lowercase(), value });
+        rest = following;
+    }
+    let close = rest.first().filter(|token| token.is_sym(")"))?;
+    Some(FileReference { path, arguments, range: function.start..close.end })
+}
+
+fn end_of_argument(tokens: &[Token]) -> Option<usize> {
+    let mut depth = 0;
+    tokens.iter().position(|token| {
+        let is_end = depth == 0 && (token.is_sym(",") || token.is_sym(")"));
+        match token.tok {
+            Tok::Sym("(" | "[" | "{") => depth += 1,
+            Tok::Sym(")" | "]" | "}") => depth -= 1,
+            _ => {}
+        }
+        is_end
+    })
+}
+
 fn may_read_files(tokens: &[Token]) -> bool {
     let mut created = tokens.iter().skip(1).map(Some);
     let kind = created.find(|token| !is_word(*token, &["OR", "REPLACE", "TRANSIENT"])).flatten();
@@ -88,8 +145,15 @@ fn is_word(token: Option<&Token>, words: &[&str]) -> bool {
     matches!(token, Some(Token { tok: Tok::Word(word), .. }) if is_listed(word))
 }
 
-fn is_local_path(text: &str) -> bool {
-    text.contains(['.', '/', '*']) && !text.contains("://") && !text.starts_with('@')
+fn local_file(token: &Token) -> Option<FileReference> {
+    let Tok::Str(text) = &token.tok else { return None };
+    let path = text.strip_prefix("file://").unwrap_or(text);
+    let is_local = !path.is_empty() && !path.contains("://") && !path.starts_with('@');
+    is_local.then(|| FileReference {
+        path: path.to_owned(),
+        arguments: Vec::new(),
+        range: token.start..token.end,
+    })
 }
 
 #[cfg(test)]
@@ -119,6 +183,11 @@ mod tests {
             ("COPY INTO t FROM (SELECT * FROM 'a.csv')", ""),
             ("CREATE VIEW v AS SELECT * FROM 'a.csv'", ""),
             ("DELETE FROM 'a.csv'", ""),
+            (
+                "DELETE FROM 'a.csv' WHERE id IN (SELECT id FROM 'b.csv') OR id IN (FROM 'c.csv')",
+                "b.csv c.csv",
+            ),
+            ("UPDATE 'a.csv' SET a = 'b.c', b = 'd.e' FROM 'f.csv' WHERE a IN (FROM 'g.csv')", "f.csv g.csv"),
             ("SELECT * FROM 's3://b/a.csv', '@s/a.csv', 'orders'", ""),
         ] {
             let found = file_references(sql);
@@ -129,5 +198,30 @@ mod tests {
             );
             assert!(found.iter().all(|file| sql[file.range.clone()].starts_with('\'')), "{sql}");
         }
+    }
+
+    #[test]
+    fn only_the_source_of_a_load_is_a_copied_path() {
+        for (sql, expected) in [
+            ("COPY INTO db.t (a, b) FROM 'a.csv' FORCE = TRUE", Some("a.csv")),
+            ("copy into t from 'file:///data/'", Some("/data/")),
+            ("COPY INTO t FROM 'fs:///data/'", None),
+            ("COPY INTO t FROM '@s/a.csv'", None),
+            ("COPY INTO t FROM (SELECT * FROM 'a.csv')", None),
+            ("COPY INTO @s FROM 'a.b'", None),
+            ("CREATE PIPE p AS COPY INTO t FROM 'a.csv'", None),
+        ] {
+            assert_eq!(copied_path(sql).map(|file| file.path).as_deref(), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn a_call_that_reads_a_path_is_a_file_with_its_arguments() {
+        let call = "READ_CSV('file:///a', Delim = ';', types = {'a': ['b', 'c']}, header => true)";
+        let sql = format!("SELECT read_csv('x.csv') FROM {call} a, read_json('s3://b/c'), read_csv(path)");
+        let [file] = &file_references(&sql)[..] else { panic!("expected one file") };
+        assert_eq!((file.path.as_str(), &sql[file.range.clone()]), ("/a", call));
+        let arguments = file.arguments.iter().map(|Argument { name, value }| format!("{name}:{value}"));
+        assert_eq!(Vec::from_iter(arguments), ["delim:';'", "types:{'a': ['b', 'c']}", "header:true"]);
     }
 }

@@ -38,12 +38,14 @@ impl Delimited {
     pub(super) fn new(format: &FileFormat, columns: usize) -> Self {
         let delimiter = &format.field_delimiter;
         let starts = delimiter.char_indices().skip(1).map(|(at, _)| delimiter.split_at(at));
+        let long_end = if format.has_long_record_delimiter() { format.record_delimiter.as_str() } else { "" };
         let escape = format.escape.unwrap_or(format.quote).to_string();
         let breaking: [&str; 6] =
             [delimiter, &format.record_delimiter, &format.quote.to_string(), &escape, "\r", "\n"];
         let mut delimited = Self {
             may_break: std::array::from_fn(|byte| {
-                breaking.iter().any(|text| text.bytes().next().is_none_or(|first| usize::from(first) == byte))
+                let starts = |text: &&str| text.bytes().next().is_none_or(|first| usize::from(first) == byte);
+                breaking.iter().any(starts) || long_end.bytes().any(|part| usize::from(part) == byte)
             }),
             early: starts
                 .filter(|(_, rest)| delimiter.starts_with(rest))
@@ -208,10 +210,10 @@ impl Delimited {
         may_break && (text.contains(self.format.quote) || self.ends_field(text) || self.has_escape(text))
     }
 
-    /// Whether a reader would treat a backslash in the unquoted `text` as an escape.
+    /// Whether a reader would treat ESCAPE in the unquoted `text` as an escape.
     #[inline]
     fn has_escape(&self, text: &str) -> bool {
-        self.format.escape.is_some() && (text.ends_with('\\') || text.contains("\\\\"))
+        self.format.separate_escape().is_some_and(|escape| text.split(escape).skip(1).any(str::is_empty))
     }
 
     #[inline]
@@ -221,6 +223,8 @@ impl Delimited {
             || text.contains(['\r', '\n'])
             || text.contains(format.record_delimiter.as_str())
             || self.begins_delimiter(text)
+            // Any part of it could complete it together with the delimiters around the value.
+            || format.has_long_record_delimiter() && text.contains(|c| format.record_delimiter.contains(c))
     }
 
     /// Whether the delimiter after `text` would match too early.

@@ -110,7 +110,7 @@ impl Head {
             let next_line = *line + record.lines();
             let is_blank = fields == 1 && text[at..last].trim_ascii().is_empty();
             let whole = &text[at..record.next];
-            let content = whole.strip_suffix(&[dialect.record_end]).unwrap_or(whole);
+            let content = dialect.without_line_end(whole);
             let is_ignored = is_blank || dialect.skips_rules && is_rule(content, &dialect.delimiter);
             if self.skip > 0 {
                 // Users count the lines that an editor shows, including empty ones.

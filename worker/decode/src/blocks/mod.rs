@@ -567,7 +567,8 @@ impl BlockSplitter {
 
     /// Discards the bytes before the part's first record, except those that may escape the next line break.
     fn forget_head(&mut self) -> Result<()> {
-        let run = self.buffer.iter().rev().take_while(|byte| matches!(byte, b'\\' | b'\r' | b'\n')).count();
+        let kept = [self.dialect.escape_byte(), b'\r', b'\n'];
+        let run = self.buffer.iter().rev().take_while(|byte| kept.contains(byte)).count();
         let keep = (run + 1).min(self.buffer.len());
         let Some(part) = &mut self.part else { return Ok(()) };
         let end = part.buffer_at + self.buffer.len() as u64;
@@ -596,7 +597,11 @@ impl BlockSplitter {
             && let Some(at) = memchr::memchr(self.dialect.record_end, rest)
         {
             let at = from + at;
-            let backslashes = self.buffer[..at].iter().rev().take_while(|byte| **byte == b'\\').count();
+            let backslashes = self.buffer[..at]
+                .iter()
+                .rev()
+                .take_while(|byte| **byte == self.dialect.escape_byte())
+                .count();
             if self.dialect.backslash && backslashes == at && part.buffer_at > 0 && !part.found_start {
                 return Err(Error::bad_data(format!(
                     "the file cannot be read in parts: a run of {backslashes} backslashes ends at byte {}",

@@ -67,14 +67,14 @@ pub fn has_quoted_line_breaks(format: &FileFormat) -> bool {
 /// into step at the next quote, and then all agree. Otherwise the one that finds the fewest malformed records wins.
 pub fn guess_record_start(format: &FileFormat, text: &[u8], position: usize) -> Option<usize> {
     let dialect = Dialect::of(format);
-    let line = memchr::memchr(dialect.record_end, text)? + 1;
+    let line = dialect.find_line_end(text)?.end;
     // Each prefix puts the parser into one of the states: between records, in quotes, or in an unquoted field.
     let mut prefixes = vec![Vec::new()];
     prefixes.extend(dialect.quote.map(|quote| [dialect.delimiter.as_slice(), &[quote]].concat()));
     if dialect.carriage_return == CarriageReturn::Required {
         prefixes.push(vec![dialect.record_end]);
     } else if dialect.backslash {
-        prefixes.push(vec![b'\\', dialect.record_end]);
+        prefixes.push(vec![dialect.escape_byte(), dialect.record_end]);
     }
     let parse = |prefix: Vec<u8>| {
         let text = [prefix.as_slice(), &text[line..]].concat();

@@ -59,7 +59,9 @@ impl RecordEnds {
 
     /// Searches for record ends in the text added since the last call.
     pub(super) fn scan(&mut self, dialect: &Dialect, text: &[u8]) {
-        if dialect.quote.is_none() {
+        if !dialect.long_end.is_empty() {
+            self.walk_records(dialect, text);
+        } else if dialect.quote.is_none() {
             if let Some(end) = last_end_in(dialect, text, self.scanned..text.len()) {
                 self.last_end =
                     if dialect.has_blank_records { blank_lines::before(dialect, text, end) } else { end };
@@ -172,6 +174,6 @@ pub(super) fn ends_record(dialect: &Dialect, text: &[u8], at: usize) -> bool {
     if dialect.carriage_return == CarriageReturn::Required && !before.ends_with(b"\r") {
         return false;
     }
-    let backslashes = before.iter().rev().take_while(|byte| **byte == b'\\').count();
+    let backslashes = before.iter().rev().take_while(|byte| **byte == dialect.escape_byte()).count();
     !dialect.backslash || backslashes % 2 == 0
 }

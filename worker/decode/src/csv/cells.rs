@@ -116,7 +116,10 @@ impl CsvCells<'_> {
             Cell::Null
         } else if field.is_empty() {
             self.empty(self.rules.empty)
-        } else if self.dialect.backslash && self.tokens.some_escapes && field.contains(&b'\\') {
+        } else if self.dialect.backslash
+            && self.tokens.some_escapes
+            && field.contains(&self.dialect.escape_byte())
+        {
             Cell::Text(match self.dialect.escape {
                 Some(_) => self.unescape_csv(field, scratch),
                 None => self.unescape(field, scratch),
@@ -196,17 +199,18 @@ impl CsvCells<'_> {
     fn unescape_csv<'s>(&self, field: &'s [u8], scratch: &'s mut Vec<u8>) -> &'s [u8] {
         scratch.clear();
         let (mut rest, mut has_stray, mut is_escaped) = (field, false, false);
-        while let Some(at) = memchr::memchr(b'\\', rest) {
+        let escape = self.dialect.escape_byte();
+        while let Some(at) = memchr::memchr(escape, rest) {
             scratch.extend_from_slice(&rest[..at]);
             rest = &rest[at + 1..];
             let Some(escaped) = self.dialect.escaped_bytes(rest) else {
-                scratch.push(b'\\');
+                scratch.push(escape);
                 has_stray = true;
                 continue;
             };
             // A path may end before a quote: `cd "C:\logs\"`.
             let may_end_path = has_stray && rest[0] == self.dialect.quote.unwrap_or(b'"');
-            is_escaped |= rest[0] != b'\\' && !may_end_path;
+            is_escaped |= rest[0] != escape && !may_end_path;
             scratch.extend_from_slice(&rest[..escaped]);
             rest = &rest[escaped..];
         }

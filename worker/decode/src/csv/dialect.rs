@@ -12,9 +12,13 @@
 //! - Without a FIELD_DELIMITER, each line is one literal field, with no quotes or escapes.
 //! - In CSV, empty lines are not records. In TSV, an empty line is a record with one empty field.
 //! - A line that starts with COMMENT_PREFIX, where a record could start, is not a record.
-//! - A physical line ends at every occurrence of the record delimiter's last byte.
+//! - A record delimiter of several bytes takes precedence over a field delimiter that starts at the same byte.
+//!   If it ends with `\n`, it also accepts `\r\n`, and the last record may lack the line break.
+//! - A physical line ends at every occurrence of the record delimiter, or of its line feed if it ends with one.
 
-use memchr::{memchr, memchr2, memchr3};
+use std::ops::Range;
+
+use memchr::{memchr, memchr2, memchr3, memmem};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::fixed_width::FixedWidths;
@@ -35,13 +39,17 @@ pub(crate) enum CarriageReturn {
 pub(crate) struct Dialect {
     /// The field delimiter. If each line is one field, this is the record end. Empty for fixed widths.
     pub(crate) delimiter: Vec<u8>,
+    /// The last byte of the record delimiter.
     pub(crate) record_end: u8,
+    /// CSV only. The record delimiter if it has several bytes and is not `\r\n`, and otherwise empty. Only a walk from the start
+    /// of a record finds it, because it can overlap itself.
+    pub(crate) long_end: Vec<u8>,
     pub(crate) carriage_return: CarriageReturn,
     /// CSV only.
     pub(crate) quote: Option<u8>,
-    /// CSV only. Always a backslash.
+    /// CSV only. Never the quote.
     pub(crate) escape: Option<u8>,
-    /// Whether a backslash may escape a delimiter outside quotes: TSV, and CSV with ESCAPE.
+    /// Whether [`Self::escape_byte`] may escape a delimiter outside quotes: TSV, and CSV with ESCAPE.
     pub(crate) backslash: bool,
     pub(crate) trim: bool,
     /// Whether one space after a delimiter belongs to the delimiter.
@@ -92,8 +100,8 @@ impl Dialect {
     pub(crate) fn new(format: &FileFormat) -> Self {
         let csv = format.kind == FormatKind::Csv;
         let record = format.record_delimiter.as_bytes();
-        // The format was validated, so the delimiter is one byte or `\r\n`.
         let record_end = record.last().copied().unwrap_or(b'\n');
+        let long_end = if format.has_long_record_delimiter() { record.to_vec() } else { Vec::new() };
         let ascii = |c: char| u8::try_from(c).ok().filter(u8::is_ascii);
         let is_fixed = format.kind == FormatKind::FixedWidth;
         let has_fields = !format.field_delimiter.is_empty() && !is_fixed;
@@ -102,17 +110,19 @@ impl Dialect {
             delimiter: match has_fields {
                 true => format.field_delimiter.as_bytes().to_vec(),
                 false if is_fixed => Vec::new(),
-                false => vec![record_end],
+                false if long_end.is_empty() => vec![record_end],
+                false => long_end.clone(),
             },
             record_end,
+            long_end,
             carriage_return: match record {
                 b"\r\n" => CarriageReturn::Required,
                 b"\n" => CarriageReturn::Optional,
                 _ => CarriageReturn::None,
             },
             quote: ascii(format.quote).filter(|_| csv && has_fields && !format.quoting_disabled),
-            escape: format.escape.and_then(ascii).filter(|_| csv && has_fields),
-            backslash: has_fields && (!csv || format.escape.is_some()),
+            escape: format.separate_escape().and_then(ascii).filter(|_| csv && has_fields),
+            backslash: has_fields && (!csv || format.separate_escape().is_some()),
             trim: format.trim_space || format.field_gap > 0,
             is_padded: false,
             has_blank_records: format.kind == FormatKind::Tsv,
@@ -136,6 +146,7 @@ impl Dialect {
         Self {
             delimiter: b"\n".to_vec(),
             record_end: b'\n',
+            long_end: Vec::new(),
             carriage_return: CarriageReturn::Optional,
             quote: None,
             escape: None,
@@ -155,10 +166,58 @@ impl Dialect {
     /// Whether every record must be walked, because bit masks cannot find its fields or decide whether it is skipped.
     pub(crate) fn needs_walking(&self) -> bool {
         self.delimiter.len() != 1
+            || !self.long_end.is_empty()
             || self.brackets
             || self.skips_rules
             || self.skips_repeated_headers
             || !self.header_prefix.is_empty() && !self.is_comment(&self.header_prefix)
+    }
+
+    /// ESCAPE, or the backslash of TSV.
+    #[inline(always)]
+    pub(crate) fn escape_byte(&self) -> u8 {
+        self.escape.unwrap_or(b'\\')
+    }
+
+    /// What ends a record, apart from a carriage return before it.
+    pub(crate) fn line_end(&self) -> &[u8] {
+        if self.long_end.is_empty() { std::slice::from_ref(&self.record_end) } else { &self.long_end }
+    }
+
+    /// The symbols before the line feed of a long record delimiter, which may be followed by either line break.
+    fn symbols_before_line_break(&self) -> Option<&[u8]> {
+        self.long_end.strip_suffix(b"\n").filter(|symbols| !symbols.ends_with(b"\r"))
+    }
+
+    /// The length of the [`Self::line_end`] at the start of `bytes`.
+    fn line_end_at(&self, bytes: &[u8]) -> Option<usize> {
+        if bytes.starts_with(self.line_end()) {
+            return Some(self.line_end().len());
+        }
+        let symbols = self.symbols_before_line_break()?;
+        bytes.strip_prefix(symbols)?.starts_with(b"\r\n").then_some(symbols.len() + 2)
+    }
+
+    /// Whether the rest of a text is a long record delimiter without its line break.
+    fn is_unbroken_end(&self, rest: &[u8]) -> bool {
+        self.symbols_before_line_break() == Some(rest)
+    }
+
+    /// The first [`Self::line_end`], whether or not it is quoted.
+    pub(crate) fn find_line_end(&self, bytes: &[u8]) -> Option<Range<usize>> {
+        let mut starts = memchr::memchr_iter(self.line_end()[0], bytes);
+        starts.find_map(|start| Some(start..start + self.line_end_at(&bytes[start..])?))
+    }
+
+    /// The text before the first [`Self::line_end`].
+    pub(crate) fn first_line<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
+        &bytes[..self.find_line_end(bytes).map_or(bytes.len(), |end| end.start)]
+    }
+
+    pub(crate) fn without_line_end<'a>(&self, record: &'a [u8]) -> &'a [u8] {
+        let without_symbols =
+            || record.strip_suffix(b"\r\n").unwrap_or(record).strip_suffix(self.symbols_before_line_break()?);
+        record.strip_suffix(self.line_end()).or_else(without_symbols).unwrap_or(record)
     }
 
     /// Returns the text after HEADER_PREFIX, if the line starts with it.
@@ -205,7 +264,7 @@ impl Dialect {
     /// Whether the byte is whitespace that TRIM_SPACE removes and is not a delimiter.
     fn is_space_at(&self, bytes: &[u8], at: usize) -> bool {
         bytes[at].is_ascii_whitespace()
-            && bytes[at] != self.record_end
+            && self.line_end_at(&bytes[at..]).is_none()
             && !bytes[at..].starts_with(&self.delimiter)
     }
 
@@ -223,6 +282,9 @@ impl Dialect {
 
     /// Counts the line breaks in `bytes`.
     pub(crate) fn count_lines(&self, bytes: &[u8]) -> u64 {
+        if !self.long_end.is_empty() && self.record_end != b'\n' {
+            return memmem::find_iter(bytes, &self.long_end).count() as u64;
+        }
         memchr::memchr_iter(self.record_end, bytes).count() as u64
     }
 
@@ -234,14 +296,14 @@ impl Dialect {
 
     /// For CSV outside quotes, returns how many bytes at the start of `rest` a preceding ESCAPE makes literal, if any.
     pub(crate) fn escaped_bytes(&self, rest: &[u8]) -> Option<usize> {
+        if let Some(length) = self.line_end_at(rest) {
+            return Some(length);
+        }
         if rest.starts_with(&self.delimiter) {
             return Some(self.delimiter.len());
         }
-        let byte = *rest.first()?;
-        (matches!(byte, b'\\' | b'\r' | b'\n')
-            || byte == self.record_end
-            || byte == self.quote.unwrap_or(b'"'))
-        .then_some(1)
+        let literals = [self.escape_byte(), b'\r', b'\n', self.quote.unwrap_or(b'"')];
+        literals.contains(rest.first()?).then_some(1)
     }
 
     /// Whether the rest of the field from `at` is only whitespace.
@@ -250,10 +312,10 @@ impl Dialect {
             at += 1;
         }
         match bytes.get(at) {
-            Some(byte) if *byte == self.record_end => {
+            Some(_) if self.line_end_at(&bytes[at..]).is_some() => {
                 self.carriage_return != CarriageReturn::Required || bytes[at - 1] == b'\r'
             }
-            Some(_) => bytes[at..].starts_with(&self.delimiter),
+            Some(_) => bytes[at..].starts_with(&self.delimiter) || self.is_unbroken_end(&bytes[at..]),
             None => true,
         }
     }
@@ -276,18 +338,27 @@ impl Dialect {
         let mut fields = 0;
         let inner_lines = self.walk(text, 0, |_| fields += 1).inner_lines as usize;
         let mut lines = text.split(|byte| *byte == self.record_end).take(inner_lines + 1);
-        let is_row = |line: &[u8]| memchr::memmem::find_iter(line, &self.delimiter).count() + 1 == fields;
+        let is_row = |line: &[u8]| memmem::find_iter(line, &self.delimiter).count() + 1 == fields;
         lines.next().filter(|first| inner_lines > 0 && fields > 1 && is_row(first) && lines.all(is_row))
     }
 
     /// Walks the record at `start` and calls `field` with the end offset of each field. The next field starts one delimiter
     /// length later. A comment has no fields.
-    pub(crate) fn walk(&self, bytes: &[u8], start: usize, mut field: impl FnMut(usize)) -> Record {
+    pub(crate) fn walk(&self, bytes: &[u8], start: usize, field: impl FnMut(usize)) -> Record {
+        let mut record = self.walk_fields(bytes, start, field);
+        if !self.long_end.is_empty() {
+            let lines = self.count_lines(&bytes[start..record.next]);
+            record.inner_lines = lines.saturating_sub(u64::from(record.ending == Ending::Delimiter));
+        }
+        record
+    }
+
+    #[inline(always)]
+    fn walk_fields(&self, bytes: &[u8], start: usize, mut field: impl FnMut(usize)) -> Record {
         let (mut inner_lines, mut fields, mut malformed_field) = (0, 0, None);
         if self.is_comment(&bytes[start..]) {
-            let end = memchr(self.record_end, &bytes[start..]);
-            let (next, ending) = match end {
-                Some(end) => (start + end + 1, Ending::Delimiter),
+            let (next, ending) = match self.find_line_end(&bytes[start..]) {
+                Some(end) => (start + end.end, Ending::Delimiter),
                 None => (bytes.len(), Ending::Bytes),
             };
             return Record { next, ending, inner_lines, malformed_field };
@@ -296,7 +367,7 @@ impl Dialect {
             return fixed.walk(self, bytes, start, &mut field);
         }
         let mut field_start = start;
-        let delimiter = self.delimiter[0];
+        let (delimiter, line_end, escape) = (self.delimiter[0], self.line_end()[0], self.escape_byte());
         loop {
             let mut from = field_start + self.bracketed(&bytes[field_start..]).unwrap_or(0);
             if let Some(quote) = self.quote {
@@ -323,16 +394,31 @@ impl Dialect {
             loop {
                 let rest = &bytes[from..];
                 let found = if has_escapes {
-                    memchr3(delimiter, self.record_end, b'\\', rest)
+                    memchr3(delimiter, line_end, escape, rest)
                 } else {
-                    memchr2(delimiter, self.record_end, rest)
+                    memchr2(delimiter, line_end, rest)
                 };
                 let Some(at) = found.map(|at| from + at) else {
                     field(bytes.len());
                     let ending = Ending::Bytes;
                     return Record { next: bytes.len(), ending, inner_lines, malformed_field };
                 };
-                if bytes[at] == self.record_end {
+                if !self.long_end.is_empty() {
+                    if let Some(length) = self.line_end_at(&bytes[at..]) {
+                        field(at);
+                        let (next, ending) = (at + length, Ending::Delimiter);
+                        return Record { next, ending, inner_lines, malformed_field };
+                    }
+                    if self.is_unbroken_end(&bytes[at..]) {
+                        field(at);
+                        return Record {
+                            next: bytes.len(),
+                            ending: Ending::Bytes,
+                            inner_lines,
+                            malformed_field,
+                        };
+                    }
+                } else if bytes[at] == line_end {
                     if self.carriage_return == CarriageReturn::Required
                         && (at == field_start || bytes[at - 1] != b'\r')
                     {
@@ -344,7 +430,7 @@ impl Dialect {
                     let ending = Ending::Delimiter;
                     return Record { next: at + 1, ending, inner_lines, malformed_field };
                 }
-                if has_escapes && bytes[at] == b'\\' {
+                if has_escapes && bytes[at] == escape {
                     let escaped =
                         if self.quote.is_some() { self.escaped_bytes(&bytes[at + 1..]) } else { Some(1) };
                     has_escapes = escaped.is_some();
@@ -364,8 +450,10 @@ impl Dialect {
 
     /// The first record without its delimiter, if it is one line that needs no [walk](Self::walk) over its fields.
     pub(crate) fn plain_record<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
-        let end = memchr3(self.record_end, self.quote.unwrap_or(b'\\'), b'\\', bytes)?;
+        let escape = self.escape_byte();
+        let end = memchr3(self.record_end, self.quote.unwrap_or(escape), escape, bytes)?;
         let is_plain = bytes[end] == self.record_end
+            && self.long_end.is_empty()
             && matches!(self.delimiter[..], [delimiter] if delimiter != b'\r')
             && self.carriage_return != CarriageReturn::Required
             && !(self.brackets || self.fixed.is_some() || self.is_comment(bytes));

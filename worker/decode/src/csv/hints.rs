@@ -31,11 +31,11 @@ pub(crate) struct RecordHints<'a> {
 impl RecordHints<'_> {
     /// `errors` belong to the block and are in line order, also from one call to the next.
     pub(crate) fn add_to(&mut self, errors: &mut [RowFault]) {
-        let (bytes, record_end) = (&self.block.bytes[..], self.dialect.record_end);
+        let bytes = &self.block.bytes[..];
         for error in errors {
             let Some(start) = self.locate(error.line) else { return };
             let text = &bytes[start..];
-            let line = &text[..memchr::memchr(record_end, text).unwrap_or(text.len())];
+            let line = self.dialect.first_line(text);
             self.advise(&mut error.fault, line.strip_suffix(b"\r").unwrap_or(line), error.line);
             if self.dialect.quote.is_some()
                 && self.dialect.plain_record(text).is_none()
@@ -50,6 +50,11 @@ impl RecordHints<'_> {
     fn locate(&mut self, line: u64) -> Option<usize> {
         let (bytes, record_end) = (&self.block.bytes[..], self.dialect.record_end);
         let (mut ahead, mut start) = (line.checked_sub(self.located.0)? as usize, self.located.1);
+        if !self.dialect.long_end.is_empty() && record_end != b'\n' {
+            for _ in 0..std::mem::take(&mut ahead) {
+                start += self.dialect.find_line_end(&bytes[start..])?.end;
+            }
+        }
         // Counting line ends is much faster than finding each.
         while ahead > 8
             && let Some(chunk) = bytes.get(start..start + COUNTED_BYTES)

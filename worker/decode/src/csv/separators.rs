@@ -23,6 +23,7 @@ pub(super) struct Masks {
 pub(super) struct Separators<const QUOTES: bool, const BACKSLASH: bool> {
     delimiter: u8,
     quote: u8,
+    escape: u8,
     in_quotes: u64,
     after_separator: u64,
     after_quote: u64,
@@ -37,6 +38,7 @@ impl<const QUOTES: bool, const BACKSLASH: bool> Separators<QUOTES, BACKSLASH> {
         Self {
             delimiter: dialect.delimiter[0],
             quote: dialect.quote.unwrap_or(0),
+            escape: dialect.escape_byte(),
             after_separator: 1,
             ..Self::default()
         }
@@ -66,7 +68,7 @@ impl<const QUOTES: bool, const BACKSLASH: bool> Separators<QUOTES, BACKSLASH> {
         }
         let mut unusual = 0;
         if BACKSLASH {
-            let backslashes = chunk.eq(b'\\') & valid;
+            let backslashes = chunk.eq(self.escape) & valid;
             *some_escapes |= backslashes != 0;
             let escaped = escaped(backslashes, &mut self.after_backslash);
             if QUOTES {
@@ -94,7 +96,7 @@ impl<const QUOTES: bool, const BACKSLASH: bool> Separators<QUOTES, BACKSLASH> {
                 }
                 unusual |= behind;
                 if BACKSLASH {
-                    unusual |= chunk.eq(b'\\') & valid & inside;
+                    unusual |= chunk.eq(self.escape) & valid & inside;
                 }
                 delimiters &= !inside;
                 ends &= !inside;

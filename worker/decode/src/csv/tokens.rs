@@ -460,7 +460,7 @@ impl<'a> Tokeniser<'a> {
     /// Whether a record is an empty row, a rule or a repeated header that is skipped.
     fn skips(&mut self, record: Range<usize>, tokens: &mut Tokens) -> bool {
         let (dialect, text) = (self.dialect, &self.bytes[record.clone()]);
-        let text = text.strip_suffix(&[dialect.record_end]).unwrap_or(text);
+        let text = dialect.without_line_end(text);
         if self.is_empty_row(text) {
             return true;
         }

@@ -65,6 +65,11 @@ fn is_value(text: &str) -> bool {
     })
 }
 
+/// `#DIV/0!`, `#NAME?`.
+pub(super) fn is_error_value(text: &str) -> bool {
+    text.starts_with('#') && text.ends_with(['!', '?'])
+}
+
 /// `Jan`, `January`.
 fn is_month(word: &str) -> bool {
     let word = word.to_lowercase();

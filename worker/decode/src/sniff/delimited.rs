@@ -6,12 +6,13 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::remedy;
 
 use super::content::Text;
+use super::other_dialects::{Finding, Reading};
 use super::records::{self, Record};
 use super::separators::{self, Separation};
-use super::table_top::{self, FirstRecord};
 use super::{
-    Confidence, Detection, FoundHeader, MAX_RECORDS, SniffResult, cells, escapes, evidence, fixed_width,
-    footer, guesses, logs, long_delimiters, non_tabular, reports, set, spaces, stray_quotes, title, values,
+    Confidence, Detection, FoundHeader, MAX_RECORDS, SniffResult, cells, escapes, evidence, first_line,
+    fixed_width, footer, guesses, logs, long_delimiters, non_tabular, option_text, reports, set, spaces,
+    stray_quotes, table_top, title, values,
 };
 use crate::csv::dialect::Dialect;
 use crate::csv::header::Header;
@@ -32,6 +33,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         && format.field_delimiter == ","
         && found.look.header == FoundHeader::No
         && found.look.records > 2
+        && !found.doubts_dialect()
         && sample
             .text
             .lines()
@@ -63,8 +65,8 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let (mut reasons, mut notes) = (Vec::new(), Vec::new());
     let is_asked = |option: &str| asked.is_some_and(|asked| asked.is_explicit(option));
     let is_whole = sample.is_whole;
-    let above = first_lines(&mut format, &sample.text, &mut reasons);
-    let text = after_lines(&sample.text, &format, above);
+    let skipped = first_lines(&mut format, &sample.text, &mut reasons);
+    let (_, text) = records::skip(&format, &sample.text, skipped);
     let is_fixed = format.kind == FormatKind::FixedWidth;
     let is_log = !is_fixed && logs::detect(&mut format, text, &mut notes);
     let underlined = reports::underlined_header(&mut format, text, &mut notes);
@@ -76,11 +78,21 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         )));
     }
     let is_delimiter_known = is_fixed || format.is_explicit("FIELD_DELIMITER");
-    let body = if is_whole { footer::without_likely_footer(text) } else { text };
-    let separation = separate(&mut format, body, is_whole);
-    if !is_delimiter_known {
-        long_delimiters::detect(&mut format, body, is_whole, &mut notes);
+    let without_footer = |text| if is_whole { footer::without_likely_footer(text) } else { text };
+    let unseparated = format.clone();
+    let separation = separate(&mut format, without_footer(text), is_whole);
+    if !is_delimiter_known
+        && let Some(long) = long_delimiters::detect(&format, without_footer(text), is_whole, &mut notes)
+    {
+        // A part of the delimiter hides the quotes next to it.
+        format = FileFormat { field_delimiter: long, ..unseparated };
+        set(&mut format, "FIELD_DELIMITER");
+        separate(&mut format, without_footer(text), is_whole);
     }
+    // Only the delimiter shows which quotes open a field, and so where the skipped records end.
+    let (above, text) = records::skip(&format, &sample.text, skipped);
+    let body = without_footer(text);
+    let is_delimiter_open = !is_delimiter_known;
     let is_delimiter_known =
         is_delimiter_known || format.field_delimiter != separation.format.field_delimiter;
     let declared = declared_names(&format, text);
@@ -92,19 +104,22 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let stated_header = title::stated_header(&format);
     let is_prose = !is_delimiter_known && spaces::are_sentences(&records, text, &format.field_delimiter);
     let mut first = 0;
-    if !is_asked("SKIP_HEADER") && format.header_pattern.is_empty() && !is_log && declared.is_none() {
+    let is_top_open =
+        !is_asked("SKIP_HEADER") && format.header_pattern.is_empty() && !is_log && declared.is_none();
+    if is_top_open {
+        let footer_lines = text[body.len()..].lines().filter(|line| !line.is_empty()).count();
+        let unfooted = &records[..records.len().saturating_sub(footer_lines)];
         if stated_header != Some(false) {
-            let footer_lines = text[body.len()..].lines().filter(|line| !line.is_empty()).count();
-            let records = &records[..records.len().saturating_sub(footer_lines)];
-            first = title::records(records, stated_header.is_some(), is_prose);
-            if first > 0 || !is_prose {
-                notes.extend(guesses::title(&format, records, first, above));
-            }
+            first = title::records(unfooted, stated_header.is_some(), is_prose);
         }
-        if let Some(top) = records.get(first).filter(|_| first > 0 || above > 0) {
-            format.skip_header = above + top.line - 1;
+        if first > 0 || !is_prose {
+            notes.extend(guesses::skipped_title(&format, unfooted, first, above));
+            notes.extend(guesses::kept_title(&unfooted[first..], above));
+        }
+        if let Some(top) = records.get(first).filter(|_| first > 0 || skipped > 0) {
+            format.skip_header = above.records_before(top);
             set(&mut format, "SKIP_HEADER");
-            reasons.push(format!("the table starts on line {}", format.skip_header + 1));
+            reasons.push(format!("the table starts on line {}", above.line_of(top)));
         }
     }
     if is_prose && first == 0 {
@@ -126,6 +141,16 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         reasons
             .push(format!("{:.0}% of the lines have {width} fields separated by '{shown}'", 100.0 * share));
     }
+    let reading =
+        Reading { format: &format, text: body, is_whole, table, has_title: first > 0, is_delimiter_open };
+    let is_plain_table = !is_fixed && !is_log && underlined.is_none() && declared.is_none();
+    let finding = is_plain_table.then(|| reading.find_other(&is_asked)).flatten();
+    let is_doubted = finding.is_some();
+    match finding {
+        Some(Finding::Delimiter(delimiter)) => return with_delimiter(sample, asked, delimiter, &format),
+        Some(Finding::Doubt(note)) => notes.push(note),
+        None => {}
+    }
     if !is_delimiter_known {
         notes.extend(guesses::delimiter(&format, &separation, table));
     }
@@ -145,9 +170,12 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
             Some(false) => FoundHeader::No,
             None => {
                 let is_skipped = is_asked("SKIP_HEADER") && skips_header(&format, &sample.text, width);
-                guess_header(top, rest, above, is_skipped, &mut reasons, &mut notes)
+                first_line::guess_header(top, rest, above, is_skipped, &mut reasons, &mut notes)
             }
         };
+        if is_top_open && stated_header != Some(false) {
+            notes.extend(first_line::later_header(table, header, above));
+        }
         if header != FoundHeader::No {
             rows.remove(0);
             reports::remove_repeated_headers(&mut format, top, text, &mut rows, &mut notes);
@@ -169,7 +197,7 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     values::number_and_date_options(&mut format, &first_record, below, &mut reasons, &mut notes);
     let is_empty = |record: &&Record<'_>| record.cells.len() > 1 && record.filled() == 0;
     if let Some(empty) = below.iter().find(is_empty) {
-        let line = above + empty.line;
+        let line = above.line_of(empty);
         notes.push(Note::new(
             Code::FORMAT_GUESS,
             format!("line {line} contains only delimiters and is loaded as a row of NULLs"),
@@ -192,6 +220,9 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     notes.extend(escapes::note(&format, text));
     if !is_log {
         notes.extend(evidence::notes(&format, table.first().filter(|_| header != FoundHeader::No), below));
+        notes.extend(
+            evidence::delimiter(&format, table).filter(|_| header == FoundHeader::Yes && !is_doubted),
+        );
     }
     let look = SniffResult {
         format,
@@ -205,29 +236,23 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     Detection::new(look, notes, first_record, unfit)
 }
 
-/// Decides whether `top` is a header. `is_skipped` means that SKIP_HEADER already skips one.
-pub(super) fn guess_header(
-    top: &Record<'_>,
-    rest: &[Record<'_>],
-    above: u64,
-    is_skipped: bool,
-    reasons: &mut Vec<String>,
-    notes: &mut Vec<Note>,
-) -> FoundHeader {
-    match table_top::first_record(top, rest) {
-        FirstRecord::NamesAboveValues if guesses::may_be_odd_row(top, rest) => {}
-        FirstRecord::NamesAboveValues => return FoundHeader::Yes,
-        _ if is_skipped => return FoundHeader::No,
-        FirstRecord::NamesByForm => {
-            reasons.push("all values are text, and the first line has short, distinct names".to_owned());
-        }
-        FirstRecord::Data => {
-            notes.extend(guesses::no_header(top, rest, above));
-            return FoundHeader::No;
-        }
-    }
-    notes.push(guesses::header(top, above));
-    FoundHeader::Likely
+/// Detects the other options for a delimiter that a header and its values prove. `unsplit` has the usual one.
+fn with_delimiter(
+    sample: &Text,
+    asked: Option<&FileFormat>,
+    delimiter: String,
+    unsplit: &FileFormat,
+) -> Detection {
+    let mut format = asked.cloned().unwrap_or_else(|| FileFormat::defaults(FormatKind::Csv));
+    format.field_delimiter = delimiter;
+    set(&mut format, "FIELD_DELIMITER");
+    let mut found = detect_options(sample, Some(&format));
+    found.add_notes(vec![guess(remedy!(
+        "the delimiter is assumed to be '{}'; use `{}` if it belongs to the values",
+        format.field_delimiter.escape_debug(),
+        option_text(unsplit, "FIELD_DELIMITER")
+    ))]);
+    found
 }
 
 /// Returns the names in the first line with HEADER_PREFIX.
@@ -237,15 +262,15 @@ fn declared_names(format: &FileFormat, text: &str) -> Option<Vec<String>> {
     Some(Header::parse_directive(&dialect, names, 0, 0).ok()?.fields().to_vec())
 }
 
-/// Detects the line endings and a `sep=;` line. Returns the number of lines that are known to precede the table.
+/// Detects the line endings and a `sep=;` line. Returns the number of records that are known to precede the table.
 fn first_lines(format: &mut FileFormat, text: &str, reasons: &mut Vec<String>) -> u64 {
     if !format.is_explicit("RECORD_DELIMITER") && ends_with_returns(text) {
         format.record_delimiter = "\r".to_owned();
         set(format, "RECORD_DELIMITER");
         reasons.push("lines end with a carriage return only".to_owned());
     }
-    if let Some(lines) = title::lines_above_pattern(format, text) {
-        return lines;
+    if let Some(records) = title::records_above_pattern(format, text) {
+        return records;
     }
     if format.is_explicit("SKIP_HEADER") {
         return format.skip_header;
@@ -299,7 +324,7 @@ fn separate(format: &mut FileFormat, text: &str, is_whole: bool) -> Separation {
 /// Whether the last line that SKIP_HEADER skips has a name for each column, so that data follows it.
 fn skips_header(format: &FileFormat, text: &str, width: usize) -> bool {
     let Some(before) = format.skip_header.checked_sub(1) else { return false };
-    let skipped = records::records(format, after_lines(text, format, before), false, 1).records;
+    let skipped = records::records(format, records::skip(format, text, before).1, false, 1).records;
     skipped.first().is_some_and(|record| record.line == 1 && record.filled() >= width)
 }
 
@@ -312,19 +337,15 @@ fn named_separator(text: &str) -> Option<String> {
     chars.next().is_none().then(|| separator.to_string())
 }
 
-/// Whether lines end with a bare carriage return. Any line feeds are then inside quoted fields.
+/// Whether lines end with a bare carriage return. Any line feeds are then inside quoted fields, and may be more.
 fn ends_with_returns(text: &str) -> bool {
     let count = |byte: u8| memchr::memchr_iter(byte, text.as_bytes()).count();
-    let both = memchr::memmem::find_iter(text.as_bytes(), b"\r\n").count();
-    count(b'\r') > both && count(b'\r') - both > count(b'\n')
-}
-
-/// Returns the text after the first `lines` lines.
-fn after_lines<'a>(text: &'a str, format: &FileFormat, lines: u64) -> &'a str {
-    let end = format.record_delimiter.chars().next_back().unwrap_or('\n');
-    let lines = usize::try_from(lines).unwrap_or(usize::MAX);
-    let skipped = text.split_inclusive(end).take(lines).map(str::len).sum::<usize>();
-    text.get(skipped..).unwrap_or_default()
+    let bare_returns = count(b'\r') - memchr::memmem::find_iter(text.as_bytes(), b"\r\n").count();
+    let unquoted = || text.split('"').step_by(2);
+    bare_returns > count(b'\n')
+        || bare_returns > 0
+            && unquoted().any(|part| part.contains('\r'))
+            && !unquoted().any(|part| part.contains('\n'))
 }
 
 /// Removes the lines that start with `#`, unless they are the majority.

@@ -2,14 +2,16 @@
 //!
 //! Detection changes no option because of this. The files of one export are compared first.
 
-use stevedore_types::diagnostic::{Code, Note};
+use std::collections::BTreeMap;
+
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::remedy;
 
 use super::cells::Class;
-use super::escapes;
 use super::guesses::guess;
 use super::records::{Cell, Record};
+use super::{escapes, option_text};
 use crate::parse::null_markers::null_if_option;
 
 /// What database clients print for NULL.
@@ -92,16 +94,29 @@ pub(super) fn notes(format: &FileFormat, header: Option<&Record<'_>>, rows: &[Re
     if format.kind == FormatKind::Csv && format.escape.is_none() && escapes::has_plain_backslashes(rows) {
         proven.push("ESCAPE = ''".to_owned());
     }
-    let mut notes: Vec<Note> = proven
-        .iter()
-        .map(|option| Note::suggesting(Code::REQUIRED_OPTION, remedy!("the values show `{}`", option)))
-        .collect();
+    let mut notes: Vec<Note> = proven.iter().map(|option| proof(option)).collect();
     notes.extend(word_note(format, &columns));
+    notes.extend(filler_note(format, rows));
     notes.extend(empty_lines_note(format, &columns, rows));
     if has_backslash_n && may_be_text && !format.is_explicit("NULL_DISPLAY") {
         notes.push(guess(remedy!(r"\N is read as NULL; use `NULL_DISPLAY = ''` to keep it as text")));
     }
     notes
+}
+
+pub(super) fn proof(option: &str) -> Note {
+    Note::suggesting(Code::REQUIRED_OPTION, remedy!("the values show `{}`", option))
+}
+
+/// Proves a delimiter that may also occur in ordinary text. `table` starts with a proven header.
+pub(super) fn delimiter(format: &FileFormat, table: &[Record<'_>]) -> Option<Note> {
+    let width = table.first()?.cells.len();
+    let is_proven = ![",", ";", "|", "\t", " "].contains(&format.field_delimiter.as_str())
+        && format.kind == FormatKind::Csv
+        && width > 1
+        && table.len() > 2
+        && table.iter().all(|record| record.cells.len() == width);
+    is_proven.then(|| proof(&option_text(format, "FIELD_DELIMITER")))
 }
 
 /// A writer that never quotes still has values in quotes, such as titles. But they contain nothing that needs them.
@@ -132,6 +147,36 @@ fn empty_lines_note(format: &FileFormat, columns: &[Column], rows: &[Record<'_>]
     } else {
         guess(text).with_option(EMPTY_LINES_AS_NULL)
     })
+}
+
+/// The note for symbols such as `***` that stand in for the values of several columns.
+fn filler_note(format: &FileFormat, rows: &[Record<'_>]) -> Option<Note> {
+    const MIN_ROWS: usize = 10;
+    if format.is_explicit("NULL_IF") || rows.len() < MIN_ROWS {
+        return None;
+    }
+    // By the text and the column.
+    let mut counts: BTreeMap<(&str, usize), usize> = BTreeMap::new();
+    for (column, cell) in rows.iter().flat_map(|row| row.cells.iter().enumerate()) {
+        let is_filler = cell.class() == Class::Text
+            && cell.written.len() > 1
+            && cell
+                .written
+                .bytes()
+                .all(|byte| byte == b' ' || byte.is_ascii_punctuation() && !b"\"'[]{}".contains(&byte));
+        if is_filler {
+            *counts.entry((cell.written, column)).or_default() += 1;
+        }
+    }
+    let frequent: Vec<&str> =
+        counts.into_iter().filter(|(_, count)| 5 * count >= rows.len()).map(|((text, _), _)| text).collect();
+    let filler = frequent.windows(2).find(|pair| pair[0] == pair[1])?[0];
+    let text = remedy!(
+        "several columns often have the value '{}', which is loaded as text; use `{}` to read it as NULL",
+        filler,
+        null_if_option([filler], false)
+    );
+    Some(Note::suggesting(Diagnostic::from(Code::FORMAT_GUESS).with_value(filler), text))
 }
 
 fn word_note(format: &FileFormat, columns: &[Column]) -> Option<Note> {

@@ -10,7 +10,7 @@ use super::MAX_RECORDS;
 use super::cells::{Class, class, is_date_word};
 use super::footer::without_likely_footer;
 use super::reports::assume;
-use super::title::lines_above_pattern;
+use super::title::records_above_pattern;
 use crate::csv::report_lines::is_rule;
 use crate::parse::notation::is_date;
 
@@ -35,7 +35,7 @@ pub(super) fn format_of(text: &str, is_whole: bool, asked: Option<&FileFormat>) 
     let text = if is_whole { without_likely_footer(text) } else { text.rsplit_once('\n')?.0 };
     let is_comment =
         |line: &str| !format.comment_prefix.is_empty() && line.starts_with(&format.comment_prefix);
-    let stated_top = lines_above_pattern(&format, text);
+    let stated_top = records_above_pattern(&format, text);
     let lines = (0..).zip(text.lines()).filter(|(number, line)| {
         let is_solid_rule = is_rule(line.as_bytes(), b"") && !line.trim().contains(' ');
         *number >= stated_top.unwrap_or(format.skip_header)

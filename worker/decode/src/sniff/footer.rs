@@ -20,7 +20,7 @@ use crate::csv::report_lines::{
     is_trailer_label, mentions_total, starts_like_footer, starts_with_total_label,
 };
 use crate::errors::cut;
-use crate::sniff::guesses::guess;
+use crate::sniff::guesses::{doubt, guess};
 
 /// The number of trailing bytes of a file that [`detect_footer`] uses.
 pub const TAIL_BYTES: usize = 16 << 10;
@@ -126,7 +126,11 @@ pub(super) fn detect(
         Body { top, rows: &above[1..], is_whole_table }.is_followed_by(footer)
     };
     let start = last_positions(table).find(starts_footer).unwrap_or(table.len());
-    notes.extend(possible_total(format, table, start, is_whole_table).map(|(total, option)| {
+    let total = possible_total(format, table, start, is_whole_table);
+    if total.is_none() && start == table.len() {
+        notes.extend(closing_remark(format, table));
+    }
+    notes.extend(total.map(|(total, option)| {
         let (which, line) =
             (if total.line == last.line { "the last line" } else { "a line at the end" }, total.shown());
         let text = remedy!(
@@ -153,6 +157,27 @@ pub(super) fn detect(
         ),
     }));
     footer.len()
+}
+
+/// The note for a last line that has one phrase, where every row has several values.
+fn closing_remark(format: &FileFormat, table: &[Record<'_>]) -> Option<Note> {
+    let (last, rows) = table.split_last()?;
+    let phrase = text(last, 0);
+    let body = rows.iter().skip_while(|row| row.filled() < 2);
+    let is_remark = last.filled() == 1
+        && class(&phrase) == Class::Text
+        && phrase.trim().contains(' ')
+        && body.clone().count() > 1
+        && 10 * body.clone().filter(|row| row.filled() < 2).count() < body.count();
+    is_remark.then(|| {
+        let skipping =
+            FileFormat { footer_pattern: pattern(rows, std::slice::from_ref(last)), ..format.clone() };
+        doubt(remedy!(
+            "the last line ('{}') may be data and is not skipped; if it is a footer, use `{}`",
+            last.shown(),
+            option_text(&skipping, "FOOTER_PATTERN")
+        ))
+    })
 }
 
 /// The positions at which a footer can start.

@@ -6,10 +6,10 @@ use stevedore_types::remedy;
 
 use super::non_tabular::stray_delimiter;
 use super::option_text;
-use super::records::Record;
+use super::records::{Above, Record};
 use super::separators::{COMMON, Separation, usual_width};
-use super::table_top::{first_of_table, may_be_name, text};
-use super::title::{has_usual_name, has_words, is_typed, skipped_table};
+use super::table_top::first_of_table;
+use super::title::{has_words, skipped_table};
 
 /// A [`Separation::lead`] above this is considered certain.
 pub(super) const CLEAR_LEAD: f64 = 0.3;
@@ -17,6 +17,11 @@ pub(super) const CLEAR_LEAD: f64 = 0.3;
 /// A note on a guess that the first option in `text` overrides.
 pub(super) fn guess(text: Remedy) -> Note {
     Note::suggesting(Code::FORMAT_GUESS, text)
+}
+
+/// A note on a guess that a new table of edition 2 does not accept without an answer.
+pub(super) fn doubt(text: Remedy) -> Note {
+    Note::suggesting(Code::LAYOUT_GUESS, text)
 }
 
 /// The note for a detected COMMENT_PREFIX.
@@ -27,42 +32,57 @@ pub(super) fn comments(format: &FileFormat) -> Note {
     ))
 }
 
-/// The note for the first `skipped` records, or for records that are loaded although they look like a title. The text starts
-/// after `above` lines of the file.
-pub(super) fn title(format: &FileFormat, records: &[Record<'_>], skipped: usize, above: u64) -> Option<Note> {
-    let lines_before = |record: usize| records.get(record).map(|record| above + record.line - 1);
+/// The note for the first `skipped` records.
+pub(super) fn skipped_title(
+    format: &FileFormat,
+    records: &[Record<'_>],
+    skipped: usize,
+    above: Above,
+) -> Option<Note> {
+    let top = records.get(skipped).filter(|_| skipped > 0)?;
     if let Some(table) = skipped_table(&records[..skipped]) {
         return other_table(format, table, &records[skipped..], above);
     }
-    if skipped > 0 {
-        let shown = records.iter().find(|record| record.filled() > 0 && record.line < records[skipped].line);
-        let shown = shown.map(|record| format!(" ('{}')", record.shown())).unwrap_or_default();
-        return Some(guess(match lines_before(skipped)? {
-            1 => remedy!("line 1{} is skipped as a title; use `SKIP_HEADER = {}` to read it", shown, above),
-            lines => {
-                remedy!(
-                    "lines 1 to {}{} are skipped as a title; use `SKIP_HEADER = {}` to read them",
-                    lines,
-                    shown,
-                    above
-                )
-            }
-        }));
-    }
-    let top = first_of_table(records);
+    let shown = records[..skipped].iter().find(|record| record.filled() > 0);
+    let shown = shown.map(|record| format!(" ('{}')", record.shown())).unwrap_or_default();
+    let option = format!("SKIP_HEADER = {}", above.records);
+    Some(guess(match above.line_of(top) - 1 {
+        1 => remedy!("line 1{} is skipped as a title; use `{}` to read it", shown, option),
+        lines => {
+            remedy!("lines 1 to {}{} are skipped as a title; use `{}` to read them", lines, shown, option)
+        }
+    }))
+}
+
+/// The note for first records that are loaded although they look like a title.
+pub(super) fn kept_title(records: &[Record<'_>], above: Above) -> Option<Note> {
+    let is_sparse = |record: &&Record<'_>| record.filled() < 2;
+    let (sparse, rest) = records.split_at(records.iter().take_while(is_sparse).count());
+    let is_phrase =
+        |record: &Record<'_>| record.cells.len() == 1 || record.text.contains(char::is_whitespace);
+    let are_titles = rest.len() > 1
+        && 3 * rest.iter().filter(is_sparse).count() <= rest.len()
+        && sparse.iter().any(is_phrase);
+    let top = first_of_table(records).max(if are_titles { sparse.len() } else { 0 });
     let kept = records[..top].iter().find(|record| record.filled() == 1 && has_words(record))?;
-    Some(guess(remedy!(
+    Some(doubt(remedy!(
         "line {} ('{}') may be data and is not skipped; if it is a title, use `SKIP_HEADER = {}`",
-        above + kept.line,
+        above.line_of(kept),
         kept.shown(),
-        lines_before(top)?
+        above.records_before(records.get(top)?)
     )))
 }
 
-/// The warning for a table above the one that is read. If it is the larger one, the diagnostic has the line of the other.
-fn other_table(format: &FileFormat, skipped: &[Record<'_>], read: &[Record<'_>], above: u64) -> Option<Note> {
-    let [first, last, second, end] =
-        [skipped.first()?, skipped.last()?, read.first()?, read.last()?].map(|record| above + record.line);
+/// The warning for a table above the one that is read. If it is the larger one, the diagnostic has the number of the other's
+/// first record.
+fn other_table(
+    format: &FileFormat,
+    skipped: &[Record<'_>],
+    read: &[Record<'_>],
+    above: Above,
+) -> Option<Note> {
+    let bounds = [skipped.first()?, skipped.last()?, read.first()?, read.last()?];
+    let [first, last, second, end] = bounds.map(|record| above.records_before(record) + 1);
     let is_larger = skipped.len() >= read.len();
     let option = match format.kind {
         FormatKind::Xlsx => format!("RANGE = '{first}:{last}'"),
@@ -74,8 +94,8 @@ fn other_table(format: &FileFormat, skipped: &[Record<'_>], read: &[Record<'_>],
         Diagnostic::from(Code::SKIPPED_ROWS).with_line(if is_larger { second } else { 0 }),
         remedy!(
             "there are two tables, and the one in lines {} to {} ('{}') is skipped; use `{}` to read it",
-            first,
-            last,
+            above.line_of(bounds[0]),
+            above.line_of(bounds[1]),
             skipped[0].shown(),
             option
         ),
@@ -95,32 +115,6 @@ pub(super) fn fixed_width(format: &FileFormat, asked: Option<&FileFormat>) -> Ve
         )));
     }
     notes
-}
-
-/// The note for a header that was recognized only by its appearance.
-pub(super) fn header(top: &Record<'_>, above: u64) -> Note {
-    Note::suggesting(
-        Code::HEADER_GUESS,
-        remedy!(
-            "line {} ('{}') is assumed to be the header; use `PARSE_HEADER = FALSE` to load it as a row",
-            above + top.line,
-            top.shown()
-        ),
-    )
-}
-
-/// Whether all words above typed columns could be unusual values instead of names: codes (`A100` above `1002`) or placeholders.
-pub(super) fn may_be_odd_row(top: &Record<'_>, below: &[Record<'_>]) -> bool {
-    const PLACEHOLDERS: [&str; 6] = ["unknown", "missing", "pending", "undefined", "tbd", "n.a."];
-    let is_odd = |text: &str| {
-        let digits = text.bytes().filter(u8::is_ascii_digit).count();
-        digits >= 2 && 2 * digits >= text.len() || PLACEHOLDERS.contains(&text.to_lowercase().as_str())
-    };
-    let cells = top.cells.iter().enumerate().filter(|(column, _)| is_typed(below, *column));
-    let names: Vec<_> = cells.map(|(_, cell)| cell.text()).collect();
-    !names.is_empty()
-        && names.iter().all(|name| may_be_name(name) && is_odd(name.trim()))
-        && !has_usual_name(top)
 }
 
 /// The notes for a detected QUOTE or ESCAPE, which removes characters from values.
@@ -146,37 +140,6 @@ pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> V
     ];
     let made = guesses.into_iter().filter(|(option, is_set, _)| *is_set && !is_asked(option));
     made.map(|(.., text)| guess(text)).collect()
-}
-
-/// The note for a first data row that has only words, words above numbers, or years above other numbers.
-pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> Option<Note> {
-    let mut names = top.cells.iter().enumerate().filter(|(_, cell)| may_be_name(&cell.text()));
-    let has_only_names = top.filled() > 0 && names.clone().count() == top.filled();
-    let may_be_header =
-        has_only_names || has_years_as_names(top, below) || names.any(|(column, _)| is_typed(below, column));
-    if !may_be_header {
-        return None;
-    }
-    let text = remedy!(
-        "line {} ('{}') is assumed to be a data row; use `PARSE_HEADER = TRUE` to read it as the header",
-        above + top.line,
-        top.shown()
-    );
-    Some(Note::suggesting(Code::HEADER_GUESS, text))
-}
-
-/// `region,2024` or `region,2024-05`.
-fn has_years_as_names(top: &Record<'_>, below: &[Record<'_>]) -> bool {
-    let has_year = |record: &Record<'_>, column: usize| {
-        text(record, column).split(['-', '/', ' ']).any(|part| matches!(part.parse(), Ok(1900..=2100_u16)))
-    };
-    let is_value = |column: &usize| !top.cells[*column].is_empty() && !may_be_name(&text(top, *column));
-    let mut values = (0..top.cells.len()).filter(is_value).peekable();
-    values.peek().is_some()
-        && values.all(|column| {
-            has_year(top, column)
-                && 2 * below.iter().filter(|row| has_year(row, column)).count() < below.len()
-        })
 }
 
 /// The note for a delimiter that also occurs in ordinary text, or that barely beats another candidate.
@@ -217,14 +180,14 @@ pub(super) fn delimiter(format: &FileFormat, separation: &Separation, table: &[R
 }
 
 /// The note for rows with different numbers of fields.
-pub(super) fn ragged(table: &[Record<'_>], above: u64) -> Option<Note> {
+pub(super) fn ragged(table: &[Record<'_>], above: Above) -> Option<Note> {
     let first = table.first()?;
     let other = table.iter().find(|record| record.cells.len() != first.cells.len())?;
     Some(guess(remedy!(
         "lines {} and {} have {} and {} fields; use `ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE` to pad short rows \
          with NULLs",
-        above + first.line,
-        above + other.line,
+        above.line_of(first),
+        above.line_of(other),
         first.cells.len(),
         other.cells.len()
     )))

@@ -1,28 +1,33 @@
 //! Finds delimiters of several characters, such as `+|` and `~|~`, whose middle character alone also splits every record.
 
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::Note;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::remedy;
 
 use super::guesses::guess;
+use super::option_text;
 use super::records::{Record, records};
-use super::{option_text, set};
 
 /// The characters of such delimiters. Others, such as `%` and `-`, begin or end ordinary values.
-const SYMBOLS: &str = "|~^+&*#@!";
-const MAX_CHARS: usize = 5;
+pub(super) const SYMBOLS: &str = "|~^+&*#@!";
+pub(super) const MAX_CHARS: usize = 5;
 const TRIED_RECORDS: usize = 200;
 /// One could be chance: a column of blood types before the delimiter.
 const MIN_PER_RECORD: usize = 2;
 
-/// Lengthens the detected delimiter if every record has the same characters beside it.
-pub(super) fn detect(format: &mut FileFormat, text: &str, is_whole: bool, notes: &mut Vec<Note>) {
+/// Returns a longer delimiter than the detected one, if every record has the same characters beside it.
+pub(super) fn detect(
+    format: &FileFormat,
+    text: &str,
+    is_whole: bool,
+    notes: &mut Vec<Note>,
+) -> Option<String> {
     let short = format.field_delimiter.clone();
     if short.len() != 1 || !SYMBOLS.contains(&short) {
-        return;
+        return None;
     }
     let found = records(format, text, is_whole, TRIED_RECORDS).records;
-    let Some(first) = found.first() else { return };
+    let first = found.first()?;
     let ending = common_ending(&found, &short);
     let fits = |long: &&str| {
         let count = first.text.matches(*long).count();
@@ -34,24 +39,16 @@ pub(super) fn detect(format: &mut FileFormat, text: &str, is_whole: bool, notes:
         let marks = count * (long.len() - 1) + usize::from(!ending.is_empty());
         marks >= MIN_PER_RECORD && 10 * found.iter().filter(is_split).count() >= 9 * found.len()
     };
-    let Some(long) = candidates(first.text, &short).into_iter().find(fits) else { return };
+    let mut candidates =
+        candidates(first.text, &short).into_iter().filter(|long| !long.contains(format.quote));
+    let long = candidates.find(fits)?;
     let option = option_text(format, "FIELD_DELIMITER");
     notes.push(guess(remedy!(
         "the delimiter is assumed to be '{}'; use `{}` if the rest belongs to the values",
         long,
         option
     )));
-    if !ending.is_empty() && !long.ends_with(ending) {
-        notes.push(Note::new(
-            Code::DOUBTFUL_DIALECT,
-            format!(
-                "every line ends with '{ending}', which stays in the last column; remove it in a SELECT, \
-                 or export the lines without it"
-            ),
-        ));
-    }
-    long.clone_into(&mut format.field_delimiter);
-    set(format, "FIELD_DELIMITER");
+    Some(long.to_owned())
 }
 
 /// The parts of the symbols around the first `short` that contain it, from the longest.

@@ -5,17 +5,19 @@
 //! guesses options but never values: an ambiguous value (`01/02/2024`) is left unchanged, with a note that names the option.
 //!
 //! `content` detects formats, codecs and encodings. `json` (with `wrapper`), `xml` and `delimited` handle text. For the last,
-//! `separators` (with `spaces` and `escapes`) tries delimiters and quotes on the first records, `table_top` and `title` find
-//! the table's first record and whether it is a header, `values` detects decimal commas and date order, and `guesses` reports
-//! what is uncertain. `non_tabular` identifies text that is not a table. `difference` finds the option that a failed statement
-//! should have set.
+//! `separators` (with `spaces` and `escapes`) tries the usual delimiters and quotes on the first records, and `other_dialects`
+//! any symbol. `table_top`, `title` and `first_line` find the table's first record and whether it is a header, `values` detects
+//! decimal commas and date order, and `guesses` reports what is uncertain. `non_tabular` identifies text that is not a table.
+//! `difference` finds the option that a failed statement should have set.
 
 mod cells;
 mod content;
 mod delimited;
 mod difference;
+mod encoding;
 mod escapes;
 mod evidence;
+mod first_line;
 mod fixed_width;
 mod footer;
 mod guesses;
@@ -24,6 +26,7 @@ mod keyed_records;
 mod logs;
 mod long_delimiters;
 mod non_tabular;
+mod other_dialects;
 mod records;
 mod reports;
 mod separators;
@@ -42,13 +45,11 @@ pub use footer::{TAIL_BYTES, detect_footer};
 pub(crate) use footer::{skipped_row, unskipped_footer};
 pub use logs::keep_log_fields;
 pub use non_tabular::NonTabular;
+use stevedore_types::Result;
+use stevedore_types::diagnostic::setting::Settings;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
-use stevedore_types::{Result, remedy};
 use strum::IntoStaticStr;
-
-use crate::sniff::guesses::guess;
-use crate::xml::tokens::declared_label;
 
 /// The number of leading bytes of a file that detection uses.
 pub const HEAD_BYTES: usize = 256 << 10;
@@ -62,6 +63,7 @@ const BRIEF_TEXT_BYTES: usize = 2 << 10;
 const BRIEF_RECORDS: usize = 5;
 /// The number of fields that [`Detection::first_record`] keeps.
 const MAX_REPORTED_FIELDS: usize = 64;
+const DIALECT_OPTIONS: [&str; 4] = ["FIELD_DELIMITER", "RECORD_DELIMITER", "QUOTE", "ESCAPE"];
 
 /// The first bytes of a file.
 #[derive(Debug, Clone, Copy)]
@@ -171,6 +173,17 @@ impl Detection {
         self.add_notes(notes);
     }
 
+    /// Whether a note proposes other symbols than the detected ones.
+    #[doc(hidden)]
+    pub fn doubts_dialect(&self) -> bool {
+        let doubts = self.notes.iter().map(|note| &note.diagnostic);
+        let doubts =
+            doubts.filter(|doubt| [Code::LAYOUT_GUESS, Code::DOUBTFUL_DIALECT].contains(&doubt.code));
+        let mut proposed =
+            doubts.filter_map(|doubt| Settings::parse(doubt.option.as_deref()?)).flat_map(|all| all.0);
+        proposed.any(|setting| DIALECT_OPTIONS.contains(&setting.name.as_ref()))
+    }
+
     /// The notes, the required options, and why the file is not a table.
     #[doc(hidden)]
     pub fn diagnostics(&self) -> Vec<Note> {
@@ -181,6 +194,21 @@ impl Detection {
 impl From<SniffResult> for Detection {
     fn from(look: SniffResult) -> Self {
         Self::new(look, Vec::new(), Vec::new(), None)
+    }
+}
+
+/// The format with only the symbols that `format` states.
+#[doc(hidden)]
+pub fn dialect_of(format: &FileFormat) -> FileFormat {
+    let stated = DIALECT_OPTIONS.into_iter().filter(|option| format.is_explicit(option));
+    FileFormat {
+        field_delimiter: format.field_delimiter.clone(),
+        record_delimiter: format.record_delimiter.clone(),
+        quote: format.quote,
+        quoting_disabled: format.quoting_disabled,
+        escape: format.escape,
+        explicit: stated.map(str::to_owned).collect(),
+        ..FileFormat::defaults(FormatKind::Csv)
     }
 }
 
@@ -266,48 +294,9 @@ fn of_text(text: &Text, asked: Option<&FileFormat>) -> Detection {
     };
     let mut found =
         found.unwrap_or_else(|| delimited::detect(text, asked.filter(|asked| asked.kind.is_delimited())));
-    let mut notes = Vec::new();
-    set_encoding(&mut found.look, text, &mut notes);
+    let notes = encoding::detect(&mut found.look, text);
     found.add_notes(notes);
     found
-}
-
-/// Sets the encoding if the default would not find it.
-fn set_encoding(look: &mut SniffResult, text: &Text, notes: &mut Vec<Note>) {
-    if look.format.kind == FormatKind::Xml && declared_label(text.text.as_bytes()).is_some() {
-        return;
-    }
-    if let Some(encoding) = text.encoding {
-        look.format.encoding = encoding.to_owned();
-        set(&mut look.format, "ENCODING");
-        if text.malformed.is_none() {
-            notes.push(guess(remedy!(
-                "there is no byte order mark, so the encoding is assumed to be {}; to override it, \
-                 use an option such as `ENCODING = 'UTF-8'`",
-                encoding
-            )));
-        }
-    }
-    if let Some((line, likely)) = text.malformed {
-        look.confidence = Confidence::Unsure;
-        look.likely_encoding = Some(likely);
-        if text.encoding == Some(likely) {
-            let note = Note::new(
-                Code::FORMAT_GUESS,
-                format!(
-                    "line {line} is not valid UTF-8, so the encoding is assumed to be {likely}; set ENCODING to \
-                 override it"
-                ),
-            );
-            return notes.push(note);
-        }
-        notes.push(guess(remedy!(
-            "line {} is not valid {}; try `ENCODING = '{}'` and check that non-ASCII text is correct",
-            line,
-            if look.format.is_explicit("ENCODING") { look.format.encoding.as_str() } else { "UTF-8" },
-            likely
-        )));
-    }
 }
 
 #[cfg(test)]

@@ -17,6 +17,8 @@ const MAX_INNER_LINES: u64 = 200;
 pub(super) struct Cell<'a> {
     /// The raw text, including quotes but without surrounding whitespace.
     raw: &'a str,
+    /// The same with that whitespace.
+    pub(super) written: &'a str,
     quote: Option<char>,
     /// Whether the whole field is quoted.
     is_quoted: bool,
@@ -25,22 +27,27 @@ pub(super) struct Cell<'a> {
 }
 
 /// Inner quotes must be doubled or escaped. Any other quote means that the field ended earlier.
-fn is_enclosed(inner: &str, quote: char, has_escapes: bool) -> bool {
-    let mut lone = inner.replace(&format!("{quote}{quote}"), "");
-    if has_escapes {
-        lone = lone.replace(&format!("\\{quote}"), "");
+fn is_enclosed(inner: &str, quote: char, escape: Option<char>) -> bool {
+    let mut chars = inner.chars();
+    while let Some(c) = chars.next() {
+        if Some(c) == escape {
+            chars.next();
+        } else if c == quote && chars.next() != Some(quote) {
+            return false;
+        }
     }
-    !lone.contains(quote)
+    true
 }
 
 impl<'a> Cell<'a> {
-    fn new(raw: &'a str, quote: Option<char>, has_escapes: bool) -> Self {
-        let raw = raw.trim_ascii();
-        let mut cell = Self { raw, quote, is_quoted: false, has_inner_quotes: false, class: Class::Empty };
+    fn new(written: &'a str, quote: Option<char>, escape: Option<char>) -> Self {
+        let raw = written.trim_ascii();
+        let mut cell =
+            Self { raw, written, quote, is_quoted: false, has_inner_quotes: false, class: Class::Empty };
         let mut inner = raw.chars();
         if let Some(quote) = quote.filter(|_| inner.next() == quote && inner.next_back() == quote) {
             cell.has_inner_quotes = inner.as_str().contains(quote);
-            cell.is_quoted = !cell.has_inner_quotes || is_enclosed(inner.as_str(), quote, has_escapes);
+            cell.is_quoted = !cell.has_inner_quotes || is_enclosed(inner.as_str(), quote, escape);
         }
         Self { class: class(&cell.text()), ..cell }
     }
@@ -87,6 +94,8 @@ impl<'a> Cell<'a> {
 pub(super) struct Record<'a> {
     /// The 1-based physical line on which it starts.
     pub(super) line: u64,
+    /// The number of records before it, as SKIP_HEADER counts them: with empty lines and comments.
+    pub(super) position: u64,
     pub(super) cells: Vec<Cell<'a>>,
     /// The record as written, without its delimiter.
     pub(super) text: &'a str,
@@ -96,6 +105,11 @@ impl Record<'_> {
     /// Whether SKIP_REPEATED_HEADERS would skip this record.
     pub(super) fn repeats(&self, header: &Record<'_>) -> bool {
         comparable(self.text.as_bytes()) == comparable(header.text.as_bytes())
+    }
+
+    /// Whether the fields are equal, apart from the whitespace around them.
+    pub(super) fn has_cells_of(&self, other: &Record<'_>) -> bool {
+        self.cells.iter().map(|cell| cell.raw).eq(other.cells.iter().map(|cell| cell.raw))
     }
 
     pub(super) fn class(&self, column: usize) -> Class {
@@ -136,12 +150,16 @@ pub(super) fn records<'a>(format: &FileFormat, text: &'a str, is_whole: bool, mo
     let dialect = Dialect::new(format);
     let (separator, quote) = (dialect.delimiter.len(), dialect.quote.map(char::from));
     let mut found = Records::default();
-    let (mut at, mut line) = (0, 1);
+    let (mut at, mut line, mut position) = (0, 1, 0);
     while at < text.len() && found.records.len() < most {
         let mut cells = Vec::with_capacity(found.records.last().map_or(0, |last| last.cells.len()));
         let mut from = at;
         let record = dialect.walk(text.as_bytes(), at, |end| {
-            cells.push(Cell::new(text.get(from..end).unwrap_or_default(), quote, dialect.escape.is_some()));
+            cells.push(Cell::new(
+                text.get(from..end).unwrap_or_default(),
+                quote,
+                dialect.escape.map(char::from),
+            ));
             from = end + separator;
         });
         if record.inner_lines > MAX_INNER_LINES || matches!(record.ending, Ending::Quoted(_)) && is_whole {
@@ -157,12 +175,50 @@ pub(super) fn records<'a>(format: &FileFormat, text: &'a str, is_whole: bool, mo
             || dialect.skips_rules && is_rule(text.as_bytes(), &dialect.delimiter)
             || dialect.after_header_prefix(text.as_bytes()).is_some();
         if !is_blank && !is_skipped {
-            found.records.push(Record { line, cells, text });
+            found.records.push(Record { line, position, cells, text });
         }
         line += record.inner_lines + 1;
+        position += 1;
         at = record.next;
     }
     found
+}
+
+/// What precedes a text in its file. The counts differ if a quoted field has a line break.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Above {
+    pub(super) records: u64,
+    pub(super) lines: u64,
+}
+
+impl Above {
+    /// The record's line in the file.
+    pub(super) fn line_of(self, record: &Record<'_>) -> u64 {
+        self.lines + record.line
+    }
+
+    /// The SKIP_HEADER that makes the record the first one.
+    pub(super) fn records_before(self, record: &Record<'_>) -> u64 {
+        self.records + record.position
+    }
+}
+
+/// Each record that SKIP_HEADER can skip, with its delimiter.
+pub(super) fn skippable<'a>(format: &FileFormat, text: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let (dialect, mut rest) = (Dialect::new(format), text);
+    std::iter::from_fn(move || {
+        let length = (!rest.is_empty()).then(|| dialect.walk(rest.as_bytes(), 0, |_| ()).next)?;
+        let record;
+        (record, rest) = rest.split_at_checked(length)?;
+        Some(record)
+    })
+}
+
+/// Skips `count` records as the reader does, and returns the rest.
+pub(super) fn skip<'a>(format: &FileFormat, text: &'a str, count: u64) -> (Above, &'a str) {
+    let skipped = skippable(format, text).take(usize::try_from(count).unwrap_or(usize::MAX));
+    let (head, rest) = text.split_at(skipped.map(str::len).sum());
+    (Above { records: count, lines: Dialect::new(format).count_lines(head.as_bytes()) }, rest)
 }
 
 #[cfg(test)]

@@ -74,27 +74,32 @@ pub(super) fn separates_values(records: &[Record<'_>], width: usize, separator: 
     let values = cells().filter(|cell| cell.class() == Class::Value).count();
     let is_of_time = |text: &str| text.contains([':', '-']) || separator == ":" && text.len() == 2;
     let are_times = cells().all(|cell| is_of_time(&cell.text()));
-    // `5 May 10:30:00 UTC`.
-    let splits_time = |pair: &[Cell<'_>]| {
-        let (before, after) = (pair[0].text(), pair[1].text());
-        let hour = before.rsplit_once([' ', 'T']).map_or("", |(_, hour)| hour);
-        hour.parse::<u8>().is_ok() && after.get(..2).is_some_and(|minute| minute.parse::<u8>().is_ok())
-    };
-    if separator == ":" && records.iter().skip(1).all(|record| record.cells.windows(2).any(splits_time)) {
+    if separator == ":" && splits_times(records) {
         return false;
     }
     !are_times && if width == 2 { values == cells().count() } else { 2 * values >= cells().count() }
 }
 
-fn is_number_with_commas(text: &str) -> bool {
+/// Whether records that were split at colons have a time in them: `5 May 10:30:00 UTC`.
+pub(super) fn splits_times(records: &[Record<'_>]) -> bool {
+    let splits_time = |pair: &[Cell<'_>]| {
+        let (before, after) = (pair[0].text(), pair[1].text());
+        let hour = before.rsplit_once([' ', 'T']).map_or("", |(_, hour)| hour);
+        hour.parse::<u8>().is_ok() && after.get(..2).is_some_and(|minute| minute.parse::<u8>().is_ok())
+    };
+    records.iter().skip(1).all(|record| record.cells.windows(2).any(splits_time))
+}
+
+pub(super) fn is_number_with_commas(text: &str) -> bool {
     let amount =
         text.trim().trim_start_matches(['-', '+', '$', '€', '£', ' ']).trim_end_matches([' ', '%', '€']);
     amount.chars().all(|c| c.is_ascii_digit() || matches!(c, ',' | '.' | ' ' | '\u{a0}' | '\u{202f}'))
 }
 
-/// Scores a candidate from 0 to 1.
-fn score(found: &Records<'_>, separator: &str) -> f64 {
-    let titles = lines_above_header(&found.records).filter(|_| !COMMON.contains(&separator));
+/// Scores a candidate from 0 to 1. `is_set` means that only its quoting is open.
+fn score(found: &Records<'_>, separator: &str, is_set: bool) -> f64 {
+    let may_be_text = COMMON.contains(&separator) && !(is_set && separator != " ");
+    let titles = lines_above_header(&found.records).filter(|_| !may_be_text);
     let records = &found.records[titles.unwrap_or(0)..];
     let (width, share) = usual_width(records);
     if records.is_empty() || width < 2 || share < 0.5 {
@@ -102,7 +107,7 @@ fn score(found: &Records<'_>, separator: &str) -> f64 {
     }
     let separates = match separator {
         " " => spaces::separate_fields(records),
-        _ if COMMON.contains(&separator) => {
+        _ if may_be_text => {
             share >= 0.95 && records.len() >= 3 && separates_values(records, width, separator)
         }
         _ => !spaces::is_cut_inside_quotes(records),
@@ -133,7 +138,7 @@ fn score(found: &Records<'_>, separator: &str) -> f64 {
         true if titles.is_none() => 1.0,
         _ => 0.4,
     };
-    let common = if COMMON.contains(&separator) { 0.5 } else { 1.0 };
+    let common = if may_be_text { 0.5 } else { 1.0 };
     pattern * breadth * (good / cells) * unclosed * common * first
 }
 
@@ -210,7 +215,7 @@ pub(super) fn separation(format: &FileFormat, text: &str, is_whole: bool) -> Sep
             if variant.escape != format.escape && found.records.len() == 1 && text.lines().nth(2).is_some() {
                 continue;
             }
-            let score = score(&found, separator);
+            let score = score(&found, separator, is_set);
             if of_separator.as_ref().is_none_or(|(known, _)| score > known + 1e-9) {
                 of_separator = Some((score, variant));
             }
@@ -218,7 +223,7 @@ pub(super) fn separation(format: &FileFormat, text: &str, is_whole: bool) -> Sep
         let Some((mut score, mut variant)) = of_separator else { continue };
         if has_stray_quotes(&variant, text, is_whole) {
             (variant.quote, variant.quoting_disabled) = (format.quote, true);
-            score = self::score(&records(&variant, text, is_whole, TRIED_RECORDS), separator);
+            score = self::score(&records(&variant, text, is_whole, TRIED_RECORDS), separator, is_set);
         }
         let beaten = match &best {
             Some((known, _)) if score <= known + 1e-9 => Some((score, variant)),

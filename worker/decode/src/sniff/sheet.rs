@@ -2,22 +2,23 @@
 //!
 //! The rules are those for delimited text. The sheet is read to its end, so callers should open it for detection.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use chrono::NaiveDate;
-use stevedore_types::diagnostic::Note;
+use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result, remedy};
 
-use super::delimited::guess_header;
-use super::records::{Record, records};
+use super::first_line;
+use super::records::{Above, Record, records};
 use super::table_top::{FirstRecord, MAX_PREAMBLE_ROWS, first_record, text};
 use super::{
     Confidence, Detection, FoundHeader, HEAD_BYTES, MAX_RECORDS, SniffResult, TAIL_BYTES, certain, footer,
     guesses, reports, set, title, values,
 };
 use crate::csv::dialect::Dialect;
-use crate::csv::header::Header;
+use crate::csv::header::{Header, column_names};
 use crate::errors::some_names;
 use crate::sniff::guesses::guess;
 use crate::spec::DecodeSpec;
@@ -70,7 +71,7 @@ fn detect_sheet(
     let SniffResult { format, reasons, .. } = &mut look;
     let sample = Sample::read(workbook, sheet, format.clone(), true)?;
     let mut rows = records(format, &sample.head, true, MAX_RECORDS).records;
-    let above = title::lines_above_pattern(format, &sample.head).unwrap_or_default();
+    let above = title::records_above_pattern(format, &sample.head).unwrap_or_default();
     rows.retain(|row| row.line > above);
     if sample.is_whole {
         let footer_rows = footer::detect(format, &rows, true, notes);
@@ -85,9 +86,18 @@ fn detect_sheet(
         rows.remove(0);
         reports::remove_repeated_headers(format, &top, &sample.tail, &mut rows, notes);
     }
-    notes.extend(errors_as_null(format, sample.remarks));
+    notes.extend(errors_as_null(format, sample.remarks.errors));
     let fields = Header::parse(&Dialect::new(format), top.text.as_bytes(), top.line, top.line + 1)?;
     values::number_and_date_options(format, fields.fields(), &rows, reasons, notes);
+    let header = if format.parse_header { fields.fields() } else { &[] };
+    let names = column_names(header, fields.fields().len(), false);
+    let padded = sample.remarks.padded_fields.iter().filter_map(|field| names.get(*field));
+    notes.extend(padded.map(|name| {
+        let text = format!(
+            "the sheet shows the numbers in column '{name}' with leading zeros, which only text keeps"
+        );
+        Note::new(Diagnostic::from(Code::LEADING_ZEROS).with_column(name), text)
+    }));
     look.records = rows.len();
     Ok(Detection::new(look, found_notes, fields.fields().to_vec(), None))
 }
@@ -164,7 +174,8 @@ fn title_and_header(text: &str, look: &mut SniffResult, notes: &mut Vec<Note>) {
         if has_only_remarks(&rows, first) {
             first = 0;
         }
-        notes.extend(guesses::title(format, &rows, first, 0));
+        notes.extend(guesses::skipped_title(format, &rows, first, Above::default()));
+        notes.extend(guesses::kept_title(&rows[first..], Above::default()));
     }
     let Some((top, below)) = rows[first..].split_first() else { return };
     if first > 0 {
@@ -181,8 +192,14 @@ fn title_and_header(text: &str, look: &mut SniffResult, notes: &mut Vec<Note>) {
             }
         }
         None if has_dates_above_numbers(top, below) => FoundHeader::Yes,
-        None => guess_header(top, below, 0, is_skipped && !title::has_usual_name(top), reasons, notes),
+        None => {
+            let is_skipped = is_skipped && !title::has_usual_name(top);
+            first_line::guess_header(top, below, Above::default(), is_skipped, reasons, notes)
+        }
     };
+    if !is_top_stated && stated_header != Some(false) {
+        notes.extend(first_line::later_header(&rows[first..], *header, Above::default()));
+    }
     if *header == FoundHeader::Likely {
         *confidence = Confidence::Likely;
     }
@@ -231,8 +248,7 @@ fn has_dates_above_numbers(top: &Record<'_>, below: &[Record<'_>]) -> bool {
 }
 
 /// Sets NULL_IF if cells have errors, and returns the note.
-fn errors_as_null(format: &mut FileFormat, remarks: Remarks) -> Option<Note> {
-    let mut errors = remarks.errors;
+fn errors_as_null(format: &mut FileFormat, mut errors: BTreeSet<String>) -> Option<Note> {
     if errors.is_empty() || format.is_explicit("NULL_IF") {
         return None;
     }

@@ -26,7 +26,7 @@ pub(super) fn has_stray_quotes(format: &FileFormat, text: &str, is_whole: bool) 
     let quoted = records(format, text, is_whole, usize::MAX);
     let cells = || quoted.records.iter().flat_map(|record| &record.cells);
     let merged = quoted.records.iter().filter(|record| record.cells.len() != width).count()
-        + cells().filter(|cell| cell.is_quoted() && cell.text().contains('\n')).count();
+        + cells().filter(|cell| cell.is_quoted() && cell.text().contains(&format.record_delimiter)).count();
     let broken = merged + usize::from(quoted.is_unclosed) + cells().filter(|cell| cell.is_broken()).count();
     // A writer that quotes does so in many values, and one of them may be damaged.
     broken > 0 && 2 * broken >= cells().filter(|cell| cell.is_quoted()).count()

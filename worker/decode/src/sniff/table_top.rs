@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::cells::{Class, class};
+use super::cells::{Class, class, is_error_value};
 use super::records::Record;
 use super::separators::usual_width;
 
@@ -86,7 +86,7 @@ pub(super) fn may_be_name(text: &str) -> bool {
     class(text) == Class::Text
         && text.len() <= MAX_QUESTION
         && !text.split_whitespace().any(is_number)
-        && !(text.starts_with('#') && text.ends_with(['!', '?']))
+        && !is_error_value(text)
 }
 
 /// Whether the text is one or a few short words.
@@ -141,6 +141,53 @@ fn are_labels(first: &[Cow<'_, str>], below: &[&Record<'_>]) -> bool {
     are_places || has_name && are_scale
 }
 
+/// Some tools quote only strings, so the quotes show that the first record is text.
+fn is_quoted_alone(first: &Record<'_>, below: &[&Record<'_>]) -> bool {
+    let is_quoted = |record: &Record<'_>| {
+        let mut cells = record.cells.iter().enumerate();
+        // An empty field of the first record may be a missing number.
+        cells.all(|(column, cell)| cell.is_empty() || cell.is_quoted() || first.class(column) == Class::Empty)
+    };
+    // Other tools quote only what needs it.
+    let is_plain = |text: &str| !text.is_empty() && !text.contains([',', ';', '|', '\t', '\n', '"', '\'']);
+    is_quoted(first)
+        && first.cells.iter().any(|cell| is_plain(&cell.text()))
+        && !below.is_empty()
+        && !below.iter().any(|record| is_quoted(record))
+}
+
+/// Whether a record has only words, although several columns have none below. They need not look like names: `Sales 1. quarter`.
+fn has_words_above_values(first: &[Cow<'_, str>], below: &[&Record<'_>]) -> bool {
+    const MIN_ROWS: usize = 3;
+    let is_word =
+        |text: &str| class(text) == Class::Text && !is_error_value(text) && text.len() <= MAX_QUESTION;
+    let is_typed = |column: &usize| {
+        let classes = below.iter().map(|record| record.class(*column));
+        classes.clone().all(|class| class != Class::Text)
+            && classes.filter(|class| matches!(class, Class::Value | Class::Boolean)).count() >= MIN_ROWS
+    };
+    let mut names: Vec<&str> = (0..first.len()).filter(is_typed).map(|column| first[column].trim()).collect();
+    names.retain(|name| !name.is_empty());
+    names.dedup();
+    names.len() > 1 && first.iter().all(|text| text.trim().is_empty() || is_word(text))
+}
+
+/// Whether at least four in five values of a column are numbers, dates or booleans.
+pub(super) fn has_mostly_values<'r, 'a: 'r>(
+    rows: impl Iterator<Item = &'r Record<'a>>,
+    column: usize,
+) -> bool {
+    let (mut values, mut texts) = (0, 0);
+    for row in rows {
+        match row.class(column) {
+            Class::Value | Class::Boolean => values += 1,
+            Class::Text => texts += 1,
+            Class::Empty | Class::Missing => {}
+        }
+    }
+    values > 0 && values >= 4 * texts
+}
+
 /// Decides whether the first record is a header or data.
 pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRecord {
     let mut texts: Vec<Cow<'_, str>> = first.cells.iter().map(|cell| cell.text()).collect();
@@ -164,32 +211,18 @@ pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRec
     }
     // Concatenated files repeat their header.
     let below: Vec<&Record<'_>> =
-        below.iter().filter(|record| record.cells != first.cells && !record.repeats(first)).collect();
+        below.iter().filter(|record| !record.has_cells_of(first) && !record.repeats(first)).collect();
     let text_names = names.iter().filter(|name| may_be_name(name)).count();
-    let is_quoted = |record: &Record<'_>| {
-        let mut cells = record.cells.iter().filter(|cell| !cell.is_empty());
-        cells.all(|cell| cell.is_quoted())
-    };
-    // Some tools quote only strings, so the quotes show that the first record is text.
-    let quoted_alone = is_quoted(first) && !below.is_empty() && !below.iter().any(|record| is_quoted(record));
-    if quoted_alone || are_labels(&texts, &below) {
+    if is_quoted_alone(first, &below) || are_labels(&texts, &below) || has_words_above_values(&texts, &below)
+    {
         return FirstRecord::NamesAboveValues;
     }
     if text_names < names.len() || !names.iter().any(|name| name.contains(char::is_alphabetic)) {
         return FirstRecord::Data;
     }
-    let values_below = (0..texts.len()).any(|column| {
-        let mut classes = [0_usize; 2];
-        for record in &below {
-            match record.class(column) {
-                Class::Value | Class::Boolean => classes[0] += 1,
-                Class::Text => classes[1] += 1,
-                Class::Empty | Class::Missing => {}
-            }
-        }
-        classes[0] > 0 && classes[0] >= 4 * classes[1] && !texts[column].trim().is_empty()
-    });
-    if values_below {
+    let is_above_values =
+        |column: usize| !texts[column].trim().is_empty() && has_mostly_values(below.iter().copied(), column);
+    if (0..texts.len()).any(is_above_values) {
         return FirstRecord::NamesAboveValues;
     }
     let mut distinct: Vec<String> = names.iter().map(|name| name.to_lowercase()).collect();

@@ -2,6 +2,7 @@ use super::*;
 
 mod ambiguity;
 mod guesses;
+mod layouts;
 mod reports;
 
 fn looked(name: &str, text: &str) -> SniffResult {
@@ -127,7 +128,7 @@ fn a_delimiter_may_have_several_characters() {
     ] {
         assert_eq!(looked("a.csv", text).format.field_delimiter, delimiter, "{text}");
     }
-    assert!(looked("a.csv", "1+|a+|b&|\n2+|c+|d&|\n").notes.join("\n").contains("ends with '&|'"));
+    assert!(looked("a.csv", "1+|a+|b&|\n2+|c+|d&|\n").notes.join("\n").contains("end with '&|'"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use regex::Regex;
 use stevedore_types::file_format::FileFormat;
 
 use super::cells::{Class, class};
-use super::records::Record;
+use super::records::{Record, skippable};
 use super::table_top::{FirstRecord, first_of_table, first_record, text};
 
 /// Words that are much more often column names than values.
@@ -48,7 +48,7 @@ pub(super) fn records(records: &[Record<'_>], has_header: bool, is_prose: bool) 
     }
     let (above, table) = records.split_at(first_of_table(records));
     let (Some(last), Some((top, below))) = (above.last(), table.split_first()) else { return 0 };
-    let is_set_apart = last.filled() == 0 || top.line > last.line + 1;
+    let is_set_apart = last.filled() == 0 || top.position > last.position + 1;
     let is_above_header = has_header && !is_prose
         || match first_record(top, below) {
             FirstRecord::NamesAboveValues => true,
@@ -71,11 +71,11 @@ pub(super) fn stated_header(format: &FileFormat) -> Option<bool> {
     (format.is_explicit("PARSE_HEADER") || !format.header_pattern.is_empty()).then_some(format.parse_header)
 }
 
-/// The number of lines above the one that HEADER_PATTERN selects.
-pub(super) fn lines_above_pattern(format: &FileFormat, text: &str) -> Option<u64> {
+/// The number of records above the one that HEADER_PATTERN selects.
+pub(super) fn records_above_pattern(format: &FileFormat, text: &str) -> Option<u64> {
     let pattern = Regex::new(Some(&format.header_pattern).filter(|pattern| !pattern.is_empty())?).ok()?;
-    let lines = text.split(format.record_delimiter.chars().next_back()?);
-    (0..).zip(lines).find_map(|(above, line)| {
+    (0..).zip(skippable(format, text)).find_map(|(above, record)| {
+        let line = record.strip_suffix(&format.record_delimiter).unwrap_or(record);
         (above >= format.skip_header && pattern.is_match(line.trim_end_matches('\r'))).then_some(above)
     })
 }
@@ -85,7 +85,7 @@ pub(super) fn skipped_table<'a>(above: &'a [Record<'a>]) -> Option<&'a [Record<'
     /// Report parameters, such as `Period,May`, rarely have this many values of one type, or this many lines.
     const MIN_TYPED_ROWS: usize = 3;
     const MIN_TEXT_ROWS: usize = 10;
-    let blocks = above.chunk_by(|a, b| b.line == a.line + 1 && b.filled() > 0);
+    let blocks = above.chunk_by(|a, b| b.position == a.position + 1 && b.filled() > 0);
     let tables = blocks.filter_map(|block| {
         let table = &block[block.iter().position(|record| record.filled() > 1)?..];
         let min_rows = match first_record(&table[0], &table[1..]) {

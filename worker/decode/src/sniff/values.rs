@@ -300,50 +300,99 @@ fn text_column_notes(format: &FileFormat, table: &[Record<'_>], columns: &[Colum
     let typed = || columns.iter().filter(|column| column.values > 0 && column.texts == 0);
     let markers =
         typed().flat_map(|column| &column.missing).filter(|word| !is_read(word)).chain(&format.null_if);
-    let are_quoted = format.kind == FormatKind::Csv && typed().any(|column| column.has_quoted_missing);
-    let null_if = null_if_option(markers.map(String::as_str), are_quoted);
-    for (place, column) in columns.iter().enumerate().filter(|(_, column)| column.values > 0) {
-        if column.either_commas == 0
-            && !column.has_lists
-            && let Some(odd) = odd_one(table, place, notation)
-        {
-            notes.push(Note::new(
-                Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_value(odd.to_string()),
-                format!("field {} is read as text because of the value '{odd}'", place + 1),
-            ));
-            continue;
-        }
-        if column.texts > 0 {
-            continue;
-        }
-        if let Some(word) = column.missing.iter().find(|word| !is_read(word)) {
-            notes.push(Note::suggesting(
-                Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_value(word.to_string()),
-                remedy!(
-                    "field {} is read as text because of the value '{}'; use `{}` to read that value as NULL",
-                    place + 1,
-                    word,
-                    null_if
-                ),
-            ));
-        }
+    let mut markers: Vec<&str> = markers.map(String::as_str).collect();
+    let is_plain = |column: &&Column| column.values > 0 && column.either_commas == 0 && !column.has_lists;
+    let odd: Vec<(&Column, OddValues)> = (columns.iter().filter(is_plain))
+        .filter_map(|column| Some((column, OddValues::of(format, table, column.place, notation)?)))
+        .collect();
+    for (column, values) in odd.iter().filter(|(_, values)| values.may_be_missing()) {
+        markers.extend(
+            values
+                .words
+                .iter()
+                .chain(column.missing.iter().filter(|word| !is_read(word)))
+                .map(String::as_str),
+        );
+    }
+    let are_quoted = format.kind == FormatKind::Csv
+        && (typed().any(|column| column.has_quoted_missing)
+            || odd.iter().any(|(_, values)| values.are_quoted));
+    let null_if = null_if_option(markers, are_quoted);
+    for column in columns.iter().filter(|column| column.values > 0) {
+        let of_column =
+            if format.parse_header { format!(" in column '{}'", column.name) } else { String::new() };
+        let marker = column.missing.iter().find(|word| column.texts == 0 && !is_read(word));
+        let values = odd.iter().find(|(own, _)| own.place == column.place).map(|(_, values)| values);
+        let Some(value) = values.map(|values| &values.first).or(marker) else { continue };
+        let remedy = match values {
+            Some(values) if values.words.is_empty() => {
+                remedy!("declare a numeric type to drop its leading zero")
+            }
+            Some(values) if !values.may_be_missing() => {
+                remedy!("if such values are errors, declare the column's type, and reject their rows")
+            }
+            _ => remedy!("use `{}` to read that value as NULL", null_if),
+        };
+        notes.push(Note::suggesting(
+            Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_value(value),
+            remedy!(
+                "field {} is read as text because of the value '{}'{}; {}",
+                column.place + 1,
+                value,
+                of_column,
+                remedy
+            ),
+        ));
     }
 }
 
-/// Returns the first value that is not a number or date, if most values in the column are.
-fn odd_one(table: &[Record<'_>], place: usize, notation: Notation) -> Option<String> {
-    let (mut read, mut others, mut first) = (0, 0, None);
-    for text in values_of(table, place) {
-        // Codes such as `007` are meant to be text, but hardly `09.91`.
-        let is_padded_amount = matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..])
-            && text.contains('.')
-            && notation.is_number(text.as_bytes());
-        if notation::type_of(text.as_bytes(), notation).is_some() && !is_padded_amount {
-            read += 1;
-        } else {
+/// The values of a column that are not numbers or dates, although most are.
+struct OddValues {
+    first: String,
+    /// The first distinct ones, except for amounts with a leading zero.
+    words: BTreeSet<String>,
+    are_quoted: bool,
+}
+
+impl OddValues {
+    /// A column has only a few spellings for a missing value.
+    const MAX_MARKERS: usize = 3;
+
+    fn of(format: &FileFormat, table: &[Record<'_>], place: usize, notation: Notation) -> Option<Self> {
+        let (mut read, mut others, mut found) = (0, 0, None);
+        for cell in table.iter().filter_map(|record| record.cells.get(place)) {
+            let text = cell.text();
+            if text.trim().is_empty()
+                || is_marker(text.trim())
+                || format.null_if.iter().any(|null| *null == text)
+            {
+                continue;
+            }
+            // Codes such as `007` are meant to be text, but hardly `09.91`.
+            let is_padded_amount = matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..])
+                && text.contains('.')
+                && notation.is_number(text.as_bytes());
+            if notation::type_of(text.as_bytes(), notation).is_some() && !is_padded_amount {
+                read += 1;
+                continue;
+            }
             others += 1;
-            first.get_or_insert(text);
+            let odd = found.get_or_insert_with(|| Self {
+                first: text.to_string(),
+                words: BTreeSet::new(),
+                are_quoted: false,
+            });
+            if !is_padded_amount && odd.words.len() <= Self::MAX_MARKERS {
+                odd.are_quoted |= cell.is_quoted();
+                odd.words.insert(text.into_owned());
+            }
         }
+        found.filter(|_| read > others)
     }
-    first.filter(|_| read > others).map(Cow::into_owned)
+
+    /// A value with digits, such as `9.95%`, says something, and must not become NULL.
+    fn may_be_missing(&self) -> bool {
+        (1..=Self::MAX_MARKERS).contains(&self.words.len())
+            && !self.words.iter().any(|word| word.contains(char::is_numeric))
+    }
 }

@@ -170,14 +170,39 @@ impl CsvDecoder {
         }
     }
 
+    /// A header that appears in a feed without headers is a bad row too, unless all columns are text.
+    fn report_new_header(&self, block: &TextBlock) {
+        let spec = &self.plan.spec;
+        let columns = spec.matched_columns();
+        let is_first = block.first_line == 1 && block.header.is_none();
+        let Some(findings) = spec.findings.as_ref().filter(|_| is_first && columns.len() > 1) else {
+            return;
+        };
+        let Ok(first) = Header::parse(&self.dialect, self.dialect.first_line(&block.bytes), 1, 2) else {
+            return;
+        };
+        let names = first.fields();
+        if names.len() == columns.len()
+            && names.iter().zip(columns).all(|(name, column)| name.eq_ignore_ascii_case(&column.name))
+            && columns.iter().all(|column| column.ty == Some(SqlType::String))
+        {
+            let text = remedy!(
+                "the first line has the names of the columns, but was read as a row; revert the file, and load it \
+                 with `PARSE_HEADER = TRUE`"
+            );
+            findings.add_note(Note::suggesting(Code::LAYOUT_GUESS, text));
+        }
+    }
+
     /// Whether a well-formed record has more than delimiters and whitespace after its first `width` fields.
     fn has_extra_value(&self, tokens: &Tokens, bytes: &[u8], width: usize) -> bool {
-        let Dialect { delimiter, record_end, .. } = &self.dialect;
+        let delimiter = &self.dialect.delimiter;
         let is_valid = |row: &usize| tokens.problems.binary_search_by_key(row, |(row, _)| *row).is_err();
         (0..tokens.rows()).filter(is_valid).any(|row| {
             let (_, end) = tokens.field(row, width.saturating_sub(1), delimiter.len());
-            let mut rest = bytes.iter().skip(end as usize).take_while(|byte| *byte != record_end);
-            rest.any(|byte| !byte.is_ascii_whitespace() && !delimiter.contains(byte))
+            let rest = bytes.get(end as usize..).unwrap_or_default();
+            let rest = self.dialect.first_line(rest);
+            rest.iter().any(|byte| !byte.is_ascii_whitespace() && !delimiter.contains(byte))
         })
     }
 
@@ -208,6 +233,7 @@ impl BlockDecoder for CsvDecoder {
             layout.notes.iter().for_each(|note| self.plan.spec.report_note(note.clone()));
         }
         self.report_repeated_header(&block);
+        self.report_new_header(&block);
         let unpadding = self.handle_padding(&block, &layout);
         let dialect = unpadding.as_ref().unwrap_or(&self.dialect);
         let width = layout.width;

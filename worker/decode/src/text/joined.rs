@@ -91,6 +91,7 @@ impl JoinedRows {
 fn join(format: &FileFormat, files: &[TextBlock]) -> Option<(TextBlock, Vec<u64>)> {
     let delimiter = match format.kind {
         _ if format.skip_repeated_headers || !format.record_path.is_empty() => return None,
+        _ if format.has_long_record_delimiter() => return None,
         FormatKind::Csv | FormatKind::Tsv | FormatKind::FixedWidth => format.record_delimiter.as_bytes(),
         FormatKind::Ndjson => b"\n",
         _ => return None,

@@ -367,6 +367,8 @@ fn csv_options() {
     one(&|f| f.field_delimiter = "→".into(), "x→1\r\n", &["x|1"]);
     one(&|f| f.record_delimiter = ";".into(), "x,1;\"a;b\",2;y\n,3", &["x|1", "a;b|2", "y\n|3"]);
     one(&|f| f.record_delimiter = "\r\n".into(), "x\ny,1\r\n\"\r\n\",2\r\n", &["x\ny|1", "\r\n|2"]);
+    one(&|f| f.record_delimiter = "&|\n".into(), "x\ny,1&|\nz,2&|\r\n&|,3&|", &["x\ny|1", "z|2", "&||3"]);
+    one(&|f| f.record_delimiter = "&|\n".into(), "x,\"1\"&|\r\ny,\"2\"&|", &["x|1", "y|2"]);
     one(&|f| f.record_delimiter = "\r".into(), "x,1\ry,2\r", &["x|1", "y|2"]);
     one(&|f| f.quote = '\'', "'a,''b',1\n\"c,2\n", &["a,'b|1", "\"c|2"]);
     one(

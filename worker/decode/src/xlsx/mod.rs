@@ -13,6 +13,7 @@ mod signature;
 mod validation;
 mod values;
 pub(crate) mod workbook;
+mod zero_padding;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -58,6 +59,7 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
         let (remarks, merged_cells) = split_sheet(&mut workbook, sheet, spec, input_bytes, each)?;
         let of_cells =
             remarks.notes().into_iter().chain(merged_cells).map(|text| Note::new(Code::CELL_VALUES, text));
+        let of_cells = of_cells.chain(remarks.leading_zeros_note());
         for mut note in of_cells.chain(remarks.uncalculated_note().filter(|_| awaits_calculation)) {
             if sheets.len() > 1 {
                 note.text.insert_str(0, &format!("{}: ", label(sheet)));

@@ -1,5 +1,6 @@
 //! Selects a sheet of a workbook, and streams its rows. The dimensions that a sheet declares are ignored: they are often wrong.
 
+use std::collections::HashMap;
 use std::io::Cursor;
 use std::ops::ControlFlow;
 
@@ -11,6 +12,7 @@ use stevedore_types::{Error, Result, path_pattern, remedy};
 use super::package::{Package, WorkbookLimits, damaged};
 use super::plain::PlainWorkbook;
 use super::values::{text_bytes, text_of};
+use super::zero_padding::ZeroPadding;
 use crate::errors::{cut, some_names};
 
 /// The cells that a sheet can have.
@@ -23,6 +25,18 @@ pub(crate) const MAX_SEARCHED_SHEETS: usize = 16;
 /// The most sheets that a pattern may select, for the same reason.
 const MAX_SELECTED_SHEETS: usize = 1000;
 
+pub(super) struct SheetCell<'a> {
+    /// The zero-based row and column.
+    pub(super) position: (u32, u32),
+    pub(super) value: DataRef<'a>,
+    pub(super) has_formula: bool,
+    /// May be omitted unless it pads a number with zeros.
+    pub(super) style: Option<u32>,
+}
+
+/// The styles of the cells that are padded with zeros, by their positions.
+type PaddedCells = HashMap<(u32, u32), u32>;
+
 /// A row in which some cell is not blank.
 #[derive(Debug, Default)]
 pub(super) struct Row<'a> {
@@ -32,10 +46,17 @@ pub(super) struct Row<'a> {
     pub(super) cells: Vec<(u32, DataRef<'a>)>,
     /// The indexes of the `cells` that have a formula.
     pub(super) formulas: Vec<usize>,
+    /// The columns whose numbers are padded with zeros.
+    padded: Vec<(u32, &'a ZeroPadding)>,
     text_bytes: usize,
 }
 
 impl Row<'_> {
+    pub(super) fn padding(&self, column: u32) -> Option<&ZeroPadding> {
+        let index = self.padded.binary_search_by_key(&column, |(column, _)| *column).ok()?;
+        Some(self.padded[index].1)
+    }
+
     /// The columns whose cells have more than whitespace.
     pub(super) fn filled(&self) -> impl DoubleEndedIterator<Item = u32> {
         let is_blank = |cell: &DataRef<'_>| text_of(cell).is_some_and(|text| text.trim().is_empty());
@@ -51,6 +72,8 @@ pub(crate) struct Workbook {
     pub(super) limits: WorkbookLimits,
     pub(super) file_bytes: u64,
     has_merged_cells: bool,
+    /// Those of the sheet that was read last, unless the workbook is plain.
+    padded_cells: Option<(String, PaddedCells)>,
 }
 
 /// `sheet 'Orders'`.
@@ -83,6 +106,7 @@ impl Workbook {
             limits,
             file_bytes,
             has_merged_cells,
+            padded_cells: None,
         })
     }
 
@@ -207,9 +231,33 @@ impl Workbook {
         self.read_rows(sheet, range, each).map_err(|e| e.context(label(sheet)))
     }
 
+    /// Calamine returns either the style or the formula of a cell, so the styles take a pass of their own.
+    fn find_padded_cells(&mut self, sheet: &str, paddings: &[Option<ZeroPadding>]) -> Result<()> {
+        if self.plain.is_some() || self.padded_cells.as_ref().is_some_and(|(name, _)| name == sheet) {
+            return Ok(());
+        }
+        let mut padded = PaddedCells::new();
+        let mut cells = self.reader.worksheet_cells_reader(sheet).map_err(damaged)?;
+        // The pass for the values reports a damaged cell, after the rows above it.
+        while let Ok(Some((cell, style))) = cells.next_cell_with_style_id() {
+            if paddings.get(style).is_some_and(Option::is_some) {
+                padded.insert(cell.get_position(), style as u32);
+                self.limits.check_memory((padded.capacity() * size_of::<[u32; 4]>()) as u64)?;
+            }
+        }
+        self.padded_cells = Some((sheet.to_owned(), padded));
+        Ok(())
+    }
+
     fn read_rows(&mut self, sheet: &str, range: CellRange, each: &mut EachRow<'_>) -> Result<()> {
         let (max_bytes, is_1904) = (self.limits.text.record_bytes(), self.is_1904());
-        let mut rows = RowCollector { range, max_bytes, each, row: Row::default(), previous: None };
+        let paddings =
+            ZeroPadding::of_styles(self.reader.worksheet_cells_reader(sheet).map_err(damaged)?.styles());
+        if !paddings.is_empty() {
+            self.find_padded_cells(sheet, &paddings)?;
+        }
+        let paddings = paddings.as_slice();
+        let mut rows = RowCollector { range, max_bytes, paddings, each, row: Row::default(), previous: None };
         let mut cells = self.reader.worksheet_cells_reader(sheet).map_err(damaged)?;
         let mut probe = Vec::new();
         while let Some(cell) =
@@ -217,19 +265,21 @@ impl Workbook {
         {
             if self.plain.is_some() {
                 probe.push(cell.value);
-            } else if rows.add(cell.pos, cell.value, cell.formula.is_some())?.is_break() {
+                continue;
+            }
+            let style = self.padded_cells.as_ref().and_then(|(_, padded)| padded.get(&cell.pos)).copied();
+            let has_formula = cell.formula.is_some();
+            if rows.add(SheetCell { position: cell.pos, value: cell.value, has_formula, style })?.is_break() {
                 return Ok(());
             }
         }
         let mut outcome = Ok(ControlFlow::Continue(()));
         if let Some(plain) = &mut self.plain {
-            plain.read(&probe, is_1904, |position, value, has_formula| {
-                match rows.add(position, value, has_formula) {
-                    Ok(ControlFlow::Continue(())) => ControlFlow::Continue(()),
-                    ended => {
-                        outcome = ended;
-                        ControlFlow::Break(())
-                    }
+            plain.read(&probe, is_1904, |cell| match rows.add(cell) {
+                Ok(ControlFlow::Continue(())) => ControlFlow::Continue(()),
+                ended => {
+                    outcome = ended;
+                    ControlFlow::Break(())
                 }
             })?;
         }
@@ -241,6 +291,8 @@ impl Workbook {
 struct RowCollector<'a, 'e, 'f> {
     range: CellRange,
     max_bytes: usize,
+    /// By style.
+    paddings: &'a [Option<ZeroPadding>],
     each: &'e mut EachRow<'f>,
     row: Row<'a>,
     previous: Option<(u32, u32)>,
@@ -254,12 +306,8 @@ impl<'a> RowCollector<'a, '_, '_> {
     }
 
     #[inline]
-    fn add(
-        &mut self,
-        position: (u32, u32),
-        value: DataRef<'a>,
-        has_formula: bool,
-    ) -> Result<ControlFlow<()>> {
+    fn add(&mut self, cell: SheetCell<'a>) -> Result<ControlFlow<()>> {
+        let SheetCell { position, value, has_formula, style } = cell;
         let is_below_range = self.range.last_row.is_some_and(|last| position.0 > last);
         let is_row_complete = is_below_range || position.0 > self.row.index;
         let has_enough_rows = is_row_complete && self.end_row()?.is_break();
@@ -274,6 +322,11 @@ impl<'a> RowCollector<'a, '_, '_> {
         if contains(self.range, position) && (has_formula || !matches!(value, DataRef::Empty)) {
             if has_formula {
                 row.formulas.push(row.cells.len());
+            }
+            if let Some(Some(padding)) = style.and_then(|style| self.paddings.get(style as usize))
+                && matches!(value, DataRef::Float(_) | DataRef::Int(_))
+            {
+                row.padded.push((position.1, padding));
             }
             row.text_bytes += text_bytes(&value);
             row.cells.push((position.1, value));
@@ -293,6 +346,7 @@ impl<'a> RowCollector<'a, '_, '_> {
         let flow = if has_values { (self.each)(&self.row)? } else { ControlFlow::Continue(()) };
         self.row.cells.clear();
         self.row.formulas.clear();
+        self.row.padded.clear();
         self.row.text_bytes = 0;
         Ok(flow)
     }

@@ -23,21 +23,33 @@ pub(super) struct ColumnType {
     /// Whether `f` and `t` were seen. One of them alone is more likely a code than a boolean.
     letters: [bool; 2],
     arrays: Option<Box<Arrays>>,
-    /// Which of the [`COMMON_MARKERS`] were seen. They make the column VARCHAR, but the other values keep their summary.
-    markers: [bool; COMMON_MARKERS.len()],
+    /// Which of the [`MARKERS`] were seen. They make the column VARCHAR, but the other values keep their summary.
+    markers: [bool; MARKERS.len()],
     has_long_text: bool,
     has_empty_strings: bool,
     has_escapes: bool,
+    /// The number of CSV fields with a type that precede `first_text`.
+    typed_fields: u64,
+    /// The start of the first CSV field that has no type.
+    first_text: Option<Box<str>>,
     /// Only under FLATTEN_OBJECTS.
     nesting: Option<Box<Nesting>>,
 }
 
+/// The common ones, and what MySQL writes for a missing date.
+const MARKERS: [&str; 5] = {
+    let [not_available, upper_case_null, lower_case_null] = COMMON_MARKERS;
+    [not_available, upper_case_null, lower_case_null, "0000-00-00", "0000-00-00 00:00:00"]
+};
 const MAX_CODE_BYTES: usize = 3;
+/// After this many numbers or dates, a text is an exception.
+const MIN_TYPED_FIELDS: u64 = 50;
+const MAX_EXAMPLE_BYTES: usize = 40;
 
 impl ColumnType {
     /// Notes how a CSV field is written. Returns whether it has a type: it is neither empty nor a marker.
     pub(super) fn add_text(&mut self, text: &str) -> bool {
-        if let Some(index) = COMMON_MARKERS.iter().position(|marker| *marker == text) {
+        if let Some(index) = MARKERS.iter().position(|marker| *marker == text) {
             self.markers[index] = true;
             return false;
         }
@@ -49,15 +61,27 @@ impl ColumnType {
         !text.is_empty()
     }
 
+    /// Counts a CSV field that has been added, unless the type was final before it.
+    #[inline]
+    pub(super) fn count_field(&mut self, text: &str) {
+        if self.is_string() {
+            self.first_text = Some(text[..text.floor_char_boundary(MAX_EXAMPLE_BYTES)].into());
+        } else {
+            self.typed_fields += 1;
+        }
+    }
+
     /// Adds a CSV field of `length` bytes that is a number.
     #[inline]
     pub(super) fn add_number(&mut self, number: Numbers, length: usize) {
+        self.typed_fields += 1;
         self.has_long_text |= length > MAX_CODE_BYTES;
         self.numbers = Some(self.numbers.map_or(number, |numbers| numbers.merge(number)));
     }
 
     /// Adds a CSV field that is a date or a timestamp.
     pub(super) fn add_time(&mut self, ty: SqlType) {
+        self.typed_fields += 1;
         self.has_long_text = true;
         if self.relaxed_others.as_ref() != Some(&ty) {
             self.add(ty.into());
@@ -69,7 +93,7 @@ impl ColumnType {
             self.numbers.is_none() && !self.has_nan && self.others.is_none() && self.arrays.is_none();
         let has_nan_as_only_number = self.has_nan && self.numbers.is_none();
         let relaxed_numbers = if has_nan_as_only_number { None } else { self.numbers_with_nan() };
-        let markers = COMMON_MARKERS.iter().zip(self.markers).filter(|(_, is_seen)| *is_seen);
+        let markers = MARKERS.iter().zip(self.markers).filter(|(_, is_seen)| *is_seen);
         drift::Values {
             markers: markers.map(|(marker, _)| (*marker).to_owned()).collect(),
             lasting_type: self.lasting_type(self.numbers_with_nan(), self.others.as_ref()),
@@ -82,6 +106,11 @@ impl ColumnType {
             has_escapes: self.has_escapes,
             is_map: self.nesting().is_map,
             is_occasional: self.nesting().is_occasional,
+            late_text: self
+                .first_text
+                .as_deref()
+                .filter(|_| self.typed_fields >= MIN_TYPED_FIELDS)
+                .map(str::to_owned),
         }
     }
 
@@ -128,6 +157,10 @@ impl ColumnType {
     }
 
     pub(super) fn add(&mut self, other: Self) {
+        if self.first_text.is_none() {
+            self.typed_fields += other.typed_fields;
+            self.first_text = other.first_text;
+        }
         self.numbers = self.numbers.into_iter().chain(other.numbers).reduce(Numbers::merge);
         self.others = merged(self.others.take(), other.others);
         self.relaxed_others = merged(self.relaxed_others.take(), other.relaxed_others);

@@ -1,7 +1,7 @@
 //! Format detection for stage files: fetches their first bytes and runs [`stevedore_decode::sniff`] on them.
 
 use futures::{StreamExt, TryStreamExt};
-use stevedore_decode::sniff::{Detection, HEAD_BYTES, SniffResult, TAIL_BYTES};
+use stevedore_decode::sniff::{Detection, HEAD_BYTES, SniffResult, TAIL_BYTES, dialect_of};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 
@@ -154,6 +154,24 @@ pub async fn detect_file(
 ) -> Result<Detection> {
     let found = detect_members(task, store, asked.as_ref(), Extent::Members(1), resources).await?.pop();
     found.map(|file| file.detection).ok_or_else(|| Error::internal("format detection returned no result"))
+}
+
+/// Detects the format of a file that has failed to load as `used`. Detection only proposes unusual symbols, so where it has
+/// such a doubt, those of `used` stand if they settle it.
+#[doc(hidden)]
+pub async fn detect_failed_file(
+    task: &FileTask,
+    store: &Store,
+    used: &FileFormat,
+    resources: &WorkerResources,
+) -> Result<Detection> {
+    let unaided = detect_file(task, store, None, resources).await?;
+    if used.kind != FormatKind::Csv || !unaided.doubts_dialect() {
+        return Ok(unaided);
+    }
+    let aided = detect_file(task, store, Some(dialect_of(used)), resources).await?;
+    let is_settled = aided.fields > 1 && aided.unfit.is_none() && !aided.doubts_dialect();
+    Ok(if is_settled { aided } else { unaided })
 }
 
 /// Returns one result for a file, or one for each of the first members of an archive.

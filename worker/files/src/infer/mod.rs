@@ -36,9 +36,9 @@ pub use columns::InferredColumn;
 use columns::{FileColumn, Merge};
 #[doc(hidden)]
 pub use detection::detect_all;
-#[doc(hidden)]
-pub use detection::detect_file;
 pub use detection::{FileDetection, FormatDetection, detect_format_of};
+#[doc(hidden)]
+pub use detection::{detect_failed_file, detect_file};
 #[doc(hidden)]
 pub use encodings::is_utf8_beyond_ascii;
 use futures::{StreamExt, TryStreamExt};

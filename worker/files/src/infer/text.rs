@@ -72,6 +72,7 @@ impl FieldTypes {
                 false => type_of(text, nan, *notation),
             };
             self.ty.add(ty.unwrap_or_else(|| SqlType::String.into()));
+            self.ty.count_field(text);
         }
     }
 
@@ -181,6 +182,7 @@ mod tests {
             (&["0.25", "NaN"], "DOUBLE"),
             (&["0.25", "free"], "VARCHAR"),
             (&["7", "NULL"], "BIGINT"),
+            (&["0000-00-00", "2024-05-01"], "DATE"),
         ] {
             let mut field = FieldTypes::default();
             values.iter().for_each(|value| field.add(value, "NaN", &Notation::default()));

@@ -239,19 +239,42 @@ pub fn with_tables(mut state: SessionState, schema: MemorySchemaProvider) -> Res
 }
 
 /// DataFusion 53 guesses a parameter's type from its neighbour, and so rejects `due + ?` as a sum of two dates. If planning
-/// fails, it is repeated with the types of the values. The guess comes first, because the types of results depend on it.
+/// fails, it is repeated with the types of the values, and then with the values. The guess comes first, because the types of
+/// results depend on it.
 async fn plan_with_parameters(
     state: &SessionState,
-    mut statement: Statement,
+    statement: Statement,
     parameters: Option<RecordBatch>,
 ) -> DfResult<LogicalPlan> {
-    let Some(rows) = parameters else { return logical_plan(state, statement, None).await };
+    let Some(rows) = parameters else { return plan_without_values(state, statement).await };
     let error = match logical_plan(state, statement.clone(), Some(rows.clone())).await {
         Ok(plan) => return Ok(plan),
         Err(error) => error,
     };
-    row_parameters::declare_types(&mut statement, &rows);
-    logical_plan(state, statement, Some(rows)).await.map_err(|_| error)
+    let mut typed = statement.clone();
+    row_parameters::declare_types(&mut typed, &rows);
+    if let Ok(plan) = logical_plan(state, typed, Some(rows.clone())).await {
+        return Ok(plan);
+    }
+    let mut with_constants = statement;
+    row_parameters::write_constants(&mut with_constants, &rows);
+    row_parameters::declare_types(&mut with_constants, &rows);
+    logical_plan(state, with_constants, Some(rows)).await.map_err(|_| error)
+}
+
+/// GROUP BY may repeat an expression with other parameters. That error must name no column, so that it waits for the values.
+async fn plan_without_values(state: &SessionState, statement: Statement) -> DfResult<LogicalPlan> {
+    let mut equated = statement.clone();
+    let planned = logical_plan(state, statement, None).await;
+    if planned.is_err()
+        && row_parameters::equate(&mut equated)
+        && logical_plan(state, equated, None).await.is_ok()
+    {
+        return datafusion::common::plan_err!(
+            "the query is valid only if some of its parameters have equal values"
+        );
+    }
+    planned
 }
 
 async fn logical_plan(

@@ -32,17 +32,49 @@ pub(crate) fn types(plan: &LogicalPlan) -> Result<Vec<DataType>> {
 
 /// Casts each parameter to the type of its value, so that the planner does not guess one.
 pub(super) fn declare_types(statement: &mut Statement, rows: &RecordBatch) {
-    let type_of = |name: &str| {
-        let number = name.strip_prefix('$')?.parse::<usize>().ok()?;
-        let field = rows.schema_ref().fields().get(number.checked_sub(1)?)?;
-        Some(field.data_type().to_string())
-    };
+    replace_parameters(statement, |index, parameter| {
+        let ty = rows.schema_ref().fields().get(index)?.data_type().to_string();
+        Some(call("arrow_cast", [parameter.clone(), ast::Expr::value(Value::SingleQuotedString(ty))]))
+    });
+}
+
+/// Writes the strings and integers of a single row into the statement, for the places that need to know a value: the unit of
+/// `date_trunc`, or an expression that GROUP BY repeats.
+pub(super) fn write_constants(statement: &mut Statement, rows: &RecordBatch) {
+    replace_parameters(statement, |index, _| {
+        let column = rows.columns().get(index).filter(|column| column.len() == 1)?;
+        let value = ScalarValue::try_from_array(column, 0).ok().filter(|value| !value.is_null())?;
+        let literal = match value.try_as_str().flatten() {
+            Some(text) => Value::SingleQuotedString(text.to_owned()),
+            None if value.data_type().is_integer() => Value::Number(value.to_string(), false),
+            None => return None,
+        };
+        Some(ast::Expr::value(literal))
+    });
+}
+
+/// Makes all parameters the same one, and returns whether there are several.
+pub(super) fn equate(statement: &mut Statement) -> bool {
+    let mut has_several = false;
+    replace_parameters(statement, |index, _| {
+        has_several |= index > 0;
+        Some(ast::Expr::value(Value::Placeholder("$1".to_owned())))
+    });
+    has_several
+}
+
+/// `replacement` takes the index of a parameter, and the parameter.
+fn replace_parameters(
+    statement: &mut Statement,
+    mut replacement: impl FnMut(usize, &ast::Expr) -> Option<ast::Expr>,
+) {
+    let index_of = |name: &str| name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1);
     let _: ControlFlow<()> = visit_expressions_mut(statement, |expr: &mut ast::Expr| {
         if let ast::Expr::Value(literal) = &*expr
             && let Value::Placeholder(name) = &literal.value
-            && let Some(ty) = type_of(name.as_str())
+            && let Some(replaced) = index_of(name).and_then(|index| replacement(index, expr))
         {
-            *expr = call("arrow_cast", [expr.clone(), ast::Expr::value(Value::SingleQuotedString(ty))]);
+            *expr = replaced;
         }
         ControlFlow::Continue(())
     });

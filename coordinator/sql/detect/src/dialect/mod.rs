@@ -1,16 +1,24 @@
 //! One program writes all tables of an export, so the tables that prove an option settle it for those that cannot. Does no I/O.
 //!
+//! Only tables with the same delimiter are evidence for each other, because a description of the columns may lie beside them.
 //! What the user states comes first, then a table's own evidence, then the export's.
 
+mod encoding;
+mod evidence;
 #[cfg(test)]
 mod tests;
+
+use std::collections::BTreeMap;
 
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::remedy;
 
+use self::encoding::SharedEncoding;
+use self::evidence::Evidence;
 use crate::format::{FormatOptions, Header, join_options};
-use crate::notes::{REGIONAL_OPTIONS, is_regional, suggested};
+use crate::notes::{REGIONAL_OPTIONS, suggested};
+use crate::plan::LoadRequest;
 use crate::report::{FileReport, FoundHeader};
 
 /// The options of a dialect that change values, and that a later file may not show. A table remembers them.
@@ -37,14 +45,18 @@ pub struct Settled {
 }
 
 impl Settled {
-    /// Completes the user's options.
-    pub fn apply(&self, format_options: &mut String, header: &mut Header) {
+    /// Completes the user's options. Returns the notes about what it has added.
+    pub fn apply(&self, request: &mut LoadRequest) -> Vec<Note> {
         if let Some(format) = &self.format {
-            *format_options = join_options(&format.shown(), format_options);
+            request.format_options = join_options(&format.shown(), &request.format_options);
         }
-        if *header == Header::Auto {
-            *header = self.header;
+        let mut notes = self.notes.clone();
+        if request.header == Header::Auto && request.columns.is_empty() {
+            request.header = self.header;
+        } else {
+            notes.retain(|note| suggested(note, "PARSE_HEADER").is_none());
         }
+        notes
     }
 }
 
@@ -55,24 +67,125 @@ pub enum Notation {
     OfExport,
 }
 
-/// Returns one result for each table.
-pub fn settle(tables: &[TableReports], notation: Notation) -> Vec<Settled> {
-    let evidence: Vec<Option<Evidence<'_>>> = tables.iter().map(|table| Evidence::of(&table.files)).collect();
-    let dialect = dialect_of(&evidence.iter().flatten().collect::<Vec<_>>(), notation);
-    let writes_empty_fields = evidence.iter().flatten().any(|table| table.proven("EMPTY_FIELD_AS").is_some());
-    let settle_table = |(table, own): (&TableReports, &Option<Evidence<'_>>)| {
-        let Some(own) = own else { return Settled::default() };
-        let mut dialect = dialect.clone();
+/// What the tables of an export have in common.
+#[derive(Debug)]
+pub struct ExportDialect {
+    /// The delimiter that most tables prove, as SQL.
+    usual_delimiter: Option<String>,
+    /// By their delimiter. The tables that show none and cannot take the usual one have the empty key.
+    groups: BTreeMap<String, Group>,
+    encoding: SharedEncoding,
+}
+
+/// What the tables with one delimiter prove.
+#[derive(Debug)]
+struct Group {
+    options: FormatOptions,
+    writes_empty_fields: bool,
+    /// Whether only one table proves the delimiter, or the header. It may be a description of the others.
+    has_one_witness: bool,
+}
+
+impl ExportDialect {
+    pub fn of(tables: &[TableReports], notation: Notation) -> Self {
+        let evidence: Vec<Evidence<'_>> =
+            tables.iter().filter_map(|table| Evidence::of(&table.files)).collect();
+        let proven = evidence.iter().filter(|table| table.has_proven_delimiter()).map(Evidence::delimiter);
+        let mut export = Self {
+            usual_delimiter: majority(proven, MAJORITY).map(str::to_owned),
+            groups: BTreeMap::new(),
+            encoding: SharedEncoding::of(&evidence, notation),
+        };
+        let mut members: BTreeMap<String, Vec<&Evidence<'_>>> = BTreeMap::new();
+        for table in &evidence {
+            members.entry(export.delimiter_of(table).to_owned()).or_default().push(table);
+        }
+        for (delimiter, tables) in members {
+            let group = Group::of(&tables, &delimiter, notation);
+            export.groups.insert(delimiter, group);
+        }
+        export
+    }
+
+    /// The key of the table's group.
+    fn delimiter_of<'a>(&'a self, table: &Evidence<'a>) -> &'a str {
+        let usual = self.usual_delimiter.as_deref().filter(|_| !table.has_proven_delimiter());
+        match (usual, table.proposed_delimiter()) {
+            (Some(usual), proposed) if proposed.is_none_or(|proposed| proposed == usual) => usual,
+            (_, None) if table.is_split() => table.delimiter(),
+            _ => "",
+        }
+    }
+
+    /// `table` may have been examined again with options of its own, which are no evidence for the others.
+    pub fn settle(&self, table: &TableReports) -> Settled {
+        let Some(own) = Evidence::of(&table.files) else { return Settled::default() };
+        let stated = table.stated.as_ref();
+        let is_stated = stated.is_some_and(|stated| stated.has_option("FIELD_DELIMITER"));
+        let delimiter = if is_stated { own.delimiter() } else { self.delimiter_of(&own) };
+        let mut settled = match self.groups.get(delimiter) {
+            Some(group) => group.settle(&own, stated),
+            None => Group::of(&[&own], delimiter, Notation::OfEachTable).settle(&own, stated),
+        };
+        self.encoding.add_to(&mut settled, &own, stated);
+        settled
+    }
+}
+
+impl Group {
+    fn of(tables: &[&Evidence<'_>], delimiter: &str, notation: Notation) -> Self {
+        let is_split = |table: &&&Evidence<'_>| table.first.field_count > 1 && table.delimiter() == delimiter;
+        let has_split_tables = tables.iter().any(|table| is_split(&table));
+        let witnesses = tables.iter().filter(|table| is_split(table) || !has_split_tables);
+        let headers: Vec<bool> = witnesses.filter_map(|table| table.proven_header()).collect();
+        let mut options = dialect_of(tables, notation);
+        if let Some(has_header) = majority(headers.iter().copied(), MAJORITY) {
+            options = options.with_header(if has_header { Header::Yes } else { Header::No });
+        }
+        Self {
+            options,
+            writes_empty_fields: tables.iter().any(|table| table.proven("EMPTY_FIELD_AS").is_some()),
+            has_one_witness: headers.len() == 1,
+        }
+    }
+
+    fn settle(&self, own: &Evidence<'_>, stated: Option<&FormatOptions>) -> Settled {
+        let mut dialect = self.options.clone();
         if let Some(word) = own.proven("NULL_IF") {
             dialect = dialect.without("NULL_IF").or("NULL_IF", word);
         }
-        let mut settled = own.settled(&dialect, table.stated.as_ref());
-        if writes_empty_fields && own.has_empty_lines() && table.stated.is_none() {
+        let other_delimiter = own.other_delimiter(&dialect, stated);
+        let mut settled = Settled { format: own.format_in(&dialect, stated), ..Settled::default() };
+        if self.writes_empty_fields && own.has_empty_lines() && stated.is_none() {
             settled.format = Some(FormatOptions::of_kind(FormatKind::Tsv).or("EMPTY_FIELD_AS", "NULL"));
         }
+        if let Some(delimiter) = other_delimiter.filter(|_| own.is_split()) {
+            let text = remedy!(
+                "fields are separated by {}, as in the other tables; if they are not, use `FIELD_DELIMITER = {}`",
+                delimiter,
+                own.delimiter()
+            );
+            let code = if self.has_one_witness { Code::LAYOUT_GUESS } else { Code::FORMAT_GUESS };
+            settled.notes.push(Note::suggesting(code, text));
+        }
+        let is_header_open = other_delimiter.is_some() || own.proven_header().is_none();
+        if dialect.has_option("PARSE_HEADER")
+            && is_header_open
+            && !stated.is_some_and(|stated| stated.has_option("PARSE_HEADER"))
+        {
+            let has_header = dialect.has_header();
+            settled.header = if has_header { Header::Yes } else { Header::No };
+            let is_single_column = !own.is_split() && own.proposed_delimiter().is_none();
+            let is_reversed =
+                other_delimiter.is_none() && has_header != (own.first.header != FoundHeader::No);
+            if self.has_one_witness && has_header && (is_reversed || is_single_column) {
+                settled.notes.push(header_note(Code::LAYOUT_GUESS, own.first, has_header));
+            } else if is_reversed {
+                settled.notes.push(header_note(Code::HEADER_GUESS, own.first, has_header));
+            }
+        }
         settled
-    };
-    tables.iter().zip(&evidence).map(settle_table).collect()
+    }
 }
 
 /// Whether a table's LOAD_FORMAT says how values are written.
@@ -92,7 +205,7 @@ pub(crate) fn of_later_load(
         return None;
     }
     let dialect = remembered.only(VALUE_OPTIONS).or("FIELD_DELIMITER", remembered.delimiter());
-    let format = own.settled(&dialect, stated).format?;
+    let format = own.format_in(&dialect, stated)?;
     Some(stated.map_or(format.clone(), |stated| stated.clone().or_all(&format)))
 }
 
@@ -126,8 +239,6 @@ fn dialect_of(tables: &[&Evidence<'_>], notation: Notation) -> FormatOptions {
 
     let mut dialect = FormatOptions::of_kind(if is_tsv { FormatKind::Tsv } else { FormatKind::Csv });
     let mut options = vec![("FIELD_DELIMITER", delimiter), ("NULL_IF", word)];
-    let headers = tables.iter().filter_map(|table| table.proven_header());
-    options.push(("PARSE_HEADER", majority(headers, MAJORITY).map(|has| if has { "true" } else { "false" })));
     if is_client_output {
         options.push(("QUOTE", Some("NONE")));
     }
@@ -164,148 +275,8 @@ fn majority<T: Copy + PartialEq>(values: impl Iterator<Item = T>, ratio: usize) 
     })
 }
 
-/// The files of a table that have records. All are CSV or TSV.
-struct Evidence<'a> {
-    first: &'a FileReport,
-    files: Vec<&'a FileReport>,
-}
-
-impl<'a> Evidence<'a> {
-    fn of(files: &'a [FileReport]) -> Option<Self> {
-        let files: Vec<&FileReport> = files.iter().filter(|file| !file.is_empty()).collect();
-        let is_plain_table = |file: &&FileReport| {
-            matches!(file.format.kind, FormatKind::Csv | FormatKind::Tsv)
-                && file.problem.is_none()
-                && !file.format.has_any(&["CHANGE_FORMAT", "HEADER_PREFIX", "BRACKET_QUOTES"])
-        };
-        let first = *files.first()?;
-        files.iter().all(is_plain_table).then_some(Self { first, files })
-    }
-
-    fn kind(&self) -> FormatKind {
-        let is_tsv = self.files.iter().any(|file| file.format.kind == FormatKind::Tsv);
-        if is_tsv { FormatKind::Tsv } else { FormatKind::Csv }
-    }
-
-    fn delimiter(&self) -> &'a str {
-        self.first.format.delimiter()
-    }
-
-    fn proven(&self, option: &str) -> Option<&'a str> {
-        self.files.iter().find_map(|file| file.required(option))
-    }
-
-    fn detected(&self, option: &str) -> Option<&'a str> {
-        self.files.iter().find_map(|file| file.format.get(option))
-    }
-
-    fn notes(&self) -> impl Iterator<Item = &'a Note> {
-        self.files.iter().flat_map(|file| &file.notes)
-    }
-
-    fn suggests(&self, option: &str) -> Option<&'a str> {
-        self.notes().find_map(|note| suggested(note, option))
-    }
-
-    /// Whether it has a single column, whose empty lines may be NULLs.
-    fn has_empty_lines(&self) -> bool {
-        self.first.field_count == 1 && self.suggests("EMPTY_FIELD_AS").is_some()
-    }
-
-    /// The commas in a single column of names also split it, but not its header.
-    fn has_proven_delimiter(&self) -> bool {
-        let has_lone_title = self.suggests("SKIP_HEADER").is_some() && self.first.header != FoundHeader::Yes;
-        let is_guessed = self.suggests("FIELD_DELIMITER").is_some() && self.delimiter().len() < "'+|'".len();
-        let may_be_names = self.first.field_count == 2
-            && self.suggests("TRIM_SPACE").is_some()
-            && self.first.header != FoundHeader::Yes;
-        self.first.field_count > 1 && !has_lone_title && !is_guessed && !may_be_names
-    }
-
-    fn proven_header(&self) -> Option<bool> {
-        let is_row = |file: &&FileReport| {
-            file.header == FoundHeader::No
-                && file.notes.iter().all(|note| note.diagnostic.code != Code::HEADER_GUESS)
-        };
-        if self.files.iter().any(|file| file.header == FoundHeader::Yes) {
-            return Some(true);
-        }
-        self.files.iter().any(is_row).then_some(false)
-    }
-
-    fn writes_null_otherwise(&self) -> bool {
-        self.proven("NULL_IF").is_none()
-            && self.proven("NULL_DISPLAY").or(self.proven("EMPTY_FIELD_AS")).is_some()
-    }
-
-    fn contradicts_tsv(&self) -> bool {
-        self.proven("QUOTE").or(self.proven("ESCAPE")).is_some()
-    }
-
-    fn contradicts(&self, option: &str) -> bool {
-        match option {
-            "NULL_IF" => self.writes_null_otherwise(),
-            "DATE_ORDER" | "DECIMAL_SEPARATOR" => {
-                self.proven(option).is_some() || !self.notes().any(is_regional)
-            }
-            _ => self.proven(option).is_some(),
-        }
-    }
-
-    fn settled(&self, dialect: &FormatOptions, stated: Option<&FormatOptions>) -> Settled {
-        let is_stated = |option: &str| stated.is_some_and(|stated| stated.has_option(option));
-        let other_delimiter = dialect.get("FIELD_DELIMITER").filter(|delimiter| {
-            *delimiter != self.delimiter() && !self.has_proven_delimiter() && !is_stated("FIELD_DELIMITER")
-        });
-        let delimiter = other_delimiter.unwrap_or(self.delimiter());
-        let shares_delimiter = dialect.get("FIELD_DELIMITER").is_none_or(|usual| usual == delimiter);
-        let takes_tsv = dialect.kind == FormatKind::Tsv && delimiter == TAB && !self.contradicts_tsv();
-        let kind = stated.map_or(if takes_tsv { FormatKind::Tsv } else { self.kind() }, |stated| stated.kind);
-
-        let mut format = FormatOptions::of_kind(kind);
-        for option in VALUE_OPTIONS.iter().chain(&REGIONAL_OPTIONS) {
-            let is_own = *option == "NULL_IF" && self.proven(option).is_some();
-            let is_decided = is_stated(option) || *option == "NULL_IF" && is_stated("NULL_DISPLAY");
-            if let Some(value) = dialect.get(option)
-                && !is_decided
-                && (is_own || shares_delimiter && !self.contradicts(option))
-            {
-                format = format.or(option, value);
-            }
-        }
-        let is_needed = other_delimiter.is_some()
-            || format != FormatOptions::of_kind(kind)
-            || self.files.iter().any(|file| file.format.kind != kind);
-        if other_delimiter.is_some() || self.has_proven_delimiter() && delimiter != format.delimiter() {
-            format = format.or("FIELD_DELIMITER", delimiter);
-        }
-        let mut settled = Settled { format: is_needed.then_some(format), ..Settled::default() };
-        if other_delimiter.is_some() && self.first.field_count > 1 {
-            let option = format!("FIELD_DELIMITER = {}", self.delimiter());
-            let text = remedy!(
-                "fields are separated by {}, as in the other tables; if they are not, use `{}`",
-                delimiter,
-                option
-            );
-            settled.notes.push(Note::suggesting(Code::FORMAT_GUESS, text));
-        }
-        let is_header_open = other_delimiter.is_some() || self.proven_header().is_none();
-        if dialect.has_option("PARSE_HEADER")
-            && is_header_open
-            && shares_delimiter
-            && !is_stated("PARSE_HEADER")
-        {
-            settled.header = if dialect.has_header() { Header::Yes } else { Header::No };
-            if other_delimiter.is_none() && dialect.has_header() != (self.first.header != FoundHeader::No) {
-                settled.notes.push(header_note(self.first, dialect.has_header()));
-            }
-        }
-        settled
-    }
-}
-
-/// For a first line that looks otherwise than the export says.
-fn header_note(file: &FileReport, has_header: bool) -> Note {
+/// For a first line that does not show itself what the export says.
+fn header_note(code: Code, file: &FileReport, has_header: bool) -> Note {
     let (reading, option) =
         if has_header { ("the header", "PARSE_HEADER = FALSE") } else { ("a row", "PARSE_HEADER = TRUE") };
     let text = remedy!(
@@ -314,5 +285,5 @@ fn header_note(file: &FileReport, has_header: bool) -> Note {
         reading,
         option
     );
-    Note::suggesting(Code::HEADER_GUESS, text)
+    Note::suggesting(code, text)
 }

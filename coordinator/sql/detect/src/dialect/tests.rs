@@ -18,7 +18,7 @@ fn table(format: &str, header: &str, proven: &str, guess: &str) -> TableReports 
 }
 
 fn last(tables: &[TableReports]) -> Settled {
-    settle(tables, Notation::OfEachTable).pop().unwrap()
+    ExportDialect::of(tables, Notation::OfEachTable).settle(tables.last().unwrap())
 }
 
 fn format_of_last(tables: &[TableReports]) -> String {
@@ -73,4 +73,26 @@ fn a_later_load_is_read_like_the_first_unless_it_has_another_delimiter() {
     let later = |format| of_later_load(&remembered, &table(format, "yes", "", "").files, None);
     assert_eq!(later(TABBED), Some(remembered.clone()));
     assert_eq!(later("TYPE = CSV"), None);
+}
+
+#[test]
+fn a_table_with_another_delimiter_is_no_evidence() {
+    let doubtful = || table(TABBED, "likely", "", "PARSE_HEADER = FALSE");
+    let description = || table("TYPE = CSV", "yes", WORD, "");
+    assert_eq!(last(&[description(), doubtful()]), Settled::default());
+    assert_eq!(last(&[description(), table(TABBED, "no", "", ""), doubtful()]).header, Header::No);
+}
+
+#[test]
+fn a_table_with_few_letters_takes_the_encoding_that_others_prove() {
+    let option = |page: u32| format!("ENCODING = 'windows-{page}'");
+    let guessing = |page| table(&format!("TYPE = CSV {}", option(page)), "yes", "", "");
+    let proving = |page| table(&format!("TYPE = CSV {}", option(page)), "yes", &option(page), "");
+    assert_eq!(format_of_last(&[proving(1252), guessing(1250)]), format!("TYPE = CSV {}", option(1252)));
+    assert_eq!(format_of_last(&[proving(1252), proving(1252), proving(1251)]), "");
+    let tables = |last| [proving(1252), table("TYPE = CSV", "yes", last, "")];
+    let of_feed =
+        |tables: [TableReports; 2]| ExportDialect::of(&tables, Notation::OfExport).settle(&tables[1]).format;
+    assert_eq!(of_feed(tables("")).unwrap().get("ENCODING"), Some("'windows-1252'"));
+    assert_eq!(of_feed(tables("ENCODING = 'UTF-8'")), None);
 }

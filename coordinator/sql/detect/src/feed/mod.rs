@@ -10,6 +10,7 @@ pub use columns::{Columns, Refinement, profiled_records};
 pub use file_dates::{DatePattern, DatedPath};
 pub use markers::{MARKER, Markers};
 pub use reserved_names::rename_reserved;
+pub(crate) use statements::column_list;
 pub use statements::{alert_statement, comment, pattern_clause};
 use stevedore_types::edition::Edition;
 use stevedore_types::quote::literal;
@@ -40,6 +41,8 @@ pub struct Feed {
     pub keyed_clauses: String,
     /// The expression that the pipe selects before the fields.
     pub computed: Option<String>,
+    /// The columns that take the fields, unless those are all columns or have names.
+    pub target_columns: Vec<String>,
     pub copy_options: Vec<String>,
     pub list_seconds: Option<usize>,
     pub idle_hours: Option<u64>,
@@ -64,6 +67,7 @@ impl Feed {
             load_format: None,
             keyed_clauses: String::new(),
             computed: None,
+            target_columns: Vec::new(),
             copy_options: Vec::new(),
             list_seconds: None,
             idle_hours: None,
@@ -92,6 +96,9 @@ impl Feed {
         self.add_column(name, ty)?;
         self.columns.rotate_right(1);
         self.computed = Some(expression);
+        if !self.target_columns.is_empty() {
+            self.target_columns.insert(0, name.to_owned());
+        }
         Ok(())
     }
 

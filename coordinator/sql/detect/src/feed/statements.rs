@@ -40,7 +40,7 @@ impl Feed {
         if let Some(expression) = &self.computed {
             source = format!("(\n    SELECT {expression}, *\n    FROM {source}\n)");
         }
-        let mut lines = vec![format!("COPY INTO {table} FROM {source}")];
+        let mut lines = vec![format!("COPY INTO {table}{} FROM {source}", column_list(&self.target_columns))];
         lines.extend(pattern_clause(&self.files));
         lines.push(format!("FILE_FORMAT = ({})", self.format));
         lines.push(self.copy_options.join(" "));
@@ -52,6 +52,12 @@ impl Feed {
 fn column_name(name: &str) -> String {
     let is_accepted = || matches!(parse(&format!("CREATE TABLE t ({name} DECIMAL(9, 2))")), Ok(Statement::CreateTable(create)) if create.columns.len() == 1);
     if is_plain(name) && is_accepted() { name.to_owned() } else { quote::name(name) }
+}
+
+/// What follows the table of a COPY.
+pub(crate) fn column_list(columns: &[String]) -> String {
+    let names: Vec<String> = columns.iter().map(|name| quote::name(name)).collect();
+    if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) }
 }
 
 pub fn pattern_clause(files: &Files) -> Option<String> {

@@ -5,7 +5,7 @@ use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result, remedy};
 
-use super::Audience;
+use super::{Audience, FieldNames};
 use crate::FormatOptions;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -48,6 +48,12 @@ impl ColumnTypes {
             }
         }
         Ok(Self { columns, argument })
+    }
+
+    /// The same types, under the names that inference gives to the fields.
+    pub(super) fn for_inference(mut self, names: FieldNames<'_>) -> Self {
+        self.columns.iter_mut().for_each(|column| column.name = names.inferred(&column.name));
+        self
     }
 
     /// Replaces the types of the named columns.

@@ -20,13 +20,18 @@ impl Planner<'_> {
         let stated = self.with_stage_format()?;
         let format_options = &self.with_change_format(stated, known.unwrap_or_default()).await?;
         let request = Request { format_options, ..self.request.for_detection() };
-        let detected = FormatDetector::new(self, request, table, self.request.max_files).format().await;
+        let detected = FormatDetector::new(self, request, table, self.request.max_files);
+        let detected = detected.naming(&self.request.columns).format().await;
         let mut detected = detected.map_err(|error| match self.findings().mismatch.take() {
             Some(mismatch) if error.kind() == ErrorKind::BadData => error.diagnosed(mismatch),
             _ => error,
         })?;
         detected.format.check().map_err(|error| error.without_position().context("file_format"))?;
         self.add_flattening(&mut detected, table)?;
+        // In the first edition, the job reports the zeros that it drops.
+        if table.map_or(self.request.edition, TableDescription::edition).is_first() {
+            detected.notes.retain(|note| note.diagnostic.code != Code::LEADING_ZEROS);
+        }
         // An existing table has its types already.
         let applies = |note: &&Note| known.is_none() || note.diagnostic.code != Code::TEXT_BECAUSE_OF_VALUE;
         self.findings()

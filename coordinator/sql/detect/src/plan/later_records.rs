@@ -1,7 +1,10 @@
 //! Checks the guesses of detection, which sees the first records, against the types that are inferred from all of them.
 
+use std::collections::BTreeSet;
+
+use stevedore_parser::quote::literal;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
-use stevedore_types::drift::SampleProfile;
+use stevedore_types::drift::{Field, SampleProfile};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
@@ -44,13 +47,21 @@ impl Planner<'_> {
         Ok(typed)
     }
 
-    /// Names the columns that are numbers in the first file, but text because of a file that detection has not seen.
-    pub(super) async fn note_later_text(&self, detected: &Detected, columns: &[Column]) {
-        let is_noted = |column: &Column| {
-            detected.notes.iter().any(|note| note.diagnostic.column.as_ref() == Some(&column.name))
+    /// Names the columns that start with numbers or dates, but are text because of a value that detection has not seen.
+    pub(super) async fn note_later_text(&self, detected: &Detected, profile: &SampleProfile) {
+        let is_noted = |field: &Field| {
+            detected.notes.iter().map(|note| &note.diagnostic).any(|Diagnostic { column, value, .. }| {
+                column.as_ref() == Some(&field.name) || value.is_some() && *value == field.values.late_text
+            })
         };
-        let mut texts: Vec<&Column> =
-            columns.iter().filter(|column| column.ty == SqlType::String && !is_noted(column)).collect();
+        let mut texts = Vec::new();
+        for field in profile.fields.iter().filter(|field| !is_noted(field)) {
+            match &field.values.late_text {
+                Some(value) => self.findings().notes.push(late_value_note(&field.name, value, profile)),
+                None if field.ty.as_ref().is_none_or(|ty| *ty == SqlType::String) => texts.push(field),
+                None => {}
+            }
+        }
         if texts.is_empty()
             || !detected.format.kind.is_delimited()
             || self.listing.files.len() <= detected.sample.len().max(1)
@@ -61,7 +72,7 @@ impl Planner<'_> {
             self.infer(&detected.format, Depth::First { files: 1, records: 1_000 }).await.unwrap_or_default();
         numbers.retain(|column| column.ty.is_numeric());
         texts.retain(|column| numbers.iter().any(|number| number.name == column.name));
-        for Column { name, .. } in texts {
+        for Field { name, .. } in texts {
             let text = format!(
                 "column '{name}' is text, although the first file has numbers; a later value may need THOUSANDS_SEPARATOR or NULL_IF"
             );
@@ -118,6 +129,22 @@ impl Planner<'_> {
             .push(Note::new(diagnostic, format!("{finding}; the point is read as a {reading}")));
         Ok(())
     }
+}
+
+fn late_value_note(column: &str, value: &str, profile: &SampleProfile) -> Note {
+    // NULL_IF in the format replaces that of the columns.
+    let markers = profile.fields.iter().flat_map(|field| &field.values.markers).map(String::as_str);
+    let markers: BTreeSet<String> = markers.chain([value]).map(literal).collect();
+    let remedy = match value.contains(char::is_numeric) {
+        true => remedy!("if such values are errors, declare the column's type, and reject their rows"),
+        false => {
+            remedy!("use `NULL_IF = ({})` to read that value as NULL", Vec::from_iter(markers).join(", "))
+        }
+    };
+    Note::suggesting(
+        Diagnostic::from(Code::TEXT_BECAUSE_OF_VALUE).with_column(column).with_value(value),
+        remedy!("column '{}' is text because of later values such as '{}'; {}", column, value, remedy),
+    )
 }
 
 /// Whether the load must reject numbers like 1.250 for `columns`, because nothing has shown the decimal separator.

@@ -8,9 +8,11 @@ mod column_order;
 mod column_types;
 mod detection;
 mod exclusion;
+mod field_names;
 mod files;
 mod flattening;
 mod later_records;
+mod questions;
 mod request;
 mod sampling;
 mod server;
@@ -22,8 +24,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use change_files::{may_wrap_events, recognize_envelope, stored_envelope};
 pub use column_types::ColumnTypes;
 pub use exclusion::shell_quoted;
+pub use field_names::FieldNames;
 pub use files::{Choice, Files, MAX_NAMES, MAX_PATTERN, escaped, extension, is_manifest_name};
 use futures::future::BoxFuture;
+pub use questions::Question;
 pub use request::{Audience, LoadRequest};
 pub use sampling::{Depth, infer_columns, profile_sample};
 pub(crate) use server::read_column;
@@ -47,6 +51,7 @@ use stevedore_types::{Error, Result};
 
 use self::target::Target;
 use crate::columns::check_new_columns;
+use crate::notes::is_about_syntax;
 pub use crate::older_releases::table_from_rows;
 pub use crate::table::{TableDescription, TableKey};
 use crate::typing::{Typing, settle_notes};
@@ -140,6 +145,9 @@ impl<'a> Planner<'a> {
             ));
         }
         let mut detected = self.detect(table.as_ref()).await?;
+        let names = FieldNames(&request.columns);
+        names.check(&detected).map_err(|error| self.with_doubt(error))?;
+        let types = if known.is_none() { types.for_inference(names) } else { types };
         self.check_column_order(&detected, known.map_or(&[], Vec::as_slice)).await?;
         let mut profiled_format = None;
         let (mut new_columns, profile, is_sampled) = match known {
@@ -149,7 +157,10 @@ impl<'a> Planner<'a> {
                 (None, SampleProfile::default(), false)
             }
             None => {
-                let (profile, depth) = self.sample_new_table(&mut detected, &types).await?;
+                let (profile, depth) = self
+                    .sample_new_table(&mut detected, &types)
+                    .await
+                    .map_err(|error| self.with_doubt(error))?;
                 profiled_format = Some(detected.format.clone());
                 let columns = self.new_columns(&mut detected, &profile, &types, depth).await?;
                 (Some(columns), profile, depth != Depth::Whole && detected.format.kind.is_text())
@@ -165,6 +176,13 @@ impl<'a> Planner<'a> {
             Some(columns) => self.apply_type_policy(columns, &profile, &detected.format, &types),
             None => FieldOptions::default(),
         };
+        let is_own_schema = !request.columns.is_empty() || self.is_reviewed() && !request.edition.is_first();
+        let open_end = is_own_schema
+            .then(|| names.allow_open_end(&mut detected, known.map_or(&[], Vec::as_slice)))
+            .flatten();
+        if let Some((columns, open_end)) = new_columns.as_mut().zip(open_end.as_ref()) {
+            columns.retain(|column| column.name != *open_end);
+        }
         target.adapt_format(self, &mut detected);
         flattening::remember(&mut detected, table.as_ref())?;
         let Detected { format, to_remember, sample, .. } = detected;
@@ -195,7 +213,14 @@ impl<'a> Planner<'a> {
         }
         let Findings { notes, may_have_manifest, .. } = std::mem::take(&mut *self.findings());
         let is_for_init = request.new_table && self.is_reviewed() && !request.edition.is_first();
-        Ok(Plan {
+        let first = sample.iter().find(|file| file.field_count > 0 && format.kind.is_delimited());
+        let mut plan = Plan {
+            field_count: first.map_or(0, |file| file.field_count),
+            header_names: first
+                .filter(|_| format.has_header())
+                .map(|file| file.names().to_vec())
+                .unwrap_or_default(),
+            target_columns: Vec::new(),
             profile: (is_for_init && profiled_format.as_ref() == Some(&format)).then_some(profile),
             table: request.table.clone(),
             rejects_late_fields: is_sampled && format.kind.is_json() && may_have_options,
@@ -212,14 +237,29 @@ impl<'a> Planner<'a> {
             row_options,
             other_options,
             may_have_manifest,
-            on_warning: settings.copy_options.on_warning.clone().or_else(|| target.on_warning()),
+            on_warning: settings.copy_options.on_warning.clone().or_else(|| target.on_warning(request)),
             is_strict: target.is_strict,
             // A reviewed statement may also run for later files.
-            unites_columns: target.is_strict && known.is_none() && !self.is_reviewed(),
+            has_open_end: open_end.is_some(),
+            unites_columns: target.is_strict && known.is_none() && !self.is_reviewed() && open_end.is_none(),
             can_refuse_implicit_defaults: !target.is_strict && settings.feature_level >= Some(STRICT_LEVEL),
             has_required_columns: target.has_required_columns,
             notes,
-        })
+        };
+        names.apply(&mut plan, known.map_or(&[], Vec::as_slice));
+        if let Some(columns) = plan.new_columns.as_ref().filter(|_| !request.columns.is_empty()) {
+            check_new_columns(columns, &request.files.location)?;
+        }
+        Ok(plan)
+    }
+
+    /// A doubt about the dialect may explain why the files cannot be read.
+    fn with_doubt(&self, error: Error) -> Error {
+        let findings = self.findings();
+        match findings.notes.iter().find(|note| is_about_syntax(note)) {
+            Some(note) => error.hint(&note.text).with_remedies(&note.diagnostic.remedies),
+            None => error,
+        }
     }
 
     /// The evidence is not conclusive, so it stops no unattended load.
@@ -268,7 +308,7 @@ impl<'a> Planner<'a> {
         depth: Depth,
     ) -> Result<Vec<Column>> {
         let mut columns = profile.columns();
-        self.note_later_text(detected, &columns).await;
+        self.note_later_text(detected, profile).await;
         ambiguous::keep_as_text(&mut columns, &detected.format, &detected.notes);
         self.add_url_keys(&mut columns);
         let columns = types.apply(types.with_objects(columns, &detected.format))?;

@@ -29,6 +29,8 @@ pub struct LoadRequest {
     /// Options that override the detected and remembered ones.
     pub format_options: String,
     pub header: Header,
+    /// The names of the fields of files without a header.
+    pub columns: Vec<String>,
     /// `column=TYPE, …` for a new table.
     pub types: Option<String>,
     pub partition_by: Option<String>,
@@ -62,6 +64,7 @@ impl LoadRequest {
             format: None,
             format_options: String::new(),
             header: Header::Auto,
+            columns: Vec::new(),
             types: None,
             partition_by: None,
             on_error: None,
@@ -83,15 +86,18 @@ impl LoadRequest {
         let text = |name| call.named(name).and_then(FunctionArg::text).map(str::to_owned);
         let flag = |name| call.named(name).map(|value| matches!(value, FunctionArg::Bool(true)));
         let invalid = |name, allowed| Error::invalid(format!("{name} of plan_load must be {allowed}"));
-        let choice = match (text("pattern"), text("files")) {
+        let names = |name| {
+            let parse = |json: String| {
+                serde_json::from_str(&json).ok().filter(|names: &Vec<String>| !names.is_empty())
+            };
+            text(name)
+                .map(|json| parse(json).ok_or_else(|| invalid(name, "a JSON array of one or more names")))
+                .transpose()
+        };
+        let choice = match (text("pattern"), names("files")?) {
             (None, None) => Choice::All,
             (Some(pattern), None) => Choice::Pattern(pattern),
-            (None, Some(names)) => Choice::Named(
-                serde_json::from_str::<Vec<String>>(&names)
-                    .ok()
-                    .filter(|names| !names.is_empty())
-                    .ok_or_else(|| invalid("files", "a JSON array of one or more names"))?,
-            ),
+            (None, Some(names)) => Choice::Named(names),
             (Some(_), Some(_)) => return Err(Error::invalid("plan_load takes either pattern or files")),
         };
         let on_change = |name: String| {
@@ -112,6 +118,7 @@ impl LoadRequest {
             format: text("file_type").map(|name| FormatKind::parse("file_type", &name)).transpose()?,
             format_options: text("file_format").unwrap_or_default(),
             header: flag("has_header").map_or(Header::Auto, |has| if has { Header::Yes } else { Header::No }),
+            columns: names("columns")?.unwrap_or_default(),
             types: text("types"),
             partition_by: text("partition_by"),
             on_error: text("on_error"),
@@ -136,6 +143,7 @@ impl LoadRequest {
             ("client", (self.audience == Audience::Cli).then(|| "cli".to_owned())),
             ("file_type", self.format.map(|kind| kind.to_string())),
             ("file_format", Some(self.format_options.clone())),
+            ("columns", (!self.columns.is_empty()).then(|| serde_json::json!(self.columns).to_string())),
             ("types", self.types.clone()),
             ("partition_by", self.partition_by.clone()),
             ("on_error", self.on_error.clone()),

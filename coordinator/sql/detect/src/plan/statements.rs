@@ -3,17 +3,15 @@
 use serde::{Deserialize, Serialize};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::Note;
 use stevedore_types::drift::SampleProfile;
-use stevedore_types::file_format::FileFormat;
 use stevedore_types::load_rules::OnWarning;
 use stevedore_types::schema::Column;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Result, remedy};
 
 use super::Files;
-use crate::feed::{Columns, Feed};
+use crate::feed::{Columns, Feed, column_list};
 use crate::{FormatOptions, dialect, options, remembered};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +75,9 @@ pub struct Plan {
     /// Whether a new strict table gets the columns of all its first files, so that a missing one is only a warning.
     #[serde(default)]
     pub(super) unites_columns: bool,
+    /// Whether the format allows more fields only because a delimiter ends each line. A value after it must stop its file.
+    #[serde(default)]
+    pub has_open_end: bool,
     /// Whether the server knows IMPLICIT_DEFAULTS, and the table does not already imply it.
     #[serde(default)]
     pub(super) can_refuse_implicit_defaults: bool,
@@ -87,6 +88,15 @@ pub struct Plan {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<SampleProfile>,
+    /// The number of fields in the first record of delimited text, and otherwise 0.
+    #[serde(default)]
+    pub field_count: usize,
+    /// The names in the header, in lower case.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub header_names: Vec<String>,
+    /// The columns that take the fields of files without a header, unless those are all columns in their order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub target_columns: Vec<String>,
 }
 
 impl Plan {
@@ -128,30 +138,6 @@ impl Plan {
         ));
     }
 
-    /// Applies ON_WARNING to the notes of detection. They are about the format of all files, so SKIP_FILE also stops the load.
-    #[doc(hidden)]
-    pub fn check_warnings(&self) -> Result<()> {
-        let Some(on_warning) = &self.on_warning else { return Ok(()) };
-        let Some(note) = on_warning.first_of(&self.notes) else { return Ok(()) };
-        let option = match &note.diagnostic.option {
-            Some(suggested) => suggested.split(' ').next(),
-            None => (note.diagnostic.code == Code::AMBIGUOUS_NUMBERS).then_some("DECIMAL_SEPARATOR"),
-        };
-        if let Some(option) = option.filter(|_| on_warning.is_strict) {
-            let default = FileFormat::defaults(self.format.kind).option_text(option);
-            let guess = self.format.get(option).unwrap_or(&default);
-            let hint = remedy!(
-                "a strict table accepts no guess, so nothing was loaded; to confirm this one, use `{} = {}`",
-                option,
-                guess
-            );
-            return Err(on_warning.abort_error(note).suggest(hint));
-        }
-        Err(on_warning
-            .abort_error(note)
-            .hint("nothing was loaded; state the format, or list only the codes that matter in ON_WARNING"))
-    }
-
     /// `None` if the table exists.
     pub fn column_definitions(&self) -> Option<Vec<String>> {
         let columns = self.new_columns.as_ref()?.iter();
@@ -175,7 +161,11 @@ impl Plan {
     pub fn feed(&self, files: &Files) -> Feed {
         let (format, row_options) = self.format_and_row_options();
         let copy_options = [row_options.as_slice(), &self.other_options].concat();
-        Feed { copy_options, ..Feed::new(files.clone(), format, Columns::default()) }
+        Feed {
+            copy_options,
+            target_columns: self.target_columns.clone(),
+            ..Feed::new(files.clone(), format, Columns::default())
+        }
     }
 
     /// A COPY that reads and rejects the same rows, with other options.
@@ -183,7 +173,7 @@ impl Plan {
         let (format, row_options) = self.format_and_row_options();
         let format =
             options(&format).unwrap_or_default().into_iter().map(|(name, value)| format!("{name} = {value}"));
-        let mut clauses = vec![format!("COPY INTO {}", self.table)];
+        let mut clauses = vec![format!("COPY INTO {}{}", self.table, column_list(&self.target_columns))];
         clauses.extend(files.clauses());
         clauses.push(format!("FILE_FORMAT = {}", layout.list(format, "")));
         layout.clauses(&[clauses.as_slice(), &row_options, other_options].concat())
@@ -201,9 +191,12 @@ impl Plan {
         let mut row_options = self.row_options.clone();
         let has_default_rule =
             self.on_warning.as_ref().is_some_and(|rule| rule.is_strict && rule.except.is_empty());
+        let skips_files = row_options.iter().any(|option| option.to_uppercase().contains("SKIP_FILE"));
+        let action = if skips_files { "SKIP_FILE" } else { "ABORT" };
+        if self.has_open_end && has_default_rule {
+            row_options.push(format!("ON_WARNING = {action}"));
+        }
         if self.unites_columns && has_default_rule {
-            let skips_files = row_options.iter().any(|option| option.to_uppercase().contains("SKIP_FILE"));
-            let action = if skips_files { "SKIP_FILE" } else { "ABORT" };
             let of_rows = if self.format.allows_ragged_rows() { ", extra_fields, short_rows" } else { "" };
             row_options.push(format!("ON_WARNING = {action} EXCEPT (missing_columns{of_rows})"));
         }

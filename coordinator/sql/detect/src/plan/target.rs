@@ -6,7 +6,7 @@ use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
 
-use super::{LoadRequest, Planner, TableDescription};
+use super::{Audience, LoadRequest, Planner, TableDescription};
 use crate::{Detected, FormatOptions, Header, remembered};
 
 #[derive(Default)]
@@ -50,6 +50,7 @@ impl Target {
                 stated.into_iter().filter_map(|text| FormatOptions::parse(text, Some(format.kind)).ok()?);
             let is_positional = self.is_new
                 || planner.request.header == Header::No
+                || !planner.request.columns.is_empty()
                 || stated
                     .chain(self.remembered.clone())
                     .any(|known| known.has_option("PARSE_HEADER") && !known.has_header());
@@ -66,13 +67,19 @@ impl Target {
     }
 
     /// The default for the warnings of detection, which the server never sees.
-    pub(super) fn on_warning(&self) -> Option<OnWarning> {
+    pub(super) fn on_warning(&self, request: &LoadRequest) -> Option<OnWarning> {
+        // The format of a new table or pipe also decides how later files are read.
+        let is_lasting = self.is_new || request.audience == Audience::Sql;
+        let asks_about_layout = is_lasting && !request.edition.is_first();
         let mut codes =
             vec![Code::AMBIGUOUS_DATES, Code::AMBIGUOUS_NUMBERS, Code::FILES_DIFFER, Code::POSSIBLE_TOTAL];
-        if self.is_new {
+        if self.is_new || asks_about_layout {
             codes.push(Code::HEADER_GUESS);
         }
-        self.is_strict.then(|| OnWarning {
+        if asks_about_layout {
+            codes.extend([Code::LAYOUT_GUESS, Code::DOUBTFUL_DIALECT]);
+        }
+        (self.is_strict || asks_about_layout).then(|| OnWarning {
             action: WarningAction::Abort,
             codes,
             is_strict: true,

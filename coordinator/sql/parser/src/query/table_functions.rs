@@ -75,6 +75,7 @@ fn signature(function: &str) -> Signature {
                 ("file_type", Holds::Text),
                 ("file_format", Holds::Text),
                 ("has_header", Holds::Bool),
+                ("columns", Holds::Text),
                 ("types", Holds::Text),
                 ("partition_by", Holds::Text),
                 ("on_error", Holds::Text),

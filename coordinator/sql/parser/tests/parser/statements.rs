@@ -549,7 +549,7 @@ fn copy_into_names_what_is_wrong() {
             "option PATTERN is given twice",
         ),
         ("COPY INTO t FROM (SELECT a FROM @s", "expected ')'"),
-        ("COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV QUOTE = 'x')", "option QUOTE is 'x'"),
+        ("COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV QUOTE = 'xy')", "option QUOTE is 'xy'"),
     ]);
     let counts = parse("COPY INTO t (a, b) FROM (SELECT $1 FROM @s)").unwrap_err().to_string();
     assert!(counts.contains("the query has 1 expressions, but the statement lists 2 columns"), "{counts}");

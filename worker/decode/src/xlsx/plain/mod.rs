@@ -22,6 +22,7 @@ use zip::ZipArchive;
 use self::cells::{Cell, Value};
 use self::tags::{Input, Tags};
 use super::package::damaged;
+use super::workbook::SheetCell;
 use crate::sniff::TAIL_BYTES;
 
 /// Detection reads 1,000 rows below those that it skips.
@@ -181,13 +182,12 @@ impl PlainWorkbook {
         Ok(Self { archive, middles: parts.middles, strings, offsets })
     }
 
-    /// Passes the position and the value of each cell to `each`, and whether it has a formula. `probe` has the values of the
-    /// sheet's probe row.
+    /// Passes each cell to `each`. `probe` has the values of the sheet's probe row.
     pub(super) fn read<'a>(
         &'a mut self,
         probe: &[DataRef<'_>],
         is_1904: bool,
-        mut each: impl FnMut((u32, u32), DataRef<'a>, bool) -> ControlFlow<()>,
+        mut each: impl FnMut(SheetCell<'a>) -> ControlFlow<()>,
     ) -> Result<()> {
         let Self { archive, middles, strings, offsets } = self;
         let strings: &'a str = strings;
@@ -205,6 +205,7 @@ impl PlainWorkbook {
             _ => DataRef::Float(number),
         };
         let mut each = |Cell { position, value, has_formula }| {
+            let style = if let Value::Number(_, style) = value { style } else { None };
             let value = match value {
                 Value::Number(value, style) => number(value, style),
                 Value::Shared(index) => {
@@ -212,7 +213,7 @@ impl PlainWorkbook {
                 }
                 Value::Other(value) => value,
             };
-            each(position, value, has_formula)
+            each(SheetCell { position, value, has_formula, style })
         };
         let mut input = Input::new(archive.by_index(*index as usize).map_err(damaged)?);
         let (_, has_end_tag) = start_sheet(&mut input).ok_or_else(unreadable)?;
