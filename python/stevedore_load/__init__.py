@@ -5,21 +5,22 @@
 >>> stevedore_load.load(data_frame, into="customers", strict=True)
 >>> stevedore_load.sql("SELECT * FROM orders").pandas()
 
-`load` and `sql` share a default connection to the server at STEVEDORE_ADDR. If that variable is not set, a server is
-started in the background on `./stevedore-data`. The connection is replaced when the variable or the credentials change.
-Use `connect()` to open more connections.
+`load`, `sql` and `table` share a default connection to the server at STEVEDORE_ADDR. If that variable is not set,
+they connect to the data directory `./stevedore-data`. The connection is replaced when the variable or the credentials
+change. Use `connect()` to open more connections.
 """
 
 from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, connect
 from ._errors import StevedoreError
 from ._frames import Frame
 from ._guesses import explain_guesses
+from ._pandas_options import NullMarkers
 from ._records import Records
 from ._report import FileError, Loaded, LoadWarning, StevedoreWarning
 from ._result import Result
@@ -37,6 +38,7 @@ __all__ = [
     "connect",
     "load",
     "sql",
+    "table",
 ]
 
 _default: Connection | None = None
@@ -62,8 +64,8 @@ def load(
     tables: str | None = None,
     max_tables: int | None = None,
     format: str | None = None,
-    format_options: str | None = None,
-    header: bool | None = None,
+    format_options: str | Mapping[str, str] | None = None,
+    header: bool | Mapping[str, bool] | None = None,
     types: dict[str, str] | None = None,
     exclude: Sources | None = None,
     on_error: str | None = None,
@@ -91,6 +93,10 @@ def load(
     edition: int | None = None,
     timezone: str | None = None,
     flatten: bool = False,
+    sep: str | None = None,
+    na_values: NullMarkers | None = None,
+    encoding: str | None = None,
+    names: Sequence[str] | Mapping[str, Sequence[str]] | None = None,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
     return _connection().load(
@@ -128,6 +134,10 @@ def load(
         edition=edition,
         timezone=timezone,
         flatten=flatten,
+        sep=sep,
+        na_values=na_values,
+        encoding=encoding,
+        names=names,
     )
 
 
@@ -135,3 +145,8 @@ def load(
 def sql(statement: str, parameters: Parameters = None) -> Result:
     """`Connection.sql` on the default connection."""
     return _connection().sql(statement, parameters)
+
+
+def table(name: str) -> Result:
+    """`Connection.table` on the default connection."""
+    return _connection().table(name)

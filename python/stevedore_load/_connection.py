@@ -7,35 +7,41 @@ import os
 import subprocess
 import time
 import uuid
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, TypeAlias
+from typing import IO, TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 import adbc_driver_flightsql.dbapi
+import pyarrow as pa
 from adbc_driver_manager import Error as DriverError
 
 from . import _server
-from ._address import reject_directory
+from ._address import parse_target
 from ._conversion import Target, convert_frame, convert_records
 from ._dbapi import AdbcDelegate
 from ._errors import StevedoreError, of_driver, of_program
 from ._events import FROM_PYTHON, Event, read_events
 from ._file_queries import FileCursor, hold_files
-from ._frames import Frame
+from ._flags import reword_usage_error
+from ._frames import Frame, is_frame
 from ._guesses import explain_guesses, hint_for_frame
+from ._pandas_options import NullMarkers, resolve_format
 from ._progress import show_progress
 from ._records import Records
 from ._report import Loaded, issue_warnings, report_of
 from ._result import Result
 from ._session import ignored_state, inherited_options
 from ._sources import FileSource, FrameSource, Sources, classify, to_paths
+from ._sql_text import string_literal
 
 if TYPE_CHECKING:
     from types import TracebackType
 
     from adbc_driver_manager.dbapi import Connection as DriverConnection
     from adbc_driver_manager.dbapi import Cursor
+
+_T = TypeVar("_T")
 
 Parameters: TypeAlias = "Sequence[object] | None"
 """A value for each `?` in a statement."""
@@ -78,8 +84,26 @@ class Connection(AdbcDelegate):
             return Result(cursor.fetch_arrow_table(), self._last_notes())
 
     def execute(self, statement: str, parameters: Parameters = None) -> Result:  # type: ignore[override]
-        """The same as `sql`. ADBC would return a cursor, which reports some errors only if its rows are fetched."""
+        """The same as `sql`."""
+        # ADBC would return a cursor, which reports some errors only if its rows are fetched.
         return self.sql(statement, parameters)
+
+    @explain_guesses
+    def executemany(self, statement: str, parameters: Iterable[Sequence[object]] | Frame) -> Result:
+        """Runs a statement for each row of `parameters`. The result has a `rowcount`, but no rows.
+
+        An INSERT of all the rows is one commit.
+        """
+        rows = parameters if is_frame(parameters) else _parameter_rows(parameters)
+        if isinstance(rows, list) and not rows:
+            return Result(pa.table({}), rowcount=0)
+        with _errors(), self.cursor() as cursor:
+            cursor.executemany(statement, rows)
+            return Result(pa.table({}), self._last_notes(), rowcount=cursor.rowcount)
+
+    def table(self, name: str) -> Result:
+        """Fetches all rows of a table or view. `name` is written as in SQL: `orders`, `shop.orders` or `"My table"`."""
+        return self.sql(f"SELECT * FROM IDENTIFIER({string_literal(name)})")
 
     def cursor(self, **options: Any) -> Cursor:  # noqa: ANN401
         """Creates an ADBC cursor."""
@@ -116,8 +140,8 @@ class Connection(AdbcDelegate):
         tables: str | None = None,
         max_tables: int | None = None,
         format: str | None = None,
-        format_options: str | None = None,
-        header: bool | None = None,
+        format_options: str | Mapping[str, str] | None = None,
+        header: bool | Mapping[str, bool] | None = None,
         types: dict[str, str] | None = None,
         exclude: Sources | None = None,
         on_error: str | None = None,
@@ -145,20 +169,18 @@ class Connection(AdbcDelegate):
         edition: int | None = None,
         timezone: str | None = None,
         flatten: bool = False,
+        sep: str | None = None,
+        na_values: NullMarkers | None = None,
+        encoding: str | None = None,
+        names: Sequence[str] | Mapping[str, Sequence[str]] | None = None,
     ) -> Loaded:
         """Loads files, a data frame or dicts into a table, in one commit; the table is created if it does not exist.
 
-        `into` is `table` or `database.table`. The other arguments are those of `stevedore load`; without them the
-        files' format is detected, and a bad row fails the load.
-
-        `edition=2` gives the table the recommended defaults: it is strict, evolves, flattens, and infers exact types.
-        `flatten=True` loads the members of JSON and XML objects, and of dicts, as columns such as `user__login`.
-        `timezone` is the zone of times without an offset. A table of edition 2 remembers that of its first load.
+        Without further arguments, the files' format is detected, and a bad row fails the load.
 
         Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
         is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
         rows replace those that were loaded under the name.
-        With `replace=True`, the new rows replace all rows of the table.
 
         A list or generator of dicts, or of pages of dicts, repeats like a data frame. In edition 2 or with `flatten`,
         it loads like an NDJSON file, but Decimal, datetime and bytes keep their types.
@@ -169,11 +191,63 @@ class Connection(AdbcDelegate):
         With `key` or `with_ties`, `into` is a keyed table, which holds only the latest rows. The files load into its
         change table, and the call waits for the refresh.
 
-        With `use_session=True`, the load follows USE, SET and SET ROLE. By default it ignores them with a warning, and
-        with `False` it ignores them silently.
-
         After BEGIN, the load is part of the transaction. A new table is created immediately, and stays after ROLLBACK.
+
+        Args:
+            files: Paths, directories, globs, URLs or a stage (`@landing/2024/`); a data frame; or dicts.
+            into: The target: `table` or `database.table`.
+            tables: Loads a directory into several tables. The glob shows where paths have the table's name.
+            max_tables: With `tables`, how many tables to accept. The default is 100.
+            format: The file format, such as `"csv"`, `"ndjson"` or `"parquet"`.
+            format_options: Options as in CREATE FILE FORMAT, such as `"SKIP_HEADER = 2"`. They override `sep`,
+                `na_values` and `encoding`. The rest are detected. With `tables`, a dict has those of single tables.
+            header: Whether the files have a header line. With `tables`, a dict says it for single tables.
+            types: Column types of a new table, such as `{"zip": "VARCHAR"}`. The rest are inferred.
+            exclude: Globs of files to skip, such as `"*.md5"`.
+            on_error: How to handle bad rows: `"abort"`, `"continue"` or `"skip_file"`, or a limit such as `"abort_10"`.
+            rejects: A local CSV file to which rejected rows are appended. Makes `"continue"` the default of `on_error`.
+            on_change: How to handle a file that has changed since it was loaded: `"skip"`, `"replace"`, `"append"` or
+                `"error"`.
+            force: Also loads files that are already loaded. This duplicates their rows, unless `on_change` replaces.
+            name: Identifies a data frame or dicts, as a path identifies a file.
+            key: Keeps only the latest row for each value of these columns.
+            sequence_by: The columns that order a key's changes. The default is file name, then record number.
+            delete_when: The SQL condition that marks a change as a delete, such as `"op = 'D'"`.
+            with_ties: Keeps all rows that have a key's greatest sequence. Without `key`, keeps the newest snapshot.
+            database: The table's database, if `into` omits it.
+            partition_by: The partitioning of a new table, such as `"day(placed)"`.
+            connection: The name from CREATE CONNECTION to use for a URL, instead of the environment's credentials.
+            idempotency_key: Runs the load only once per key. A repeat reports the outcome of the first run.
+            on_warning: How to handle a file with a warning: `"continue"`, `"skip_file"` or `"abort"`.
+            rescued_data_column: A VARIANT column that keeps the fields that match no other column.
+            allow_unrelated_files: Lets schema evolution accept a file that shares no column with the table.
+            no_create: Fails if the table does not exist.
+            dry_run: Returns the table definition and the files to load, without changing anything.
+            strict: Makes the table strict: it refuses a file whose values could be changed, lost or misplaced.
+            evolve: Enables schema evolution on the table: new fields become columns.
+            use_session: Whether the load follows USE, SET and SET ROLE. By default it ignores them with a warning.
+            replace: Replaces all rows of the table with the new ones.
+            edition: 2 gives the table the recommended defaults: it is strict, evolves, flattens and infers exact types.
+            timezone: The zone of times without an offset. A table of edition 2 remembers that of its first load.
+            flatten: Loads the members of JSON and XML objects, and of dicts, as columns such as `user__login`.
+            sep: The field delimiter of CSV files, as in pandas, but not a regular expression.
+            na_values: Strings that load as NULL in all columns, quoted or not. A number matches only as `str` writes
+                it. For a format other than CSV, also pass `format`.
+            encoding: The encoding of text files, by Python's name or a WHATWG label, such as `"latin-1"`.
+            names: The names of the fields of files without a header. With `tables`, a dict has those of single tables.
         """
+        source = classify(files)
+        layout_flags = [f"--header={table}{'yes' if has else 'no'}" for table, has in _by_table(header)]
+        layout_flags += [f"--columns={table}{_columns(fields)}" for table, fields in _by_table(names)]
+        if isinstance(format_options, Mapping):
+            layout_flags += [f"--format-options={table}: {own}" for table, own in format_options.items()]
+            format_options = None
+        if isinstance(source, FileSource):
+            format, format_options = resolve_format(
+                source.paths, format, format_options, sep=sep, na_values=na_values, encoding=encoding
+            )
+        elif sep is not None or na_values is not None or encoding is not None:
+            raise ValueError("sep, na_values and encoding are for files, not for data frames or dicts")
         options = {"--into": into, "--format": format, "--format-options": format_options, "--on-error": on_error}
         options |= {"--on-change": on_change, "--rejects": None if rejects is None else os.fspath(rejects)}
         options |= {"--database": database, "--partition-by": partition_by, "--connection": connection}
@@ -188,9 +262,7 @@ class Connection(AdbcDelegate):
         flags = [flag for flag, is_set in switches.items() if is_set]
         flags += [f"--exclude={glob}" for glob in to_paths(exclude or ())]
         flags += [f"--types={column}={type_name}" for column, type_name in (types or {}).items()]
-        if header is not None:
-            options["--header"] = "yes" if header else "no"
-        source = classify(files)
+        flags += layout_flags
         if isinstance(source, FileSource):
             if name is not None:
                 raise ValueError("name is for data frames; files are identified by their paths")
@@ -198,8 +270,8 @@ class Connection(AdbcDelegate):
         if tables is not None:
             raise ValueError("tables is for directories, not for data frames")
         is_frame = isinstance(source, FrameSource)
-        if format is not None or header is not None or (format_options is not None and is_frame):
-            raise ValueError("format, format_options and header are for files, not for data frames")
+        if format is not None or layout_flags or (format_options is not None and is_frame):
+            raise ValueError("names, format, format_options and header are for files, not for data frames")
         if name is None and on_change is not None:
             raise ValueError("on_change needs name, which identifies the earlier version of a data frame")
         if name is None and idempotency_key is not None:
@@ -269,6 +341,8 @@ class Connection(AdbcDelegate):
         ):
             printed, errors = process.communicate()
         result = next(read_events([printed]), {})
+        if not result and process.returncode == USAGE_ERROR:
+            errors = reword_usage_error(errors)
         if not result.get("ok"):
             error = of_program(result, errors, "load_failed", "--dry-run" in flags)
             if not result:
@@ -325,31 +399,38 @@ class _ArrowConnection(Connection):
         return f"<stevedore_load.Connection at {id(self):#x}>"
 
 
+@explain_guesses
 def connect(
-    address: str | None = None,
+    address: str | os.PathLike[str] | None = None,
     *,
     data_dir: str | os.PathLike[str] | None = None,
     user: str | None = None,
     password: str | None = None,
     tls_ca: str | os.PathLike[str] | None = None,
 ) -> Connection:
-    """Connects to a server.
+    """Connects to a server, or to a data directory.
 
-    `address` is `grpc://host:8900`, or `grpc+tls://host:8900` for TLS, and defaults to STEVEDORE_ADDR. With several
-    servers, as in `grpc://a:8900,b:8900`, the first one that responds is used.
+    The server that already has the directory is used. Otherwise one is started, and it stops when this process exits.
+    Without `address` or `data_dir`, the address is STEVEDORE_ADDR, or else the directory is `./stevedore-data`.
 
-    With `data_dir`, or without any address, connects to a local server on that directory (default `./stevedore-data`).
-    A server that this package has already started there is reused. Otherwise one is started, and it stops when this
-    process exits. A directory in place of `address` is an error.
+    The connection keeps its server and user. Each load rereads all other environment variables, such as object store
+    credentials.
 
-    `user`, `password` and `tls_ca` (the CA of the server's certificate) default to STEVEDORE_USER,
-    STEVEDORE_PASSWORD_FILE or else STEVEDORE_PASSWORD, and STEVEDORE_TLS_CA. The connection keeps its server and user.
-    Each load rereads all other environment variables, such as object store credentials.
+    Args:
+        address: `grpc://host:8900`, or `grpc+tls://host:8900` for TLS. Of several servers, as in
+            `grpc://a:8900,b:8900`, the first that responds is used. A `Path`, or a string such as `./data`, `~/data` or
+            `lake/data`, is a data directory. A bare word is a host.
+        data_dir: A data directory, which is created if it does not exist.
+        user: The user who signs in. The default is STEVEDORE_USER.
+        password: A password or token. The default is STEVEDORE_PASSWORD_FILE, or else STEVEDORE_PASSWORD.
+        tls_ca: A PEM file with the CA of the server's certificate. The default is STEVEDORE_TLS_CA.
     """
     if address and data_dir:
         raise ValueError("address and data_dir cannot be used together")
-    if address:
-        reject_directory(address)
+    address = parse_target(address) if address else None
+    if isinstance(address, Path):
+        data_dir = address
+        address = None
     environment = dict(os.environ)
     address = address or (environment.get("STEVEDORE_ADDR") if data_dir is None else None)
     is_local = not address
@@ -380,6 +461,22 @@ def _password(environment: dict[str, str]) -> str:
         return Path(path).read_bytes().decode().removesuffix("\n").removesuffix("\r")
     except (OSError, UnicodeDecodeError) as error:
         raise StevedoreError("invalid_input", f"cannot read STEVEDORE_PASSWORD_FILE: {error}") from error
+
+
+def _parameter_rows(parameters: Any) -> list[Sequence[object]]:  # noqa: ANN401
+    """ADBC 1.13 takes an empty iterator for a call without parameters, and raises KeyError for a longer row."""
+    rows = list(parameters)
+    for number, row in enumerate(rows, start=1):
+        if len(row) != len(rows[0]):
+            raise ValueError(f"row {number} of the parameters has {len(row)} values, but row 1 has {len(rows[0])}")
+    return rows
+
+
+def _by_table(value: _T | Mapping[str, _T] | None) -> list[tuple[str, _T]]:
+    """Each value, after the prefix with which a flag names its table."""
+    if isinstance(value, Mapping):
+        return [(f"{table}=", own) for table, own in value.items()]
+    return [] if value is None else [("", value)]
 
 
 def _columns(names: str | Sequence[str] | None) -> str | None:

@@ -6,6 +6,7 @@ from adbc_driver_manager import AdbcStatusCode
 from adbc_driver_manager import Error as DriverError
 
 from ._events import Event
+from ._flags import reword_hint
 from ._report import Loaded, loaded_tables
 
 _DETAILS = ("grpc-status-details-bin", b"grpc-status-details-bin")
@@ -17,7 +18,7 @@ class StevedoreError(Exception):
     """Why a statement or a load failed."""
 
     kind: str
-    """The kind of error, as in the guide: `not_found`, `invalid_input`, `bad_data`, …"""
+    """The kind of error, such as `not_found`, `invalid_input` or `bad_data`."""
     code: str
     """Like `kind`, but `load_failed` for a load whose error names no row."""
     reason: str | None
@@ -25,6 +26,7 @@ class StevedoreError(Exception):
     job_id: str | None
     """The job of a failed load, if it had started."""
     message: str
+    """The cause."""
     hint: str | None
     """How to fix the error."""
     file: str | None
@@ -78,7 +80,8 @@ def of_program(result: Event, printed: str, code: str, is_dry_run: bool = False)
     if found is None:
         return StevedoreError(code, printed.strip().removeprefix("error: "))
     line = found["line"]
-    message, hint = found["message"], found["hint"]
+    message = found["message"]
+    hint = found["hint"] and reword_hint(found["hint"])
     error = StevedoreError("bad_data" if line else code, message, hint, line=line, retryable=found["retryable"])
     error.kind, error.reason, error.file = found["kind"], found["code"], found["file"]
     error.job_id = result.get("job_id")
@@ -99,7 +102,7 @@ def _of_details(details: list[bytes]) -> StevedoreError | None:
         error = StevedoreError(
             info.text(1),
             info.text(2),
-            info.text(3) or None,
+            reword_hint(info.text(3)) or None,
             line=info.number(4) or None,
             column=info.number(5) or None,
             retryable=bool(info.number(6)),

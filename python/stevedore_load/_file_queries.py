@@ -23,7 +23,9 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
 # Spares other statements the start of a process, which decides exactly.
-_MAY_NAME_FILE = re.compile(r"\b(?:from|join|using|desc|describe|table)[\s(]*(?:\w[\w.\s]*,\s*)*'", re.IGNORECASE)
+_MAY_NAME_FILE = re.compile(
+    r"\b(?:from|join|using|desc|describe|table|read_\w+)[\s(]*(?:\w[\w.\s]*,\s*)*'", re.IGNORECASE
+)
 
 
 @contextmanager

@@ -40,6 +40,7 @@ class Loaded:
     """What a load has committed, or added to the open transaction."""
 
     rows: int
+    """Loaded rows."""
     files: int
     """New files, including rejected ones; already loaded files are not counted. A data frame counts as one file."""
     report: str

@@ -15,6 +15,18 @@ if TYPE_CHECKING:
     import polars
 
 _LARGEST_EXACT_FLOAT = 2**53
+# The columns that INSERT, UPDATE, DELETE, MERGE and REPLACE return.
+_COUNT_COLUMNS = frozenset(f"number of rows {change}" for change in ("inserted", "updated", "deleted"))
+# The names that pyarrow, Polars and DuckDB have for the conversions.
+_CONVERSIONS = {
+    "to_arrow": "arrow",
+    "to_arrow_table": "arrow",
+    "fetch_arrow_table": "arrow",
+    "to_pandas": "df",
+    "to_df": "df",
+    "fetchdf": "df",
+    "to_polars": "pl",
+}
 
 
 class Result:
@@ -23,17 +35,26 @@ class Result:
     The `fetch` methods continue after the rows that they have returned. The others always return all rows.
     """
 
-    def __init__(self, table: pa.Table, notes: Iterable[str] = ()) -> None:
+    def __init__(self, table: pa.Table, notes: Iterable[str] = (), *, rowcount: int | None = None) -> None:
         self._table = table
         self._fetched_rows = 0
-        self.notes = tuple(notes)
+        self.notes: tuple[str, ...] = tuple(notes)
         """What you should know although the statement succeeded, such as fields that were not loaded."""
+        self.rowcount: int = _changed_rows(table) if rowcount is None else rowcount
+        """The rows that INSERT, UPDATE, DELETE, MERGE, REPLACE or `executemany` has changed. Otherwise -1."""
+
+    @property
+    def description(self) -> list[tuple[Any, ...]] | None:
+        """As in DB-API, seven items for each column: its name, its Arrow type and five `None`. None without columns."""
+        columns = [(field.name, field.type, None, None, None, None, None) for field in self._table.schema]
+        return columns or None
 
     def arrow(self) -> pa.Table:
+        """Returns a pyarrow Table."""
         return self._table
 
     def pandas(self) -> pandas.DataFrame:
-        """An integer column with NULL becomes floats, as usual in pandas, unless that would change a value."""
+        """Returns a pandas DataFrame. An integer column with NULL becomes floats, unless that would change a value."""
         import pandas
 
         frame = self._table.to_pandas()
@@ -45,6 +66,7 @@ class Result:
         return frame
 
     def polars(self) -> polars.DataFrame:
+        """Returns a Polars DataFrame."""
         import polars
 
         return polars.DataFrame(self._table)
@@ -53,26 +75,34 @@ class Result:
     pl = polars
 
     def rows(self) -> list[dict[str, Any]]:
+        """Returns a dict for each row."""
         rows: list[dict[str, Any]] = self._table.to_pylist()
         return rows
 
     def fetchone(self) -> tuple[Any, ...] | None:
+        """Returns the next row, or None after the last."""
         return next(iter(self.fetchmany(1)), None)
 
     def fetchmany(self, size: int = 1) -> list[tuple[Any, ...]]:
+        """Returns up to `size` more rows."""
         rows = self._table.slice(self._fetched_rows, size)
         self._fetched_rows += rows.num_rows
         return list(zip(*(column.to_pylist() for column in rows.columns), strict=True))
 
     def fetchall(self) -> list[tuple[Any, ...]]:
+        """Returns the remaining rows."""
         return self.fetchmany(self._table.num_rows)
 
     # A type checker would otherwise accept any attribute.
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> object:
-            hint = "" if name.startswith("_") else f"; for the methods of pandas, write .df().{name}"
-            raise AttributeError(f"'Result' object has no attribute '{name}'{hint}")
+            message = f"'Result' object has no attribute '{name}'"
+            if name in _CONVERSIONS:
+                message += f"; write .{_CONVERSIONS[name]}()"
+            elif not name.startswith("_"):
+                message += f"; for the methods of pandas, write .df().{name}"
+            raise AttributeError(message)
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
         return self._table.__arrow_c_stream__(requested_schema)
@@ -95,6 +125,15 @@ class Result:
         if self._table.num_rows > MAX_ROWS:
             summary = f"first {MAX_ROWS} of {summary}"
         return [summary, *(f"note: {note}" for note in self.notes)]
+
+
+def _changed_rows(table: pa.Table) -> int:
+    """ADBC reports no count for a statement whose rows it fetches, so the count comes from those rows."""
+    if table.num_rows != 1 or not _COUNT_COLUMNS.issuperset(table.column_names):
+        return -1
+    if not all(pa.types.is_uint64(column.type) and column.null_count == 0 for column in table.columns):
+        return -1
+    return sum(int(column[0].as_py()) for column in table.columns)
 
 
 def _loses_digits(values: pa.ChunkedArray) -> bool:

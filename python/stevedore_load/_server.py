@@ -2,6 +2,7 @@
 
 A data directory has one server at a time. The process that starts it locks `server.log` in that directory. The server
 inherits the file as its standard error, so the lock is held while it runs. `server.address` contains its address.
+A server that was started in another way, such as `stevedore local` in a terminal, locks `server.address` instead.
 """
 
 import atexit
@@ -45,6 +46,8 @@ def address_of(data_dir: Path) -> str:
     address = data_dir / "server.address"
     deadline = time.monotonic() + _STARTS_WITHIN_SECONDS
     while time.monotonic() < deadline:
+        if found := _locked_address(address):
+            return found
         with open(data_dir / "server.log", "ab") as log:
             try:
                 fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -61,6 +64,18 @@ def address_of(data_dir: Path) -> str:
     raise StevedoreError(
         "unavailable", f"the server for '{data_dir}' is unreachable", f"see {data_dir / 'server.log'}", retryable=True
     )
+
+
+def _locked_address(address: Path) -> str | None:
+    """Without the lock, the file is left from an earlier server or was copied, and may lead to other tables."""
+    with contextlib.suppress(FileNotFoundError), address.open() as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            found = file.read()
+            # A server that is stopping still has the lock.
+            return found if answers(found) else None
+    return None
 
 
 def first_that_answers(addresses: str, scheme: str) -> str:
@@ -97,6 +112,9 @@ def _start(data_dir: Path, address: Path, log: int) -> str:
     found: str = event.get("address", "")
     if not found:
         _stop(keeper)
+        # Another server may have been starting on the directory.
+        if other := _locked_address(address):
+            return other
         raise of_program(event, (data_dir / "server.log").read_text(errors="replace"), "unavailable")
     atexit.register(_stop_at_exit, keeper, (data_dir / "server.log").absolute())
     written = address.with_suffix(".new")

@@ -13,19 +13,20 @@ from support.databend_clients import connect, dsn, rows
 from test_docs import DOCS
 
 GUIDE = (DOCS / "how-to/dbt.md").read_text(encoding="utf-8")
+PROFILES, SETTINGS, SOURCES = re.findall(r"```yaml\n(.*?)```", GUIDE, re.DOTALL)
+FRESHNESS_MACRO, SNAPSHOT_MACROS = re.findall(r"```jinja\n(.*?)```", GUIDE, re.DOTALL)
 PROJECT = {
-    "dbt_project.yml": "{name: shop, version: '1.0', profile: shop, flags: {send_anonymous_usage_stats: false}}",
     "seeds/orders.csv": "id,customer,total,day\n1,Ada,10.5,2024-01-01\n2,Bob,20,2024-01-02\n",
     "models/totals.sql": """{{ config(materialized='table') }}
         select customer, sum(total) as total from {{ ref('orders') }} group by customer""",
     "models/large.sql": "{{ config(materialized='view') }} select customer from {{ ref('totals') }} where total > 15",
     "models/latest.sql": """
-        {{ config(materialized='incremental', incremental_strategy='delete_insert', unique_key='id') }}
+        {{ config(materialized='incremental', unique_key='id') }}
         select id, total, day from {{ ref('orders') }}
         {% if is_incremental() %} where day > (select max(day) from {{ this }}) {% endif %}""",
     "models/schema.yml": "models: [{name: latest, columns: [{name: id, data_tests: [unique, not_null]}]}]",
     # Without these a snapshot fails in the adapter's own code.
-    "macros/relation.sql": re.search(r"```jinja\n(.*?)```", GUIDE, re.DOTALL).group(1),
+    "macros/relation.sql": SNAPSHOT_MACROS,
     "snapshots/history.sql": """{% snapshot history %}
         {{ config(target_schema=target.schema, unique_key='id', strategy='timestamp', updated_at='day') }}
         select * from {{ ref('orders') }}
@@ -58,12 +59,36 @@ def result_of(script, within=""):
     return json.loads(output_of(tool("python", within), "-c", f"{script}\nimport json; print(json.dumps(result))"))
 
 
+def write_dbt_project(folder, server, database, files):
+    profiles = PROFILES.replace("8902", str(server.http_port)).replace("analytics", database)
+    settings = f"name: shop\nversion: '1.0'\nflags: {{send_anonymous_usage_stats: false}}\n{SETTINGS}"
+    for name, text in (files | {"profiles.yml": profiles, "dbt_project.yml": settings}).items():
+        (folder / name).parent.mkdir(exist_ok=True)
+        (folder / name).write_text(text)
+
+
+def test_dbt_runs_the_model_and_the_freshness_check_of_the_guide(server, connection, database, tmp_path):
+    model = re.search(r"```sql no-run\n(.*?)```", GUIDE, re.DOTALL)[1]
+    files = {"models/sources.yml": SOURCES, "models/daily_sales.sql": model, "macros/freshness.sql": FRESHNESS_MACRO}
+    write_dbt_project(tmp_path, server, database, files)
+
+    def freshness():
+        output_of(tool("dbt"), "source", "freshness", folder=tmp_path)
+        [source] = json.loads((tmp_path / "target/sources.json").read_text())["results"]
+        return source["status"]
+
+    run(connection, "CREATE TABLE default.orders (placed_at TIMESTAMP, amount INT)")
+    assert freshness() == "warn"
+    run(connection, "INSERT INTO default.orders VALUES ('2024-01-01 09:00:00', 1), ('2024-01-02 09:00:00', 2)")
+    output_of(tool("dbt"), "build", folder=tmp_path)
+    run(connection, "INSERT INTO default.orders VALUES ('2024-01-02 10:00:00', 4), (now(), 8)")
+    output_of(tool("dbt"), "build", folder=tmp_path)
+    assert [row["total"] for row in run(connection, "SELECT total FROM daily_sales ORDER BY day")] == [1, 6, 8]
+    assert freshness() == "pass"
+
+
 def test_dbt_builds_a_project_twice_and_documents_it(server, connection, database, tmp_path):
-    profiles = re.search(r"```yaml\n(.*?)```", GUIDE, re.DOTALL).group(1)
-    profiles = profiles.replace("8902", str(server.http_port)).replace("analytics", database)
-    for name, text in (PROJECT | {"profiles.yml": profiles}).items():
-        (tmp_path / name).parent.mkdir(exist_ok=True)
-        (tmp_path / name).write_text(text)
+    write_dbt_project(tmp_path, server, database, PROJECT)
 
     def values(sql):
         return [tuple(row.values()) for row in run(connection, sql)]

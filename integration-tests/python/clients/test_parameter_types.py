@@ -90,3 +90,17 @@ def test_adbc_keeps_its_microseconds(connection: dbapi.Connection) -> None:
 def test_transactions_are_not_announced_to_jdbc(server: Server, jdbc: FlightSqlClient) -> None:
     for client, is_supported in ((jdbc, False), (FlightSqlClient(server.address, agent="plain"), True)):
         assert dict(client.fetch(pack("CommandGetSqlInfo", b"")))[SQL_TRANSACTIONS_SUPPORTED] is is_supported
+
+
+def test_a_parameter_may_stand_where_its_value_decides_the_plan(connection: dbapi.Connection) -> None:
+    run(connection, "CREATE TABLE t (day DATE, name VARCHAR)")
+    run(connection, "INSERT INTO t VALUES ('2026-03-04', 'it''s'), ('2026-03-20', 'item')")
+    by_month = "SELECT date_trunc(?, day)::VARCHAR, count(*) FROM t WHERE day < ? GROUP BY date_trunc(?, day)"
+    by_start = "SELECT replace(left(name, ?), ?, ''), count(*) FROM t GROUP BY replace(left(name, ?), ?, '')"
+    with connection.cursor() as cursor:
+        cursor.execute(by_month, ["month", JUNE, "month"])
+        assert cursor.fetchall() == [("2026-03-01", 2)]
+        cursor.execute(by_start, [3, "'", 3, "'"])
+        assert sorted(cursor.fetchall()) == [("it", 1), ("ite", 1)]
+        with pytest.raises(dbapi.Error):
+            cursor.execute(by_start, [3, "'", 2, "'"])

@@ -61,8 +61,10 @@ def test_the_module_has_the_options_of_the_command(module, server):
     own_help = server.load("--help").stdout
     groups = [group for group in re.split(r"\n(?=\S)", own_help) if not re.match("Server|Without|Log|Watch", group)]
     flags = set(re.findall(r"^ {6}--([a-z-]+)", "\n".join(groups), re.MULTILINE)) - {"json", "create"}
+    flags = flags - {"columns"} | {"names"}
+    pandas_arguments = {"sep", "na_values", "encoding"}
     for load in (module.load, module.Connection.load):
-        names = set(inspect.signature(load).parameters) - {"self", "files", "use_session"}
+        names = set(inspect.signature(load).parameters) - {"self", "files", "use_session"} - pandas_arguments
         assert {name.replace("_", "-") for name in names} == flags
 
 

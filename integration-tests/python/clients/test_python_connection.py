@@ -1,6 +1,7 @@
 """The Python module's connection, as pandas, Polars and users of DuckDB use it."""
 
 import gc
+import re
 import socket
 from pathlib import Path
 
@@ -8,7 +9,7 @@ import pandas
 import polars
 import pytest
 
-from stevedore_server import run
+from stevedore_server import Server, run
 
 # pandas warns about a connection that it does not recognize.
 pytestmark = pytest.mark.filterwarnings("error::UserWarning")
@@ -40,6 +41,45 @@ def test_execute_returns_rows_to_fetch(module, mine):
     with mine.cursor() as cursor:
         cursor.execute("SELECT 7")
         assert cursor.fetchall() == [(7,)]
+
+
+def test_a_result_describes_its_columns_and_counts_changed_rows(mine):
+    created = mine.execute("CREATE TABLE t (id INT, name VARCHAR)")
+    assert (created.description, created.rowcount) == (None, -1)
+    assert mine.execute("INSERT INTO t VALUES (1, 'a'), (2, 'b')").rowcount == 2
+    assert mine.execute("DELETE FROM t WHERE id = 3").rowcount == 0
+    merge = """MERGE INTO t USING (SELECT number AS id FROM numbers(3)) s ON t.id = s.id
+        WHEN MATCHED THEN UPDATE SET name = 'c' WHEN NOT MATCHED THEN INSERT (id) VALUES (s.id)"""
+    assert mine.execute(merge).rowcount == 3
+    assert mine.execute("SELECT count(*)::BIGINT UNSIGNED FROM t").rowcount == -1
+    with mine.cursor() as cursor:
+        cursor.execute("SELECT * FROM t")
+        assert mine.execute("SELECT * FROM t").description == cursor.description
+
+
+def test_executemany_applies_all_rows_or_none(module, mine):
+    mine.execute("CREATE TABLE t (id INT, name VARCHAR)")
+    insert = "INSERT INTO t VALUES (?, ?)"
+    assert mine.executemany(insert, ((id, None) for id in (1, 2))).rowcount == 2
+    assert mine.executemany(insert, pandas.DataFrame({"id": [3], "name": ["c"]})).rowcount == 1
+    assert mine.executemany(insert, iter([])).rowcount == 0
+    assert mine.executemany("UPDATE t SET name = ? WHERE id = ?", [("a", 1), ("z", 9)]).rowcount == 1
+    with pytest.raises(module.StevedoreError, match="out of range"):
+        mine.executemany(insert, [(4, "d"), (2**40, "e")])
+    with pytest.raises(ValueError, match="row 2 of the parameters has 3 values"):
+        mine.executemany(insert, [(4, "d"), (5, "e", "f")])
+    assert mine.sql("SELECT * FROM t ORDER BY id").fetchall() == [(1, "a"), (2, None), (3, "c")]
+
+
+def test_table_takes_a_name_and_no_other_sql(module, mine, server, database, monkeypatch):
+    mine.sql("CREATE TABLE orders AS SELECT 1 AS id")
+    mine.sql('CREATE VIEW "Ada\'s orders" AS SELECT 2 AS id')
+    assert mine.table("Orders").rows() == [{"id": 1}]
+    assert mine.table('"Ada\'s orders"').rows() == [{"id": 2}]
+    with pytest.raises(module.StevedoreError, match="not a valid name"):
+        mine.table("orders WHERE id = 2")
+    monkeypatch.setenv("STEVEDORE_ADDR", server.address)
+    assert module.table(f"{database}.orders").rows() == [{"id": 1}]
 
 
 def test_commit_and_rollback_end_the_transaction(mine, connection):
@@ -74,6 +114,7 @@ def hosts(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "sales").mkdir()
     (tmp_path / "local").mkdir()
+    (tmp_path / "orders.csv").touch()
 
 
 @pytest.mark.parametrize(
@@ -83,22 +124,65 @@ def hosts(monkeypatch, tmp_path):
         ("my.duckdb", "unavailable"),
         ("local", "invalid_input"),
         ("sales", "invalid_input"),
-        ("data/new", "invalid_input"),
-        (Path("known"), "invalid_input"),
+        ("./orders.csv", "invalid_input"),
         (":memory:", "invalid_input"),
     ],
 )
-def test_a_directory_as_the_address_points_to_data_dir(module, hosts, address, kind):
+def test_what_is_neither_a_host_nor_a_directory_gets_a_hint(module, hosts, address, kind):
     with pytest.raises(module.StevedoreError) as refused:
         module.connect(address)
-    assert refused.value.kind == kind and "connect(data_dir=" in refused.value.hint
+    assert refused.value.kind == kind and "connect('./" in refused.value.hint
 
 
 def test_a_host_stays_an_address(module, hosts, monkeypatch):
     for address in ("known", "mydata:8900", "grpc://local", "a,b"):
-        module._address.reject_directory(address)
+        assert module._address.parse_target(address) == address
     monkeypatch.setattr(module._address, "answers", lambda address: True)
-    module._address.reject_directory("sales")
+    assert module._address.parse_target("sales") == "sales"
+
+
+@pytest.mark.parametrize("path", ["./local", "data/new", ".", "../a:b", "/lake/a,b", "~/lake", Path("known")])
+def test_a_path_is_a_data_directory(module, hosts, path):
+    assert module._address.parse_target(path) == Path(path).expanduser()
+
+
+def test_a_path_leads_to_the_server_of_its_directory(module, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with module.connect("./lake") as first, module.connect(data_dir=tmp_path / "lake") as second:
+        first.sql("CREATE TABLE t AS SELECT 7 AS id")
+        assert second.table("t").fetchall() == [(7,)]
+
+
+def test_the_server_that_has_the_directory_is_used_with_its_sign_in(module, tmp_path):
+    (tmp_path / "password").write_text("password of admin")
+    (tmp_path / "a.csv").write_text("id\n7\n")
+    arguments = ["--admin-password-file", tmp_path / "password"]
+    with Server(tmp_path / "data", arguments=arguments) as server:
+        with pytest.raises(module.StevedoreError, match=r"use connect\(user="):
+            module.connect(server.data_dir).sql("SELECT 1")
+        with module.connect(server.data_dir, user="admin", password="password of admin") as admin:
+            admin.load(tmp_path / "a.csv", "t")
+            assert admin.sql(f"SELECT id FROM t JOIN '{tmp_path}/a.csv' USING (id)").fetchall() == [(7,)]
+
+
+def test_a_leftover_address_does_not_lead_to_another_server(module, server, database, tmp_path):
+    (tmp_path / "copy").mkdir()
+    (tmp_path / "copy/server.address").write_text(server.address)
+    with module.connect(tmp_path / "copy") as copy:
+        assert copy.sql(f"SHOW DATABASES LIKE '{database}'").rows() == []
+
+
+@pytest.mark.parametrize(
+    ("statement", "hint"),
+    [
+        ("FROM 'fs:///elsewhere/a.csv'", "with STEVEDORE_ALLOW_FS"),
+        ("FROM 'a.csv'", "with connect(data_dir=…)"),
+    ],
+)
+def test_a_hint_of_the_server_names_no_flag(module, mine, statement, hint):
+    with pytest.raises(module.StevedoreError, match=re.escape(hint)) as refused:
+        mine.sql(statement)
+    assert "--" not in str(refused.value)
 
 
 def test_load_takes_a_time_zone_before_that_of_the_session(mine, load, tmp_path):

@@ -187,6 +187,7 @@ def test_habits_of_pandas_and_duckdb_get_a_hint(module, mine, load):
         (lambda: load({"a": orders}), "each into its table"),
         (lambda: load(iter([orders])), "concat"),
         (lambda: load(io.StringIO("id")), "its path"),
+        (lambda: mine.sql("SELECT 1").to_arrow(), r"write \.arrow\(\)"),
         (lambda: mine.sql("SELECT 1").to_csv("a.csv"), r"df\(\).to_csv"),
     ]:
         with pytest.raises((TypeError, AttributeError), match=hint):

@@ -198,7 +198,7 @@ def test_a_strict_table_ignores_formulas_in_a_skipped_footer(loads, footer):
 def test_a_strict_table_explains_how_to_load_every_sheet(loads):
     loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7)], More=[("n", "id"), (8, 2)])})
     loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
-    assert "set SHEET_PATTERN" in loads.copy_error("TYPE = XLSX")
+    assert "SHEET_PATTERN = '.*'" in loads.copy_error("TYPE = XLSX")
     assert """answer, add --format-options "SHEET_PATTERN = '.*'\"""" in loads.failed()
     for _ in range(2):
         assert loads.copied("TYPE = XLSX SHEET_PATTERN = '.*'") == [(1, 7), (2, 8)]

@@ -29,6 +29,29 @@ def test_files_can_feed_statements_except_in_a_transaction(project):
     assert project.sql("SELECT count(*) FROM t") == [(4,)]
 
 
+def test_functions_read_a_path_and_files_can_choose_rows_to_change(project):
+    project.write("orders.csv", ORDERS)
+    project.write("ids", "a|b\n1|2\n")
+    assert project.sql("SELECT count(*) FROM read_csv('ids', header = false, delim = '|') a, read_csv('ids')") == [(2,)]
+    assert "sample_size, types" in project.error("sql", "FROM read_csv('ids', sample_size = -1, types = {'a': 'INT'})")
+    project.sql("CREATE TABLE t (id INT) STRICT = TRUE; INSERT INTO t VALUES (1), (2), (3)")
+    assert "no column 'id'" in project.error("sql", "DELETE FROM t WHERE id IN (SELECT id FROM read_csv('ids'))")
+    project.sql("DELETE FROM t WHERE id IN (SELECT id FROM 'orders.csv')")
+    project.sql("UPDATE t SET id = id + (SELECT max(id) FROM 'orders.csv')")
+    assert project.sql("FROM t") == [(5,)]
+
+
+def test_copy_from_a_path_shares_the_history_of_load(project):
+    for name in ["1.csv", "1.csv.old", "2.csv", "3.csv"]:
+        project.write(f"in/{name}", f"id\n{name[0]}\n")
+    project.run("load", "in/2.csv", "--into", "t")
+    copy = "COPY INTO t FROM '{}' FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)"
+    assert [row[0] for row in project.sql(copy.format("in/1.csv"))] == ["1.csv"]
+    assert [row[0] for row in project.sql(copy.format(f"file://{project.path}/in/*.csv"))] == ["3.csv"]
+    project.run("load", "in/*.csv", "--into", "t")
+    assert project.sql("FROM t ORDER BY id") == [(1,), (2,), (3,)]
+
+
 def test_a_subquery_does_not_read_the_outer_column_that_its_file_lacks(project):
     project.write("renamed.csv", "member\n1\n")
     project.write("ids.csv", "id\n1\n")

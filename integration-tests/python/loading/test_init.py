@@ -98,7 +98,7 @@ def test_a_second_run_adds_tables_and_keeps_edits(project: Project) -> None:
     assert "4 created, 0 altered" in project.apply()
 
     script.unlink()
-    assert "shop.a already exists" in project.init("--kind", "append", status=1)
+    assert "shop.a and its pipe shop_a already exist" in project.init("--kind", "append", status=1)
     project.write({"other/export/b/1.csv": "id\n1\n"})
     assert "another location" in project.init("--kind", "append", source="export/other/export", status=1)
 

@@ -13,7 +13,7 @@ def stevedore(*arguments):
 
 def test_help_starts_with_the_common_commands_and_lists_all_that_bash_completes():
     listed = re.findall(r"^  ([a-z][a-z-]*)  ", stevedore("--help").stdout, re.MULTILINE)
-    assert listed[:3] == ["load", "sql", "quickstart"]
+    assert listed[:3] == ["quickstart", "init", "apply"]
     script = stevedore("completion", "bash").stdout
     script += 'COMP_WORDS=(stevedore ""); COMP_CWORD=1; _stevedore stevedore "" stevedore; echo "${COMPREPLY[@]}"'
     words = subprocess.run(["bash"], input=script, capture_output=True, text=True, check=True).stdout.split()
@@ -26,11 +26,15 @@ def test_mistakes_name_their_remedy(server):
         ((*console, "-e", "SELECT 1"), "use the client port"),
         ((*console, "--user", "ada", "-e", "SELECT 1"), "use the client port"),
         (("--data-dir", server.data_dir, "-e", "SELECT 1"), "omit --data-dir"),
-        (("--addr", server.address, "SELECT 1"), "pass statements with -e"),
+        (("--addr", server.address, "report.sql"), "name a file with -f"),
     ]:
         result = stevedore("sql", *arguments)
         assert result.returncode != 0
         assert remedy in result.stderr
+
+
+def test_sql_takes_statements_as_its_argument(server):
+    assert server.sql_shell("--format", "csv", "SELECT 1 + 1 AS n").stdout == "n\n2\n"
 
 
 def test_sql_starts_in_a_database(server, connection):

@@ -73,8 +73,7 @@ print(json.dumps([[(each.files, each.rows) for each in loaded], rows]))
 
 
 def test_the_example_of_the_guide_gives_rows_in_every_form(script):
-    page = (ROOT / "docs/guide/clients.md").read_text("utf-8")
-    example = re.search(r"^## stevedore_load .*?^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)[1]
+    example, _ = python_blocks("docs/guide/python.md")[0]
     ids = script(f"""{example}
 frames = result.arrow(), result.pandas(), result.polars()
 print(json.dumps([[int(str(id)) for id in frame["id"]] for frame in frames]))
@@ -91,7 +90,7 @@ def python_blocks(page, heading=""):
 def test_the_examples_of_the_readme_and_guide_read_through_pandas_and_load_dicts(script, tmp_path):
     (tmp_path / "orders.csv").write_text("id,customer,amount\n1,Ada,3.50\n2,Grace,12.00\n")
     headings = [("README.md", "## Load from Python")]
-    headings += [("docs/guide/clients.md", heading) for heading in ("### Connections", "### Loading dicts")]
+    headings += [("docs/guide/python.md", heading) for heading in ("## Connections", "## Loading dicts")]
     examples = "".join(python_blocks(page, heading)[0][0] for page, heading in headings)
     printed, counts, tags = script(f"""
 import contextlib, io
@@ -136,11 +135,9 @@ print(json.dumps([
     error(stevedore_load.sql, "SELECT *\\nFROM missing"),
 ]))
 """)
-    hint = (
-        "it has 'four' in 'id' (BIGINT) on line 3. Is that text, or is the file wrong? "
-        "For the likeliest answer, run ALTER TABLE default.orders MODIFY COLUMN id VARCHAR"
-    )
-    assert told == [["bad_data", "bad.csv", 3, None, hint], ["not_found", None, 2, 6, "SHOW TABLES lists them"]]
+    [*bad_row, hint], missing_table = told
+    assert bad_row == ["bad_data", "bad.csv", 3, None] and "on_error='continue'" in hint
+    assert missing_table == ["not_found", None, 2, 6, "SHOW TABLES lists them"]
 
 
 def test_a_later_frame_updates_a_keyed_table(script):

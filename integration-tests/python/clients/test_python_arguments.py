@@ -1,0 +1,76 @@
+"""The arguments of pandas that the Python module's `load` takes, and its errors for wrong arguments."""
+
+import pandas
+import pytest
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "arguments"),
+    [
+        ("a.csv", "id;a,b,c\n1;x,y,z\n2;u,v,w\n", {"sep": ";"}),
+        ("a.tsv", 'id\tpath\n1\t"a\tb"\n2\tC:\\new\n', {"sep": "\t"}),
+        ("a.csv", 'id,v\n1,"-999"\n2,-999\n3,5\n', {"na_values": -999}),
+        ("a.csv", "id,v\n1,didn't\n2,a\\b\n3,x\n", {"na_values": ["didn't", "a\\b"]}),
+        ("a.csv", "id,v\n1,none\n2,n\n", {"na_values": "none"}),
+        ("a.csv", "id,v\n1,é\n", {"encoding": "latin-1"}),
+        ("a.csv", "id,v\n1,é\n", {"encoding": "utf-8-sig"}),
+        ("a.csv", "id|v\n1|東京\n2|?\n", {"encoding": "cp932", "sep": "|", "na_values": {"?"}}),
+    ],
+)
+def test_a_file_loads_as_pandas_reads_it(mine, load, tmp_path, name, text, arguments):
+    (tmp_path / name).write_text(text, arguments.get("encoding", "utf-8"))
+    load(tmp_path / name, **arguments)
+    loaded = mine.sql("SELECT * FROM t ORDER BY id").df()
+    pandas.testing.assert_frame_equal(loaded, pandas.read_csv(tmp_path / name, **arguments), check_dtype=False)
+
+
+def test_na_values_apply_to_a_workbook(mine, load, tmp_path):
+    pandas.DataFrame({"id": [1, 2], "v": ["x", "y"]}).to_excel(tmp_path / "a.xlsx", index=False)
+    load(tmp_path / "a.xlsx", na_values="x")
+    assert mine.sql("SELECT * FROM t ORDER BY id").fetchall() == [(1, None), (2, "y")]
+
+
+def test_format_and_format_options_take_precedence(module, mine, server, database, tmp_path, monkeypatch):
+    monkeypatch.setenv("STEVEDORE_ADDR", server.address)
+    (tmp_path / "a.csv").write_text("Title\nid;v\n1;x\n2;é\n", "mac-roman")
+    arguments = {"sep": ";", "na_values": "x", "encoding": "mac_roman", "header": True}
+    module.load(tmp_path / "a.csv", f"{database}.t", format_options="SKIP_HEADER = 1 NULL_IF = ('é')", **arguments)
+    (tmp_path / "a.json").write_text('{"id": 3, "v": "x"}\n')
+    module.load(tmp_path / "a.json", f"{database}.t", format="ndjson", na_values="x")
+    assert mine.sql("SELECT * FROM t ORDER BY id").fetchall() == [(1, "x"), (2, None), (3, None)]
+
+
+@pytest.mark.parametrize(
+    ("source", "arguments", "message"),
+    [
+        ("a.csv", {"sep": r"\s+"}, "cannot be a regular expression"),
+        ("a.csv", {"na_values": {"v": ["x"]}}, "applies to all columns"),
+        ([{"id": 1}], {"na_values": "x"}, "are for files"),
+    ],
+)
+def test_a_form_with_another_meaning_in_pandas_is_refused(load, source, arguments, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        load(source, **arguments)
+
+
+def test_all_unknown_arguments_are_reported_at_once(module, load):
+    with pytest.raises(TypeError) as refused:
+        load("a.csv", delimiter=";", strct=True, low_memory=False)
+    assert str(refused.value).splitlines() == [
+        "load() got unexpected keyword arguments:",
+        "  'delimiter'; use sep=';'",
+        "  'strct'; did you mean 'strict'?",
+        "  'low_memory'",
+    ]
+    with pytest.raises(TypeError, match=r"'schema'\n  'read_only'$"):
+        module.connect(schema="shop", read_only=True)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [({"on_change": "x"}, "invalid value 'x' for 'on_change': allowed: skip"), ({"max_tables": 3}, ": tables$")],
+)
+def test_a_wrong_value_names_the_argument_and_no_flag(module, load, arguments, message):
+    with pytest.raises(module.StevedoreError, match=message) as refused:
+        load("a.csv", **arguments)
+    assert refused.value.kind == "invalid_input" and "--" not in str(refused.value)
