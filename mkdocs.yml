@@ -143,7 +143,8 @@ nav:
           - guide/init.md
           - guide/apply.md
           - guide/fixes.md
-          - Python and drivers: guide/clients.md
+          - guide/python.md
+          - guide/clients.md
           - guide/from-databend.md
           - guide/jobs-and-flight-sql.md
           - guide/json-api.md
@@ -152,6 +153,7 @@ nav:
           - reference/commands.md
           - reference/options.md
           - reference/system-columns.md
+          - reference/python.md
           - guide/errors.md
       - guide/limits.md
       - guide/compatibility.md

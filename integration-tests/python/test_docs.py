@@ -1,6 +1,6 @@
 """The documents are true: every ```sql block of the user guide and of the quickstart, in English and in Chinese, runs,
 page by page, on a server of its own, and the guide also from its first page to its last on one server; the README's
-`stevedore load` prints what the README shows.
+story is what the tour prints.
 
 A statement after a comment `-- error: text` must fail with that text. A block that opens with ```sql no-run
 is only shown. A ```text output block is compared with the rows: see doc_output.py. Every page gets
@@ -145,24 +145,11 @@ def test_every_output_block_follows_a_statement_that_runs():
         assert checked == page.read_text(encoding="utf-8").count("```text output"), page.name
 
 
-def test_the_readme_load_prints_what_it_shows_and_creates_the_table_it_reads(tmp_path):
-    def shell(script):
-        command = ["sh", "-ec", f"exec 2>&1; {script}"]
-        result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
-        assert result.returncode == 0, result.stdout
-        return result.stdout
-
-    def without_times(text):
-        return re.sub(r"\([\d.]+ m?s\)", "(…)", text)
-
-    (tmp_path / "target/debug").mkdir(parents=True)
-    (tmp_path / "target/debug/stevedore").symlink_to(Path(binary()).resolve())
+def test_the_readme_load_creates_the_table_that_it_reads(tmp_path):
     text = README.read_text(encoding="utf-8")
-    session = re.search(r"^```console\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)[1]
-    steps = re.findall(r"^\$ (.*\n)((?:[^$].*\n)*)", session, re.MULTILINE)
-    assert any("stevedore load" in command for command, _ in steps)
-    for command, shown in steps:
-        assert without_times(shell(command)) == without_times(shown), command
+    script = re.search(r"^## Load your files.*?^```sh\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)[1]
+    program = f'stevedore() {{ "{Path(binary()).resolve()}" "$@"; }}'
+    subprocess.run(["sh", "-ec", f"{program}\n{script}"], cwd=tmp_path, timeout=120, check=True)
 
     example = re.search(r"^## Read from DuckDB.*?^```sql\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)[1]
     attach, query = example.splitlines()
@@ -184,12 +171,24 @@ def tour(tmp_path_factory):
 def test_the_tour_of_quickstart_comes_to_its_end(tour):
     # It checks its results itself, and fails where one is not as foretold.
     printed, _ = tour
-    for step in ("LIST @drive_data", "COPY INTO frame_events", "CREATE PIPE", "EXECUTE TASK", "VERIFY", "The tour took"):
+    for step in ("$ stevedore init", "$ stevedore apply", "Was that renamed?", "ALIASES", "reverted", "The tour took"):
         assert step in printed
     assert len(printed.splitlines()) < 160
     assert f"{binary()} local --data-dir" in printed
     if "debug" in Path(binary()).parts:
-        assert "These times are from a debug build" in printed
+        assert "This is a debug build" in printed
+
+
+def test_the_readme_tells_the_story_of_the_tour(tour):
+    def without_details(text):
+        """The tour's commands have longer paths, and the id of a fix depends on its table."""
+        return re.sub(r"\b[0-9a-f]{8}\b", "ID", text.replace(f"{files}/", "").replace(" --output feeds", ""))
+
+    printed, files = tour
+    story = re.search(r"^```console\n(.*?)^```$", README.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)[1]
+    remaining = iter(without_details(printed).splitlines())
+    for line in without_details(story).splitlines():
+        assert not line or line.startswith("#") or line in remaining, line
 
 
 @pytest.fixture

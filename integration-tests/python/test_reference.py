@@ -1,5 +1,6 @@
 """The generated pages of the manual are current, and their sources are complete."""
 
+import ast
 import difflib
 import re
 
@@ -10,6 +11,7 @@ from reference.help_text import parse_help
 from reference.markdown import REGENERATE, prose, replace_sections
 from reference.option_rows import FUNCTION_ROW
 from reference.pages import generate_pages
+from reference.python_module import render_function
 from reference.rust_source import ROOT, match_rows
 
 METRIC_MACRO = re.compile(r'(counter|gauge|histogram)!\(\s*"(stevedore_\w+)"')
@@ -46,6 +48,12 @@ def test_every_metric_is_described_with_its_type():
 def test_a_row_of_an_unknown_form_is_an_error():
     with pytest.raises(ValueError, match="cannot read this row: other_option"):
         match_rows(FUNCTION_ROW, 'option("A", Bool, "First."),\nother_option("B"),\n')
+
+
+def test_an_argument_without_a_description_is_an_error():
+    [function] = ast.parse('def f(a: int, b: int) -> None:\n  """Does.\n\n  Args:\n      a: First.\n  """').body
+    with pytest.raises(ValueError, match=r"f has the arguments \['a', 'b'\], but describes \['a'\]"):
+        list(render_function(function, "## f"))
 
 
 def test_a_page_without_its_generated_section_is_an_error():

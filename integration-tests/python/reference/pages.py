@@ -4,7 +4,7 @@ from pathlib import Path
 
 from adbc_driver_manager.dbapi import Connection
 
-from reference import codes, commands, configuration, metrics, options, settings, system_tables
+from reference import codes, commands, configuration, metrics, options, python_module, settings, system_tables
 from reference.help_text import read_commands
 from reference.rust_source import ROOT
 
@@ -22,6 +22,7 @@ def generate_pages(connection: Connection) -> dict[Path, str]:
     pages = {
         DOCS / "reference/commands.md": commands.render_page(help_texts),
         DOCS / "reference/options.md": options.render_page(format_rows),
+        DOCS / "reference/python.md": python_module.render_page(),
         DOCS / "reference/system-columns.md": system_tables.render_page(connection),
         errors_page: codes.update_page(errors_page.read_text("utf-8")),
         settings_page: settings.update_page(settings_page.read_text("utf-8"), connection),
