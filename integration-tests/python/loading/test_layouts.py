@@ -86,6 +86,15 @@ def test_columns_names_the_fields_of_new_and_existing_tables(project):
     assert "has 2 fields" in project.stevedore(*load, "id,zip,n", "export/b.txt", status=1)
 
 
+def test_a_value_after_the_delimiter_that_ends_each_line_holds_its_file(project):
+    rows = "".join(f"{n}|x|\n" for n in range(3000))
+    project.write({"a.txt": "1|a|\n2|b|\n", "b.txt": rows + "5|e|more\n"})
+    load = ("load", "--edition", "2", "--into", "t", "--columns", "id,name")
+    assert "c3" not in project.stevedore(*load, "export/a.txt")
+    assert "held for extra_fields" in project.stevedore(*load, "export/b.txt", status=1)
+    project.expect("SELECT count(*) FROM t", (2,))
+
+
 def test_init_checks_a_key_among_the_given_names(project):
     project.write({"stock/2026-03-01.txt": "1,5\n1,6\n"})
     flags = ("--kind", "snapshots", "--file-order", "YYYY-MM-DD", "--columns", "stock=id,n", "--key")

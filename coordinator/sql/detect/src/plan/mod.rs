@@ -172,10 +172,6 @@ impl<'a> Planner<'a> {
         };
         let rejects_ambiguous_numbers = settings.feature_level >= Some(NUMBER_CHECK_LEVEL)
             && unchecked.is_some_and(|columns| later_records::needs_number_check(&detected, columns));
-        let field_options = match &mut new_columns {
-            Some(columns) => self.apply_type_policy(columns, &profile, &detected.format, &types),
-            None => FieldOptions::default(),
-        };
         let is_own_schema = !request.columns.is_empty() || self.is_reviewed() && !request.edition.is_first();
         let open_end = is_own_schema
             .then(|| names.allow_open_end(&mut detected, known.map_or(&[], Vec::as_slice)))
@@ -183,6 +179,10 @@ impl<'a> Planner<'a> {
         if let Some((columns, open_end)) = new_columns.as_mut().zip(open_end.as_ref()) {
             columns.retain(|column| column.name != *open_end);
         }
+        let field_options = match &mut new_columns {
+            Some(columns) => self.apply_type_policy(columns, &profile, &detected.format, &types),
+            None => FieldOptions::default(),
+        };
         target.adapt_format(self, &mut detected);
         flattening::remember(&mut detected, table.as_ref())?;
         let Detected { format, to_remember, sample, .. } = detected;
