@@ -3,6 +3,7 @@
 import re
 import signal
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -70,6 +71,17 @@ ANSWERED = {
     ),
     "sum of 200 columns": (f"SELECT {joined(' + ', 200, lambda n: f'c{n}')} - 1 FROM wide", sum(range(200)) - 1),
 }
+
+
+def test_several_large_queries_at_once_spill(client, server):
+    rows = "(SELECT number, 'key number ' || number AS key FROM numbers(1500000))"
+    queries = [
+        f"SELECT count(*) FROM (SELECT key, max(number) AS highest FROM {rows} GROUP BY key) WHERE highest >= 0",
+        f"SELECT max(n) FROM (SELECT row_number() OVER (ORDER BY key) AS n FROM {rows})",
+    ]
+    with ThreadPoolExecutor(4) as executor:
+        results = list(executor.map(lambda query: Http(server).data(query), 2 * queries))
+    assert results == 4 * [[["1500000"]]]
 
 
 @pytest.mark.parametrize("name", ANSWERED)

@@ -6,6 +6,7 @@ STEVEDORE_TEST_FULL    1: about three times as many statements for each table
 """
 
 import os
+import re
 from random import Random
 
 import pyarrow as pa
@@ -125,6 +126,24 @@ def test_files_with_page_indexes_and_columns_that_are_copied(connection, files, 
     tables = Tables(connection, files, {"t": [pa.concat_tables(runs)]}, **options)
     for where in ["starts_with(s, 'a_')", "f > 1", *(condition(random) for _ in range(4))]:
         tables.check_loads(where, "count(*), sum(id)::BIGINT, count(f), min(r), max(s)")
+
+
+def test_lookups_and_joined_strings_give_the_rows_of_the_general_path(connection, files, random):
+    parts = {"t": [random_rows(random, 3000 * part, 3000) for part in range(2)], "u": [random_rows(random, 0, 40)]}
+    tables = Tables(connection, files, parts, row_group_size=1000)
+    queries = [
+        ("SELECT * FROM t WHERE id = 3007", "pushdown_rows_matched=1,"),
+        ("SELECT * FROM t WHERE id IN (5, 77, 4000) AND s IS NOT NULL", "pushdown_rows_pruned=[1-9]"),
+        ("SELECT u.s, t.b, count(*) FROM t JOIN u ON t.id % 50 = u.id GROUP BY 1, 2", "__code_of_string"),
+        ("SELECT u.s, count(*) FROM t LEFT JOIN u ON t.i = u.i GROUP BY 1", "__code_of_string"),
+    ]
+    for query, optimization in queries:
+        tables.check_query(query)
+        for enabled in (0, 1):
+            [row] = run(connection, f"SETTINGS (enable_scan_optimizations = {enabled}) EXPLAIN ANALYZE {query}")
+            assert bool(re.search(optimization, row["plan"])) == bool(enabled), row["plan"]
+    for _ in range(10):
+        tables.check_query(f"SELECT * FROM t WHERE id IN (1, 2, 3, 4, 5, 3001, 3002) AND ({condition(random)})")
 
 
 def test_the_setting_makes_scans_read_everything(connection):

@@ -16,7 +16,7 @@ use arrow::datatypes::{DataType, SchemaRef};
 use chrono::{DateTime, Utc};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryPool, MemoryReservation};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::planner::ExprPlanner;
@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 use stevedore_compute::error::{from_datafusion, of_spilling};
 use stevedore_compute::execution::control::StopOnDrop;
 use stevedore_compute::execution::memory_guard::MemoryGuard;
+use stevedore_compute::execution::memory_pool::LendingPool;
 use stevedore_compute::execution::order_watch::OrderNotes;
 use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_compute::execution::runtime::{CpuRuntime, CpuThreads};
@@ -152,7 +153,6 @@ impl PlannedQuery {
         let expr = keys(self.plan.schema())?;
         if !expr.is_empty() {
             self.plan = LogicalPlan::Sort(Sort { expr, input: Arc::new(self.plan), fetch: None });
-            self.state.config_mut().options_mut().execution.batch_size = batch_rows::COMPACTION_SORT_ROWS;
         }
         Ok(self)
     }
@@ -471,7 +471,7 @@ impl QueryEngine {
 
 fn runtime_env(config: &EngineConfig) -> Result<Arc<RuntimeEnv>> {
     let runtime = RuntimeEnvBuilder::new()
-        .with_memory_pool(Arc::new(FairSpillPool::new(config.memory_bytes)))
+        .with_memory_pool(Arc::new(LendingPool::new(config.memory_bytes)))
         .with_temp_file_path(&config.spill_dir)
         .with_max_temp_directory_size(config.spill_bytes)
         .build_arc()

@@ -18,8 +18,6 @@ use crate::scans::stage_scan::StageExec;
 
 /// The number of rows per batch, unless the rows are wide.
 pub(crate) const DEFAULT_ROWS: usize = 8192;
-/// The limit when a compaction sorts. Merging spill files needs several batches in memory, and the width of its rows is unknown.
-pub(crate) const COMPACTION_SORT_ROWS: usize = 1024;
 
 /// Limits a plan's batches to the rows that fit in [`DecodeSpec::BATCH_BYTES`], and to at most `max` rows. The plan's context
 /// must be given the same batch size.

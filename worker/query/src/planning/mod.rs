@@ -8,6 +8,7 @@ pub(crate) mod column_lists;
 pub mod fields;
 pub(crate) mod float_order;
 pub mod grouping;
+mod joined_keys;
 pub(crate) mod limits;
 pub mod names;
 mod opaque;
@@ -62,10 +63,10 @@ use crate::planning::names::Relations;
 #[doc(hidden)]
 pub use crate::planning::parsing::parse;
 use crate::planning::spelling::Spelling;
-use crate::scans::extremes;
 use crate::scans::origins::Origins;
 use crate::scans::relations::{Mentions, Sources, read_ipc};
 use crate::scans::source_columns::SourceColumn;
+use crate::scans::{extremes, lookups};
 
 pub(crate) const CATALOG: &str = "stevedore";
 pub(crate) const SCHEMA: &str = "query";
@@ -193,7 +194,10 @@ pub(crate) async fn run(
     memory_bytes: usize,
 ) -> DfResult<SendableRecordBatchStream> {
     let plan = grouping::optimize(state, coercion::bind_calls(plan.clone())?, memory_bytes)?;
-    let plan = coercion::prepare_joins(read_documents_once(plan, state)?)?;
+    let mut plan = coercion::prepare_joins(read_documents_once(plan, state)?)?;
+    if !optimizer::has_full_scans(state) {
+        plan = joined_keys::encode_strings(plan, memory_bytes)?;
+    }
     let max = repeated_values::max_rows_with_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
     let operators = vec![FlattenExec::planner(), Arc::new(relational::shared::SharedPlanner)];
     let physical =
@@ -202,6 +206,7 @@ pub(crate) async fn run(
     let mut physical = sort::replace_sorts(physical, control)?;
     if !optimizer::has_full_scans(state) {
         physical = sort::push_down_group_limits(physical)?;
+        physical = lookups::decode_filter_first(physical)?;
     }
     let physical = physical.transform_up(|operator| {
         let makes_batches = operator.children().is_empty() || operator.as_any().is::<FlattenExec>();

@@ -144,7 +144,7 @@ impl PruningStatistics for Bounds<'_> {
 }
 
 /// Whether a condition evaluates without error for every possible row.
-fn cannot_fail(expr: &Arc<dyn PhysicalExpr>, input: &SchemaRef) -> bool {
+pub(super) fn cannot_fail(expr: &Arc<dyn PhysicalExpr>, input: &SchemaRef) -> bool {
     let any = expr.as_any();
     let known = any.is::<PhysicalColumn>()
         || any.is::<Literal>()

@@ -63,6 +63,16 @@ impl RowSet {
         self.rows.contains(row)
     }
 
+    /// The rows of the set within a range, in ascending order.
+    pub fn within(&self, range: Range<u64>) -> impl Iterator<Item = u64> {
+        self.rows.bitmaps().flat_map(move |(high, rows)| {
+            let first = u64::from(high) << 32;
+            let start = u32::try_from(range.start.saturating_sub(first)).ok();
+            let rows = start.into_iter().flat_map(|start| rows.range(start..));
+            rows.map(move |row| first + u64::from(row)).take_while(move |row| *row < range.end)
+        })
+    }
+
     pub fn count(&self) -> u64 {
         self.count
     }
@@ -96,6 +106,8 @@ mod tests {
         assert!(rows.insert(7) && !rows.insert(7));
         rows.insert_range(5..10);
         assert_eq!((rows.count(), rows.contains(9), rows.contains(10)), (5, true, false));
+        assert_eq!(Vec::from_iter(rows.within(7..9).chain(rows.within(0..6))), [7, 8, 5]);
+        assert_eq!(rows.within(10..u64::MAX).count() + rows.within(1 << 40..u64::MAX).count(), 0);
         assert!(rows.bytes() < 100, "{}", rows.bytes());
         let mut all = RowSet::default();
         (0..1_000_000).for_each(|row| assert!(all.insert(row)));

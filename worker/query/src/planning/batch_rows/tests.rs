@@ -3,13 +3,10 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int32Array, RecordBatch, StringArray};
-use datafusion::logical_expr::col;
-use futures::TryStreamExt;
 use stevedore_decode::spec::DecodeSpec;
-use stevedore_proto::v1::{QuerySpec, Relation};
+use stevedore_proto::v1::Relation;
 use stevedore_types::file_format::FormatKind;
 
-use super::COMPACTION_SORT_ROWS;
 use crate::test_support::{Fixture, TestTable, column, stage, text};
 
 const ROWS: usize = 100;
@@ -63,19 +60,4 @@ async fn unread_data_does_not_limit_batch_size() {
     let table = documents_in_table(&fixture).await;
     let sql = "SELECT id FROM \"__rel_0\" ORDER BY id";
     assert_eq!(largest(&fixture, sql, table, ROWS).await, ROWS);
-}
-
-#[tokio::test]
-async fn a_compaction_sorts_in_small_batches() {
-    let fixture = Fixture::new();
-    let mut table = TestTable::create(&fixture, "numbers", vec![column("id", "INT")]);
-    let ids: ArrayRef = Arc::new(Int32Array::from_iter_values(0..5_000));
-    table.add(vec![(1, "id", ids)], vec![]).await;
-    let relations = vec![fixture.table("__rel_0", &table.commit().await)];
-    let spec = QuerySpec { sql: "SELECT * FROM \"__rel_0\"".to_owned(), relations, ..QuerySpec::default() };
-    let planned = fixture.engine.plan(&spec).await.unwrap();
-    let sorted = planned.sorted_by(|rows| Ok(vec![col(rows.columns().remove(0)).sort(false, true)])).unwrap();
-    let batches: Vec<RecordBatch> =
-        fixture.engine.execute(sorted).await.unwrap().try_collect().await.unwrap();
-    assert_eq!(batches.iter().map(RecordBatch::num_rows).max(), Some(COMPACTION_SORT_ROWS));
 }
