@@ -12,6 +12,8 @@ mod cached;
 mod data_files;
 mod destination;
 mod directory;
+#[doc(hidden)]
+pub mod early_sync;
 pub mod egress;
 mod error_chain;
 mod failure;

@@ -3,10 +3,13 @@
 //! Takes the numbers that a numbered table scan assigned to its rows. Returns batches with the four lineage columns appended to
 //! the table's columns.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, RecordBatchOptions, StringBuilder,
+    Array, ArrayRef, AsArray, BooleanArray, DictionaryArray, Int64Array, RecordBatch, RecordBatchOptions,
+    StringBuilder, UInt32Array,
 };
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
@@ -72,30 +75,43 @@ impl Lineage {
         origins: &Origins,
         sources: Option<ArrayRef>,
     ) -> Result<RecordBatch> {
-        let mut names = StringBuilder::with_capacity(self.origins.len(), 0);
-        // Rows from the same file are usually adjacent.
-        let mut last: Option<(i64, Arc<str>)> = None;
-        for origin in &self.origins {
-            let Some(origin) = origin else {
-                names.append_null();
-                continue;
-            };
-            if last.as_ref().is_none_or(|(known, _)| *known != origin) {
-                let name = origins.name(origin);
-                let name =
-                    name.ok_or_else(|| Error::internal("a row comes from a file that was not read"))?;
-                last = Some((origin, name));
-            }
-            names.append_value(last.as_ref().map_or("", |(_, name)| name));
-        }
         let columns: [ArrayRef; 4] = [
-            Arc::new(names.finish()),
+            origin_names(&self.origins, origins)?,
             Arc::new(self.positions),
             Arc::new(self.added),
             Arc::new(self.updated),
         ];
         with_columns(rows, columns.into_iter().chain(sources).collect())
     }
+}
+
+/// Returns a dictionary, because a name is long, and many rows share it.
+fn origin_names(numbers: &Int64Array, origins: &Origins) -> Result<ArrayRef> {
+    let mut names = StringBuilder::new();
+    let mut known_keys: HashMap<i64, u32> = HashMap::new();
+    let mut keys = vec![0; numbers.len()];
+    // Rows from the same file are usually adjacent.
+    let mut last: Option<(i64, u32)> = None;
+    for (key, number) in keys.iter_mut().zip(numbers) {
+        let Some(number) = number else { continue };
+        let next_key = known_keys.len() as u32;
+        *key = match last {
+            Some((last_number, key)) if last_number == number => key,
+            _ => match known_keys.entry(number) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(new) => {
+                    let name = origins.name(number);
+                    names.append_value(
+                        name.ok_or_else(|| Error::internal("a row comes from a file that was not read"))?,
+                    );
+                    *new.insert(next_key)
+                }
+            },
+        };
+        last = Some((number, *key));
+    }
+    let keys = UInt32Array::new(keys.into(), numbers.nulls().cloned());
+    Ok(Arc::new(DictionaryArray::try_new(keys, Arc::new(names.finish()))?))
 }
 
 fn with_columns(rows: &RecordBatch, extra: Vec<ArrayRef>) -> Result<RecordBatch> {

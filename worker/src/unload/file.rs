@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
+use futures::TryFutureExt;
 use stevedore_compute::text_output::text::TextEncoder;
 use stevedore_storage::StoreWriter;
 use stevedore_types::file_format::{FileFormat, FormatKind};
@@ -134,13 +135,14 @@ impl OpenFile {
         self.writer.write(Bytes::from(bytes)).await
     }
 
-    /// Finishes the file and makes it durable.
-    pub(super) async fn close(mut self) -> Result<UnloadedFile> {
+    /// Writes the end of the file. The result makes it durable.
+    pub(super) async fn close(mut self) -> Result<impl Future<Output = Result<UnloadedFile>>> {
         let encoder = self.encoder()?;
         let bytes = self.target.resources.cpu.run(move || encoder.finish()).await?;
         self.send(bytes).await?;
-        self.writer.finish().await?;
-        Ok(UnloadedFile { hidden: self.hidden, name: self.name, rows: self.rows, bytes: self.written })
+        let file =
+            UnloadedFile { hidden: self.hidden, name: self.name, rows: self.rows, bytes: self.written };
+        Ok(self.writer.finish().map_ok(|()| file))
     }
 }
 

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
 use stevedore_files::write::{Drained, PartitionBuffer};
-use stevedore_types::Result;
+use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::file::OpenFile;
 use super::{UnloadTarget, UnloadedFile, batch_bytes};
@@ -29,6 +30,9 @@ struct Lane {
     /// How many files may be open. Memory is reserved for each increase.
     max_open: usize,
     waiting: PartitionBuffer<String>,
+    created_files: usize,
+    /// A full file becomes durable while the next one is written.
+    closing: Option<AbortOnDropHandle<Result<UnloadedFile>>>,
     done: Vec<UnloadedFile>,
 }
 
@@ -44,6 +48,8 @@ pub(super) async fn run(
         target,
         number,
         open: HashMap::new(),
+        created_files: 0,
+        closing: None,
         done: Vec::new(),
     };
     while let Some(partitions) = input.recv().await {
@@ -62,6 +68,7 @@ pub(super) async fn run(
         }
     }
     lane.finish_files().await?;
+    lane.wait_until_closed().await?;
     Ok(lane.done)
 }
 
@@ -74,16 +81,32 @@ impl Lane {
         self.open.len() < self.max_open
     }
 
+    async fn close(&mut self, file: OpenFile) -> Result<()> {
+        let durable = file.close().await?;
+        self.wait_until_closed().await?;
+        self.closing = Some(AbortOnDropHandle::new(tokio::spawn(durable)));
+        Ok(())
+    }
+
+    async fn wait_until_closed(&mut self) -> Result<()> {
+        if let Some(closing) = self.closing.take() {
+            let file = closing.await.map_err(|e| Error::internal(format!("closing a file failed: {e}")))?;
+            self.done.push(file?);
+        }
+        Ok(())
+    }
+
     async fn close_largest_file(&mut self) -> Result<()> {
         let largest = self.open.iter().max_by_key(|(_, file)| file.bytes()).map(|(path, _)| path.clone());
         if let Some(file) = largest.and_then(|path| self.open.remove(&path)) {
-            self.done.push(file.close().await?);
+            self.close(file).await?;
         }
         Ok(())
     }
 
     async fn create_file(&mut self, path: &str) -> Result<OpenFile> {
-        let number = self.done.len() + self.open.len();
+        let number = self.created_files;
+        self.created_files += 1;
         let name = self.target.name(path, self.number, number);
         let hidden = self.target.hidden(self.number, number);
         OpenFile::create(&self.target, hidden, name).await
@@ -97,7 +120,7 @@ impl Lane {
             };
             file.write(rows).await?;
             if !self.target.single && file.bytes() >= self.target.max_file_bytes {
-                self.done.push(file.close().await?);
+                self.close(file).await?;
             } else {
                 self.open.insert(path.to_owned(), file);
             }
@@ -107,7 +130,7 @@ impl Lane {
 
     async fn close_open_files(&mut self) -> Result<()> {
         for file in std::mem::take(&mut self.open).into_values() {
-            self.done.push(file.close().await?);
+            self.close(file).await?;
         }
         Ok(())
     }

@@ -35,6 +35,7 @@ use super::list::UNFINISHED;
 use crate::buffers::BufferPool;
 use crate::destination::Destination;
 use crate::directory::{DirectoryPage, PageRequest};
+use crate::early_sync::EarlySync;
 use crate::table_scope::{Access, TableScope};
 
 const STREAM_CHUNK: u64 = 1 << 20;
@@ -468,6 +469,7 @@ impl BackendFile for FsFile {
 #[derive(Debug)]
 struct Unfinished {
     file: File,
+    sync: EarlySync,
     hidden: PathBuf,
     target: PathBuf,
     path: String,
@@ -479,7 +481,7 @@ impl Unfinished {
         let hidden = target.with_file_name(format!("{UNFINISHED}{}", Uuid::new_v4().simple()));
         let file =
             OpenOptions::new().write(true).create_new(true).open(&hidden).map_err(|e| explain(e, &path))?;
-        Ok(Self { file, hidden, target, path, done: false })
+        Ok(Self { file, sync: EarlySync::default(), hidden, target, path, done: false })
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<()> {
@@ -489,7 +491,7 @@ impl Unfinished {
     /// Syncs the file, gives it its final name, then syncs the directory, so that an acknowledged write survives a power
     /// failure.
     fn finish(mut self, new: bool) -> Result<()> {
-        let placed = self.file.sync_all().and_then(|()| {
+        let placed = self.sync.finish(&self.file).and_then(|()| {
             if new {
                 std::fs::hard_link(&self.hidden, &self.target)
             } else {
@@ -534,6 +536,8 @@ impl BackendWriter for FsWriter {
         let mut unfinished = self.take()?;
         let unfinished = blocking(move || {
             unfinished.write(&bytes)?;
+            let counted = unfinished.sync.count(&unfinished.file, bytes.len());
+            counted.map_err(|e| explain(e, &unfinished.path))?;
             Ok(unfinished)
         })
         .await?;

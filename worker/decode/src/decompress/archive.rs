@@ -2,6 +2,7 @@
 
 use stevedore_types::{Error, Result};
 
+use super::UnpackedMember;
 use super::pending::{Parsed, Pending};
 
 /// Receives the files of an archive. Directories are not reported.
@@ -19,6 +20,10 @@ pub(super) trait Entries {
     /// Counts bytes that the reader has decompressed, also for files that are not selected.
     fn decompressed(&mut self, _bytes: usize) -> Result<()> {
         Ok(())
+    }
+    /// The file whose content starts at this offset, if it is already decompressed.
+    fn unpacked(&mut self, _offset: u64) -> Option<UnpackedMember> {
+        None
     }
 }
 

@@ -18,6 +18,7 @@ mod sniff;
 mod tar;
 mod unpack;
 mod zip;
+mod zip_scout;
 
 use codecs::Codec;
 pub use heads::{ContentHead, HeadReader};
@@ -30,6 +31,8 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, Result};
 pub use unpack::{Unpacked, Unpacker};
+#[doc(hidden)]
+pub use zip_scout::{PackedMember, UnpackedMember, UnpackedMembers, ZipScout};
 
 use crate::limits::DecompressLimits;
 

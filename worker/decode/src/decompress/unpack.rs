@@ -14,7 +14,7 @@ use super::members::{Selection, is_tar_name};
 use super::sniff::{self, SIGNATURE_BYTES};
 use super::tar::{self, TarParser};
 use super::zip::ZipParser;
-use super::{Decompressor, EXTRACT, PIECE};
+use super::{Decompressor, EXTRACT, PIECE, UnpackedMember, UnpackedMembers};
 use crate::errors::member;
 use crate::findings::Findings;
 use crate::limits::DecompressLimits;
@@ -46,6 +46,7 @@ struct Shared {
     members: Vec<Arc<str>>,
     /// A [`Layer::Doubtful`] that has ended, with its path.
     held: Option<(Arc<str>, Layer)>,
+    unpacked_members: Option<UnpackedMembers>,
 }
 
 impl Shared {
@@ -274,6 +275,11 @@ impl Entries for Members<'_, '_> {
     fn decompressed(&mut self, bytes: usize) -> Result<()> {
         self.shared.count(bytes)
     }
+
+    fn unpacked(&mut self, offset: u64) -> Option<UnpackedMember> {
+        // Only the offsets of the outermost layer are those of the file.
+        self.shared.unpacked_members.as_mut().filter(|_| self.depth == 1)?(offset)
+    }
 }
 
 /// Turns the stored bytes of a file into its content, or into that of its members.
@@ -300,8 +306,13 @@ impl Unpacker {
                 selection: Selection::new(format),
                 members: Vec::new(),
                 held: None,
+                unpacked_members: None,
             },
         }
+    }
+
+    pub(crate) fn take_members_from(&mut self, members: UnpackedMembers) {
+        self.shared.unpacked_members = Some(members);
     }
 
     /// Whether the next bytes are content already. If so, they need not be pushed.

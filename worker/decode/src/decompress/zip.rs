@@ -12,22 +12,22 @@ use stevedore_types::{Error, Result};
 use super::archive::{ArchiveParser, Entries, is_directory, member_name};
 use super::codecs::Codec;
 use super::pending::{Parsed, little_endian, take};
-use super::{EXTRACT, PIECE};
+use super::{EXTRACT, PIECE, UnpackedMember};
 use crate::errors::member;
 
 pub(super) const LOCAL_HEADER: &[u8] = b"PK\x03\x04";
 pub(super) const DIRECTORY_END: &[u8] = b"PK\x05\x06";
-const DESCRIPTOR: &[u8] = b"PK\x07\x08";
+pub(super) const DESCRIPTOR: &[u8] = b"PK\x07\x08";
 const DIRECTORY_ENTRY: &[u8] = b"PK\x01\x02";
 const ZIP64_END: &[u8] = b"PK\x06\x06";
 const ZIP64_LOCATOR: &[u8] = b"PK\x06\x07";
 const SIGNATURE: &[u8] = b"PK\x05\x05";
 
-const LOCAL_HEADER_BYTES: usize = 30;
+pub(super) const LOCAL_HEADER_BYTES: usize = 30;
 const DIRECTORY_ENTRY_BYTES: usize = 46;
 const IS_ENCRYPTED: u64 = 1;
 /// The flag of an entry whose checksum and sizes follow its content.
-const HAS_DESCRIPTOR: u64 = 8;
+pub(super) const HAS_DESCRIPTOR: u64 = 8;
 /// The file type in the top four bits of a Unix mode.
 const LINK_TYPE: u64 = 0o12;
 
@@ -35,17 +35,25 @@ const LINK_TYPE: u64 = 0o12;
 const MAX_HELD_BYTES: usize = 1024;
 const MAX_HELD: usize = 4096;
 
-fn length(bytes: &[u8], at: usize) -> usize {
+pub(super) fn length(bytes: &[u8], at: usize) -> usize {
     little_endian(bytes, at, 2) as usize
 }
 
 /// The compressed size in a whole local header.
-fn compressed_size(header: &[u8]) -> u64 {
-    let (size, mut at) = (little_endian(header, 18, 4), LOCAL_HEADER_BYTES + length(header, 26));
+pub(super) fn compressed_size(header: &[u8]) -> u64 {
+    stated_size(header, 18, 12)
+}
+
+pub(super) fn uncompressed_size(header: &[u8]) -> u64 {
+    stated_size(header, 22, 4)
+}
+
+/// Takes the position of a size in the header, and that in its ZIP64 field.
+fn stated_size(header: &[u8], position: usize, zip64_position: usize) -> u64 {
+    let (size, mut at) = (little_endian(header, position, 4), LOCAL_HEADER_BYTES + length(header, 26));
     while size == u64::from(u32::MAX) && at < header.len() {
-        // In the ZIP64 field, it follows the uncompressed size.
         if length(header, at) == 1 {
-            return little_endian(header, at + 12, 8);
+            return little_endian(header, at + zip64_position, 8);
         }
         at += 4 + length(header, at + 2);
     }
@@ -53,7 +61,7 @@ fn compressed_size(header: &[u8]) -> u64 {
 }
 
 /// Returns `None` for a stored file.
-fn codec_of(header: &[u8]) -> Result<Option<Compression>> {
+pub(super) fn codec_of(header: &[u8]) -> Result<Option<Compression>> {
     if little_endian(header, 6, 2) & IS_ENCRYPTED != 0 {
         return Err(Error::bad_data("it is encrypted").hint(EXTRACT).diagnosed(Code::CONTAINER_ERROR));
     }
@@ -77,6 +85,8 @@ enum State {
     #[default]
     Header,
     Compressed(Codec),
+    /// The rest of a file that another thread has decompressed.
+    Unpacked(UnpackedMember),
     /// Content with this many bytes left.
     Sized(u64),
     /// Content of unknown size, of which this many bytes have been read.
@@ -181,6 +191,12 @@ impl ZipParser {
             (_, Some(size)) => State::Sized(size),
             (_, None) => State::UntilDescriptor(0),
         };
+        if matches!(self.state, State::Compressed(_))
+            && let Some(member) = entries.unpacked(self.offset + header.len() as u64)
+            && size.is_none_or(|size| size == member.packed_bytes)
+        {
+            self.state = State::Unpacked(member);
+        }
         let (stated_crc, held) = (size.map(|_| little_endian(header, 14, 4)), is_selected.then(Vec::new));
         self.file = File { name, is_selected, stated_crc, held, ..File::default() };
         Ok(())
@@ -188,13 +204,8 @@ impl ZipParser {
 
     /// Reads up to a data descriptor that states the number of bytes before it.
     fn until_descriptor(&mut self, read: u64, bytes: &[u8], entries: &mut dyn Entries) -> Parsed {
-        // The signature, the checksum and the low half of the size must be visible.
-        let Some(searched @ 1..) = bytes.len().checked_sub(11) else { return Ok(None) };
-        let found = memchr::memmem::find_iter(bytes, DESCRIPTOR).find(|at| {
-            *at < searched && little_endian(bytes, at + 8, 4) as u32 == (read + *at as u64) as u32
-        });
-        let end = found.unwrap_or(searched);
-        self.state = found.map_or(State::UntilDescriptor(read + end as u64), |_| State::ContentEnd);
+        let Some((end, is_found)) = find_descriptor(read, bytes) else { return Ok(None) };
+        self.state = if is_found { State::ContentEnd } else { State::UntilDescriptor(read + end as u64) };
         self.file.data(&bytes[..end], entries).map(|()| Some(end))
     }
 
@@ -239,9 +250,18 @@ impl ZipParser {
     }
 }
 
+/// Returns how many of these bytes are content, after `read` earlier ones, and whether a descriptor follows them.
+pub(super) fn find_descriptor(read: u64, bytes: &[u8]) -> Option<(usize, bool)> {
+    // The signature, the checksum and the low half of the size must be visible.
+    let searched = bytes.len().checked_sub(11).filter(|searched| *searched > 0)?;
+    let found = memchr::memmem::find_iter(bytes, DESCRIPTOR)
+        .find(|at| *at < searched && little_endian(bytes, at + 8, 4) as u32 == (read + *at as u64) as u32);
+    Some((found.unwrap_or(searched), found.is_some()))
+}
+
 /// Returns the checksum in a data descriptor, and the descriptor's size. Writers disagree on when its two sizes have 64 bits,
 /// so that is decided by where the next header starts.
-fn descriptor(bytes: &[u8]) -> Option<(u64, usize)> {
+pub(super) fn descriptor(bytes: &[u8]) -> Option<(u64, usize)> {
     let start = if bytes.starts_with(DESCRIPTOR) { DESCRIPTOR.len() } else { 0 };
     let fields = bytes.get(start..start + 20)?;
     let size = if matches!(&fields[12..16], LOCAL_HEADER | DIRECTORY_ENTRY) { 12 } else { 20 };
@@ -270,6 +290,20 @@ impl ArchiveParser for ZipParser {
                 Some(step.read)
             }
             _ if bytes.is_empty() => None,
+            State::Unpacked(UnpackedMember { packed_bytes, content }) => {
+                // The content advances in step with the input, because a limit compares the two.
+                let read = (*packed_bytes).min(bytes.len() as u64);
+                let share = content.len() as u128 * u128::from(read) / u128::from((*packed_bytes).max(1));
+                *packed_bytes -= read;
+                for piece in content.split_to(share as usize).chunks(PIECE) {
+                    entries.decompressed(piece.len())?;
+                    self.file.data(piece, entries)?;
+                }
+                if *packed_bytes == 0 {
+                    self.state = State::ContentEnd;
+                }
+                Some(read as usize)
+            }
             State::Sized(left) => {
                 let content = take(bytes, left);
                 self.file.data(content, entries)?;

@@ -13,7 +13,7 @@ use super::splitter::{Splitter, splitter};
 use super::utf8_check::Utf8Check;
 use crate::blocks::TextBlock;
 use crate::charset::Transcoder;
-use crate::decompress::{Unpacked, Unpacker};
+use crate::decompress::{Unpacked, UnpackedMembers, Unpacker};
 use crate::errors;
 use crate::limits::{ARCHIVE_SAMPLE_BYTES, DecompressLimits, TextLimits};
 use crate::spec::DecodeSpec;
@@ -167,6 +167,12 @@ impl TextInput {
             text: Text::new(spec, name, limits)?,
             unsampled: 0,
         })
+    }
+
+    /// Uses the members of a zip archive that other threads have decompressed.
+    #[doc(hidden)]
+    pub fn take_members_from(&mut self, members: UnpackedMembers) {
+        self.unpacker.take_members_from(members);
     }
 
     /// Consumes the next bytes and emits the completed blocks, or all if the bytes are the last. The memory that one call holds

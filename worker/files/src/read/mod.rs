@@ -31,6 +31,7 @@ mod text_part;
 mod text_totals;
 mod whole_records;
 pub(crate) mod xlsx;
+mod zip_ahead;
 
 use std::collections::VecDeque;
 use std::fmt;

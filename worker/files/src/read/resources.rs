@@ -159,6 +159,11 @@ impl CpuPool {
         self.submit(|jobs| &mut jobs.writing, Box::new(job));
     }
 
+    /// Like [`Self::start_writing`], with the priority of [`Self::run`].
+    pub(super) fn start_decoding(&self, job: impl FnOnce() + Send + 'static) {
+        self.submit(|jobs| &mut jobs.decoding, Box::new(job));
+    }
+
     async fn run_in<T: Send + 'static>(
         &self,
         job_queue: fn(&mut Jobs) -> &mut JobQueue,

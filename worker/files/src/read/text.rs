@@ -22,6 +22,7 @@ use super::open::{open, part_of};
 use super::resources::{CpuPool, Reservation, WorkerResources};
 use super::text_part::{PartSplitter, WINDOW_BYTES, on_demand};
 use super::text_totals::{BlockInfo, TextTotals};
+use super::zip_ahead::ZipAhead;
 use super::{FileJob, FileTotals};
 
 /// The memory needed to decode a block, as a multiple of its text size.
@@ -192,13 +193,18 @@ async fn fetched_ahead(
 /// `chunks` may block, because the splitting thread consumes it.
 async fn cut_and_decode(
     job: &FileJob,
-    front: TextReader,
+    mut front: TextReader,
     mut checksum: Option<RangeChecksum>,
     decoder: Arc<dyn BlockDecoder>,
     chunks: impl Iterator<Item = Result<Bytes>> + Send + 'static,
 ) -> Result<FileTotals> {
     let (cut, blocks) = mpsc::channel::<MemberBlock>(1);
     let size = job.task.size;
+    let is_read_whole = matches!(front, TextReader::Whole(_)) && job.spec.records_per_member.is_none();
+    let chunks = ZipAhead::new(chunks.fuse(), is_read_whole.then_some(&job.spec.format), &job.resources);
+    if let TextReader::Whole(input) = &mut front {
+        input.take_members_from(chunks.members());
+    }
     let cutting = tokio::task::spawn_blocking(move || {
         let chunks = chunks.inspect(|chunk| {
             if let (Some(checksum), Ok(bytes)) = (&mut checksum, chunk) {

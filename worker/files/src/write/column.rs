@@ -36,8 +36,14 @@ impl TableColumn {
 
 /// Converts a column's values to their storage type, or to a form that the column writer accepts for that type.
 pub(super) fn as_stored(array: &ArrayRef, field: &FieldRef) -> Result<ArrayRef> {
+    if is_text_in_dictionary(array.data_type(), field.data_type()) {
+        return Ok(array.clone());
+    }
+    in_storage_type(array, field)
+}
+
+pub(super) fn in_storage_type(array: &ArrayRef, field: &FieldRef) -> Result<ArrayRef> {
     let stored = match array.as_any_dictionary_opt() {
-        Some(_) if is_text_in_dictionary(array.data_type(), field.data_type()) => Ok(array.clone()),
         Some(entries) => to_storage(&take(entries.values(), entries.keys(), None)?, field.data_type()),
         None => to_storage(array, field.data_type()),
     };

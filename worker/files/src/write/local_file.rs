@@ -4,10 +4,8 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::thread::JoinHandle;
 
-/// The number of unsynced bytes that triggers a sync.
-const SYNC_BYTES: usize = 2 << 20;
+use stevedore_storage::early_sync::EarlySync;
 
 /// A file that does not have its final name yet. It is removed if dropped in this state.
 pub(super) struct LocalFile {
@@ -15,9 +13,7 @@ pub(super) struct LocalFile {
     /// The temporary name until the file is finished.
     staged: Option<PathBuf>,
     target: PathBuf,
-    /// Bytes written since the last sync began.
-    unsynced: usize,
-    syncing: Option<JoinHandle<io::Result<()>>>,
+    sync: EarlySync,
 }
 
 impl LocalFile {
@@ -30,28 +26,12 @@ impl LocalFile {
             }
             _ => Err(error),
         })?;
-        Ok(Self { file, staged: Some(staged), target, unsynced: 0, syncing: None })
+        Ok(Self { file, staged: Some(staged), target, sync: EarlySync::default() })
     }
 
     pub(super) fn write(&mut self, part: &[u8]) -> io::Result<()> {
         self.file.write_all(part)?;
-        self.unsynced += part.len();
-        if self.unsynced >= SYNC_BYTES && self.syncing.as_ref().is_none_or(JoinHandle::is_finished) {
-            self.synced()?;
-            // Writeback alone would leave the bytes in the disk's cache.
-            let file = self.file.try_clone()?;
-            self.syncing =
-                Some(std::thread::Builder::new().name("sync".to_owned()).spawn(move || file.sync_data())?);
-            self.unsynced = 0;
-        }
-        Ok(())
-    }
-
-    /// Waits for the sync in progress. Its error must be propagated, because the operating system reports a lost write only
-    /// once.
-    fn synced(&mut self) -> io::Result<()> {
-        let Some(syncing) = self.syncing.take() else { return Ok(()) };
-        syncing.join().map_err(|_| io::Error::other("syncing the file panicked"))?
+        self.sync.count(&self.file, part.len())
     }
 
     /// Writes the last part and gives the file its final name. Both survive a power failure, as a commit requires.
@@ -61,8 +41,7 @@ impl LocalFile {
             fs::rename(staged, &self.target)?;
             self.staged = None;
         }
-        self.file.sync_all()?;
-        self.synced()?;
+        self.sync.finish(&self.file)?;
         self.target.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
     }
 }

@@ -138,7 +138,7 @@ impl Splitter {
             .columns()
             .iter()
             .zip(self.schema.fields())
-            .map(|(array, field)| column::as_stored(array, field));
+            .map(|(array, field)| column::in_storage_type(array, field));
         RecordBatch::try_new(self.schema.clone(), columns.collect::<Result<_>>()?)
             .map_err(|e| Error::bad_data(format!("rows do not match the table schema: {e}")))
     }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use arrow::array::AsArray;
+use arrow::array::{AsArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::Schema;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -14,6 +14,7 @@ use stevedore_iceberg::converted_fields::format_property;
 use stevedore_iceberg::position_deletes::ROWS_PER_DELETE;
 use stevedore_proto::v1::{DeleteFiles, QuerySpec, Relation, SliceSpec, TableScan, TableTarget, relation};
 use stevedore_query::scans::numbered_scan::Number;
+use stevedore_query::scans::origins::Origins;
 use stevedore_query::scans::row_set::RowSet;
 use stevedore_query::scans::source_columns::CONCURRENT_FOOTERS;
 use stevedore_query::scans::table_scan::{DataFileInfo, IcebergTable};
@@ -74,6 +75,26 @@ fn files_getting_deletes(changes: &RowChanges, mode: DeleteFiles, table: &TableM
 async fn all_deleted(table: &IcebergTable, file: &DataFileInfo, changed: RowSet) -> Result<DeletedRows> {
     let rows = table.deleted_positions(file).await?.union(&changed);
     Ok(DeletedRows { data_file: file.location.clone(), positions: Box::new(rows.into_positions()) })
+}
+
+/// The unchanged rows of a numbered batch, as a data file stores them. `first` is the number of its first row, for errors.
+fn staying_rows(
+    batch: &RecordBatch,
+    first: u64,
+    changes: &RowChanges,
+    insert: &Insert,
+    origins: &Origins,
+) -> Result<RecordBatch> {
+    let width = batch.num_columns().saturating_sub(Number::ALL.len());
+    let [file, row, stored, lineage @ ..] = &batch.columns()[width..] else {
+        return Err(missing("its row numbers"));
+    };
+    let staying = changes.staying(file.as_primitive(), row.as_primitive());
+    let sources =
+        changes.sources.as_ref().map(|sources| sources.translate(file, stored, &staying)).transpose()?;
+    let lineage = Lineage::of(lineage)?.filter(&staying)?;
+    let values = filter_record_batch(&batch.project(&Vec::from_iter(0..width))?, &staying)?;
+    lineage.append_to(&insert.apply(&values, first)?, origins, sources)
 }
 
 impl SliceRunner {
@@ -214,30 +235,15 @@ impl SliceRunner {
         let all = all.with_formats(&formats).with_lossy_fields(target);
         let (all, changes, origins) =
             (Arc::new(all.lossless().with_checks(checks)), Arc::new(changes), planned.origins());
-        let mut rows = self.engine.execute(planned).await?;
-        let mut seen = 0;
-        while let Some(batch) = rows.next().await {
-            let batch = batch?;
+        let mut rows_before = 0;
+        let rows = self.engine.execute(planned).await?.map_ok(|batch| {
             let (all, changes, origins) = (all.clone(), changes.clone(), origins.clone());
-            let first = seen;
-            let keep = move || {
-                let (columns, numbers) = batch.columns().split_at(width);
-                let [file, row, stored, lineage @ ..] = numbers else {
-                    return Err(missing("its row numbers"));
-                };
-                let staying = changes.staying(file.as_primitive(), row.as_primitive());
-                let sources = changes
-                    .sources
-                    .as_ref()
-                    .map(|sources| sources.translate(file, stored, &staying))
-                    .transpose()?;
-                let lineage = Lineage::of(lineage)?.filter(&staying)?;
-                let columns: Vec<usize> = (0..columns.len()).collect();
-                let staying = filter_record_batch(&batch.project(&columns)?, &staying)?;
-                lineage.append_to(&all.apply(&staying, first)?, &origins, sources)
-            };
-            let staying = self.resources.cpu.run(keep).await?;
-            seen += staying.num_rows() as u64;
+            let first = rows_before;
+            rows_before += batch.num_rows() as u64;
+            self.resources.cpu.run(move || staying_rows(&batch, first, &changes, &all, &origins))
+        });
+        let mut rows = rows.try_buffered(self.resources.cpu.threads() + 1);
+        while let Some(staying) = rows.try_next().await? {
             self.take(staying, sink, counters).await?;
         }
         drop(rows);

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch};
-use arrow::buffer::BooleanBuffer;
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder, Int64Array, RecordBatch};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::execution::memory_pool::MemoryReservation;
 use stevedore_compute::error::from_datafusion;
@@ -198,11 +197,17 @@ impl RowChanges {
 
     /// A mask of the unchanged rows in a numbered batch.
     pub(super) fn staying(&self, files: &Int64Array, rows: &Int64Array) -> BooleanArray {
-        let stays = |index: usize| {
-            let marks = u32::try_from(files.value(index)).ok().and_then(|place| self.marks.get(&place));
-            !marks.is_some_and(|marks| marks.contains(rows.value(index).cast_unsigned()))
-        };
-        BooleanArray::new(BooleanBuffer::collect_bool(files.len(), stays), None)
+        let mut stays = BooleanBufferBuilder::new(files.len());
+        stays.append_n(files.len(), true);
+        let mut start = 0;
+        for run in files.values().chunk_by(|file, next| file == next) {
+            let positions = &rows.values()[start..start + run.len()];
+            if let Some(marks) = u32::try_from(run[0]).ok().and_then(|place| self.marks.get(&place)) {
+                for_each_marked(marks, positions, |index| stays.set_bit(start + index, false));
+            }
+            start += run.len();
+        }
+        BooleanArray::new(stays.finish(), None)
     }
 
     /// The source column for the changes that carry new values. An inserted row matches no row of the target, so it gets NULL.
@@ -220,6 +225,22 @@ impl RowChanges {
         let location = |place: &u32| self.files.get(*place as usize).map(|facts| facts.location.clone());
         self.done.removed.extend(self.marks.keys().filter_map(location));
         self.done
+    }
+}
+
+/// Calls `each` with the index of every position that is marked.
+fn for_each_marked(marks: &RowSet, positions: &[i64], mut each: impl FnMut(usize)) {
+    if marks.count() == 0 {
+        return;
+    }
+    match positions {
+        [first, .., last] if positions.is_sorted_by(|position, next| position + 1 == *next) => {
+            let first = first.cast_unsigned();
+            marks.within(first..last.cast_unsigned() + 1).for_each(|row| each((row - first) as usize));
+        }
+        _ => (0..positions.len())
+            .filter(|index| marks.contains(positions[*index].cast_unsigned()))
+            .for_each(each),
     }
 }
 
@@ -283,6 +304,18 @@ mod tests {
         let done = changes.finish();
         let removed = vec!["f2".to_owned(), "f100".to_owned()];
         assert_eq!(done, Mutated { removed, inserted: 1, updated: 1, deleted: 2 });
+    }
+
+    #[test]
+    fn consecutive_and_scattered_positions_find_the_same_marks() {
+        let marks = RowSet::from_iter([3, 5, 9, 70_000]);
+        for (positions, expected) in
+            [(vec![4, 5, 6, 7, 8, 9], vec![1, 5]), (vec![9, 4, 70_000], vec![0, 2]), (vec![3], vec![0])]
+        {
+            let mut found = Vec::new();
+            for_each_marked(&marks, &positions, |index| found.push(index));
+            assert_eq!(found, expected);
+        }
     }
 
     #[test]
