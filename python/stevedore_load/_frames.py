@@ -1,6 +1,6 @@
 """Converts Arrow tables, record batch readers and data frames to a temporary Parquet file.
 
-Up to 0.3.0, a table recognized a named frame by the checksum of that file. So how it is written must not change.
+Up to 0.3.0, a table recognized a named frame by the checksum of that file. So how that is written must not change.
 """
 
 from __future__ import annotations
@@ -9,7 +9,9 @@ import os
 import sys
 import tempfile
 import uuid
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import chain
 from typing import IO, TYPE_CHECKING, Protocol, TypeAlias, cast
@@ -19,6 +21,7 @@ import pyarrow.parquet as pq
 
 from ._errors import StevedoreError
 from ._frame_identity import FIRST_WITH_V2_PAGES, ValueDigest, earlier_checksums
+from ._parquet_parts import JoinedParquet
 from ._records import RecordBatches
 
 if TYPE_CHECKING:
@@ -28,6 +31,8 @@ if TYPE_CHECKING:
 _BATCH_ROWS = 8192
 _ROW_GROUP_ROWS = 64 * _BATCH_ROWS
 _ROW_GROUP_BYTES = 64 << 20
+# Each holds a row group.
+_MAX_THREADS = 8
 
 _Reader: TypeAlias = "pa.RecordBatchReader | RecordBatches"
 _Outputs = dict[IO[bytes], dict[str, str]]
@@ -63,7 +68,11 @@ def as_parquet(
         if identify and pa.cpp_version_info.major >= FIRST_WITH_V2_PAGES:
             outputs[older] = {"data_page_version": "1.0"}
         try:
-            _write(_open_reader(frame), outputs, digest, on_rows)
+            schema, groups = _plain_row_groups(_open_reader(frame))
+            if digest:
+                _write_named(schema, _counted(groups, on_rows), outputs, digest)
+            else:
+                _write_unnamed(schema, _counted(groups, on_rows), file)
         except pa.ArrowException as error:
             message = f"cannot convert the {type(frame).__name__} to Parquet: {error}"
             raise StevedoreError("invalid_input", message, "cast or drop columns of unsupported types") from error
@@ -108,7 +117,7 @@ def _pandas_reader(frame: pandas.DataFrame) -> pa.RecordBatchReader:
     return pa.Table.from_pandas(frame, preserve_index=not is_row_number).to_reader()
 
 
-def _write(reader: _Reader, outputs: _Outputs, digest: ValueDigest | None, on_rows: Callable[[int], None]) -> None:
+def _plain_row_groups(reader: _Reader) -> tuple[pa.Schema, Iterator[pa.Table]]:
     if not reader.schema.names:
         raise StevedoreError("invalid_input", "the data frame has no columns")
     # Arrow cannot decode a dictionary of string views in one cast.
@@ -117,20 +126,52 @@ def _write(reader: _Reader, outputs: _Outputs, digest: ValueDigest | None, on_ro
         for keep_dictionaries in (True, False)
     )
     batches = (piece.cast(without_views).cast(plain) for piece in _sliced(reader))
+    return plain, _row_groups(_rebatched(batches))
+
+
+def _counted(groups: Iterable[pa.Table], on_rows: Callable[[int], None]) -> Iterator[pa.Table]:
+    for group in groups:
+        yield group
+        on_rows(group.num_rows)
+
+
+def _write_named(schema: pa.Schema, groups: Iterable[pa.Table], outputs: _Outputs, digest: ValueDigest) -> None:
     with ExitStack() as stack:
         writers = [
-            stack.enter_context(pq.ParquetWriter(file, plain, compression="zstd", **options))
+            stack.enter_context(pq.ParquetWriter(file, schema, compression="zstd", **options))
             for file, options in outputs.items()
         ]
-        for group in _row_groups(_rebatched(batches)):
+        for group in groups:
             for writer in writers:
                 writer.write_table(group, row_group_size=_ROW_GROUP_ROWS)
-            if digest:
-                digest.update(group)
-            on_rows(group.num_rows)
-        if digest is None:
-            for writer in writers:
-                writer.add_key_value_metadata({"stevedore.frame": str(uuid.uuid4())})
+            digest.update(group)
+
+
+def _write_unnamed(schema: pa.Schema, groups: Iterator[pa.Table], file: IO[bytes]) -> None:
+    """A writer of pyarrow uses one thread, so each row group gets its own."""
+    threads = min(pa.cpu_count(), _MAX_THREADS)
+    joined = JoinedParquet(file)
+    # The first part has no rows, so that an empty frame has one too.
+    joined.append(_encode_part(schema, None))
+    with ThreadPoolExecutor(threads) as executor:
+        parts: deque[Future[memoryview]] = deque()
+        for group in groups:
+            parts.append(executor.submit(_encode_part, schema, group))
+            if len(parts) > threads:
+                joined.append(parts.popleft().result())
+        for part in parts:
+            joined.append(part.result())
+    joined.finish()
+
+
+def _encode_part(schema: pa.Schema, group: pa.Table | None) -> memoryview:
+    sink = pa.BufferOutputStream()
+    with pq.ParquetWriter(sink, schema, compression="zstd", write_page_index=False) as writer:
+        if group is None:
+            writer.add_key_value_metadata({"stevedore.frame": str(uuid.uuid4())})
+        else:
+            writer.write_table(group, row_group_size=_ROW_GROUP_ROWS)
+    return memoryview(sink.getvalue())
 
 
 def _plain_field(field: pa.Field, keep_dictionaries: bool) -> pa.Field:

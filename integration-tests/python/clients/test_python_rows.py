@@ -25,6 +25,16 @@ def test_dicts_keep_their_values(mine, load):
     assert mine.sql("SELECT * FROM t ORDER BY id").rows() == [first, second]
 
 
+def test_a_frame_of_many_row_groups_loads_as_one_file_in_its_order(mine, load):
+    ids = numpy.arange(1_200_000)
+    frame = pandas.DataFrame({"id": ids, "name": pandas.Series(ids % 7).astype(str).where(ids % 3 > 0)})
+    frame = frame.assign(**{f"flag_{number}": ids % 2 == 0 for number in range(15)})
+    assert load(frame, strict=True).rows == len(frame)
+    assert mine.sql("SELECT count(DISTINCT source$file), max(source$row - id) FROM t").fetchone() == (1, 1)
+    summary = "SELECT sum(id), count(name), sum(name::INT), count_if(flag_14) FROM t"
+    assert mine.sql(summary).fetchone() == (ids.sum(), 800_000, (ids % 7)[ids % 3 > 0].sum(), 600_000)
+
+
 def test_the_last_row_of_a_generator_can_add_keys_and_widen_types(mine, load):
     def rows():
         yield from ({"id": id, "amount": 1, "place": {"name": "x"}, "tags": []} for id in range(10_000))
