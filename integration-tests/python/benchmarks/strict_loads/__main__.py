@@ -1,6 +1,6 @@
 """The speed of strict tables, `stevedore load --strict` and the feeds of `stevedore init`, beside other engines.
 
-    python -m venv peers && peers/bin/pip install chdb duckdb fastexcel lxml polars pyarrow xlsxwriter
+    python -m venv peers && peers/bin/pip install chdb deltalake duckdb fastexcel lxml pandas polars pyarrow xlsxwriter
     export STEVEDORE_BIN=target/release/stevedore
     integration-tests/python/run module benchmarks.strict_loads --peers-python peers/bin/python
 
@@ -9,7 +9,7 @@ turns, each run in a new process, and their first runs must produce the same row
 quarter longer than the fastest peer's is not repeated. Starting an engine is timed only in the cold starts.
 
 Peers infer the types where Stevedore does, and are given them otherwise. For snapshots and changes, DuckDB runs MERGE
-on a database file. For OPTIMIZE, unloads and the fetch, peers read the Parquet files from which the table was loaded.
+on a database file. For OPTIMIZE, unloads and queries, peers read the Parquet files from which the table was loaded.
 
 Seconds are medians. `MB written` is the kernel's count, with temporary files (0 on tmpfs). Memory is the peak resident
 size of the server, or of the command in a cold start. The exit status is 1 if a load failed.
@@ -23,14 +23,14 @@ import sys
 from benchmarks.strict_loads import our_runs, report
 from benchmarks.strict_loads.comparison import OURS, compare, list_engines
 from benchmarks.strict_loads.data import ensure_generated, tables
-from benchmarks.strict_loads.loads import LOADS, Load
+from benchmarks.strict_loads.loads import LOADS, STEPS, Load
 from load_benchmark import print_header, print_row
 
 STRICT_COST = "strict-cost"
 
 
 def parse_arguments() -> argparse.Namespace:
-    names = [*LOADS, STRICT_COST]
+    names = [*LOADS, *STEPS, STRICT_COST]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("loads", nargs="*", default=names, metavar="LOAD", help=f"default: {' '.join(names)}")
     parser.add_argument("--runs", type=int, default=3, help="repetitions of each load (default: 3)")
@@ -64,22 +64,29 @@ def run_strict_cost(arguments: argparse.Namespace) -> None:
     print(f"\n{report.format_strict_cost(compare(engines, source, '*', arguments.runs))}")
 
 
-def main() -> None:
-    arguments = parse_arguments()
+def run_group(title: str, group: dict[str, Load], arguments: argparse.Namespace) -> list[str]:
+    """Prints a table of the selected loads, and returns the names of those that failed."""
+    names = [name for name in arguments.loads if name in group]
+    if not names:
+        return []
     ratios = []
     failures = []
-    print_header(*report.TITLES)
-    for name in arguments.loads:
-        if name == STRICT_COST:
-            continue
+    print_header(title, *report.TITLES)
+    for name in names:
         try:
-            ratios.append(run_load(LOADS[name], arguments))
+            ratios.append(run_load(group[name], arguments))
         except Exception as error:
             failures.append(name)
-            print_row(LOADS[name].description, "failed", *[""] * (len(report.TITLES) - 2))
+            print_row(group[name].description, "failed", *[""] * (len(report.TITLES) - 1))
             print(f"{name} failed: {error!r}", file=sys.stderr)
     if ratios:
-        print(f"\n{report.format_mean(ratios)}", flush=True)
+        print(f"\n{report.format_mean(ratios)}\n", flush=True)
+    return failures
+
+
+def main() -> None:
+    arguments = parse_arguments()
+    failures = run_group("Load", LOADS, arguments) + run_group("Step", STEPS, arguments)
     if STRICT_COST in arguments.loads:
         try:
             run_strict_cost(arguments)

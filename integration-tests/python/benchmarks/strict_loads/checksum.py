@@ -24,8 +24,10 @@ def normalize(column: str, kind: str) -> str:
 
 def checksum_table(directory: Path, compared: str) -> Checksum:
     if any(directory.rglob("*.csv")):
-        # Only the trips are unloaded as CSV.
+        # Only the trips are unloaded.
         reader = f"read_csv('{directory}/**/*.csv', header = true, columns = {TRIPS}, nullstr = ['', '\\N'])"
+    elif any(directory.rglob("*json")):
+        reader = f"read_ndjson('{directory}/**/*json', columns = {TRIPS})"
     else:
         reader = f"read_parquet('{directory}/**/*.parquet')"
     with connect_duckdb() as db:

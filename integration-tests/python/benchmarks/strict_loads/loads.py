@@ -1,18 +1,18 @@
-"""The loads, in the order of the report."""
+"""The loads, and the steps around them, in the order of the report."""
 
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.strict_loads import our_runs, peer_runs, schemas
+from benchmarks.strict_loads import our_runs, peer_runs, schemas, statements
 from benchmarks.strict_loads.data import Dataset, documents, feeds, many_files, page_views, tables
-from benchmarks.strict_loads.our_engine import ColdStart, OnServer
+from benchmarks.strict_loads.our_engine import ColdStart, FrameLoad, OnServer
 
 
 class Load(NamedTuple):
     description: str
     dataset: Dataset
-    ours: OnServer | ColdStart
+    ours: OnServer | FrameLoad | ColdStart
     peers: Callable[[Path], peer_runs.Peers]
     # DuckDB's expressions for the values on which the engines must agree. None if the load produces no table.
     compared: str | None = "*"
@@ -105,19 +105,33 @@ LOADS = {
         peer_runs.merged_changes,
         timed_files=schemas.TIMED_CHANGE_FILES,
     ),
+    "frame": Load("`load` of a pandas frame", tables.sales, our_runs.FRAME, peer_runs.frame, timed_files=[]),
+    "cold-load": Load("cold start and `load` of 100 rows", tables.hundred_trips, ColdStart(None), peer_runs.cold_load),
+}
+
+STEPS = {
+    "dashboard": Load("an aggregate with count(DISTINCT)", tables.sales, our_runs.DASHBOARD, peer_runs.dashboard),
+    "rollup": Load("CREATE TABLE AS with a join", tables.sales_and_buyers, our_runs.ROLLUP, peer_runs.rollup),
+    "point": Load("a query of one row", tables.sales, our_runs.POINT, peer_runs.point),
+    "fetch": Load("fetch of a table over Flight SQL", tables.sales, our_runs.FETCH, peer_runs.fetch),
+    "update": Load("UPDATE in every file", tables.sales, our_runs.UPDATE, peer_runs.update),
     "cluster": Load("OPTIMIZE with CLUSTER BY", tables.trips_parquet, our_runs.OPTIMIZE, peer_runs.sorted_trips),
     "unload-csv": Load("unload to CSV", tables.trips_parquet, our_runs.UNLOAD_CSV, peer_runs.parquet_to_csv),
+    "unload-json": Load("unload to NDJSON", tables.trips_parquet, our_runs.UNLOAD_JSON, peer_runs.parquet_to_json),
     "unload-parquet": Load(
         "unload to Parquet", tables.trips_parquet, our_runs.UNLOAD_PARQUET, peer_runs.parquet_to_parquet
     ),
-    "fetch": Load("fetch of a table over Flight SQL", tables.sales, our_runs.FETCH, peer_runs.fetch),
-    "cold-load": Load(
-        "cold start and `load` of 100 rows", tables.hundred_trips, ColdStart(loads_source=True), peer_runs.cold_load
+    "preview": Load(
+        "cold start and `FROM 'sales.csv' LIMIT 5`",
+        tables.sales_csv,
+        ColdStart(statements.PREVIEW),
+        peer_runs.preview,
+        compared=None,
     ),
     "cold-query": Load(
         "cold start and `SELECT 1`",
         tables.hundred_trips,
-        ColdStart(loads_source=False),
+        ColdStart("SELECT 1"),
         peer_runs.cold_query,
         compared=None,
         timed_files=[],

@@ -1,10 +1,13 @@
 """Times one load by Stevedore, on a new server or as a whole process."""
 
 import contextlib
+import importlib
+import os
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from unittest import mock
 
 import pyarrow as pa
 import pyarrow.parquet
@@ -14,6 +17,8 @@ from benchmarks.strict_loads import measurement
 from benchmarks.strict_loads.measurement import Measurement, Stopwatch, Workspace, parse_measurement, run_command
 from load_benchmark import peak_memory
 from stevedore_server import Server, arrow, binary
+
+MODULE_DIRECTORY = Path(__file__).parents[4] / "python"
 
 
 @dataclass
@@ -52,6 +57,7 @@ class OnServer:
 
     timed: Step
     setup: Step | None = None
+    warm_up: Step | None = None
     # None if the timed step writes the output.
     export: Step | None = Session.export
 
@@ -64,6 +70,8 @@ class OnServer:
         with open_session(workspace) as session:
             assert session.server.process is not None
             pid = session.server.process.pid
+            if self.warm_up:
+                self.warm_up(session)
             stopwatch = Stopwatch(pid)
             self.timed(session)
             result = stopwatch.stop()._replace(peak_bytes=peak_memory(pid))
@@ -73,21 +81,45 @@ class OnServer:
 
 
 @dataclass
+class FrameLoad:
+    """Loads a pandas frame, which it has read from a Parquet file, with the Python module of this checkout."""
+
+    file_name: str
+
+    def set_up(self, workspace: Workspace) -> None:
+        """The load creates its table."""
+
+    def measure(self, workspace: Workspace, is_checked: bool) -> Measurement:
+        with mock.patch.object(sys, "path", [str(MODULE_DIRECTORY), *sys.path]):
+            module = importlib.import_module("stevedore_load")
+        frame = pyarrow.parquet.read_table(workspace.source / self.file_name).to_pandas()
+
+        def load(session: Session) -> None:
+            with module.connect(session.server.address) as connection:
+                connection.load(frame, into="t", strict=True)
+
+        # The module runs the program that it finds on the path.
+        with mock.patch.dict(os.environ, PATH=f"{Path(binary()).parent}{os.pathsep}{os.environ['PATH']}"):
+            return OnServer(load).measure(workspace, is_checked)
+
+
+@dataclass
 class ColdStart:
     """A command without a server, on a data directory that exists."""
 
-    loads_source: bool
+    # `{source}` stands for the directory of the files. None loads them.
+    query: str | None
 
     def set_up(self, workspace: Workspace) -> None:
         run_command(serverless_command(workspace, "sql", "-e", "SELECT 1"))
 
     def measure(self, workspace: Workspace, is_checked: bool) -> Measurement:
-        if self.loads_source:
+        if self.query is None:
             command = serverless_command(workspace, "load", workspace.source, "--into", "t", "--strict")
         else:
-            command = serverless_command(workspace, "sql", "-e", "SELECT 1")
+            command = serverless_command(workspace, "sql", "-e", self.query.format(source=workspace.source))
         result = parse_measurement(run_command([sys.executable, "-m", measurement.__name__, *command]))
-        if is_checked and self.loads_source:
+        if is_checked and self.query is None:
             file = workspace.create_table_output() / "rows.parquet"
             run_command(serverless_command(workspace, "sql", "-e", "SELECT * FROM t", "--output", file))
         return result

@@ -3,9 +3,9 @@
 from functools import partial
 from pathlib import Path
 
-from benchmarks.strict_loads import schemas
+from benchmarks.strict_loads import schemas, statements
 from benchmarks.strict_loads.init_scripts import FeedScripts, read_feed_scripts
-from benchmarks.strict_loads.our_engine import OnServer, Session
+from benchmarks.strict_loads.our_engine import FrameLoad, OnServer, Session
 from benchmarks.strict_loads.schemas import Schema
 
 
@@ -101,6 +101,21 @@ def unload(session: Session, file_format: str) -> None:
     session.sql(f"COPY INTO 'fs://{session.workspace.create_table_output()}/' FROM t FILE_FORMAT = ({file_format})")
 
 
+def load_sales_and_buyers(session: Session) -> None:
+    for table in ["sales", "buyers"]:
+        session.command("load", session.workspace.source / f"{table}.parquet", "--into", table, "--strict")
+
+
+def query_sales(query: str) -> OnServer:
+    """As on a server that has been running, another query comes first."""
+    return OnServer(
+        partial(Session.sql, statement=query.format(sales="t")),
+        setup=load_strictly,
+        warm_up=partial(Session.sql, statement="SELECT count(*) FROM t"),
+        export=Session.export_last_result,
+    )
+
+
 COPY_PAGE_VIEWS = copy_into_declared_table(
     schemas.PAGE_VIEWS, "TYPE = TSV PARSE_HEADER = FALSE EMPTY_FIELD_AS = STRING"
 )
@@ -127,3 +142,14 @@ UNLOAD_PARQUET = OnServer(partial(unload, file_format="TYPE = PARQUET"), setup=l
 FETCH = OnServer(
     partial(Session.sql, statement="SELECT * FROM t"), setup=load_strictly, export=Session.export_last_result
 )
+UNLOAD_JSON = OnServer(partial(unload, file_format="TYPE = NDJSON"), setup=load_strictly, export=None)
+DASHBOARD = query_sales(statements.DASHBOARD)
+POINT = query_sales(statements.POINT)
+ROLLUP = OnServer(
+    partial(Session.sql, statement="CREATE TABLE t AS " + statements.ROLLUP.format(sales="sales", buyers="buyers")),
+    setup=load_sales_and_buyers,
+)
+UPDATE = OnServer(
+    partial(Session.sql, statement="UPDATE t SET channel = 'partner' WHERE channel = 'reseller'"), setup=load_strictly
+)
+FRAME = FrameLoad("sales.parquet")

@@ -1,4 +1,4 @@
-"""Times one load by DuckDB, chDB or Polars. Imports and connecting are not timed.
+"""Times one load by DuckDB, chDB, Polars or delta-rs. Imports and connecting are not timed.
 
 They write zstd Parquet and do not sync it. Only `DuckDbMerge` writes a database file, which is durable.
 """
@@ -23,6 +23,7 @@ ONE_PARQUET_FILE = "FORMAT parquet, COMPRESSION zstd"
 # DuckDB's fastest way to write, but it does not keep the order of the rows.
 PARQUET_PER_THREAD = f"{ONE_PARQUET_FILE}, PER_THREAD_OUTPUT"
 CSV_PER_THREAD = "FORMAT csv, PER_THREAD_OUTPUT"
+JSON_PER_THREAD = "FORMAT json, PER_THREAD_OUTPUT"
 CHDB_SETTINGS = (
     "session_timezone = 'UTC'",
     "output_format_parquet_compression_method = 'zstd'",
@@ -106,6 +107,50 @@ class DuckDbFetch(Peer):
         measurement = stopwatch.stop()
         if is_checked:
             pyarrow.parquet.write_table(rows, workspace.create_table_output() / "rows.parquet")
+        return measurement
+
+
+@dataclass
+class DuckDbFrame(Peer):
+    """Writes a pandas frame, which it has read from a Parquet file."""
+
+    file: Path
+
+    def measure(self, workspace: Workspace, is_checked: bool) -> Measurement:
+        import pandas
+
+        db = connect_duckdb().register("frame", pandas.read_parquet(self.file))
+        stopwatch = Stopwatch()
+        db.execute(f"COPY frame TO '{workspace.create_table_output()}' ({PARQUET_PER_THREAD})")
+        return stopwatch.stop()
+
+
+@dataclass
+class DeltaUpdate(Peer):
+    """An UPDATE of a Delta Lake table, which also consists of Parquet files."""
+
+    file: Path
+    assignments: dict[str, str]
+    condition: str
+
+    def set_up(self, workspace: Workspace) -> None:
+        import deltalake
+        import pyarrow.parquet
+
+        zstd = deltalake.WriterProperties(compression="ZSTD")
+        deltalake.write_deltalake(workspace.state / "t", pyarrow.parquet.read_table(self.file), writer_properties=zstd)
+
+    def measure(self, workspace: Workspace, is_checked: bool) -> Measurement:
+        import deltalake
+
+        table = deltalake.DeltaTable(workspace.state / "t")
+        zstd = deltalake.WriterProperties(compression="ZSTD")
+        stopwatch = Stopwatch()
+        table.update(self.assignments, predicate=self.condition, writer_properties=zstd)
+        measurement = stopwatch.stop()
+        if is_checked:
+            for file in map(Path, table.file_uris()):
+                (workspace.create_table_output() / file.name).hardlink_to(file)
         return measurement
 
 

@@ -7,14 +7,17 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from benchmarks.strict_loads import polars_readers, schemas
+from benchmarks.strict_loads import polars_readers, schemas, statements
 from benchmarks.strict_loads.measurement import Workspace, print_measurement
 from benchmarks.strict_loads.peer_engines import (
     CSV_PER_THREAD,
+    JSON_PER_THREAD,
     ONE_PARQUET_FILE,
     ChDb,
+    DeltaUpdate,
     DuckDb,
     DuckDbFetch,
+    DuckDbFrame,
     DuckDbMerge,
     DuckDbProcess,
     Peer,
@@ -197,6 +200,35 @@ def merged_changes(source: Path) -> Peers:
 
 def fetch(source: Path) -> Peers:
     return {"DuckDB": DuckDbFetch(f"FROM '{source}/*.parquet'")}
+
+
+def parquet_to_json(source: Path) -> Peers:
+    return {"DuckDB": DuckDb(f"FROM '{source}/*.parquet'", JSON_PER_THREAD)}
+
+
+def dashboard(source: Path) -> Peers:
+    return {"DuckDB": DuckDbFetch(statements.DASHBOARD.format(sales=f"'{source}/sales.parquet'"))}
+
+
+def point(source: Path) -> Peers:
+    return {"DuckDB": DuckDbFetch(statements.POINT.format(sales=f"'{source}/sales.parquet'"))}
+
+
+def rollup(source: Path) -> Peers:
+    query = statements.ROLLUP.format(sales=f"'{source}/sales.parquet'", buyers=f"'{source}/buyers.parquet'")
+    return {"DuckDB": DuckDb(query)}
+
+
+def update(source: Path) -> Peers:
+    return {"delta-rs": DeltaUpdate(source / "sales.parquet", {"channel": "'partner'"}, "channel = 'reseller'")}
+
+
+def frame(source: Path) -> Peers:
+    return {"DuckDB": DuckDbFrame(source / "sales.parquet")}
+
+
+def preview(source: Path) -> Peers:
+    return {"DuckDB": DuckDbProcess(statements.PREVIEW.format(source=source), writes_result=False)}
 
 
 def cold_load(source: Path) -> Peers:

@@ -7,7 +7,7 @@ from benchmarks.strict_loads.comparison import OURS, Results
 from benchmarks.strict_loads.data import files_in
 from benchmarks.strict_loads.loads import Load
 
-TITLES = ["Load", "Stevedore, s", "Fastest peer, s", "Peer ÷ Stevedore", "MB written (DuckDB)", "Peak memory, MB"]
+TITLES = ["Stevedore, s", "Fastest peer, s", "Peer ÷ Stevedore", "MB written (DuckDB)", "Peak memory, MB"]
 
 
 def median_seconds(results: Results, engine: str) -> float:

@@ -56,15 +56,28 @@ def trips_parquet(target: Target) -> None:
         target.write(f"trips-{part}.parquet", select_trips(rows, part * rows), ONE_PARQUET_FILE)
 
 
-def sales(target: Target) -> None:
-    query = f"""SELECT n AS id,
+def select_sales(count: int) -> str:
+    return f"""SELECT n AS id,
         TIMESTAMP '2025-01-01' + to_seconds(n) AS sold,
         log_uniform(1000000, n, 'buyer') AS buyer,
         below(50000, n, 'price') / 100 AS price,
         mostly_first(['app', 'outlet', 'call', 'reseller'], n, 'channel') AS channel,
         'basket' || log_uniform(1000000, n, 'basket') AS basket
-        FROM range({target.scaled(5_000_000)}) AS numbers(n)"""
-    target.write("sales.parquet", query, ONE_PARQUET_FILE)
+        FROM range({count}) AS numbers(n)"""
+
+
+def sales(target: Target) -> None:
+    target.write("sales.parquet", select_sales(target.scaled(5_000_000)), ONE_PARQUET_FILE)
+
+
+def sales_csv(target: Target) -> None:
+    target.write("sales.csv", select_sales(target.scaled(2_000_000)))
+
+
+def sales_and_buyers(target: Target) -> None:
+    sales(target)
+    query = f"SELECT n AS buyer, 'tier ' || n % 40 AS tier FROM range({target.scaled(1_000_000)}) AS numbers(n)"
+    target.write("buyers.parquet", query, ONE_PARQUET_FILE)
 
 
 def reviews(target: Target) -> None:
