@@ -7,11 +7,13 @@ use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::util::display::array_value_to_string;
 use arrow_flight::decode::FlightRecordBatchStream;
+use arrow_flight::encode::FlightDataEncoderBuilder;
 use arrow_flight::error::FlightError;
 use arrow_flight::flight_service_client::FlightServiceClient;
 use arrow_flight::sql::{
     ActionBeginTransactionRequest, ActionBeginTransactionResult, ActionEndTransactionRequest, Any,
-    CommandStatementQuery, EndTransaction, ProstMessageExt,
+    CommandStatementIngest, CommandStatementQuery, EndTransaction, ProstMessageExt, TableDefinitionOptions,
+    TableExistsOption, TableNotExistOption,
 };
 use arrow_flight::{Action, FlightDescriptor, FlightInfo, Ticket};
 use base64::Engine as _;
@@ -385,6 +387,28 @@ impl Client {
     /// Runs a statement and returns its rows as they arrive.
     pub(crate) async fn stream(&self, sql: &str) -> Result<ResultRows> {
         self.run(&self.prepare(sql).await?).await
+    }
+
+    /// Adds a few rows to a table, which is given as a SQL name.
+    pub(crate) async fn append(&self, table: &str, batches: Vec<RecordBatch>) -> Result<()> {
+        let name = stevedore_sql::parse_table_name(table)?;
+        let options = TableDefinitionOptions {
+            if_not_exist: TableNotExistOption::Fail.into(),
+            if_exists: TableExistsOption::Append.into(),
+        };
+        let command = CommandStatementIngest {
+            table: name.name,
+            schema: name.database,
+            table_definition_options: Some(options),
+            ..CommandStatementIngest::default()
+        };
+        let descriptor = FlightDescriptor::new_cmd(command.as_any().encode_to_vec());
+        let encoder = FlightDataEncoderBuilder::new().with_flight_descriptor(Some(descriptor));
+        let messages = encoder.build(futures::stream::iter(batches).map(Ok)).try_collect::<Vec<_>>().await;
+        let messages = messages.map_err(|error| Error::internal(format!("encoding rows: {error}")))?;
+        let response = self.flight().do_put(futures::stream::iter(messages)).await;
+        let mut results = response.map_err(|status| error_of_status(&status))?.into_inner();
+        results.message().await.map(drop).map_err(|status| error_of_status(&status))
     }
 
     pub(crate) async fn problems(&self, filter: &ProblemFilter) -> Result<Vec<Problem>> {

@@ -246,7 +246,7 @@ pub struct WorkerFile {
     /// Number of compute threads.
     pub cores: Option<usize>,
     /// Memory for slices and queries, in bytes.
-    #[serde(deserialize_with = "crate::size::deserialize")]
+    #[serde(deserialize_with = "crate::size::deserialize_memory_budget")]
     pub memory_budget: Option<u64>,
     /// Maximum size of a record in a text file.
     #[serde(deserialize_with = "crate::size::deserialize")]

@@ -3,6 +3,8 @@
 use bytesize::ByteSize;
 use serde::{Deserialize, Deserializer, de};
 
+use crate::instance::instance_memory;
+
 /// The value parser of a flag.
 pub(crate) fn parse<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     let size = text.parse::<ByteSize>().ok().and_then(narrow);
@@ -16,6 +18,29 @@ pub(crate) fn parse_cache_size(text: &str) -> Result<u64, String> {
         return Err("expected at least 1MiB; add a unit, as in 512MiB".to_owned());
     }
     Ok(bytes)
+}
+
+/// Like [`parse`], or `auto` for the budget that `stevedore local` derives from the machine or container.
+pub(crate) fn parse_memory_budget(text: &str) -> Result<u64, String> {
+    if text.eq_ignore_ascii_case("auto") {
+        return Ok(instance_memory());
+    }
+    parse(text).map_err(|expected| expected + ", or auto")
+}
+
+pub(crate) fn deserialize_memory_budget<'de, D: Deserializer<'de>>(
+    input: D,
+) -> Result<Option<u64>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a number of bytes, or a size such as \"2GB\", or \"auto\"")]
+    enum Budget {
+        Bytes(u64),
+        Text(String),
+    }
+    match Budget::deserialize(input)? {
+        Budget::Bytes(bytes) => Ok(Some(bytes)),
+        Budget::Text(text) => parse_memory_budget(&text).map(Some).map_err(de::Error::custom),
+    }
 }
 
 /// The deserializer of an optional configuration key.
@@ -51,6 +76,14 @@ mod tests {
     fn a_cache_size_without_its_unit_is_refused() {
         assert_eq!(parse_cache_size("1MiB"), Ok(1 << 20));
         assert!(parse_cache_size("512").unwrap_err().contains("add a unit"));
+    }
+
+    #[test]
+    fn an_automatic_memory_budget_is_that_of_a_local_instance() {
+        assert_eq!(parse_memory_budget("auto"), Ok(instance_memory()));
+        let file: WorkerFile = toml::from_str("memory_budget = 'auto'").unwrap();
+        assert_eq!(file.memory_budget, Some(instance_memory()));
+        assert!(parse_memory_budget("all").unwrap_err().ends_with("or auto"));
     }
 
     #[test]

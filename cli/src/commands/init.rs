@@ -112,6 +112,7 @@ fn init_of(args: FeedArgs) -> Result<Init> {
         types: args.types,
         only_table: None,
         ignore_pattern: None,
+        omits_alert: false,
     })
 }
 

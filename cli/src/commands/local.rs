@@ -81,7 +81,7 @@ pub(super) struct LocalArgs {
     insecure: bool,
     /// Memory for loads and queries, such as 2GB [default: half the container limit; otherwise a quarter of the memory, at most
     /// 1 GiB per core and at least 512 MiB]
-    #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse::<u64>)]
+    #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse_memory_budget)]
     memory_budget: Option<u64>,
     /// Memory for parsed table metadata and manifests, such as 512MiB [default: 128MiB]
     #[arg(long, env = "STEVEDORE_METADATA_CACHE_BYTES", value_name = "SIZE", value_parser = crate::size::parse_cache_size)]

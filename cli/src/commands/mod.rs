@@ -18,7 +18,6 @@ mod local;
 mod login;
 mod member;
 mod network;
-mod output_target;
 mod restore;
 mod seal;
 mod sealing_key;

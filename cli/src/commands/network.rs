@@ -16,7 +16,7 @@ pub(super) struct ProcessArgs {
     pub(super) network: NetworkArgs,
     #[command(flatten)]
     pub(super) warehouse_options: WarehouseOptionArgs,
-    #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse::<u64>)]
+    #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse_memory_budget)]
     pub(super) memory_budget: Option<u64>,
 }
 

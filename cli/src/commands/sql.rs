@@ -1,19 +1,16 @@
 //! `stevedore sql`: runs statements on a server or an embedded instance.
 
-use std::io::{IsTerminal, Read, Write};
+use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
 
 use clap::Args;
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use stevedore_types::{Error, Result};
 
-use super::output_target::Target;
 use super::server::ServerArgs;
 use crate::client::Client;
 use crate::json_output;
 use crate::load::{file_queries, json_fields};
-use crate::shell::{self, Escaping, Format, Options, OutputFile};
+use crate::shell::{self, Escaping, Format, Options, Target};
 
 #[derive(Debug, Args)]
 pub(super) struct SqlArgs {
@@ -157,14 +154,7 @@ async fn run_script(
         let mut out = Escaping::new(std::io::stdout(), options.format);
         return shell::run_interruptible(client, text, options, &state, &mut out).await;
     };
-    let mut file = OutputFile::create(path)?;
-    if target.is_gzip {
-        let mut compressed = GzEncoder::new(&mut file, Compression::default());
-        shell::run_interruptible(client, text, options, &state, &mut compressed).await?;
-        compressed.finish()?;
-    } else {
-        shell::run_interruptible(client, text, options, &state, &mut file).await?;
-    }
-    file.flush()?;
+    let mut file = target.create(path)?;
+    shell::run_interruptible(client, text, options, &state, file.writer()).await?;
     file.finish()
 }

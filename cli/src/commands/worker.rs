@@ -36,8 +36,8 @@ pub(super) struct WorkerArgs {
     /// The URL at which coordinators reach the Flight port.
     #[arg(long, env = "STEVEDORE_FLIGHT_ADVERTISE")]
     flight_advertise: Option<String>,
-    /// Memory for loads and queries, such as 2GB [default: 60% of the container limit, otherwise 512 MiB]
-    #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse::<u64>)]
+    /// Memory for loads and queries, such as 2GB, or auto for the default of stevedore local [default: 60% of the container limit, otherwise 512 MiB]
+    #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse_memory_budget)]
     memory_budget: Option<u64>,
     /// The number of compute threads [default: the available cores]
     #[arg(long, env = "STEVEDORE_CORES")]

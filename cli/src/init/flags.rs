@@ -33,6 +33,8 @@ pub(crate) struct Init {
     pub(crate) only_table: Option<String>,
     /// For `stevedore fix`: the IGNORE_PATTERN of the stage.
     pub(crate) ignore_pattern: Option<String>,
+    /// For the tour, whose problems must not reach the user's webhook.
+    pub(crate) omits_alert: bool,
 }
 
 impl Init {

@@ -406,6 +406,9 @@ impl<'a> Generator<'a> {
                 print_note(note);
             }
         }
+        if self.init.omits_alert {
+            return Ok(());
+        }
         self.output.write_alert(self.target)
     }
 }

@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use stevedore_coordinator::api::flight_sql::CATALOG;
-use stevedore_sql::file_references::{Argument, FileReference, copied_path, file_references};
+use stevedore_sql::file_references::{
+    Argument, FileReference, copied_path, copy_to, file_references, previewed_rows,
+};
 use stevedore_sql::load::plan::escaped;
 use stevedore_sql::quote;
 use stevedore_sql::script::split_script_with_positions;
@@ -100,13 +102,15 @@ impl FileTables {
     async fn rewrite(&mut self, sql: &str, files: Vec<FileReference>) -> Result<String> {
         let mut rewritten = String::new();
         let mut copied = 0;
-        for FileReference { path, arguments, range } in files {
+        for file in files {
+            let detail = previewed_rows(sql, &file).map_or(Detail::Hidden, Detail::Preview);
+            let FileReference { path, arguments, range } = file;
             let is_string = !sql[range.clone()].ends_with(')');
             let file = FormattedPath { path, format_options: format_options(&arguments)? };
             let table = match self.tables.iter().find(|(known, _)| *known == file) {
                 Some((_, table)) => table.clone(),
                 None if is_string && self.is_table(&file.path).await? => continue,
-                None => self.load(file).await?,
+                None => self.load(file, detail).await?,
             };
             rewritten.extend([&sql[copied..range.start], &table]);
             copied = range.end;
@@ -123,7 +127,7 @@ impl FileTables {
         Ok(!self.first_column(&sql).await?.is_empty())
     }
 
-    async fn load(&mut self, file: FormattedPath) -> Result<String> {
+    async fn load(&mut self, file: FormattedPath, detail: Detail) -> Result<String> {
         let path = &file.path;
         // A transaction does not see tables that are newer than it.
         if self.is_in_transaction {
@@ -149,7 +153,7 @@ impl FileTables {
                 &client,
                 &load,
                 &options,
-                Detail::Hidden,
+                detail,
                 None,
                 &interrupt,
                 &mut report,
@@ -236,8 +240,8 @@ fn format_options(arguments: &[Argument]) -> Result<Option<String>> {
 /// The directories of the files that a script reads. An embedded instance that may read them needs no upload.
 pub(crate) fn folders(script: &str, current: &Path) -> Vec<PathBuf> {
     let statements = split_script_with_positions(script).unwrap_or_default();
-    let files =
-        statements.iter().flat_map(|(_, sql)| file_references(sql).into_iter().chain(copied_path(sql)));
+    let reading = statements.into_iter().map(|(_, sql)| copy_to(&sql).map_or(sql, |copy| copy.query));
+    let files = reading.flat_map(|sql| file_references(&sql).into_iter().chain(copied_path(&sql)));
     let paths = files.map(|file| file.path);
     super::local_folders(&Vec::from_iter(paths), current).unwrap_or_default()
 }

@@ -322,7 +322,7 @@ async fn run_one(
     interrupt: &Interrupt,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
-    let (load, keyed) = &resolve_target(client, load, false).await?;
+    let Target { load, keyed, .. } = &resolve_target(client, load, false).await?;
     let table = table_name(&load.table, load.database.as_deref())?;
     let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, changes::ChangeRule::of(load)));
     let work = Work::new(client, load, &table, options, &scratch, &uploads, interrupt)
@@ -334,12 +334,16 @@ async fn run_one(
     result
 }
 
-/// Returns the load into the table that receives the rows, with that table's defaults, and the keyed table that follows it.
-async fn resolve_target<'a>(
-    client: &'a Client,
-    load: &'a Load,
-    watches_markers: bool,
-) -> Result<(Load, Option<Keyed<'a>>)> {
+/// The table that receives the rows of a load.
+struct Target<'a> {
+    /// The load into that table, with its defaults.
+    load: Load,
+    /// The keyed table that follows it.
+    keyed: Option<Keyed<'a>>,
+    exists: bool,
+}
+
+async fn resolve_target<'a>(client: &'a Client, load: &'a Load, watches_markers: bool) -> Result<Target<'a>> {
     let (mut redirected, keyed, description) = find_target(client, load).await?;
     let table = table_name(&redirected.table, redirected.database.as_deref())?;
     if load.replace {
@@ -360,7 +364,7 @@ async fn resolve_target<'a>(
     if is_strict && has_names && load.on_change.is_none() && !redirected.force {
         redirected.on_change = Some(OnChange::Error);
     }
-    Ok((redirected, keyed))
+    Ok(Target { load: redirected, keyed, exists: description.is_some() })
 }
 
 /// Like [`resolve_target`], but changes nothing. Also describes the table that receives the rows, if it exists.

@@ -23,6 +23,9 @@ use crate::client::Client;
 /// No load needs its temporary objects for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// An older stage is not given to another load, so that it is not taken for abandoned while that runs.
+const SHARED_FOR: Duration = Duration::from_secs(60 * 60);
+
 /// The temporary objects of one load.
 pub(crate) struct Scratch<'a> {
     client: &'a Client,
@@ -30,11 +33,48 @@ pub(crate) struct Scratch<'a> {
     made: Mutex<Vec<(&'static str, String)>>,
     /// The name and definition of the newest stage.
     last_stage: Mutex<Option<(String, String)>>,
+    shared: Option<&'a SharedStage<'a>>,
+}
+
+/// The stage that the loads of several tables have in common, if their files are in one directory.
+pub(super) struct SharedStage<'a> {
+    url: String,
+    scratch: Scratch<'a>,
+    /// Held while the stage is created.
+    creating: tokio::sync::Mutex<()>,
+}
+
+impl<'a> SharedStage<'a> {
+    /// [`Self::clear`] must follow.
+    pub(super) fn new(client: &'a Client, url: String) -> Self {
+        Self { url, scratch: Scratch::new(client), creating: tokio::sync::Mutex::default() }
+    }
+
+    async fn name(&self, definition: String) -> Result<String> {
+        let _creating = self.creating.lock().await;
+        let last = self.scratch.last_stage.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        match last {
+            Some((name, known))
+                if known == definition && !is_older_than(&name, SHARED_FOR, SystemTime::now()) =>
+            {
+                Ok(name)
+            }
+            _ => self.scratch.own_stage(definition).await,
+        }
+    }
+
+    pub(super) async fn clear(&self) -> Result<()> {
+        self.scratch.clear().await
+    }
 }
 
 impl<'a> Scratch<'a> {
     pub(crate) fn new(client: &'a Client) -> Self {
-        Self { client, made: Mutex::new(Vec::new()), last_stage: Mutex::new(None) }
+        Self { client, made: Mutex::new(Vec::new()), last_stage: Mutex::new(None), shared: None }
+    }
+
+    pub(super) fn sharing(client: &'a Client, stage: Option<&'a SharedStage<'a>>) -> Self {
+        Self { shared: stage, ..Self::new(client) }
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -44,6 +84,13 @@ impl<'a> Scratch<'a> {
     /// Creates a stage and returns its name.
     pub(super) async fn stage(&self, url: &str, connection: &Connection) -> Result<String> {
         let definition = format!("URL = {}{}", literal(url), connection.in_sql());
+        match self.shared.filter(|shared| shared.url == url) {
+            Some(shared) => shared.name(definition).await,
+            None => self.own_stage(definition).await,
+        }
+    }
+
+    async fn own_stage(&self, definition: String) -> Result<String> {
         let name = self.make("STAGE", &definition).await?;
         *self.last_stage.lock().unwrap_or_else(PoisonError::into_inner) = Some((name.clone(), definition));
         Ok(name)
@@ -133,10 +180,14 @@ impl<'a> Scratch<'a> {
 
 /// Whether this is the name of a load's temporary object that is older than `ABANDONED_AFTER`.
 pub(super) fn is_abandoned(name: &str, now: SystemTime) -> bool {
+    is_older_than(name, ABANDONED_AFTER, now)
+}
+
+fn is_older_than(name: &str, max_age: Duration, now: SystemTime) -> bool {
     let Some(made) = creation_time(name) else { return false };
     let (seconds, nanoseconds) = made.to_unix();
     let made = UNIX_EPOCH + Duration::new(seconds, nanoseconds);
-    now.duration_since(made).is_ok_and(|age| age > ABANDONED_AFTER)
+    now.duration_since(made).is_ok_and(|age| age > max_age)
 }
 
 #[cfg(test)]

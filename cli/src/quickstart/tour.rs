@@ -79,7 +79,8 @@ impl<'a> Tour<'a> {
             &feeds,
         ];
         print_command("init", &arguments);
-        init::run(self.client, &parse_init(&arguments.map(str::to_owned))?).await?;
+        let init = init::Init { omits_alert: true, ..parse_init(&arguments.map(str::to_owned))? };
+        init::run(self.client, &init).await?;
 
         print_command("apply", &[&feeds]);
         let mut variables = Variables::default();

@@ -6,6 +6,7 @@
 mod commands;
 mod completion;
 mod editor;
+mod export;
 mod interrupt;
 mod mistakes;
 mod output;
@@ -23,6 +24,7 @@ pub(crate) use interrupt::{EXIT_INTERRUPTED, ScriptState};
 pub(crate) use output::cells;
 pub use output::file::OutputFile;
 pub use output::screen::Screen;
+pub(crate) use output::target::Target;
 pub(crate) use output::terminal::Escaping;
 pub use output::{Format, render};
 pub(crate) use progress::follow;

@@ -16,6 +16,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::commands::{self, Command};
 use super::completion::Completion;
 use super::editor::{Input, Reader};
+use super::export::Export;
 use super::output::screen::Screen;
 use super::output::terminal::Escaping;
 use super::pager::Pager;
@@ -177,8 +178,17 @@ impl Shell<'_> {
 
     async fn run_with_files(&self, sql: &str) -> Result<()> {
         let started = Instant::now();
+        let export = Export::parse(self.client, sql)?;
+        let sql = export.as_ref().map_or(sql, |export| &export.query);
         let statement = WithFiles::load(self.client, sql, &self.options, self.in_transaction).await?;
-        let ran = self.run_cancellable(&statement.sql, started).await;
+        let mut out = std::io::stdout();
+        let ran = match &export {
+            Some(export) => tokio::select! {
+                ran = export.run(self.client, &statement.sql, started, &self.options, &mut out) => ran,
+                _ = tokio::signal::ctrl_c() => Err(cancelled()),
+            },
+            None => self.run_cancellable(&statement.sql, started).await,
+        };
         statement.finish(ran).await
     }
 

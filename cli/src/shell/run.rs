@@ -15,6 +15,7 @@ use stevedore_types::schema::special_names::readable_names;
 use stevedore_types::wording::counted;
 use stevedore_types::{Error, Result};
 
+use super::export::Export;
 use super::interrupt::ScriptState;
 use super::output::screen::Seen;
 use super::summary::{footer, lost, summary};
@@ -64,8 +65,14 @@ async fn run_watched(
 ) -> Result<()> {
     out.is_closed = false;
     let started = Instant::now();
+    let export = Export::parse(client, sql)?;
+    let sql = export.as_ref().map_or(sql, |export| &export.query);
     let statement = WithFiles::load(client, sql, options, is_in_transaction).await?;
-    let ran = run_printed(client, &statement.sql, started, options, state, out).await;
+    let ran = match (&export, state.runs(None)) {
+        (_, Err(interrupted)) => Err(interrupted),
+        (Some(export), Ok(())) => export.run(client, &statement.sql, started, options, out).await,
+        (None, Ok(())) => run_printed(client, &statement.sql, started, options, state, out).await,
+    };
     let ran = statement.finish(ran).await;
     // Nothing is printed before a statement has taken effect, so a closed pipe loses only rows.
     if out.is_closed { Ok(()) } else { ran }
@@ -79,7 +86,6 @@ async fn run_printed(
     state: &ScriptState,
     out: &mut Watched<'_>,
 ) -> Result<()> {
-    state.runs(None)?;
     let only_one = |gives_rows: bool| {
         if gives_rows && options.format == Format::Parquet && out.is_begun {
             return Err(Error::invalid("a Parquet file can hold the rows of only one statement")

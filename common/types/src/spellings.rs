@@ -68,6 +68,16 @@ const SHOW_SUBQUERY: Answer = Hint(
 const LOAD_WARNINGS: Answer =
     Hint("write SELECT * FROM system.load_warnings, or SHOW PROBLEMS for those that need attention");
 const CONNECTION: Answer = Hint("use CREATE CONNECTION, and put its CONNECTION_NAME in CONNECTION = (…)");
+const PIVOT: Answer = Hint(
+    "group the rows, and write an aggregate for each column: sum(amount) FILTER (WHERE region = 'eu') AS eu",
+);
+const UNPIVOT: Answer = Hint(
+    "write a SELECT for each column, and join them with UNION ALL: SELECT id, 'eu' AS region, eu AS amount FROM t",
+);
+const ASOF_JOIN: Answer = Hint(
+    "write JOIN b ON a.id = b.id AND a.ts >= b.ts, and keep the latest match with \
+     QUALIFY row_number() OVER (PARTITION BY a.id, a.ts ORDER BY b.ts DESC) = 1",
+);
 const ROW_COUNT: Answer = Hint(
     "keep the statement's result: LET r RESULTSET := UPDATE …; FOR c IN r DO n := c.\"number of rows updated\"; END FOR",
 );
@@ -161,6 +171,11 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Feature, &["ATTACH TABLE"], Hint("for an Iceberg table, write CREATE TABLE t FROM ICEBERG '<metadata file>'")),
     (Feature, &["VACUUM"], VACUUM),
     (Feature, &["SELECT INTO"], Hint("for a variable, write x := (SELECT …); for a table, write CREATE TABLE t AS SELECT …")),
+    (Feature, &["CREATE DYNAMIC TABLE", "CREATE MATERIALIZED VIEW"],
+        Hint("write CREATE VIEW, or store the rows with CREATE TASK k SCHEDULE = 5 MINUTE AS INSERT OVERWRITE t SELECT …")),
+    (Feature, &["PIVOT"], PIVOT),
+    (Feature, &["UNPIVOT"], UNPIVOT),
+    (Feature, &["ASOF JOIN"], ASOF_JOIN),
     (Feature, &["SEMI JOIN"], Hint("write LEFT SEMI JOIN")),
     (Feature, &["ANTI JOIN"], Hint("write LEFT ANTI JOIN")),
     (Feature, &["ALTER TABLE UNSET OPTIONS"], Hint("SET the option to its default; SET COMMENT = '' removes a comment")),
@@ -226,8 +241,14 @@ const SPELLINGS: &[(Kind, &[&str], Answer)] = &[
     (Syntax, &["SET TIME ZONE"], Hint("write SET timezone = 'Europe/Berlin'")),
     (Syntax, &["ELSIF"], Hint("write ELSEIF")),
     (Syntax, &["COPY … COPY ^ _"],
-        Hint("load with COPY INTO t FROM 'fs:///dir/a.csv' FILE_FORMAT = (TYPE = CSV), and export with COPY INTO 'fs:///dir/' FROM (SELECT …), \
-              or for one local file with stevedore sql -e 'SELECT …' -o out.csv")),
+        Hint("load with COPY INTO t FROM 'fs:///dir/a.csv' FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE), and export with \
+              COPY INTO 'fs:///dir/' FROM (SELECT …); stevedore sql --data-dir also takes plain paths, and COPY … TO 'out.csv'")),
+    (Syntax, &["CREATE SECRET", "CREATE PERSISTENT SECRET", "CREATE TEMPORARY SECRET"],
+        Hint("write CREATE CONNECTION c STORAGE_TYPE = 's3' ACCESS_KEY_ID = '…' SECRET_ACCESS_KEY = '…', and give a stage or URL \
+              CONNECTION = (CONNECTION_NAME = 'c')")),
+    (Syntax, &["PIVOT"], PIVOT),
+    (Syntax, &["UNPIVOT"], UNPIVOT),
+    (Syntax, &["… ASOF JOIN"], ASOF_JOIN),
     (Syntax, &["DESC SELECT", "DESCRIBE SELECT"],
         Hint("typeof(x) returns the type of an expression, and infer_schema(location => '@stage') the columns of files")),
     (Syntax, &["VACUUM … ^ VACUUM"], VACUUM),

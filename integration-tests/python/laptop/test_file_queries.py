@@ -21,6 +21,34 @@ def test_a_query_sees_what_a_load_would_and_leaves_nothing(project):
     assert "load_" not in shown.stderr and "strict" not in shown.stderr
 
 
+def test_a_preview_checks_the_whole_file_but_stores_only_its_rows(project):
+    rows = "".join(f"{n};31.01.2026;1,5\n" for n in range(200_000))
+    project.write("large.csv", f"id;placed;amount\n{rows}")
+    project.write("late.csv", f"id;placed;amount\n{rows}0,5;31.01.2026;1\n")
+    project.write("bad.csv", f"id;placed;amount\n{rows}7\n{rows}")
+    preview = project.run("sql", "--format", "csv", "FROM 'large.csv' LIMIT 2").stdout
+    assert project.sql("SELECT sum(rows_done) FROM system.jobs") == [(2,)]
+    assert preview == project.run("sql", "--format", "csv", "FROM 'large.csv' ORDER BY id LIMIT 2").stdout
+    assert "id,DOUBLE" in project.run("sql", "--format", "csv", "DESCRIBE 'late.csv'").stdout
+    assert "line 200002" in project.error("sql", "FROM 'bad.csv' LIMIT 2")
+
+
+def test_copy_to_writes_a_table_or_a_query_and_keeps_the_file_if_it_fails(project):
+    project.write("orders.csv", ORDERS)
+    project.run("sql", "CREATE TABLE t AS FROM 'orders.csv'; COPY t TO 'out.parquet' (FORMAT parquet)")
+    project.run("sql", "COPY (SELECT id FROM 'out.parquet' ORDER BY id) TO 'ids.csv.gz' (HEADER)")
+    assert "invalid" in project.error("sql", "COPY (SELECT (id || 'x')::INT FROM t) TO 'ids.csv.gz'")
+    assert gzip.decompress((project.path / "ids.csv.gz").read_bytes()) == b"id\n1\n2\n"
+    assert "needs a table or a query" in project.error("sql", "COPY (DELETE FROM t) TO 'ids.csv'")
+    assert project.sql("SELECT count(*) FROM t") == [(2,)]
+
+
+def test_read_json_and_read_parquet_take_a_path(project):
+    project.write("a.json", '{"id": 1}\n')
+    pandas.DataFrame({"id": [1, 2]}).to_parquet(project.path / "b.parquet")
+    assert project.sql("SELECT count(*) FROM read_json('a.json') JOIN read_parquet('b.parquet') USING (id)") == [(1,)]
+
+
 def test_files_can_feed_statements_except_in_a_transaction(project):
     project.write("orders.csv", ORDERS)
     insert = "INSERT INTO t SELECT id FROM 'orders.csv'"

@@ -19,7 +19,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use export::{Export, ExportListing, with_trailing_slash};
+use export::{Export, ExportListing, ExportRoot, with_trailing_slash};
 use format_flags::FormatFlags;
 use grouping::{Grouping, TableFiles};
 use pattern::TablePattern;
@@ -34,10 +34,10 @@ use tokio::sync::Mutex;
 
 use super::changes::ChangeRule;
 use super::interrupt::Interrupt;
-use super::scratch::Scratch;
+use super::scratch::{Scratch, SharedStage};
 use super::upload::Uploads;
 use super::work::{Member, Work};
-use super::{Load, database, job, print_diagnosed, resolve_target, table_name, watch};
+use super::{Load, Target, database, job, print_diagnosed, print_note, resolve_target, table_name, watch};
 use crate::client::Client;
 use crate::load::remedies::{Scope, client_text};
 use crate::shell::{Options, print_message};
@@ -84,13 +84,20 @@ pub(crate) async fn run(
         }
         return workbook.load_tables(client, load, &request.flags, options, out).await;
     }
+    let pattern = TablePattern::parse(&request.pattern)?;
+    let export = Export::open(client, directory, load.connection.as_deref())?;
+    let stage = match &export.root {
+        ExportRoot::Url(url) => Some(SharedStage::new(client, url.clone())),
+        ExportRoot::Stage { .. } => None,
+    };
     let loader = Loader {
         client,
         load,
         options,
         flags: &request.flags,
-        pattern: TablePattern::parse(&request.pattern)?,
-        export: Export::open(client, directory, load.connection.as_deref())?,
+        pattern,
+        export,
+        stage,
         interrupt: Interrupt::listen(),
         is_server_lost: AtomicBool::new(false),
         shared: Mutex::default(),
@@ -111,7 +118,13 @@ pub(crate) async fn run(
     if let Some(database) = database {
         database::ensure(client, load, &database, out).await?;
     }
-    loader.load_tables(grouping, out).await?;
+    let loaded = loader.load_tables(grouping, out).await;
+    if let Some(stage) = &loader.stage
+        && let Err(error) = stage.clear().await
+    {
+        print_note(&error.to_string());
+    }
+    loaded?;
     match listing.errors.into_iter().next() {
         Some(error) => Err(error.context("tables may be missing")),
         None => Ok(()),
@@ -126,6 +139,7 @@ struct Loader<'a> {
     flags: &'a FormatFlags,
     pattern: TablePattern,
     export: Export<'a>,
+    stage: Option<SharedStage<'a>>,
     interrupt: Interrupt,
     is_server_lost: AtomicBool,
     /// Each table holds this while it is prepared. The lock is fair, so they are prepared in order.
@@ -205,10 +219,10 @@ impl Loader<'_> {
         }
         print_message(&format!("[{}/{}] {}", index + 1, all.len(), load.table));
         let shown = load.display_sources();
-        let (load, keyed) = &resolve_target(client, load, false).await?;
+        let Target { load, keyed, exists } = &resolve_target(client, load, false).await?;
         let table = table_name(&load.table, load.database.as_deref())?;
         shared.claim_receiver(&table, &shown)?;
-        let is_new = load.create && client.find_table(&table).await?.is_none();
+        let is_new = load.create && !exists;
         if is_new && files.files.iter().all(|file| file.size == 0) {
             return Err(empty::no_rows_error(&shown));
         }
@@ -216,12 +230,12 @@ impl Loader<'_> {
             if is_new { self.dialect_of(files, all, &mut shared).await? } else { Settled::default() };
         let sources = self.export.sources(&files.selection, &shown).await?;
         drop(shared);
-        let scratch = Scratch::new(client);
+        let scratch = Scratch::sharing(client, self.stage.as_ref());
         let uploads = Uploads::new(client, ChangeRule::of(load));
         let work = Work::new(client, load, &table, self.options, &scratch, &uploads, &self.interrupt)
             .feeding(keyed.as_ref())
             .among_tables(Some(Member { dialect: &dialect, scope: Scope::among(all.len(), &files.name) }))
-            .for_export(&sources);
+            .for_export(&sources, *exists);
         let mut report: Vec<u8> = Vec::new();
         let result = work.run(&mut report).await;
         work.clean_up().await;

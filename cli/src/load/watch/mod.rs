@@ -64,7 +64,8 @@ pub(crate) async fn run(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     check_options(load)?;
-    let (load, keyed) = &super::resolve_target(client, load, watch.marker_file.is_some()).await?;
+    let super::Target { load, keyed, .. } =
+        &super::resolve_target(client, load, watch.marker_file.is_some()).await?;
     let table = table_name(&load.table, load.database.as_deref())?;
     let (settle_time, arguments, rejects) = (watch.settle_time, load.sources.clone(), load.rejects.clone());
     let exclusions = Exclusions::parse(&load.exclude)?;

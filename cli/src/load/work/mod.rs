@@ -5,6 +5,7 @@
 //! job ended without committing and nothing else has written to the table.
 
 mod fixes;
+mod preview;
 mod staging;
 mod stored_notes;
 
@@ -66,13 +67,19 @@ pub(super) enum Detail {
     Sheet,
     /// For a temporary table, which the user does not know of.
     Hidden,
+    /// Like `Hidden`, for a statement that reads only this many rows from the start.
+    Preview(u64),
 }
 
 impl Detail {
+    fn is_hidden(self) -> bool {
+        matches!(self, Self::Hidden | Self::Preview(_))
+    }
+
     /// What follows a note with flags, which `stevedore sql` does not have.
     pub(super) fn addition_to(self, note: &Note) -> &'static str {
         let has_flags = !note.diagnostic.remedies.is_empty();
-        if self == Self::Hidden && has_flags { "; for such options, load it into a table" } else { "" }
+        if self.is_hidden() && has_flags { "; for such options, load it into a table" } else { "" }
     }
 }
 
@@ -110,6 +117,8 @@ pub(super) struct Work<'a> {
     settled: &'a [LocalFile],
     /// The files of one table of `--tables`. They replace [`Load::sources`], which then serves only for messages.
     export_sources: Option<&'a Sources>,
+    /// Whether the table exists, if the caller has just looked it up.
+    table_exists: Option<bool>,
     member: Option<Member<'a>>,
     /// The job, once it has committed.
     pub(super) committed: OnceLock<v1::Job>,
@@ -151,6 +160,7 @@ impl<'a> Work<'a> {
             has_joined: AtomicBool::new(false),
             settled: &[],
             export_sources: None,
+            table_exists: None,
             member: None,
             committed: OnceLock::new(),
         }
@@ -160,8 +170,13 @@ impl<'a> Work<'a> {
         Self { keyed, ..self }
     }
 
-    pub(super) fn for_export(self, sources: &'a Sources) -> Self {
-        Self { export_sources: Some(sources), detail: Detail::Brief, ..self }
+    pub(super) fn for_export(self, sources: &'a Sources, table_exists: bool) -> Self {
+        Self {
+            export_sources: Some(sources),
+            table_exists: Some(table_exists),
+            detail: Detail::Brief,
+            ..self
+        }
     }
 
     pub(super) fn among_tables(self, member: Option<Member<'a>>) -> Self {
@@ -258,7 +273,11 @@ impl<'a> Work<'a> {
     ) -> Result<()> {
         let mut attempt = 1;
         loop {
-            match self.attempt(sources, input, out).await? {
+            let table_exists = match self.table_exists {
+                Some(exists) if attempt == 1 => exists,
+                _ => self.client.find_table(self.table).await?.is_some(),
+            };
+            match self.attempt(sources, input, table_exists, out).await? {
                 Tried::Done => return Ok(()),
                 Tried::Retry(_) if attempt < ATTEMPTS => {
                     self.check_settled().await?;
@@ -294,9 +313,9 @@ impl<'a> Work<'a> {
         &self,
         sources: &Sources,
         input: Option<&Input>,
+        table_exists: bool,
         out: &mut (dyn Write + Send),
     ) -> Result<Tried> {
-        let table_exists = self.client.find_table(self.table).await?.is_some();
         if !table_exists && !self.load.create {
             return Err(self.load.missing_table());
         }
@@ -418,6 +437,11 @@ impl<'a> Work<'a> {
                 "`--replace` keeps the column types; to infer them with these options, drop the table first"
             ));
         }
+        if let Detail::Preview(rows) = self.detail
+            && self.unless_interrupted(preview::store_first_rows(self.client, &plan, files, rows)).await?
+        {
+            return Ok(());
+        }
         let is_new = self.created.load(Ordering::Relaxed);
         let mut ended = self.run_job(&plan, files, ready, out).await;
         if plan.rejects_late_fields
@@ -437,7 +461,7 @@ impl<'a> Work<'a> {
         } else {
             ended
         };
-        if is_new && ended.is_ok() && !plan.is_strict && !is_external && self.detail != Detail::Hidden {
+        if is_new && ended.is_ok() && !plan.is_strict && !is_external && !self.detail.is_hidden() {
             if plan.doubts_layout() {
                 print_note(
                     "if the layout is wrong, drop the new table before you load the files with other options",
@@ -460,7 +484,7 @@ impl<'a> Work<'a> {
     }
 
     fn note_reserved_names(&self, plan: &Plan) {
-        let columns = plan.new_columns.iter().flatten().filter(|_| self.detail != Detail::Hidden);
+        let columns = plan.new_columns.iter().flatten().filter(|_| !self.detail.is_hidden());
         for note in columns.filter_map(|column| reserved_name_note(self.table, &column.name)) {
             print_diagnosed(note.diagnostic, &note.text);
         }
@@ -523,7 +547,7 @@ impl<'a> Work<'a> {
         if self.client.query(&sql).await.is_err() {
             return Err(error);
         }
-        if self.detail != Detail::Hidden {
+        if !self.detail.is_hidden() {
             print_note(&format!(
                 "later records have different types or fields, so table {} was recreated as ({}){}",
                 self.load.table,
@@ -741,9 +765,7 @@ impl<'a> Work<'a> {
         }
         notes.extend(ready.notes(self.load));
         notes.retain(|note| !(self.load.replace && note.diagnostic.code == Code::RELOADED_FILE));
-        notes.retain(|note| {
-            !(self.detail == Detail::Hidden && note.diagnostic.code == Code::UNMATCHED_DIRECTORY)
-        });
+        notes.retain(|note| !(self.detail.is_hidden() && note.diagnostic.code == Code::UNMATCHED_DIRECTORY));
         for mut note in notes {
             // The user has not asked for that.
             if note.diagnostic.code == Code::SKIPPED_CHANGE && self.implies_on_change() {

@@ -14,6 +14,7 @@ mod markdown;
 mod parquet;
 pub(super) mod screen;
 mod table;
+pub(super) mod target;
 pub(super) mod terminal;
 
 use std::io::Write;

@@ -60,6 +60,12 @@ impl OnWarning {
         Ok(Self { action, except: Self::new(action, names)?.codes, ..Self::default() })
     }
 
+    /// Aborts at every note that arises while files are listed or read.
+    #[doc(hidden)]
+    pub fn abort_at_any_note() -> Self {
+        Self { action: WarningAction::Abort, codes: codes_for_on_warning(), ..Self::default() }
+    }
+
     /// The feature level of the members that can apply it.
     pub fn level(&self) -> u32 {
         if self.codes.iter().chain(&self.except).any(|code| code.severity() == Severity::AdvisoryWarning) {

@@ -99,6 +99,80 @@ pub fn copied_path(sql: &str) -> Option<FileReference> {
     local_file(rest.get(from + 1)?)
 }
 
+/// How many rows a statement takes from the start of its file, if it reads nothing else: `FROM 'orders.csv' LIMIT 5`.
+pub fn previewed_rows(sql: &str, file: &FileReference) -> Option<u64> {
+    let before = tokenize(&sql[..file.range.start]).ok()?;
+    let after = tokenize(sql[file.range.end..].trim_end().trim_end_matches(';')).ok()?;
+    let selects_all = match &before[..] {
+        [from] => from.is_word("FROM"),
+        [select, star, from] => select.is_word("SELECT") && star.is_sym("*") && from.is_word("FROM"),
+        _ => false,
+    };
+    match &after[..] {
+        [] if before.len() == 1 && is_word(before.first(), &["DESC", "DESCRIBE"]) => Some(0),
+        [limit, Token { tok: Tok::Number(rows), .. }] if selects_all && limit.is_word("LIMIT") => {
+            rows.parse().ok()
+        }
+        _ => None,
+    }
+}
+
+/// A statement such as `COPY orders TO 'orders.csv' (HEADER)`, which a server refuses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopyTo {
+    pub query: String,
+    pub path: String,
+    /// A value has no quotes, and is empty if the option has none.
+    pub options: Vec<Argument>,
+}
+
+pub fn copy_to(sql: &str) -> Option<CopyTo> {
+    let tokens = tokenize(sql.trim_end().trim_end_matches(';')).ok()?;
+    let (_, rest) = tokens.split_first().filter(|(copy, _)| copy.is_word("COPY"))?;
+    let (query, rest) = match rest {
+        [open, inner @ ..] if open.is_sym("(") => {
+            let close = closing_parenthesis(inner)?;
+            (sql[open.end..inner[close].start].to_owned(), &inner[close + 1..])
+        }
+        [_, dot, _, after @ ..] if dot.is_sym(".") => {
+            (format!("FROM {}", &sql[rest[0].start..rest[2].end]), after)
+        }
+        [table, after @ ..] => (format!("FROM {}", &sql[table.start..table.end]), after),
+        [] => return None,
+    };
+    let [to, path, options @ ..] = rest else { return None };
+    let path = local_file(path).filter(|_| to.is_word("TO"))?.path;
+    Some(CopyTo { query, path, options: copy_options(options)? })
+}
+
+fn closing_parenthesis(tokens: &[Token]) -> Option<usize> {
+    let mut depth = 1;
+    tokens.iter().position(|token| {
+        depth += i32::from(token.is_sym("(")) - i32::from(token.is_sym(")"));
+        depth == 0
+    })
+}
+
+/// Reads `[WITH] (FORMAT csv, HEADER)`.
+fn copy_options(tokens: &[Token]) -> Option<Vec<Argument>> {
+    let list = match &tokens[usize::from(is_word(tokens.first(), &["WITH"]))..] {
+        [] => return Some(Vec::new()),
+        [open, list @ .., close] if open.is_sym("(") && close.is_sym(")") => list,
+        _ => return None,
+    };
+    let mut options = Vec::new();
+    for option in list.split(|token| token.is_sym(",")) {
+        let [Token { tok: Tok::Word(name), .. }, value @ ..] = option else { return None };
+        let value = match value {
+            [] => "",
+            [Token { tok: Tok::Word(text) | Tok::Str(text) | Tok::Number(text), .. }] => text,
+            _ => return None,
+        };
+        options.push(Argument { name: name.to_lowercase(), value: value.to_owned() });
+    }
+    Some(options)
+}
+
 /// Reads a call such as `read_csv('a.csv', header = true)` at the start of `tokens`.
 fn read_call(sql: &str, tokens: &[Token]) -> Option<FileReference> {
     let [function, open, path, rest @ ..] = tokens else { return None };
@@ -212,6 +286,45 @@ mod tests {
             ("CREATE PIPE p AS COPY INTO t FROM 'a.csv'", None),
         ] {
             assert_eq!(copied_path(sql).map(|file| file.path).as_deref(), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn a_preview_reads_only_the_first_rows_of_one_file() {
+        for (sql, expected) in [
+            ("FROM 'a.csv' LIMIT 5", Some(5)),
+            ("select * from read_csv('a', header = false) limit 10;", Some(10)),
+            ("DESCRIBE 'a.csv'", Some(0)),
+            ("FROM 'a.csv'", None),
+            ("FROM 'a.csv' LIMIT 5 OFFSET 5", None),
+            ("FROM 'a.csv' WHERE n > 1 LIMIT 5", None),
+            ("SELECT count(*) FROM 'a.csv' LIMIT 5", None),
+            ("SELECT DISTINCT * FROM 'a.csv' LIMIT 5", None),
+            ("INSERT INTO t FROM 'a.csv' LIMIT 5", None),
+        ] {
+            assert_eq!(previewed_rows(sql, &file_references(sql)[0]), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn a_copy_to_a_path_has_a_query_and_options() {
+        let summary = |sql| {
+            let CopyTo { query, path, options } = copy_to(sql)?;
+            let options = options.iter().map(|Argument { name, value }| format!(" {name}:{value}"));
+            Some(format!("{query} > {path}{}", String::from_iter(options)))
+        };
+        for (sql, expected) in [
+            ("COPY db.t TO 'a.csv';", Some("FROM db.t > a.csv")),
+            (
+                "copy (SELECT f(a), ')') to 'a' WITH (FORMAT 'csv', Header)",
+                Some("SELECT f(a), ')' > a format:csv header:"),
+            ),
+            ("COPY t TO 's3://b/a.csv'", None),
+            ("COPY t FROM 'a.csv'", None),
+            ("COPY INTO t FROM 'a.csv'", None),
+            ("COPY (SELECT 1 TO 'a.csv'", None),
+        ] {
+            assert_eq!(summary(sql).as_deref(), expected, "{sql}");
         }
     }
 

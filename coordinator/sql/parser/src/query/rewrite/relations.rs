@@ -5,7 +5,7 @@ use sqlparser::ast::{
     Expr, FunctionArg as LibArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart,
     TableAlias, TableAliasColumnDef, TableFactor, TableFunctionArgs, UnaryOperator, Value,
 };
-use stevedore_types::spellings::Kind;
+use stevedore_types::spellings::{Kind, missing_feature};
 use stevedore_types::{Error, Result};
 
 use super::Rewriter;
@@ -123,8 +123,8 @@ impl Rewriter {
                 Err(Kind::TableFunction.explain(&function, error))
             }
             TableFactor::TableFunction { .. } => Err(Error::not_supported("TABLE(…) of this expression")),
-            TableFactor::Pivot { .. } => Err(Error::not_supported_yet("PIVOT")),
-            TableFactor::Unpivot { .. } => Err(Error::not_supported_yet("UNPIVOT")),
+            TableFactor::Pivot { .. } => Err(missing_feature("PIVOT")),
+            TableFactor::Unpivot { .. } => Err(missing_feature("UNPIVOT")),
             TableFactor::MatchRecognize { .. } => Err(Error::not_supported("MATCH_RECOGNIZE")),
             _ => Err(Error::not_supported("this kind of table in a query")),
         }
@@ -245,7 +245,7 @@ impl Rewriter {
         if function.starts_with("read_") || ["parquet_scan", "s3", "file", "url"].contains(&function.as_str())
         {
             return Err(Error::invalid(format!("unknown table function '{function}'"))
-                .hint("select from a stage or URL: SELECT * FROM @stage/a.csv, or FROM 's3://bucket/a.csv'; with --data-dir, FROM 'a.csv' detects the format, and stevedore load takes options")
+                .hint("select from a stage or URL: SELECT * FROM @stage/a.csv, or FROM 's3://bucket/a.csv'; without a server, read_csv, read_json and read_parquet take one local path or glob")
                 .at(line, column));
         }
         if !OWN_FUNCTIONS.contains(&function.as_str()) {

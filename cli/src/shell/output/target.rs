@@ -1,11 +1,15 @@
-//! Chooses the format of `stevedore sql --output` by the name of the file.
+//! Chooses the format and compression of an output file by its name.
 
+use std::io::Write;
 use std::path::Path;
 
 use clap::ValueEnum;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use stevedore_types::{Error, Result};
 
-use crate::shell::Format;
+use super::Format;
+use super::file::OutputFile;
 
 /// Extensions that promise a format which the shell cannot write. Any other unknown one, such as `txt`, gets a drawn table.
 const UNWRITABLE: &[&str] = &[
@@ -15,14 +19,14 @@ const UNWRITABLE: &[&str] = &[
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Target {
-    pub(super) format: Format,
-    pub(super) is_gzip: bool,
+pub(crate) struct Target {
+    pub(crate) format: Format,
+    pub(crate) is_gzip: bool,
 }
 
 impl Target {
     /// With `stated`, the name has no effect: a script may have relied on that.
-    pub(super) fn choose(file: Option<&Path>, stated: Option<Format>) -> Result<Self> {
+    pub(crate) fn choose(file: Option<&Path>, stated: Option<Format>) -> Result<Self> {
         let (Some(file), None) = (file, stated) else {
             return Ok(Self { format: stated.unwrap_or(Format::Table), is_gzip: false });
         };
@@ -35,6 +39,38 @@ impl Target {
             ));
         }
         Ok(Self { format: Format::from_str(&extension, true).unwrap_or(Format::Table), is_gzip })
+    }
+
+    pub(crate) fn create(self, path: &Path) -> Result<TargetFile> {
+        let file = OutputFile::create(path)?;
+        Ok(match self.is_gzip {
+            true => TargetFile::Gzip(Box::new(GzEncoder::new(file, Compression::default()))),
+            false => TargetFile::Plain(file),
+        })
+    }
+}
+
+/// Like [`OutputFile`], it appears only when it is finished.
+pub(crate) enum TargetFile {
+    Plain(OutputFile),
+    Gzip(Box<GzEncoder<OutputFile>>),
+}
+
+impl TargetFile {
+    pub(crate) fn writer(&mut self) -> &mut (dyn Write + Send) {
+        match self {
+            Self::Plain(file) => file,
+            Self::Gzip(encoder) => encoder,
+        }
+    }
+
+    pub(crate) fn finish(self) -> Result<()> {
+        let mut file = match self {
+            Self::Plain(file) => file,
+            Self::Gzip(encoder) => encoder.finish()?,
+        };
+        file.flush()?;
+        file.finish()
     }
 }
 
