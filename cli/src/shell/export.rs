@@ -82,19 +82,22 @@ fn choose_target(path: &Path, options: &[Argument]) -> Result<Target> {
         (None, Format::Table) => Format::Csv,
         (None, named) => named,
     };
-    let unknown = options.iter().filter(|option| !is_default(option, format));
+    let target = Target { format, ..by_name };
+    let unknown = options.iter().filter(|option| !is_default(option, target));
     let unknown =
         Vec::from_iter(unknown.map(|Argument { name, value }| format!("{} {value}", name.to_uppercase())));
     if !unknown.is_empty() {
         return Err(Error::not_supported(format!("COPY … TO with {}", unknown.join(", ").trim_end()))
-            .hint("for format options, write COPY INTO 'fs:///dir/' FROM t FILE_FORMAT = (TYPE = CSV …), and add --allow-fs /dir"));
+            .hint("COPY INTO 'fs:///dir/' FROM t takes PARTITION BY (…) and FILE_FORMAT = (TYPE = … …); add --allow-fs /dir"));
     }
-    Ok(Target { format, ..by_name })
+    Ok(target)
 }
 
-fn is_default(Argument { name, value }: &Argument, format: Format) -> bool {
-    match (name.as_str(), format) {
+fn is_default(Argument { name, value }: &Argument, target: Target) -> bool {
+    match (name.as_str(), target.format) {
         ("format", _) => true,
+        ("compression", _) if target.is_gzip => value.eq_ignore_ascii_case("gzip"),
+        ("compression", Format::Parquet) => value.eq_ignore_ascii_case("snappy"),
         ("header", Format::Csv | Format::Tsv) => ["", "true", "1"].contains(&value.to_lowercase().as_str()),
         ("delimiter" | "delim" | "sep", Format::Csv) => value == ",",
         ("delimiter" | "delim" | "sep", Format::Tsv) => value == "\t",
@@ -111,7 +114,7 @@ mod tests {
     #[test]
     fn the_format_follows_the_option_or_the_name_and_other_options_are_refused() {
         for (rest, expected) in [
-            ("'a.parquet'", Ok((Format::Parquet, false))),
+            ("'a.parquet' (COMPRESSION snappy)", Ok((Format::Parquet, false))),
             ("'a.txt' (HEADER, DELIMITER ',')", Ok((Format::Csv, false))),
             ("'a.gz' (FORMAT json)", Ok((Format::Json, true))),
             ("'a.csv' (HEADER false, DELIMITER ';')", Err("HEADER false, DELIMITER ;")),

@@ -134,15 +134,25 @@ pub fn copy_to(sql: &str) -> Option<CopyTo> {
             let close = closing_parenthesis(inner)?;
             (sql[open.end..inner[close].start].to_owned(), &inner[close + 1..])
         }
-        [_, dot, _, after @ ..] if dot.is_sym(".") => {
-            (format!("FROM {}", &sql[rest[0].start..rest[2].end]), after)
-        }
-        [table, after @ ..] => (format!("FROM {}", &sql[table.start..table.end]), after),
-        [] => return None,
+        _ => table_query(sql, rest)?,
     };
     let [to, path, options @ ..] = rest else { return None };
     let path = local_file(path).filter(|_| to.is_word("TO"))?.path;
-    Some(CopyTo { query, path, options: copy_options(options)? })
+    Some(CopyTo { query, path, options: copy_options(sql, options)? })
+}
+
+/// Reads `db.t` or `t (a, b)`. Returns the query of those columns, and the remaining tokens.
+fn table_query<'t>(sql: &str, tokens: &'t [Token]) -> Option<(String, &'t [Token])> {
+    let is_qualified = tokens.get(1).is_some_and(|dot| dot.is_sym("."));
+    let (name, rest) = tokens.split_at_checked(if is_qualified { 3 } else { 1 })?;
+    let table = &sql[name.first()?.start..name.last()?.end];
+    match rest {
+        [open, inner @ ..] if open.is_sym("(") => {
+            let close = closing_parenthesis(inner)?;
+            Some((format!("SELECT {} FROM {table}", &sql[open.end..inner[close].start]), &inner[close + 1..]))
+        }
+        _ => Some((format!("FROM {table}"), rest)),
+    }
 }
 
 fn closing_parenthesis(tokens: &[Token]) -> Option<usize> {
@@ -154,23 +164,27 @@ fn closing_parenthesis(tokens: &[Token]) -> Option<usize> {
 }
 
 /// Reads `[WITH] (FORMAT csv, HEADER)`.
-fn copy_options(tokens: &[Token]) -> Option<Vec<Argument>> {
-    let list = match &tokens[usize::from(is_word(tokens.first(), &["WITH"]))..] {
+fn copy_options(sql: &str, tokens: &[Token]) -> Option<Vec<Argument>> {
+    let mut rest = match &tokens[usize::from(is_word(tokens.first(), &["WITH"]))..] {
         [] => return Some(Vec::new()),
-        [open, list @ .., close] if open.is_sym("(") && close.is_sym(")") => list,
+        [open, list @ ..] if open.is_sym("(") => list,
         _ => return None,
     };
     let mut options = Vec::new();
-    for option in list.split(|token| token.is_sym(",")) {
-        let [Token { tok: Tok::Word(name), .. }, value @ ..] = option else { return None };
+    while let [Token { tok: Tok::Word(name), .. }, after @ ..] = rest {
+        let (value, following) = after.split_at(end_of_argument(after)?);
         let value = match value {
             [] => "",
-            [Token { tok: Tok::Word(text) | Tok::Str(text) | Tok::Number(text), .. }] => text,
-            _ => return None,
+            [Token { tok: Tok::Str(text), .. }] => text,
+            [first, ..] => &sql[first.start..value.last()?.end],
         };
         options.push(Argument { name: name.to_lowercase(), value: value.to_owned() });
+        rest = &following[1..];
+        if following[0].is_sym(")") {
+            return rest.is_empty().then_some(options);
+        }
     }
-    Some(options)
+    None
 }
 
 /// Reads a call such as `read_csv('a.csv', header = true)` at the start of `tokens`.
@@ -319,6 +333,11 @@ mod tests {
                 "copy (SELECT f(a), ')') to 'a' WITH (FORMAT 'csv', Header)",
                 Some("SELECT f(a), ')' > a format:csv header:"),
             ),
+            (
+                "COPY t (a, b) TO 'd' (PARTITION_BY (a, b))",
+                Some("SELECT a, b FROM t > d partition_by:(a, b)"),
+            ),
+            ("COPY t TO 'a' (HEADER) 1", None),
             ("COPY t TO 's3://b/a.csv'", None),
             ("COPY t FROM 'a.csv'", None),
             ("COPY INTO t FROM 'a.csv'", None),

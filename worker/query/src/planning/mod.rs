@@ -203,7 +203,7 @@ pub(crate) async fn run(
     let physical =
         DefaultPhysicalPlanner::with_extension_planners(operators).create_physical_plan(&plan, state).await?;
     let (physical, rows) = batch_rows::fit(physical, max.min(state.config().batch_size())).await?;
-    let mut physical = sort::replace_sorts(physical, control)?;
+    let mut physical = sort::replace_sorts(physical, control, memory_bytes)?;
     if !optimizer::has_full_scans(state) {
         physical = sort::push_down_group_limits(physical)?;
         physical = lookups::decode_filter_first(physical)?;

@@ -1,4 +1,4 @@
-//! The operator for sorts without a LIMIT, which replaces DataFusion's.
+//! The operator for sorts without a small LIMIT, which replaces DataFusion's.
 //!
 //! DataFusion 53 reserves twice the size of its rows, spills all of them once some do not fit, and copies each row up to four
 //! times. Here a row is copied into a sorted run, and again by one merge of the runs of all partitions. Only the runs that
@@ -22,6 +22,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::LexOrdering;
+use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
@@ -39,21 +40,24 @@ use self::sorter::Sorter;
 use super::control::Control;
 use super::wrapped_exec::Plan;
 
-/// Replaces the sorts of an optimized plan.
-pub fn replace_sorts(plan: Plan, control: &Arc<Control>) -> DfResult<Plan> {
+/// The memory for a row in DataFusion's operator for sorts with a LIMIT, apart from its values.
+const TOP_ROW_OVERHEAD_BYTES: usize = 100;
+
+/// Replaces the sorts of an optimized plan. `memory_bytes` is the memory of all queries.
+pub fn replace_sorts(plan: Plan, control: &Arc<Control>, memory_bytes: usize) -> DfResult<Plan> {
     let replaced = plan.transform_down(|operator| {
         let merge = operator.as_any().downcast_ref::<SortPreservingMergeExec>();
         let below = merge.map_or(&operator, SortPreservingMergeExec::input);
         let Some(sort) = below.as_any().downcast_ref::<SortExec>() else {
             return Ok(Transformed::no(operator));
         };
-        if sort.fetch().is_some()
-            || merge.is_some_and(|merge| merge.fetch().is_some() || merge.expr() != sort.expr())
+        if top_rows_fit(sort, memory_bytes / 2)?
+            || merge.is_some_and(|merge| merge.fetch() != sort.fetch() || merge.expr() != sort.expr())
             || sort.input().equivalence_properties().ordering_satisfy(sort.expr().clone())?
         {
             return Ok(Transformed::no(operator));
         }
-        Ok(Transformed::yes(Arc::new(MergeSortExec {
+        let sorted: Plan = Arc::new(MergeSortExec {
             input: Arc::clone(sort.input()),
             ordering: sort.expr().clone(),
             merges_partitions: merge.is_some(),
@@ -61,9 +65,23 @@ pub fn replace_sorts(plan: Plan, control: &Arc<Control>) -> DfResult<Plan> {
             control: Arc::clone(control),
             properties: Arc::clone(operator.properties()),
             metrics: ExecutionPlanMetricsSet::new(),
-        }) as Plan))
+        });
+        Ok(Transformed::yes(match sort.fetch() {
+            Some(rows) => Arc::new(LocalLimitExec::new(sorted, rows)),
+            None => sorted,
+        }))
     });
     replaced.data()
+}
+
+/// Under a LIMIT, DataFusion keeps only the first rows of each partition. That is faster, but it cannot spill.
+fn top_rows_fit(sort: &SortExec, memory_bytes: usize) -> DfResult<bool> {
+    let Some(rows) = sort.fetch() else { return Ok(false) };
+    let input = sort.input().partition_statistics(None)?;
+    let sizes = input.total_byte_size.get_value().zip(input.num_rows.get_value());
+    let row_bytes = sizes.and_then(|(bytes, rows)| bytes.checked_div(*rows)).unwrap_or(0);
+    let kept_rows = rows.saturating_mul(sort.input().output_partitioning().partition_count());
+    Ok(kept_rows.saturating_mul(row_bytes.saturating_add(TOP_ROW_OVERHEAD_BYTES)) <= memory_bytes)
 }
 
 #[derive(Debug, Clone)]

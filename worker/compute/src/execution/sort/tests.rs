@@ -37,7 +37,9 @@ fn joined(batches: &[RecordBatch]) -> RecordBatch {
 /// Returns the plan that has run.
 async fn assert_same_rows(session: &SessionContext, sql: &str, memory_bytes: usize) -> Plan {
     let query = session.sql(sql).await.unwrap();
-    let plan = replace_sorts(query.clone().create_physical_plan().await.unwrap(), &Control::new()).unwrap();
+    let plan =
+        replace_sorts(query.clone().create_physical_plan().await.unwrap(), &Control::new(), memory_bytes)
+            .unwrap();
     let plan = push_down_group_limits(plan).unwrap();
     let pool = Arc::new(FairSpillPool::new(memory_bytes));
     let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build_arc().unwrap();
@@ -64,6 +66,17 @@ async fn only_rows_that_do_not_fit_are_spilled() {
         let plan = assert_same_rows(&session, "SELECT * FROM t ORDER BY text, id", memory_bytes).await;
         let spilled = plan.metrics().unwrap().spilled_rows().unwrap();
         assert!(expected.contains(&spilled), "{spilled} rows with {memory_bytes} bytes");
+    }
+}
+
+#[tokio::test]
+async fn a_sort_whose_limit_exceeds_the_memory_spills() {
+    let session = session().await;
+    for (limit, spills) in [("LIMIT 5", false), ("LIMIT 5000", true), ("LIMIT 3 OFFSET 5000", true)] {
+        let sql = format!("SELECT * FROM t ORDER BY text, id {limit}");
+        let plan = assert_same_rows(&session, &sql, if spills { 400_000 } else { AMPLE_BYTES }).await;
+        let text = displayable(plan.as_ref()).indent(false).to_string();
+        assert_eq!(text.contains("MergeSortExec"), spills, "{text}");
     }
 }
 
