@@ -142,8 +142,16 @@ def test_lookups_and_joined_strings_give_the_rows_of_the_general_path(connection
         for enabled in (0, 1):
             [row] = run(connection, f"SETTINGS (enable_scan_optimizations = {enabled}) EXPLAIN ANALYZE {query}")
             assert bool(re.search(optimization, row["plan"])) == bool(enabled), row["plan"]
+    [row] = run(connection, "EXPLAIN ANALYZE SELECT * FROM t WHERE b = true AND i = 1")
+    assert not re.search("pushdown_rows_pruned=[1-9]", row["plan"]), "many rows have these values"
+    run(connection, "ALTER TABLE t SET OPTIONS (WRITE_MODE = MERGE_ON_READ)")
+    run(connection, "DELETE FROM t WHERE id IN (2, 3001)")
+    tables.reference.execute("DELETE FROM t WHERE id IN (2, 3001)")
+    lookup = "SELECT * FROM t WHERE id IN (1, 2, 3, 4, 5, 3001, 3002)"
     for _ in range(10):
-        tables.check_query(f"SELECT * FROM t WHERE id IN (1, 2, 3, 4, 5, 3001, 3002) AND ({condition(random)})")
+        tables.check_query(f"{lookup} AND ({condition(random)})")
+    tables.check_query(f"{lookup} ORDER BY id DESC LIMIT 2")
+    tables.check_query(f"SELECT u.id, l.s FROM ({lookup}) l JOIN u USING (id)")
 
 
 def test_the_setting_makes_scans_read_everything(connection):

@@ -63,10 +63,10 @@ use crate::planning::names::Relations;
 #[doc(hidden)]
 pub use crate::planning::parsing::parse;
 use crate::planning::spelling::Spelling;
+use crate::scans::extremes;
 use crate::scans::origins::Origins;
 use crate::scans::relations::{Mentions, Sources, read_ipc};
 use crate::scans::source_columns::SourceColumn;
-use crate::scans::{extremes, lookups};
 
 pub(crate) const CATALOG: &str = "stevedore";
 pub(crate) const SCHEMA: &str = "query";
@@ -206,7 +206,6 @@ pub(crate) async fn run(
     let mut physical = sort::replace_sorts(physical, control, memory_bytes)?;
     if !optimizer::has_full_scans(state) {
         physical = sort::push_down_group_limits(physical)?;
-        physical = lookups::decode_filter_first(physical)?;
     }
     let physical = physical.transform_up(|operator| {
         let makes_batches = operator.children().is_empty() || operator.as_any().is::<FlattenExec>();

@@ -1,53 +1,62 @@
-//! Lets a scan that looks up values, as in `WHERE id = 7`, decode its other columns only for the matching rows.
+//! Recognizes a scan that looks up a few rows, as in `WHERE id = 7`. It decodes its other columns only for the matching rows.
 //!
-//! Other conditions often match many rows, for which two passes and two requests would be slower. The filter above the scan stays.
+//! A condition that matches many rows would be up to a quarter slower that way, and take more requests.
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
-use datafusion::datasource::physical_plan::{FileScanConfig, FileSource, ParquetSource};
-use datafusion::datasource::source::DataSourceExec;
-use datafusion::error::Result as DfResult;
+use arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, InListExpr, Literal};
-use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
-use stevedore_compute::execution::wrapped_exec::Plan;
+use iceberg::spec::{DataFile, Datum, PrimitiveLiteral};
 
 use super::row_filter::cannot_fail;
 
-/// Takes an optimized plan, because the optimizer would also have such a scan evaluate the dynamic filters of joins and sorts.
-pub(crate) fn decode_filter_first(plan: Plan) -> DfResult<Plan> {
-    let changed = plan.transform_up(|operator| {
-        Ok(filtering_scan(&operator).map_or(Transformed::no(operator), Transformed::yes))
-    });
-    changed.data()
+/// Integers that span this range are taken for keys.
+const MIN_KEY_RANGE: u64 = 1000;
+
+/// `has_many_values` takes the index of a column of `schema`.
+pub(super) fn is_lookup(
+    condition: &Arc<dyn PhysicalExpr>,
+    schema: &SchemaRef,
+    has_many_values: impl Fn(usize) -> bool,
+) -> bool {
+    let mut columns = split_conjunction(condition).into_iter().filter_map(compared_column);
+    columns.any(has_many_values) && cannot_fail(condition, schema)
 }
 
-fn filtering_scan(operator: &Plan) -> Option<Plan> {
-    let scan = operator.as_any().downcast_ref::<DataSourceExec>()?;
-    let config = scan.data_source().as_any().downcast_ref::<FileScanConfig>()?;
-    let source = config.file_source.as_any().downcast_ref::<ParquetSource>()?;
-    let condition = source.filter()?;
-    let reads_other_columns = source.projection()?.column_indices().len() > collect_columns(&condition).len();
-    let is_worthwhile = reads_other_columns && split_conjunction(&condition).into_iter().any(is_lookup);
-    if !is_worthwhile || !cannot_fail(&condition, source.table_schema().table_schema()) {
-        return None;
-    }
-    let mut config = config.clone();
-    config.file_source = Arc::new(source.clone().with_pushdown_filters(true));
-    Some(DataSourceExec::from_data_source(config))
-}
-
-/// DataFusion plans a short IN list with OR.
-fn is_lookup(condition: &Arc<dyn PhysicalExpr>) -> bool {
+/// The column that a condition equates with one of some constants. DataFusion plans a short IN list with OR.
+fn compared_column(condition: &Arc<dyn PhysicalExpr>) -> Option<usize> {
     if let Some(list) = condition.as_any().downcast_ref::<InListExpr>() {
-        return !list.negated() && list.expr().as_any().is::<Column>();
+        return column_index(list.expr()).filter(|_| !list.negated());
     }
-    let Some(binary) = condition.as_any().downcast_ref::<BinaryExpr>() else { return false };
+    let binary = condition.as_any().downcast_ref::<BinaryExpr>()?;
     match binary.op() {
-        Operator::Or => is_lookup(binary.left()) && is_lookup(binary.right()),
-        Operator::Eq => binary.left().as_any().is::<Column>() && binary.right().as_any().is::<Literal>(),
-        _ => false,
+        Operator::Eq if binary.right().as_any().is::<Literal>() => column_index(binary.left()),
+        Operator::Or => {
+            compared_column(binary.left()).filter(|left| compared_column(binary.right()) == Some(*left))
+        }
+        _ => None,
+    }
+}
+
+fn column_index(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
+    expr.as_any().downcast_ref::<Column>().map(Column::index)
+}
+
+/// Manifests have no counts of distinct values. But a column of a few values compresses to less than a byte per row, and keys
+/// that compress as well are ascending integers.
+pub(super) fn has_many_values(file: &DataFile, field_id: i32) -> bool {
+    let lower = file.lower_bounds().get(&field_id).and_then(integer);
+    let upper = file.upper_bounds().get(&field_id).and_then(integer);
+    lower.zip(upper).is_some_and(|(lower, upper)| upper.abs_diff(lower) >= MIN_KEY_RANGE)
+        || file.column_sizes().get(&field_id).is_some_and(|bytes| *bytes >= file.record_count())
+}
+
+fn integer(bound: &Datum) -> Option<i64> {
+    match bound.literal() {
+        PrimitiveLiteral::Int(value) => Some(i64::from(*value)),
+        PrimitiveLiteral::Long(value) => Some(*value),
+        _ => None,
     }
 }

@@ -29,7 +29,7 @@ mod converted;
 pub(crate) mod deletes;
 mod deletion_vectors;
 pub(crate) mod field_ids;
-pub(crate) mod lookups;
+mod lookups;
 mod read_ahead;
 mod row_group_readers;
 #[doc(hidden)]

@@ -17,7 +17,7 @@ use datafusion::object_store::ObjectStore;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::projection::ProjectionExprs;
 use datafusion::physical_plan::DisplayFormatType;
-use datafusion::physical_plan::filter_pushdown::FilterPushdownPropagation;
+use datafusion::physical_plan::filter_pushdown::{FilterPushdownPropagation, PushedDown};
 use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 use parquet::arrow::arrow_reader::RowSelection;
 use stevedore_compute::error::to_datafusion;
@@ -125,11 +125,15 @@ fn select(
 }
 
 /// A Parquet source whose files may have [`SelectedRows`] as their extension.
-pub(super) struct SelectingSource(Arc<dyn FileSource>);
+pub(super) struct SelectingSource {
+    pub(super) source: Arc<dyn FileSource>,
+    /// Such a scan accepts no filters from joins and sorts. It would evaluate them for each row, and not only prune with them.
+    pub(super) is_lookup: bool,
+}
 
 impl SelectingSource {
-    pub(super) fn around(source: Arc<dyn FileSource>) -> Arc<dyn FileSource> {
-        Arc::new(Self(source))
+    fn around(&self, source: Arc<dyn FileSource>) -> Arc<dyn FileSource> {
+        Arc::new(Self { source, is_lookup: self.is_lookup })
     }
 }
 
@@ -143,7 +147,7 @@ impl FileSource for SelectingSource {
         // DataFusion forgets the row selection when it prunes row groups by a limit. The stream of files still applies the limit.
         let mut config = config.clone();
         config.limit = None;
-        Ok(Arc::new(SelectingOpener(self.0.create_file_opener(store, &config, partition)?)))
+        Ok(Arc::new(SelectingOpener(self.source.create_file_opener(store, &config, partition)?)))
     }
 
     fn as_any(&self) -> &dyn Any {
@@ -151,31 +155,31 @@ impl FileSource for SelectingSource {
     }
 
     fn table_schema(&self) -> &TableSchema {
-        self.0.table_schema()
+        self.source.table_schema()
     }
 
     fn with_batch_size(&self, batch_size: usize) -> Arc<dyn FileSource> {
-        Self::around(self.0.with_batch_size(batch_size))
+        self.around(self.source.with_batch_size(batch_size))
     }
 
     fn filter(&self) -> Option<Arc<dyn PhysicalExpr>> {
-        self.0.filter()
+        self.source.filter()
     }
 
     fn projection(&self) -> Option<&ProjectionExprs> {
-        self.0.projection()
+        self.source.projection()
     }
 
     fn metrics(&self) -> &ExecutionPlanMetricsSet {
-        self.0.metrics()
+        self.source.metrics()
     }
 
     fn file_type(&self) -> &str {
-        self.0.file_type()
+        self.source.file_type()
     }
 
     fn fmt_extra(&self, format: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
-        self.0.fmt_extra(format, f)
+        self.source.fmt_extra(format, f)
     }
 
     fn try_pushdown_filters(
@@ -183,13 +187,19 @@ impl FileSource for SelectingSource {
         filters: Vec<Arc<dyn PhysicalExpr>>,
         config: &ConfigOptions,
     ) -> DfResult<FilterPushdownPropagation<Arc<dyn FileSource>>> {
-        let mut pushed = self.0.try_pushdown_filters(filters, config)?;
-        pushed.updated_node = pushed.updated_node.map(Self::around);
+        if self.is_lookup {
+            return Ok(FilterPushdownPropagation::with_parent_pushdown_result(vec![
+                PushedDown::No;
+                filters.len()
+            ]));
+        }
+        let mut pushed = self.source.try_pushdown_filters(filters, config)?;
+        pushed.updated_node = pushed.updated_node.map(|source| self.around(source));
         Ok(pushed)
     }
 
     fn try_pushdown_projection(&self, projection: &ProjectionExprs) -> DfResult<Option<Arc<dyn FileSource>>> {
-        Ok(self.0.try_pushdown_projection(projection)?.map(Self::around))
+        Ok(self.source.try_pushdown_projection(projection)?.map(|source| self.around(source)))
     }
 }
 

@@ -25,6 +25,7 @@ use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::union::UnionExec;
@@ -57,7 +58,7 @@ use super::selected_rows::{SelectedRows, SelectingSource};
 use super::source_filter::SourceFilter;
 use super::stored_fields::Names;
 use super::table_files::{FOOTER_BYTES, ParquetFiles, ReaderFactory, Reuse, TableFileReader};
-use super::{extremes, literals, pruning};
+use super::{extremes, literals, lookups, pruning};
 use crate::planning::optimizer::has_full_scans;
 use crate::planning::spelling::planned_names;
 
@@ -403,7 +404,7 @@ impl IcebergTable {
         let files = self.share(all.data);
         let keep = self.may_match(state, filters, &Bounds { table: self, files: &files });
         let condition = if skips_rows { self.condition(state, filters) } else { None };
-        let pushdown = Pushdown { condition, limit: None };
+        let pushdown = Pushdown { condition, is_lookup: false, limit: None };
         let (mut places, mut data, mut passed) = (Vec::new(), Vec::new(), FileTotals::default());
         for ((place, file), keep) in (0u32..).zip(files).zip(keep) {
             if !only.is_empty() && only.binary_search(&place).is_err() {
@@ -444,7 +445,7 @@ impl IcebergTable {
         groups: Vec<FileGroup>,
         readers: ReaderFactory,
         projection: Option<Vec<usize>>,
-        Pushdown { condition, limit }: Pushdown,
+        Pushdown { condition, is_lookup, limit }: Pushdown,
         statistics: Statistics,
         constants: Constants,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
@@ -454,7 +455,7 @@ impl IcebergTable {
             .with_metadata_size_hint(FOOTER_BYTES)
             .with_parquet_file_reader_factory(Arc::new(readers));
         if let Some(condition) = condition {
-            source = source.with_predicate(pruning::guarded(condition)?);
+            source = source.with_predicate(pruning::guarded(condition)?).with_pushdown_filters(is_lookup);
         }
         let planned = self.stored.fields().iter().map(|field| field.name().clone());
         let columns = planned.zip(self.fields.iter().cloned()).collect();
@@ -465,8 +466,8 @@ impl IcebergTable {
             constants,
         };
         let mut source: Arc<dyn FileSource> = Arc::new(source);
-        if groups.iter().flat_map(FileGroup::iter).any(|file| file.extensions.is_some()) {
-            source = SelectingSource::around(source);
+        if is_lookup || groups.iter().flat_map(FileGroup::iter).any(|file| file.extensions.is_some()) {
+            source = Arc::new(SelectingSource { source, is_lookup });
         }
         let config = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE_URL)?, source)
             .with_file_groups(groups)
@@ -497,6 +498,10 @@ impl IcebergTable {
         }
         tracing::debug!(files = total, read = data.len(), "planned a table scan");
 
+        let condition = self.condition(state, filters);
+        let is_lookup = condition.as_ref().is_some_and(|condition| self.is_lookup(condition, &wanted, &data));
+        let pushdown = Pushdown { condition, is_lookup, limit };
+
         // Group files by the equality deletes that apply to them. Usually there is one group, with no deletes.
         let mut groups: BTreeMap<Vec<String>, Vec<(TableFile, Applicable)>> = BTreeMap::new();
         for (file, applicable) in
@@ -507,7 +512,6 @@ impl IcebergTable {
                 applicable.equality.iter().map(|delete| delete.entry.file_path().to_owned()).collect();
             groups.entry(equality).or_default().push((file, applicable));
         }
-        let pushdown = Pushdown { condition: self.condition(state, filters), limit };
         let mut plans = Vec::new();
         for files in groups.into_values() {
             // Under a limit, the first file may be enough.
@@ -533,6 +537,15 @@ impl IcebergTable {
             return Ok(Arc::new(EmptyExec::new(Arc::new(self.schema.project(&wanted)?))));
         }
         UnionExec::try_new(plans).map_err(|e| from_datafusion(&e))
+    }
+
+    /// Judges the columns by the largest file.
+    fn is_lookup(&self, condition: &Arc<dyn PhysicalExpr>, wanted: &[usize], files: &[TableFile]) -> bool {
+        let Some(largest) = files.iter().max_by_key(|file| file.entry.record_count()) else { return false };
+        let has_many_values =
+            |column: usize| lookups::has_many_values(largest.entry.data_file(), self.fields[column].id);
+        wanted.len() > collect_columns(condition).len()
+            && lookups::is_lookup(condition, &self.schema, has_many_values)
     }
 
     /// Announces that a data file will be scanned.
@@ -765,6 +778,8 @@ pub(crate) struct FileScan {
 struct Pushdown {
     /// Prunes row groups and pages. Rows that do not match may still be returned.
     condition: Option<Arc<dyn PhysicalExpr>>,
+    /// Whether the scan evaluates the condition before it decodes other columns.
+    is_lookup: bool,
     limit: Option<usize>,
 }
 
