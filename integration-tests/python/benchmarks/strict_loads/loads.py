@@ -85,9 +85,9 @@ LOADS = {
     ),
     "feed-csv": Load("`init` feed that appends CSV", tables.trips_csv, our_runs.APPEND_FEED, peer_runs.typed_trips),
     "feed-json": Load(
-        "`init` feed that appends NDJSON",
+        "`init` feed that appends NDJSON, not flattened",
         documents.social_events,
-        our_runs.APPEND_FEED,
+        our_runs.JSON_FEED,
         peer_runs.typed_social_events,
         SOCIAL_VALUES,
     ),

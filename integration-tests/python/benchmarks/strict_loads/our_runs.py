@@ -54,6 +54,11 @@ def create_append_feed(session: Session) -> None:
     create_feed(session, session.workspace.source, "--kind", "append")
 
 
+def create_feed_of_whole_objects(session: Session) -> None:
+    """The peers do not flatten nested objects either."""
+    create_feed(session, session.workspace.source, "--kind", "append", "--format-options", "FLATTEN_OBJECTS = FALSE")
+
+
 def run_pipe_copy(session: Session) -> None:
     session.sql(feed_scripts(session).copy)
 
@@ -126,6 +131,7 @@ COPY_DRIFTING = OnServer(partial(copy_files, file_format="TYPE = CSV PARSE_HEADE
 LOAD = OnServer(load_strictly)
 LOAD_TPCH = OnServer(load_tpch_tables, export=export_tpch_tables)
 APPEND_FEED = OnServer(run_pipe_copy, setup=create_append_feed)
+JSON_FEED = OnServer(run_pipe_copy, setup=create_feed_of_whole_objects)
 SNAPSHOT_FEED = OnServer(
     partial(apply_files, names=schemas.SNAPSHOT_FILES[-1:]),
     setup=create_snapshot_feed,
