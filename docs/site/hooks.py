@@ -141,7 +141,7 @@ REDIRECTS = {
     "internals/tables/#row-changes": "crates/worker/#row-changes",
     "internals/time/": "crates/coordinator/#time-and-retries",
     "internals/transactions-and-streams/": "crates/engine/#transactions",
-    "speed/#comparison-with-other-engines": "speed/#results",
+    "speed/#comparison-with-other-engines": "speed/#loads",
     "speed/#concurrent-writers": "internals/benchmarks/#concurrent-writers",
     "speed/#coordinator-limits": "internals/benchmarks/#coordinator-limits",
     "speed/#from-s3-to-s3": "internals/benchmarks/#from-s3-to-s3",
