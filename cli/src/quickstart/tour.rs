@@ -2,10 +2,9 @@
 //!
 //! Each step runs the code of the command that it prints, and checks the result.
 
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use stevedore_types::drift::{Change, PipeFix};
 use stevedore_types::error::ResultExt;
@@ -86,6 +85,7 @@ impl<'a> Tour<'a> {
         let mut variables = Variables::default();
         let mut steps = apply::read(std::slice::from_ref(&self.feeds), &mut variables)?;
         apply::run(self.client, &mut steps, &variables, false).await?;
+        print_line("(A pipe loads a local file once it has been unchanged for 5 seconds.)");
         self.wait_for(ORDERS, "3").await?;
         self.wait_for("SELECT count(*) AS value FROM shop.refunds", "1").await?;
         self.sql("SELECT id, amount, reason__text FROM shop.orders LEFT JOIN shop.refunds ON id = order_id ORDER BY id").await
@@ -93,6 +93,7 @@ impl<'a> Tour<'a> {
 
     async fn hold_renamed_column(&self) -> Result<PipeFix> {
         self.announce(RENAMED).await?;
+        print_line("(The pipe tries it three times before it asks, which takes about 15 seconds.)");
         let held = wait("the held file", async || Ok(fix::list(self.client, None).await?.pop())).await?;
         self.fix(None).await?;
         Ok(held)
@@ -105,6 +106,7 @@ impl<'a> Tour<'a> {
         let index = answers.map(|answer| &answer.changes).position(|changes| renames(changes));
         let index = index.ok_or_else(|| Error::internal("no answer renames the column"))?;
         self.fix(Some((held.id(), index))).await?;
+        print_line("(The pipe notices the change, and tries the held file again.)");
         self.wait_for("SELECT count(amount) AS value FROM shop.orders", "5").await
     }
 
@@ -121,7 +123,8 @@ impl<'a> Tour<'a> {
         print_line(&format!("{name} arrives:"));
         text.lines().for_each(|line| print_line(&format!("    {line}")));
         let path = self.export.join(name);
-        write_settled(&path, text).context(|| format!("writing '{}'", path.display()))
+        let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text));
+        written.context(|| format!("writing '{}'", path.display()))
     }
 
     /// Spares the wait for the pipe's next listing.
@@ -184,14 +187,4 @@ fn print_heading(text: &str) {
 fn print_command(subcommand: &str, arguments: &[&str]) {
     let words = Vec::from_iter(arguments.iter().map(|argument| shell_word(argument)));
     print_line(&format!("$ stevedore {subcommand} {}", words.join(" ")));
-}
-
-/// Writes a file that a pipe takes at once: it appears whole, and is older than the default SETTLE_TIME.
-fn write_settled(path: &Path, text: &str) -> std::io::Result<()> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let partial = path.with_extension("part");
-    let mut file = File::create(&partial)?;
-    file.write_all(text.as_bytes())?;
-    file.set_modified(SystemTime::now() - Duration::from_secs(60))?;
-    fs::rename(partial, path)
 }
