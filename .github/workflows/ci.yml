@@ -41,14 +41,14 @@ jobs:
           # The checks read the history.
           fetch-depth: 0
       # A fixed version, so that a new Clippy lint cannot fail an unchanged commit.
-      - run: rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal --component clippy,rustfmt && rustup default 1.100.1
       - uses: Swatinem/rust-cache@v2
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
       - uses: actions/setup-node@v4
         with:
-          node-version: "20"
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run
       # The Kubernetes test needs root.

@@ -24,22 +24,22 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     env:
-      RUST_VERSION: 1.95.0
+      RUST_VERSION: 1.100.1
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - run: rustup toolchain install "$RUST_VERSION" --profile minimal && rustup default "$RUST_VERSION"
       # A binary can need the glibc that it was linked with. Debian 11 has 2.31; the runner's is too new for RHEL 9.
       - name: Build for Linux
         if: runner.os == 'Linux'
         run: |
           docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/source" --workdir /source \
-            "rust:$RUST_VERSION-bullseye" cargo build --release --locked
+            --volume "$(rustc --print sysroot):/rust:ro" --env RUSTC=/rust/bin/rustc --env CARGO_HOME=/tmp/cargo \
+            buildpack-deps:bullseye /rust/bin/cargo build --release --locked
       - name: Build for macOS
         if: runner.os == 'macOS'
-        run: |
-          rustup toolchain install "$RUST_VERSION" --profile minimal
-          cargo "+$RUST_VERSION" build --release --locked
+        run: cargo build --release --locked
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"

@@ -47,7 +47,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        let _ = LIVE.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |live| {
+        let _ = LIVE.try_update(Ordering::Relaxed, Ordering::Relaxed, |live| {
             Some(live.saturating_sub(layout.size()))
         });
         // SAFETY: as above.
@@ -55,7 +55,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        let _ = LIVE.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |live| {
+        let _ = LIVE.try_update(Ordering::Relaxed, Ordering::Relaxed, |live| {
             Some(live.saturating_sub(layout.size()))
         });
         take(size);

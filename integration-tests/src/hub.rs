@@ -34,7 +34,7 @@ pub struct HubServer {
 }
 
 fn hash(content: &[u8]) -> String {
-    format!("{:x}", Md5::digest(content))
+    hex::encode(Md5::digest(content))
 }
 
 fn refuse(status: StatusCode, code: &str) -> Response {

@@ -65,7 +65,7 @@ pub fn key(file: usize) -> String {
 }
 
 fn file_of(key: &str) -> Option<usize> {
-    key.strip_prefix("in/")?.strip_suffix(".csv")?.parse().ok()
+    key.strip_circumfix("in/", ".csv")?.parse().ok()
 }
 
 /// A query parameter, not decoded.

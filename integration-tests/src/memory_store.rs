@@ -120,7 +120,7 @@ impl State {
     fn put(&mut self, key: &str, content: Bytes) -> usize {
         let version = self.versions.len();
         let hash = if self.has_kms { Md5::digest(version.to_string()) } else { Md5::digest(&content) };
-        let etag = format!("\"{hash:x}\"");
+        let etag = format!("\"{}\"", hex::encode(hash));
         self.versions.push(Object { content, etag, modified: Utc::now(), is_deleted_by_request: false });
         self.current.insert(key.to_owned(), version);
         version

@@ -226,7 +226,7 @@ async fn with_etags(response: Response, bucket: &Path) -> Response {
         listing.push_str("</Key>");
         // The file may have been deleted since it was listed.
         if let Ok(content) = std::fs::read(bucket.join(key)) {
-            let _ = write!(listing, "<ETag>&quot;{:x}&quot;</ETag>", Md5::digest(content));
+            let _ = write!(listing, "<ETag>&quot;{}&quot;</ETag>", hex::encode(Md5::digest(content)));
         }
         rest = after;
     }

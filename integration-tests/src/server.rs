@@ -5,13 +5,13 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The binary built with the tests, located next to the directory of the test executable.
+/// The binary built with the tests, which is in one of the directories above the test executable.
 pub fn binary() -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let folder = test.parent().and_then(Path::parent).unwrap();
-    let binary = folder.join("stevedore-under-test");
-    assert!(binary.exists(), "{} is not built; run the tests with cargo test", binary.display());
-    binary
+    let mut candidates = test.ancestors().map(|folder| folder.join("stevedore-under-test"));
+    candidates
+        .find(|binary| binary.exists())
+        .expect("stevedore-under-test is not built; run the tests with cargo test")
 }
 
 /// A running process, killed when it is dropped.

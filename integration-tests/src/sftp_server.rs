@@ -9,7 +9,9 @@ use russh::keys::ssh_key::private::Ed25519Keypair;
 use russh::keys::{HashAlg, PrivateKey};
 use russh::server::{Auth, ChannelOpenHandle, Config, Msg, Session};
 use russh::{Channel, ChannelId, Disconnect};
-use russh_sftp::protocol::{Attrs, Data, File, FileAttributes, Handle, Name, OpenFlags, Status, StatusCode};
+use russh_sftp::protocol::{
+    Attrs, Data, File, FileAttributes, Handle, Name, OpenFlags, SftpHandle, Status, StatusCode,
+};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
@@ -195,14 +197,21 @@ impl russh_sftp::server::Handler for Requests {
         _: FileAttributes,
     ) -> Result<Handle, StatusCode> {
         self.serve(|directory| directory.file(&path).map(drop)).await?;
-        Ok(Handle { id, handle: path })
+        Ok(Handle { id, handle: path.into() })
     }
 
-    async fn close(&mut self, id: u32, _: String) -> Result<Status, StatusCode> {
+    async fn close(&mut self, id: u32, _: SftpHandle) -> Result<Status, StatusCode> {
         Ok(success(id))
     }
 
-    async fn read(&mut self, id: u32, path: String, offset: u64, length: u32) -> Result<Data, StatusCode> {
+    async fn read(
+        &mut self,
+        id: u32,
+        handle: SftpHandle,
+        offset: u64,
+        length: u32,
+    ) -> Result<Data, StatusCode> {
+        let path = String::from_utf8(handle.into_bytes()).map_err(|_| StatusCode::BadMessage)?;
         let content =
             self.serve(|directory| directory.file(&path).map(|(content, _)| content.clone())).await?;
         let data: Vec<u8> = content.into_iter().skip(offset as usize).take(length as usize).collect();
@@ -220,10 +229,10 @@ impl russh_sftp::server::Handler for Requests {
 
     async fn opendir(&mut self, id: u32, path: String) -> Result<Handle, StatusCode> {
         self.is_listed = false;
-        Ok(Handle { id, handle: path })
+        Ok(Handle { id, handle: path.into() })
     }
 
-    async fn readdir(&mut self, id: u32, _: String) -> Result<Name, StatusCode> {
+    async fn readdir(&mut self, id: u32, _: SftpHandle) -> Result<Name, StatusCode> {
         if std::mem::replace(&mut self.is_listed, true) {
             return Err(StatusCode::Eof);
         }

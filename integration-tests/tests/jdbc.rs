@@ -265,6 +265,7 @@ async fn what_the_server_says_of_itself_has_the_types_that_the_driver_casts_to()
         let values = batch.column(1).as_union();
         said.extend((0..batch.num_rows()).map(|row| (names.value(row), values.type_id(row))));
     }
+    #[expect(clippy::single_range_in_vec_init, reason = "each type has a list of ranges")]
     let cast: [(i8, &[std::ops::RangeInclusive<u32>]); 6] = [
         (STRING, &[0..=1, 504..=504, 513..=514, 529..=531]),
         (

@@ -196,7 +196,7 @@ impl Variables {
 
 /// `None` for an escaped placeholder.
 fn variable_name(placeholder: &str) -> Option<&str> {
-    placeholder.strip_prefix("${")?.strip_suffix('}')
+    placeholder.strip_circumfix("${", '}')
 }
 
 /// The script that expands to exactly this SQL, which must have no comments.
@@ -245,7 +245,7 @@ fn collect_tokens(text: &str, offset: usize, tokens: &mut Vec<(Range<usize>, Con
     let mut is_code = false;
     for range in token_ranges(text)? {
         let (start, end, token) = (offset + range.start, offset + range.end, &text[range]);
-        let body = token.strip_prefix("$$").and_then(|rest| rest.strip_suffix("$$")).filter(|_| is_code);
+        let body = token.strip_circumfix("$$", "$$").filter(|_| is_code);
         // The parser reports an invalid body, with the right position.
         if body.is_none_or(|body| collect_tokens(body, start + 2, tokens).is_err()) {
             let context = match token.chars().next() {

@@ -257,7 +257,7 @@ fn add<const N: usize>(
     rows: impl Iterator<Item = Vec<String>>,
 ) {
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_header(header).add_rows(rows);
+    table.load_style(NOTHING).set_header(header).add_rows(rows);
     let _ = match table.row_count() {
         0 => writeln!(text, "\n{title}: none"),
         _ => writeln!(text, "\n{title}\n{}", table.trim_fmt()),

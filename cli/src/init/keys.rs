@@ -89,7 +89,7 @@ pub(super) async fn propose(
     let counts: Vec<u64> = result.concat().iter().map(|count| count.parse().unwrap_or(0)).collect();
     let (&rows, counts) = counts.split_first().ok_or_else(no_key)?;
     let filled =
-        keys.into_iter().zip(counts.chunks_exact(2)).filter(|(_, counts)| rows > 0 && counts[0] == rows);
+        keys.into_iter().zip(counts.as_chunks::<2>().0).filter(|(_, counts)| rows > 0 && counts[0] == rows);
     let candidates: Vec<Candidate> =
         filled.map(|(columns, counts)| Candidate { columns, distinct: counts[1] }).collect();
     let best = choose(&candidates, table, rows).ok_or_else(no_key)?;

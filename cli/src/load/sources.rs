@@ -183,7 +183,7 @@ fn in_stage(argument: &str) -> Result<Sources> {
 
 /// `stage` is a SQL name.
 pub(super) fn stage_path(stage: &str, path: &str) -> v1::StagePath {
-    let quoted = stage.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+    let quoted = stage.strip_circumfix('"', '"');
     let stage = quoted.map_or_else(|| stage.to_lowercase(), |name| name.replace("\"\"", "\""));
     v1::StagePath { stage, path: path.to_owned() }
 }

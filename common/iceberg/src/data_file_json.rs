@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn a_partition_follows_its_columns_as_they_are_widened() {
         let ty = partition_type(&[PrimitiveType::Long, PrimitiveType::Double, PrimitiveType::Int]);
-        let narrow = file(vec![Some(Literal::int(7)), Some(Literal::float(0.5)), Some(Literal::int(7))]);
+        let narrow = file(vec![Some(Literal::int(7)), Some(Literal::float(0.5_f32)), Some(Literal::int(7))]);
         let wide = file(vec![Some(Literal::long(7)), Some(Literal::double(0.5)), Some(Literal::int(7))]);
         assert_eq!(with_widened_partition(&narrow, 1, &ty).unwrap(), wide);
     }

@@ -30,7 +30,7 @@ impl MetricsMode {
             "counts" => Some(Self::Counts),
             "full" => Some(Self::Full),
             other => {
-                let length = other.strip_prefix("truncate(")?.strip_suffix(')')?.parse().ok()?;
+                let length = other.strip_circumfix("truncate(", ')')?.parse().ok()?;
                 (length > 0).then_some(Self::Truncate(length))
             }
         }

@@ -201,11 +201,7 @@ pub fn init_metrics() -> Result<PrometheusHandle> {
 
 /// Installs `ring` as the process's TLS provider. It is safe to call repeatedly; the first provider stays.
 pub fn install_crypto_provider() {
-    static ONCE: OnceLock<()> = OnceLock::new();
-    ONCE.get_or_init(|| {
-        // Fails only if the program has already installed a provider, which works just as well.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-    });
+    crate::tls::provider();
 }
 
 #[cfg(test)]

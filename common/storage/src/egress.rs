@@ -217,6 +217,10 @@ impl EgressPolicy {
         more: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
     ) -> Result<reqwest::Client> {
         // Fails only if the process already has a provider.
+        #[expect(
+            deprecated,
+            reason = "`ring` has no post-quantum key exchange, but tonic and russh use it too"
+        )]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let builder = reqwest::Client::builder()
             .dns_resolver(Arc::new(PolicyResolver(self)))

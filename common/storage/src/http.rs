@@ -152,7 +152,7 @@ fn serves_ranges(headers: &HeaderMap) -> bool {
 /// A weak etag does not guarantee identical bytes, so it cannot be used as a validator.
 fn strong_etag(headers: &HeaderMap) -> Option<String> {
     let etag = text(headers, ETAG.as_str())?.trim();
-    Some(etag.strip_prefix('"')?.strip_suffix('"')?.to_owned()).filter(|etag| !etag.is_empty())
+    Some(etag.strip_circumfix('"', '"')?.to_owned()).filter(|etag| !etag.is_empty())
 }
 
 fn version_of(headers: &HeaderMap, size: u64) -> FileVersion {

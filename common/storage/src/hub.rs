@@ -284,7 +284,7 @@ impl Backend for HubBackend {
             return Err(changed(path));
         }
         // Every request to the Hub counts against a rate limit, so fetch the content directly from the redirect target.
-        let signed = Some(response.headers()).filter(|_| response.status().is_redirection());
+        let signed = response.status().is_redirection().then(|| response.headers());
         let signed = signed.and_then(|headers| request.url.join(text(headers, LOCATION.as_str())?).ok());
         let signed = signed.filter(|url| url.scheme() == "https" || url.scheme() == request.url.scheme());
         Ok(Arc::new(ImmutableFile {

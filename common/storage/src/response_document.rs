@@ -43,11 +43,11 @@ impl Document {
         loop {
             match reader.read_event() {
                 Ok(Event::Start(root)) => {
-                    let end_tag = [b"</", root.name().as_ref()].concat();
+                    let end_tag = [b"</", root.name().into_inner().as_bytes()].concat();
                     let is_complete = body.windows(end_tag.len()).rev().any(|bytes| bytes == end_tag);
-                    return self.has_root(root.local_name().as_ref()) && is_complete;
+                    return self.has_root(root.local_name().into_inner()) && is_complete;
                 }
-                Ok(Event::Empty(root)) => return self.has_root(root.local_name().as_ref()),
+                Ok(Event::Empty(root)) => return self.has_root(root.local_name().into_inner()),
                 Ok(Event::Eof) | Err(_) => return false,
                 Ok(_) => {}
             }
@@ -55,14 +55,14 @@ impl Document {
     }
 
     /// Compatible stores vary the ends of the names, as in `CopyObjectResponse`.
-    fn has_root(self, root: &[u8]) -> bool {
+    fn has_root(self, root: &str) -> bool {
         let starts: &[&str] = match self {
             Self::Listing => &["ListBucket", "ListObjects", "EnumerationResults"],
             Self::Copy => &["Copy"],
             // The readers of these documents require their fields.
-            Self::Upload => return root != b"Error" && !root.eq_ignore_ascii_case(b"html"),
+            Self::Upload => return root != "Error" && !root.eq_ignore_ascii_case("html"),
         };
-        starts.iter().any(|start| root.starts_with(start.as_bytes()))
+        starts.iter().any(|start| root.starts_with(start))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 /// A delay that grows from `min` to `max`.
 #[derive(Debug, Clone, Copy)]

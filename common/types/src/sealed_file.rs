@@ -6,10 +6,10 @@
 
 use std::io::{self, Read, Write};
 
+use aead_stream::{DecryptorBE32, EncryptorBE32};
 use chacha20poly1305::ChaCha20Poly1305;
 use chacha20poly1305::aead::Payload;
-use chacha20poly1305::aead::stream::{DecryptorBE32, EncryptorBE32};
-use rand::RngCore;
+use rand::Rng;
 
 use crate::secret::SealingKey;
 

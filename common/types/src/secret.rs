@@ -7,9 +7,9 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use chacha20poly1305::ChaCha20Poly1305;
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
-use chacha20poly1305::{ChaCha20Poly1305, Nonce};
-use rand::RngCore;
+use rand::Rng;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -156,7 +156,7 @@ impl SealingKey {
         let payload = Payload { msg: value.expose().as_bytes(), aad: owner.as_bytes() };
         let ciphertext = self
             .cipher
-            .encrypt(Nonce::from_slice(&nonce), payload)
+            .encrypt(&nonce.into(), payload)
             .map_err(|_| Error::internal("encrypting a secret failed"))?;
         let mut data = nonce.to_vec();
         data.extend_from_slice(&ciphertext);
@@ -177,13 +177,10 @@ impl SealingKey {
         }
         let damaged = || Error::internal(format!("the encrypted secret of {owner} is corrupt"));
         let data = BASE64.decode(&sealed.data).map_err(|_| damaged())?;
-        if data.len() < NONCE_BYTES {
-            return Err(damaged());
-        }
-        let (nonce, ciphertext) = data.split_at(NONCE_BYTES);
+        let (nonce, ciphertext) = data.split_first_chunk::<NONCE_BYTES>().ok_or_else(damaged)?;
         let plain = self
             .cipher
-            .decrypt(Nonce::from_slice(nonce), Payload { msg: ciphertext, aad: owner.as_bytes() })
+            .decrypt(nonce.into(), Payload { msg: ciphertext, aad: owner.as_bytes() })
             .map_err(|_| damaged())?;
         String::from_utf8(plain).map(Secret::new).map_err(|_| damaged())
     }

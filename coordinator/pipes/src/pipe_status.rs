@@ -266,8 +266,7 @@ impl PipeStatus {
         let redact = |error: &str| if may_monitor { error } else { WITHHELD }.to_owned();
         let progress = pipes::progress(view, pipe.id)?;
         let (state, error) = blockers(view, pipe, &progress, with_workers, redact)?.into_iter().min().unzip();
-        let pace =
-            Some(pipes::listing_pace(view, pipe.id, &progress)?).filter(|_| pipe.definition.auto_ingest);
+        let pace = pipe.definition.auto_ingest.then_some(pipes::listing_pace(view, pipe.id, &progress)?);
         let oldest = pipes::oldest_wait(view, pipe.id)?;
         let oldest_ms = oldest.as_ref().map(|file| file.received_on_ms);
         let integration = pipe.definition.integration.as_ref();

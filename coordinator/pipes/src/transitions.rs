@@ -194,7 +194,7 @@ impl Transition {
             LedgerStatus::ClaimedBy(job) => self.wait(&format!("job {job} is loading the file")),
             // The job did not read it again, because the result would be the same.
             LedgerStatus::New if has_failed => {
-                let earlier = Some(self.file.reason.clone()).filter(|_| self.file.attempts > 0);
+                let earlier = (self.file.attempts > 0).then(|| self.file.reason.clone());
                 self.failed(&Error::bad_data(earlier.unwrap_or_else(|| {
                     "an earlier load rejected the file, and the file, statement and table are unchanged (copy_history shows the error)".to_owned()
                 })))

@@ -75,7 +75,7 @@ fn every_released_level_comes_to_the_state_that_it_came_to() {
 #[test]
 fn logs_of_released_levels_never_change() {
     for (level, frozen) in (0..).zip(FROZEN) {
-        let found = format!("{:x}", Sha256::digest(recorded(level)));
+        let found = hex::encode(Sha256::digest(recorded(level)));
         assert_eq!(
             found, frozen,
             "level {level} is released: restore its log, and change level {KNOWN_LEVEL}"

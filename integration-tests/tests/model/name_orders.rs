@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::seq::{IteratorRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::site::Site;
 use stevedore_integration_tests::wait;

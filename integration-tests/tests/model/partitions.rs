@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::site::Site;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::site::{Site, create_pipe};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use stevedore_integration_tests::objectstore::{Operation, S3Error};
 use stevedore_integration_tests::oracle::Oracle;
 use stevedore_integration_tests::settings::{number, seed};

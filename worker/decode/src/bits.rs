@@ -13,7 +13,12 @@ impl Chunk {
     #[inline(always)]
     pub(crate) fn load(bytes: &[u8; 64]) -> Self {
         let (lanes, _) = bytes.as_chunks::<16>();
-        Self([u8x16::new(lanes[0]), u8x16::new(lanes[1]), u8x16::new(lanes[2]), u8x16::new(lanes[3])])
+        Self([
+            u8x16::from_array(lanes[0]),
+            u8x16::from_array(lanes[1]),
+            u8x16::from_array(lanes[2]),
+            u8x16::from_array(lanes[3]),
+        ])
     }
 
     /// Returns the chunk with `bit` ORed into every byte.
@@ -95,7 +100,7 @@ pub(crate) fn escaped(backslashes: u64, carry: &mut bool) -> u64 {
 #[inline(always)]
 pub(crate) fn json_string_stop(bytes: &[u8], mut at: usize) -> usize {
     while let Some(block) = bytes.get(at..).and_then(|rest| rest.first_chunk::<16>()) {
-        let lane = u8x16::new(*block);
+        let lane = u8x16::from_array(*block);
         let special = lane.simd_eq(u8x16::splat(b'"')) | lane.simd_eq(u8x16::splat(b'\\'));
         let control = lane.min(u8x16::splat(0x1f)).simd_eq(lane);
         let stop = (special | control).to_bitmask();
@@ -117,7 +122,7 @@ pub(crate) fn copy_until(bytes: &[u8], stops: [u8; 2], out: &mut Vec<u8>) -> usi
     let start = out.len();
     let mut at = 0;
     while let Some(block) = bytes[at..].first_chunk::<16>() {
-        let lane = u8x16::new(*block);
+        let lane = u8x16::from_array(*block);
         let found =
             (lane.simd_eq(u8x16::splat(stops[0])) | lane.simd_eq(u8x16::splat(stops[1]))).to_bitmask();
         out.extend_from_slice(block);
@@ -167,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_copy_ends_before_either_stop() {
-        for (stop, at) in [b'a', b'b'].into_iter().flat_map(|stop| (0..=40).map(move |at| (stop, at))) {
+        for (stop, at) in b"ab".iter().copied().flat_map(|stop| (0..=40).map(move |at| (stop, at))) {
             let mut text: Vec<u8> = (0..=40).collect();
             text[at] = stop;
             let mut out = vec![0];

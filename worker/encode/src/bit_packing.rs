@@ -87,7 +87,8 @@ pub(crate) fn write_hybrid<T: Small>(mut values: &[T], width: u32, out: &mut Vec
         let mixed = values.chunks(GROUP).take(GROUPS_PER_RUN).take_while(|group| !is_run_of(group[0], group));
         let mut length = mixed.map(<[T]>::len).sum();
         if length == 0 {
-            length = GROUP * values.chunks_exact(GROUP).take_while(|group| is_run_of(first, group)).count();
+            let (groups, _) = values.as_chunks::<GROUP>();
+            length = GROUP * groups.iter().take_while(|group| is_run_of(first, *group)).count();
             length += values[length..].iter().take_while(|value| **value == first).count();
             write_run(first.into(), length, width, out);
         } else {

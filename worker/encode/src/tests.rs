@@ -17,7 +17,7 @@ use parquet::basic::Encoding;
 use parquet::file::metadata::RowGroupMetaData;
 use proptest::prelude::{ProptestConfig, any, prop_oneof, proptest};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 

@@ -25,7 +25,6 @@ pub(super) struct ErrorPolicy {
     pub(super) skips_unreadable: bool,
 }
 
-#[expect(clippy::result_large_err, reason = "the fields of `SliceFailure` are public, so none can be boxed")]
 impl ErrorPolicy {
     pub(super) fn new(on_error: Option<&OnError>, kind: FormatKind) -> Self {
         let (mode, limit) = on_error.map_or((ErrorMode::Abort, 0), |on| (on.mode(), on.limit));

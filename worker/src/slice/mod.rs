@@ -8,6 +8,8 @@
 //! files of a failed or cancelled slice are removed on a best-effort basis, and the sweep deletes the rest. A bad row is
 //! counted or fails the slice, according to ON_ERROR.
 
+#![expect(clippy::result_large_err, reason = "the fields of `SliceFailure` are public, so none can be boxed")]
+
 mod advice;
 mod check;
 mod column_report;

@@ -77,7 +77,7 @@ impl TableText {
             }
         }
         let mut table = Table::new();
-        table.load_preset(UTF8_FULL_CONDENSED).set_content_arrangement(ContentArrangement::Disabled);
+        table.load_style(UTF8_FULL_CONDENSED).set_content_arrangement(ContentArrangement::Disabled);
         table.set_header(self.schema.fields().iter().map(|field| Cell::new(printable(field.name(), many))));
         for row in self.rows.drain(..) {
             table.add_row(row.iter().map(|cell| Cell::new(printable(cell, many))));

@@ -15,7 +15,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::files::{CertificateFiles, Pair};
 use super::revoked::Revoked;
-use crate::telemetry::install_crypto_provider;
 
 /// How often the files are checked. Each check also sets gauges, which are omitted if they go stale.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -45,7 +44,6 @@ impl Certificates {
     /// # Errors
     /// If the files are unreadable or invalid.
     pub fn load(files: CertificateFiles) -> Result<Arc<Self>> {
-        install_crypto_provider();
         let contents = files.read()?;
         let pair = files.check(&contents, UnixTime::now())?;
         let looked_at = LastCheck { digest: Some(contents.digest()), is_usable: true };

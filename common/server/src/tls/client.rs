@@ -10,9 +10,9 @@ use stevedore_types::error::{Error, Result};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::provider::{provider, unusable_provider};
 use super::revoked::Revoked;
 use super::{Connection, HTTP_2, files};
-use crate::telemetry::install_crypto_provider;
 
 /// The CAs that a client trusts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -41,7 +41,6 @@ impl ClientTls {
     /// # Errors
     /// If the file is invalid, or this machine has no trusted CAs.
     pub fn new(authorities: &Authorities, protocol: &[u8]) -> Result<Self> {
-        install_crypto_provider();
         let mut roots = RootCertStore::empty();
         match authorities {
             Authorities::File(path) => {
@@ -55,7 +54,11 @@ impl ClientTls {
                 }
             }
         }
-        let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let mut config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(unusable_provider)?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         config.alpn_protocols = vec![protocol.to_vec()];
         Ok(Self { config: Arc::new(config), is_of_cluster: false, revoked: None, is_optional: false })
     }

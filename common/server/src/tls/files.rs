@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use chrono::DateTime;
 use rustls::RootCertStore;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -18,6 +17,7 @@ use webpki::{EndEntityCert, KeyUsage};
 
 use super::Role;
 use super::members::memberships;
+use super::provider::provider;
 
 /// The year 9999: later than the expiry of any certificate.
 const FAR_FUTURE: UnixTime = UnixTime::since_unix_epoch(Duration::from_secs(253_402_300_799));
@@ -101,9 +101,7 @@ impl CertificateFiles {
             Error::invalid(format!("'{key_path}' contains no readable private key"))
                 .hint("a PEM file with -----BEGIN PRIVATE KEY----- is expected, without a password")
         })?;
-        let provider = CryptoProvider::get_default()
-            .ok_or_else(|| Error::internal("the process has no crypto provider"))?;
-        let certified = CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
+        let certified = CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
                 Error::invalid(format!("the key '{key_path}' does not match the certificate '{path}'"))
                     .hint("both files must come from the same certificate request")
@@ -114,7 +112,7 @@ impl CertificateFiles {
         let (authorities, clients) = match &self.authorities {
             Some(path) => {
                 let roots = Arc::new(authorities(&contents.authorities, path)?);
-                let clients = WebPkiClientVerifier::builder(roots.clone()).build();
+                let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build();
                 let unusable =
                     |e| Error::invalid(format!("the CAs in '{}' cannot be used: {e}", path.display()));
                 (roots, Some(clients.map_err(unusable)?))

@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::provider::provider;
 use super::revoked::Revoked;
 use super::{Certificates, Connection};
 
@@ -38,7 +39,14 @@ pub struct ServerTls {
 impl ServerTls {
     /// Serves this certificate and accepts any client.
     pub fn new(certificates: Arc<Certificates>, is_optional: bool) -> Self {
-        let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificates.clone());
+        #[expect(
+            clippy::expect_used,
+            reason = "only a provider without cipher suites or key exchanges fails"
+        )]
+        let builder = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect("a usable TLS provider");
+        let config = builder.with_no_client_auth().with_cert_resolver(certificates.clone());
         Self::of(config, certificates, None, is_optional)
     }
 

@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate};
@@ -22,6 +20,7 @@ use stevedore_types::error::{Error, Result};
 use strum::VariantArray;
 use webpki::EndEntityCert;
 
+use super::provider::{provider, unusable_provider};
 use super::revoked::fingerprint_of;
 use super::{Certificates, ClientTls, ServerTls};
 
@@ -103,8 +102,10 @@ impl ClusterTls {
     /// # Errors
     /// Internal, if rustls rejects the settings.
     pub fn server(&self) -> Result<ServerTls> {
-        let mut config = ServerConfig::builder_with_protocol_versions(&[&TLS13])
-            .with_client_cert_verifier(Arc::new(self.verifier(Role::VARIANTS)?))
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])
+            .map_err(unusable_provider)?
+            .with_client_cert_verifier(Arc::new(self.verifier(Role::VARIANTS)))
             .with_cert_resolver(self.certificates.clone());
         // Disable session resumption, so that a client presents its certificate on every connection.
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -122,24 +123,24 @@ impl ClusterTls {
     /// # Errors
     /// Internal, if rustls rejects the settings.
     pub fn client(&self, to: Role) -> Result<ClientTls> {
-        let mut config = ClientConfig::builder_with_protocol_versions(&[&TLS13])
+        let mut config = ClientConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])
+            .map_err(unusable_provider)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(self.verifier(&[to])?))
+            .with_custom_certificate_verifier(Arc::new(self.verifier(&[to])))
             .with_client_cert_resolver(self.certificates.clone());
         config.resumption = Resumption::disabled();
         config.enable_sni = false;
         Ok(ClientTls::of_cluster(config, self.certificates.revoked.clone(), self.is_optional))
     }
 
-    fn verifier(&self, roles: &[Role]) -> Result<Members> {
-        let provider = CryptoProvider::get_default()
-            .ok_or_else(|| Error::internal("the process has no crypto provider"))?;
-        Ok(Members {
+    fn verifier(&self, roles: &[Role]) -> Members {
+        Members {
             certificates: self.certificates.clone(),
             cluster: self.cluster.clone(),
             roles: roles.to_vec(),
-            algorithms: provider.signature_verification_algorithms,
-        })
+            algorithms: provider().signature_verification_algorithms,
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod connection;
 mod files;
 mod listener;
 mod members;
+mod provider;
 mod revoked;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ pub use connection::Connection;
 pub use files::CertificateFiles;
 pub use listener::{SecuredListener, ServerTls};
 pub use members::{ClusterTls, Role};
+pub(crate) use provider::provider;
 pub use revoked::{PeerKey, REVOKED_FILE, fingerprint};
 
 /// The ALPN protocol id for gRPC.

@@ -1,7 +1,7 @@
 //! Rewrites the valid or common packets that the client library would corrupt or reject.
 //!
-//! russh-sftp 3.0.1 replaces a file handle that is not UTF-8, and ends the session at extended attributes, at a status without
-//! text, and at a status code of a later protocol version. This module can go when the library accepts them.
+//! russh-sftp 4.0 ends the session at a status without text, and at a status code of a later protocol version. It reads extended
+//! attributes as text. This module can go when the library accepts them all.
 
 use std::io::{ErrorKind, Result};
 
@@ -13,11 +13,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// A packet's length, type and id.
 const HEADER_BYTES: usize = 9;
 
-const CLOSE: u8 = 4;
-const READ: u8 = 5;
-const READDIR: u8 = 12;
 const STATUS: u8 = 101;
-const HANDLE: u8 = 102;
 const NAME: u8 = 104;
 const ATTRS: u8 = 105;
 
@@ -36,43 +32,27 @@ type Rewrite = fn(Body<'_>, &mut Vec<u8>) -> Option<()>;
 /// Relays packets until either side ends.
 pub(super) fn with_plain_packets(server: impl AsyncRead + AsyncWrite + Send + 'static) -> DuplexStream {
     let (stream, client) = tokio::io::duplex(BUFFER_BYTES);
-    let (from_client, to_client) = tokio::io::split(client);
-    let (from_server, to_server) = tokio::io::split(server);
+    let (mut from_client, to_client) = tokio::io::split(client);
+    let (from_server, mut to_server) = tokio::io::split(server);
     tokio::spawn(async move {
         tokio::select! {
-            _ = relay(from_client, to_server, rewrite_of_request) => {}
-            _ = relay(from_server, to_client, rewrite_of_response) => {}
+            _ = tokio::io::copy(&mut from_client, &mut to_server) => {}
+            _ = relay_responses(from_server, to_client) => {}
         }
     });
     stream
 }
 
-/// A session sends no other request with a handle.
-fn rewrite_of_request(packet_type: u8) -> Option<Rewrite> {
-    matches!(packet_type, CLOSE | READ | READDIR).then_some(|mut body, out| {
-        push_string(&hex::decode(body.string()?).ok()?, out);
-        out.extend(body.0);
-        Some(())
-    })
-}
-
 fn rewrite_of_response(packet_type: u8) -> Option<Rewrite> {
     match packet_type {
         STATUS => Some(rewrite_status),
-        HANDLE => {
-            Some(|mut body, out| body.string().map(|handle| push_string(hex::encode(handle).as_bytes(), out)))
-        }
         NAME => Some(rewrite_names),
         ATTRS => Some(|mut body, out| copy_fixed_attributes(&mut body, out)),
         _ => None,
     }
 }
 
-async fn relay(
-    mut from: impl AsyncRead + Unpin,
-    mut to: impl AsyncWrite + Unpin,
-    rewrite_of: fn(u8) -> Option<Rewrite>,
-) -> Result<()> {
+async fn relay_responses(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> Result<()> {
     loop {
         let length = from.read_u32().await?;
         if !(1..=MAX_PACKET_BYTES).contains(&length) {
@@ -80,7 +60,7 @@ async fn relay(
         }
         let mut packet = vec![0; 4 + length as usize];
         from.read_exact(&mut packet[4..]).await?;
-        if let Some(rewrite) = rewrite_of(packet[4]) {
+        if let Some(rewrite) = rewrite_of_response(packet[4]) {
             let (header, body) = packet.split_at_checked(HEADER_BYTES).ok_or(ErrorKind::InvalidData)?;
             let mut rewritten = header.to_vec();
             rewrite(Body(body), &mut rewritten).ok_or(ErrorKind::InvalidData)?;
@@ -178,7 +158,6 @@ mod tests {
             (STATUS, "00000001", "00000001 00000000 00000000"),
             (STATUS, "0000000a 00000001 78", "00000002 00000001 78 00000000"),
             (STATUS, "00000009", "00000004 00000008 7374617475732039 00000000"),
-            (HANDLE, "00000001 ff", "00000002 6666"),
             (ATTRS, extended, "00000004 000081a4"),
             (
                 NAME,

@@ -10,7 +10,7 @@ use russh::ChannelMsg;
 use russh_sftp::client::error::Error as SftpError;
 use russh_sftp::client::{Config, RawSftpSession};
 use russh_sftp::extensions::LIMITS;
-use russh_sftp::protocol::{File, FileAttributes, Handle, OpenFlags, StatusCode};
+use russh_sftp::protocol::{File, FileAttributes, Handle, OpenFlags, SftpHandle, StatusCode};
 use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::location::directory_of;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -120,7 +120,7 @@ impl Session {
         if version?.same_content(&file.version) { Ok(bytes.into()) } else { Err(changed(path)) }
     }
 
-    async fn read_block(&self, handle: &str, path: &str, offset: u64, block: &mut [u8]) -> Result<()> {
+    async fn read_block(&self, handle: &SftpHandle, path: &str, offset: u64, block: &mut [u8]) -> Result<()> {
         // The semaphore is never closed.
         let _permit = self.blocks_in_flight.acquire().await;
         let mut filled = 0;

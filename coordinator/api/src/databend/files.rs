@@ -102,7 +102,7 @@ impl AppState {
         let folder =
             call.header("x-databend-relative-path").or(call.header("relative_path")).unwrap_or_default();
         let stage = stage.ok_or_else(|| missing("X-DATABEND-STAGE-NAME"))?;
-        let quoted = stage.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+        let quoted = stage.strip_circumfix('"', '"');
         let stage = quoted.map_or_else(|| stage.to_lowercase(), str::to_owned);
         let (id, mut form, mut files) = (query_id(call)?, Form::new(call, body).await?, Vec::new());
         while let Some((name, pieces)) = form.next_file().await? {

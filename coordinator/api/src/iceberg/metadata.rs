@@ -48,7 +48,7 @@ impl<'a> TableResponse<'a> {
 
     /// All fields except `metadata`. Some clients read credentials only from `config`.
     fn other_fields(&self) -> Value {
-        let location = Some(&self.table.metadata_location).filter(|_| !self.is_staged);
+        let location = (!self.is_staged).then_some(&self.table.metadata_location);
         let Some(credentials) = &self.credentials else {
             return json!({"metadata-location": location, "config": {}});
         };

@@ -19,7 +19,7 @@ fn float_literal(digits: &str) -> String {
 }
 
 fn digits_of_float(literal: &str) -> Option<&str> {
-    literal.strip_prefix(FLOAT_PREFIX)?.strip_suffix(FLOAT_SUFFIX)
+    literal.strip_circumfix(FLOAT_PREFIX, FLOAT_SUFFIX)
 }
 
 /// Renders the only value of an array as a constant expression.

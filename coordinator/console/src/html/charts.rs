@@ -1,6 +1,6 @@
 //! Plots as SVG. Positions are percentages and labels are HTML, so a plot fits any width without a script.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::activity::{Activity, Period, Volume};
 use stevedore_coordinator::engine::monitor::load_details::PhaseTime;
 
@@ -31,10 +31,10 @@ struct Bar {
     /// The amount and its time, in words.
     description: String,
     /// What the horizontal axis shows for this bar, if it is one of the few that are labeled.
-    tick: Markup,
+    tick: Html,
 }
 
-pub(crate) fn bars(activity: &Activity, series: &Series) -> Markup {
+pub(crate) fn bars(activity: &Activity, series: &Series) -> Html {
     let Series { name, value, format_value, format_axis } = series;
     let (unit, pattern) = match activity.period {
         Period::Hour | Period::Day => ("minute", "%H:%M UTC"),
@@ -54,7 +54,7 @@ pub(crate) fn bars(activity: &Activity, series: &Series) -> Markup {
 }
 
 /// A count for each day. The days are those of UTC, so the browser must not convert their labels.
-pub(crate) fn daily_bars(name: &str, days: &[PipeDay], value: fn(&PipeDay) -> u64) -> Markup {
+pub(crate) fn daily_bars(name: &str, days: &[PipeDay], value: fn(&PipeDay) -> u64) -> Html {
     let mut bars = Vec::new();
     for day in days {
         let amount = value(day);
@@ -70,7 +70,7 @@ pub(crate) fn daily_bars(name: &str, days: &[PipeDay], value: fn(&PipeDay) -> u6
 }
 
 /// Screen readers get the summary, and the descriptions of the bars that are not zero.
-fn plot(summary: &str, bars: &[Bar], format_axis: fn(u64) -> String) -> Markup {
+fn plot(summary: &str, bars: &[Bar], format_axis: fn(u64) -> String) -> Html {
     let top = axis_top(bars.iter().map(|bar| bar.amount).max().unwrap_or(0));
     let width = bars.len() as f64;
     let visible: Vec<(usize, &Bar)> = bars.iter().enumerate().filter(|(_, bar)| bar.amount > 0).collect();
@@ -96,7 +96,7 @@ fn plot(summary: &str, bars: &[Bar], format_axis: fn(u64) -> String) -> Markup {
 }
 
 /// The phases of a load, each as a bar that begins where the previous one ends.
-pub(crate) fn timeline(phases: &[PhaseTime]) -> Markup {
+pub(crate) fn timeline(phases: &[PhaseTime]) -> Html {
     let sum = |phases: &[PhaseTime]| phases.iter().map(|phase| phase.duration_ms).sum::<u64>() as f64;
     html! {
         dl.timeline {

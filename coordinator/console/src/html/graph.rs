@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The width and height of a cell in the SVG.
 const CELL: usize = 100;
@@ -120,7 +120,7 @@ impl Graph {
         cells
     }
 
-    pub(crate) fn draw(&self, nodes: &Nodes, render: impl Fn(usize) -> Markup) -> Markup {
+    pub(crate) fn draw(&self, nodes: &Nodes, render: impl Fn(usize) -> Html) -> Html {
         let cells = self.cells(nodes);
         let occupants: BTreeMap<Cell, usize> = cells.iter().map(|(node, cell)| (*cell, *node)).collect();
         let width = cells.values().map(|cell| cell.0 + 1).max().unwrap_or(0);

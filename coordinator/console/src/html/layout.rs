@@ -1,13 +1,15 @@
 //! The frame around every page: head, navigation and heading.
 
-use axum::response::Html;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::control_characters::reveal;
 use super::url::{Url, url};
 use super::widgets::icon;
 use crate::assets;
 use crate::user::User;
+
+/// A whole page, as a response.
+pub(crate) type Document = axum::response::Html<String>;
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,8 +56,8 @@ pub(crate) struct Page {
     title: String,
     section: Option<Section>,
     parents: Vec<(String, Url)>,
-    status: Markup,
-    actions: Markup,
+    status: Html,
+    actions: Html,
     refresh_seconds: Option<u32>,
 }
 
@@ -80,11 +82,11 @@ impl Page {
         self
     }
 
-    pub(crate) fn status(self, status: Markup) -> Self {
+    pub(crate) fn status(self, status: Html) -> Self {
         Self { status, ..self }
     }
 
-    pub(crate) fn actions(self, actions: Markup) -> Self {
+    pub(crate) fn actions(self, actions: Html) -> Self {
         Self { actions, ..self }
     }
 
@@ -93,7 +95,7 @@ impl Page {
         Self { refresh_seconds: seconds.into(), ..self }
     }
 
-    pub(crate) fn render(self, user: &User, content: Markup) -> Html<String> {
+    pub(crate) fn render(self, user: &User, content: Html) -> Document {
         let body = html! {
             body {
                 a.skip href="#content" { "Skip to content" }
@@ -105,11 +107,11 @@ impl Page {
     }
 
     /// Renders the page without navigation, for a visitor who is not signed in.
-    pub(crate) fn render_alone(self, content: Markup) -> Html<String> {
+    pub(crate) fn render_alone(self, content: Html) -> Document {
         self.document(html! { body.alone { header { (brand()) } (self.main(content)) } })
     }
 
-    fn main(&self, content: Markup) -> Markup {
+    fn main(&self, content: Html) -> Html {
         html! {
             main {
                 div #outage role="status" {}
@@ -131,7 +133,7 @@ impl Page {
         }
     }
 
-    fn document(&self, body: Markup) -> Html<String> {
+    fn document(&self, body: Html) -> Document {
         let document = html! {
             (DOCTYPE)
             html lang="en" {
@@ -149,15 +151,15 @@ impl Page {
                 (body)
             }
         };
-        Html(reveal(&document.into_string()))
+        axum::response::Html(reveal(&document.into_string()))
     }
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! { a.brand href="/" { img src=(assets::url("logo.svg")) alt="" width="28" height="28"; "Stevedore" } }
 }
 
-fn navigation(current: Option<Section>) -> Markup {
+fn navigation(current: Option<Section>) -> Html {
     html! {
         nav aria-label="Main" {
             @for group in NAVIGATION {
@@ -175,7 +177,7 @@ fn navigation(current: Option<Section>) -> Markup {
     }
 }
 
-fn account(user: &User) -> Markup {
+fn account(user: &User) -> Html {
     html! {
         div.account {
             div {

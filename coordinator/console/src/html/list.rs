@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use chrono::{DateTime, Utc};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::format::label;
 use super::paging::{PAGE, Paging, match_count};
@@ -87,14 +87,14 @@ impl<T: 'static> List<T> {
         &self,
         here: &Url,
         rows: Vec<Row<T>>,
-        if_empty: impl Render,
-        cells: impl Fn(&Row<T>) -> Markup,
-    ) -> Markup {
+        if_empty: impl ToHtml,
+        cells: impl Fn(&Row<T>) -> Html,
+    ) -> Html {
         let total = rows.len();
         let form = filter_form(here, &rows);
         let selected = self.select(here, rows);
         let paging = Paging::new(here, selected.len(), PAGE_SIZE);
-        let shown: Vec<Markup> = paging.slice(&selected).iter().map(cells).collect();
+        let shown: Vec<Html> = paging.slice(&selected).iter().map(cells).collect();
         let headings = html! { @for column in self.columns { (heading(here, column.0, &column.1)) } };
         let has_pages = selected.len() > PAGE_SIZE;
         html! {
@@ -116,9 +116,9 @@ impl<T: 'static> List<T> {
         &self,
         limit: usize,
         rows: Vec<Row<T>>,
-        if_empty: impl Render,
-        cells: impl Fn(&Row<T>) -> Markup,
-    ) -> Markup {
+        if_empty: impl ToHtml,
+        cells: impl Fn(&Row<T>) -> Html,
+    ) -> Html {
         let headings: Vec<&str> = self.columns.iter().map(|column| column.0).collect();
         let sorted = self.select(&Url::default(), rows);
         table(&headings, sorted.iter().take(limit), if_empty, cells)
@@ -144,7 +144,7 @@ fn sort_name(heading: &str) -> String {
 }
 
 /// The first click sorts numbers and times in descending order, and text in ascending order. The next one reverses that.
-fn heading<T>(here: &Url, heading: &str, sort: &Sort<T>) -> Markup {
+fn heading<T>(here: &Url, heading: &str, sort: &Sort<T>) -> Html {
     let ascending = sort_name(heading);
     let descending = format!("-{ascending}");
     let (direction, next) = match sort {
@@ -164,7 +164,7 @@ fn heading<T>(here: &Url, heading: &str, sort: &Sort<T>) -> Markup {
 }
 
 /// It has no field for the page, so a new filter shows its first page.
-fn filter_form<T>(here: &Url, rows: &[Row<T>]) -> Markup {
+fn filter_form<T>(here: &Url, rows: &[Row<T>]) -> Html {
     let mut states: BTreeSet<&str> =
         rows.iter().flat_map(|row| &row.status.states).map(String::as_str).collect();
     // The chosen state stays selected after the last object has left it.

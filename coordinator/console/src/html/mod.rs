@@ -1,4 +1,4 @@
-//! The parts that pages are made of. maud escapes every value; nothing here may use `PreEscaped`.
+//! The parts that pages are made of. maud escapes every value; nothing here may bypass that with `from_already_escaped`.
 
 pub(crate) mod charts;
 mod control_characters;

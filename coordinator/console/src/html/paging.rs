@@ -1,6 +1,6 @@
 //! Numbered pages of a list whose length is known.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::{count, counted};
 use super::url::Url;
@@ -27,7 +27,7 @@ impl Paging {
     }
 
     /// Renders nothing if there is only one page.
-    pub(crate) fn links(&self, here: &Url) -> Markup {
+    pub(crate) fn links(&self, here: &Url) -> Html {
         let address = |number: usize| here.with(PAGE, &number.to_string());
         let has_previous = self.number > 1;
         let has_next = self.number < self.last_number;

@@ -1,6 +1,6 @@
 //! Coordinators and workers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{PageResult, REFRESH_SECONDS};
 use crate::html::format::{bytes, memory};
@@ -20,7 +20,7 @@ pub(super) async fn show(user: User) -> PageResult {
     Ok(Page::of(Section::CLUSTER).status(status).refresh(REFRESH_SECONDS).render(&user, content))
 }
 
-fn coordinator_table(coordinators: &[Coordinator]) -> Markup {
+fn coordinator_table(coordinators: &[Coordinator]) -> Html {
     let headings = ["Name", "Role", "Version", "#Applied log index", "#Free disk"];
     table(
         &headings,
@@ -38,7 +38,7 @@ fn coordinator_table(coordinators: &[Coordinator]) -> Markup {
     )
 }
 
-fn worker_table(workers: &[Worker]) -> Markup {
+fn worker_table(workers: &[Worker]) -> Html {
     let headings = [
         "Name",
         "State",

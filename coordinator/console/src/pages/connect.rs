@@ -1,6 +1,6 @@
 //! A table's tab with the code that reads it from other engines, through the Iceberg REST catalog.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use stevedore_sql::quote;
 
@@ -8,7 +8,7 @@ use crate::html::widgets::code_card;
 use crate::resources::tables::TableName;
 use crate::user::User;
 
-pub(super) fn tab(user: &User, name: &TableName) -> Markup {
+pub(super) fn tab(user: &User, name: &TableName) -> Html {
     let catalog = user.call.url_of("/iceberg").unwrap_or_default();
     let needs_token = user.has_account();
     html! {

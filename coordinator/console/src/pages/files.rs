@@ -1,6 +1,6 @@
 //! Finds files by name, and shows what became of them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use stevedore_coordinator::engine::monitor::files::{FileFilter, FileStatus, SourceFile};
 use stevedore_types::Result;
@@ -32,7 +32,7 @@ pub(super) async fn search(user: User, here: Url, Query(filter): Query<FileFilte
 }
 
 /// The search form and its results.
-pub(super) async fn file_search(user: &User, filter: &FileFilter, here: &Url) -> Result<Markup> {
+pub(super) async fn file_search(user: &User, filter: &FileFilter, here: &Url) -> Result<Html> {
     let StateFilter { file_state } = here.parameters()?;
     let page = user.monitor().find_files_in_state(&user.who(), filter, file_state).await?;
     let states = FileFate::ALL.iter().map(|state| (state.as_str(), label(state.as_str())));
@@ -66,8 +66,8 @@ pub(super) async fn file_search(user: &User, filter: &FileFilter, here: &Url) ->
 pub(super) fn file_table(
     files: &[SourceFile],
     if_empty: &str,
-    actions: impl Fn(&SourceFile) -> Markup,
-) -> Markup {
+    actions: impl Fn(&SourceFile) -> Html,
+) -> Html {
     let headings = ["File", "State", "Table", "#Rows", "#Rejected", "When", "Load", "#Actions"];
     table(&headings, files, if_empty, |file| {
         let load = file.load.as_deref().filter(|_| file.can_open_load);
@@ -101,7 +101,7 @@ pub(super) fn file_table(
     })
 }
 
-fn revert_button(file: &SourceFile) -> Markup {
+fn revert_button(file: &SourceFile) -> Html {
     let (action, forget) =
         if file.status == FileStatus::Reverted { ("Allow reload…", "true") } else { ("Revert…", "") };
     html! {

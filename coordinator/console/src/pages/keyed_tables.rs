@@ -1,6 +1,6 @@
 //! The status of keyed tables: in their list, on the overview and on the pages of tables.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::{ObjectType, Problem};
 
 use super::{PageResult, REFRESH_SECONDS};
@@ -35,7 +35,7 @@ pub(super) async fn list(user: User, here: Url) -> PageResult {
 }
 
 /// Lists at most `limit` tables, those with problems first. Renders nothing if there are none.
-pub(super) fn list_card(tables: Vec<KeyedTable>, problems: &[Problem], limit: usize) -> Markup {
+pub(super) fn list_card(tables: Vec<KeyedTable>, problems: &[Problem], limit: usize) -> Html {
     if tables.is_empty() {
         return html! {};
     }
@@ -56,7 +56,7 @@ fn rows(tables: Vec<KeyedTable>, problems: &[Problem]) -> Vec<Row<KeyedTable>> {
     rows
 }
 
-fn cells(row: &Row<KeyedTable>) -> Markup {
+fn cells(row: &Row<KeyedTable>) -> Html {
     let keyed = &row.item;
     html! {
         td.text { (table_link(Some(&keyed.database), Some(&keyed.name))) (causes(&row.status)) }
@@ -68,7 +68,7 @@ fn cells(row: &Row<KeyedTable>) -> Markup {
     }
 }
 
-pub(super) fn status_card(keyed: &KeyedTable, own_problems: &[&Problem]) -> Markup {
+pub(super) fn status_card(keyed: &KeyedTable, own_problems: &[&Problem]) -> Html {
     let facts = html! {
         dl.facts {
             dt { "Change table" } dd { (change_table_link(keyed)) }
@@ -87,10 +87,10 @@ pub(super) fn status_card(keyed: &KeyedTable, own_problems: &[&Problem]) -> Mark
     card_with("Keyed table", status_badges(&Status::new(&keyed.state, own_problems)), facts)
 }
 
-fn change_table_link(keyed: &KeyedTable) -> Markup {
+fn change_table_link(keyed: &KeyedTable) -> Html {
     table_link(keyed.change_database.as_deref(), Some(&keyed.change_table))
 }
 
-fn lag(keyed: &KeyedTable) -> Markup {
+fn lag(keyed: &KeyedTable) -> Html {
     or_dash((keyed.lag_seconds > 0).then(|| seconds(keyed.lag_seconds)))
 }

@@ -1,6 +1,6 @@
 //! One load: its statement, phases, workers, files and rejected rows.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_coordinator::engine::monitor::load_details::{LoadDetails, RevertState};
@@ -131,7 +131,7 @@ fn fixable_copy(LoadDetails { load, retry, .. }: &LoadDetails) -> Option<&Statem
     retry.as_ref().filter(|_| has_bad_file && load.kind == LoadKind::Copy && load.pipe.is_none())
 }
 
-fn actions(details: &LoadDetails) -> Markup {
+fn actions(details: &LoadDetails) -> Html {
     let load = &details.load;
     html! {
         @if !load.ended { (cancel_button(load)) }
@@ -161,7 +161,7 @@ fn modify_column(LoadDetails { load, .. }: &LoadDetails, page: &RejectedRowPage)
     Some(format!("ALTER TABLE {name} MODIFY COLUMN {} <new type>", identifier(row.column.as_ref()?)))
 }
 
-fn totals(LoadDetails { load, .. }: &LoadDetails) -> Markup {
+fn totals(LoadDetails { load, .. }: &LoadDetails) -> Html {
     let mut shown = Vec::new();
     if load.kind != LoadKind::Revert {
         shown.push(("Rows", count(load.rows)));
@@ -179,7 +179,7 @@ fn totals(LoadDetails { load, .. }: &LoadDetails) -> Markup {
     figures(&shown)
 }
 
-fn facts(details: &LoadDetails) -> Markup {
+fn facts(details: &LoadDetails) -> Html {
     let load = &details.load;
     html! {
         dl.facts {
@@ -199,7 +199,7 @@ fn facts(details: &LoadDetails) -> Markup {
     }
 }
 
-fn worker_table(details: &LoadDetails) -> Markup {
+fn worker_table(details: &LoadDetails) -> Html {
     table(
         &["Worker", "#Slices", "#Read", "#Rows"],
         &details.workers,
@@ -215,7 +215,7 @@ fn worker_table(details: &LoadDetails) -> Markup {
     )
 }
 
-fn file_card(page: &LoadFilePage, here: &Url) -> Markup {
+fn file_card(page: &LoadFilePage, here: &Url) -> Html {
     let rows = table(&["File", "State", "#Size", "#Rows", "#Rejected"], &page.files, "No files.", |file| {
         html! {
             td.text {
@@ -241,14 +241,14 @@ fn file_card(page: &LoadFilePage, here: &Url) -> Markup {
     card_with("Files", filter, html! { (rows) (pager(here, "page_token", page.next_page_token.as_deref())) })
 }
 
-fn marked(text: &str, span: Option<Span>) -> Markup {
+fn marked(text: &str, span: Option<Span>) -> Html {
     match span.map(|span| span.split(text)) {
         Some((before, value, after)) => html! { (before) mark { (value) } (after) },
         None => html! { (text) },
     }
 }
 
-fn rejected_list(page: &RejectedRowPage, here: &Url) -> Markup {
+fn rejected_list(page: &RejectedRowPage, here: &Url) -> Html {
     html! {
         @if page.rows.is_empty() && page.next_page_token.is_none() { (empty("No rejected rows are stored for this load.")) }
         @for row in &page.rows {

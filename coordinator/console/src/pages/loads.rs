@@ -1,7 +1,7 @@
 //! Lists of loads.
 
 use chrono::NaiveDateTime;
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::loads::{Load, LoadKind, LoadPage, LoadPhase, LoadSearch};
 use stevedore_state::accounts::Object;
 use stevedore_types::Result;
@@ -52,7 +52,7 @@ pub(super) async fn list(user: User, mut here: Url) -> PageResult {
     Ok(Page::of(Section::LOADS).refresh(REFRESH_SECONDS).render(&user, content))
 }
 
-pub(super) async fn visibility_note(user: &User) -> Result<Markup> {
+pub(super) async fn visibility_note(user: &User) -> Result<Html> {
     let sees_all = user.engine().rights(&user.who()).await?.may(Privilege::Super, &Object::Everything)?;
     Ok(html! {
         @if !sees_all {
@@ -61,7 +61,7 @@ pub(super) async fn visibility_note(user: &User) -> Result<Markup> {
     })
 }
 
-pub(super) fn load_table(page: &LoadPage, here: &Url) -> Markup {
+pub(super) fn load_table(page: &LoadPage, here: &Url) -> Html {
     let headings = [
         "Load",
         "Status",
@@ -108,7 +108,7 @@ pub(super) fn has_errors(load: &Load) -> bool {
     load.phase == LoadPhase::Aborted || load.rejected_rows > 0 || load.failed_files > Some(0)
 }
 
-pub(super) fn load_status(load: &Load) -> Markup {
+pub(super) fn load_status(load: &Load) -> Html {
     badge(match load.phase {
         LoadPhase::Committed if has_errors(load) && load.rows == 0 => "rejected",
         LoadPhase::Committed if has_errors(load) => "partially_loaded",
@@ -117,7 +117,7 @@ pub(super) fn load_status(load: &Load) -> Markup {
     })
 }
 
-pub(super) fn progress(load: &Load) -> Markup {
+pub(super) fn progress(load: &Load) -> Html {
     let percent = load.percent.unwrap_or(0);
     html! {
         div.gauge {
@@ -128,7 +128,7 @@ pub(super) fn progress(load: &Load) -> Markup {
     }
 }
 
-pub(super) fn cancel_button(load: &Load) -> Markup {
+pub(super) fn cancel_button(load: &Load) -> Html {
     let question = format!("Cancel load {}? None of its rows will be loaded.", short_id(&load.id));
     confirmed_button(url(&["loads", &load.id, "cancel"]), "Cancel", &question)
 }

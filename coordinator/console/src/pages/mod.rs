@@ -23,7 +23,7 @@ mod tables;
 mod tasks;
 mod verify;
 
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use http::{HeaderMap, StatusCode, Uri};
 use maud::html;
@@ -31,12 +31,12 @@ use stevedore_coordinator::api::web::header;
 
 use crate::Routes;
 use crate::failure::Failure;
-use crate::html::layout::Page;
+use crate::html::layout::{Document, Page};
 use crate::html::url::{Url, url};
 use crate::html::widgets::error_message;
 use crate::user::User;
 
-type PageResult = Result<Html<String>, Failure>;
+type PageResult = Result<Document, Failure>;
 type ActionResult = Result<Redirect, Failure>;
 
 const REFRESH_SECONDS: u32 = 3;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::activity::{Activity, ActivityFilter};
 use stevedore_coordinator::engine::monitor::load_files::LoadFileFilter;
 use stevedore_coordinator::engine::monitor::loads::Load;
@@ -74,11 +74,11 @@ pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFil
         .render(&user, content))
 }
 
-fn loads_link(state: &str) -> Markup {
+fn loads_link(state: &str) -> Html {
     html! { a href=(url(&["loads"]).with("state", state)) { "View all" } }
 }
 
-fn health(cluster: &Cluster, problems: &[Problem]) -> Markup {
+fn health(cluster: &Cluster, problems: &[Problem]) -> Html {
     let is_about_cluster = |problem: &Problem| {
         matches!(problem.object_type, ObjectType::Coordinator | ObjectType::Worker | ObjectType::Warehouse)
     };
@@ -100,7 +100,7 @@ fn health(cluster: &Cluster, problems: &[Problem]) -> Markup {
     }
 }
 
-fn volume(activity: &Activity) -> Markup {
+fn volume(activity: &Activity) -> Html {
     let total = &activity.total;
     if total.files == 0 && total.rejected_rows == 0 {
         return html! {
@@ -127,7 +127,7 @@ fn volume(activity: &Activity) -> Markup {
     }
 }
 
-fn running_table(loads: &[Load]) -> Markup {
+fn running_table(loads: &[Load]) -> Html {
     let headings = ["Load", "Table", "Status", "Progress", "#Files", "#Rows", "#Duration", "#Actions"];
     table(&headings, loads, "Nothing is loading.", |load| {
         html! {
@@ -175,7 +175,7 @@ async fn failed_loads(user: &User, filter: &LoadFilter) -> Result<Vec<(Load, Str
     Ok(failures)
 }
 
-fn failure_table(loads: &[(Load, String)], tasks: &[Task]) -> Markup {
+fn failure_table(loads: &[(Load, String)], tasks: &[Task]) -> Html {
     let loads = loads.iter().map(|(load, error)| {
         let cells = html! {
             td { (load_link(&load.id)) }

@@ -1,6 +1,6 @@
 //! The files that a pipe has not loaded, with the buttons that retry and dismiss them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::files::{FileFilter, SourceFile};
 use stevedore_types::Result;
 use stevedore_types::file_fate::FileFate;
@@ -17,7 +17,7 @@ const MAX_ROWS: usize = 20;
 const MAX_DISMISSED: usize = 500;
 
 /// The files that are pending or held, and below them those that were dismissed.
-pub(super) async fn cards(user: &User, pipe: &str) -> Result<Markup> {
+pub(super) async fn cards(user: &User, pipe: &str) -> Result<Html> {
     let who = user.who();
     let mut dismissed = user.monitor().dismissed(&who, pipe, MAX_DISMISSED).await?;
     dismissed.sort();
@@ -40,7 +40,7 @@ pub(super) async fn cards(user: &User, pipe: &str) -> Result<Markup> {
     })
 }
 
-fn dismissed_card(pipe: &str, files: &[(String, String)]) -> Markup {
+fn dismissed_card(pipe: &str, files: &[(String, String)]) -> Html {
     let rows = table(&["File", "#Actions"], files.iter().take(MAX_ROWS), "", |(name, error)| {
         html! { td.text { (name) small { (error) } } td.number { (file_button(pipe, "retry", name)) } }
     });
@@ -49,7 +49,7 @@ fn dismissed_card(pipe: &str, files: &[(String, String)]) -> Markup {
     card_with("Dismissed files", html! { @if is_truncated { a href=(all_files) { "View all" } } }, rows)
 }
 
-fn failure_buttons(pipe: &str, file: &SourceFile) -> Markup {
+fn failure_buttons(pipe: &str, file: &SourceFile) -> Html {
     html! {
         @if file.file_state == FileFate::Held {
             div.actions { (file_button(pipe, "retry", &file.name)) (file_button(pipe, "dismiss", &file.name)) }
@@ -57,6 +57,6 @@ fn failure_buttons(pipe: &str, file: &SourceFile) -> Markup {
     }
 }
 
-fn file_button(pipe: &str, action: &str, file: &str) -> Markup {
+fn file_button(pipe: &str, action: &str, file: &str) -> Html {
     post_button(url(&["pipes", pipe, action]).with("file", file), &label(action))
 }

@@ -1,6 +1,6 @@
 //! The drawing of the pipeline.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::data_flow::{ObjectKind, ObjectName};
 
 use super::{PageResult, REFRESH_SECONDS};
@@ -39,7 +39,7 @@ pub(super) async fn show(user: User, here: Url) -> PageResult {
 }
 
 /// One page of the flows that match the filters. Those that share an object are drawn together.
-fn drawing(parts: &[Part], here: &Url) -> Markup {
+fn drawing(parts: &[Part], here: &Url) -> Html {
     let graph = Graph::new(parts.iter().map(|part| part.sources.clone()).collect());
     let is_healthy = |index: &usize| parts[*index].status.problem.is_none();
     let total = flows_through(parts, &graph, "").len();
@@ -88,7 +88,7 @@ fn flows_through(parts: &[Part], graph: &Graph, wanted: &str) -> Vec<Flow> {
     graph.flows(&selected, &starts)
 }
 
-fn node(parts: &[Part], index: usize, shown: &Nodes) -> Markup {
+fn node(parts: &[Part], index: usize, shown: &Nodes) -> Html {
     let Part { object, sources, status } = &parts[index];
     let (kind, section, activity) = match object.kind {
         ObjectKind::Stage => ("Stage", Section::STAGES, ""),
@@ -141,10 +141,10 @@ fn object_address(object: &ObjectName) -> Url {
     }
 }
 
-pub(super) fn object_link(object: &ObjectName) -> Markup {
+pub(super) fn object_link(object: &ObjectName) -> Html {
     html! { a href=(object_address(object)) { (display_name(object)) } }
 }
 
-pub(super) fn pipeline_button(name: &str) -> Markup {
+pub(super) fn pipeline_button(name: &str) -> Html {
     html! { a.button href=(url(&["pipeline"]).with("name", name)) { "Show in pipeline" } }
 }

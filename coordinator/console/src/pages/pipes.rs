@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::HeaderMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::data_flow::{ObjectKind, ObjectName};
 use stevedore_coordinator::engine::monitor::loads::LoadFilter;
 use stevedore_coordinator::engine::monitor::{ObjectType, Problem};
@@ -69,13 +69,13 @@ pub(super) async fn control(
 }
 
 /// Lists at most `limit` pipes, those with problems first.
-pub(super) fn first_pipes_card(pipes: Vec<Pipe>, problems: &[Problem], limit: usize) -> Markup {
+pub(super) fn first_pipes_card(pipes: Vec<Pipe>, problems: &[Problem], limit: usize) -> Html {
     let link = view_all("/pipes", limit, pipes.len());
     let first = LIST.render_first(limit, rows(pipes, problems), no_pipes(), |row| cells(row, None));
     card_with("Pipes", link, first)
 }
 
-fn no_pipes() -> Markup {
+fn no_pipes() -> Html {
     html! { "No pipes. To load files as they arrive, " a href="/stages" { "preview a directory" } " and load it continuously." }
 }
 
@@ -89,7 +89,7 @@ fn rows(pipes: Vec<Pipe>, problems: &[Problem]) -> Vec<Row<Pipe>> {
     rows
 }
 
-fn cells(row: &Row<Pipe>, target: Option<&ObjectName>) -> Markup {
+fn cells(row: &Row<Pipe>, target: Option<&ObjectName>) -> Html {
     let pipe = &row.item;
     html! {
         td.text {
@@ -112,7 +112,7 @@ fn lag(pipe: &Pipe) -> String {
     seconds(pipe.oldest_wait_seconds.unwrap_or(0))
 }
 
-fn switch(pipe: &Pipe) -> Markup {
+fn switch(pipe: &Pipe) -> Html {
     let action = if pipe.state == "PAUSED" { "resume" } else { "pause" };
     post_button(url(&["pipes", &pipe.name, action]), &label(action))
 }
@@ -161,11 +161,11 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> Pag
         .render(&user, content))
 }
 
-fn day_card(title: &str, days: &[PipeDay], value: fn(&PipeDay) -> u64) -> Markup {
+fn day_card(title: &str, days: &[PipeDay], value: fn(&PipeDay) -> u64) -> Html {
     card_with(title, html! { span.muted { "per day in UTC" } }, daily_bars(title, days, value))
 }
 
-fn facts(pipe: &Pipe) -> Markup {
+fn facts(pipe: &Pipe) -> Html {
     html! {
         dl.facts {
             dt { "Source" }

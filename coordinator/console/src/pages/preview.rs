@@ -1,6 +1,6 @@
 //! The preview of staged files, and the statements that are proposed to load them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_types::edition::Edition;
 
 use super::PageResult;
@@ -46,7 +46,7 @@ pub(super) async fn show(
         .render(&user, content))
 }
 
-fn detected(mut preview: Preview) -> Markup {
+fn detected(mut preview: Preview) -> Html {
     // A query reads the fields of text files as strings.
     for column in &mut preview.rows.columns {
         if let Some(inferred) = preview.columns.iter().find(|inferred| inferred.name == column.name) {
@@ -103,7 +103,7 @@ pub(super) async fn show_proposal(
     Ok(page_in_stage(&stage, &request.path, &title).render(&user, content))
 }
 
-fn statements(proposal: &Proposal, stage: &str) -> Markup {
+fn statements(proposal: &Proposal, stage: &str) -> Html {
     let script: Vec<_> = proposal.setup.iter().chain([&proposal.load]).map(|sql| format!("{sql};")).collect();
     let plan = (!proposal.plan_notes.is_empty())
         .then(|| serde_json::json!([proposal.load, proposal.plan_notes]).to_string());

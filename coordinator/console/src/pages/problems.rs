@@ -1,7 +1,7 @@
 //! The open problems: all of them, the most urgent ones, and those of one object.
 
 use http::HeaderMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::{ObjectType, Problem};
 
 use super::{ActionResult, PageResult, REFRESH_SECONDS};
@@ -41,7 +41,7 @@ pub(super) async fn acknowledge(
 }
 
 /// Renders nothing if there are no problems.
-pub(super) fn most_urgent_card(problems: &[Problem], limit: usize) -> Markup {
+pub(super) fn most_urgent_card(problems: &[Problem], limit: usize) -> Html {
     if problems.is_empty() {
         return html! {};
     }
@@ -50,7 +50,7 @@ pub(super) fn most_urgent_card(problems: &[Problem], limit: usize) -> Markup {
 }
 
 /// The problems of the object whose page this is. Renders nothing if it has none.
-pub(super) fn own_problems_card(problems: &[&Problem]) -> Markup {
+pub(super) fn own_problems_card(problems: &[&Problem]) -> Html {
     if problems.is_empty() {
         return html! {};
     }
@@ -70,7 +70,7 @@ fn rows(problems: Vec<Problem>) -> Vec<Row<Problem>> {
     rows
 }
 
-fn cells(row: &Row<Problem>) -> Markup {
+fn cells(row: &Row<Problem>) -> Html {
     let problem = &row.item;
     html! {
         td {
@@ -81,7 +81,7 @@ fn cells(row: &Row<Problem>) -> Markup {
     }
 }
 
-fn detail_cells(problem: &Problem) -> Markup {
+fn detail_cells(problem: &Problem) -> Html {
     html! {
         td { (badge(problem_state(problem))) }
         td { (time(problem.since)) }
@@ -119,7 +119,7 @@ fn object_address(problem: &Problem) -> Option<Url> {
     }
 }
 
-fn acknowledge_button(problem: &Problem) -> Markup {
+fn acknowledge_button(problem: &Problem) -> Html {
     let action = url(&["problems", "acknowledge"])
         .with("object_type", problem.object_type.as_str())
         .with("database", problem.database.as_deref().unwrap_or_default())

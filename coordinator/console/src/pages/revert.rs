@@ -1,6 +1,6 @@
 //! Reverts a file or a load, after showing what that removes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_types::Result;
 
@@ -27,7 +27,7 @@ pub(super) async fn dry_run(user: User, here: Url, Path(name): Path<TableName>) 
     Ok(Page::within(Section::TABLES, &title).parent(&name.table, table_url).render(&user, content))
 }
 
-async fn confirmation(user: &User, name: &TableName, revert: &Revert, action: &Url) -> Result<Markup> {
+async fn confirmation(user: &User, name: &TableName, revert: &Revert, action: &Url) -> Result<Html> {
     let result = revert.dry_run(user, name).await?;
     let (total, table_url) = (&result.total, url(&["tables", &name.database, &name.table]));
     Ok(html! {
@@ -73,7 +73,7 @@ pub(super) async fn run(
     Ok(url(&["loads", &user.submit(&statement).await?.job.to_string()]).redirect())
 }
 
-fn file_table(result: &DryRun) -> Markup {
+fn file_table(result: &DryRun) -> Html {
     let headings = ["File", "#Rows to delete", "#Updated rows", "#Unknown rows", "#Rejected rows to delete"];
     let rows = table(&headings, &result.files, "There is nothing to revert.", |file| {
         html! {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, State};
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,7 +19,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::Routes;
 use crate::failure::Failure;
-use crate::html::layout::Page;
+use crate::html::layout::{Document, Page};
 use crate::html::url::{Url, url};
 use crate::html::widgets::error_message;
 use crate::request::Form;
@@ -37,7 +37,7 @@ pub(crate) fn routes() -> Routes {
     Routes::new().route("/sign-in", get(|here: Url| async move { page(&here, None) }).post(sign_in))
 }
 
-fn page(here: &Url, error: Option<&Error>) -> Html<String> {
+fn page(here: &Url, error: Option<&Error>) -> Document {
     Page::new("Sign in").render_alone(html! {
         form.card.stack method="post" action=(here) {
             div.field {

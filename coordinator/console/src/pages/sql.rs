@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use axum::response::{Html, IntoResponse, Response};
-use maud::{Markup, html};
+use axum::response::{IntoResponse, Response};
+use maud::{Html, html};
 use serde::Deserialize;
 use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_sql::ast;
@@ -11,7 +11,7 @@ use stevedore_types::diagnostic::Note;
 use stevedore_types::{Error, Result};
 
 use crate::html::format::{counted, duration};
-use crate::html::layout::{Page, Section};
+use crate::html::layout::{Document, Page, Section};
 use crate::html::url::{Url, url};
 use crate::html::widgets::{card, error_message, result_table, warnings};
 use crate::request::{Form, Query};
@@ -43,11 +43,11 @@ impl Input {
 }
 
 /// A link can fill the editor, but never runs the statement.
-pub(super) async fn show(user: User, Query(input): Query<Input>) -> Html<String> {
+pub(super) async fn show(user: User, Query(input): Query<Input>) -> Document {
     page(&user, &input.sql, html! {})
 }
 
-pub(super) async fn run(user: User, Form(input): Form<Input>) -> Html<String> {
+pub(super) async fn run(user: User, Form(input): Form<Input>) -> Document {
     let (statement, started) = (input.statement(), Instant::now());
     let mut script = Script::new(&user, MAX_ROWS);
     let outcome = script.run(&statement).await;
@@ -72,13 +72,13 @@ pub(super) async fn run_load(user: User, Form(input): Form<Input>) -> Response {
     }
 }
 
-fn page(user: &User, sql: &str, results: Markup) -> Html<String> {
+fn page(user: &User, sql: &str, results: Html) -> Document {
     let content = html! { (editor(url(&["sql"]), sql, None)) div #result.sections { (results) } };
     Page::of(Section::SQL).render(user, content)
 }
 
 /// The editor is as tall as its text, so that a link cannot hide a statement in it.
-pub(super) fn editor(action: Url, sql: &str, plan: Option<String>) -> Markup {
+pub(super) fn editor(action: Url, sql: &str, plan: Option<String>) -> Html {
     html! {
         form.card.editor method="post" action=(action) {
             textarea name="sql" aria-label="Statements" rows=(sql.lines().count().max(8) + 1) required
@@ -96,7 +96,7 @@ pub(super) fn editor(action: Url, sql: &str, plan: Option<String>) -> Markup {
     }
 }
 
-fn results(sql: &str, script: &Script, outcome: &Result<()>, started: Instant) -> Markup {
+fn results(sql: &str, script: &Script, outcome: &Result<()>, started: Instant) -> Html {
     let succeeded = counted(script.results.len() as u64, "statement");
     html! {
         @match outcome {
@@ -114,7 +114,7 @@ fn results(sql: &str, script: &Script, outcome: &Result<()>, started: Instant) -
 }
 
 /// The line of an error, with the word at its position marked.
-fn position(sql: &str, error: &Error) -> Markup {
+fn position(sql: &str, error: &Error) -> Html {
     let Some(at) = error.position() else { return html! {} };
     let line = sql.lines().nth(at.line.saturating_sub(1) as usize).unwrap_or_default();
     let (before, word, after) = split_at_word(line, at.column);

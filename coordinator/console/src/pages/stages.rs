@@ -1,6 +1,6 @@
 //! The list of stages, and the directories of one.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::directory::{Directory, DirectoryFilter};
 use stevedore_types::location::directory_of;
 
@@ -59,7 +59,7 @@ pub(super) async fn list(user: User, here: Url) -> PageResult {
     Ok(Page::of(Section::STAGES).render(&user, html! { (list) (card("New stage", form)) }))
 }
 
-fn cells(row: &Row<Option<Stage>>) -> Markup {
+fn cells(row: &Row<Option<Stage>>) -> Html {
     let Some(stage) = &row.item else {
         return html! { td { a href="/stages/~" { (row.name) } } td.muted colspan="3" { "Your personal stage" } };
     };
@@ -124,7 +124,7 @@ pub(super) async fn browse(
     Ok(page.actions(preview).render(&user, content))
 }
 
-fn entries(root: &Url, directory: &Directory) -> Markup {
+fn entries(root: &Url, directory: &Directory) -> Html {
     let directories = directory.directories.iter().map(|entry| {
         html! { td.text colspan="3" { a href=(root.with("path", &entry.path)) { (icon(Section::STAGES.icon)) (entry.name) } } }
     });

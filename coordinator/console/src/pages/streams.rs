@@ -1,6 +1,6 @@
 //! Streams and their lag.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::ObjectType;
 
 use super::pipeline::pipeline_button;
@@ -45,7 +45,7 @@ pub(super) async fn list(user: User, here: Url) -> PageResult {
     Ok(Page::of(Section::STREAMS).refresh(REFRESH_SECONDS).render(&user, content))
 }
 
-fn cells(row: &Row<Stream>) -> Markup {
+fn cells(row: &Row<Stream>) -> Html {
     let stream = &row.item;
     html! {
         td.text { a href=(url(&["streams", &stream.database, &stream.name])) { (row.name) } (causes(&row.status)) }
@@ -58,7 +58,7 @@ fn cells(row: &Row<Stream>) -> Markup {
     }
 }
 
-fn source_link(stream: &Stream) -> Markup {
+fn source_link(stream: &Stream) -> Html {
     let (database, name) = stream.table_name.as_deref().and_then(|name| name.split_once('.')).unzip();
     table_link(database, name)
 }

@@ -1,6 +1,6 @@
 //! The tables and views of the cluster, and the tables of external catalogs.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::VIEW;
 use stevedore_coordinator::engine::monitor::ObjectType;
 use stevedore_types::Result;
@@ -51,11 +51,11 @@ fn is_wanted(database: &str, name: &str, wanted: &str) -> bool {
     format!("{database}.{name}").to_lowercase().contains(wanted)
 }
 
-fn truncation_note(found: usize) -> Markup {
+fn truncation_note(found: usize) -> Html {
     html! { @if found > MAX_TABLES { footer { "The first " (MAX_TABLES) " tables. Enter a name to find others." } } }
 }
 
-async fn own_tables(user: &User, here: &Url) -> Result<Markup> {
+async fn own_tables(user: &User, here: &Url) -> Result<Html> {
     let (tables, all_keyed, problems) =
         tokio::try_join!(tables::list_with_views(user), keyed_tables::list(user), problems::list(user))?;
     let find_keyed =
@@ -76,7 +76,7 @@ async fn own_tables(user: &User, here: &Url) -> Result<Markup> {
     Ok(LIST.render(here, rows, if_empty, |row| cells(row, find_keyed(&row.item).is_some())))
 }
 
-fn cells(row: &Row<Table>, is_keyed: bool) -> Markup {
+fn cells(row: &Row<Table>, is_keyed: bool) -> Html {
     let entry = &row.item;
     html! {
         td.text {
@@ -95,7 +95,7 @@ fn cells(row: &Row<Table>, is_keyed: bool) -> Markup {
 }
 
 /// A catalog is listed only until enough tables match, so its tables cannot be counted, sorted or paged.
-async fn external_search(user: &User, here: &Url, catalog: &str) -> Markup {
+async fn external_search(user: &User, here: &Url, catalog: &str) -> Html {
     let wanted = here.get("name").to_lowercase();
     let result = deferred(here, "Listing the catalog…", external_tables(user, catalog, &wanted)).await;
     html! {
@@ -107,7 +107,7 @@ async fn external_search(user: &User, here: &Url, catalog: &str) -> Markup {
     }
 }
 
-async fn external_tables(user: &User, catalog: &str, wanted: &str) -> Result<Markup> {
+async fn external_tables(user: &User, catalog: &str, wanted: &str) -> Result<Html> {
     let (mut found, mut errors) = (Vec::new(), Vec::new());
     for database in tables::external_databases(user, catalog).await? {
         // A catalog may list a database that it does not let us read.

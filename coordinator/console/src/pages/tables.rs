@@ -1,6 +1,6 @@
 //! The tabs of a table or view.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::files::FileFilter;
 use stevedore_coordinator::engine::monitor::loads::LoadFilter;
 use stevedore_coordinator::engine::monitor::schemas::SchemaVersion;
@@ -89,7 +89,7 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<TableName>) -> 
         .render(&user, content))
 }
 
-async fn tab(user: &User, here: &Url, name: &TableName, columns: &[TableColumn]) -> Result<Markup> {
+async fn tab(user: &User, here: &Url, name: &TableName, columns: &[TableColumn]) -> Result<Html> {
     let (database, table) = (Some(name.database.clone()), Some(name.table.clone()));
     let content = match here.get("tab") {
         "files" => {
@@ -113,13 +113,13 @@ async fn tab(user: &User, here: &Url, name: &TableName, columns: &[TableColumn])
     Ok(html! { div.card { (content) } })
 }
 
-async fn preview(user: &User, name: &TableName) -> Result<Markup> {
+async fn preview(user: &User, name: &TableName) -> Result<Html> {
     let query = Statement::new(format!("SELECT * FROM {} LIMIT {}", name.sql(), PREVIEW_ROWS + 1));
     let rows = user.query(&query, PREVIEW_ROWS).await?;
     Ok(html! { div.card { (result_table(&rows)) } })
 }
 
-fn schema_table(versions: &[SchemaVersion]) -> Markup {
+fn schema_table(versions: &[SchemaVersion]) -> Html {
     table(
         &["Schema", "Changes", "#Oldest snapshot"],
         versions.iter().enumerate(),
@@ -141,7 +141,7 @@ fn schema_table(versions: &[SchemaVersion]) -> Markup {
     )
 }
 
-fn column_table(columns: &[TableColumn]) -> Markup {
+fn column_table(columns: &[TableColumn]) -> Html {
     table(&["Column", "Type", "Nullable", "Default", "Comment"], columns, "No columns.", |column| {
         html! {
             td { (column.name) }
@@ -153,7 +153,7 @@ fn column_table(columns: &[TableColumn]) -> Markup {
     })
 }
 
-fn health_facts(health: &Health) -> Markup {
+fn health_facts(health: &Health) -> Html {
     html! {
         dl.facts {
             dt { "Maintenance" } dd { @match &health.due { Some(due) => (due), None => { (badge("ok")) " Nothing is due." } } }
@@ -167,7 +167,7 @@ fn health_facts(health: &Health) -> Markup {
     }
 }
 
-fn snapshot_table(snapshots: &[Snapshot]) -> Markup {
+fn snapshot_table(snapshots: &[Snapshot]) -> Html {
     let headings =
         ["Snapshot", "Committed", "Operation", "#Added", "#Deleted", "#Rows", "#Data files", "#Size", "Job"];
     let rows = table(&headings, snapshots, "No snapshots.", |snapshot| {

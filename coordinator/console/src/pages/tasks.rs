@@ -1,7 +1,7 @@
 //! The list of tasks, and the runs of one.
 
 use http::HeaderMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::ObjectType;
 use stevedore_sql::task::trigger_streams;
 
@@ -44,7 +44,7 @@ pub(super) async fn list(user: User, here: Url) -> PageResult {
     Ok(Page::of(Section::TASKS).refresh(REFRESH_SECONDS).render(&user, content))
 }
 
-fn cells(row: &Row<Task>) -> Markup {
+fn cells(row: &Row<Task>) -> Html {
     let task = &row.item;
     let remark = task.remark.as_ref().filter(|_| !row.status.has_problems());
     html! {
@@ -100,10 +100,10 @@ pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> Pag
 }
 
 fn interval_seconds(schedule: &str) -> Option<u64> {
-    schedule.strip_prefix("INTERVAL ")?.strip_suffix(" SECOND")?.parse().ok()
+    schedule.strip_circumfix("INTERVAL ", " SECOND")?.parse().ok()
 }
 
-fn schedule(task: &Task) -> Markup {
+fn schedule(task: &Task) -> Html {
     let is_triggered = task.condition_text.as_deref().is_some_and(|when| !trigger_streams(when).is_empty());
     html! {
         @if let Some(interval) = task.schedule.as_deref().and_then(interval_seconds) {
@@ -118,12 +118,12 @@ fn schedule(task: &Task) -> Markup {
     }
 }
 
-fn switch(task: &Task) -> Markup {
+fn switch(task: &Task) -> Html {
     let action = if task.state == "Started" { "pause" } else { "resume" };
     post_button(url(&["tasks", &task.name, action]), &label(action))
 }
 
-fn run_table(runs: &[TaskRun], jobs: &[String]) -> Markup {
+fn run_table(runs: &[TaskRun], jobs: &[String]) -> Html {
     let headings =
         ["Scheduled", "State", "#Ended after", "#Rejected rows", "#Held files", "Last job", "Message"];
     let groups = runs

@@ -1,13 +1,12 @@
 //! A table's tab that compares it with a stage.
 
-use axum::response::Html;
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::loads::LoadFilter;
 use stevedore_sql::quote::split_quoted_stage;
 use stevedore_types::Result;
 
 use crate::html::format::counted;
-use crate::html::layout::{Page, Section};
+use crate::html::layout::{Document, Page, Section};
 use crate::html::url::url;
 use crate::html::widgets::{badge, card_with, number_cell, or_error, select_field, table, text_field};
 use crate::request::{Form, Path};
@@ -16,7 +15,7 @@ use crate::resources::tables::TableName;
 use crate::resources::{keyed_tables, stages};
 use crate::user::User;
 
-pub(super) async fn tab(user: &User, name: &TableName) -> Result<Markup> {
+pub(super) async fn tab(user: &User, name: &TableName) -> Result<Html> {
     let changes = change_table(user, name).await?;
     let (stage, path) = last_source(user, changes.as_ref().unwrap_or(name)).await?.unwrap_or_default();
     let stages = stages::list(user).await?;
@@ -61,13 +60,13 @@ async fn last_source(user: &User, name: &TableName) -> Result<Option<(String, St
 }
 
 /// This is a POST although it changes nothing, because it can read every file of a stage.
-pub(super) async fn run(user: User, Path(name): Path<TableName>, Form(verify): Form<Verify>) -> Html<String> {
+pub(super) async fn run(user: User, Path(name): Path<TableName>, Form(verify): Form<Verify>) -> Document {
     let result = or_error(verify.run(&user, &name).await, |verification| summary(&verification));
     Page::within(Section::TABLES, &name.table)
         .render(&user, html! { div #result aria-live="polite" { (result) } })
 }
 
-fn summary(Verification { counts, differences }: &Verification) -> Markup {
+fn summary(Verification { counts, differences }: &Verification) -> Html {
     let totals =
         html! { @for (status, files) in counts { span { (badge(status)) " " (counted(*files, "file")) } } };
     let different: u64 =

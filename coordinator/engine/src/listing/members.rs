@@ -11,7 +11,7 @@ pub(super) fn member_row(member: Member) -> Vec<Value> {
         member.peer.client_address.into(),
         member.role.into(),
         Some(member.version).filter(|version| !version.is_empty()).into(),
-        Some(i64::from(member.level)).filter(|_| member.is_reachable).into(),
+        member.is_reachable.then_some(i64::from(member.level)).into(),
         member.is_reachable.into(),
         Some(member.peer.name).filter(|name| !name.is_empty()).into(),
     ]

@@ -197,7 +197,7 @@ impl FormatOptions {
 
 fn without_parentheses(list: &str) -> &str {
     let list = list.trim();
-    list.strip_prefix('(').and_then(|list| list.strip_suffix(')')).unwrap_or(list).trim()
+    list.strip_circumfix('(', ')').unwrap_or(list).trim()
 }
 
 /// Joins the values of two `--format-options` flags.

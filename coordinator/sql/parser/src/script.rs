@@ -146,7 +146,7 @@ fn key_comment<'t>(text: &'t str, tokens: &[Token], statement: &[Token]) -> Opti
         after.find("*/").map(|at| &after[..at + 2]),
     ];
     comments.into_iter().flatten().find(|comment| {
-        let inner = comment.strip_prefix("/*").and_then(|comment| comment.strip_suffix("*/"));
+        let inner = comment.strip_circumfix("/*", "*/");
         inner.is_some_and(|inner| inner.trim_start().starts_with("idempotency_key"))
     })
 }

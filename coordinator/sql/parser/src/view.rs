@@ -280,7 +280,7 @@ fn replaced(sql: &str, replacements: &HashMap<String, Replacement>, reads: &mut 
     while let Some(start) = rest.find(['\'', '"']) {
         let (before, from_quote) = rest.split_at(start);
         let (quoted, after) = from_quote.split_at(quoted_length(from_quote));
-        let name = quoted.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+        let name = quoted.strip_circumfix('"', '"');
         let replacement = name.and_then(|name| replacements.get(name));
         *reads += replacement.map_or(0, |replacement| replacement.reads);
         if *reads > MAX_READS {

@@ -248,7 +248,7 @@ impl Feed {
             return self.load(name).await;
         };
         // The producer returns to its usual format with the next file, which loads under the patterns of a title and a total.
-        let option = clauses.strip_prefix("FILE_FORMAT = (").and_then(|rest| rest.strip_suffix(')')).unwrap();
+        let option = clauses.strip_circumfix("FILE_FORMAT = (", ')').unwrap();
         match self.setup.route {
             Route::Upload => self.upload(name, Some(option)).await,
             Route::Pipe => {

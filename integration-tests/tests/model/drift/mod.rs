@@ -13,7 +13,7 @@ mod snapshots;
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use stevedore_integration_tests::settings::{number, seed};
 use stevedore_types::edition::Edition;
 

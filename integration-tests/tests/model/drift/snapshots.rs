@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::site::{Site, create_pipe};
 

@@ -1,6 +1,6 @@
 //! Rounds that change a live table. Any [`CYCLE`] consecutive seeds have each of them.
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Generator, Round};
 use crate::model::operations::{Op, Opt, Request, Route};

@@ -9,7 +9,7 @@ mod reload;
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::content::Content;
 use super::operations::{Adoption, Dml, LOCAL, Op, Opt, Options, Refusal, Request, Reversal, Route, Script};
@@ -63,9 +63,9 @@ pub fn script(seed: u64) -> Script {
     let mut random = StdRng::seed_from_u64(seed);
     let unusual = [Gzip, Wide, Rejected, BadRow, BadRow, BadRow, OpenQuote, Truncated, Archive];
     let mut generator = Generator {
-        writers: WRITERS.choose_multiple(&mut random, 2).copied().collect(),
-        others: OTHERS.choose_multiple(&mut random, 3).copied().collect(),
-        contents: unusual.choose_multiple(&mut random, 2).copied().chain([Good; 3]).collect(),
+        writers: WRITERS.sample(&mut random, 2).copied().collect(),
+        others: OTHERS.sample(&mut random, 3).copied().collect(),
+        contents: unusual.sample(&mut random, 2).copied().chain([Good; 3]).collect(),
         routes: vec![Route::Copy, *[Route::Copy, Route::Task, Route::Upload].choose(&mut random).unwrap()],
         reuse: *[0.0, 0.4, 0.8].choose(&mut random).unwrap(),
         has_markers: random.random_bool(0.2),

@@ -93,7 +93,7 @@ pub(super) fn unpack(
     let mut patched = metadata.to_vec();
     let at = buffers.bytes().as_ptr() as usize - metadata.as_ptr() as usize;
     let mut end = 0;
-    for (place, entry) in places.iter().zip(patched[at..].chunks_exact_mut(16)) {
+    for (place, entry) in places.iter().zip(patched[at..].as_chunks_mut::<16>().0) {
         let (mut offset, mut length) = (0, 0);
         if let Some(size) = place.size.filter(|size| *size > 0) {
             let start = (end + SIZE_BYTES).next_multiple_of(ALIGNMENT);

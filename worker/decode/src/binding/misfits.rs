@@ -97,7 +97,7 @@ pub(super) fn add_value(
     options: Option<&str>,
     spec: &DecodeSpec,
 ) {
-    let unquoted = shown.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    let unquoted = shown.strip_circumfix('"', '"');
     let value = unquoted.filter(|_| spec.format.kind.is_json()).unwrap_or(shown);
     let text = value.trim_ascii();
     // Only text formats write numbers and dates in the format's notation.

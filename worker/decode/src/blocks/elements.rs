@@ -322,7 +322,7 @@ impl ElementSplitter {
             } else {
                 let mut brackets = opens | closes;
                 while brackets != 0 {
-                    let bit = brackets & brackets.wrapping_neg();
+                    let bit = brackets.isolate_lowest_one();
                     brackets ^= bit;
                     if opens & bit != 0 {
                         depth += 1;

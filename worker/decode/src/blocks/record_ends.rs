@@ -132,7 +132,7 @@ impl RecordEnds {
             }
             ends &= !inside;
             if unusual != 0 {
-                ends &= (unusual & unusual.wrapping_neg()) - 1;
+                ends &= unusual.isolate_lowest_one() - 1;
             } else {
                 self.in_quotes = inside >> 63 == 1;
             }

@@ -156,7 +156,7 @@ pub(super) fn to_variant(array: &ArrayRef, env: &Env<'_>, rejects: &mut Vec<Reje
     let convert = |text: &str, json: &mut String| {
         canonical_into(text, MAX_NESTING, json).map_err(|error| error.to_string())
     };
-    let rejects = Some(rejects).filter(|_| !env.options.invalid_json_as_null);
+    let rejects = (!env.options.invalid_json_as_null).then_some(rejects);
     Ok(map_to_json(as_strings(array)?, rejects, convert))
 }
 

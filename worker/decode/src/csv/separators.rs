@@ -105,7 +105,7 @@ impl<const QUOTES: bool, const BACKSLASH: bool> Separators<QUOTES, BACKSLASH> {
             self.after_separator = separators >> 63;
             self.after_quote = quotes >> 63;
             if unusual != 0 {
-                let before = (unusual & unusual.wrapping_neg()) - 1;
+                let before = unusual.isolate_lowest_one() - 1;
                 delimiters &= before;
                 line_ends &= before;
             }

@@ -405,7 +405,7 @@ impl<'a> Tokeniser<'a> {
                 separators.next(dialect, bytes, base, &mut tokens.some_escapes);
             while delimiters | line_ends != 0 {
                 // Find the next line end and the delimiters before it, or all delimiters if there is no line end.
-                let bit = line_ends & line_ends.wrapping_neg();
+                let bit = line_ends.isolate_lowest_one();
                 let before = delimiters & bit.wrapping_sub(1);
                 let first = slot + fields.min(width);
                 let count = tokens.write_ends(first, base, before);

@@ -641,9 +641,9 @@ impl<'a> Records<'a> {
         at: usize,
         next: usize,
     ) -> Result<(usize, Option<usize>), JsonError> {
-        for ahead in next + 1..(next + AHEAD).min(self.order.len()) {
-            if bytes[at..].starts_with(&self.order[ahead].text) {
-                return Ok((at + self.order[ahead].text.len(), Some(ahead)));
+        for (ahead, name) in self.order.iter().enumerate().take(next + AHEAD).skip(next + 1) {
+            if bytes[at..].starts_with(&name.text) {
+                return Ok((at + name.text.len(), Some(ahead)));
             }
         }
         self.scratch.clear();

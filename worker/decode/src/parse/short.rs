@@ -66,7 +66,7 @@ fn words(field: Padded<'_>) -> Option<(bool, usize, Option<u64>, u64)> {
 pub(crate) fn is_plain(field: Padded<'_>) -> bool {
     let Some(text) = field.first::<3>() else { return false };
     let sign = usize::from(text[0] == b'-');
-    let instead_of_second = [b'.', b'0'][sign];
+    let instead_of_second = b".0"[sign];
     let second = select_unpredictable(field.bytes().len() > sign + 1, text[sign + 1], instead_of_second);
     u16::from_be_bytes([text[sign], second]).wrapping_sub(u16::from_be_bytes(*b"00")) > 9
 }

@@ -170,7 +170,7 @@ pub fn string_of(value: &str) -> Option<Cow<'_, str>> {
 /// Returns the unquoted but still escaped content of a string value, or `None` for other values.
 #[doc(hidden)]
 pub fn content_of(value: &str) -> Option<&str> {
-    value.trim_matches([' ', '\t', '\n', '\r']).strip_prefix('"')?.strip_suffix('"')
+    value.trim_matches([' ', '\t', '\n', '\r']).strip_circumfix('"', '"')
 }
 
 /// Like [`unescape`], for text that becomes a result.

@@ -15,12 +15,11 @@ const FORMAT_CODE: &str = "formatCode";
 
 /// Whether a tag defines a format that shows a number with a unit.
 pub(super) fn defines_number_with_unit(tag: &BytesStart<'_>) -> bool {
-    if tag.local_name().as_ref() != b"numFmt" {
+    if tag.local_name().into_inner() != "numFmt" {
         return false;
     }
     let Ok(Some(code)) = tag.try_get_attribute(FORMAT_CODE) else { return false };
-    let code = String::from_utf8_lossy(&code.value);
-    quick_xml::escape::unescape(&code).is_ok_and(|code| is_number_with_unit(&code))
+    quick_xml::escape::unescape(&code.value).is_ok_and(|code| is_number_with_unit(&code))
 }
 
 /// Copies a validated part with styles, and replaces those formats.
@@ -43,7 +42,7 @@ pub(super) fn copy_without_units(styles: impl Read, out: impl Write) -> Result<(
 fn as_plain_number(tag: &BytesStart<'_>) -> BytesStart<'static> {
     let mut plain = tag.to_owned();
     plain.clear_attributes();
-    plain.extend_attributes(tag.attributes().flatten().filter(|other| other.key.as_ref() == b"numFmtId"));
+    plain.extend_attributes(tag.attributes().flatten().filter(|other| other.key.into_inner() == "numFmtId"));
     plain.push_attribute((FORMAT_CODE, "0"));
     plain
 }

@@ -20,7 +20,7 @@ use super::signature::{require_zip, unsupported};
 use crate::errors::cut;
 
 /// The root elements of the parts that cell values depend on.
-const ROOTS: [&[u8]; 5] = [b"Relationships", b"workbook", b"sst", b"styleSheet", b"worksheet"];
+const ROOTS: [&str; 5] = ["Relationships", "workbook", "sst", "styleSheet", "worksheet"];
 /// The root element must start within this many bytes.
 const MAX_PROLOG_BYTES: u64 = 64 << 10;
 /// The limit for the XML of a cell, and for any other tag or text. Excel allows 32,767 characters in a cell.
@@ -73,7 +73,7 @@ impl Validation {
         let validation = Self::with_parts(file, limits, |FoundPart { name, root, size, content }, usage| {
             has_usual_paths |= name == "xl/workbook.xml";
             let part = match root {
-                b"worksheet" => {
+                "worksheet" => {
                     let sheet = plain::survey_sheet(Declared { content, remaining: size }, plain_parts);
                     skeleton_bytes += sheet.as_ref().map_or(0, |sheet| sheet.skeleton.len());
                     let sheet =
@@ -81,17 +81,17 @@ impl Validation {
                     usage.add_part(sheet.skeleton.as_bytes(), u64::MAX, &limits)?;
                     Part::PlainSheet(sheet)
                 }
-                b"sst" if name == "xl/sharedStrings.xml" => {
+                "sst" if name == "xl/sharedStrings.xml" => {
                     let mut count = 0;
                     let add = |text: &str| {
                         count += 1;
-                        usage.add_element(b"si", ("<si><t></t></si>".len() + text.len()) as u64);
+                        usage.add_element("si", ("<si><t></t></si>".len() + text.len()) as u64);
                         limits.check_memory(usage.total()).ok()
                     };
                     plain::read_strings(Declared { content, remaining: size }, add).ok_or_else(not_plain)?;
                     Part::PlainStrings(count)
                 }
-                b"sst" => return Err(not_plain()),
+                "sst" => return Err(not_plain()),
                 _ => return usage.add_part(content, size, &limits).map(|()| Part::ForCalamine),
             };
             plain_parts += 1;
@@ -131,7 +131,7 @@ impl Validation {
             let content = &mut source.by_index(index).map_err(damaged)?;
             let part = validate(FoundPart { name: &name, root, size, content }, &mut usage);
             let part = part.map_err(|e| e.context(format!("part '{}'", cut(&name))))?;
-            let has_units = root == b"styleSheet" && usage.has_number_with_unit;
+            let has_units = root == "styleSheet" && usage.has_number_with_unit;
             parts.push((index, if has_units { Part::StylesWithUnits } else { part }));
         }
         if usage.sheets == 0 {
@@ -205,7 +205,7 @@ impl Validation {
 struct FoundPart<'a> {
     name: &'a str,
     /// One of [`ROOTS`].
-    root: &'static [u8],
+    root: &'static str,
     /// As the archive declares it.
     size: u64,
     content: &'a mut dyn Read,
@@ -240,13 +240,13 @@ fn open_archive(file: &[u8]) -> Result<ZipArchive<Cursor<&[u8]>>> {
     })
 }
 
-fn known_root(part: impl Read) -> Option<&'static [u8]> {
+fn known_root(part: impl Read) -> Option<&'static str> {
     let mut reader = Reader::from_reader(BufReader::new(part.take(MAX_PROLOG_BYTES)));
     let mut buffer = Vec::new();
     loop {
         match reader.read_event_into(&mut buffer) {
             Ok(Event::Start(root) | Event::Empty(root)) => {
-                return ROOTS.into_iter().find(|known| *known == root.local_name().as_ref());
+                return ROOTS.into_iter().find(|known| *known == root.local_name().into_inner());
             }
             Ok(Event::Eof) | Err(_) => return None,
             Ok(_) => {}
@@ -310,17 +310,17 @@ impl Usage {
                 }
                 Event::Start(tag) => {
                     self.add_attributes(&tag);
-                    open_cells += usize::from(is_cell(tag.local_name().as_ref()));
+                    open_cells += usize::from(is_cell(tag.local_name().into_inner()));
                     starts.push(start);
                 }
                 Event::End(tag) => {
-                    let name = tag.local_name();
-                    open_cells -= usize::from(is_cell(name.as_ref()));
-                    self.add_element(name.as_ref(), end - starts.pop().unwrap_or(start));
+                    let name = tag.local_name().into_inner();
+                    open_cells -= usize::from(is_cell(name));
+                    self.add_element(name, end - starts.pop().unwrap_or(start));
                 }
                 Event::Empty(tag) => {
                     self.add_attributes(&tag);
-                    self.add_element(tag.local_name().as_ref(), end - start);
+                    self.add_element(tag.local_name().into_inner(), end - start);
                 }
                 Event::Eof if starts.is_empty() => return Ok(()),
                 Event::Eof => return Err(damaged("the XML is truncated")),
@@ -335,30 +335,30 @@ impl Usage {
         self.has_number_with_unit |= defines_number_with_unit(tag);
     }
 
-    fn add_element(&mut self, name: &[u8], bytes: u64) {
+    fn add_element(&mut self, name: &str, bytes: u64) {
         match name {
-            b"xf" => self.styles += 1,
-            b"font" | b"numFmt" => self.largest_font_or_format = self.largest_font_or_format.max(bytes),
-            b"sheet" => self.sheets += 1,
-            b"Relationship" => self.largest_relationship = self.largest_relationship.max(bytes),
-            b"mergeCell" => self.has_merged_cells = true,
-            b"si" | b"fill" | b"border" | b"definedName" => {}
+            "xf" => self.styles += 1,
+            "font" | "numFmt" => self.largest_font_or_format = self.largest_font_or_format.max(bytes),
+            "sheet" => self.sheets += 1,
+            "Relationship" => self.largest_relationship = self.largest_relationship.max(bytes),
+            "mergeCell" => self.has_merged_cells = true,
+            "si" | "fill" | "border" | "definedName" => {}
             _ => return,
         }
-        let is_small = matches!(name, b"si" | b"mergeCell");
+        let is_small = matches!(name, "si" | "mergeCell");
         self.bytes += bytes + if is_small { SMALL_ENTRY_BYTES } else { LARGE_ENTRY_BYTES };
     }
 }
 
 fn requests_calculation(tag: &BytesStart<'_>) -> bool {
-    if !matches!(tag.local_name().as_ref(), b"calcPr") {
+    if !matches!(tag.local_name().into_inner(), "calcPr") {
         return false;
     }
     let attribute = tag.try_get_attribute("fullCalcOnLoad").ok().flatten();
-    attribute.is_some_and(|attribute| matches!(&*attribute.value, b"1" | b"true"))
+    attribute.is_some_and(|attribute| matches!(&*attribute.value, "1" | "true"))
 }
 
 /// Whether an element is a cell or a shared string.
-fn is_cell(name: &[u8]) -> bool {
-    matches!(name, b"c" | b"si")
+fn is_cell(name: &str) -> bool {
+    matches!(name, "c" | "si")
 }

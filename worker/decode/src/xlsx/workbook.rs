@@ -83,7 +83,7 @@ pub(super) fn label(sheet: &str) -> String {
 
 /// The reverse of [`label`]. Excel's names are too short to be cut.
 pub(crate) fn sheet_of_label(label: &str) -> Option<&str> {
-    label.strip_prefix("sheet '")?.strip_suffix('\'')
+    label.strip_circumfix("sheet '", '\'')
 }
 
 /// `B3`, for zero-based coordinates.

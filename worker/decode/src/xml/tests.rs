@@ -128,6 +128,12 @@ fn the_declared_encoding_is_used() {
 }
 
 #[test]
+fn invalid_utf_8_in_markup_spoils_only_its_row() {
+    let file = b"<all><!-- \xe9 --><?note \xe9?>\n<r><![CDATA[\xe9]]></r>\n<r>a</r></all>";
+    assert_eq!(read("r", file), ["2 invalid XML: invalid UTF-8", r#"3 {"r":"a"}"#]);
+}
+
+#[test]
 fn values_take_the_shape_of_the_type() {
     for (ty, value, expected) in [
         ("ARRAY(INT)", r#""1""#, r#"["1"]"#),

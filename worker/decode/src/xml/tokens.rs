@@ -33,12 +33,13 @@ pub(super) fn first_token(bytes: &[u8]) -> Result<Option<(Token<'_>, usize)>, Re
         [] | [b'<'] | [b'<', _] => Ok(None),
         [b'<', b'!' | b'?', ..] => {
             let mut reader = Reader::from_reader(bytes);
-            let token = match reader.read_event() {
-                Ok(Event::CData(_)) => Token::CData,
-                Ok(_) => Token::Ignored,
+            match reader.read_event() {
+                // Invalid UTF-8 spoils only the row that contains it, so such a token still has an end.
+                Ok(_) | Err(Error::Encoding(_)) => {}
                 Err(Error::Syntax(error)) if error != SyntaxError::InvalidBangMarkup => return Ok(None),
                 Err(_) => return Err("expected a comment, CDATA or DOCTYPE after '<!'"),
-            };
+            }
+            let token = if bytes.starts_with(b"<![") { Token::CData } else { Token::Ignored };
             Ok(Some((token, reader.buffer_position() as usize)))
         }
         [b'<', b'/' | b'_' | b':' | b'a'..=b'z' | b'A'..=b'Z' | 0x80.., ..] => {
@@ -92,7 +93,7 @@ pub(crate) fn data_attributes(written: &[u8]) -> impl Iterator<Item = Result<(&s
     // The check for duplicates takes quadratic time.
     attributes.with_checks(false);
     let pairs = attributes.map(|attribute| match attribute.map(|found| (found.key.0, found.value)) {
-        Ok((name, std::borrow::Cow::Borrowed(value))) => Ok((as_str(name), as_str(value))),
+        Ok((name, std::borrow::Cow::Borrowed(value))) => Ok((name, value)),
         _ => Err("an attribute is not written as name=\"value\""),
     });
     pairs.filter(|pair| {
@@ -116,7 +117,7 @@ pub(crate) fn declared_label(head: &[u8]) -> Option<String> {
     let Ok(Event::Decl(declaration)) = Reader::from_reader(head).read_event() else { return None };
     let label = declaration.encoding()?.ok()?;
     // .NET declares UTF-16 for documents that are later saved as UTF-8. Real UTF-16 would not have been readable here.
-    let is_utf_8 = Encoding::for_label_no_replacement(&label)
+    let is_utf_8 = Encoding::for_label_no_replacement(label.as_bytes())
         .is_some_and(|encoding| encoding.output_encoding() == encoding_rs::UTF_8);
-    (!is_utf_8).then(|| String::from_utf8_lossy(&label).into_owned())
+    (!is_utf_8).then(|| label.into_owned())
 }

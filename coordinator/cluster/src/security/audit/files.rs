@@ -111,13 +111,13 @@ impl Files {
         let mut file = options.open(path_of(&self.folder, name))?;
         let size = file.metadata()?.len();
         // A process that was killed while writing may have left a partial line.
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if size > 0 {
             file.seek(SeekFrom::End(-1))?;
             file.read_exact(&mut last)?;
         }
         self.delete_old(today)?;
-        Ok(Open { name, file, size, is_torn: last != [b'\n'] })
+        Ok(Open { name, file, size, is_torn: last != *b"\n" })
     }
 
     /// Deletes files that are too old or exceed the size limit. The newest file is always kept.

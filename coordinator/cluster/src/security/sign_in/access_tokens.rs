@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use chrono::{DateTime, SecondsFormat};
-use rand::RngCore;
+use rand::Rng;
 use sha2::{Digest, Sha256};
 use stevedore_state::accounts::{self, AccessToken};
 use stevedore_state::view::ReadView;

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use argon2::Argon2;
-use argon2::password_hash::{PasswordHash as Phc, PasswordHasher, PasswordVerifier, SaltString};
+use argon2::{PasswordHash as Phc, PasswordHasher, PasswordVerifier};
 use parking_lot::Mutex;
-use rand::RngCore;
+use rand::Rng;
 use sha2::{Digest, Sha256};
 use stevedore_state::accounts::{PasswordHash, User};
 use stevedore_types::secret::Secret;
@@ -59,8 +59,8 @@ pub async fn hash(password: &Secret<String>) -> Result<PasswordHash> {
         let failed = |e| Error::internal(format!("hashing a password: {e}"));
         let mut salt = [0; 16];
         rand::rng().fill_bytes(&mut salt);
-        let salt = SaltString::encode_b64(&salt).map_err(failed)?;
-        let hash = Argon2::default().hash_password(password.expose().as_bytes(), &salt).map_err(failed)?;
+        let hash =
+            Argon2::default().hash_password_with_salt(password.expose().as_bytes(), &salt).map_err(failed)?;
         Ok(PasswordHash(hash.to_string()))
     })
     .await

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::Statement;
 use stevedore_types::drift::{AffectedColumn, PipeFix, Question};
 use stevedore_types::quote;
@@ -50,7 +50,7 @@ pub(super) async fn loaded_examples(user: &User, shared: &PipeFix) -> Examples {
     examples
 }
 
-pub(super) fn drift_table(shared: &PipeFix, chosen: &[Option<usize>], examples: &Examples) -> Markup {
+pub(super) fn drift_table(shared: &PipeFix, chosen: &[Option<usize>], examples: &Examples) -> Html {
     let mut rows = Vec::new();
     for (number, question) in shared.fix.questions.iter().enumerate() {
         let choice = choice_cell(number, question, chosen[number]);
@@ -72,7 +72,7 @@ pub(super) fn drift_table(shared: &PipeFix, chosen: &[Option<usize>], examples: 
 fn value_cells(
     AffectedColumn { column, field, examples: new }: &AffectedColumn,
     examples: &Examples,
-) -> Markup {
+) -> Html {
     let loaded = column.as_ref().and_then(|column| examples.get(column));
     html! {
         td.text { strong { (or_dash(column.as_ref())) } (values(loaded.map_or(&[], Vec::as_slice))) }
@@ -80,11 +80,11 @@ fn value_cells(
     }
 }
 
-fn values(examples: &[String]) -> Markup {
+fn values(examples: &[String]) -> Html {
     html! { @if !examples.is_empty() { small.values { @for value in examples { code { (value) } " " } } } }
 }
 
-fn choice_cell(number: usize, question: &Question, chosen: Option<usize>) -> Markup {
+fn choice_cell(number: usize, question: &Question, chosen: Option<usize>) -> Html {
     html! {
         td.choice {
             select name=(answer_parameter(number)) aria-label=(question.text) title=(question.text) {

@@ -3,7 +3,7 @@
 mod drift_table;
 mod progress;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_types::drift::PipeFix;
 use stevedore_types::wording::and_more;
 use stevedore_types::{Error, Result};
@@ -99,7 +99,7 @@ fn address(shared: &PipeFix, answers: &[usize]) -> Url {
     address
 }
 
-async fn fix_card(user: &User, shared: &PipeFix, chosen: &[Option<usize>]) -> Result<Markup> {
+async fn fix_card(user: &User, shared: &PipeFix, chosen: &[Option<usize>]) -> Result<Html> {
     let more = and_more(" ", shared.files.len() as u64 - 1);
     let title = format!("{}: {}{more}", shared.pipe, shared.files[0]);
     let result_id = format!("result-{}", shared.id());

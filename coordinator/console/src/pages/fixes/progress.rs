@@ -1,6 +1,6 @@
 //! Confirms an applied fix, and follows its files until the pipe has tried them again.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use stevedore_coordinator::engine::monitor::files::{FileFilter, SourceFile};
 use stevedore_types::Result;
 use stevedore_types::drift::PipeFix;
@@ -65,7 +65,7 @@ impl Progress {
         Ok(Some(Self { statements, files, is_running }))
     }
 
-    pub(super) fn render(&self, pipe: &str) -> Markup {
+    pub(super) fn render(&self, pipe: &str) -> Html {
         let all_are = |state: FileFate| {
             !self.files.is_empty() && self.files.iter().all(|file| file.file_state == state)
         };

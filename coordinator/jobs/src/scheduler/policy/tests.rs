@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use stevedore_types::extra_slots::{self, LEVEL};
 use stevedore_types::ids::SliceIndex;
 use stevedore_types::worker_group::WorkerGroup;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use futures::FutureExt;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use stevedore_detect::dialect::{ExportDialect, Notation, TableReports};
 use stevedore_detect::plan::{self, Audience, Choice, Files, LoadRequest};
 use stevedore_detect::{FileReport, FormatOptions, Header};

@@ -1,6 +1,6 @@
 //! Tables as databases and spreadsheets have them.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -115,7 +115,7 @@ impl Table {
             kinds.iter().enumerate().map(value).collect()
         };
         let height = *[3, 4, 6, 10, 20, 40].choose(random).unwrap();
-        let names = NAMES.choose_multiple(random, if dialect.has_header { kinds.len() } else { 0 });
+        let names = NAMES.sample(random, if dialect.has_header { kinds.len() } else { 0 });
         let names = names.map(|name| (*name).to_owned()).collect();
         Self { names, rows: (0..height).map(|index| row(index, random)).collect() }
     }

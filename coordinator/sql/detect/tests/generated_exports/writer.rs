@@ -1,7 +1,7 @@
 //! Writes tables as other programs do. Shares no code with the product.
 
 use encoding_rs::{Encoding, SHIFT_JIS, UTF_8, UTF_16LE, WINDOWS_1250, WINDOWS_1251, WINDOWS_1252};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
@@ -126,7 +126,7 @@ impl Dialect {
         if self.has_titles && width > 1 {
             let titles = ["Monthly stock report", "Spend\nJuly", "Created on 3 May 2024", "All regions, net"];
             let count = random.random_range(1..=2);
-            text.extend(titles.choose_multiple(random, count).map(|title| self.line(&[title], padded)));
+            text.extend(titles.sample(random, count).map(|title| self.line(&[title], padded)));
             text += if random.random_bool(0.3) { self.line_end } else { "" };
         }
         for values in std::iter::once(&table.names).filter(|names| !names.is_empty()).chain(&table.rows) {

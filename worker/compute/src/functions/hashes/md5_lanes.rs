@@ -64,7 +64,7 @@ fn words_of(values: &[&[u8]; LANES], block: usize) -> [u32x8; 16] {
         }
     }
     std::array::from_fn(|word| {
-        u32x8::new(std::array::from_fn(|lane| u32::from_le_bytes(padded[lane].as_chunks().0[word])))
+        u32x8::from_array(std::array::from_fn(|lane| u32::from_le_bytes(padded[lane].as_chunks().0[word])))
     })
 }
 

@@ -46,7 +46,7 @@ impl SubstringSearch {
     fn from_like(expr: &Expr, schema: &Schema) -> Option<Self> {
         let like = expr.as_any().downcast_ref::<LikeExpr>()?;
         let pattern = like.pattern().as_any().downcast_ref::<Literal>()?.value().try_as_str()??;
-        let word = pattern.strip_prefix('%')?.strip_suffix('%')?;
+        let word = pattern.strip_circumfix('%', '%')?;
         let ignores_case = like.case_insensitive();
         let is_supported = !word.is_empty()
             && !word.contains(['%', '_', '\\'])

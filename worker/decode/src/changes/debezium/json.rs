@@ -165,7 +165,7 @@ impl<'a> Debezium<'a> {
             *may_be_encoded = false;
             self.spec.report_note(encoded_column_note(&unescape(name)));
         }
-        field.write(value, Some(operation).filter(|_| !self.spec.raw_records), &mut self.values, out)
+        field.write(value, (!self.spec.raw_records).then_some(operation), &mut self.values, out)
     }
 }
 

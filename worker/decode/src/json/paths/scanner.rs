@@ -57,7 +57,8 @@ impl Gap {
     fn is_at(&self, bytes: &[u8], at: usize) -> bool {
         let Some(found) = bytes.get(at..at + GAP_BYTES) else { return false };
         let (found, known) = (found.as_chunks().0, self.bytes.as_chunks().0);
-        let same = |half: usize| u8x16::new(found[half]).simd_eq(u8x16::new(known[half])).to_bitmask();
+        let same =
+            |half: usize| u8x16::from_array(found[half]).simd_eq(u8x16::from_array(known[half])).to_bitmask();
         same(0).trailing_ones() >= self.len || (same(0) | same(1) << 16).trailing_ones() >= self.len
     }
 }

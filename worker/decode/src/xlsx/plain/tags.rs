@@ -197,8 +197,7 @@ pub(super) fn push_unescaped(mut text: &str, out: &mut String) -> Option<()> {
     while let Some(start) = memchr::memchr(b'_', text.as_bytes()) {
         let (before, rest) = text.split_at(start);
         out.push_str(before);
-        let digits =
-            rest.get(.."_x0000_".len()).and_then(|escape| escape.strip_prefix("_x")?.strip_suffix('_'));
+        let digits = rest.get(.."_x0000_".len()).and_then(|escape| escape.strip_circumfix("_x", '_'));
         match digits.filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit())) {
             Some(digits) => {
                 out.push(char::from_u32(u32::from_str_radix(digits, 16).ok()?)?);
