@@ -4,7 +4,7 @@
 //! hands it over whole.
 
 use std::collections::VecDeque;
-use std::io::Read;
+use std::io::{BufRead, Read};
 
 use stevedore_types::file_format::Compression;
 
@@ -139,7 +139,9 @@ impl Framed {
             }
             Framing::Lz4 { decoder, .. } => {
                 decoder.get_mut().extend(unit);
-                decoder.read_to_end(block)?;
+                // This decodes one block. Reading to the end would take the missing next one for a truncation.
+                block.extend_from_slice(decoder.fill_buf()?);
+                decoder.consume(block.len());
                 if unit.starts_with(&[0; PREFIX]) {
                     self.framing = Framing::BetweenLz4Frames;
                 }
