@@ -4,7 +4,7 @@ import json
 import os
 import re
 import subprocess
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 
@@ -18,6 +18,8 @@ class Library:
     features: tuple[str, ...]
     out_dir: str
     in_workspace: bool
+    # Where rustc finds what this library links: Cargo gives each crate its own directory.
+    search_path: frozenset[Path] = frozenset()
 
     @property
     def series(self) -> str:
@@ -57,7 +59,9 @@ def linked_libraries(messages: str) -> list[Library]:
             )
         )
     linked = {stem for library in libraries if library.in_workspace for stem in _dependency_stems(library)}
-    return [library for library in libraries if library.in_workspace or library.file.stem in linked]
+    libraries = [library for library in libraries if library.in_workspace or library.file.stem in linked]
+    search_path = frozenset(library.file.parent for library in libraries)
+    return [replace(library, search_path=search_path) for library in libraries]
 
 
 def _dependency_stems(library: Library) -> list[str]:
@@ -66,7 +70,7 @@ def _dependency_stems(library: Library) -> list[str]:
 
 
 def extern_flags(libraries: list[Library]) -> list[str]:
-    directories = sorted({library.file.parent for library in libraries})
+    directories = sorted({directory for library in libraries for directory in library.search_path})
     return [f"-Ldependency={directory}" for directory in directories] + [
         f"--extern={library.name}={library.file}" for library in libraries
     ]
