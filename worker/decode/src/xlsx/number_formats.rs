@@ -9,7 +9,7 @@ use quick_xml::events::{BytesStart, Event};
 use quick_xml::{Reader, Writer};
 use stevedore_types::Result;
 
-use super::package::damaged;
+use super::package::{damaged, damaged_xml};
 
 const FORMAT_CODE: &str = "formatCode";
 
@@ -29,7 +29,7 @@ pub(super) fn copy_without_units(styles: impl Read, out: impl Write) -> Result<(
     let mut buffer = Vec::new();
     loop {
         buffer.clear();
-        let event = match reader.read_event_into(&mut buffer).map_err(damaged)? {
+        let event = match reader.read_event_into(&mut buffer).map_err(damaged_xml)? {
             Event::Eof => return writer.get_mut().flush().map_err(damaged),
             Event::Start(tag) if defines_number_with_unit(&tag) => Event::Start(as_plain_number(&tag)),
             Event::Empty(tag) if defines_number_with_unit(&tag) => Event::Empty(as_plain_number(&tag)),

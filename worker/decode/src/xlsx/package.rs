@@ -68,3 +68,11 @@ impl Package {
 pub(super) fn damaged(reason: impl Display) -> Error {
     Error::bad_data(format!("the workbook is damaged: {}", cut(&reason.to_string())))
 }
+
+/// The library's own message names only the kind of error. The reason is in its source.
+pub(super) fn damaged_xml(error: quick_xml::Error) -> Error {
+    match std::error::Error::source(&error) {
+        Some(reason) => damaged(format_args!("{error}: {reason}")),
+        None => damaged(error),
+    }
+}

@@ -14,7 +14,7 @@ use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
 use super::number_formats::{copy_without_units, defines_number_with_unit};
-use super::package::{Package, WorkbookLimits, damaged};
+use super::package::{Package, WorkbookLimits, damaged, damaged_xml};
 use super::plain::{self, PlainParts, SheetSurvey};
 use super::signature::{require_zip, unsupported};
 use crate::errors::cut;
@@ -304,7 +304,7 @@ impl Usage {
             if end > declared_bytes {
                 return Err(damaged("the part is larger than its declared size"));
             }
-            match event.map_err(damaged)? {
+            match event.map_err(damaged_xml)? {
                 Event::Start(tag) if starts.len() == MAX_DEPTH || tag.name().0.len() > MAX_NAME_BYTES => {
                     return Err(damaged("an element is nested too deeply, or its name is too long"));
                 }
