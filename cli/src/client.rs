@@ -1,6 +1,6 @@
 //! The client for the client port. Runs statements through Flight SQL and gets their progress from JobService.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use arrow::array::{Array, AsArray, RecordBatch};
@@ -26,6 +26,7 @@ use stevedore_coordinator::api::flight_sql::{
     DEFERRED, DESCRIBE_TABLE, FIXES, FixRequest, GET_PROBLEMS, GET_QUERY_PROGRESS,
 };
 use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter};
+use stevedore_coordinator::tables::stores::Stores;
 use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::v1::diagnostic_service_client::DiagnosticServiceClient;
@@ -66,6 +67,8 @@ pub struct Client {
     transaction: Option<Uuid>,
     /// Whether the shell's statements may read the files of this machine.
     pub(crate) reads_files: bool,
+    /// The stores of the embedded instance, if the client is connected to one.
+    pub(crate) embedded_stores: Weak<Stores>,
 }
 
 /// The rows of a statement.
@@ -214,7 +217,11 @@ impl Client {
         let token = format!("Bearer {}", Uuid::new_v4().simple())
             .parse()
             .map_err(|_| Error::internal("the token is not a valid header value"))?;
-        Ok(Self { session: Session::new(channel, &token, None), transaction: None, reads_files: false })
+        Ok(Self::from_session(Session::new(channel, &token, None)))
+    }
+
+    fn from_session(session: Session) -> Self {
+        Self { session, transaction: None, reads_files: false, embedded_stores: Weak::new() }
     }
 
     /// Starts a session for `user` on the same connection.
@@ -247,11 +254,7 @@ impl Client {
 
     async fn signed_in(channel: Channel, credentials: MetadataValue<Ascii>) -> Result<Self> {
         let token = retry_while_unreachable(|| handshake(&channel, &credentials)).await?;
-        Ok(Self {
-            session: Session::new(channel, &token, Some(credentials)),
-            transaction: None,
-            reads_files: false,
-        })
+        Ok(Self::from_session(Session::new(channel, &token, Some(credentials))))
     }
 
     /// Runs all statements and jobs with the roles and settings of another session, which are given as JSON.

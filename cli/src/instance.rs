@@ -12,6 +12,7 @@ use stevedore_coordinator::config::{
 };
 use stevedore_coordinator::engine::Engine;
 use stevedore_coordinator::node::StartOptions;
+use stevedore_coordinator::tables::stores::Stores;
 use stevedore_coordinator::{Coordinator, refresh_pending};
 use stevedore_server::container;
 use stevedore_server::http_port::Metrics;
@@ -280,6 +281,10 @@ impl Instance {
     /// The client port as a URL.
     pub fn url(&self) -> String {
         format!("http://{}", self.client_address)
+    }
+
+    pub(crate) fn stores(&self) -> Weak<Stores> {
+        self.engine.upgrade().map_or_else(Weak::new, |engine| Arc::downgrade(&engine.context().stores))
     }
 
     /// Waits until the coordinator or the worker exits on its own, and returns its result.

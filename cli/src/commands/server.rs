@@ -223,7 +223,10 @@ impl ServerArgs {
             Instance::start_with(config, options, start, no_metrics()).await.map_err(suggest_connecting)?;
         let signed_in = async { self.account.sign_in(Client::connect(&instance.url()).await?).await };
         let result = match signed_in.await {
-            Ok(client) => run(client).await,
+            Ok(mut client) => {
+                client.embedded_stores = instance.stores();
+                run(client).await
+            }
             Err(error) => Err(error),
         };
         let is_interrupted = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Cancelled);

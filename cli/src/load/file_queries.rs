@@ -6,9 +6,11 @@
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use stevedore_coordinator::api::flight_sql::CATALOG;
+use stevedore_coordinator::tables::stores::Stores;
 use stevedore_sql::file_references::{
     Argument, FileReference, copied_path, copy_to, file_references, previewed_rows,
 };
@@ -244,6 +246,26 @@ pub(crate) fn folders(script: &str, current: &Path) -> Vec<PathBuf> {
     let files = reading.flat_map(|sql| file_references(&sql).into_iter().chain(copied_path(&sql)));
     let paths = files.map(|file| file.path);
     super::local_folders(&Vec::from_iter(paths), current).unwrap_or_default()
+}
+
+/// Until it is dropped, an embedded instance may read the [`folders`] of one statement. The shell does not know its statements
+/// when the instance starts, and must not leave a directory open: other local users can reach the instance's port.
+pub(crate) struct FolderAccess(Arc<Stores>);
+
+impl FolderAccess {
+    /// Returns `None` with a server, which reads only what its operator allows.
+    pub(crate) fn grant(client: &Client, sql: &str) -> Option<Self> {
+        let stores = client.embedded_stores.upgrade()?;
+        let current = std::env::current_dir().ok()?;
+        stores.set_further_fs_roots(folders(sql, &current));
+        Some(Self(stores))
+    }
+}
+
+impl Drop for FolderAccess {
+    fn drop(&mut self) {
+        self.0.set_further_fs_roots(Vec::new());
+    }
 }
 
 /// `logs/app-1.json.gz` gives `app_1`.

@@ -22,7 +22,7 @@ use super::output::terminal::Escaping;
 use super::pager::Pager;
 use super::{Options, mistakes, print_message, run};
 use crate::client::{Client, Statement};
-use crate::load::file_queries::WithFiles;
+use crate::load::file_queries::{FolderAccess, WithFiles};
 use crate::transfer;
 
 /// The default row limit, which `\rows` changes.
@@ -178,6 +178,7 @@ impl Shell<'_> {
 
     async fn run_with_files(&self, sql: &str) -> Result<()> {
         let started = Instant::now();
+        let _access = FolderAccess::grant(self.client, sql);
         let export = Export::parse(self.client, sql)?;
         let sql = export.as_ref().map_or(sql, |export| &export.query);
         let statement = WithFiles::load(self.client, sql, &self.options, self.in_transaction).await?;

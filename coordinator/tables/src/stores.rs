@@ -5,10 +5,12 @@
 //! message to a worker.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use stevedore_cluster::config::CoordinatorConfig;
 use stevedore_cluster::security::key_ring::KeyRing;
@@ -158,6 +160,8 @@ pub struct Stores {
     warehouse: Warehouse,
     sealing: Arc<KeyRing>,
     policy: StoragePolicy,
+    /// Local directories that sources may be in, beside those of the policy. Always empty on a server.
+    further_fs_roots: Mutex<Vec<PathBuf>>,
     cache: StoreCache,
     pub(crate) catalogs: RestClients,
 }
@@ -327,6 +331,7 @@ impl Stores {
             warehouse,
             sealing,
             policy,
+            further_fs_roots: Mutex::default(),
             cache: StoreCache::default(),
             catalogs: RestClients::default(),
         })
@@ -336,6 +341,21 @@ impl Stores {
     #[doc(hidden)]
     pub fn set_lease_arbiter(&self, arbiter: Arc<dyn LeaseArbiter>) {
         self.cache.set_lease_arbiter(arbiter);
+    }
+
+    /// Lets the program that embeds the coordinator allow more local directories. They replace those of the previous call.
+    #[doc(hidden)]
+    pub fn set_further_fs_roots(&self, roots: Vec<PathBuf>) {
+        *self.further_fs_roots.lock() = roots;
+    }
+
+    /// The policy is part of a store's key in the cache, so only local stores get the further directories.
+    fn source_policy(&self, kind: StoreKind) -> StoragePolicy {
+        let mut policy = self.policy.clone();
+        if kind == StoreKind::Fs {
+            policy.allowed_fs_roots.extend_from_slice(&self.further_fs_roots.lock());
+        }
+        policy
     }
 
     pub fn warehouse(&self) -> &Warehouse {
@@ -554,7 +574,8 @@ impl Stores {
         };
         let aliases =
             declared.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty()).map(alias).collect();
-        let spec = StorageSpec { root: base.store_root(), params, secrets, policy: self.policy.clone() };
+        let policy = self.source_policy(base.kind());
+        let spec = StorageSpec { root: base.store_root(), params, secrets, policy };
         require_known_options(view, &spec)?;
         spec.check_untrusted()?;
         let folders_from = plan.folder_columns.map(|from| match from {

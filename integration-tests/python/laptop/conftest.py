@@ -1,4 +1,6 @@
 import json
+import os
+import pty
 import subprocess
 from pathlib import Path
 
@@ -27,6 +29,17 @@ class Project:
     def sql(self, statements: str) -> list[tuple[object, ...]]:
         lines = self.run("sql", "--format", "json", "-e", statements).stdout.splitlines()
         return [tuple(json.loads(line).values()) for line in lines]
+
+    def shell(self, lines: list[str], *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Types the lines into the interactive shell."""
+        keyboard, terminal = pty.openpty()
+        with open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as stdin:
+            keys.write("".join(f"{line}\n" for line in [*lines, "exit"]).encode())
+            # A dumb terminal has no line editor, which would discard what is typed ahead.
+            environment = {**os.environ, "TERM": "dumb", "HOME": str(self.path)}
+            command = [binary(), "sql", "--format", "csv", *(arguments or ["--data-dir", "data"])]
+            streams = {"stdin": stdin, "capture_output": True, "text": True}
+            return subprocess.run(command, cwd=self.path, env=environment, timeout=120, check=True, **streams)
 
     def error(self, *arguments: str) -> str:
         return self.run(*arguments, succeeds=False).stderr

@@ -80,6 +80,19 @@ def test_copy_from_a_path_shares_the_history_of_load(project):
     assert project.sql("FROM t ORDER BY id") == [(1,), (2,), (3,)]
 
 
+def test_the_shell_reads_a_directory_only_while_a_statement_names_it(project):
+    for name in ["1.csv", "2.csv", "3.csv"]:
+        project.write(f"in/{name}", f"id\n{name[0]}\n")
+    project.run("load", "in/1.csv", "--into", "t")
+    copy = "COPY INTO t FROM '{}' FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE) {};"
+    lines = [copy.format("in/[12].csv", "PURGE = TRUE"), copy.format(f"fs://{project.path}/in/", "")]
+    shown = project.shell([*lines, "SELECT sum(id) * 111 FROM 'in/3.csv';"])
+    assert shown.stderr.count("error:") == 1 and "--allow-fs" in shown.stderr
+    assert "333" in shown.stdout
+    assert project.sql("FROM t ORDER BY id") == [(1,), (2,)]
+    assert not (project.path / "in/2.csv").exists()
+
+
 def test_a_subquery_does_not_read_the_outer_column_that_its_file_lacks(project):
     project.write("renamed.csv", "member\n1\n")
     project.write("ids.csv", "id\n1\n")
@@ -103,6 +116,7 @@ def test_a_server_reads_no_local_path(project, server, module):
     project.write("orders.csv", ORDERS)
     query = f"SELECT * FROM '{project.path}/orders.csv'"
     assert "--data-dir" in server.sql_shell("-e", query).stderr
+    assert "--data-dir" in project.shell([f"{query};"], "--addr", server.address).stderr
     with module.connect(server.address) as connection, pytest.raises(module.StevedoreError, match="does not exist"):
         connection.sql(query)
 
