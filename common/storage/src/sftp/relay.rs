@@ -1,7 +1,7 @@
-//! Rewrites the valid or common packets that the client library would corrupt or reject.
+//! Rewrites the status packets that the client library would reject or misread.
 //!
-//! russh-sftp 4.0 ends the session at a status without text, and at a status code of a later protocol version. It reads extended
-//! attributes as text. This module can go when the library accepts them all.
+//! russh-sftp 4.0 ends the session at a status without text. It turns every code of a later protocol version into a general
+//! failure, also the one for a missing directory. This module can go when the library handles both.
 
 use std::io::{ErrorKind, Result};
 
@@ -14,20 +14,11 @@ const BUFFER_BYTES: usize = 256 << 10;
 const HEADER_BYTES: usize = 9;
 
 const STATUS: u8 = 101;
-const NAME: u8 = 104;
-const ATTRS: u8 = 105;
 
 const NO_SUCH_FILE: u32 = 2;
 const FAILURE: u32 = 4;
 const LAST_KNOWN_STATUS: u32 = 8;
 const NO_SUCH_PATH: u32 = 10;
-
-/// The flag and the size of each fixed attribute: size, owner, permissions and times.
-const ATTRIBUTES: [(u32, usize); 4] = [(1, 8), (2, 8), (4, 4), (8, 8)];
-const EXTENDED: u32 = 1 << 31;
-
-/// Appends the new body of a packet. Returns `None` if it is malformed.
-type Rewrite = fn(Body<'_>, &mut Vec<u8>) -> Option<()>;
 
 /// Relays packets until either side ends.
 pub(super) fn with_plain_packets(server: impl AsyncRead + AsyncWrite + Send + 'static) -> DuplexStream {
@@ -43,15 +34,6 @@ pub(super) fn with_plain_packets(server: impl AsyncRead + AsyncWrite + Send + 's
     stream
 }
 
-fn rewrite_of_response(packet_type: u8) -> Option<Rewrite> {
-    match packet_type {
-        STATUS => Some(rewrite_status),
-        NAME => Some(rewrite_names),
-        ATTRS => Some(|mut body, out| copy_fixed_attributes(&mut body, out)),
-        _ => None,
-    }
-}
-
 async fn relay_responses(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> Result<()> {
     loop {
         let length = from.read_u32().await?;
@@ -60,10 +42,10 @@ async fn relay_responses(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWri
         }
         let mut packet = vec![0; 4 + length as usize];
         from.read_exact(&mut packet[4..]).await?;
-        if let Some(rewrite) = rewrite_of_response(packet[4]) {
+        if packet[4] == STATUS {
             let (header, body) = packet.split_at_checked(HEADER_BYTES).ok_or(ErrorKind::InvalidData)?;
             let mut rewritten = header.to_vec();
-            rewrite(Body(body), &mut rewritten).ok_or(ErrorKind::InvalidData)?;
+            rewrite_status(Body(body), &mut rewritten).ok_or(ErrorKind::InvalidData)?;
             packet = rewritten;
         }
         let length = packet.len() as u32 - 4;
@@ -95,6 +77,7 @@ fn push_string(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend(bytes);
 }
 
+/// Appends the new body of a status packet. Returns `None` if it has no code.
 fn rewrite_status(mut body: Body<'_>, out: &mut Vec<u8>) -> Option<()> {
     let code = body.number()?;
     let text = String::from_utf8_lossy(body.string().unwrap_or_default());
@@ -109,66 +92,49 @@ fn rewrite_status(mut body: Body<'_>, out: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
-fn rewrite_names(mut body: Body<'_>, out: &mut Vec<u8>) -> Option<()> {
-    let count = body.number()?;
-    out.extend(count.to_be_bytes());
-    for _ in 0..count {
-        let name = body.string()?;
-        let long_name = body.string()?;
-        push_string(name, out);
-        push_string(long_name, out);
-        copy_fixed_attributes(&mut body, out)?;
-    }
-    Some(())
-}
-
-fn copy_fixed_attributes(body: &mut Body<'_>, out: &mut Vec<u8>) -> Option<()> {
-    let flags = body.number()?;
-    out.extend((flags & !EXTENDED).to_be_bytes());
-    let length = ATTRIBUTES.iter().filter(|(flag, _)| flags & flag != 0).map(|(_, size)| size).sum();
-    out.extend(body.take(length)?);
-    if flags & EXTENDED != 0 {
-        for _ in 0..body.number()? {
-            body.string()?;
-            body.string()?;
-        }
-    }
-    Some(())
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use russh_sftp::protocol::{Packet, StatusCode};
+
     use super::*;
 
-    fn rewritten(packet_type: u8, body: &[u8]) -> Option<Vec<u8>> {
-        let mut out = Vec::new();
-        rewrite_of_response(packet_type)?(Body(body), &mut out).map(|()| out)
+    const NAME: u8 = 104;
+    const ATTRS: u8 = 105;
+
+    /// What the library reads from a reply whose body is given in hex. `None` if the relay or the library rejects it.
+    async fn received(packet_type: u8, body: &str) -> Option<Packet> {
+        let packet = hex::decode(format!("{packet_type:02x} 00000007 {body}").replace(' ', "")).unwrap();
+        let mut sent = Vec::new();
+        push_string(&packet, &mut sent);
+        let mut relayed = Vec::new();
+        // The relay ends with an error when its input does.
+        relay_responses(&sent[..], &mut relayed).await.unwrap_err();
+        Packet::try_from(&mut bytes::Bytes::copy_from_slice(relayed.get(4..)?)).ok()
     }
 
-    fn bytes(text: &str) -> Vec<u8> {
-        hex::decode(text.replace(' ', "")).unwrap()
-    }
-
-    #[test]
-    fn replies_get_the_form_that_the_library_reads_and_cut_ones_do_not_panic() {
-        let name = "00000001 61 00000000";
-        let extended = "80000004 000081a4 00000001 00000001 6b 00000001 76";
-        for (packet_type, body, expected) in [
-            (STATUS, "00000001", "00000001 00000000 00000000"),
-            (STATUS, "0000000a 00000001 78", "00000002 00000001 78 00000000"),
-            (STATUS, "00000009", "00000004 00000008 7374617475732039 00000000"),
-            (ATTRS, extended, "00000004 000081a4"),
-            (
-                NAME,
-                &format!("00000002 {name} {extended} {name} 00000000"),
-                &format!("00000002 {name} 00000004 000081a4 {name} 00000000"),
-            ),
+    #[tokio::test]
+    async fn a_status_may_lack_its_text_or_have_a_later_code() {
+        for (body, code, text) in [
+            ("00000001", StatusCode::Eof, ""),
+            ("00000003 00000005 78", StatusCode::PermissionDenied, ""),
+            ("0000000a 00000001 78", StatusCode::NoSuchFile, "x"),
+            ("00000009", StatusCode::Failure, "status 9"),
         ] {
-            let body = bytes(body);
-            assert_eq!(rewritten(packet_type, &body), Some(bytes(expected)));
-            let accepts_cut = (0..body.len()).any(|end| rewritten(packet_type, &body[..end]).is_some());
-            assert!(!accepts_cut || packet_type == STATUS, "{expected}");
+            let Some(Packet::Status(status)) = received(STATUS, body).await else { panic!("{body}") };
+            assert_eq!((status.id, status.status_code, status.error_message.as_str()), (7, code, text));
         }
+        assert!(received(STATUS, "0000").await.is_none());
+    }
+
+    #[tokio::test]
+    async fn the_library_skips_extended_attributes_that_are_not_text() {
+        let extended = "80000004 000081a4 00000001 00000001 6b 00000002 fffe";
+        let Some(Packet::Attrs(reply)) = received(ATTRS, extended).await else { panic!("no attributes") };
+        assert_eq!(reply.attrs.permissions, Some(0o100_644));
+
+        let names = format!("00000002 00000001 61 00000000 {extended} 00000001 62 00000000 00000000");
+        let Some(Packet::Name(reply)) = received(NAME, &names).await else { panic!("no names") };
+        assert_eq!(Vec::from_iter(reply.files.iter().map(|file| file.filename.to_string())), ["a", "b"]);
     }
 }
