@@ -274,6 +274,7 @@ mod tests {
             (format!("{}.{signature}", message.replace("ey", "ez")), "cannot be read"),
             (format!("{message}."), "signature is invalid"),
             (header(json!({"alg": "none"})), "cannot be read"),
+            (header(json!({"alg": "ES256", "crit": ["x"], "x": 1})), "cannot be read"),
             (header(json!({"alg": "HS256", "k": point})), "shared secret"),
             (header(json!({"alg": "ES384"})), "signature is invalid"),
             (token(&pair, &es256, &claims(json!({"iss": "https://id.example.com"}))), "not from issuer"),
