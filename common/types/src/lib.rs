@@ -72,5 +72,7 @@ pub mod uploaded_file;
 #[doc(hidden)]
 pub mod wording;
 pub mod worker_group;
+#[doc(hidden)]
+pub mod zone_rules;
 
 pub use error::{Error, ErrorKind, Result};

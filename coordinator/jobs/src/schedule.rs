@@ -9,6 +9,7 @@ use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use stevedore_state::tasks::Schedule;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::zone_rules::ZoneRules;
 use stevedore_types::{Error, Result};
 
 /// Begins the session name of a task run.
@@ -152,9 +153,9 @@ fn wrong_field(expression: &str) -> Error {
 }
 
 /// Converts to a time in `zone`, in whole seconds, because ticks have no fractions.
-fn in_zone(zone: Tz, ms: UnixMillis) -> Option<DateTime<Tz>> {
+fn in_zone(zone: Tz, ms: UnixMillis) -> Option<DateTime<ZoneRules>> {
     let time = Utc.timestamp_opt(ms.div_euclid(1_000), 0).single()?;
-    Some(time.with_timezone(&zone))
+    Some(time.with_timezone(&ZoneRules(zone)))
 }
 
 fn after(cron: &Cron, zone: Tz, ms: UnixMillis) -> Option<UnixMillis> {
@@ -232,6 +233,15 @@ mod tests {
         let first = |zone| following(&cron("0 30 8 * * *", zone), "2026-03-06T09:00:00Z", 1);
         assert_eq!(first("utc"), first("UTC"));
         assert_eq!(first("america/los_angeles"), first("America/Los_Angeles"));
+    }
+
+    #[test]
+    fn a_zone_that_stopped_changing_its_clocks_keeps_its_offset() {
+        let daily = cron("0 0 9 * * *", "America/Vancouver");
+        assert_eq!(
+            following(&daily, "2026-10-31T00:00:00Z", 2),
+            ["2026-10-31T16:00:00Z", "2026-11-01T16:00:00Z"]
+        );
     }
 
     #[test]

@@ -10,6 +10,7 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use chrono::DateTime;
 use chrono_tz::Tz;
 use serde_json::Value;
+use stevedore_types::zone_rules::ZoneRules;
 use stevedore_types::{Error, Result};
 
 use super::types::{VARIANT, sent_columns};
@@ -138,7 +139,8 @@ impl TextStyle {
         let instant = DateTime::from_timestamp_micros(micros).ok_or_else(|| {
             Error::bad_data(format!("the timestamp of {micros} microseconds is out of range"))
         })?;
-        Ok(instant.with_timezone(&self.timezone).format("%Y-%m-%d %H:%M:%S%.6f").to_string())
+        let local = instant.with_timezone(&ZoneRules(self.timezone)).fixed_offset();
+        Ok(local.format("%Y-%m-%d %H:%M:%S%.6f").to_string())
     }
 }
 

@@ -22,6 +22,7 @@ use stevedore_state::tasks::{self, Run, RunState, Task};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{TaskId, TaskRun};
+use stevedore_types::zone_rules::ZoneRules;
 use stevedore_types::{Error, Result};
 
 use super::Listings;
@@ -218,7 +219,7 @@ pub(crate) fn time_of_text(handle: &StatementHandle, what: &str, text: &str) -> 
         .or_else(|| NaiveDate::parse_from_str(text, "%Y-%m-%d").ok()?.and_hms_opt(0, 0, 0));
     let zone = handle.settings.get("timezone").and_then(|zone| zone.parse().ok()).unwrap_or(chrono_tz::UTC);
     naive
-        .and_then(|naive| zone.from_local_datetime(&naive).earliest())
+        .and_then(|naive| ZoneRules(zone).from_local_datetime(&naive).earliest())
         .map(|time| time.timestamp_millis())
         .ok_or_else(|| {
             Error::invalid(format!("{what} is '{text}', which is not a valid timestamp"))

@@ -8,6 +8,7 @@
 use std::ops::Range;
 
 use chrono::{Offset, TimeZone};
+use stevedore_types::zone_rules::ZoneRules;
 use stevedore_types::{Error, Result as AnyResult};
 
 use super::decimal::Digits;
@@ -80,7 +81,7 @@ impl Zone {
     pub(crate) fn has_local_time(self, local: i64) -> bool {
         let Self::Named(zone) = self else { return true };
         chrono::DateTime::from_timestamp_micros(local)
-            .is_none_or(|at| zone.offset_from_local_datetime(&at.naive_utc()).earliest().is_some())
+            .is_none_or(|at| ZoneRules(zone).offset_from_local_datetime(&at.naive_utc()).earliest().is_some())
     }
 }
 
@@ -89,7 +90,7 @@ fn named_offset(zone: chrono_tz::Tz, local: i64) -> i32 {
     for back in [0, 3 * 3600, 25 * 3600] {
         let at = local - back * MICROS_PER_SECOND;
         if let Some(at) = chrono::DateTime::from_timestamp_micros(at)
-            && let Some(offset) = zone.offset_from_local_datetime(&at.naive_utc()).earliest()
+            && let Some(offset) = ZoneRules(zone).offset_from_local_datetime(&at.naive_utc()).earliest()
         {
             return offset.fix().local_minus_utc();
         }

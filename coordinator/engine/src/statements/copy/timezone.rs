@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, Days, Offset, TimeZone};
+use chrono::{DateTime, Days, FixedOffset, NaiveDateTime, Offset, TimeZone};
 use chrono_tz::Tz;
 use futures::FutureExt;
 use stevedore_bind::session::handle::StatementHandle;
@@ -22,6 +22,7 @@ use stevedore_tables::committer::options::{LOAD_FORMAT, edition};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::quote::literal;
+use stevedore_types::zone_rules::ZoneRules;
 use stevedore_types::{Result, edition};
 
 use super::bind::BoundCopy;
@@ -132,7 +133,9 @@ fn has_same_offsets(one: &str, other: &str, now_ms: UnixMillis) -> bool {
     let (Ok(one), Ok(other)) = (one.parse::<Tz>(), other.parse::<Tz>()) else { return one == other };
     let now = DateTime::from_timestamp_millis(now_ms).unwrap_or(DateTime::UNIX_EPOCH).naive_utc();
     let mut days = (0..366).map(|age| now - Days::new(age));
-    one == other
-        || days
-            .all(|day| one.offset_from_utc_datetime(&day).fix() == other.offset_from_utc_datetime(&day).fix())
+    one == other || days.all(|day| offset_at(one, &day) == offset_at(other, &day))
+}
+
+fn offset_at(zone: Tz, utc: &NaiveDateTime) -> FixedOffset {
+    ZoneRules(zone).offset_from_utc_datetime(utc).fix()
 }

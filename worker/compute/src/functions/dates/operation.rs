@@ -6,7 +6,7 @@ use std::any::Any;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, PrimitiveArray};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, PrimitiveArray, StringBuilder};
 use arrow::compute::{CastOptions, cast, cast_with_options, try_binary};
 use arrow::datatypes::{
     ArrowPrimitiveType, DataType, Date32Type, Decimal256Type, DurationMicrosecondType, Field, FieldRef,
@@ -14,6 +14,7 @@ use arrow::datatypes::{
     Time64NanosecondType, TimeUnit, TimestampMicrosecondType as Micros,
 };
 use arrow::error::ArrowError;
+use chrono::{DateTime, FixedOffset, SecondsFormat};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::interval_arithmetic::Interval as Bounds;
@@ -61,6 +62,8 @@ pub enum Operation {
     FromLocalTime,
     /// The same for an array.
     FromLocalTimes,
+    /// A timestamp in ISO 8601, with the zone's offset. Arrow's cast would use outdated zone rules.
+    IsoText,
 }
 
 const COUNTS: [(&str, Interval); 10] = [
@@ -86,7 +89,8 @@ impl Operation {
             Self::Count(..) => Signature::any(1, Volatility::Immutable),
             _ => Signature::variadic_any(Volatility::Immutable),
         };
-        let is_implicit = matches!(self, Self::Midnight | Self::DayNumber | Self::Days | Self::Comparable);
+        let is_implicit =
+            matches!(self, Self::Midnight | Self::DayNumber | Self::Days | Self::Comparable | Self::IsoText);
         ScalarUDF::new_from_impl(Function { operation: self, zone, is_implicit, signature })
     }
 
@@ -114,6 +118,7 @@ impl Operation {
             | Self::FromKey => Intervals::DATA_TYPE,
             Self::ToKey => Decimal256Type::DATA_TYPE,
             Self::FromLocalTimes => DataType::new_list(SqlType::Timestamp.to_arrow(), true),
+            Self::IsoText => DataType::Utf8,
         }
     }
 
@@ -165,6 +170,7 @@ impl Operation {
             (Self::Bin, [strides, instants, origins @ ..]) => bins(strides, instants, origins.first(), zone),
             (Self::FromLocalTime, [times]) => local_instants(times, zone),
             (Self::FromLocalTimes, [lists]) => from_local_times(lists, zone),
+            (Self::IsoText, [instants]) => iso_texts(instants, zone),
             _ => Err(Error::internal(format!("{self:?} has {} operands", operands.len()))),
         }
     }
@@ -221,6 +227,22 @@ fn from_local_times(lists: &ArrayRef, zone: Zone) -> Result<ArrayRef> {
     let (field, offsets, times, nulls) = lists.as_list::<i32>().clone().into_parts();
     let instants = local_instants(&times, zone)?;
     Ok(Arc::new(ListArray::try_new(field, offsets, instants, nulls)?))
+}
+
+fn iso_texts(instants: &ArrayRef, zone: Zone) -> Result<ArrayRef> {
+    let mut texts = StringBuilder::new();
+    for instant in &values::<Micros>(instants)? {
+        let text = instant.map(|instant| iso_text(instant, zone).ok_or_else(out_of_range)).transpose()?;
+        texts.append_option(text);
+    }
+    Ok(Arc::new(texts.finish()))
+}
+
+fn iso_text(instant: i64, zone: Zone) -> Option<String> {
+    let seconds_east = (utc_to_local(instant, zone) - instant) / 1_000_000;
+    let offset = FixedOffset::east_opt(seconds_east.try_into().ok()?)?;
+    let time = DateTime::from_timestamp_micros(instant)?.with_timezone(&offset);
+    Some(time.to_rfc3339_opts(SecondsFormat::AutoSi, true))
 }
 
 fn out_of_range() -> Error {
@@ -296,6 +318,7 @@ impl ScalarUDFImpl for Function {
             Operation::FromKey => "__interval_of_key",
             Operation::Bin => "__date_bin",
             Operation::FromLocalTime | Operation::FromLocalTimes => "__from_local_time",
+            Operation::IsoText => "__iso_text",
         }
     }
 

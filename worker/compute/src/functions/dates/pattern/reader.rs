@@ -4,11 +4,12 @@
 //! spaces are optional, and so are leading zeros with strftime. Redundant fields, such as a weekday, must agree with the date.
 
 use chrono::format::{Fixed, Item, Numeric, Parsed, parse_and_remainder};
-use chrono::{NaiveDateTime, NaiveTime, TimeZone, Weekday};
+use chrono::{NaiveDateTime, NaiveTime, Weekday};
 use stevedore_decode::cast::temporal::{MICROS_PER_DAY, local_to_utc, utc_to_local};
 use stevedore_decode::parse::datetime::Zone;
 use stevedore_decode::parse::pattern::{is_number, scan};
 use stevedore_types::datetime_pattern::{Element, Token};
+use stevedore_types::zone_rules::ZoneRules;
 
 use super::direct::DirectReader;
 use super::{Checked, items_of, tokens};
@@ -341,10 +342,8 @@ fn named_zone(name: &str, local: NaiveDateTime, session: Zone) -> Option<Zone> {
         return name.parse().map(Zone::Named).ok().or_else(|| Zone::parse(name).ok());
     }
     let Zone::Named(session) = session else { return None };
-    let offsets = session.offset_from_local_datetime(&local);
-    let named =
-        [offsets.earliest()?, offsets.latest()?].into_iter().find(|offset| offset.to_string() == name)?;
-    Some(Zone::Fixed(chrono::Offset::fix(&named).local_minus_utc()))
+    let offset = ZoneRules(session).offset_of_abbreviation(name, &local)?;
+    Some(Zone::Fixed(offset.local_minus_utc()))
 }
 
 #[cfg(test)]

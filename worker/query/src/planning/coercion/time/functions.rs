@@ -2,16 +2,14 @@
 
 use std::mem::take;
 
-use arrow::datatypes::{DataType, TimeUnit};
-use chrono::FixedOffset;
+use arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, cast};
 use stevedore_compute::functions::dates::{AT_TIME_ZONE, LOCAL_TIME, Operation, PARSE_TIME};
-use stevedore_decode::parse::datetime::Zone;
 
 use super::arithmetic::number;
-use super::{Context, Kind, apply, is_call_of, make_instant, nested, series, session_zone, wrap, zones};
+use super::{Context, Kind, apply, is_call_of, make_instant, nested, series, wrap, zones};
 
 /// String functions that accept a timestamp and return or test part of its ISO 8601 form.
 const OF_TEXT: &[&str] = &[
@@ -82,7 +80,7 @@ pub(super) fn rewrite(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Ex
         (name, [time, ..])
             if !cx.is_utc && OF_TEXT.contains(&name) && Kind::of(cx, time) == Kind::Timestamp =>
         {
-            *time = local_text(take(time), session_zone(cx)?);
+            wrap(cx, Operation::IsoText, time)?;
         }
         (_, [count]) if matches!(Operation::of_function(&call.func), Some(Operation::Count(..))) => {
             *count = number(cx, take(count))?;
@@ -104,14 +102,4 @@ fn is_time(cx: &Context<'_>, expr: &Expr) -> bool {
 pub(super) fn make_local(cx: &Context<'_>, time: &mut Expr) -> DfResult<()> {
     make_instant(cx, time)?;
     if cx.is_utc || is_call_of(time, LOCAL_TIME) { Ok(()) } else { cx.wrap(LOCAL_TIME, time) }
-}
-
-/// Writes a timestamp in ISO 8601, with the offset of a zone.
-fn local_text(time: Expr, zone: Zone) -> Expr {
-    let name = match zone {
-        Zone::Utc => Some("UTC".into()),
-        Zone::Fixed(seconds) => FixedOffset::east_opt(seconds).map(|offset| offset.to_string().into()),
-        Zone::Named(zone) => Some(zone.name().into()),
-    };
-    cast(cast(time, DataType::Timestamp(TimeUnit::Microsecond, name)), DataType::Utf8)
 }
