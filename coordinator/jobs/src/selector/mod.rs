@@ -1,7 +1,7 @@
 //! Decides which files a load takes, skips or holds, for COPY, pipes, EXPLAIN and VALIDATION_MODE.
 //!
-//! The [`listing`] judges each file by the ledger, and [`Selector::check`] then examines the selected files together. Neither
-//! changes anything: a job proposes the result in [`claims`], and a [`Preview`] only returns it. A new check belongs in one of
+//! The `listing` judges each file by the ledger, and `Selector::check` then examines the selected files together. Neither
+//! changes anything: a job proposes the result in `claims`, and a [`Preview`] only returns it. A new check belongs in one of
 //! those two steps, where it reaches every route.
 
 pub(crate) mod claims;

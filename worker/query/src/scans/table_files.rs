@@ -4,7 +4,7 @@
 //! runtime, whichever thread polls them, and nearby ranges are coalesced into one request. Errors name the file.
 //!
 //! The first request for a file fetches its *tail*: all of a small file, or the end of a large one, which has its footer. Tails
-//! are [read ahead](super::read_ahead) within a statement, and [cached](super::tail_cache) between statements.
+//! are read ahead within a statement (`read_ahead`), and cached between statements (`tail_cache`).
 
 use std::ops::Range;
 use std::sync::Arc;
