@@ -124,7 +124,14 @@ mod tests {
             let Some(Packet::Status(status)) = received(STATUS, body).await else { panic!("{body}") };
             assert_eq!((status.id, status.status_code, status.error_message.as_str()), (7, code, text));
         }
-        assert!(received(STATUS, "0000").await.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_truncated_status_is_accepted_if_it_has_its_code() {
+        let body = "00000003 00000001 78 00000002 656e".replace(' ', "");
+        for bytes in 0..body.len() / 2 {
+            assert_eq!(received(STATUS, &body[..2 * bytes]).await.is_some(), bytes >= 4, "{bytes}");
+        }
     }
 
     #[tokio::test]
