@@ -16,7 +16,7 @@ use stevedore_types::sql_type::SqlType;
 use super::ranges::{Fetched, Noted, WithFooter};
 use super::stripe::StripeDecoder;
 use super::tail::OrcMetadata;
-use super::timezone;
+use super::timezone::{WriterZone, split_zone};
 use crate::binding::columns_for_old_hive;
 use crate::columnar::{ColumnPlan, FileColumn, NANOSECONDS_AS, columns_in_sql, guarded, map_fields};
 use crate::spec::DecodeSpec;
@@ -178,8 +178,12 @@ impl OrcFile {
         StripeDecoder::new(self.clone(), task.clone(), reader)
     }
 
-    /// Loads the streams of a stripe into the library's representation.
-    pub(super) fn stripe<R: ChunkReader>(&self, task: &StripeTask, reader: &R) -> Result<Stripe> {
+    /// Loads the streams of a stripe into the library's representation. The library does not apply the writer's zone.
+    pub(super) fn stripe<R: ChunkReader>(
+        &self,
+        task: &StripeTask,
+        reader: &R,
+    ) -> Result<(Stripe, Option<WriterZone>)> {
         let info = self.info(task)?;
         let file = &self.metadata.file;
         guarded(
@@ -188,10 +192,12 @@ impl OrcFile {
                 let start = info.footer_offset();
                 let footer = reader.get_bytes(start, info.footer_length());
                 let footer = footer.map_err(|error| damaged(task, &error))?;
-                let patched = timezone::repaired(&footer, file.compression());
-                let footer = patched.map_err(|what| damaged(task, &what))?.unwrap_or(footer);
+                let (footer, zone) =
+                    split_zone(&footer, file.compression()).map_err(|what| damaged(task, &what))?;
                 let mut reader = WithFooter { reader, start, footer };
-                Stripe::new(&mut reader, file, &self.root, info).map_err(|error| damaged(task, &error))
+                let stripe = Stripe::new(&mut reader, file, &self.root, info)
+                    .map_err(|error| damaged(task, &error))?;
+                Ok((stripe, WriterZone::of(zone, self.metadata.is_of_java)))
             },
         )
     }

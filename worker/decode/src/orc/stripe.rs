@@ -17,7 +17,7 @@ use super::file::{OrcFile, StripeTask, damaged, part};
 use super::footer::{OLD_PRECISION, OLD_SCALE};
 use super::lengths::{Lengths, sum_within};
 use super::ranges::Fetched;
-use super::timezone::JavaZone;
+use super::timezone::WriterZone;
 use crate::columnar::{PartRows, change_leaves, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 
@@ -41,8 +41,8 @@ pub struct StripeDecoder {
     task: StripeTask,
     /// `None` if no column is read and rows are only counted.
     reader: Option<NaiveStripeDecoder>,
-    /// The writer's time zone, if its early local times differ from the library's.
-    zone: Option<JavaZone>,
+    /// The writer's time zone, unless it is UTC.
+    zone: Option<WriterZone>,
     rows: PartRows,
     failed: bool,
 }
@@ -53,8 +53,8 @@ impl StripeDecoder {
         let reader = if file.columns.read.is_empty() {
             None
         } else {
-            let stripe = file.stripe(&task, &bytes)?;
-            zone = stripe.writer_tz().filter(|_| file.metadata.is_of_java).and_then(JavaZone::of);
+            let (stripe, writer_zone) = file.stripe(&task, &bytes)?;
+            zone = writer_zone;
             let reader = guarded(
                 || part(&task),
                 || {
@@ -101,13 +101,12 @@ impl StripeDecoder {
         }
     }
 
-    /// Corrects a batch to the local times that the Java writer meant.
-    fn in_zone(&self, batch: &RecordBatch, zone: JavaZone) -> Result<RecordBatch> {
+    /// Converts a batch to the local times that the writer meant.
+    fn in_zone(&self, batch: &RecordBatch, zone: WriterZone) -> Result<RecordBatch> {
         let change = |array: &ArrayRef, leaf: &DataType| {
             let times = array.as_primitive_opt::<Decimal128Type>()?;
             // Timestamps with a time zone are instants, regardless of the writer.
-            let is_local = matches!(leaf, DataType::Timestamp(_, None));
-            if !is_local || !times.values().iter().fold(false, |any, time| any | zone.may_differ(*time)) {
+            if !matches!(leaf, DataType::Timestamp(_, None)) {
                 return None;
             }
             let changed = times.unary::<_, Decimal128Type>(|time| zone.local(time));

@@ -268,6 +268,22 @@ fn nanoseconds_below_zero_are_refused_rather_than_taken_for_another_instant() {
     assert_eq!(decode(&file, &spec(vec![column("id", None)])).unwrap()[0].batch.num_rows(), 2);
 }
 
+#[test]
+fn local_times_follow_the_current_rules_of_the_writers_zone() {
+    let file = testdata!("vancouver.orc");
+    let values = |name| read(&file, &spec(vec![column(name, None)])).0.concat();
+    let local =
+        ["2026-01-15 12:00:00", "2026-11-01 01:30:00", "2026-11-01 02:30:00", "2027-01-15 12:00:00.25"];
+    let utc = ["2026-01-15 20:00:00", "2026-11-01 08:30:00", "2026-11-01 09:30:00", "2027-01-15 19:00:00.25"];
+    for (name, times) in [("local", local), ("nested", local), ("instant", utc)] {
+        let values = values(name);
+        assert_eq!(values.len(), times.len());
+        for (value, time) in values.iter().zip(times) {
+            assert!(value.replace('T', " ").contains(time), "{name}: {value} is not {time}");
+        }
+    }
+}
+
 /// Stripes of about 1.7 MB.
 fn striped() -> Bytes {
     let n: ArrayRef = Arc::new(Int64Array::from_iter_values(0..60_000));

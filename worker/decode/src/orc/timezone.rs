@@ -1,13 +1,14 @@
 //! Handles the writer time zones in stripe footers.
 //!
-//! Timestamps without a zone are stored as instants in the writer's zone, and the library converts them back to local times.
-//! Java accepts zone names that the library does not know. Java also has no local mean time: before 1900, its zones use today's
-//! offset. So names are translated before the library sees them, and local times before 1900 are corrected afterwards.
+//! A timestamp without a zone is stored as the time that has passed since 2015 began in the writer's zone. The library would
+//! convert it to a local time, but it has outdated rules, lacks some of Java's zone names, and does not know that Java has no local
+//! mean time. So the library is told that the zone is UTC, and the conversion happens here.
 
 use bytes::Bytes;
-use chrono::{Offset, TimeDelta, TimeZone};
+use chrono::{DateTime, NaiveDateTime, Offset, TimeDelta, TimeZone};
 use chrono_tz::{OffsetComponents, Tz};
 use orc_rust::compression::Compression;
+use stevedore_types::zone_rules::ZoneRules;
 
 use super::message::{field, write_bytes};
 use super::postscript::{plain, stored};
@@ -17,47 +18,42 @@ const TIMEZONE: u64 = 3;
 /// The maximum decompressed size of a stripe footer.
 const MAX_FOOTER: u64 = 64 << 20;
 const NANOSECONDS: i128 = 1_000_000_000;
+const NANOSECONDS_PER_MILLISECOND: i128 = 1_000_000;
+/// 2015-01-01 in seconds.
+const ORC_EPOCH: i64 = 1_420_070_400;
 /// 1900-01-01 in seconds. Java's zone data starts here.
 const JAVA_BEGINS: i64 = -2_208_988_800;
 /// Two days in 2025, one outside daylight saving time in each hemisphere.
 const TODAY: [i64; 2] = [1_736_899_200, 1_752_537_600];
 
-/// Rewrites a stripe footer to use a zone name that the library knows. Returns `None` if it already does.
+/// Returns the stripe footer for the library, which names UTC, and the zone that the writer named.
 ///
 /// # Errors
 /// The footer or the time zone is invalid.
-pub(super) fn repaired(footer: &Bytes, codec: Option<Compression>) -> Result<Option<Bytes>, String> {
+pub(super) fn split_zone(footer: &Bytes, codec: Option<Compression>) -> Result<(Bytes, Tz), String> {
     let plain = plain(footer, codec, MAX_FOOTER)?;
-    let mut known = None;
-    let mut rest = &plain[..];
-    while !rest.is_empty() {
-        // Leave invalid data for the library to report.
-        let Some(field) = field(&mut rest) else { return Ok(None) };
-        if field.number == TIMEZONE {
-            let name = String::from_utf8_lossy(field.bytes());
-            known = match name.parse::<Tz>() {
-                Ok(_) => None,
-                Err(_) => Some(
-                    known_name(&name)
-                        .ok_or_else(|| format!("its time zone '{}' is unknown", crate::errors::cut(&name)))?,
-                ),
-            };
-        }
-    }
-    let Some(known) = known else { return Ok(None) };
+    let mut zone = Tz::UTC;
     let mut patched = Vec::with_capacity(plain.len());
     let mut rest = &plain[..];
-    while let Some(field) = field(&mut rest) {
-        if field.number != TIMEZONE {
+    while !rest.is_empty() {
+        let field = field(&mut rest).ok_or("its footer is unreadable")?;
+        if field.number == TIMEZONE {
+            zone = zone_named(&String::from_utf8_lossy(field.bytes()))?;
+        } else {
             patched.extend_from_slice(field.written);
         }
     }
-    write_bytes(TIMEZONE, known.as_bytes(), &mut patched);
-    Ok(Some(stored(&patched, codec.is_some()).into()))
+    write_bytes(TIMEZONE, b"UTC", &mut patched);
+    Ok((stored(&patched, codec.is_some()).into(), zone))
 }
 
-/// Returns the library's name for a Java time zone.
-fn known_name(name: &str) -> Option<&'static str> {
+fn zone_named(name: &str) -> Result<Tz, String> {
+    let zone = name.parse().ok().or_else(|| iana_name(name)?.parse().ok());
+    zone.ok_or_else(|| format!("its time zone '{}' is unknown", crate::errors::cut(name)))
+}
+
+/// Translates a name that only Java has.
+fn iana_name(name: &str) -> Option<&'static str> {
     Some(match name {
         // Only local times matter, and a fixed-offset zone gives the same ones as UTC.
         "" | "Z" | "UT" => "UTC",
@@ -99,48 +95,58 @@ fn is_offset(name: &str) -> bool {
     })
 }
 
-/// A time zone as Java sees it before 1900.
+/// A time zone as the writer of a stripe sees it. Offsets are in seconds.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct JavaZone {
-    zone: Tz,
-    /// Today's standard-time offset, in seconds.
-    offset: i64,
+pub(super) struct WriterZone {
+    rules: ZoneRules,
+    offset_at_orc_epoch: i64,
+    /// Before 1900, Java uses today's standard time.
+    offset_before_1900: Option<i64>,
 }
 
-impl JavaZone {
-    /// Returns `None` if Java and the library agree on this zone.
-    pub(super) fn of(zone: Tz) -> Option<Self> {
-        let offset = |seconds: &i64| zone.timestamp_opt(*seconds, 0).single();
-        let standard = TODAY.iter().filter_map(offset).map(|time| time.offset().base_utc_offset());
-        let offset = standard.min().unwrap_or_else(TimeDelta::zero).num_seconds();
-        let before = zone.timestamp_opt(JAVA_BEGINS, 0).single()?.offset().fix().local_minus_utc();
-        let first =
-            zone.timestamp_opt(i64::from(i32::MIN) * 16, 0).single()?.offset().fix().local_minus_utc();
-        (i64::from(before) != offset || i64::from(first) != offset).then_some(Self { zone, offset })
-    }
-
-    /// Whether Java may interpret this local time differently.
-    pub(super) fn may_differ(self, local: i128) -> bool {
-        // No offset is larger than a day.
-        local < i128::from(JAVA_BEGINS + 86_400) * NANOSECONDS
-    }
-
-    /// Converts the library's local time to the one that Java meant, in nanoseconds.
-    pub(super) fn local(self, local: i128) -> i128 {
-        if !self.may_differ(local) {
-            return local;
+impl WriterZone {
+    /// Returns `None` for UTC, whose times the library has already decoded.
+    pub(super) fn of(zone: Tz, is_of_java: bool) -> Option<Self> {
+        if zone == Tz::UTC {
+            return None;
         }
-        let seconds = i64::try_from(local.div_euclid(NANOSECONDS)).unwrap_or(i64::MIN);
-        let Some(time) = chrono::DateTime::from_timestamp(seconds, 0) else { return local };
-        let Some(offset) = self.zone.offset_from_local_datetime(&time.naive_utc()).earliest() else {
-            return local;
+        let rules = ZoneRules(zone);
+        let offset_at_orc_epoch = offset_at(rules, ORC_EPOCH);
+        Some(Self {
+            rules,
+            offset_at_orc_epoch,
+            offset_before_1900: is_of_java.then(|| standard_offset(zone)),
+        })
+    }
+
+    /// Converts a time that the library decoded for UTC to the writer's local time, in nanoseconds.
+    pub(super) fn local(self, decoded: i128) -> i128 {
+        let fraction = decoded.rem_euclid(NANOSECONDS);
+        let decoded_seconds = decoded.div_euclid(NANOSECONDS);
+        // Readers subtract a second from an instant before 1970 that has milliseconds (ORC-763). The library has done that for
+        // UTC, where 1970 begins at another stored value.
+        let subtracted = |seconds: i128| i128::from(seconds < 0 && fraction >= NANOSECONDS_PER_MILLISECOND);
+        let stored_seconds =
+            decoded_seconds + subtracted(decoded_seconds) - i128::from(self.offset_at_orc_epoch);
+        let instant = stored_seconds - subtracted(stored_seconds);
+        let offset = match self.offset_before_1900 {
+            Some(offset) if instant < i128::from(JAVA_BEGINS) => offset,
+            _ => offset_at(self.rules, i64::try_from(instant).unwrap_or(i64::MAX)),
         };
-        let offset = i64::from(offset.fix().local_minus_utc());
-        if seconds - offset >= JAVA_BEGINS {
-            return local;
-        }
-        local + i128::from(self.offset - offset) * NANOSECONDS
+        (instant + i128::from(offset)) * NANOSECONDS + fraction
     }
+}
+
+/// Any offset will do for an instant outside chrono's range, because the cast rejects its row.
+fn offset_at(rules: ZoneRules, instant: i64) -> i64 {
+    let utc = DateTime::from_timestamp(instant, 0).map_or(NaiveDateTime::MAX, |time| time.naive_utc());
+    rules.offset_from_utc_datetime(&utc).fix().local_minus_utc().into()
+}
+
+fn standard_offset(zone: Tz) -> i64 {
+    let times = TODAY.iter().filter_map(|seconds| zone.timestamp_opt(*seconds, 0).single());
+    let offsets = times.map(|time| time.offset().base_utc_offset());
+    offsets.min().unwrap_or_else(TimeDelta::zero).num_seconds()
 }
 
 #[cfg(test)]
@@ -156,31 +162,60 @@ mod tests {
     }
 
     #[test]
-    fn zones_of_java_get_names_that_the_library_knows() {
-        for zone in ["UTC", "GMT", "America/Los_Angeles", "EST5EDT"] {
-            assert_eq!(repaired(&footer(zone), None), Ok(None), "{zone}");
+    fn the_library_gets_utc_instead_of_any_zone() {
+        for (name, zone) in [
+            ("UTC", Tz::UTC),
+            ("America/Los_Angeles", Tz::America__Los_Angeles),
+            ("EST5EDT", Tz::EST5EDT),
+            ("GMT+08:00", Tz::UTC),
+            ("PST", Tz::America__Los_Angeles),
+            ("", Tz::UTC),
+        ] {
+            assert_eq!(split_zone(&footer(name), None), Ok((footer("UTC"), zone)), "{name}");
         }
-        for (zone, known) in [("GMT+08:00", "UTC"), ("PST", "America/Los_Angeles"), ("", "UTC")] {
-            assert_eq!(repaired(&footer(zone), None), Ok(Some(footer(known))), "{zone}");
-        }
-        let error = repaired(&footer("Moon/Sea"), None).unwrap_err();
+        let error = split_zone(&footer("Moon/Sea"), None).unwrap_err();
         assert_eq!(error, "its time zone 'Moon/Sea' is unknown");
     }
 
+    fn at(text: &str) -> i128 {
+        let time = NaiveDateTime::parse_from_str(text, "%Y-%m-%d %H:%M:%S%.f").unwrap().and_utc();
+        i128::from(time.timestamp()) * NANOSECONDS + i128::from(time.timestamp_subsec_nanos())
+    }
+
     #[test]
-    fn local_times_before_1900_have_the_offset_of_today() {
-        let at = |text: &str| {
-            let time = chrono::NaiveDateTime::parse_from_str(text, "%Y-%m-%d %H:%M:%S").unwrap();
-            i128::from(time.and_utc().timestamp()) * NANOSECONDS
-        };
-        let zone = JavaZone::of(Tz::America__Los_Angeles).unwrap();
-        // Local mean time is 7 minutes and 2 seconds ahead of standard time there.
-        assert_eq!(zone.local(at("1800-01-01 00:07:02")), at("1800-01-01 00:00:00"));
-        assert_eq!(zone.local(at("1890-01-01 00:00:00")), at("1890-01-01 00:00:00"));
-        assert_eq!(zone.local(at("1920-07-01 00:00:00")), at("1920-07-01 00:00:00"));
-        // Summer in January.
-        let zone = JavaZone::of(Tz::Australia__Sydney).unwrap();
-        assert_eq!(zone.local(at("1800-01-01 00:04:52")), at("1800-01-01 00:00:00"));
-        assert!(JavaZone::of(Tz::UTC).is_none());
+    fn only_java_has_the_offset_of_today_before_1900() {
+        for (zone, is_of_java, decoded, local) in [
+            (Tz::America__Los_Angeles, true, "1800-01-01 00:00:00", "1800-01-01 00:00:00"),
+            (Tz::America__Los_Angeles, false, "1800-01-01 00:00:00", "1800-01-01 00:07:02"),
+            (Tz::America__Los_Angeles, true, "1890-01-01 00:00:00", "1890-01-01 00:00:00"),
+            (Tz::America__Los_Angeles, true, "1919-07-01 00:00:00", "1919-07-01 01:00:00"),
+            // 2015 began in summer there.
+            (Tz::Australia__Sydney, true, "1800-01-01 01:00:00", "1800-01-01 00:00:00"),
+        ] {
+            let writer = WriterZone::of(zone, is_of_java).unwrap();
+            assert_eq!(writer.local(at(decoded)), at(local), "{zone} {decoded}");
+        }
+    }
+
+    #[test]
+    fn fractions_lose_their_second_where_1970_begins_for_the_writer() {
+        for (zone, decoded, local) in [
+            (Tz::America__Los_Angeles, "1969-12-31 12:00:00.5", "1969-12-31 12:00:00.5"),
+            (Tz::America__Los_Angeles, "1969-12-31 20:00:00.5", "1969-12-31 20:00:01.5"),
+            (Tz::America__Los_Angeles, "1969-12-31 20:00:00.0005", "1969-12-31 20:00:00.0005"),
+            (Tz::Asia__Tokyo, "1970-01-01 05:00:01.5", "1970-01-01 05:00:00.5"),
+            (Tz::Asia__Tokyo, "1970-01-01 12:00:00.5", "1970-01-01 12:00:00.5"),
+        ] {
+            assert_eq!(WriterZone::of(zone, true).unwrap().local(at(decoded)), at(local), "{zone} {decoded}");
+        }
+    }
+
+    #[test]
+    fn the_largest_stored_values_stay_out_of_range() {
+        let writer = WriterZone::of(Tz::Asia__Tokyo, false).unwrap();
+        for seconds in [i64::MIN, i64::MAX] {
+            let local = writer.local(i128::from(seconds) * NANOSECONDS);
+            assert!(local.abs() > at("9999-12-31 23:59:59"), "{seconds}");
+        }
     }
 }

@@ -1,10 +1,15 @@
-"""Writes the files beside this script: `python write.py` with pyarrow installed."""
+"""Writes the files beside this script: `python write.py` with pyarrow and pyorc installed.
+
+PYTHONTZPATH and TZDIR must name a time zone database of release 2026f or later.
+"""
 
 import datetime as dt
 import decimal
 import pathlib
+import zoneinfo
 
 import pyarrow as pa
+import pyorc
 from pyarrow import orc
 
 folder = pathlib.Path(__file__).parent
@@ -147,3 +152,13 @@ hive = pa.table({
 hive_path = folder / "hive_0_11.orc"
 orc.write_table(hive, hive_path, compression="uncompressed", file_version="0.11")
 as_java_wrote(hive_path, "America/Los_Angeles")
+
+# Vancouver stopped changing its clocks in 2026. By its earlier rules, the second and third instants had the same local time.
+vancouver = zoneinfo.ZoneInfo("America/Vancouver")
+local_times = [(2026, 1, 15, 12), (2026, 11, 1, 1, 30), (2026, 11, 1, 2, 30), (2027, 1, 15, 12, 0, 0, 250_000)]
+with open(folder / "vancouver.orc", "wb") as file:
+    schema = "struct<local:timestamp,nested:array<timestamp>,instant:timestamp with local time zone>"
+    with pyorc.Writer(file, schema, timezone=vancouver) as writer:
+        for parts in local_times:
+            time = dt.datetime(*parts, tzinfo=vancouver)
+            writer.write((time, [time], time))
