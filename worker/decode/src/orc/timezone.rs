@@ -2,7 +2,7 @@
 //!
 //! A timestamp without a zone is stored as the time that has passed since 2015 began in the writer's zone. The library would
 //! convert it to a local time, but it has outdated rules, lacks some of Java's zone names, and does not know that Java has no local
-//! mean time. So the library is told that the zone is UTC, and the conversion happens here.
+//! mean time. So the library gets a footer that names UTC, and this module converts the times.
 
 use bytes::Bytes;
 use chrono::{DateTime, NaiveDateTime, Offset, TimeDelta, TimeZone};
