@@ -208,4 +208,3 @@ nav:
           - internals/client-tests.md
           - internals/benchmarks.md
           - internals/fuzzing.md
-          - internals/rust-api.md

@@ -1,12 +1,12 @@
 //! Records what a version writes into the replicated log and state, for `coordinator/state/tests/released_logs.rs`.
 //!
 //! ```sh
-//! cargo test --workspace --test integration record_level:: -- --ignored
+//! STEVEDORE_RELEASED=/path/to/stevedore cargo test --workspace --test integration record_level:: -- --ignored
 //! ```
 //!
-//! It runs the workload below on a cluster of its own, stops it, and writes `released_logs/level-<n>.zst` for the open
-//! feature level. It refuses to replace the log of a released level. Add statements that use a new command or field at the
-//! end of the workload.
+//! It upgrades a cluster of the latest release, runs the workload below, stops it, and writes `released_logs/level-<n>.zst`
+//! for the open feature level. It refuses to replace the log of a released level. Add statements that use a new command or
+//! field at the end of the workload.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -33,8 +33,21 @@ use stevedore_types::feature_level::RELEASED_LEVEL;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::secret::Secret;
 
+use crate::upgrade::released;
+
 /// The setting for a coordinator that keeps no job history.
 const FORGETS: &str = "job_history_days = 0";
+
+/// The latest release runs these, so that raising the level has something to migrate.
+const BEFORE_UPGRADE: [&str; 7] = [
+    "CREATE TABLE old_plain (id BIGINT, row INT, text VARCHAR)",
+    "CREATE TABLE old_evolving (id INT) ENABLE_SCHEMA_EVOLUTION = TRUE",
+    "CREATE TABLE old_limited (id INT) STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE EVOLUTION_REWRITE_LIMIT = 1000",
+    "CREATE TABLE old_second (id INT) EDITION = 2",
+    "CREATE TABLE old_dropped (id INT) ENABLE_SCHEMA_EVOLUTION = TRUE",
+    "DROP TABLE old_dropped",
+    "CREATE TASK old_task AS INSERT INTO old_second VALUES (1)",
+];
 
 /// One statement per line; `{F}` is the directory of the files. Statements prefixed with `!` must fail, and those with `?` may
 /// fail. `wait` lets tasks run.
@@ -209,6 +222,11 @@ INSERT INTO replica_changes VALUES (1, 'a', 1, NULL), (2, 'b', 2, 2), (2, 'same'
 ALTER TABLE replica REFRESH
 CREATE TABLE snapshots (id INT, is_empty BOOLEAN) STRICT = TRUE
 COPY INTO snapshots FROM @raw/header/ EMPTY_FILE_COLUMN = is_empty
+COPY INTO old_plain FROM @raw/titled/ FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1) MAX_FILES = 1
+COPY INTO old_plain FROM @raw/titled/ FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1) MAX_FILES = 1
+! COPY INTO old_plain FROM @raw/titled/ FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1)
+TRUNCATE TABLE old_plain
+COPY INTO old_plain FROM (SELECT $1, $2, $3 FROM @raw/titled/) FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1) FILES = ('3.csv')
 ";
 
 /// Statements as in [`WORKLOAD`]. `until` waits for a row of `system.pipes` that satisfies a condition.
@@ -287,7 +305,6 @@ CREATE TABLE second (id BIGINT, at TIMESTAMP) EDITION = 2
 SETTINGS (timezone = 'Asia/Tokyo') COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV)
 SETTINGS (timezone = 'Europe/Paris') COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV) FORCE = TRUE
 ! COPY INTO second FROM @raw/zoned/ FILE_FORMAT = (TYPE = CSV FIELD_DELIMITER = ';') FORCE = TRUE
-ALTER TABLE second UNSET EDITION
 ALTER PIPE holding ACCEPT FILES = ('nd/1.ndjson') WITH REJECT ROWS
 ALTER TABLE today ADD DELETE WHEN id < 0
 ";
@@ -303,7 +320,8 @@ fn write_files(folder: &Path) {
         files::write(&folder.join(name), files::numbered_csv(file, 1));
     }
     for file in 0..SLICES {
-        files::write(&folder.join(format!("brought/{file}.ndjson")), "{\"id\": 1, \"brought\": 1}\n");
+        let record = format!("{{\"id\": {file}, \"brought\": 1}}\n");
+        files::write(&folder.join(format!("brought/{file}.ndjson")), record);
     }
     for file in 0..6 {
         files::write(&folder.join(format!("numbered/{file}.csv")), files::numbered_csv(file, 3));
@@ -315,7 +333,7 @@ fn write_files(folder: &Path) {
     files::write(&folder.join("bad/1.csv"), "1,1,a\nno number,2,b\n");
     std::os::unix::fs::symlink("0.csv", folder.join("lossless/link.csv")).unwrap();
     files::write(&folder.join("rejected/1.csv"), "no number,a,1\n");
-    files::write(&folder.join("skipped/1.csv"), "1,1,a\nno number,2,b\n");
+    files::write(&folder.join("skipped/1.csv"), "3,1,a\nno number,2,b\n");
     files::write(&folder.join("skipped/2.csv"), "2,1,a\n");
     files::write(&folder.join("delivered/1.csv"), "1,1,a\n");
     files::write(&folder.join("delivered/2.csv"), "-2,1,a\n");
@@ -323,6 +341,9 @@ fn write_files(folder: &Path) {
     files::write(&folder.join("dated/1.csv"), "id,day\n1,03/04/2026\n");
     files::write(&folder.join("dated/2.csv"), "id,day\n2,25/04/2026\n");
     files::write(&folder.join("zoned/day=1/1.csv"), "id,at\n1,2026-03-04 12:00:00\n");
+    files::write(&folder.join("titled/1.csv"), "order,line,remark\n1,1,a\n");
+    files::write(&folder.join("titled/2.csv"), "order,line,remark\n2,1,a\n");
+    files::write(&folder.join("titled/3.csv"), "line,order,remark\n1,3,a\n");
     files::write(&folder.join("empty/1.csv"), "");
     files::write(&folder.join("header/1.csv"), "id\n");
     files::write(&folder.join("nd/1.ndjson"), "{\"id\": 1, \"name\": \"a\"}\n{\"id\": 2, \"size\": 1.5}\n");
@@ -374,6 +395,19 @@ fn recorded(folder: &Path) -> (u32, String, BTreeSet<&'static str>) {
         }
     }
     (feature_level(&view).unwrap(), text, names)
+}
+
+async fn record_upgrade(cluster: &mut Cluster) {
+    let client = cluster.client(0).await;
+    for sql in BEFORE_UPGRADE {
+        client.query(sql).await.unwrap();
+    }
+    cluster.change_coordinator(0, None).await;
+    cluster.raised().await;
+    for i in 0..cluster.workers() {
+        cluster.change_worker(i, None).await;
+    }
+    cluster.ready().await;
 }
 
 /// Records jobs that are removed as soon as they end, then restores the normal job history.
@@ -511,9 +545,15 @@ async fn record_problems(client: &Client) {
 #[ignore = "writes a file of the repository: run it when the open level changes"]
 async fn record() {
     let groups = vec!["default", "etl"];
-    let config =
-        ClusterConfig { coordinators: 1, groups, coordinator_options: FORGETS, ..ClusterConfig::default() };
+    let config = ClusterConfig {
+        binary: Some(released()),
+        coordinators: 1,
+        groups,
+        coordinator_options: FORGETS,
+        ..ClusterConfig::default()
+    };
     let mut cluster = Cluster::start(config).await;
+    record_upgrade(&mut cluster).await;
     record_trimming(&mut cluster).await;
     let folder = cluster.files().to_owned();
     write_files(&folder);

@@ -1,5 +1,5 @@
-//! A rolling upgrade from a released version to the version under test, while clients are active. Nothing may be lost or done
-//! twice, and no client may wait longer than a leader change takes.
+//! A rolling upgrade from the latest release to the version under test, coordinators first, while clients and pipes are active.
+//! Nothing may be lost or done twice, and no client may wait longer than a leader change takes.
 //!
 //! The released binary is not in the repository:
 //!
@@ -27,8 +27,10 @@ use tokio::time::{sleep, timeout};
 /// How long one operation may take, including retries. This is many times the duration of a leader change.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ROWS: usize = 3;
+/// Each has a pipe of its name, which loads the directory `piped`.
+const PIPED_TABLES: [&str; 2] = ["first_edition", "second_edition"];
 
-fn released() -> PathBuf {
+pub(crate) fn released() -> PathBuf {
     let path =
         std::env::var_os("STEVEDORE_RELEASED").expect("STEVEDORE_RELEASED names the program of the release");
     PathBuf::from(path).canonicalize().unwrap()
@@ -90,6 +92,10 @@ impl Work {
         let mut work = Self { stop: Arc::default(), done: Vec::new(), clients: Vec::new() };
         work.client(&urls, move |number| {
             files::write(&folder.join(format!("in/{number}.csv")), files::numbered_csv(number, ROWS));
+            // The pipes must never see a part of a file.
+            let draft = folder.join("draft");
+            files::write(&draft, format!("file,row,payload\n{}", files::numbered_csv(number, ROWS)));
+            std::fs::rename(draft, folder.join(format!("piped/{number}.csv"))).unwrap();
             "COPY INTO loaded FROM @s/in/".to_owned()
         });
         work.client(&urls, |number| format!("INSERT INTO inserted VALUES ({number})"));
@@ -111,8 +117,8 @@ impl Work {
         }));
     }
 
-    /// Waits until every client has started and completed another operation.
-    async fn goes_on(&self) {
+    /// Waits until every client has started and completed another operation, and the pipes have loaded its files.
+    async fn goes_on(&self, cluster: &Cluster) {
         for (name, done) in self.done.iter().enumerate() {
             let (start, wanted) = (Instant::now(), done.load(Ordering::Relaxed) + 2);
             while done.load(Ordering::Relaxed) < wanted {
@@ -121,6 +127,7 @@ impl Work {
                 sleep(Duration::from_millis(50)).await;
             }
         }
+        wait_for_pipes(cluster, self.done[0].load(Ordering::Relaxed)).await;
     }
 
     /// Stops the clients and returns the number of operations that each completed.
@@ -133,16 +140,31 @@ impl Work {
     }
 }
 
+/// Waits until each pipe has loaded at least this many files.
+async fn wait_for_pipes(cluster: &Cluster, files: usize) {
+    for table in PIPED_TABLES {
+        let query = format!("SELECT count(DISTINCT n) >= {files} FROM {table} AS t (n, r, p)");
+        wait::until(&format!("the pipe {table} has loaded {files} files"), async || {
+            // A query can fail while the leader or a worker is changing.
+            let Ok(client) = cluster.connect(cluster.leader().await.0).await else { return false };
+            client.query(&query).await.is_ok_and(|result| show::rows(&result) == [["true"]])
+        })
+        .await;
+    }
+}
+
 async fn members(cluster: &Cluster, i: usize) -> v1::ClusterStatusResponse {
     let client = cluster.client(i).await;
     client.admin().cluster_status(v1::ClusterStatusRequest::default()).await.unwrap().into_inner()
 }
 
-/// Checks that every row appears once in the results of the loads, inserts, stream consumption, updates and the task.
+/// Checks that every row appears once in the results of the loads, pipes, inserts, stream consumption, updates and the task.
 async fn check(client: &Client, done: &[usize]) {
-    let loaded = "SELECT count(*), count(DISTINCT file * 100 + row) FROM loaded";
     let rows = (done[0] * ROWS).to_string();
-    assert_eq!(run(client, loaded).await, [[rows.clone(), rows]]);
+    for table in PIPED_TABLES.into_iter().chain(["loaded"]) {
+        let count = format!("SELECT count(*), count(DISTINCT n * 100 + r) FROM {table} AS t (n, r, p)");
+        assert_eq!(run(client, &count).await, [[rows.clone(), rows.clone()]], "{table}");
+    }
     let inserted = done[1].to_string();
     run(client, "INSERT INTO consumed SELECT id FROM changes").await;
     for table in ["inserted", "consumed"] {
@@ -165,6 +187,7 @@ async fn begin(binary: &Path) -> (Cluster, Work) {
     let client = cluster.client(0).await;
     let stage =
         format!("CREATE STAGE s URL = 'fs://{}/' FILE_FORMAT = (TYPE = CSV)", cluster.files().display());
+    std::fs::create_dir_all(cluster.files().join("piped")).unwrap();
     for sql in [
         "CREATE TABLE loaded (file INT, row INT, payload STRING)",
         "CREATE TABLE inserted (id INT)",
@@ -176,11 +199,18 @@ async fn begin(binary: &Path) -> (Cluster, Work) {
         "CREATE TASK tick SCHEDULE = 1 SECOND AS INSERT INTO ticks VALUES (1)",
         "ALTER TASK tick RESUME",
         &stage,
+        // The first pipe loads by position, because the header names no column. The second loads by name.
+        "CREATE TABLE first_edition (a INT, b INT, c STRING)",
+        "CREATE PIPE first_edition AUTO_INGEST = TRUE MAX_DELAY = 0 LIST_INTERVAL = 200 MILLISECOND \
+         AS COPY INTO first_edition FROM @s/piped/ FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1) SETTLE_TIME = 0",
+        "CREATE TABLE second_edition (file INT, row INT, payload STRING) EDITION = 2",
+        "CREATE PIPE second_edition AUTO_INGEST = TRUE MAX_DELAY = 0 LIST_INTERVAL = 200 MILLISECOND \
+         AS COPY INTO second_edition FROM @s/piped/ SETTLE_TIME = 0",
     ] {
         run(&client, sql).await;
     }
     let work = Work::begin(&cluster);
-    work.goes_on().await;
+    work.goes_on(&cluster).await;
     (cluster, work)
 }
 
@@ -195,6 +225,9 @@ async fn end(cluster: &Cluster, work: Work) {
         assert!(start.elapsed() < TIMEOUT, "a run does not end");
         sleep(Duration::from_millis(100)).await;
     }
+    wait_for_pipes(cluster, done[0]).await;
+    let unloaded = "SELECT file FROM system.pipe_files";
+    wait::until("no file is pending or held", async || run(&client, unloaded).await.is_empty()).await;
     println!("done by the clients: {done:?}");
     check(&client, &done).await;
 
@@ -215,7 +248,17 @@ async fn end(cluster: &Cluster, work: Work) {
     assert_eq!(run(&ada, "SELECT times FROM updated").await, [[done[3].to_string()]]);
 }
 
-/// Upgrades the leader first and rolls it back. Then upgrades the current leader each time, with the workers in between.
+/// The work must continue with only old workers, with both versions, and with only new ones.
+async fn upgrade_workers(cluster: &mut Cluster, work: &Work) {
+    work.goes_on(cluster).await;
+    for i in 0..cluster.workers() {
+        cluster.change_worker(i, None).await;
+        cluster.ready().await;
+        work.goes_on(cluster).await;
+    }
+}
+
+/// Upgrades the leader first and rolls it back. Then upgrades the current leader each time, and the workers last.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
 async fn leaders_first_and_back_again() {
@@ -225,47 +268,21 @@ async fn leaders_first_and_back_again() {
     let released_level = status.feature_level;
     assert!(released_level < KNOWN_LEVEL);
     cluster.change_coordinator(first, None).await;
-    work.goes_on().await;
-    cluster.change_worker(0, None).await;
-    work.goes_on().await;
+    work.goes_on(&cluster).await;
     // Nothing that the release cannot read has been written yet.
     assert_eq!(cluster.leader().await.1.feature_level, released_level);
-    for (option, value, level) in [
-        ("LOSSLESS", "TRUE", 1),
-        ("HIVE_PARTITIONING", "TRUE", 1),
-        ("SETTLE_TIME", "1 SECOND", 2),
-        ("MARKER_FILE", "'_SUCCESS'", 2),
-    ] {
-        let stage = format!("CREATE OR REPLACE STAGE newer COPY_OPTIONS = ({option} = {value})");
-        let result = cluster.client(first).await.query(&stage).await;
-        if released_level < level {
-            let error = result.unwrap_err().to_string();
-            assert!(error.contains(&format!("{option} is new in")), "{error}");
-        } else {
-            result.unwrap();
-        }
-    }
     cluster.change_coordinator(first, Some(&released)).await;
-    cluster.change_worker(0, Some(&released)).await;
-    work.goes_on().await;
+    work.goes_on(&cluster).await;
 
     let mut waiting: Vec<usize> = (0..cluster.coordinators()).collect();
     while !waiting.is_empty() {
         let (leader, _) = cluster.leader().await;
         let place = waiting.iter().position(|i| *i == leader).unwrap_or_default();
         cluster.change_coordinator(waiting.remove(place), None).await;
-        if waiting.len() == 1 {
-            // A new coordinator leads old ones, and vice versa.
-            cluster.change_worker(1, None).await;
-        }
-        work.goes_on().await;
+        work.goes_on(&cluster).await;
     }
     cluster.raised().await;
-    // An old worker is still running.
-    work.goes_on().await;
-    cluster.change_worker(0, None).await;
-    cluster.ready().await;
-    work.goes_on().await;
+    upgrade_workers(&mut cluster, &work).await;
 
     let status = members(&cluster, 0).await;
     assert_eq!(status.feature_level, KNOWN_LEVEL);
@@ -273,23 +290,19 @@ async fn leaders_first_and_back_again() {
     end(&cluster, work).await;
 }
 
-/// Upgrades the workers first, then the followers, then the leader, as recommended for the release.
+/// Upgrades the followers first, then the leader, then the workers.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
-async fn workers_first_and_the_leader_last() {
+async fn followers_first_and_the_workers_last() {
     let released = released();
     let (mut cluster, work) = begin(&released).await;
-    for i in 0..cluster.workers() {
-        cluster.change_worker(i, None).await;
-        work.goes_on().await;
-    }
     let (leader, _) = cluster.leader().await;
     for i in (0..cluster.coordinators()).filter(|i| *i != leader).chain([leader]) {
         cluster.change_coordinator(i, None).await;
-        work.goes_on().await;
+        work.goes_on(&cluster).await;
     }
     cluster.raised().await;
-    work.goes_on().await;
+    upgrade_workers(&mut cluster, &work).await;
     end(&cluster, work).await;
 }
 
@@ -299,40 +312,6 @@ async fn small_released_cluster() -> Cluster {
     Cluster::start(config).await
 }
 
-/// 0.4.0 moved the key of USING within `*`. In every mix of versions, a task writes what it did before, or fails.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
-async fn a_task_never_swaps_the_columns_of_a_join() {
-    const JOIN: &str = "SELECT * FROM orders JOIN customers USING (id) WHERE nvl(amount, 0) * 0.5 > 1";
-    async fn run_task(cluster: &Cluster) -> String {
-        cluster.ready().await;
-        let client = cluster.client(0).await;
-        let ended =
-            "SELECT state FROM task_history('k') WHERE completed_time IS NOT NULL ORDER BY completed_time";
-        let earlier = run(&client, ended).await.len();
-        run(&client, "EXECUTE TASK k").await;
-        wait::until("the run ends", || async { run(&client, ended).await.len() > earlier }).await;
-        assert_eq!(run(&client, "SELECT DISTINCT id, amount FROM t").await, [["1", "500"]]);
-        run(&client, ended).await[earlier][0].clone()
-    }
-    let mut cluster = small_released_cluster().await;
-    let client = cluster.client(0).await;
-    run(&client, "CREATE TABLE orders AS SELECT 1 AS id, 500 AS amount").await;
-    run(&client, "CREATE TABLE customers AS SELECT 1 AS id").await;
-    run(&client, &format!("CREATE TABLE t AS {JOIN}")).await;
-    run(&client, &format!("CREATE TASK k AS INSERT INTO t {JOIN}")).await;
-    let has_old_order = cluster.leader().await.1.feature_level < 3;
-    cluster.change_worker(0, None).await;
-    assert_eq!(run_task(&cluster).await, if has_old_order { "FAILED" } else { "SUCCEEDED" });
-    cluster.change_worker(0, Some(&released())).await;
-    cluster.change_coordinator(0, None).await;
-    cluster.raised().await;
-    assert_eq!(run_task(&cluster).await, "SUCCEEDED");
-    cluster.change_worker(0, None).await;
-    assert_eq!(run_task(&cluster).await, "SUCCEEDED");
-}
-
-/// The release records a file under its URL with the signature, which this version keeps out of the ledger.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
 async fn a_signed_url_is_not_loaded_again() {
@@ -345,9 +324,9 @@ async fn a_signed_url_is_not_loaded_again() {
     for sql in ["CREATE TABLE t (a INT)", "CREATE TABLE u (a INT)", "COPY INTO t FROM @signed"] {
         run(&client, sql).await;
     }
-    cluster.change_worker(0, None).await;
     cluster.change_coordinator(0, None).await;
     cluster.raised().await;
+    cluster.change_worker(0, None).await;
     let client = cluster.client(0).await;
     for table in ["t", "u"] {
         run(&client, &format!("COPY INTO {table} FROM {url} FILE_FORMAT = (TYPE = CSV)")).await;
@@ -357,11 +336,9 @@ async fn a_signed_url_is_not_loaded_again() {
     assert!(!format!("{:?}", run(&client, "SHOW STAGES").await).contains("hush"));
 }
 
-/// Releases below level 2 write rows without a source. These must not be taken for deleted rows, or a correction would be added
-/// to them.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
-async fn rows_of_the_release_are_corrected_only_if_they_have_sources() {
+async fn rows_that_the_release_wrote_can_be_corrected() {
     const TABLES: [&str; 3] = ["old_cluster", "old_worker", "old_rewrite"];
     // The idle worker is never upgraded, so data files keep the form that the release reads.
     let (binary, groups) = (Some(released()), vec!["default", "idle"]);
@@ -375,7 +352,6 @@ async fn rows_of_the_release_are_corrected_only_if_they_have_sources() {
         run(&client, &format!("CREATE TABLE {table} (a INT)")).await;
     }
     run(&client, "COPY INTO old_cluster FROM @s").await;
-    let records_sources = cluster.leader().await.1.feature_level >= 2;
     cluster.change_coordinator(0, None).await;
     cluster.raised().await;
     let client = cluster.client(0).await;
@@ -383,7 +359,7 @@ async fn rows_of_the_release_are_corrected_only_if_they_have_sources() {
     cluster.change_worker(0, None).await;
     run(&client, "COPY INTO old_rewrite FROM @s").await;
     cluster.change_worker(0, Some(&released())).await;
-    // The session of the previous worker can still be listed, and a worker of 0.1.0 refuses its token for good.
+    // The session of the previous worker can still be listed.
     let probe = "SELECT sum(a) FROM old_rewrite";
     wait::until("the released worker answers", async || client.query(probe).await.is_ok()).await;
     run(&client, "UPDATE old_rewrite SET a = 0 WHERE a = 1").await;
@@ -393,26 +369,10 @@ async fn rows_of_the_release_are_corrected_only_if_they_have_sources() {
     files::write(&file, "3\n");
     for table in TABLES {
         let sources = format!("SELECT count(*), count(source$file) FROM {table}");
-        let replace = format!("COPY INTO {table} FROM @s ON_CHANGE = REPLACE");
-        let revert = format!("REVERT FILE 'a.csv' IN {table}");
-        if records_sources {
-            assert_eq!(run(&client, &sources).await, [["2", "2"]], "{table}");
-            run(&client, &replace).await;
-            assert_eq!(run(&client, &format!("SELECT a FROM {table}")).await, [["3"]], "{table}");
-            run(&client, &revert).await;
-            assert_eq!(run(&client, &sources).await, [["0", "0"]], "{table}");
-            continue;
-        }
-        for sql in [&replace, &revert] {
-            let error = client.query(sql).await.expect_err(sql).to_string();
-            assert!(error.contains("2 rows of 'a.csv': the source is unknown"), "{sql}: {error}");
-        }
-        assert_eq!(run(&client, &sources).await, [["2", "0"]], "{table}");
-        let verified = run(&client, &format!("VERIFY {table} FROM @s")).await;
-        assert_eq!(verified, [["a.csv", "changed", "2", "0", "NULL"]], "{table}");
-
-        run(&client, &format!("DELETE FROM {table} WHERE source$file IS NULL")).await;
-        run(&client, &replace).await;
-        assert_eq!(run(&client, &sources).await, [["1", "1"]], "{table}");
+        assert_eq!(run(&client, &sources).await, [["2", "2"]], "{table}");
+        run(&client, &format!("COPY INTO {table} FROM @s ON_CHANGE = REPLACE")).await;
+        assert_eq!(run(&client, &format!("SELECT a FROM {table}")).await, [["3"]], "{table}");
+        run(&client, &format!("REVERT FILE 'a.csv' IN {table}")).await;
+        assert_eq!(run(&client, &sources).await, [["0", "0"]], "{table}");
     }
 }

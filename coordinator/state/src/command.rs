@@ -13,11 +13,11 @@
 //!
 //! For example, to add a field `priority` to [`Command::BeginCommit`]:
 //!
-//! 1. The field belongs to the open level, `KNOWN_LEVEL` (6). Levels up to `RELEASED_LEVEL` are frozen.
+//! 1. The field belongs to the open level, `KNOWN_LEVEL` (7). Levels up to `RELEASED_LEVEL` are frozen.
 //! 2. Give it a default that keeps the old behaviour, and do not serialise the default:
 //!    `#[serde(default, skip_serializing_if = "is_zero")] priority: u32`. The same applies to a new field of a record.
 //! 3. Fix [`Command::level`], which no longer compiles:
-//!    `Self::BeginCommit { job: _, priority } => unless(*priority == 0, 6)`.
+//!    `Self::BeginCommit { job: _, priority } => unless(*priority == 0, 7)`.
 //! 4. The proposer checks the level (`Replica::level`) and keeps the old behaviour at lower levels. If omitting the field
 //!    only loses information, [`Command::at_level`] omits it for all callers.
 //! 5. A new effect that has no new command or field must check the level in apply (`WriteSet::level`).

@@ -23,6 +23,7 @@ const FROZEN: [&str; RELEASED_LEVEL as usize + 1] = [
     "53823c7367ee98aeb83035e0759abe976e984a8a688d4ec11ed3591c1955f8c5",
     "dc9a29dba375c6d941a65b0f314e5b771ee1b90364bcd718bf4ba1ff844ae38f",
     "33049b3d2e4a015eeac1307b3ad60571327802fd067877e929e0763cd9aa40f5",
+    "5780eede4f87c2d8105fa932c0fac9392f227dc2645f248cf6f9b843a566da56",
 ];
 
 fn recorded(level: u32) -> Vec<u8> {

@@ -15,7 +15,7 @@ GROUP_COMMENT = re.compile(r"(?:\A|\n\n)    // ([^.\n]+)\.\n")
 
 
 def update_page(page: str) -> str:
-    """The page has a section for each severity, and one for each group of errors."""
+    """The page has a section for each severity, and one for each group of errors. It omits former codes."""
     remedies = read_remedies(page)
     rows = defaultdict(list)
     ungrouped, *groups = GROUP_COMMENT.split(read_block(SOURCE, "\ncodes! {"))
@@ -24,6 +24,8 @@ def update_page(page: str) -> str:
     for group, block in zip(groups[::2], groups[1::2], strict=True):
         for row in match_rows(ROW, block):
             name, severity, meaning = row.groups()
+            if severity == "Former":
+                continue
             section = group if severity == "Error" else severity
             rows[section].append([code(name), prose(string_value(meaning)), remedies.get(name, "")])
     sections = {name: table(["Code", "Meaning", "Remedy and details"], sorted(rows[name])) for name in rows}

@@ -7,7 +7,7 @@ from reference.rust_source import STRING, expand_constants, match_rows, read_blo
 
 COPY_SOURCE = "coordinator/sql/parser/src/ast/copy_options.rs"
 FORMAT_DIRECTORY = "common/types/src/file_format"
-PROPERTY = rf"(default|strict_default|edition_default|level|level_if_true)\(({STRING}|\w+)\)"
+PROPERTY = rf"(default|level|level_if_true)\(({STRING}|\w+)\)"
 VALUE_TYPE = r"[\w:!]+(?:\([^()]*\)| \{[^{}]*\})?"
 FUNCTION_ROW = (
     rf"option\((?P<name>{STRING}), (?P<type>{VALUE_TYPE}),\s+(?P<description>{STRING})\)"
@@ -25,8 +25,6 @@ class Option:
     # The Rust expression of a `ValueType`, without paths and constants.
     value_type: str
     default: str
-    strict_default: str
-    edition_default: str
     description: str
 
 
@@ -65,8 +63,6 @@ def read_rows(path: str, opening: str, row_pattern: str) -> list[Option]:
             name=string_value(row["name"]),
             value_type=resolve_syntax(row["type"]) if path.startswith(FORMAT_DIRECTORY) else row["type"],
             default=string_value(properties.get("default", '""')),
-            edition_default=string_value(properties.get("edition_default", '""')),
-            strict_default=string_value(properties.get("strict_default", '""')),
             description=string_value(row["description"]),
         )
         options.append(option)

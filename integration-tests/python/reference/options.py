@@ -28,8 +28,8 @@ PLAIN_TYPES = {
 }
 HEADER = ["Option", "Value", "Default", "Description"]
 INTRODUCTION = """\
-An option without a default is unset, or computed as its page describes. A default marked "strict" applies to
-[strict tables](../guide/strict-tables.md). Some keywords take arguments, which the syntax of the statement shows."""
+An option without a default is unset, or computed as its page describes. Some keywords take arguments, which the
+syntax of the statement shows."""
 FORMAT_INTRODUCTION = """\
 See [File formats](../guide/file-formats.md). The default is that of the first type listed. Where another type differs,
 the description or its page says so."""
@@ -39,9 +39,9 @@ FORMAT_PAGES = {
         COMMENT_PREFIX QUOTE BRACKET_QUOTES ESCAPE TRIM_SPACE NULL_DISPLAY ALLOW_QUOTED_NULLS EMPTY_FIELD_AS
         QUOTED_EMPTY_FIELD_AS ERROR_ON_COLUMN_COUNT_MISMATCH FIELD_COUNT""",
     "excel.md": "SHEET SHEET_PATTERN RANGE",
-    "file-formats.md": """MISSING_FIELD_AS NULL_IF ENCODING ENCODING_ERROR_MODE BINARY_FORMAT NAN_DISPLAY
-        USE_LOGIC_TYPE""",
-    "json.md": "RECORD_PATH FLATTEN_OBJECTS NULL_FIELD_AS SKIP_NULL_RECORDS ERROR_ON_UNKNOWN_FIELD",
+    "file-formats.md": """MISSING_FIELD_AS ERROR_ON_UNKNOWN_FIELD NULL_IF ENCODING ENCODING_ERROR_MODE
+        BINARY_FORMAT NAN_DISPLAY USE_LOGIC_TYPE""",
+    "json.md": "RECORD_PATH FLATTEN_OBJECTS NULL_FIELD_AS SKIP_NULL_RECORDS",
     "unload.md": "OUTPUT_HEADER QUOTE_STYLE ESCAPE_FORMULAS",
     "value-formats.md": """DECIMAL_SEPARATOR ERROR_ON_AMBIGUOUS_NUMBER THOUSANDS_SEPARATOR CURRENCY_SYMBOL DATE_ORDER
         DATE_FORMAT TIMESTAMP_FORMAT""",
@@ -99,12 +99,7 @@ def read_accepted_options(connection: Connection, kind: str) -> set[str]:
 
 
 def render_row(option: Option) -> list[str]:
-    default = code(option.default)
-    if option.strict_default:
-        default += f"; strict: {code(option.strict_default)}"
-    if option.edition_default:
-        default += f"; edition 2: {code(option.edition_default)}"
-    return [code(option.name), describe_type(option.value_type), default, prose(option.description)]
+    return [code(option.name), describe_type(option.value_type), code(option.default), prose(option.description)]
 
 
 def describe_type(value_type: str) -> str:

@@ -1,1 +1,1 @@
-"""Tests against the binaries of releases."""
+"""Tests against the binary of the latest release."""

@@ -37,7 +37,10 @@ SCENARIOS = {
         {"a.csv": 'zip,big,flag,at,dot,list\n01234,12345678901234567890,true,2024-01-31T08:00:00Z,15.3.11,"1,10"\n'},
         LOAD,
     ],
-    "european": [{"a.csv": "Straße;Preis;Tag\r\nÄcker;1.250,50;31.01.2024\r\n".encode("cp1252")}, LOAD],
+    "european": [
+        {"a.csv": "Straße;Preis;Tag\r\nÄcker;1.250,50;31.01.2024\r\n".encode("cp1252")},
+        f"{LOAD} --format-options \"ENCODING = 'windows-1252'\"",
+    ],
     "no_header": [{"a.tsv.gz": gzip.compress(b"1\tC:\\temp\t\\N\n2\tx\t0.5\n")}, LOAD],
     "ndjson": [{"a.ndjson": '{"id":1,"o":{"a":[1,2]},"n":1}\n{"n":2.5,"id":2,"at":"2024-01-31"}\n'}, LOAD],
     "json_document": [{"a.json": '{"data":[{"id":1,"tags":["a"]},{"id":2,"tags":[]}]}'}, LOAD],
@@ -118,6 +121,32 @@ def test_commands(released_server, server, tmp_path, name):
         assert after != before
     else:
         assert after == before
+
+
+def test_the_released_client_loads_into_this_server(released_server, server, tmp_path):
+    def load(files, *flags):
+        write_files(tmp_path, files)
+        command = [released_server.program, "load", "in", "--into", "by_release", *flags, "--addr", server.address]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
+
+    def amounts():
+        with server.connect() as connection:
+            return [row["amount"] for row in run(connection, "SELECT amount FROM by_release ORDER BY id")]
+
+    for _ in range(2):
+        loaded = load(ORDERS)
+        assert loaded.returncode == 0, loaded.stderr
+        assert amounts() == [3.5, 12]
+
+    # The server may not read this directory, so each version of the file is uploaded under a path of its own.
+    refused = load(CORRECTED)
+    assert refused.returncode == 1
+    assert "has changed since it was loaded" in refused.stderr
+    assert amounts() == [3.5, 12]
+
+    replaced = load(CORRECTED, "--on-change", "replace")
+    assert replaced.returncode == 0, replaced.stderr
+    assert amounts() == [4.5]
 
 
 def run_python(server, module, directory):

@@ -1,8 +1,6 @@
-"""Over several deliveries, a pipe, tasks, a procedure, a webhook and a script give the results of earlier releases."""
+"""Over several deliveries, a pipe, tasks, a procedure, a webhook and a script give the latest release's results."""
 
 import subprocess
-
-import pytest
 
 from stevedore_server import run
 from support.coordinator_cluster import wait_for
@@ -12,8 +10,6 @@ from support.releases.corrections import is_corrected
 from support.releases.results import outcome
 from support.releases.servers import execute_task, local_server, values
 
-# The first release with all these features. Its results are right.
-OLDEST = "0.4.0"
 CSV = "FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)"
 OBJECTS = [
     "CREATE TABLE orders (id INT, net DECIMAL(12, 2), at TIMESTAMP)",
@@ -31,9 +27,9 @@ OBJECTS = [
        INSERT INTO progress VALUES (substr('up to ' || coalesce(:mark, 'nothing'), 1, 16)); END $$""",
     "CREATE TASK failing {hook} AS SELECT * FROM missing",
     f"""CREATE PIPE feed AUTO_INGEST = TRUE MAX_DELAY = 0 SECOND {{hook}}
-        AS COPY INTO orders FROM 'fs://{{inbox}}/orders/' {CSV} SETTLE_TIME = 0 SECOND""",
+        AS COPY INTO orders FROM 'fs://{{inbox}}/orders/' {CSV} SETTLE_TIME = 0 SECOND ON_WARNING = CONTINUE""",
 ]
-# From the second delivery on, the producer sends a field that the table lacks.
+# From the second delivery on, the producer sends a field that the table lacks, and the pipe accepts its loss.
 ORDERS = [
     "id,net,at\n1,1234567.89,2026-01-01 08:00:00\n",
     "id,net,at,discount\n2,10,2026-01-02 08:00:00,5\n",
@@ -51,7 +47,7 @@ def put(path, text):
 def load_short_rows(server, connection, inbox):
     """Returns the exit code of the monitoring check, after the operator has accepted the first warning."""
     copy = f"""COPY INTO visits FROM 'fs://{inbox}/visits/'
-               FILE_FORMAT = (TYPE = CSV ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE)"""
+               FILE_FORMAT = (TYPE = CSV ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE) ON_WARNING = CONTINUE"""
     for number in (1, 2):
         put(inbox / f"visits/{number}.csv", f"{number},home,ad\n{number},shop\n")
         run(connection, copy)
@@ -70,12 +66,10 @@ def load_moved_prices(connection, inbox):
     return loaded
 
 
-def apply_after_evolution(server, connection, inbox, version):
+def apply_after_evolution(server, connection, inbox):
     """Returns the exit code of `stevedore apply` for an unchanged script, after files have added columns."""
     script = inbox / "offices.sql"
-    # Strict tables came later.
-    strict = "" if version == OLDEST else "STRICT = TRUE"
-    script.write_text(f"CREATE OR ALTER TABLE offices (id BIGINT) {strict} ENABLE_SCHEMA_EVOLUTION = TRUE;")
+    script.write_text("CREATE OR ALTER TABLE offices (id BIGINT) STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE;")
     apply = [server.program, "apply", script, "--addr", server.address]
     subprocess.run(apply, timeout=120, check=True)
     for number, text in enumerate(["id,floor\n1,top\n", "id\n2\n", "id,note\n3,late\n"]):
@@ -93,7 +87,7 @@ def observe(directory, version=None):
                 run(connection, statement.format(hook=hook.option, inbox=inbox))
             observed["check after requested short rows"] = load_short_rows(server, connection, inbox)
             observed["loads of a moved directory"] = load_moved_prices(connection, inbox)
-            observed["apply after evolution"] = apply_after_evolution(server, connection, inbox, version)
+            observed["apply after evolution"] = apply_after_evolution(server, connection, inbox)
             states = [execute_task(connection, "noting")[0]]
             for number, text in enumerate(ORDERS, 1):
                 put(inbox / f"orders/{number}.csv", text)
@@ -110,14 +104,9 @@ def observe(directory, version=None):
     return observed
 
 
-@pytest.fixture(scope="module")
-def current(tmp_path_factory):
-    return observe(tmp_path_factory.mktemp("current"))
-
-
-@pytest.mark.parametrize("release", [OLDEST, LATEST])
-def test_rows_and_messages(current, release, tmp_path):
-    released = observe(tmp_path, release)
+def test_rows_and_messages(tmp_path_factory):
+    released = observe(tmp_path_factory.mktemp("released"), LATEST)
+    current = observe(tmp_path_factory.mktemp("current"))
     differences = {name: (released[name], current[name]) for name in released if released[name] != current[name]}
-    corrected = {name for name in released if release == LATEST and is_corrected(f"running feed: {name}")}
+    corrected = {name for name in released if is_corrected(f"running feed: {name}")}
     assert differences.keys() == corrected, differences

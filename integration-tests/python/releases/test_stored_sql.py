@@ -1,7 +1,5 @@
 """Pipes, tasks and views keep the meaning that they had in the release that stored them."""
 
-import pytest
-
 from stevedore_server import run
 from support.coordinator_cluster import wait_for
 from support.releases.binaries import LATEST
@@ -48,19 +46,18 @@ def results(connection, numbers):
     return found
 
 
-@pytest.mark.parametrize(("version", "flags"), [("0.3.0", 7), (LATEST, 25)])
-def test_results_are_the_same_after_an_upgrade(tmp_path, version, flags):
-    with local_server(tmp_path, version) as server, server.connect() as connection:
+def test_results_are_the_same_after_an_upgrade(tmp_path):
+    with local_server(tmp_path, LATEST) as server, server.connect() as connection:
         for statement in TABLES:
             run(connection, statement)
         for number, query in enumerate(QUERIES):
             run(connection, f"CREATE VIEW v{number} AS {query}")
             run(connection, f"CREATE TABLE t{number} AS {query}")
-            run(connection, f"CREATE TASK k{number} WHEN 5 ^ 2 = {flags} AS INSERT OVERWRITE t{number} {query}")
+            run(connection, f"CREATE TASK k{number} WHEN 5 ^ 2 = 25 AS INSERT OVERWRITE t{number} {query}")
         run(connection, "CREATE TABLE piped (id INT, flags INT)")
         run(connection, f"CREATE STAGE inbox URL = 'fs://{tmp_path}/in/' FILE_FORMAT = (TYPE = CSV)")
         run(connection, f"CREATE {PIPE}")
-        assert deliver(connection, tmp_path, 1) == flags
+        assert deliver(connection, tmp_path, 1) == 25
         before = results(connection, range(len(QUERIES)))
 
     with local_server(tmp_path) as server, server.connect() as connection:
@@ -68,10 +65,8 @@ def test_results_are_the_same_after_an_upgrade(tmp_path, version, flags):
         run(connection, f"CREATE OR ALTER {PIPE.replace('1 SECOND', '2 SECOND').replace(' ^ ', '^')}")
         for number in (0, 1):
             run(connection, f"CREATE OR ALTER VIEW v{number} AS {QUERIES[number]}")
-        changes = run(connection, f"EXPLAIN CREATE OR ALTER VIEW v0 AS {QUERIES[0]} LIMIT 1")
-        assert ("unset the SQL rules of version 0.3" in str(changes)) == (version == "0.3.0")
         assert results(connection, range(len(QUERIES))) == before
-        assert deliver(connection, tmp_path, 2) == flags
+        assert deliver(connection, tmp_path, 2) == 25
         run(connection, f"CREATE OR REPLACE {PIPE}")
         assert deliver(connection, tmp_path, 3) == 25
 
@@ -79,30 +74,6 @@ def test_results_are_the_same_after_an_upgrade(tmp_path, version, flags):
             [(_, statement, *_)] = values(connection, f"SHOW CREATE {name}")
             run(connection, statement.replace("CREATE", "CREATE OR REPLACE", 1))
         assert results(connection, (0, 1)) == before[:4]
-
-
-def test_a_script_runs_although_its_sql_is_now_rejected(tmp_path):
-    body = "BEGIN UPDATE orders SET flags = nvl(flags, 0) * 2 ^ 3; DELETE FROM marks WHERE mark ^ 1 = 8; END"
-    with local_server(tmp_path, "0.3.0") as server, server.connect() as connection:
-        for statement in TABLES:
-            run(connection, statement)
-        run(connection, f"CREATE TASK changes AS {body}")
-
-    with local_server(tmp_path) as server, server.connect() as connection:
-        run(connection, "ALTER TASK changes SET COMMENT = 'its SQL is no longer valid'")
-        assert execute_task(connection, "changes") == ("SUCCEEDED", None)
-        assert values(connection, "SELECT flags, (SELECT count(*) FROM marks) FROM orders") == [(9, 0)]
-
-
-def test_integer_columns_of_padded_directories_keep_loading(tmp_path):
-    for number, version in [(1, "0.3.0"), (2, None)]:
-        directory = tmp_path / f"in/doy=00{number}/part=0000{number}"
-        directory.mkdir(parents=True)
-        (directory / "a.csv").write_text(f"id,v\n{number},2\n")
-        with local_server(tmp_path, version) as server, server.connect() as connection:
-            loaded = server.load(tmp_path / "in", "--into", "t")
-            assert loaded.returncode == 0, loaded.stderr
-            assert values(connection, f"SELECT doy, part FROM t WHERE id = {number}") == [(number, number)]
 
 
 def test_an_edit_that_drops_the_old_rules_is_reported(tmp_path):

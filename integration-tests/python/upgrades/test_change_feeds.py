@@ -1,4 +1,4 @@
-"""Feeds that version 0.5.0 set up and filled continue on its data directory, with their scripts unchanged."""
+"""Feeds that the latest release set up and filled continue on its data directory, with their scripts unchanged."""
 
 import os
 
@@ -7,16 +7,13 @@ import pytest
 from stevedore_server import Server
 from support.change_feed import ChangeFeed
 from support.change_files import dms_change, dms_full_load
-from support.debezium_files import BIT_12, INT32, STRING, event, json_with_schemas, postgres_source, snapshot
+from support.debezium_files import INT32, STRING, event, json_with_schemas, postgres_source, snapshot
+from support.releases.binaries import LATEST
 from support.releases.servers import local_server
 
 pytestmark = pytest.mark.skipif("STEVEDORE_RELEASES" not in os.environ, reason="NOT RUN without STEVEDORE_RELEASES")
 
-# The last one without CHANGE_VERSION.
-RELEASE = "0.5.0"
 CITIES = {"id": INT32, "city": STRING}
-FLAGS = {"id": INT32, "flags": BIT_12}
-BITS = b"\x01\x0a"
 
 FIRST_FILES = {
     "dms": {
@@ -31,7 +28,6 @@ FIRST_FILES = {
             event("u", postgres_source(200), {"id": 1, "city": "Lima"}),
         )
     },
-    "bits": {"1.json": json_with_schemas(FLAGS, event("c", postgres_source(100), {"id": 1, "flags": BITS}))},
 }
 
 
@@ -39,7 +35,7 @@ FIRST_FILES = {
 def feeds(tmp_path_factory):
     directory = tmp_path_factory.mktemp("upgrade").resolve()
     inbox = directory / "in"
-    with local_server(directory, RELEASE) as released, released.connect() as connection:
+    with local_server(directory, LATEST) as released, released.connect() as connection:
         for name, files in FIRST_FILES.items():
             ChangeFeed(released, connection, inbox / name).start(files)
     with Server(released.data_dir, allow_fs=[inbox]) as server, server.connect() as connection:
@@ -76,18 +72,3 @@ def test_new_events_of_debezium_are_ordered_among_the_stored_ones(feeds):
     assert feed.rows("id, city") == [(4, "Riga")]
     assert feed.warnings().keys() == {"removed_keys"}
     assert "has removed 2 keys" in feed.warnings()["removed_keys"]
-
-
-def test_a_bit_column_keeps_its_encoding(feeds):
-    feed = feeds["bits"]
-
-    def insert(key):
-        row = {"id": key, "flags": BITS}
-        return {f"{key}.json": json_with_schemas(FLAGS, event("c", postgres_source(100 * key), row))}
-
-    feed.deliver(insert(2))
-    feed.init_changes()
-    feed.apply()
-    feed.deliver(insert(3))
-    assert feed.rows("id, flags") == [(1, BITS), (2, BITS), (3, BITS)]
-    assert feed.warnings() == {}

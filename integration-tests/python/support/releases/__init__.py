@@ -1,1 +1,1 @@
-"""Compares the results of this version with those of a release."""
+"""Compares the results of this version with those of the latest release."""

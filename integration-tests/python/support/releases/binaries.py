@@ -1,4 +1,4 @@
-"""Unpacks the binaries and Python modules of releases.
+"""Unpacks the binary and the Python module of the latest release.
 
 STEVEDORE_RELEASES   the directory of the archives (default: ../shared/released)
 STEVEDORE_CHECKOUT   a Git checkout with the releases' commits (default: this one)

@@ -6,9 +6,7 @@ An entry must say why the old result was wrong. A difference from another databa
 import re
 
 # A regular expression that occurs in the statement or in the name of the case, and the reason.
-CORRECTIONS: dict[str, str] = {
-    "running feed: apply after evolution": "an unchanged script failed for a column that schema evolution had added",
-}
+CORRECTIONS: dict[str, str] = {}
 
 
 def is_corrected(case: str) -> bool:

@@ -1,4 +1,4 @@
-"""Servers of any release, and statements that all releases run."""
+"""Servers of the latest release and of this version, and statements that both run."""
 
 from pathlib import Path
 

@@ -1,1 +1,0 @@
-"""Derives the item lists from rustdoc JSON. Only this package depends on that unstable format."""
