@@ -14,6 +14,7 @@ use stevedore_types::{Error, ErrorKind, Result, remedy};
 use crate::compare::{self, Expected, HeaderChoice};
 use crate::format::{FormatOptions, Header};
 use crate::notes::{self, REGIONAL_OPTIONS};
+use crate::remembered::ENCODING;
 use crate::report::FileReport;
 use crate::source::Source;
 use crate::table::TableDescription;
@@ -63,6 +64,13 @@ pub struct Detected {
     pub(crate) checked: Vec<FileReport>,
     /// The options that the user or the stage specified.
     pub(crate) asked: Option<FormatOptions>,
+}
+
+impl Detected {
+    /// As SQL. An encoding that only a byte order mark or an XML declaration shows says nothing about other files.
+    pub(crate) fn stated_encoding(&self) -> Option<&str> {
+        self.asked.as_ref()?.get(ENCODING)
+    }
 }
 
 /// The format of some files, before earlier loads are considered.
@@ -118,6 +126,9 @@ impl<'a, S: Source> FormatDetector<'a, S> {
     pub(crate) async fn format(&self) -> Result<Detected> {
         let mut asked = self.requested_format().await?.map(with_implied_header);
         let earlier = self.table.map_or(Ok(None), TableDescription::remembered_format);
+        if let Ok(Some(earlier)) = &earlier {
+            asked = self.with_earlier_encoding(asked, earlier).await;
+        }
         if let Ok(Some(earlier)) = &earlier
             && dialect::is_dialect(earlier)
             && asked.as_ref().is_none_or(|asked| asked.kind.is_delimited())
@@ -201,6 +212,33 @@ impl<'a, S: Source> FormatDetector<'a, S> {
             sample: first,
             asked,
         })
+    }
+
+    /// Adds the encoding that the table remembers, without which detection cannot read the files.
+    async fn with_earlier_encoding(
+        &self,
+        asked: Option<FormatOptions>,
+        earlier: &FormatOptions,
+    ) -> Option<FormatOptions> {
+        let Some(encoding) = earlier.get(ENCODING) else { return asked };
+        let format = match &asked {
+            Some(asked) => asked.clone(),
+            None => FormatOptions::of_kind(self.kind_of_files().await.unwrap_or(earlier.kind)),
+        };
+        let format = format.or(ENCODING, encoding);
+        let applies = format.has_option(ENCODING) && remembered::is_same_type(format.kind, earlier.kind);
+        if applies { Some(format) } else { asked }
+    }
+
+    /// `None` if neither their content nor their names show it.
+    async fn kind_of_files(&self) -> Option<FormatKind> {
+        let by_name = self.source.kind_by_name();
+        if by_name.is_some_and(FormatKind::says_columns) {
+            return by_name;
+        }
+        let first = self.first_with_records(None).await.unwrap_or_default();
+        let format = compare::common_format(self.source, &first).ok().flatten();
+        format.map(|format| format.kind).or(by_name.filter(|kind| !kind.is_delimited()))
     }
 
     async fn examine(&self, asked: Option<&FormatOptions>) -> Result<Examined> {

@@ -1,8 +1,7 @@
 //! The file format of a load, as SQL.
 //!
-//! Takes the user's options or the result of format detection, and returns the options of a FILE_FORMAT. Missing fields are
-//! NULL unless the user specifies otherwise, which suits the nullable columns of a created table. The server validates the
-//! options with the statement.
+//! Takes the user's options or the result of format detection, and returns the options of a FILE_FORMAT. The server
+//! validates the options with the statement.
 
 use serde::{Deserialize, Serialize};
 pub use stevedore_types::diagnostic::setting::options;
@@ -183,7 +182,7 @@ impl FormatOptions {
         self.options.iter().map(|(name, value)| format!(" {name} = {value}")).collect()
     }
 
-    /// The options as SQL, plus the load's default for missing fields.
+    /// The options as SQL, for a query on files, in which a missing field is NULL.
     pub fn in_sql(&self) -> String {
         let missing = match self.kind.traits().records {
             _ if self.has_option("MISSING_FIELD_AS") => "",

@@ -49,9 +49,6 @@ pub(crate) fn guesses(
                 && format.has_any(&["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"])
             || *code == Code::AMBIGUOUS_DATES && format.has_option("DATE_ORDER")
             || *code == Code::LAYOUT_GUESS
-                && suggested(note, "ENCODING").is_some()
-                && files.iter().any(|file| file.required("ENCODING") == format.get("ENCODING"))
-            || *code == Code::LAYOUT_GUESS
                 && proposed_syntax(note, format).is_some_and(|other| format.includes(&other))
             || REGIONAL_OPTIONS
                 .iter()

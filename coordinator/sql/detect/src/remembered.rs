@@ -17,10 +17,13 @@ use crate::report::FileReport;
 use crate::source::Messages;
 
 pub(crate) const LOAD_FORMAT: &str = "load_format";
+pub(crate) const ENCODING: &str = "ENCODING";
+pub(crate) const MISSING_FIELDS: &str = "MISSING_FIELD_AS";
+const CHANGE_VERSION: &str = "CHANGE_VERSION";
 /// Not an option of file formats, so it never becomes part of one.
 const TIMEZONE: &str = "TIMEZONE";
 const DATES: &[&str] = &["DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT"];
-const CHANGES: &[&str] = &["CHANGE_VERSION", "CHANGE_TIME_FIELD"];
+const CHANGES: &[&str] = &[CHANGE_VERSION, "CHANGE_TIME_FIELD"];
 const NUMBERS: &[&str] = &["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR"];
 const CURRENCY: &[&str] = &["CURRENCY_SYMBOL"];
 const FOOTER: &[&str] = &["FOOTER_PATTERN"];
@@ -33,24 +36,55 @@ const GROUPS: [&[&str]; 6] = [DATES, NUMBERS, CURRENCY, RECORDS, FOOTER, WIDTHS]
 
 const HEADER: &[&str] = &["PARSE_HEADER", "SKIP_HEADER", "HEADER_PREFIX", "HEADER_PATTERN"];
 
-/// The format of a COPY into a strict table: the `declared` one, with the options of LOAD_FORMAT that it leaves open.
+/// The format of a COPY: the `declared` one, with the options of LOAD_FORMAT that it leaves open.
 /// [`inherit_flattening`] adds FLATTEN_OBJECTS.
 ///
 /// # Errors
-/// Invalid input if LOAD_FORMAT is not valid, alone or with those options.
+/// Invalid input if LOAD_FORMAT is not valid, alone or with the declared options of its own type.
 pub fn complete_format(declared: Option<&FileFormat>, load_format: &str) -> Result<FileFormat> {
-    let kind = declared.map(|format| format.kind);
-    let remembered = FormatOptions::parse(load_format, kind).map_err(in_option)?;
-    let remembered = remembered.map(|format| format.without(TIMEZONE).without(flattening::OPTION));
-    let stated = FormatOptions::parse(&declared.map(FileFormat::to_string).unwrap_or_default(), kind)?;
-    let format = match (stated, remembered) {
-        (Some(stated), Some(remembered)) => completed(stated, remembered),
-        (stated, remembered) => stated.or(remembered).unwrap_or(FormatOptions::of_kind(FormatKind::Parquet)),
+    let inheritable = |options: FormatOptions| options.without(TIMEZONE).without(flattening::OPTION);
+    let typed = FormatOptions::parse(load_format, None).map_err(in_option)?;
+    let Some(declared) = declared else {
+        return to_file_format(&typed.map_or(FormatOptions::of_kind(FormatKind::Parquet), inheritable));
     };
-    match stevedore_parser::parse(&format!("CREATE FILE FORMAT f {}", format.shown())).map_err(in_option)? {
+    let is_own_type = typed.as_ref().is_some_and(|typed| is_same_type(typed.kind, declared.kind));
+    let remembered = inheritable(match typed {
+        Some(typed) => typed,
+        None => stored_options(load_format)?.with_kind(declared.kind),
+    });
+    let stated = FormatOptions::parse(&declared.to_string(), Some(declared.kind))?
+        .unwrap_or(FormatOptions::of_kind(declared.kind));
+    let format = completed(stated.clone(), remembered.clone());
+    if format == stated {
+        return Ok(declared.clone());
+    }
+    match to_file_format(&format) {
+        // The options may have been meant for other files.
+        Err(_) if !is_own_type => {
+            to_file_format(&completed(stated, remembered.only(DATES))).or_else(|_| Ok(declared.clone()))
+        }
+        format => format,
+    }
+}
+
+fn to_file_format(options: &FormatOptions) -> Result<FileFormat> {
+    match stevedore_parser::parse(&format!("CREATE FILE FORMAT f {}", options.shown())).map_err(in_option)? {
         Statement::CreateFileFormat { format, .. } => Ok(*format),
         _ => Err(Error::internal("a file format was parsed as another statement")),
     }
+}
+
+/// Detection may call the files of one producer JSON or NDJSON.
+pub(crate) fn is_same_type(a: FormatKind, b: FormatKind) -> bool {
+    a == b || [a, b].iter().all(|kind| matches!(kind, FormatKind::Json | FormatKind::Ndjson))
+}
+
+/// Whether a LOAD_FORMAT states PARSE_HEADER = TRUE, or locates a header. A malformed one does not.
+pub fn has_header(load_format: &str) -> bool {
+    let Ok(options) = stored_options(load_format) else { return false };
+    let is_located = |option: &&str| options.get(option).is_some_and(|value| !unquoted(value).is_empty());
+    options.get("PARSE_HEADER").is_some_and(|value| unquoted(value).eq_ignore_ascii_case("true"))
+        || ["HEADER_PREFIX", "HEADER_PATTERN"].iter().any(is_located)
 }
 
 /// The format in which a type change reads a table's strings. They are no longer in a file, so TYPE is optional.
@@ -62,7 +96,7 @@ pub fn stored_format(load_format: &str) -> Result<FileFormat> {
     complete_format(None, &stored_options(load_format)?.shown())
 }
 
-/// LOAD_FORMAT with more options. It gains no TYPE, because that would change how a strict table reads files.
+/// LOAD_FORMAT with more options. It gains no TYPE, because that would change how a COPY without a format reads files.
 ///
 /// # Errors
 /// Invalid input if the result is not valid.
@@ -98,8 +132,8 @@ pub fn with_flattening(load_format: &str) -> String {
     join_options(load_format, &format!("{} = TRUE", flattening::OPTION)).trim().to_owned()
 }
 
-/// Sets FLATTEN_OBJECTS for a table that remembers it, if the format can have it and does not state it. Unlike the other options, it
-/// decides which columns get the values, so it also applies to a table that is not strict.
+/// Sets FLATTEN_OBJECTS for a table that remembers it, if the format can have it and does not state it. It decides which
+/// columns get the values, so it applies to JSON and XML alike.
 #[doc(hidden)]
 pub fn inherit_flattening(format: &mut FileFormat, load_format: &str) {
     let is_open =
@@ -110,8 +144,8 @@ pub fn inherit_flattening(format: &mut FileFormat, load_format: &str) {
     }
 }
 
-/// Repeats the time zone and FLATTEN_OBJECTS of a table's `current` options in a `new` LOAD_FORMAT that does not state them, since
-/// scripts and earlier plans may not know them. An empty one clears them.
+/// Repeats the time zone, FLATTEN_OBJECTS and CHANGE_VERSION of a table's `current` options in a `new` LOAD_FORMAT that does not
+/// state them, since scripts and earlier plans may not know them. An empty one clears them.
 #[doc(hidden)]
 pub fn keep(new: &mut BTreeMap<String, String>, current: &BTreeMap<String, String>) {
     let Some((format, current)) = new.get_mut(LOAD_FORMAT).zip(current.get(LOAD_FORMAT)) else { return };
@@ -124,6 +158,17 @@ pub fn keep(new: &mut BTreeMap<String, String>, current: &BTreeMap<String, Strin
     if let Some(zone) = timezone(current).filter(|_| timezone(format).is_none()) {
         *format = with_timezone(format, &zone);
     }
+    // Without it, a table from before 0.8.0 would switch to the notations of version 1.
+    if change_version(current).as_deref() == Some("2") && change_version(format).is_none() {
+        let extended = join_options(format, &format!("{CHANGE_VERSION} = 2"));
+        if stored_format(&extended).is_ok() {
+            *format = extended;
+        }
+    }
+}
+
+fn change_version(load_format: &str) -> Option<String> {
+    stored_options(load_format).ok()?.get(CHANGE_VERSION).map(|version| unquoted(version).to_owned())
 }
 
 fn stored_options(load_format: &str) -> Result<FormatOptions> {
@@ -136,7 +181,7 @@ fn in_option(error: Error) -> Error {
 }
 
 fn completed(stated: FormatOptions, mut remembered: FormatOptions) -> FormatOptions {
-    if remembered.kind != stated.kind && !(remembered.kind.is_json() && stated.kind.is_json()) {
+    if !is_same_type(remembered.kind, stated.kind) {
         remembered = remembered.only(&[DATES, CHANGES].concat());
     }
     let has_other_delimiter =
@@ -149,10 +194,30 @@ fn completed(stated: FormatOptions, mut remembered: FormatOptions) -> FormatOpti
     stated.or_all(&remembered)
 }
 
-/// Adds what else a strict table remembers of its first files, so that a pipe needs no format.
+/// Adds what else a table remembers of its first files, so that a pipe needs no format.
 pub(crate) fn with_layout(notation: Option<FormatOptions>, format: &FormatOptions) -> FormatOptions {
-    let layout = format.only(&["FIELD_DELIMITER", "ENCODING", "NULL_IF"]).or_all(&format.only(HEADER));
+    let mut layout = format.only(&["FIELD_DELIMITER", "NULL_IF"]).or_all(&format.only(HEADER));
+    if format.kind.is_json() {
+        layout = layout.or_all(&format.only(&[MISSING_FIELDS]));
+    }
     notation.iter().fold(layout.or_all(&undetected_syntax(format)), FormatOptions::or_all)
+}
+
+/// The `remembered` options with the stated encoding of a load in `format`. `None` if they have one, or are for other files.
+pub(crate) fn with_encoding(
+    remembered: Option<&FormatOptions>,
+    format: &FormatOptions,
+    encoding: &str,
+) -> Option<FormatOptions> {
+    let remembered = remembered.cloned().unwrap_or_else(|| format.only(&["FIELD_DELIMITER"]));
+    let is_new = is_same_type(remembered.kind, format.kind) && !remembered.has_option(ENCODING);
+    is_new.then(|| remembered.or(ENCODING, encoding))
+}
+
+/// The ENCODING of a format, unless a byte order mark may have shown it.
+pub(crate) fn legacy_encoding(format: &FormatOptions) -> FormatOptions {
+    let is_legacy = format.get(ENCODING).is_some_and(|encoding| !encoding.to_uppercase().contains("UTF"));
+    format.only(if is_legacy { &[ENCODING] } else { &[] })
 }
 
 /// The quote, escape and line ending of a format, if detection would only propose them.
@@ -167,10 +232,18 @@ pub(crate) fn undetected_syntax(format: &FormatOptions) -> FormatOptions {
 }
 
 /// States the defaults that detection has confirmed, where [`complete_format`] would otherwise replace them.
-pub(crate) fn overriding(format: FormatOptions, remembered: &FormatOptions) -> FormatOptions {
+pub(crate) fn overriding(
+    format: FormatOptions,
+    remembered: &FormatOptions,
+    examined: &[FileReport],
+) -> FormatOptions {
     let defaults = FileFormat::defaults(format.kind);
-    let options = ["FIELD_DELIMITER", "ENCODING"].into_iter().filter(|option| remembered.has_option(option));
-    options.fold(format, |format, option| format.or(option, &defaults.option_text(option)))
+    let mut options = vec!["FIELD_DELIMITER"];
+    if !examined.is_empty() {
+        options.push("RECORD_PATH");
+    }
+    options.retain(|option| remembered.has_option(option) && format.kind.traits().options.contains(option));
+    options.into_iter().fold(format, |format, option| format.or(option, &defaults.option_text(option)))
 }
 
 /// `1.250` in a comma-separated file says nothing about `1.250` in a semicolon-separated one.
@@ -283,4 +356,67 @@ pub(crate) fn updated(
     let groups = GROUPS.into_iter().filter(|group| !old.has_any(group) && applies(group, &old, &format));
     let new = groups.fold(old.clone(), |new, group| new.or_all(&format.only(group)));
     (new != old).then_some(new)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn format(options: &str) -> FileFormat {
+        complete_format(None, options).unwrap()
+    }
+
+    #[test]
+    fn a_load_format_never_fails_a_copy_of_another_type() {
+        for load_format in [
+            "",
+            "TIMEZONE = 'Asia/Tokyo'",
+            "FLATTEN_OBJECTS = TRUE MISSING_FIELD_AS = NULL",
+            "DECIMAL_SEPARATOR = ',' THOUSANDS_SEPARATOR = '.' DATE_ORDER = DMY",
+            "TYPE = CSV FIELD_DELIMITER = ';' PARSE_HEADER = TRUE ENCODING = 'windows-1252' DATE_ORDER = DMY",
+            "TYPE = NDJSON MISSING_FIELD_AS = NULL CHANGE_VERSION = 2 CHANGE_TIME_FIELD = 'at'",
+        ] {
+            for kind in ["CSV", "TSV", "JSON", "XML", "XLSX", "PARQUET", "AVRO", "ORC"] {
+                let declared = format(&format!("TYPE = {kind}"));
+                let completed = complete_format(Some(&declared), load_format);
+                assert_eq!(
+                    completed.map(|format| format.kind).ok(),
+                    Some(declared.kind),
+                    "{kind}: {load_format}"
+                );
+            }
+        }
+        assert_eq!(format("TIMEZONE = 'Asia/Tokyo'").kind, FormatKind::Parquet);
+    }
+
+    #[test]
+    fn another_type_takes_the_order_of_dates_but_no_layout() {
+        let remembered = "TYPE = CSV FIELD_DELIMITER = ';' PARSE_HEADER = TRUE DATE_ORDER = DMY";
+        let completed = complete_format(Some(&format("TYPE = TSV")), remembered).unwrap();
+        assert_eq!(completed, format("TYPE = TSV DATE_ORDER = DMY"));
+    }
+
+    #[test]
+    fn a_header_is_stated_or_located() {
+        for (load_format, expected) in [
+            ("TYPE = CSV PARSE_HEADER = true", true),
+            ("PARSE_HEADER = TRUE TIMEZONE = 'UTC'", true),
+            ("TYPE = TSV HEADER_PREFIX = '#Fields:'", true),
+            ("TYPE = CSV PARSE_HEADER = false SKIP_HEADER = 1", false),
+            ("TYPE = CSV HEADER_PATTERN = ''", false),
+            ("", false),
+            ("PARSE_HEADER =", false),
+        ] {
+            assert_eq!(has_header(load_format), expected, "{load_format}");
+        }
+    }
+
+    #[test]
+    fn a_new_load_format_keeps_the_zone_and_the_change_version() {
+        let options = |format: &str| BTreeMap::from([(LOAD_FORMAT.to_owned(), format.to_owned())]);
+        let mut new = options("TYPE = AVRO");
+        keep(&mut new, &options("TYPE = AVRO CHANGE_VERSION = 2 TIMEZONE = 'UTC'"));
+        assert_eq!(new, options("TYPE = AVRO TIMEZONE = 'UTC' CHANGE_VERSION = 2"));
+    }
 }

@@ -6,8 +6,6 @@ use serde::{Deserialize, Serialize};
 use stevedore_parser::Statement;
 use stevedore_parser::ast::{CreateKeyed, KeyedAction, ObjectRef};
 use stevedore_types::Result;
-use stevedore_types::edition::Edition;
-use stevedore_types::options::table;
 use stevedore_types::schema::Column;
 use stevedore_types::schema::checks::Piece;
 use stevedore_types::schema::field_options::FieldOptions;
@@ -21,21 +19,13 @@ pub struct TableDescription {
     pub columns: Vec<Column>,
     /// Empty for a server up to 0.6.0.
     pub field_options: FieldOptions,
-    /// As stored, by their names in lower case. The edition supplies the others.
+    /// As stored, by their names in lower case.
     pub options: BTreeMap<String, String>,
     /// `None` unless the table follows a change table.
     pub key: Option<TableKey>,
 }
 
 impl TableDescription {
-    pub fn edition(&self) -> Edition {
-        table::edition(&self.options)
-    }
-
-    pub fn is_strict(&self) -> bool {
-        table::is_enabled(&self.options, "strict")
-    }
-
     pub fn flattens_objects(&self) -> bool {
         self.options.get(remembered::LOAD_FORMAT).and_then(|format| remembered::flattens_objects(format))
             == Some(true)

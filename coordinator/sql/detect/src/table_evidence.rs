@@ -11,7 +11,6 @@ use crate::source::Source;
 use crate::table::TableDescription;
 
 const DELIMITER: &str = "FIELD_DELIMITER";
-const ENCODING: &str = "ENCODING";
 
 /// `asked` with the options that the table shows for the `first` files. `None` if it shows none.
 pub(crate) async fn options(
@@ -24,14 +23,6 @@ pub(crate) async fn options(
     let remembered = table.remembered_format().ok().flatten();
     let stated = asked.cloned().unwrap_or(FormatOptions::of_kind(file.format.kind));
     let mut shown = stated.clone();
-    let earlier_encoding = remembered.as_ref().and_then(|remembered| remembered.get(ENCODING));
-    if let Some((guess, earlier)) = file.format.get(ENCODING).zip(earlier_encoding)
-        && guess != earlier
-        && !earlier.to_uppercase().contains("UTF")
-        && first.iter().all(|file| file.required(ENCODING).is_none())
-    {
-        shown = shown.or(ENCODING, earlier);
-    }
     // COPY INTO would complete the format with them anyway.
     if let Some(remembered) = remembered.as_ref().filter(|remembered| remembered.kind == stated.kind) {
         let syntax = undetected_syntax(remembered);

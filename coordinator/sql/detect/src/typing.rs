@@ -4,8 +4,7 @@ use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::SampleProfile;
 use stevedore_types::schema::Column;
 use stevedore_types::schema::field_options::FieldOptions;
-use stevedore_types::sql_type::SqlType;
-use stevedore_types::type_policy::{InferredType, Route, TypePolicy};
+use stevedore_types::type_policy::{InferredType, TypePolicy};
 
 use crate::FormatOptions;
 
@@ -32,16 +31,13 @@ impl Typing {
         let mut typing = Self::default();
         for column in columns {
             let Some(field) = profile.field(&column.name) else { continue };
-            // In the first edition, the planner has read a sample of its own.
-            let is_contradicted =
-                policy.edition.is_first() && *field.ty.as_ref().unwrap_or(&SqlType::String) != column.ty;
-            if is_contradicted || fixed.iter().any(|name| column.has_name(name)) {
+            if fixed.iter().any(|name| column.has_name(name)) {
                 continue;
             }
             if field.values.is_map {
                 typing.maps.push(field.name.clone());
             }
-            let InferredType { ty, null_markers, is_provisional } = policy.new_column(field, Route::Init);
+            let InferredType { ty, null_markers, is_provisional } = policy.new_column(field);
             if !null_markers.is_empty() {
                 typing.with_markers.push(field.name.clone());
             } else if !field.values.markers.is_empty() {

@@ -3,7 +3,6 @@
 //! Only tables with the same delimiter are evidence for each other, because a description of the columns may lie beside them.
 //! What the user states comes first, then a table's own evidence, then the export's.
 
-mod encoding;
 mod evidence;
 #[cfg(test)]
 mod tests;
@@ -14,7 +13,6 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::remedy;
 
-use self::encoding::SharedEncoding;
 use self::evidence::Evidence;
 use crate::format::{FormatOptions, Header, join_options};
 use crate::notes::{REGIONAL_OPTIONS, suggested};
@@ -74,7 +72,6 @@ pub struct ExportDialect {
     usual_delimiter: Option<String>,
     /// By their delimiter. The tables that show none and cannot take the usual one have the empty key.
     groups: BTreeMap<String, Group>,
-    encoding: SharedEncoding,
 }
 
 /// What the tables with one delimiter prove.
@@ -91,11 +88,8 @@ impl ExportDialect {
         let evidence: Vec<Evidence<'_>> =
             tables.iter().filter_map(|table| Evidence::of(&table.files)).collect();
         let proven = evidence.iter().filter(|table| table.has_proven_delimiter()).map(Evidence::delimiter);
-        let mut export = Self {
-            usual_delimiter: majority(proven, MAJORITY).map(str::to_owned),
-            groups: BTreeMap::new(),
-            encoding: SharedEncoding::of(&evidence, notation),
-        };
+        let mut export =
+            Self { usual_delimiter: majority(proven, MAJORITY).map(str::to_owned), groups: BTreeMap::new() };
         let mut members: BTreeMap<String, Vec<&Evidence<'_>>> = BTreeMap::new();
         for table in &evidence {
             members.entry(export.delimiter_of(table).to_owned()).or_default().push(table);
@@ -123,12 +117,10 @@ impl ExportDialect {
         let stated = table.stated.as_ref();
         let is_stated = stated.is_some_and(|stated| stated.has_option("FIELD_DELIMITER"));
         let delimiter = if is_stated { own.delimiter() } else { self.delimiter_of(&own) };
-        let mut settled = match self.groups.get(delimiter) {
+        match self.groups.get(delimiter) {
             Some(group) => group.settle(&own, stated),
             None => Group::of(&[&own], delimiter, Notation::OfEachTable).settle(&own, stated),
-        };
-        self.encoding.add_to(&mut settled, &own, stated);
-        settled
+        }
     }
 }
 

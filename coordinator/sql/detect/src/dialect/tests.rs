@@ -82,17 +82,3 @@ fn a_table_with_another_delimiter_is_no_evidence() {
     assert_eq!(last(&[description(), doubtful()]), Settled::default());
     assert_eq!(last(&[description(), table(TABBED, "no", "", ""), doubtful()]).header, Header::No);
 }
-
-#[test]
-fn a_table_with_few_letters_takes_the_encoding_that_others_prove() {
-    let option = |page: u32| format!("ENCODING = 'windows-{page}'");
-    let guessing = |page| table(&format!("TYPE = CSV {}", option(page)), "yes", "", "");
-    let proving = |page| table(&format!("TYPE = CSV {}", option(page)), "yes", &option(page), "");
-    assert_eq!(format_of_last(&[proving(1252), guessing(1250)]), format!("TYPE = CSV {}", option(1252)));
-    assert_eq!(format_of_last(&[proving(1252), proving(1252), proving(1251)]), "");
-    let tables = |last| [proving(1252), table("TYPE = CSV", "yes", last, "")];
-    let of_feed =
-        |tables: [TableReports; 2]| ExportDialect::of(&tables, Notation::OfExport).settle(&tables[1]).format;
-    assert_eq!(of_feed(tables("")).unwrap().get("ENCODING"), Some("'windows-1252'"));
-    assert_eq!(of_feed(tables("ENCODING = 'UTF-8'")), None);
-}

@@ -1,12 +1,11 @@
 //! Turns the planner's columns into columns that last, from the profile of the sample. Does no I/O.
 
 use stevedore_types::drift::{Rename, SampleProfile};
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::schema::Column;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::type_policy::{TypePolicy, merged_in};
+use stevedore_types::type_policy::{TypePolicy, merged_inferred};
 
 use crate::FormatOptions;
 use crate::plan::{MAX_FILES, Plan};
@@ -53,7 +52,7 @@ impl Refinement<'_> {
                 planned.iter().map(|column| &column.name).filter(is_partial).cloned().collect();
         }
         for rename in &self.profile.renames {
-            columns.merge(rename, self.fixed, self.policy.edition);
+            columns.merge(rename, self.fixed);
         }
         if !columns.optional.is_empty() {
             columns.notes.push(format!(
@@ -101,13 +100,13 @@ impl Columns {
     }
 
     /// The column keeps the place of its first name, and takes the last.
-    fn merge(&mut self, rename: &Rename, fixed: &[String], edition: Edition) {
+    fn merge(&mut self, rename: &Rename, fixed: &[String]) {
         let is_part = |column: &Column| rename.names.iter().any(|name| column.has_name(name));
         let Some(place) = self.list.iter().position(is_part) else { return };
         let Some((name, aliases)) = rename.names.split_last() else { return };
         let parts: Vec<Column> = self.list.extract_if(.., |column| is_part(column)).collect();
         let typed = parts.iter().filter(|part| !self.attributes.is_provisional(&part.name));
-        let ty = typed.map(|part| Some(part.ty.clone())).fold(None, |a, b| merged_in(edition, a, b));
+        let ty = typed.map(|part| Some(part.ty.clone())).fold(None, merged_inferred);
         let stated = parts.iter().find(|part| fixed.iter().any(|name| part.has_name(name)));
         self.attributes.provisional.retain(|own| parts.iter().all(|part| !part.has_name(own)));
         self.attributes.declare(name, Vec::new(), ty.is_none());
@@ -142,12 +141,12 @@ mod tests {
     }
 
     fn lasting(ty: SqlType) -> Values {
-        Values { lasting_type: Some(ty), ..Values::default() }
+        Values { lasting_type: Some(ty.clone()), relaxed_type: Some(ty), ..Values::default() }
     }
 
     fn definitions(profile: &SampleProfile, fixed: &[String]) -> String {
         let column = |field: &Field| Column::new(&field.name, field.ty.clone().unwrap_or(SqlType::String));
-        let policy = &TypePolicy::new(Edition::First, &profile.fields);
+        let policy = &TypePolicy::new(&profile.fields);
         let format = &FormatOptions::of_kind(FormatKind::Csv);
         let planned: Vec<Column> = profile.fields.iter().map(column).collect();
         let columns = Refinement { profile, format, policy, fixed }.apply(&planned);

@@ -12,21 +12,19 @@ pub use markers::{MARKER, Markers};
 pub use reserved_names::rename_reserved;
 pub(crate) use statements::column_list;
 pub use statements::{alert_statement, comment, pattern_clause};
-use stevedore_types::edition::Edition;
 use stevedore_types::quote::literal;
 use stevedore_types::schema::Column;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::wording::counted;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, flattening};
 
 use crate::FormatOptions;
-use crate::plan::Files;
-use crate::remembered::with_flattening;
+use crate::plan::{Files, Shorthands};
+use crate::remembered::{MISSING_FIELDS, legacy_encoding};
 
 /// The content of a table's definitions.
 pub struct Feed {
-    pub edition: Edition,
     pub files: Files,
     pub format: String,
     pub columns: Vec<Column>,
@@ -35,6 +33,7 @@ pub struct Feed {
     /// The names of the columns that have DEFAULT NULL.
     pub optional: Vec<String>,
     pub attributes: FieldOptions,
+    pub shorthands: Shorthands,
     /// The format options that every load into the table must have.
     pub load_format: Option<String>,
     /// What follows FROM CHANGES and its table.
@@ -44,7 +43,6 @@ pub struct Feed {
     /// The columns that take the fields, unless those are all columns or have names.
     pub target_columns: Vec<String>,
     pub copy_options: Vec<String>,
-    pub list_seconds: Option<usize>,
     pub idle_hours: Option<u64>,
     /// The key that a task checks for duplicates. Empty if there is no such task.
     pub checked_key: Vec<String>,
@@ -57,19 +55,18 @@ pub struct Feed {
 impl Feed {
     pub fn new(files: Files, format: String, columns: Columns) -> Self {
         Self {
-            edition: Edition::NEWEST,
             files,
             format,
             columns: columns.list,
             required: Vec::new(),
             optional: columns.optional,
             attributes: columns.attributes,
+            shorthands: Shorthands::default(),
             load_format: None,
             keyed_clauses: String::new(),
             computed: None,
             target_columns: Vec::new(),
             copy_options: Vec::new(),
-            list_seconds: None,
             idle_hours: None,
             checked_key: Vec::new(),
             keyed_comments: Vec::new(),
@@ -78,12 +75,17 @@ impl Feed {
         }
     }
 
-    /// Makes every route flatten objects if the pipe does.
+    /// Gives every route the options that decide which columns get the values, and how text is read.
     #[must_use]
     pub fn remembering(self, format: &FormatOptions) -> Self {
-        let load_format =
-            format.flattens_objects().then(|| with_flattening(&format!("TYPE = {}", format.kind)));
-        Self { load_format, ..self }
+        let mut options = vec![flattening::OPTION, "CHANGE_TIME_FIELD"];
+        if format.has_header() {
+            options.push("PARSE_HEADER");
+        }
+        if format.kind.is_json() {
+            options.push(MISSING_FIELDS);
+        }
+        Self { load_format: Some(format.only(&options).or_all(&legacy_encoding(format)).shown()), ..self }
     }
 
     pub fn add_rule(&mut self, option: &str, comment: &str) {

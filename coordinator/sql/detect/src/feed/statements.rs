@@ -1,11 +1,12 @@
 //! The SQL of a feed. A name or path from the files never ends a string or a comment.
 
 use stevedore_parser::{Statement, parse};
+use stevedore_types::options::table::SCHEMA_EVOLUTION;
 use stevedore_types::printable::printable;
 use stevedore_types::quote::{self, identifier, is_plain, literal};
 
 use super::Feed;
-use crate::plan::{Choice, Files};
+use crate::plan::{Choice, Files, TableOption};
 
 impl Feed {
     /// What follows CREATE. `table` is a SQL name.
@@ -20,7 +21,10 @@ impl Feed {
             }
             columns.push(line + &self.attributes.clauses(&column.name));
         }
-        let mut options = self.edition.recommended_options().to_owned();
+        let mut options = TableOption::enabled(SCHEMA_EVOLUTION).in_sql();
+        for option in self.shorthands.options() {
+            options += &format!(" {}", option.in_sql());
+        }
         if let Some(format) = &self.load_format {
             options += &format!("\n    LOAD_FORMAT = {}", literal(format));
         }
@@ -30,9 +34,6 @@ impl Feed {
     /// What follows CREATE. Both names are SQL.
     pub fn pipe_definition(&self, pipe: &str, table: &str) -> String {
         let mut options = vec!["AUTO_INGEST = TRUE".to_owned()];
-        if let Some(seconds) = self.list_seconds {
-            options.push(format!("LIST_INTERVAL = {seconds} SECOND"));
-        }
         if let Some(hours) = self.idle_hours {
             options.push(format!("IDLE_ALERT_AFTER = {hours} HOUR"));
         }

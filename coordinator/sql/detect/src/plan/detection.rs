@@ -28,20 +28,16 @@ impl Planner<'_> {
         })?;
         detected.format.check().map_err(|error| error.without_position().context("file_format"))?;
         self.add_flattening(&mut detected, table)?;
-        // In the first edition, the job reports the zeros that it drops.
-        if table.map_or(self.request.edition, TableDescription::edition).is_first() {
-            detected.notes.retain(|note| note.diagnostic.code != Code::LEADING_ZEROS);
-        }
         // An existing table has its types already.
         let applies = |note: &&Note| known.is_none() || note.diagnostic.code != Code::TEXT_BECAUSE_OF_VALUE;
         self.findings()
             .notes
-            .extend(detected.notes.iter().filter(applies).map(|note| self.graded(note, &detected)));
+            .extend(detected.notes.iter().filter(applies).map(|note| Self::graded(note, &detected)));
         Ok(detected)
     }
 
-    fn graded(&self, note: &Note, detected: &Detected) -> Note {
-        if !self.request.edition.is_first() && is_about_generations(note) {
+    fn graded(note: &Note, detected: &Detected) -> Note {
+        if is_about_generations(note) {
             let Diagnostic { file, value, .. } = &note.diagnostic;
             let text = format!(
                 "'{}' and '{}' have mostly different columns; their names differ only in a date, so they count as one table",

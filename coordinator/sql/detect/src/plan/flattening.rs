@@ -9,7 +9,7 @@ use super::{Planner, TableDescription};
 use crate::{Detected, FormatOptions};
 
 impl Planner<'_> {
-    /// A stated option wins. Otherwise a table keeps its habit, and a new one of edition 2 flattens. `table` is `None` for a new one.
+    /// A stated option wins. Otherwise a table keeps its habit, and a new one flattens. `table` is `None` for a new one.
     pub(super) fn add_flattening(
         &self,
         detected: &mut Detected,
@@ -19,10 +19,7 @@ impl Planner<'_> {
         if self.request.flatten {
             self.check_flattening(format)?;
         }
-        let is_habit = match table {
-            Some(table) => table.flattens_objects(),
-            None => !self.request.edition.is_first(),
-        };
+        let is_habit = table.is_none_or(TableDescription::flattens_objects);
         if self.request.flatten || is_habit && !format.has_option("CHANGE_FORMAT") {
             detected.format = format.clone().or(OPTION, "TRUE");
         }

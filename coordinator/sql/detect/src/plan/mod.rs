@@ -1,7 +1,6 @@
 //! The load planner: detects the format of files, and proposes the CREATE TABLE and COPY INTO for them. Changes nothing.
 //!
-//! It runs on a coordinator, for `plan_load` and the console. `stevedore load` calls `plan_load`, and runs this code itself only
-//! if the server is too old for that.
+//! It runs on a coordinator, for `plan_load` and the console. `stevedore load` calls `plan_load`.
 
 mod change_files;
 mod column_order;
@@ -16,6 +15,7 @@ mod questions;
 mod request;
 mod sampling;
 mod server;
+mod shorthands;
 mod statements;
 mod target;
 
@@ -32,16 +32,16 @@ pub use request::{Audience, LoadRequest};
 pub use sampling::{Depth, infer_columns, profile_sample};
 pub(crate) use server::read_column;
 pub use server::{Listing, Rows, Server, Settings};
+pub use shorthands::{Shorthands, TableOption};
 pub use statements::{Layout, Plan};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::SampleProfile;
-use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::flattening::{FlatColumns, enclosing_objects};
-use stevedore_types::load_rules::STRICT_LEVEL;
 use stevedore_types::location::hive_partitions::HivePartitionType;
+use stevedore_types::options::table::SCHEMA_EVOLUTION;
 use stevedore_types::schema::Column;
 use stevedore_types::schema::aliases::Aliases;
 use stevedore_types::schema::field_options::FieldOptions;
@@ -49,10 +49,12 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, Result};
 
+use self::statements::WarningRule;
 use self::target::Target;
 use crate::columns::check_new_columns;
 use crate::notes::is_about_syntax;
 pub use crate::older_releases::table_from_rows;
+use crate::remembered::MISSING_FIELDS;
 pub use crate::table::{TableDescription, TableKey};
 use crate::typing::{Typing, settle_notes};
 use crate::{Detected, FormatOptions, Messages, Source, ambiguous};
@@ -119,30 +121,14 @@ impl<'a> Planner<'a> {
 
     async fn plan(&self) -> Result<Plan> {
         let Self { request, settings, .. } = self;
-        if settings.feature_level.is_some_and(|level| request.edition > Edition::newest_at(level)) {
-            return Err(Error::not_supported(format!("edition {} in this cluster", request.edition))
-                .diagnosed(Code::FEATURE_LEVEL)
-                .hint("upgrade all coordinators and workers"));
-        }
+        request.shorthands.check()?;
         let types = ColumnTypes::parse(request.types.as_slice(), request.audience)?;
         let table = if request.new_table { None } else { self.server.find_table(&request.table).await? };
         let known = table.as_ref().map(|table| &table.columns);
-        let target = match &table {
-            Some(table) => Target::existing(table)?,
-            None => Target::to_create(request),
-        };
-        let other_options = self.copy_options(&target)?;
-        if request.strict && !target.is_strict && self.is_reviewed() {
-            self.note(&format!(
-                "the table exists, and is not strict; ALTER TABLE {} SET STRICT = TRUE changes that",
-                request.table
-            ));
-        }
-        if request.edition > target.edition && self.is_reviewed() {
-            self.note(&format!(
-                "the table exists, and is in edition {}; ALTER TABLE {} SET EDITION = {} changes that",
-                target.edition, request.table, request.edition
-            ));
+        let target = Target::new(table.as_ref())?;
+        let other_options = self.copy_options()?;
+        if let Some(table) = &table {
+            self.note_unset_options(table);
         }
         let mut detected = self.detect(table.as_ref()).await?;
         let names = FieldNames(&request.columns);
@@ -172,7 +158,7 @@ impl<'a> Planner<'a> {
         };
         let rejects_ambiguous_numbers = settings.feature_level >= Some(NUMBER_CHECK_LEVEL)
             && unchecked.is_some_and(|columns| later_records::needs_number_check(&detected, columns));
-        let is_own_schema = !request.columns.is_empty() || self.is_reviewed() && !request.edition.is_first();
+        let is_own_schema = !request.columns.is_empty() || self.is_reviewed();
         let open_end = is_own_schema
             .then(|| names.allow_open_end(&mut detected, known.map_or(&[], Vec::as_slice)))
             .flatten();
@@ -193,26 +179,21 @@ impl<'a> Planner<'a> {
             .map(|format| format!("LOAD_FORMAT = {}", literal(&format.shown())));
         let mut table_options =
             Vec::from_iter(request.partition_by.as_ref().map(|by| format!("PARTITION BY ({by})")));
-        for (option, is_set) in [("STRICT", request.strict), ("ENABLE_SCHEMA_EVOLUTION", request.evolve)] {
-            if is_set && request.edition.is_first() {
-                table_options.push(format!("{option} = TRUE"));
-            }
-        }
-        if !request.edition.is_first() {
-            table_options.push(format!("EDITION = {}", request.edition));
-        }
+        table_options.push(TableOption::enabled(SCHEMA_EVOLUTION).in_sql());
+        table_options.extend(request.shorthands.options().iter().map(TableOption::in_sql));
         table_options.extend(load_format.take_if(|_| known.is_none() && settings.feature_level.is_some()));
 
-        let mut row_options =
-            vec![statements::on_error_clause(request.on_error.as_deref().unwrap_or("ABORT"))];
-        // A new table has exactly the types of self-describing files, unless somebody edits them.
-        let may_round =
-            format.kind.is_text() || known.is_some() || request.types.is_some() || self.is_reviewed();
-        if may_round && !target.is_strict {
-            row_options.push("LOSSLESS = TRUE".to_owned());
-        }
+        let row_options = vec![statements::on_error_clause(request.on_error.as_deref().unwrap_or("ABORT"))];
         let Findings { notes, may_have_manifest, .. } = std::mem::take(&mut *self.findings());
-        let is_for_init = request.new_table && self.is_reviewed() && !request.edition.is_first();
+        let is_for_init = request.new_table && self.is_reviewed();
+        // A profile has all fields of all records, whatever this option says.
+        let is_profiled = profiled_format.is_some_and(|profiled| {
+            profiled.without(MISSING_FIELDS) == format.clone().without(MISSING_FIELDS)
+        });
+        let on_warning = match &settings.copy_options.on_warning {
+            Some(of_stage) => WarningRule { rule: of_stage.clone(), is_default: false },
+            None => WarningRule { rule: target.on_warning(request), is_default: true },
+        };
         let first = sample.iter().find(|file| file.field_count > 0 && format.kind.is_delimited());
         let mut plan = Plan {
             field_count: first.map_or(0, |file| file.field_count),
@@ -221,7 +202,7 @@ impl<'a> Planner<'a> {
                 .map(|file| file.names().to_vec())
                 .unwrap_or_default(),
             target_columns: Vec::new(),
-            profile: (is_for_init && profiled_format.as_ref() == Some(&format)).then_some(profile),
+            profile: (is_for_init && is_profiled).then_some(profile),
             table: request.table.clone(),
             rejects_late_fields: is_sampled && format.kind.is_json() && may_have_options,
             force: (request.force || settings.copy_options.force()).then_some(request.force),
@@ -237,13 +218,11 @@ impl<'a> Planner<'a> {
             row_options,
             other_options,
             may_have_manifest,
-            on_warning: settings.copy_options.on_warning.clone().or_else(|| target.on_warning(request)),
-            is_strict: target.is_strict,
+            on_warning: Some(on_warning),
+            has_safe_defaults: true,
             // A reviewed statement may also run for later files.
             has_open_end: open_end.is_some(),
-            unites_columns: target.is_strict && known.is_none() && !self.is_reviewed() && open_end.is_none(),
-            can_refuse_implicit_defaults: !target.is_strict && settings.feature_level >= Some(STRICT_LEVEL),
-            has_required_columns: target.has_required_columns,
+            unites_columns: known.is_none() && !self.is_reviewed() && open_end.is_none(),
             notes,
         };
         names.apply(&mut plan, known.map_or(&[], Vec::as_slice));
@@ -251,6 +230,16 @@ impl<'a> Planner<'a> {
             check_new_columns(columns, &request.files.location)?;
         }
         Ok(plan)
+    }
+
+    /// `stevedore load` sets them itself.
+    fn note_unset_options(&self, table: &TableDescription) {
+        for option in self.request.shorthands.options() {
+            if self.is_reviewed() && option.changes(&table.options) {
+                let (name, option) = (&self.request.table, option.in_sql());
+                self.note(&format!("the table exists; ALTER TABLE {name} SET {option} changes it"));
+            }
+        }
     }
 
     /// A doubt about the dialect may explain why the files cannot be read.
@@ -319,7 +308,7 @@ impl<'a> Planner<'a> {
         Ok(columns)
     }
 
-    /// The first edition keeps the narrowest types, and change files declare theirs.
+    /// Change files declare their types.
     fn apply_type_policy(
         &self,
         columns: &mut [Column],
@@ -327,10 +316,10 @@ impl<'a> Planner<'a> {
         format: &FormatOptions,
         stated: &ColumnTypes,
     ) -> FieldOptions {
-        if self.request.edition.is_first() || format.has_option("CHANGE_FORMAT") {
+        if format.has_option("CHANGE_FORMAT") {
             return FieldOptions::default();
         }
-        let mut policy = TypePolicy::new(self.request.edition, &profile.fields);
+        let mut policy = TypePolicy::new(&profile.fields);
         policy.allows_provisional = !self.settings.is_external;
         let notes = &mut self.findings().notes;
         let fixed = [stated.names(), settle_notes(notes, profile, &policy)].concat();
@@ -339,11 +328,7 @@ impl<'a> Planner<'a> {
         typing.attributes
     }
 
-    /// Not in edition 1, whose new tables have never had columns for them.
     fn add_url_keys(&self, columns: &mut Vec<Column>) {
-        if self.request.edition.is_first() {
-            return;
-        }
         for key in &self.settings.url_keys {
             if !columns.iter().any(|column| column.name.eq_ignore_ascii_case(&key.name)) {
                 let ty = HivePartitionType::default().with(key.value.as_deref()).sql_type();
@@ -385,19 +370,17 @@ impl<'a> Planner<'a> {
     }
 
     /// Overrides the stage's options where they would load a file twice.
-    fn copy_options(&self, target: &Target) -> Result<Vec<String>> {
+    fn copy_options(&self) -> Result<Vec<String>> {
         let (request, of_stage) = (self.request, &self.settings.copy_options);
         if self.settings.is_external && request.on_change == Some(OnChange::Replace) {
             return Err(Error::not_supported("replacing files in an external catalog"));
         }
         let inherited =
-            CopyOptions { on_error: None, on_change: None, force: None, lossless: None, ..of_stage.clone() }
-                .to_string();
+            CopyOptions { on_error: None, on_change: None, force: None, ..of_stage.clone() }.to_string();
         if !inherited.is_empty() {
             self.note(&format!("the stage's copy options also apply: {inherited}"));
         }
-        let default = if target.is_strict { OnChange::Error } else { OnChange::Skip };
-        let on_change = request.on_change.or(of_stage.on_change.map(|_| default));
+        let on_change = request.on_change.or(of_stage.on_change.map(|_| OnChange::Error));
         let options = [
             request.rejects.as_ref().map(|table| format!("REJECTS = {table}")),
             on_change.map(|mode| format!("ON_CHANGE = {}", mode.as_str().to_uppercase())),

@@ -8,12 +8,11 @@ use stevedore_types::{Result, remedy};
 use super::{Files, Plan};
 
 /// In the order in which they are asked about. A wrong value of one makes the guesses about the later ones meaningless.
-const LAYOUT_OPTIONS: [&str; 8] = [
+const LAYOUT_OPTIONS: [&str; 7] = [
     "FIELD_DELIMITER",
     "QUOTE",
     "RECORD_DELIMITER",
     "ESCAPE",
-    "ENCODING",
     "SKIP_HEADER",
     "PARSE_HEADER",
     "FOOTER_PATTERN",
@@ -48,23 +47,10 @@ impl Question<'_> {
 }
 
 impl Plan {
-    /// Whether a warning proposes another layout, which would give a table other columns.
-    pub fn doubts_layout(&self) -> bool {
-        let codes = [Code::LAYOUT_GUESS, Code::HEADER_GUESS, Code::DOUBTFUL_DIALECT];
-        self.notes.iter().any(|note| codes.contains(&note.diagnostic.code) && layout_rank(note).is_some())
-    }
-
     /// The first of the notes that ON_WARNING applies to. They are about the format of all files, so SKIP_FILE also stops the load.
     pub fn question(&self) -> Option<Question<'_>> {
-        let on_warning = self.on_warning.as_ref()?;
-        let stops = |note: &Note| on_warning.applies_to(&note.diagnostic.code);
-        let asks_about_header =
-            self.notes.iter().any(|note| note.diagnostic.code == Code::HEADER_GUESS && stops(note));
-        // A load that stops anyway asks about the delimiter before the header.
-        let precedes_header = |note: &Note| {
-            asks_about_header && on_warning.is_strict && note.diagnostic.code == Code::LAYOUT_GUESS
-        };
-        let notes = self.notes.iter().filter(|note| stops(note) || precedes_header(note));
+        let on_warning = &self.on_warning.as_ref()?.rule;
+        let notes = self.notes.iter().filter(|note| on_warning.applies_to(&note.diagnostic.code));
         let note = notes.min_by_key(|note| layout_rank(note).unwrap_or(usize::MAX))?;
         let confirmation = doubted_option(note).map(|option| {
             let default = FileFormat::defaults(self.format.kind).option_text(option);
@@ -79,10 +65,10 @@ impl Plan {
         let Some((on_warning, question)) = self.on_warning.as_ref().zip(self.question()) else {
             return Ok(());
         };
-        let error = on_warning.abort_error(question.note);
-        Err(match question.confirmation.filter(|_| on_warning.is_strict) {
+        let error = on_warning.rule.abort_error(question.note);
+        Err(match question.confirmation.filter(|_| on_warning.is_default) {
             Some(option) => error.suggest(remedy!(
-                "a strict table accepts no guess, so nothing was loaded; to confirm this one, use `{}`",
+                "nothing was loaded, because this is a guess; to confirm it, use `{}`",
                 option
             )),
             None => error.hint(

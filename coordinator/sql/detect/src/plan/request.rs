@@ -2,12 +2,11 @@
 
 use stevedore_parser::ast::{FunctionArg, TableFunction};
 use stevedore_parser::quote::literal;
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, Result};
 
-use super::{Choice, Files, MAX_FILES};
+use super::{Choice, Files, MAX_FILES, Shorthands};
 use crate::{Header, Request};
 
 /// Who gets the plan.
@@ -39,14 +38,10 @@ pub struct LoadRequest {
     /// The SQL name of the rejects table.
     pub rejects: Option<String>,
     pub force: bool,
-    /// Whether a new table gets STRICT.
-    pub strict: bool,
-    /// Whether a new table gets ENABLE_SCHEMA_EVOLUTION.
-    pub evolve: bool,
-    /// Whether the format gets FLATTEN_OBJECTS, whatever the edition.
+    /// Whether the format gets FLATTEN_OBJECTS, also for a table that exists.
     pub flatten: bool,
-    /// That of a new table.
-    pub edition: Edition,
+    /// For a new table.
+    pub shorthands: Shorthands,
     /// Plans as if the table did not exist.
     pub new_table: bool,
     /// Infers the types from all records, however large the files are.
@@ -71,17 +66,15 @@ impl LoadRequest {
             on_change: None,
             rejects: None,
             force: false,
-            strict: false,
-            evolve: false,
             flatten: false,
-            edition: Edition::First,
+            shorthands: Shorthands::default(),
             new_table: false,
             all_records: false,
             max_files: MAX_FILES,
         }
     }
 
-    /// Reads a call whose argument types the parser has checked.
+    /// Reads a call whose argument types the parser has checked. `evolve` has no effect, because every new table evolves.
     pub fn of_call(call: &TableFunction) -> Result<Self> {
         let text = |name| call.named(name).and_then(FunctionArg::text).map(str::to_owned);
         let flag = |name| call.named(name).map(|value| matches!(value, FunctionArg::Bool(true)));
@@ -125,10 +118,8 @@ impl LoadRequest {
             on_change: text("on_change").map(on_change).transpose()?,
             rejects: text("rejects"),
             force: flag("force") == Some(true),
-            strict: flag("strict") == Some(true),
-            evolve: flag("evolve") == Some(true),
             flatten: flag("flatten") == Some(true),
-            edition: edition.map_or(Ok(Edition::First), |number| Edition::parse(&number.to_string()))?,
+            shorthands: Shorthands { strict: flag("strict") == Some(true), edition },
             new_table: flag("new_table") == Some(true),
             all_records: flag("all_records") == Some(true),
             max_files: max_files.map_or(MAX_FILES, |count| usize::try_from(count).unwrap_or(usize::MAX)),
@@ -158,9 +149,7 @@ impl LoadRequest {
         let flags = [
             ("has_header", (self.header != Header::Auto).then_some(self.header == Header::Yes)),
             ("force", Some(self.force)),
-            // Older servers do not know these three.
-            ("strict", self.strict.then_some(true)),
-            ("evolve", self.evolve.then_some(true)),
+            ("strict", self.shorthands.strict.then_some(true)),
             ("flatten", self.flatten.then_some(true)),
             ("new_table", Some(self.new_table)),
             ("all_records", Some(self.all_records)),
@@ -169,8 +158,8 @@ impl LoadRequest {
             texts.into_iter().filter_map(|(name, text)| Some(format!("{name} => {}, ", literal(&text?))));
         let flags = flags.into_iter().filter_map(|(name, flag)| Some(format!("{name} => {}, ", flag?)));
         let mut arguments: String = texts.chain(flags).collect();
-        if !self.edition.is_first() {
-            arguments += &format!("edition => {}, ", self.edition);
+        if let Some(edition) = self.shorthands.edition {
+            arguments += &format!("edition => {edition}, ");
         }
         format!("plan_load({arguments}max_file_count => {})", self.max_files)
     }

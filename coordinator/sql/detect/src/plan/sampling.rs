@@ -2,7 +2,7 @@
 
 use stevedore_parser::quote::literal;
 use stevedore_types::Result;
-use stevedore_types::drift::{Field, SampleProfile};
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::Compression;
 use stevedore_types::schema::Column;
 
@@ -71,14 +71,8 @@ pub async fn profile_sample(
 }
 
 impl Planner<'_> {
-    /// The first edition asks only for the types of the fields, which every release can return.
     pub(super) async fn sample_fields(&self, format: &FormatOptions, depth: Depth) -> Result<SampleProfile> {
-        if !self.request.edition.is_first() {
-            return profile_sample(self.server, &self.request.files, format, depth).await;
-        }
-        let columns = infer_columns(self.server, &self.request.files, format, depth).await?;
-        let fields = columns.into_iter().map(|column| Field::with_type(column.name, column.ty)).collect();
-        Ok(SampleProfile { fields, ..SampleProfile::default() })
+        profile_sample(self.server, &self.request.files, format, depth).await
     }
 }
 

@@ -35,7 +35,17 @@ impl Layout {
     }
 }
 
-/// Clients of other releases read this as JSON, so fields are never removed, and new ones need a default.
+/// The ON_WARNING that decides which notes of detection stop a load.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WarningRule {
+    #[serde(flatten)]
+    pub(super) rule: OnWarning,
+    /// Whether neither the user nor the stage has stated it.
+    #[serde(default, rename = "is_strict")]
+    pub(super) is_default: bool,
+}
+
+/// Clients of the previous release read this as JSON, so fields keep their serialized names, and new ones need a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// A SQL name.
@@ -66,25 +76,19 @@ pub struct Plan {
     /// Whether an examined file is named like a Redshift manifest.
     pub may_have_manifest: bool,
     pub notes: Vec<Note>,
-    /// That of the stage, unless [`Self::with_rules`] overrides it.
+    /// That of the stage or the default, unless [`Self::with_rules`] overrides it.
     #[serde(default)]
-    pub(super) on_warning: Option<OnWarning>,
-    /// Whether the table is strict, and so has its own rule for missing fields.
-    #[serde(default)]
-    pub is_strict: bool,
-    /// Whether a new strict table gets the columns of all its first files, so that a missing one is only a warning.
+    pub(super) on_warning: Option<WarningRule>,
+    /// False only from a server of 0.7.0, if the COPY would drop fields and invent values by default.
+    #[serde(default, rename = "is_strict")]
+    pub has_safe_defaults: bool,
+    /// Whether a new table gets the columns of all its first files, so that a missing one is only a warning.
     #[serde(default)]
     pub(super) unites_columns: bool,
     /// Whether the format allows more fields only because a delimiter ends each line. A value after it must stop its file.
     #[serde(default)]
     pub has_open_end: bool,
-    /// Whether the server knows IMPLICIT_DEFAULTS, and the table does not already imply it.
-    #[serde(default)]
-    pub(super) can_refuse_implicit_defaults: bool,
-    /// Whether a NOT NULL column has no DEFAULT.
-    #[serde(default)]
-    pub has_required_columns: bool,
-    /// For `init` in edition 2: what the files show when they are read in `format`, so that they are not profiled again.
+    /// For `init`: what the files show when they are read in `format`, so that they are not profiled again.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<SampleProfile>,
@@ -103,14 +107,19 @@ impl Plan {
     /// Adds the options of [`CopyOptions::rule_pairs`]. A new table gets the RESCUED_DATA_COLUMN.
     #[must_use]
     pub fn with_rules(mut self, options: &CopyOptions) -> Self {
-        self.row_options.extend(options.rule_pairs().map(|(name, value)| format!("{name} = {value}")));
-        self.on_warning = match (options.on_warning.clone(), self.on_warning) {
-            // An exception must not stop a load that the strict default accepts.
-            (Some(OnWarning { except, .. }), Some(default)) if default.is_strict && !except.is_empty() => {
-                Some(OnWarning { except, ..default })
+        for (name, value) in options.rule_pairs() {
+            let start = format!("{name} = ");
+            self.row_options.retain(|option| !option.starts_with(&start));
+            self.row_options.push(format!("{start}{value}"));
+        }
+        match (options.on_warning.clone(), &mut self.on_warning) {
+            // An exception must not stop a load that the default accepts.
+            (Some(OnWarning { except, .. }), Some(current)) if current.is_default && !except.is_empty() => {
+                current.rule.except = except;
             }
-            (stated, default) => stated.or(default),
-        };
+            (Some(rule), current) => *current = Some(WarningRule { rule, is_default: false }),
+            (None, _) => {}
+        }
         if let (Some(columns), Some(name)) = (&mut self.new_columns, &options.rescued_data_column) {
             columns.push(Column::new(name, SqlType::Variant));
             self.rejects_late_fields = false;
@@ -125,12 +134,11 @@ impl Plan {
             return;
         }
         let notation = remembered::updated(None, &self.format, &[]);
-        let mut format =
-            self.format.only(&["FIELD_DELIMITER"]).or_all(&self.format.only(dialect::VALUE_OPTIONS));
-        if self.is_strict {
-            format = remembered::with_layout(Some(format), &self.format);
-        }
-        let format = notation.iter().fold(format, FormatOptions::or_all);
+        let layout = remembered::with_layout(Some(self.format.only(dialect::VALUE_OPTIONS)), &self.format);
+        let format = notation
+            .iter()
+            .fold(layout, FormatOptions::or_all)
+            .or_all(&remembered::legacy_encoding(&self.format));
         self.save_format = Some(format!(
             "ALTER TABLE {} SET OPTIONS (LOAD_FORMAT = {})",
             self.table,
@@ -187,10 +195,9 @@ impl Plan {
             }
             false => self.format.clone(),
         };
-        let format = if self.is_strict { format.shown() } else { format.in_sql() };
         let mut row_options = self.row_options.clone();
         let has_default_rule =
-            self.on_warning.as_ref().is_some_and(|rule| rule.is_strict && rule.except.is_empty());
+            self.on_warning.as_ref().is_some_and(|own| own.is_default && own.rule.except.is_empty());
         let skips_files = row_options.iter().any(|option| option.to_uppercase().contains("SKIP_FILE"));
         let action = if skips_files { "SKIP_FILE" } else { "ABORT" };
         if self.has_open_end && has_default_rule {
@@ -200,11 +207,11 @@ impl Plan {
             let of_rows = if self.format.allows_ragged_rows() { ", extra_fields, short_rows" } else { "" };
             row_options.push(format!("ON_WARNING = {action} EXCEPT (missing_columns{of_rows})"));
         }
-        let asks_for_defaults = self.format.listed().to_uppercase().contains("FIELD_DEFAULT");
-        if self.has_required_columns && self.can_refuse_implicit_defaults && !asks_for_defaults {
-            row_options.push("IMPLICIT_DEFAULTS = FALSE".to_owned());
+        if self.has_safe_defaults {
+            return (format.shown(), row_options);
         }
-        (format, row_options)
+        row_options.push("IMPLICIT_DEFAULTS = FALSE".to_owned());
+        (format.in_sql(), row_options)
     }
 }
 

@@ -2,88 +2,87 @@
 
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
+use stevedore_types::options::table;
 
 use super::{Audience, LoadRequest, Planner, TableDescription};
-use crate::{Detected, FormatOptions, Header, remembered};
+use crate::remembered::{self, MISSING_FIELDS};
+use crate::{Detected, FormatOptions, Header};
 
-#[derive(Default)]
 pub(super) struct Target {
     is_new: bool,
-    pub(super) edition: Edition,
-    pub(super) is_strict: bool,
-    /// Whether a NOT NULL column has no DEFAULT.
-    pub(super) has_required_columns: bool,
+    /// Such a table follows its files, and so remembers their layout. The format of any other belongs to each statement.
+    evolves: bool,
     remembered: Option<FormatOptions>,
 }
 
 impl Target {
-    pub(super) fn to_create(request: &LoadRequest) -> Self {
-        let is_strict = request.strict || !request.edition.is_first();
-        Self { is_new: true, edition: request.edition, is_strict, ..Self::default() }
-    }
-
-    pub(super) fn existing(table: &TableDescription) -> Result<Self> {
+    /// `table` is `None` for a new one.
+    pub(super) fn new(table: Option<&TableDescription>) -> Result<Self> {
         Ok(Self {
-            is_new: false,
-            edition: table.edition(),
-            is_strict: table.is_strict(),
-            has_required_columns: table
-                .columns
-                .iter()
-                .any(|column| !column.nullable && column.default.is_none()),
-            remembered: if table.is_strict() { table.remembered_format()? } else { None },
+            is_new: table.is_none(),
+            evolves: table.is_none_or(|table| table::is_enabled(&table.options, table::SCHEMA_EVOLUTION)),
+            remembered: table.map_or(Ok(None), TableDescription::remembered_format)?,
         })
     }
 
-    /// A strict table loads by position only if the user says so, or if its first files had no header.
+    /// Completes the format of the COPY, and what the table will remember.
     pub(super) fn adapt_format(&self, planner: &Planner<'_>, detected: &mut Detected) {
-        if !self.is_strict {
-            return;
-        }
-        let mut format = detected.format.clone();
+        let mut format = self.with_optional_fields(detected.format.clone());
         if format.kind.is_delimited() && format.kind != FormatKind::FixedWidth && !format.has_header() {
-            let stated = [&planner.request.format_options, &planner.settings.file_format];
-            let stated =
-                stated.into_iter().filter_map(|text| FormatOptions::parse(text, Some(format.kind)).ok()?);
-            let is_positional = self.is_new
-                || planner.request.header == Header::No
-                || !planner.request.columns.is_empty()
-                || stated
-                    .chain(self.remembered.clone())
-                    .any(|known| known.has_option("PARSE_HEADER") && !known.has_header());
-            format =
-                if is_positional { format.with_header(Header::No) } else { format.without("PARSE_HEADER") };
+            format = match self.is_positional(planner, format.kind) {
+                true => format.with_header(Header::No),
+                // The COPY judges the first line of each file.
+                false => format.without("PARSE_HEADER"),
+            };
         }
         match &self.remembered {
-            Some(remembered) => format = remembered::overriding(format, remembered),
-            None => {
-                detected.to_remember = Some(remembered::with_layout(detected.to_remember.take(), &format))
+            Some(remembered) => format = remembered::overriding(format, remembered, &detected.sample),
+            None if self.evolves => {
+                detected.to_remember = Some(remembered::with_layout(detected.to_remember.take(), &format));
+            }
+            None => {}
+        }
+        if let Some(encoding) = detected.stated_encoding() {
+            let current = detected.to_remember.as_ref().or(self.remembered.as_ref());
+            if let Some(extended) = remembered::with_encoding(current, &format, encoding) {
+                detected.to_remember = Some(extended);
             }
         }
         detected.format = format;
     }
 
+    /// A record of JSON or XML may omit a field, unless the user or the table states otherwise.
+    fn with_optional_fields(&self, format: FormatOptions) -> FormatOptions {
+        if !format.kind.is_json() {
+            return format;
+        }
+        let remembered = self.remembered.as_ref().filter(|remembered| remembered.kind.is_json());
+        let value = remembered.and_then(|remembered| remembered.get(MISSING_FIELDS));
+        format.or(MISSING_FIELDS, value.unwrap_or("FIELD_DEFAULT"))
+    }
+
+    /// Whether the user or the table's first files have decided that there is no header.
+    fn is_positional(&self, planner: &Planner<'_>, kind: FormatKind) -> bool {
+        let stated = [&planner.request.format_options, &planner.settings.file_format];
+        let stated = stated.into_iter().filter_map(|text| FormatOptions::parse(text, Some(kind)).ok()?);
+        self.is_new
+            || planner.request.header == Header::No
+            || !planner.request.columns.is_empty()
+            || stated
+                .chain(self.remembered.clone())
+                .any(|known| known.has_option("PARSE_HEADER") && !known.has_header())
+    }
+
     /// The default for the warnings of detection, which the server never sees.
-    pub(super) fn on_warning(&self, request: &LoadRequest) -> Option<OnWarning> {
-        // The format of a new table or pipe also decides how later files are read.
-        let is_lasting = self.is_new || request.audience == Audience::Sql;
-        let asks_about_layout = is_lasting && !request.edition.is_first();
+    pub(super) fn on_warning(&self, request: &LoadRequest) -> OnWarning {
         let mut codes =
             vec![Code::AMBIGUOUS_DATES, Code::AMBIGUOUS_NUMBERS, Code::FILES_DIFFER, Code::POSSIBLE_TOTAL];
-        if self.is_new || asks_about_layout {
-            codes.push(Code::HEADER_GUESS);
+        // The format of a new table or pipe also decides how later files are read.
+        if self.is_new || request.audience == Audience::Sql {
+            codes.extend([Code::HEADER_GUESS, Code::LAYOUT_GUESS, Code::DOUBTFUL_DIALECT]);
         }
-        if asks_about_layout {
-            codes.extend([Code::LAYOUT_GUESS, Code::DOUBTFUL_DIALECT]);
-        }
-        (self.is_strict || asks_about_layout).then(|| OnWarning {
-            action: WarningAction::Abort,
-            codes,
-            is_strict: true,
-            ..OnWarning::default()
-        })
+        OnWarning { action: WarningAction::Abort, codes, ..OnWarning::default() }
     }
 }

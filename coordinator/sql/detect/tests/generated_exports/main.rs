@@ -1,4 +1,4 @@
-//! Draws exports, and plans and reads each table as edition 2 does. It must be right, or ask questions whose answers make it right.
+//! Draws exports, and plans and reads each table as `stevedore load` does. It must be right, or ask questions whose answers make it right.
 //!
 //! `STEVEDORE_DRAWS=20000` draws more exports, and `STEVEDORE_FIRST_SEED` others. With `--nocapture`, the shares are printed.
 
@@ -17,7 +17,6 @@ use stevedore_detect::dialect::{ExportDialect, Notation, TableReports};
 use stevedore_detect::plan::{self, Audience, Choice, Files, LoadRequest};
 use stevedore_detect::{FileReport, FormatOptions, Header};
 use stevedore_types::Error;
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 
 use crate::tables::Table;
@@ -61,9 +60,8 @@ fn load(table: &Table, file: &File, export: &ExportDialect, answers: &[String]) 
         answers.iter().map(String::as_str).partition(|answer| answer.starts_with("PARSE_HEADER"));
     let mut request = LoadRequest {
         audience: Audience::Cli,
-        edition: Edition::NEWEST,
         new_table: true,
-        format_options: options.join(" "),
+        format_options: format!("{} {}", file.stated_options, options.join(" ")).trim().to_owned(),
         header: match headers.last() {
             None => Header::Auto,
             Some(answer) if answer.to_uppercase().ends_with("TRUE") => Header::Yes,
@@ -107,13 +105,20 @@ fn run(seed: u64) -> Vec<(Outcome, File)> {
     let mut tables: Vec<(Table, File)> = Vec::new();
     for _ in 0..random.random_range(1..=5) {
         let table = Table::draw(random, &dialect);
-        let file = File { bytes: dialect.write(random, &table), block_bytes: random.random_range(1..2000) };
+        let file = File {
+            bytes: dialect.write(random, &table),
+            block_bytes: random.random_range(1..2000),
+            stated_options: dialect.stated_options(),
+        };
         tables.push((table, file));
     }
-    let mut reports: Vec<TableReports> = tables.iter().map(|(_, file)| examine(file, "")).collect();
+    let mut reports: Vec<TableReports> =
+        tables.iter().map(|(_, file)| examine(file, &file.stated_options)).collect();
     if dialect.delimiter != "," && random.random_bool(0.1) {
         let description = b"file,position,name\nparts,1,code\nparts,2,label\n";
-        reports.push(examine(&File { bytes: description.to_vec(), block_bytes: 1 }, ""));
+        let file =
+            File { bytes: description.to_vec(), block_bytes: 1, stated_options: dialect.stated_options() };
+        reports.push(examine(&file, &file.stated_options));
     }
     let export = ExportDialect::of(&reports, Notation::OfExport);
     tables.into_iter().map(|(table, file)| (load(&table, &file, &export, &[]), file)).collect()

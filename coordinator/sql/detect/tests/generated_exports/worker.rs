@@ -25,6 +25,8 @@ const NAME: &str = "table.txt";
 pub(crate) struct File {
     pub(crate) bytes: Vec<u8>,
     pub(crate) block_bytes: usize,
+    /// The format options that the user passes for the whole export.
+    pub(crate) stated_options: String,
 }
 
 impl File {

@@ -88,6 +88,14 @@ impl Dialect {
         }
     }
 
+    /// Nothing detects a legacy encoding.
+    pub(crate) fn stated_options(&self) -> String {
+        if self.encoding == UTF_8 || self.has_byte_order_mark {
+            return String::new();
+        }
+        format!("ENCODING = '{}'", self.encoding.name())
+    }
+
     /// A single column does not show its delimiter, so any usual one is quoted there.
     fn field(&self, value: &str, is_alone: bool) -> String {
         let is_special = |c: char| [self.quote, self.escape, '\n'].contains(&c) || self.delimiter.contains(c);
