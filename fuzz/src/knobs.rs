@@ -90,7 +90,6 @@ pub fn format(u: &mut Unstructured<'_>, kind: FormatKind) -> Result<FileFormat> 
     // Few inputs are change files, so this option takes a whole byte rather than a bit.
     if let Some(producer) = ChangeFormat::ALL.get(usize::from(set.to_le_bytes()[7]).wrapping_sub(1)) {
         options.push(("CHANGE_FORMAT".to_owned(), OptionValue::Word(producer.to_string())));
-        options.push(("CHANGE_VERSION".to_owned(), OptionValue::Word((1 + (set >> 55 & 1)).to_string())));
     }
     FileFormat::from_options(&options).map_err(|_| arbitrary::Error::IncorrectFormat)
 }

@@ -30,8 +30,10 @@ pub struct Outcome {
 pub fn decode(spec: &Arc<DecodeSpec>, file: &[u8], piece: usize, block_bytes: usize) -> Option<Outcome> {
     let decoder = text_decoder(Arc::clone(spec)).ok()?;
     let limits = TextLimits { block_bytes, ..TextLimits::default() };
-    let mut input =
-        TextInput::new(&spec.format, Compression::None, DecompressLimits::default(), limits).ok()?;
+    // Without a stated ENCODING, the size of the first piece decides whether a file is refused as UTF-16.
+    let mut format = spec.format.clone();
+    format.explicit.push("ENCODING".to_owned());
+    let mut input = TextInput::new(&format, Compression::None, DecompressLimits::default(), limits).ok()?;
     let (mut numbering, mut batches) = (RowNumbering::default(), Vec::new());
     let mut each = |block| {
         let mut rest = Some(block);

@@ -8,8 +8,9 @@
 
 use bytes::Bytes;
 use encoding_rs::{CoderResult, Decoder, DecoderResult, Encoding, UTF_8};
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{EncodingErrorMode, FileFormat, FormatKind};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, remedy};
 
 use crate::xml::tokens::declared_label;
 
@@ -21,6 +22,8 @@ const MALFORMED: u8 = 0xff;
 const PIECE: usize = 256 << 10;
 /// The number of leading bytes that are searched for an XML declaration.
 const PROLOG_BYTES: usize = 256;
+/// The number of leading bytes that are searched for the zeros of UTF-16.
+const ZERO_SEARCH_BYTES: usize = 4096;
 
 /// Returns the UTF-16 variant whose byte order mark starts `head`. These bytes never occur in UTF-8.
 pub(crate) fn utf_16(head: &[u8]) -> Option<&'static Encoding> {
@@ -46,6 +49,51 @@ pub fn check_encoding(label: &str) -> Result<()> {
 /// Returns the canonical name for an encoding label, such as `Big5`. The label must have been validated.
 pub(crate) fn encoding_name(label: &str) -> &'static str {
     Encoding::for_label_no_replacement(label.as_bytes()).unwrap_or(UTF_8).name()
+}
+
+/// The remedy for text that is not valid in the encoding that it is read in. Its encoding is only an example.
+pub fn encoding_advice() -> Note {
+    let text = remedy!("state the file's encoding, for example `ENCODING = 'windows-1252'`");
+    Note::suggesting(Code::INVALID_ENCODING, text)
+}
+
+/// The error for a file that has bytes on `line` which are not valid in the encoding with this label.
+pub(crate) fn invalid_encoding(line: u64, label: &str) -> Error {
+    encoding_error(line, &format!("is not valid {}", encoding_name(label)), encoding_advice())
+}
+
+fn encoding_error(line: u64, cause: &str, advice: Note) -> Error {
+    // A file's status keeps only the message, so the remedy is not a hint.
+    Error::bad_data(format!("line {line} {cause}; {advice}")).diagnosed(advice.diagnostic.with_line(line))
+}
+
+/// Refuses a file that starts like UTF-16 without a byte order mark. Its ASCII characters are valid UTF-8, and would load with a
+/// NUL beside each.
+pub(crate) fn refuse_unmarked_utf_16(head: &[u8]) -> Result<()> {
+    let head = &head[..head.len().min(ZERO_SEARCH_BYTES) & !1];
+    if head.len() < 4 || memchr::memchr(0, head).is_none() || Encoding::for_bom(head).is_some() {
+        return Ok(());
+    }
+    let count_zeros = |first: usize| head.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
+    let (even, odd, pairs) = (count_zeros(0), count_zeros(1), head.len() / 2);
+    if even.max(odd) * 10 <= pairs * 6 || even.min(odd) * 10 >= pairs {
+        return Ok(());
+    }
+    let example = if odd > even { "UTF-16LE" } else { "UTF-16BE" };
+    let advice = remedy!("state the file's encoding, for example `ENCODING = '{}'`", example);
+    let cause = "has NUL bytes as in UTF-16, but no byte order mark";
+    Err(encoding_error(1, cause, Note::suggesting(Code::INVALID_ENCODING, advice)))
+}
+
+/// Whether an encoding reads ASCII as UTF-8 does, and any other UTF-8 text differently.
+pub(crate) fn is_legacy(encoding: &'static Encoding) -> bool {
+    encoding.is_ascii_compatible() && encoding != UTF_8
+}
+
+/// The note for valid UTF-8 beyond ASCII that is read in a legacy encoding.
+pub(crate) fn garbled_text(label: &str) -> Note {
+    let text = remedy!("the text is UTF-8, and reading it as {} garbles it; use `ENCODING = 'UTF-8'`", label);
+    Note::suggesting(Code::GARBLED_TEXT, text)
 }
 
 /// Converts a stream to UTF-8.
@@ -94,12 +142,6 @@ impl Transcoder {
     pub(crate) fn for_format(format: &FileFormat) -> Result<Self> {
         let prolog = (format.kind == FormatKind::Xml && !format.is_explicit("ENCODING")).then(Vec::new);
         Ok(Self { prolog, ..Self::new(&format.encoding, format.encoding_error_mode)? })
-    }
-
-    /// Passes the remaining bytes through. All earlier ones must have been ASCII.
-    pub(crate) fn switch_to_utf8(&mut self) {
-        "UTF-8".clone_into(&mut self.label);
-        self.decoder = (!self.strict).then(|| UTF_8.new_decoder_without_bom_handling());
     }
 
     /// Switches to the declared encoding, and converts the buffered bytes.
@@ -227,47 +269,10 @@ impl Transcoder {
     }
 }
 
-/// Refines the encoding that a detector `guessed`. If no non-ASCII byte is part of a word, as in `£5`, the detector has no
-/// evidence, and the most common encoding is a better guess.
-pub(crate) fn likely_encoding(guessed: &'static Encoding, bytes: &[u8]) -> &'static str {
-    let is_letter = |byte: u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
-    let in_word = |pair: &[u8]| !pair.is_ascii() && pair.iter().copied().all(is_letter);
-    // In windows-1252 these often precede a letter: a no-break space, and the signs in `°C` and `µg`.
-    let has_other_bytes = bytes.iter().any(|byte| !byte.is_ascii() && ![0xa0, 0xb0, 0xb5].contains(byte));
-    if has_other_bytes && bytes.windows(2).any(in_word) {
-        guessed.name()
-    } else {
-        encoding_rs::WINDOWS_1252.name()
-    }
-}
-
-/// Decodes the start of a non-UTF-8 file with its detected encoding. Returns `None` if it is invalid in that encoding too, or
-/// is UTF-8 with a few damaged bytes.
-pub(crate) fn decode_legacy(label: &str, bytes: &[u8], is_whole: bool) -> Option<String> {
-    let (mut valid, mut invalid) = (0, 0);
-    for chunk in bytes.utf8_chunks() {
-        valid += chunk.valid().chars().filter(|c| !c.is_ascii()).count();
-        invalid += usize::from(!chunk.invalid().is_empty());
-    }
-    if valid >= invalid {
-        return None;
-    }
-    let mut decoder = Encoding::for_label(label.as_bytes())?.new_decoder_without_bom_handling();
-    let mut text = String::with_capacity(decoder.max_utf8_buffer_length(bytes.len())?);
-    let (_, _, has_errors) = decoder.decode_to_string(bytes, &mut text, is_whole);
-    (!has_errors).then_some(text)
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-
-    #[test]
-    fn the_signs_of_units_are_no_evidence_for_another_encoding() {
-        assert_eq!(likely_encoding(encoding_rs::BIG5, b"1,\xb5g\n2,\xb0C\n"), "windows-1252");
-        assert_eq!(likely_encoding(encoding_rs::BIG5, b"1,\xa4\xa4\xa4\xe5\n"), "Big5");
-    }
 
     fn transcode(label: &str, mode: EncodingErrorMode, input: &[u8], piece: usize) -> Result<String> {
         let mut out = Vec::new();

@@ -17,20 +17,18 @@ use crate::json::floats::FLOATS_ONLY;
 use crate::json::unescape::{LONE_SURROGATE, LONE_SURROGATE_IN_FILE};
 use crate::ndjson::records::SEVERAL_OBJECTS;
 use crate::parse::Reason;
-use crate::parse::lossless::CUT_NANOSECONDS;
 use crate::spec::{DecodeSpec, DecodedBatch, RowError};
 
 /// The key of a batch's faults in the metadata of its schema. The released [`DecodedBatch`] cannot gain a field.
 const FAULTS_KEY: &str = "stevedore.faults";
 
 /// The reasons that suggest options. Parsers return constants, so that a bad value costs no allocation.
-const REASONS_WITH_OPTIONS: [(Reason, &str); 6] = [
+const REASONS_WITH_OPTIONS: [(Reason, &str); 5] = [
     (FLOATS_ONLY, "NULL_IF = ('NaN')"),
     (LONE_SURROGATE, "ENCODING_ERROR_MODE = REPLACE"),
     (LONE_SURROGATE_IN_FILE, "ENCODING_ERROR_MODE = REPLACE"),
     (SEVERAL_OBJECTS, "TYPE = JSON"),
-    (CUT_NANOSECONDS, "STRICT = TRUE on the table"),
-    (DECIMAL_WITHOUT_SCHEMA, "BINARY_FORMAT = BASE64 CHANGE_VERSION = 2"),
+    (DECIMAL_WITHOUT_SCHEMA, "BINARY_FORMAT = BASE64"),
 ];
 
 static MISSING_FIELD_HINT: LazyLock<Remedy> =

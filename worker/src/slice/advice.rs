@@ -6,6 +6,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use stevedore_decode::charset::encoding_advice;
 use stevedore_decode::fault::{Fault, FaultKind};
 use stevedore_decode::sniff::Detection;
 use stevedore_files::infer::detect_failed_file;
@@ -14,17 +15,14 @@ use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::FileFormat;
-use stevedore_types::{Error, remedy};
+use stevedore_types::{Error, Result, remedy};
 
 use super::copy::Ready;
 use super::unreadable::is_unreadable;
 use crate::transform::BadRow;
 
-/// For invalid bytes beyond the part of a file that is examined.
-fn encoding_advice(fault: &Fault) -> Option<Note> {
-    let advice = remedy!("if the file has another encoding, specify it, as in `ENCODING = 'windows-1252'`");
-    (fault.is_invalid_utf8 && !fault.has_line_advice).then(|| Note::suggesting(Code::FORMAT_GUESS, advice))
-}
+/// Errors that name their own remedy.
+const EXPLAINED_CODES: [Code; 3] = [Code::CONTAINER_ERROR, Code::GARBLED_TEXT, Code::INVALID_ENCODING];
 /// Regular expressions have no negation, so the pattern lists the endings other than `fest`.
 const MANIFEST_ADVICE: &str = "it is a Redshift manifest: skip it with PATTERN = '.*([^t]|[^s]t|[^e]st|[^f]est)', or load \
     the files that it lists with the MANIFEST option";
@@ -73,8 +71,7 @@ impl FormatAdvisor {
                 };
                 if let Some(first) = rows.errors.first_mut().filter(|error| is_telling(error))
                     && self.advised.swap(task.file, Ordering::Relaxed) != task.file
-                    && let Some(advice) =
-                        self.advice(task, Some(&first.fault)).await.or_else(|| encoding_advice(&first.fault))
+                    && let Some(advice) = self.advice(task, Some(&first.fault)).await
                     && (advice.diagnostic.option.is_none() || advice.diagnostic.option != first.fault.option)
                 {
                     first.fault.advise(advice.text, advice.diagnostic.option.as_deref());
@@ -85,7 +82,7 @@ impl FormatAdvisor {
             Ready::Other(FileEvent::Failed(error))
                 if is_fault_of_file(&error)
                     && !is_unreadable(&error)
-                    && !error.has_code(&Code::CONTAINER_ERROR) =>
+                    && !EXPLAINED_CODES.iter().any(|code| error.has_code(code)) =>
             {
                 Ready::Other(FileEvent::Failed(match self.advice(task, None).await {
                     Some(advice) => advised(&error, advice),
@@ -105,38 +102,39 @@ impl FormatAdvisor {
     }
 
     /// Advice is best effort. If detection fails, the file already has its own error.
-    async fn detect_format(&self, task: &FileTask) -> Option<Detection> {
+    async fn detect_format(&self, task: &FileTask) -> Option<Result<Detection>> {
         // Detection would describe a member that is not being loaded.
         if !self.format.member_pattern.is_empty() {
             return None;
         }
-        detect_failed_file(task, &self.store, &self.format, &self.resources).await.ok()
+        Some(detect_failed_file(task, &self.store, &self.format, &self.resources).await)
     }
 
     /// `fault` is that of a row, unless the whole file has failed.
     async fn advice(&self, task: &FileTask, fault: Option<&Fault>) -> Option<Note> {
-        let mut found = self.detect_format(task).await?;
-        // Detection can only guess among legacy encodings. Replacing one that decodes the row could garble the text.
-        let states_legacy_encoding = !self.format.encoding.to_ascii_uppercase().starts_with("UTF");
-        if states_legacy_encoding
-            && fault.is_some_and(|fault| !matches!(fault.kind, FaultKind::InvalidEncoding))
-            && found.look.likely_encoding.is_some()
-        {
-            found.look.likely_encoding = None;
-            found.look.format.encoding.clone_from(&self.format.encoding);
-        }
+        let has_invalid_text =
+            fault.is_some_and(|fault| fault.is_invalid_utf8 || fault.kind == FaultKind::InvalidEncoding);
+        let found = match self.detect_format(task).await {
+            Some(Ok(found)) => found,
+            Some(Err(error)) if error.has_code(&Code::INVALID_ENCODING) && self.format.kind.is_text() => {
+                return Some(encoding_advice());
+            }
+            _ => return has_invalid_text.then(encoding_advice),
+        };
         if is_manifest(task, &found) {
             return Some(Note::new(Code::MANIFEST, MANIFEST_ADVICE));
         }
         match found.unfit {
             // A damaged Parquet file is binary data too.
-            Some(_) if !self.format.kind.is_text() && found.look.likely_encoding.is_some() => None,
+            Some(unfit) if !self.format.kind.is_text() && unfit.is_binary() => None,
             Some(unfit) if self.format.has_fields() => Some(unfit.note()),
-            _ => found.advice(&self.format).map(|advice| self.with_stated_header(advice)),
+            // The invalid bytes may be beyond the part of the file that was examined.
+            _ => (found.advice(&self.format).map(|advice| self.with_stated_header(advice)))
+                .or_else(|| has_invalid_text.then(encoding_advice)),
         }
     }
 
-    /// For a strict table, SKIP_HEADER counts the header too, unless the format states PARSE_HEADER.
+    /// If a header is only expected by default, SKIP_HEADER counts it too, unless the format states PARSE_HEADER.
     fn with_stated_header(&self, advice: Note) -> Note {
         if self.format.parse_header
             && !self.format.is_explicit("PARSE_HEADER")
@@ -153,7 +151,7 @@ impl FormatAdvisor {
 
     /// Returns an error if the file contains records but none was decoded.
     async fn missed(&self, task: &FileTask) -> Option<Error> {
-        let found = self.detect_format(task).await.filter(|found| found.look.records > 0)?;
+        let found = self.detect_format(task).await?.ok().filter(|found| found.look.records > 0)?;
         let look = &found.look;
         // Detection takes lines of `null` for CSV.
         if self.format.skip_null_records && !look.format.kind.is_json() {

@@ -155,17 +155,15 @@ impl SliceRunner {
         let detection = match detect_failed_file(task, &store, &format, &self.resources).await {
             Ok(detection) if detection.unfit.is_none() => detection,
             Err(error) if !is_of_content(&error) => return Err(error),
+            // The file may be intact in another encoding.
+            Err(error) if error.has_code(&Code::INVALID_ENCODING) && format.kind.is_text() => return Ok(()),
             _ => {
                 profile.is_damaged |=
                     !profile.stop.as_ref().is_some_and(|stop| stop.code == Code::CONTAINER_ERROR);
                 return Ok(());
             }
         };
-        let mut detected = detection.look.format;
-        if let Some(encoding) = detection.look.likely_encoding {
-            encoding.clone_into(&mut detected.encoding);
-            detected.explicit.push("ENCODING".to_owned());
-        }
+        let detected = detection.look.format;
         let is_unexplained = |stop: &Stop| [Code::FILE_ERROR, Code::default()].contains(&stop.code);
         if profile.stop.as_ref().is_some_and(is_unexplained) {
             let files = std::slice::from_ref(task);
@@ -241,9 +239,7 @@ fn spec_of_new_fields(profile: &Profile, mut format: FileFormat) -> DecodeSpec {
         has_default: false,
     };
     format.missing_field_as = MissingFieldAs::Null;
-    let mut spec = DecodeSpec::new(format, profile.names.new.iter().map(column).collect());
-    spec.detects_utf8 = true;
-    spec
+    DecodeSpec::new(format, profile.names.new.iter().map(column).collect())
 }
 
 /// Adds the directory keys that need a column or a type. The others would make any file seem related to the table.

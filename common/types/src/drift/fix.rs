@@ -19,7 +19,6 @@ pub enum Change {
     AddColumn {
         column: String,
         ty: SqlType,
-        /// These two are set only in the second edition.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         null_markers: Vec<String>,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -4,19 +4,10 @@ use std::collections::BTreeSet;
 
 use super::NAN;
 use crate::drift::{Field, Values};
-use crate::edition::Edition;
 use crate::file_format::FileFormat;
 use crate::load_rules::LoadRules;
 use crate::schema::converts_to;
 use crate::sql_type::SqlType;
-
-/// Who defines a column. Only the first edition makes a difference between them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Route {
-    Init,
-    /// The load planner, schema evolution or a fix.
-    Load,
-}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InferredType {
@@ -27,10 +18,11 @@ pub struct InferredType {
     pub is_provisional: bool,
 }
 
-/// The rules of one edition, with what the fields of one sample show about their producer.
+/// The rules for types, with what the fields of one sample show about their producer.
 #[derive(Debug, Clone)]
 pub struct TypePolicy {
-    pub edition: Edition,
+    /// The files are change files, whose fields keep the types that their producer declares.
+    pub has_declared_types: bool,
     /// The file format has a NULL_IF of its own.
     pub has_null_if: bool,
     /// An external catalog has no PROVISIONAL columns.
@@ -48,9 +40,9 @@ impl InferredType {
 }
 
 impl TypePolicy {
-    pub fn new<'a>(edition: Edition, sample: impl IntoIterator<Item = &'a Field>) -> Self {
+    pub fn new<'a>(sample: impl IntoIterator<Item = &'a Field>) -> Self {
         let mut policy = Self {
-            edition,
+            has_declared_types: false,
             has_null_if: false,
             allows_provisional: true,
             has_boolean_letters: false,
@@ -67,21 +59,16 @@ impl TypePolicy {
 
     /// For the files of a COPY into an existing table.
     pub fn for_load(rules: &LoadRules, format: &FileFormat, sample: &[Field]) -> Self {
-        let mut policy = Self::new(Self::edition_of(rules, format), sample);
+        let mut policy = Self::new(sample);
+        policy.has_declared_types = format.change_format.is_some();
         policy.has_null_if = !format.null_if.is_empty();
         policy.proven_markers.extend(rules.null_markers.of_all_columns().cloned());
         policy
     }
 
-    /// The edition whose types a COPY gets. The newer types need a strict table, which cuts nanoseconds and holds the files that
-    /// do not fit. Change files declare their types.
-    pub fn edition_of(rules: &LoadRules, format: &FileFormat) -> Edition {
-        if rules.is_strict() && format.change_format.is_none() { rules.edition } else { Edition::First }
-    }
-
-    pub fn new_column(&self, field: &Field, route: Route) -> InferredType {
+    pub fn new_column(&self, field: &Field) -> InferredType {
         let as_written = InferredType::plain(field.ty.clone().unwrap_or(SqlType::String));
-        if self.edition.is_first() && route == Route::Load {
+        if self.has_declared_types {
             return as_written;
         }
         let values = &field.values;
@@ -104,7 +91,7 @@ impl TypePolicy {
 
     /// Whether a new field has only words such as `NA`, and nothing shows whether they are missing values or text.
     pub fn has_only_doubtful_markers(&self, Field { values, .. }: &Field) -> bool {
-        !self.edition.is_first()
+        !self.has_declared_types
             && self.allows_provisional
             && !self.has_null_if
             && !values.markers.is_empty()
@@ -114,13 +101,13 @@ impl TypePolicy {
 
     /// Whether a load must leave the column for a new field to a fix, because it cannot declare a NULL_IF or ask a question.
     pub fn needs_fix(&self, field: &Field) -> bool {
-        !self.new_column(field, Route::Load).null_markers.is_empty() || self.has_only_doubtful_markers(field)
+        !self.new_column(field).null_markers.is_empty() || self.has_only_doubtful_markers(field)
     }
 
     /// What a PROVISIONAL column with the `declared` markers becomes. It keeps those, and the result has only new ones.
     pub fn first_values(&self, field: &Field, declared: &[String]) -> InferredType {
         let values = &field.values;
-        if self.edition.is_first() {
+        if self.has_declared_types {
             let reads_markers = values.markers.iter().all(|marker| declared.contains(marker));
             return match &values.lasting_type {
                 Some(ty) if reads_markers && converts_to(&SqlType::String, ty) => {
@@ -129,7 +116,7 @@ impl TypePolicy {
                 _ => InferredType::plain(SqlType::String),
             };
         }
-        let mut column = self.new_column(field, Route::Load);
+        let mut column = self.new_column(field);
         column.null_markers.retain(|marker| !declared.contains(marker));
         // VARCHAR can become neither FLOAT nor a nested type.
         if column.ty == SqlType::Float32 {
@@ -144,7 +131,7 @@ impl TypePolicy {
     pub fn markers(&self, values: &Values) -> Vec<String> {
         let mut markers = Vec::from_iter(values.markers.iter().cloned());
         let is_text = !self.is_typed(values) && !self.lacks_values(values);
-        if values.has_nan_as_only_number && !is_text && !self.edition.is_first() {
+        if values.has_nan_as_only_number && !is_text && !self.has_declared_types {
             markers.push(NAN.to_owned());
         }
         markers
@@ -161,10 +148,7 @@ impl TypePolicy {
     }
 
     fn value_type<'a>(&self, values: &'a Values) -> Option<&'a SqlType> {
-        match self.edition {
-            Edition::First => values.lasting_type.as_ref(),
-            Edition::Second => values.relaxed_type.as_ref(),
-        }
+        if self.has_declared_types { values.lasting_type.as_ref() } else { values.relaxed_type.as_ref() }
     }
 
     /// Among codes, `NA` may be Namibia. And a writer of `NULL` quotes that word if it is text, which a column's NULL_IF would not see.

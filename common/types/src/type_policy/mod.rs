@@ -2,7 +2,7 @@
 //!
 //! Workers only report what values look like, in a [`Field`](crate::drift::Field). `columns` turns that into a column, `markers`
 //! knows the words for missing values, and `widening` finds a type for further values. `init`, the load planner, schema evolution
-//! and fixes all ask here. In the first edition, their answers differ as they were released; `tests` lists the differences.
+//! and fixes all ask here.
 
 mod columns;
 mod markers;
@@ -10,8 +10,8 @@ mod markers;
 mod tests;
 mod widening;
 
-pub use self::columns::{InferredType, Route, TypePolicy};
+pub use self::columns::{InferredType, TypePolicy};
 pub use self::markers::{COMMON_MARKERS, NAN, is_marker};
 pub use self::widening::{
-    add_field, may_result_from_rewrite, merged, merged_in, widen, widen_for_text, wider_type,
+    add_field, may_result_from_rewrite, merged, merged_inferred, widen, widen_for_text, wider_type,
 };

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::drift::{Digits, Field, Misfits, Values};
-use crate::edition::Edition;
 use crate::schema::evolution::extends_to;
 use crate::sql_type::SqlType;
 
@@ -26,7 +25,7 @@ fn definition(column: &InferredType) -> String {
 }
 
 #[test]
-fn the_first_edition_keeps_its_differences_and_the_second_has_none() {
+fn a_new_column_gets_a_lasting_type_unless_a_change_file_declares_one() {
     const AMOUNT: &str = "DECIMAL(18, 2)";
     const TEXT: &str = "VARCHAR";
     const WAITING: &str = "VARCHAR PROVISIONAL";
@@ -35,44 +34,37 @@ fn the_first_edition_keeps_its_differences_and_the_second_has_none() {
     let marked = || Values { markers: ["NA".to_owned()].into(), ..plain() };
     let nan = || Values { has_nan_as_only_number: true, ..plain() };
     let empty = || Values { has_empty_strings: true, ..plain() };
-    // The results: in the first edition from a load, from init and for a PROVISIONAL column; in the second for a new column
-    // and for a PROVISIONAL one.
+    // The results: a new column and a PROVISIONAL one, first for change files and then for other files.
     for (case, types, values, expected) in [
-        ("10.50", ["DOUBLE", AMOUNT, AMOUNT], plain(), ["DOUBLE", AMOUNT, AMOUNT, AMOUNT, AMOUNT]),
-        ("7, NA", [TEXT, "BIGINT", "BIGINT"], marked(), [TEXT, "BIGINT NA", TEXT, "BIGINT NA", "BIGINT NA"]),
-        ("DE, NA", [TEXT; 3], marked(), [TEXT; 5]),
-        ("no values", ["-"; 3], plain(), [TEXT, WAITING, TEXT, WAITING, WAITING]),
-        ("empty strings", ["-"; 3], empty(), [TEXT; 5]),
-        ("null type", [TEXT, TEXT, "-"], plain(), [TEXT, TEXT, TEXT, WAITING, WAITING]),
-        (
-            "list of nulls",
-            [LIST, LIST, "ARRAY(VARIANT)"],
-            plain(),
-            [LIST, LIST, TEXT, "ARRAY(VARIANT)", "VARIANT"],
-        ),
-        ("nanoseconds", [TEXT, TEXT, "TIMESTAMP"], plain(), [TEXT, TEXT, TEXT, "TIMESTAMP", "TIMESTAMP"]),
+        ("10.50", ["DOUBLE", AMOUNT, AMOUNT], plain(), ["DOUBLE", AMOUNT, AMOUNT, AMOUNT]),
+        ("7, NA", [TEXT, "BIGINT", "BIGINT"], marked(), [TEXT, TEXT, "BIGINT NA", "BIGINT NA"]),
+        ("DE, NA", [TEXT; 3], marked(), [TEXT; 4]),
+        ("no values", ["-"; 3], plain(), [TEXT, TEXT, WAITING, WAITING]),
+        ("empty strings", ["-"; 3], empty(), [TEXT; 4]),
+        ("null type", [TEXT, TEXT, "-"], plain(), [TEXT, TEXT, WAITING, WAITING]),
+        ("list of nulls", [LIST, LIST, "ARRAY(VARIANT)"], plain(), [LIST, TEXT, "ARRAY(VARIANT)", "VARIANT"]),
+        ("nanoseconds", [TEXT, TEXT, "TIMESTAMP"], plain(), [TEXT, TEXT, "TIMESTAMP", "TIMESTAMP"]),
         (
             "only NaN",
             ["DOUBLE", "DOUBLE", "-"],
             nan(),
-            ["DOUBLE", "DOUBLE", "DOUBLE", "VARCHAR NaN PROVISIONAL", "VARCHAR NaN PROVISIONAL"],
+            ["DOUBLE", "DOUBLE", "VARCHAR NaN PROVISIONAL", "VARCHAR NaN PROVISIONAL"],
         ),
-        ("dates, NaN", [TEXT, TEXT, "DATE"], nan(), [TEXT, TEXT, TEXT, "DATE NaN", "DATE NaN"]),
-        ("words, NaN", [TEXT; 3], nan(), [TEXT; 5]),
-        ("declared FLOAT", ["FLOAT"; 3], plain(), ["FLOAT", "FLOAT", TEXT, "FLOAT", "DOUBLE"]),
+        ("dates, NaN", [TEXT, TEXT, "DATE"], nan(), [TEXT, TEXT, "DATE NaN", "DATE NaN"]),
+        ("words, NaN", [TEXT; 3], nan(), [TEXT; 4]),
+        ("declared FLOAT", ["FLOAT"; 3], plain(), ["FLOAT", TEXT, "FLOAT", "DOUBLE"]),
     ] {
         let field = field(types, values);
-        let first = TypePolicy::new(Edition::First, [&field]);
-        let second = TypePolicy::new(Edition::Second, [&field]);
+        let policy = TypePolicy::new([&field]);
+        let mut for_changes = policy.clone();
+        for_changes.has_declared_types = true;
         let found = [
-            first.new_column(&field, Route::Load),
-            first.new_column(&field, Route::Init),
-            first.first_values(&field, &[]),
-            second.new_column(&field, Route::Load),
-            second.first_values(&field, &[]),
+            for_changes.new_column(&field),
+            for_changes.first_values(&field, &[]),
+            policy.new_column(&field),
+            policy.first_values(&field, &[]),
         ];
         assert_eq!(found.each_ref().map(definition), expected, "{case}");
-        assert_eq!(second.new_column(&field, Route::Init), found[3], "{case}");
     }
 }
 
@@ -88,15 +80,15 @@ fn other_fields_prove_a_marker_in_text_but_not_among_codes() {
         (&ages, true, &names, "VARCHAR"),
         (&ages, false, &countries, "VARCHAR"),
     ] {
-        let mut policy = TypePolicy::new(Edition::Second, [sample]);
+        let mut policy = TypePolicy::new([sample]);
         policy.has_null_if = has_null_if;
-        assert_eq!(definition(&policy.new_column(field, Route::Load)), expected);
+        assert_eq!(definition(&policy.new_column(field)), expected);
     }
 }
 
 #[test]
 fn a_merged_type_holds_the_values_of_both() {
-    for (one, other, in_first, in_second) in [
+    for (one, other, declared, inferred) in [
         ("BIGINT", "DOUBLE", "DOUBLE", None),
         ("INT", "BIGINT", "BIGINT", None),
         ("BIGINT", "BIGINT UNSIGNED", "DECIMAL(20, 0)", None),
@@ -110,16 +102,10 @@ fn a_merged_type_holds_the_values_of_both() {
         ("DATE", "VARCHAR", "VARCHAR", None),
         ("ARRAY(BIGINT)", "VARCHAR", "VARIANT", None),
     ] {
-        for (edition, expected) in
-            [(Edition::First, in_first), (Edition::Second, in_second.unwrap_or(in_first))]
-        {
-            for (a, b) in [(one, other), (other, one)] {
-                assert_eq!(
-                    merged_in(edition, Some(parse(a)), Some(parse(b))),
-                    Some(parse(expected)),
-                    "{a}, {b}"
-                );
-            }
+        for (a, b) in [(one, other), (other, one)] {
+            assert_eq!(merged(Some(parse(a)), Some(parse(b))), Some(parse(declared)), "{a}, {b}");
+            let expected = parse(inferred.unwrap_or(declared));
+            assert_eq!(merged_inferred(Some(parse(a)), Some(parse(b))), Some(expected), "{a}, {b}");
         }
     }
     assert_eq!(merged(None, Some(SqlType::Date)), Some(SqlType::Date));

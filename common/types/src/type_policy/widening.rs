@@ -5,7 +5,6 @@
 //! - [`wider_type`] may rewrite the table, and so leaves room to spare.
 
 use crate::drift::{Digits, Misfits};
-use crate::edition::Edition;
 use crate::merged_type::{MAX_DIGITS, digits, integer_bits};
 use crate::schema::evolution::{Difference, adds_fields, differences, field_position, has_parts};
 use crate::schema::{converts_to, widens_to};
@@ -47,9 +46,9 @@ pub fn merged(a: Option<SqlType>, b: Option<SqlType>) -> Option<SqlType> {
 
 /// Like [`merged`], for types that were inferred from text. The precision of an amount is only room to grow, and no reason for
 /// VARCHAR.
-pub fn merged_in(edition: Edition, a: Option<SqlType>, b: Option<SqlType>) -> Option<SqlType> {
+pub fn merged_inferred(a: Option<SqlType>, b: Option<SqlType>) -> Option<SqlType> {
     let common = merged(a.clone(), b.clone());
-    if edition.is_first() || common != Some(SqlType::String) {
+    if common != Some(SqlType::String) {
         return common;
     }
     match a.zip(b) {

@@ -16,6 +16,9 @@ const FEW_CELLS: u64 = 5;
 const MAX_REJECTED_ROWS: u64 = 1_000;
 /// With more different words than this, they are not markers for a missing value.
 const MAX_MARKERS: usize = 3;
+/// No answer sets an encoding, because the bytes do not show which one is right.
+const OTHER_ENCODING: &str = "If the file has another encoding, state it in the FILE_FORMAT of the COPY, for example \
+    ENCODING = 'windows-1252'. Or is the file damaged?";
 
 /// How much of a column it cannot take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -200,6 +203,9 @@ pub(super) fn records_question(
     };
     let cause =
         format!("{} {}: {}{others}", situation.format.kind.unit(), records.first.line, records.first.value);
+    if records.code == Code::INVALID_ENCODING && !is_cut_off {
+        return Some(Question::about_error(&cause, OTHER_ENCODING, answers).recommended_if(false));
+    }
     let question = if is_cut_off { "Is the file cut off?" } else { "Is the file damaged?" };
     let mut question = Question::new(cause, question, answers);
     let is_mistake = can_reject && !records.is_cut_off && 2 * records.count < rows;

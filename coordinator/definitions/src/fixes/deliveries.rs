@@ -117,7 +117,7 @@ pub fn empty_snapshot_question(column: &str, keyed_tables: Vec<String>, required
     .recommended_if(false)
 }
 
-/// The question for a file that only a check of strict tables holds, such as that for merged cells. `reason` is its error.
+/// The question for a file that only a warning holds, such as that for merged cells. `reason` is its error.
 pub fn warning_question(code: &Code, on_warning: &OnWarning, reason: &str) -> Option<Question> {
     let change = Change::SetOnWarning(on_warning.accepting(code)?.to_string());
     let text = format!("load it as it is: from now on, {} is only a warning", code.as_str());

@@ -36,7 +36,7 @@ pub(super) fn decide(profile: &Profile, situation: &Situation<'_>, fix: &mut Fix
 fn is_first_nan(found: &Misfits, situation: &Situation<'_>) -> bool {
     let has_only_nan = !found.has_text && found.digits.is_none() && found.markers.iter().eq([NAN]);
     has_only_nan
-        && !situation.types.edition.is_first()
+        && !situation.types.has_declared_types
         && situation.field_options.is_provisional(&found.column)
 }
 

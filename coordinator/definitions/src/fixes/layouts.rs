@@ -128,13 +128,10 @@ fn difference(DetectedLayout { format: found, first_record }: &DetectedLayout, u
     let mut options: Vec<&str> = found.explicit.iter().map(String::as_str).collect();
     options.extend(REVERSIBLE_OPTIONS.into_iter().filter(|option| !found.is_explicit(option)));
     options.retain(|option| kind.traits().options.contains(option) && !UNSAFE_OPTIONS.contains(option));
-    // Detection can only guess among legacy encodings.
-    let has_legacy_encoding = !used.encoding.to_ascii_uppercase().starts_with("UTF");
     for option in options {
         let value = found.option_text(option);
         match option {
             "FOOTER_PATTERN" => layout.extend_pattern(option, &used.footer_pattern, &found.footer_pattern),
-            "ENCODING" if has_legacy_encoding && !found.encoding.to_ascii_uppercase().starts_with("UTF") => {}
             _ if value != used.option_text(option)
                 && !layout.options.iter().any(|(known, _)| known == option) =>
             {
@@ -179,7 +176,9 @@ fn add_header_pattern(layout: &mut Layout, header: &[String], used: &FileFormat)
 fn from_error(options: &Settings, used: &FileFormat) -> Layout {
     let mut layout = Layout::default();
     for Setting { name, value } in &options.0 {
-        if UNSAFE_OPTIONS.contains(&name.as_ref()) {
+        // An error's other encodings are only examples, and most of them would load any file as the wrong letters.
+        let is_example = name == "ENCODING" && value != "'UTF-8'";
+        if is_example || UNSAFE_OPTIONS.contains(&name.as_ref()) {
             continue;
         }
         let earlier = used.option_text(name);

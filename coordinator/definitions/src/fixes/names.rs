@@ -7,7 +7,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{AffectedColumn, Agreement, Answer, Change, Field, Fix, Profile, Question};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::type_policy::{InferredType, Route};
+use stevedore_types::type_policy::InferredType;
 
 use super::pairs::{Pair, Verdict, are_related, compare_values, find_pairs, holds_field};
 use super::similarity::{Name, SIMILAR_PERCENT};
@@ -77,7 +77,7 @@ fn decide_pairs(
     situation: &Situation<'_>,
     fix: &mut Fix,
 ) {
-    if situation.evolves && !situation.types.edition.is_first() {
+    if situation.evolves && !situation.types.has_declared_types {
         let proven = pairs.extract_if(.., |pair| pair.verdict == Verdict::Proven);
         fix.changes.extend(proven.map(|pair| add_alias(pair.column, pair.field, situation)));
     }
@@ -305,12 +305,12 @@ fn marker_question(fields: &[&Field], profile: &Profile, situation: &Situation<'
 }
 
 fn add_column(field: &Field, situation: &Situation<'_>) -> Change {
-    let InferredType { ty, null_markers, is_provisional } = situation.types.new_column(field, Route::Load);
+    let InferredType { ty, null_markers, is_provisional } = situation.types.new_column(field);
     Change::AddColumn { column: field.name.clone(), ty, null_markers, is_provisional }
 }
 
 fn describe_field(field: &Field, situation: &Situation<'_>) -> String {
-    let InferredType { ty, is_provisional, .. } = situation.types.new_column(field, Route::Load);
+    let InferredType { ty, is_provisional, .. } = situation.types.new_column(field);
     match &field.example {
         _ if is_provisional || field.ty.is_none() => format!("'{}' (without values)", field.name),
         Some(example) => format!("'{}' ({ty}, such as '{example}')", field.name),

@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 
 use stevedore_types::drift::{Field, Profile, Rename, SampleProfile, UnmatchedNames};
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, TableSchema};
@@ -72,7 +71,7 @@ fn renames_between(
         table: &TableSchema { columns: before.iter().zip(1..).map(column).collect() },
         field_options: &FieldOptions::default(),
         format,
-        types: &TypePolicy::new(Edition::First, []),
+        types: &TypePolicy::new([]),
         takes_new_columns: true,
         evolves: true,
         may_rewrite: true,

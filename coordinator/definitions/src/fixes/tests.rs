@@ -7,7 +7,6 @@ use stevedore_types::drift::{
     Change, Digits, Field, Misfits, Stop, UnmatchedNames, Values, accepted_rows, copy_clauses,
     table_statements,
 };
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::sql_type::SqlType;
 
@@ -38,7 +37,8 @@ fn fix_after(
     let named = |prefix: &str| {
         Vec::from_iter(traits.split(' ').filter_map(|word| word.strip_prefix(prefix)).map(str::to_owned))
     };
-    let edition = if traits.contains("edition=2") { Edition::Second } else { Edition::First };
+    let mut types = TypePolicy::new(&profile.fields);
+    types.has_declared_types = traits.contains("changes");
     let accepted =
         Acceptance { null_values: [("a".to_owned(), named("accepted="))].into(), ..Acceptance::default() };
     let situation = Situation {
@@ -48,7 +48,7 @@ fn fix_after(
             flatten_objects: traits.contains("flattens"),
             ..FileFormat::defaults(FormatKind::Csv)
         },
-        types: &TypePolicy::new(edition, &profile.fields),
+        types: &types,
         takes_new_columns: true,
         evolves: traits.contains("evolves"),
         may_rewrite: traits.contains("rewrites"),
@@ -154,7 +154,7 @@ fn missing_columns_and_new_fields() {
     ] {
         let field = |text: &str| {
             let (name, ty) = text.split_once(':').unwrap();
-            Field { name: name.to_owned(), ty: Some(SqlType::parse(ty).unwrap()), ..Field::default() }
+            Field::with_type(name.to_owned(), SqlType::parse(ty).unwrap())
         };
         let names = UnmatchedNames { needed: words(needed), optional: words(optional), new: words(new) };
         let profile = Profile { fields: fields.split(',').map(field).collect(), names, ..Profile::default() };
@@ -165,7 +165,7 @@ fn missing_columns_and_new_fields() {
 #[test]
 fn names_outrank_places() {
     let profile = |fields: &str, needed: &str, new: &str| {
-        let field = |name: String| Field { name, ty: Some(SqlType::Int32), ..Field::default() };
+        let field = |name: String| Field::with_type(name, SqlType::Int32);
         let names = UnmatchedNames { needed: words(needed), optional: Vec::new(), new: words(new) };
         Profile { fields: words(fields).into_iter().map(field).collect(), names, ..Profile::default() }
     };
@@ -264,12 +264,12 @@ fn a_key_or_partition_column_becomes_text_only_by_the_last_answer() {
 
 #[test]
 fn first_values_give_a_provisional_column_its_type() {
-    let dates = Values { lasting_type: Some(SqlType::Date), ..Values::default() };
+    let dates = Field::with_type(String::new(), SqlType::Date).values;
     let marked = Values { markers: ["NA".to_owned()].into(), ..dates.clone() };
     for (attributes, name, values, expected) in [
         ("", "a", &dates, "0: MODIFY a DATE"),
         ("ALIASES ('b')", "b", &dates, "0: MODIFY a DATE"),
-        ("", "a", &marked, "0: MODIFY a VARCHAR"),
+        ("", "a", &marked, "0: MODIFY a NULL_IF ('NA'); MODIFY a DATE"),
         ("NULL_IF ('NA')", "a", &marked, "0: MODIFY a DATE"),
     ] {
         let field = Field { name: name.to_owned(), values: values.clone(), ..Field::default() };
@@ -281,7 +281,7 @@ fn first_values_give_a_provisional_column_its_type() {
 }
 
 #[test]
-fn in_the_second_edition_markers_need_no_question_where_a_column_gets_its_type() {
+fn markers_need_no_question_where_a_column_gets_its_type() {
     let mut marked = Field::with_type("a".to_owned(), SqlType::Date);
     marked.values.markers.insert("NA".to_owned());
     let only_nan = Field {
@@ -299,8 +299,8 @@ fn in_the_second_edition_markers_need_no_question_where_a_column_gets_its_type()
     ] {
         let base = Profile { fields: vec![id.clone(), field], ..Profile::default() };
         let names = UnmatchedNames { new: words("a"), ..UnmatchedNames::default() };
-        assert_eq!(outcome("id INT", "evolves edition=2", &Profile { names, ..base.clone() }), as_new);
+        assert_eq!(outcome("id INT", "evolves", &Profile { names, ..base.clone() }), as_new);
         let first = Profile { first_values: ["a".to_owned()].into(), ..base };
-        assert_eq!(outcome("id INT, a VARCHAR PROVISIONAL", "edition=2", &first), as_first);
+        assert_eq!(outcome("id INT, a VARCHAR PROVISIONAL", "", &first), as_first);
     }
 }

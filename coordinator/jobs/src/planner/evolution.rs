@@ -1,6 +1,6 @@
 //! Schema evolution: finds the columns that the files of a COPY have and its table lacks, or has with too narrow a type.
 //!
-//! Takes the files and the sampling limits. A worker inspects all files that have a schema, and a sample of the others.
+//! Takes the files, which workers inspect.
 //! This module merges the results across files and compares them with the table, matching names by the same rule as the load.
 //! Returns the columns to add, without ids. Never returns a column whose name differs from another column's only in case,
 //! because no table can have both.
@@ -23,14 +23,13 @@ use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::case_variants::number_case_variants;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift;
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
 use stevedore_types::schema::evolution::{EvolutionScope, differences};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::type_policy::{TypePolicy, merged_in, widen};
+use stevedore_types::type_policy::{merged, merged_inferred, widen};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
@@ -54,8 +53,8 @@ const NOTE_BYTES: usize = 200;
 #[derive(Debug)]
 pub struct FileColumns {
     case_sensitive: bool,
-    /// That of the types, if they are inferred from text.
-    edition: Edition,
+    /// The types come from the values of text files, and not from a schema.
+    has_inferred_types: bool,
     /// Names that differ only in case were found in one JSON record, and get a column each.
     keeps_case_variants: bool,
     /// If the files declare their types: the id of the schema that they were compared with.
@@ -85,7 +84,7 @@ impl FileColumns {
     pub fn new(case_sensitive: bool) -> Self {
         Self {
             case_sensitive,
-            edition: Edition::First,
+            has_inferred_types: false,
             keeps_case_variants: false,
             compared_schema: None,
             columns: Vec::new(),
@@ -100,7 +99,8 @@ impl FileColumns {
         let key = if self.case_sensitive || self.keeps_case_variants { name.clone() } else { folded(&name) };
         let index = *self.index_by_name.entry(key).or_insert(self.columns.len());
         match self.columns.get_mut(index) {
-            Some((_, known)) => *known = merged_in(self.edition, known.take(), ty),
+            Some((_, known)) if self.has_inferred_types => *known = merged_inferred(known.take(), ty),
+            Some((_, known)) => *known = merged(known.take(), ty),
             None => self.columns.push((name, ty)),
         }
     }
@@ -227,12 +227,12 @@ pub(super) fn scope(metadata: &TableMetadata, written: &Schema, columns: &[Colum
 
 /// Whether a load starts with the table's columns, and has its files inspected only if one does not fit.
 pub(crate) fn inspects_on_demand(view: &dyn ReadView, job: JobId, plan: &CopyPlan) -> Result<bool> {
-    if plan.evolution != Some(EvolutionPlan::ALL_RECORDS) {
+    if plan.evolution.is_none() {
         return Ok(false);
     }
     let mean_bytes = jobs::job(view, job)?.map_or(0, |job| job.bytes / u64::from(job.files.max(1)));
     let Some(level) = on_demand_level(&plan.format, mean_bytes) else { return Ok(false) };
-    Ok(plan.rules()?.is_strict() && worker_level(view)? >= level)
+    Ok(worker_level(view)? >= level)
 }
 
 /// The feature level from which files like these are inspected on demand. `None` if they are inspected in advance.
@@ -334,19 +334,12 @@ pub async fn inspect_files(
     files: impl Stream<Item = Result<FileEntry>> + Send,
     inspection: &Inspection,
 ) -> Result<FileColumns> {
-    // The record limit of a sample applies to all of its files together.
-    let (max, at_once) = match plan.format.kind.is_json() && *evolution != EvolutionPlan::ALL_RECORDS {
-        true => (evolution.sample_files as usize, evolution.sample_files as usize),
-        false => (usize::MAX, FILES_PER_REQUEST),
-    };
     let has_bytes = |file: &FileEntry| std::future::ready(file.version.size > 0);
-    let chunks = files.try_filter(has_bytes).take(max).try_chunks(at_once.max(1));
+    let chunks = files.try_filter(has_bytes).try_chunks(FILES_PER_REQUEST);
     let mut chunks = std::pin::pin!(chunks);
     let mut columns = FileColumns::new(plan.case_sensitive);
-    if plan.format.kind.is_text() {
-        columns.edition = TypePolicy::edition_of(&plan.rules()?, &plan.format);
-    }
-    // A single worker sees the whole sample, and has already merged the spellings that never occur in the same record.
+    columns.has_inferred_types = plan.format.kind.is_text() && plan.format.change_format.is_none();
+    // A worker has already merged the spellings that never occur in the same record.
     columns.keeps_case_variants = plan.format.kind.is_json() && !plan.case_sensitive;
     columns.compared_schema =
         (inspection.table.is_some() && !plan.format.kind.is_text()).then_some(inspection.schema_id);

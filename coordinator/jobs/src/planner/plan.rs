@@ -75,19 +75,19 @@ impl CopyPlan {
     }
 }
 
-/// Sampling limits for finding the new columns of a load. Files that have a schema are always all inspected.
+/// How far files are inspected for their columns. Schema evolution always uses [`EvolutionPlan::ALL_RECORDS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EvolutionPlan {
-    /// The maximum number of NDJSON and JSON files to sample.
+    /// Only members of 0.7.0 read it.
     pub sample_files: u32,
     /// The maximum number of records per file.
     pub sample_records_per_file: u64,
-    /// The maximum number of records across all files.
+    /// Only members of 0.7.0 read it.
     pub sample_total_records: u64,
 }
 
 impl EvolutionPlan {
-    /// The limit for one file is far below the total, so that several files are read at a time.
+    /// The limit for one file is far below the total, so that a worker of 0.7.0 reads several files at a time.
     #[doc(hidden)]
     pub const ALL_RECORDS: Self =
         Self { sample_files: u32::MAX, sample_records_per_file: 1 << 40, sample_total_records: 1 << 52 };

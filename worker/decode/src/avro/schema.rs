@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value, json};
 use stevedore_types::error::{Error, Result};
-use stevedore_types::file_format::{ChangeFormat, ChangeVersion, FileFormat};
+use stevedore_types::file_format::{ChangeFormat, FileFormat};
 
 use super::Conversion;
 use crate::cast::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
@@ -38,7 +38,7 @@ pub(super) fn plain(schema: &Value, format: &FileFormat) -> Result<PlainSchema> 
     let mut walk = Walk {
         logical: format.use_logic_type,
         is_datastream: format.change_format == Some(ChangeFormat::Datastream),
-        change_version: format.change_version,
+        has_old_change_notations: format.has_old_change_notations(),
         ..Walk::default()
     };
     let root = walk.visit(schema, "", 0)?;
@@ -73,7 +73,7 @@ type Definition<'a> = (&'a Map<String, Value>, String);
 struct Walk<'a> {
     logical: bool,
     is_datastream: bool,
-    change_version: ChangeVersion,
+    has_old_change_notations: bool,
     /// Definitions by full name.
     named: HashMap<String, Definition<'a>>,
     /// The full names of the records that are being visited, outermost first.
@@ -286,9 +286,7 @@ impl<'a> Walk<'a> {
                 | "local-timestamp-micros"
                 | "local-timestamp-nanos",
             ) => json!({ "type": kind, "logicalType": logical }),
-            ("long", "time-interval-micros")
-                if self.is_datastream && self.change_version == ChangeVersion::V2 =>
-            {
+            ("long", "time-interval-micros") if self.is_datastream && !self.has_old_change_notations => {
                 json!({ "type": kind, Conversion::TimeInterval.attribute(): true })
             }
             // String UUIDs remain strings. Other logical types must be ignored.

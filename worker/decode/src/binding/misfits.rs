@@ -5,7 +5,7 @@ use stevedore_types::drift::{Acceptance, BadRecords, Example, Misfits, Profile, 
 use stevedore_types::file_format::quoted;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::type_policy::{TypePolicy, is_marker};
+use stevedore_types::type_policy::is_marker;
 
 use crate::fault::{Fault, FaultKind};
 use crate::parse::inference::{Numbers, is_time_with_nanoseconds, time_type};
@@ -112,7 +112,7 @@ pub(super) fn add_value(
         misfits.add_marker(value);
     } else if let Some(digits) = digits.filter(|_| ty.is_numeric() && !has_other_notation) {
         misfits.add_digits(digits);
-    } else if *ty == SqlType::Date && is_timestamp(text.as_bytes(), notation, spec) {
+    } else if *ty == SqlType::Date && is_timestamp(text.as_bytes(), notation) {
         misfits.has_times = true;
     } else {
         misfits.add_text(value);
@@ -130,8 +130,6 @@ fn notation_with_suffix(text: &str, ty: &SqlType) -> Option<String> {
     Some(format!("TIMESTAMP_FORMAT = {}", quoted(&format!("%Y-%m-%dT%H:%M:%S%.f%z{zone}"))))
 }
 
-fn is_timestamp(text: &[u8], notation: Notation, spec: &DecodeSpec) -> bool {
-    let cuts_nanoseconds = !TypePolicy::edition_of(&spec.contract.rules, &spec.format).is_first();
-    time_type(text, notation) == Some(SqlType::Timestamp)
-        || cuts_nanoseconds && is_time_with_nanoseconds(text, notation)
+fn is_timestamp(text: &[u8], notation: Notation) -> bool {
+    time_type(text, notation) == Some(SqlType::Timestamp) || is_time_with_nanoseconds(text, notation)
 }

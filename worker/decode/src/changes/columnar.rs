@@ -63,11 +63,9 @@ pub(crate) fn flatten_columns(
             *columns = fields.iter().map(|field| FileColumn::settled(field.as_ref().clone())).collect();
             ChangeLayout::Datastream { payload, sort_keys, metadata }
         }
-        Some(ChangeFormat::Debezium) => ChangeLayout::Debezium(debezium::columnar::Layout::new(
-            columns,
-            avro_schema,
-            format.change_version,
-        )?),
+        Some(ChangeFormat::Debezium) => {
+            ChangeLayout::Debezium(debezium::columnar::Layout::new(columns, avro_schema, format)?)
+        }
     };
     for column in columns.iter_mut() {
         check_field_name(&column.name).map_err(Error::bad_data)?;

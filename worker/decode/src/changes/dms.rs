@@ -5,11 +5,9 @@
 //!
 //! A sequence is a time, and then the counter. Tables store these strings, so their form must never change.
 
-use std::cmp::Ordering;
-
 use chrono::{NaiveDateTime, TimeDelta};
 use stevedore_types::error::{Error, Result};
-use stevedore_types::file_format::{ChangeVersion, FileFormat};
+use stevedore_types::file_format::FileFormat;
 
 use crate::errors::cut;
 
@@ -24,7 +22,6 @@ const ZERO_TIME: &str = "0000-00-00 00:00:00.000000";
 const SECONDS_END: usize = 19;
 /// A counter begins with a time: YYYYMMDDHHMMSS, and then hundredths.
 const SECONDS_DIGITS: usize = 14;
-const HUNDREDTHS_DIGITS: usize = 16;
 /// A counter that is further from its row's time is in another time zone, and cannot be compared with a full load.
 const MAX_COUNTER_DISTANCE: TimeDelta = TimeDelta::minutes(55);
 
@@ -34,7 +31,6 @@ pub(crate) struct Envelope {
     time: Option<usize>,
     counter: Option<usize>,
     time_name: String,
-    version: ChangeVersion,
 }
 
 impl Envelope {
@@ -64,7 +60,7 @@ impl Envelope {
         }
         // In any other spelling, it is a column of the source.
         let operation = names.iter().position(|name| *name == OPERATION);
-        Ok(Self { operation, time, counter, time_name, version: format.change_version })
+        Ok(Self { operation, time, counter, time_name })
     }
 
     /// The positions of the values that the other methods take. They are not part of the row.
@@ -93,9 +89,10 @@ impl Envelope {
                 cut(counter)
             ));
         }
-        match self.time_of_counter(time, counter) {
-            Some((digits, padding)) => write_digits_as_time(digits, padding, sequence),
-            None => sequence.extend([time, ZERO_TIME.get(time.len()..).unwrap_or_default()]),
+        if counter_replaces_time(time, counter) {
+            write_digits_as_time(&counter[..SECONDS_DIGITS], sequence);
+        } else {
+            sequence.extend([time, ZERO_TIME.get(time.len()..).unwrap_or_default()]);
         }
         if !counter.is_empty() {
             sequence.push(' ');
@@ -108,32 +105,20 @@ impl Envelope {
         Ok(operation == "D")
     }
 
-    /// Commit times can decrease, and the counter cannot. Returns the digits of the counter that replace the time, and the digit
-    /// that pads them.
-    fn time_of_counter<'a>(&self, time: &str, counter: &'a str) -> Option<(&'a str, char)> {
-        if time.is_empty() || counter.len() != COUNTER_DIGITS {
-            return None;
-        }
-        let time_digits = || time.bytes().filter(u8::is_ascii_digit).chain(std::iter::repeat(b'0'));
-        let compare = |length| counter.bytes().take(length).cmp(time_digits().take(length));
-        let is_near = || compare(SECONDS_DIGITS) == Ordering::Equal || is_in_same_zone(time, counter);
-        match self.version {
-            ChangeVersion::V2 => is_near().then_some((&counter[..SECONDS_DIGITS], '9')),
-            // Its tables have sequences with the commit time, so only a time that has decreased is replaced.
-            ChangeVersion::V1 if compare(HUNDREDTHS_DIGITS) == Ordering::Greater && is_near() => {
-                let has_whole_seconds = counter[SECONDS_DIGITS..].starts_with("00")
-                    && time[SECONDS_END..].bytes().all(|byte| matches!(byte, b'.' | b'0'));
-                Some((&counter[..HUNDREDTHS_DIGITS], if has_whole_seconds { '0' } else { '9' }))
-            }
-            ChangeVersion::V1 => None,
-        }
-    }
-
     /// The sequence at which a full load began, provided that this row is its first. Only the file's name shows whether it is.
     pub(crate) fn resync<'a>(&self, values: [&'a str; 3]) -> Option<&'a str> {
         let [operation, time, counter] = values;
         (self.time.is_some() && matches!(operation, "" | "I") && counter.is_empty()).then_some(time)
     }
+}
+
+/// Commit times can decrease, and the counter cannot.
+fn counter_replaces_time(time: &str, counter: &str) -> bool {
+    if time.is_empty() || counter.len() != COUNTER_DIGITS {
+        return false;
+    }
+    let time_digits = time.bytes().filter(u8::is_ascii_digit).take(SECONDS_DIGITS);
+    counter.bytes().take(SECONDS_DIGITS).eq(time_digits) || is_in_same_zone(time, counter)
 }
 
 fn is_in_same_zone(time: &str, counter: &str) -> bool {
@@ -142,10 +127,11 @@ fn is_in_same_zone(time: &str, counter: &str) -> bool {
     matches!((committed, counted), (Ok(committed), Ok(counted)) if (counted - committed).abs() < MAX_COUNTER_DISTANCE)
 }
 
-fn write_digits_as_time(digits: &str, padding: char, out: &mut String) {
+/// The fraction is all nines, so that the change sorts after the rows of a full load in the same second.
+fn write_digits_as_time(digits: &str, out: &mut String) {
     let mut digits = digits.chars();
     out.extend(
-        ZERO_TIME.chars().map(|layout| if layout == '0' { digits.next().unwrap_or(padding) } else { layout }),
+        ZERO_TIME.chars().map(|layout| if layout == '0' { digits.next().unwrap_or('9') } else { layout }),
     );
 }
 
@@ -163,22 +149,22 @@ mod tests {
     const NOON: &str = "2026-03-02 12:00:00.000000";
     const ALL: &[&str] = &[OPERATION, TIME, COUNTER];
 
-    fn format(change_version: ChangeVersion) -> FileFormat {
-        FileFormat { change_version, ..FileFormat::defaults(stevedore_types::file_format::FormatKind::Csv) }
+    fn format() -> FileFormat {
+        FileFormat::defaults(stevedore_types::file_format::FormatKind::Csv)
     }
 
     fn sequence(names: &[&str], values: [&str; 3]) -> Result<String, String> {
         let mut sequence = String::new();
-        Envelope::locate(names, &format(ChangeVersion::V1)).unwrap().read(values, &mut sequence)?;
+        Envelope::locate(names, &format()).unwrap().read(values, &mut sequence)?;
         Ok(sequence)
     }
 
     /// Takes the seconds of the time, and the seconds and hundredths of the counter.
-    fn counted(version: ChangeVersion, seconds: &str, hundredths: &str, number: usize) -> String {
+    fn counted(seconds: &str, hundredths: &str, number: usize) -> String {
         let values =
             ["U", &format!("2026-03-02 12:00:{seconds}"), &format!("202603021200{hundredths}{number:019}")];
         let mut sequence = String::new();
-        Envelope::locate(ALL, &format(version)).unwrap().read(values, &mut sequence).unwrap();
+        Envelope::locate(ALL, &format()).unwrap().read(values, &mut sequence).unwrap();
         sequence
     }
 
@@ -186,30 +172,23 @@ mod tests {
     fn the_counter_outranks_a_time_that_has_decreased() {
         let whole_seconds = [("55", "5500"), ("52", "5500"), ("55", "5500"), ("56", "5600")];
         let fractions = [("55.121", "5512"), ("55.128", "5512"), ("52.000000", "5512"), ("55.130", "5513")];
-        for version in ChangeVersion::ALL {
-            for rows in [whole_seconds, fractions] {
-                let sequences =
-                    rows.iter().zip(1..).map(|((time, counter), n)| counted(*version, time, counter, n));
-                assert!(sequences.is_sorted_by(|a, b| a < b), "{version} {rows:?}");
-            }
+        for rows in [whole_seconds, fractions] {
+            let sequences = rows.iter().zip(1..).map(|((time, counter), n)| counted(time, counter, n));
+            assert!(sequences.is_sorted_by(|a, b| a < b), "{rows:?}");
         }
     }
 
     #[test]
-    fn the_first_version_keeps_the_sequences_that_tables_have_stored() {
+    fn a_change_outranks_a_stored_sequence_that_has_the_commit_time() {
         let stored = "2026-03-02 12:00:55.128000 20260302120055120000000000000000002";
-        assert_eq!(counted(ChangeVersion::V1, "55.128", "5512", 2), stored);
-        assert!(counted(ChangeVersion::V2, "55.129", "5512", 3).as_str() > stored);
+        assert!(counted("55.129", "5512", 3).as_str() > stored);
     }
 
     #[test]
     fn a_counter_in_another_time_zone_leaves_the_time() {
         let mut sequence = String::new();
         let counter = format!("2026030207000000{:019}", 1);
-        Envelope::locate(ALL, &format(ChangeVersion::V2))
-            .unwrap()
-            .read(["U", NOON, &counter], &mut sequence)
-            .unwrap();
+        Envelope::locate(ALL, &format()).unwrap().read(["U", NOON, &counter], &mut sequence).unwrap();
         assert_eq!(sequence, format!("{NOON} {counter}"));
     }
 
@@ -229,7 +208,7 @@ mod tests {
 
     #[test]
     fn changes_that_cannot_be_ordered_are_refused() {
-        assert!(Envelope::locate(&["Op", "updated_at"], &format(ChangeVersion::V1)).is_err());
+        assert!(Envelope::locate(&["Op", "updated_at"], &format()).is_err());
         for (values, field) in [
             (["X", NOON, "1"], "operation"),
             (["U", "", "1"], TIME),

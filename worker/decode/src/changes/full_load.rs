@@ -5,7 +5,7 @@ use arrow::buffer::BooleanBuffer;
 use arrow::compute::nullif;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
-use stevedore_types::file_format::{ChangeFormat, ChangeVersion, FullLoadFile};
+use stevedore_types::file_format::{ChangeFormat, FullLoadFile};
 use stevedore_types::uploaded_file::split_upload_path;
 
 use super::{reads_field, report_unsafe_setting};
@@ -50,10 +50,7 @@ pub fn examine_full_load(decoded: &mut DecodedBatch, spec: &DecodeSpec, name: Op
     if origin.is_some() && has_several_times(&decoded.batch, spec) {
         report_unsafe_setting(spec, ChangeFormat::DIFFERENT_TIMES);
     }
-    // If times may differ, the segment that starts last would void the others.
-    let has_one_time = spec.format.change_version == ChangeVersion::V2;
-    let first = origin.filter(|(file, _)| file.is_first && (has_one_time || !file.is_segment));
-    let first = first.map(|(_, record)| record);
+    let first = origin.filter(|(file, _)| file.is_first).map(|(_, record)| record);
     for index in columns_for(ChangeFormat::RESYNC, spec) {
         let numbers = &decoded.row_numbers;
         let cleared = BooleanBuffer::collect_bool(numbers.len(), |row| first != Some(numbers[row]));

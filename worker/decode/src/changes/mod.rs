@@ -15,7 +15,7 @@ pub(crate) mod json;
 pub(crate) mod times;
 
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::file_format::{ChangeFormat, ChangeVersion, FileFormat};
+use stevedore_types::file_format::{ChangeFormat, FileFormat};
 use stevedore_types::sql_type::SqlType;
 
 pub use self::delimited::envelope_positions;
@@ -24,8 +24,7 @@ use crate::parse::Reason;
 use crate::spec::{ColumnSource, DecodeSpec, OutputColumn};
 
 pub(crate) const DECIMAL_WITHOUT_SCHEMA: Reason = "a decimal in Base64 needs its schema; write Avro or Parquet, or set \
-    decimal.handling.mode=string on the connector, or state BINARY_FORMAT = BASE64 CHANGE_VERSION = 2 if the column has the \
-    source's scale";
+    decimal.handling.mode=string on the connector, or state BINARY_FORMAT = BASE64 if the column has the source's scale";
 
 /// The fields that every record gains.
 pub const FIELDS: [(&str, SqlType); 3] = [
@@ -69,9 +68,5 @@ fn reads_field(column: &OutputColumn, field: &str, spec: &DecodeSpec) -> bool {
 
 /// Reports that the file shows a setting of its producer under which rows can be wrong.
 fn report_unsafe_setting(spec: &DecodeSpec, text: &str) {
-    let code = match spec.format.change_version {
-        ChangeVersion::V1 => Code::DOUBTFUL_CHANGES,
-        ChangeVersion::V2 => Code::UNSAFE_CHANGES,
-    };
-    spec.report_note(Note::new(code, text));
+    spec.report_note(Note::new(Code::UNSAFE_CHANGES, text));
 }

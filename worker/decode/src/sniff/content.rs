@@ -1,17 +1,18 @@
-//! Identifies a file by its bytes, regardless of its name: its format, codec and encoding, or that it is not a data file.
+//! Identifies a file by its bytes, regardless of its name: its format and codec, or that it is not a data file. Decodes its
+//! text by the byte order mark, else ENCODING or the XML declaration, else as UTF-8.
 
 use std::borrow::Cow;
 
-use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
-use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::file_format::{EncodingErrorMode, FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
 use super::Head;
-use crate::charset::{decode_legacy, likely_encoding};
+use crate::charset::{is_legacy, refuse_unmarked_utf_16};
 use crate::decompress::{ContentHead, HeadReader, binary_format, parquet_codec};
 use crate::limits::DecompressLimits;
 use crate::xlsx::is_declared_workbook;
+use crate::xml::tokens::declared_label;
 
 /// The number of bytes of text that are examined.
 pub(super) const TEXT_BYTES: usize = 256 << 10;
@@ -23,10 +24,12 @@ pub(super) struct Text {
     pub(super) text: String,
     /// Whether this is the whole file.
     pub(super) is_whole: bool,
-    /// The encoding, unless it is UTF-8 or given by a byte order mark.
-    pub(super) encoding: Option<&'static str>,
-    /// The first line with bytes that are invalid in that encoding, and their likely encoding.
-    pub(super) malformed: Option<(usize, &'static str)>,
+    /// Whether some bytes were replaced.
+    pub(super) is_malformed: bool,
+    /// The first line that is not valid UTF-8, if nothing states an encoding.
+    pub(super) invalid_line: Option<u64>,
+    /// Whether UTF-8 beyond ASCII was decoded in a legacy ENCODING.
+    pub(super) is_garbled: bool,
 }
 
 impl Text {
@@ -73,20 +76,6 @@ fn unpacked<'a>(head: Head<'a>, asked: Option<&FileFormat>) -> Result<(Cow<'a, [
     Ok((Cow::Owned(first.bytes), first.is_whole))
 }
 
-/// Detects UTF-16 without a byte order mark, in which half of the bytes are zeros.
-fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
-    let head = &bytes[..bytes.len().min(4096) & !1];
-    memchr::memchr(0, head)?;
-    let zeros = |first: usize| head.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
-    let (even, odd, pairs) = (zeros(0), zeros(1), head.len() / 2);
-    match pairs {
-        0 | 1 => None,
-        _ if odd * 10 > pairs * 6 && even * 10 < pairs => Some(UTF_16LE),
-        _ if even * 10 > pairs * 6 && odd * 10 < pairs => Some(UTF_16BE),
-        _ => None,
-    }
-}
-
 /// Examines the first bytes of a file. `asked` holds the options that the user set.
 ///
 /// # Errors
@@ -97,7 +86,6 @@ pub(super) fn content(
     is_whole: bool,
     asked: Option<&FileFormat>,
 ) -> Result<Content> {
-    let says = |option: &str| asked.filter(|asked| asked.explicit.iter().any(|set| set == option));
     if let Some(kind) = binary_format(bytes).or_else(|| parquet_codec(bytes).map(|_| FormatKind::Parquet)) {
         return Ok(Content::Columnar(kind));
     }
@@ -108,29 +96,35 @@ pub(super) fn content(
         return Err(foreign(what, hint));
     }
     let (text, is_whole) = unpacked(Head { name, bytes, is_whole }, asked)?;
-    let known = says("ENCODING").and_then(|asked| Encoding::for_label(asked.encoding.as_bytes()));
+    let stated = asked.filter(|asked| asked.is_explicit("ENCODING")).map(|asked| asked.encoding.clone());
+    let label = stated.clone().or_else(|| declared_label(&text));
+    if label.is_none() {
+        refuse_unmarked_utf_16(&text)?;
+    }
     let by_mark = Encoding::for_bom(&text).map(|(encoding, _)| encoding);
-    let unmarked = known.or_else(|| by_mark.is_none().then(|| utf_16(&text)).flatten());
-    let encoding = by_mark.or(unmarked).unwrap_or(UTF_8);
+    let by_label = label.as_ref().and_then(|label| Encoding::for_label(label.as_bytes()));
+    let encoding = by_mark.or(by_label).unwrap_or(UTF_8);
     // A character that is truncated by the end of the sample is not an encoding error.
-    let end = if is_whole { text.len() } else { whole_characters(encoding, &text) };
-    let (decoded, _, malformed) = encoding.decode(&text[..end]);
-    let malformed = malformed.then(|| {
-        let before = decoded.find('\u{fffd}').unwrap_or_default();
-        let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
-        detector.feed(&text[..end], is_whole);
-        let likely = likely_encoding(detector.guess(None, Utf8Detection::Deny), &text[..end]);
-        (1 + memchr::memchr_iter(b'\n', &decoded.as_bytes()[..before]).count(), likely)
-    });
-    let likely = malformed.filter(|_| by_mark.or(unmarked).is_none()).map(|(_, likely)| likely);
-    let legacy = likely.and_then(|likely| decode_legacy(likely, &text, is_whole));
-    let encoding = legacy.as_ref().and(likely).or(unmarked.filter(|_| known.is_none()).map(Encoding::name));
+    let whole = |encoding| if is_whole { &text[..] } else { &text[..whole_characters(encoding, &text)] };
+    let (decoded, _, is_malformed) = encoding.decode(whole(encoding));
+    let replaces = asked.is_some_and(|asked| asked.encoding_error_mode == EncodingErrorMode::Replace);
+    let needs_encoding = is_malformed && by_mark.is_none() && label.is_none() && !replaces;
+    let is_garbled = stated.is_some()
+        && is_legacy(encoding)
+        && std::str::from_utf8(whole(UTF_8)).is_ok_and(|text| !text.is_ascii());
     Ok(Content::Text(Box::new(Text {
-        text: legacy.unwrap_or_else(|| without_repeated_marks(&decoded).to_owned()),
+        text: without_repeated_marks(&decoded).to_owned(),
         is_whole,
-        encoding,
-        malformed,
+        is_malformed,
+        invalid_line: needs_encoding.then(|| first_invalid_line(&text)),
+        is_garbled,
     })))
+}
+
+fn first_invalid_line(bytes: &[u8]) -> u64 {
+    let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let line_end = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
+    1 + memchr::memchr_iter(line_end, valid.as_bytes()).count() as u64
 }
 
 /// In other text than XML, a second byte order mark is a part of the first value.
@@ -188,16 +182,8 @@ mod tests {
     }
 
     #[test]
-    fn encodings_are_told_by_marks_zeros_or_not_at_all() {
-        let wide: Vec<u8> = "name,city\nÅsa,Malmö\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let found = text("a.csv", &wide);
-        assert_eq!((found.text.as_str(), found.encoding), ("name,city\nÅsa,Malmö\n", Some("UTF-16LE")));
-        let marked = [&b"\xff\xfe"[..], &wide].concat();
-        assert_eq!(text("a.csv", &marked).encoding, None);
-        assert_eq!(text("a.csv", &marked).text, found.text);
-        let latin = text("a.csv", b"name\nMalm\xf6\n");
-        assert_eq!((latin.encoding, latin.malformed), (Some("windows-1252"), Some((2, "windows-1252"))));
+    fn a_character_that_the_sample_cuts_is_not_an_error() {
         let cut = content("a.csv", "a,ö".as_bytes().split_last().unwrap().1, false, None).unwrap();
-        assert!(matches!(cut, Content::Text(text) if text.malformed.is_none() && text.text == "a,"));
+        assert!(matches!(cut, Content::Text(text) if !text.is_malformed && text.text == "a,"));
     }
 }

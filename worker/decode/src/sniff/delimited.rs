@@ -212,7 +212,7 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         || is_asked("FIELD_DELIMITER") && !format.has_fields()
     {
         true => None,
-        false => non_tabular::unfit(text, sample.malformed.is_some(), &format, table, header),
+        false => non_tabular::unfit(text, sample.is_malformed, &format, table, header),
     };
     if asked.is_none() {
         notes.extend(escapes::prefer_tsv(&mut format, below));
@@ -224,15 +224,7 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
             evidence::delimiter(&format, table).filter(|_| header == FoundHeader::Yes && !is_doubted),
         );
     }
-    let look = SniffResult {
-        format,
-        confidence,
-        header,
-        reasons,
-        likely_encoding: None,
-        records: below.len(),
-        notes: Vec::new(),
-    };
+    let look = SniffResult { format, confidence, header, reasons, records: below.len(), notes: Vec::new() };
     Detection::new(look, notes, first_record, unfit)
 }
 

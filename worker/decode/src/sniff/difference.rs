@@ -64,10 +64,6 @@ fn advice(used: &FileFormat, look: &SniffResult, of_path: Option<&Note>) -> Opti
 /// The detected format, adjusted to how the statement matches columns.
 fn suggested(used: &FileFormat, look: &SniffResult) -> FileFormat {
     let mut found = look.format.clone();
-    if let Some(likely) = look.likely_encoding {
-        found.encoding = likely.to_owned();
-        set(&mut found, "ENCODING");
-    }
     // A row element is certain only if it is the default one.
     if used.kind == FormatKind::Xml && used.row_tag.is_empty() && look.confidence == Confidence::Sure {
         found.row_tag.clear();
@@ -94,7 +90,6 @@ fn suggested(used: &FileFormat, look: &SniffResult) -> FileFormat {
 /// Explains an option that differs. Returns `None` for options about values, whose errors have their own hints.
 fn cause(option: &str, used: &FileFormat, found: &FileFormat) -> Option<String> {
     Some(match option {
-        "ENCODING" => format!("the text looks like {}", found.encoding),
         "RECORD_PATH" => "the records are inside a JSON object".to_owned(),
         "ROW_TAG" => format!("if the rows are the <{}> elements", found.row_tag),
         "RECORD_DELIMITER" if found.record_delimiter == "\r" => {

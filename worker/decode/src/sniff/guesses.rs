@@ -19,7 +19,7 @@ pub(super) fn guess(text: Remedy) -> Note {
     Note::suggesting(Code::FORMAT_GUESS, text)
 }
 
-/// A note on a guess that a new table of edition 2 does not accept without an answer.
+/// A note on a guess that a new table does not accept without an answer.
 pub(super) fn doubt(text: Remedy) -> Note {
     Note::suggesting(Code::LAYOUT_GUESS, text)
 }

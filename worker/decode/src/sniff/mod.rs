@@ -4,7 +4,7 @@
 //! [`FileFormat`] with the non-default options set, a confidence level and the reasons. It is pure: no I/O and no clock. It
 //! guesses options but never values: an ambiguous value (`01/02/2024`) is left unchanged, with a note that names the option.
 //!
-//! `content` detects formats, codecs and encodings. `json` (with `wrapper`), `xml` and `delimited` handle text. For the last,
+//! `content` detects formats and codecs, and never guesses an encoding. `json` (with `wrapper`), `xml` and `delimited` handle text. For the last,
 //! `separators` (with `spaces` and `escapes`) tries the usual delimiters and quotes on the first records, and `other_dialects`
 //! any symbol. `table_top`, `title` and `first_line` find the table's first record and whether it is a header, `values` detects
 //! decimal commas and date order, and `guesses` reports what is uncertain. `non_tabular` identifies text that is not a table.
@@ -14,7 +14,6 @@ mod cells;
 mod content;
 mod delimited;
 mod difference;
-mod encoding;
 mod escapes;
 mod evidence;
 mod first_line;
@@ -51,6 +50,8 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use strum::IntoStaticStr;
 
+use crate::charset::{garbled_text, invalid_encoding};
+
 /// The number of leading bytes of a file that detection uses.
 pub const HEAD_BYTES: usize = 256 << 10;
 /// The maximum number of records that are examined.
@@ -63,6 +64,8 @@ const BRIEF_TEXT_BYTES: usize = 2 << 10;
 const BRIEF_RECORDS: usize = 5;
 /// The number of fields that [`Detection::first_record`] keeps.
 const MAX_REPORTED_FIELDS: usize = 64;
+/// The options that turn bytes into text. They say nothing about the format of that text.
+pub const ENCODING_OPTIONS: [&str; 2] = ["ENCODING", "ENCODING_ERROR_MODE"];
 const DIALECT_OPTIONS: [&str; 4] = ["FIELD_DELIMITER", "RECORD_DELIMITER", "QUOTE", "ESCAPE"];
 
 /// The first bytes of a file.
@@ -121,8 +124,6 @@ pub struct SniffResult {
     pub header: FoundHeader,
     /// The evidence for the result.
     pub reasons: Vec<String>,
-    /// The likely encoding, if some bytes are invalid in the format's encoding.
-    pub likely_encoding: Option<&'static str>,
     /// The number of data records seen, excluding the header. 0 for non-text formats.
     pub records: usize,
     /// Notes for the user about ambiguous values, each with the option that changes how they are read.
@@ -197,10 +198,24 @@ impl From<SniffResult> for Detection {
     }
 }
 
-/// The format with only the symbols that `format` states.
+/// The default format, with only the [`ENCODING_OPTIONS`] that `format` states.
+pub fn encoding_of(format: &FileFormat) -> FileFormat {
+    let mut encoded = FileFormat::defaults(FormatKind::Csv);
+    copy_encoding(format, &mut encoded);
+    encoded
+}
+
+fn copy_encoding(from: &FileFormat, to: &mut FileFormat) {
+    to.encoding.clone_from(&from.encoding);
+    to.encoding_error_mode = from.encoding_error_mode;
+    ENCODING_OPTIONS.into_iter().filter(|option| from.is_explicit(option)).for_each(|option| set(to, option));
+}
+
+/// The format with only the symbols and the encoding that `format` states.
 #[doc(hidden)]
 pub fn dialect_of(format: &FileFormat) -> FileFormat {
-    let stated = DIALECT_OPTIONS.into_iter().filter(|option| format.is_explicit(option));
+    let stated =
+        DIALECT_OPTIONS.into_iter().chain(ENCODING_OPTIONS).filter(|option| format.is_explicit(option));
     FileFormat {
         field_delimiter: format.field_delimiter.clone(),
         record_delimiter: format.record_delimiter.clone(),
@@ -208,7 +223,7 @@ pub fn dialect_of(format: &FileFormat) -> FileFormat {
         quoting_disabled: format.quoting_disabled,
         escape: format.escape,
         explicit: stated.map(str::to_owned).collect(),
-        ..FileFormat::defaults(FormatKind::Csv)
+        ..encoding_of(format)
     }
 }
 
@@ -240,13 +255,25 @@ pub fn sniff(head: Head<'_>, asked: Option<&FileFormat>) -> Result<SniffResult> 
 /// Like [`sniff`], but non-tabular text is reported in the result.
 ///
 /// # Errors
-/// Bad data for documents, archives and damaged streams.
+/// Bad data for documents, archives and damaged streams, and for text that is not UTF-8 if nothing states its encoding.
 pub fn detect(head: Head<'_>, asked: Option<&FileFormat>) -> Result<Detection> {
-    match content::content(head.name, head.bytes, head.is_whole, asked)? {
+    detect_as(head, asked, asked)
+}
+
+/// Like [`detect`] without a format, except for the [`ENCODING_OPTIONS`] of `encoded`.
+///
+/// # Errors
+/// Same as that function.
+pub fn detect_in_encoding(head: Head<'_>, encoded: &FileFormat) -> Result<Detection> {
+    detect_as(head, None, Some(&encoding_of(encoded)))
+}
+
+fn detect_as(head: Head<'_>, asked: Option<&FileFormat>, encoded: Option<&FileFormat>) -> Result<Detection> {
+    match content::content(head.name, head.bytes, head.is_whole, encoded)? {
         Content::Columnar(kind) => {
             Ok(certain(kind, asked, format!("it starts with the {kind} file signature"), 0).into())
         }
-        Content::Text(text) => Ok(of_text(&text, asked)),
+        Content::Text(text) => of_text(&text, asked, encoded),
     }
 }
 
@@ -260,7 +287,7 @@ pub fn detect_briefly(head: Head<'_>, asked: &FileFormat) -> Option<Detection> {
     let sizes = [BRIEF_TEXT_BYTES, BRIEF_HEAD_BYTES];
     sizes.into_iter().skip(usize::from(asked.kind.is_json())).find_map(|bytes| {
         let text = text.prefix(bytes);
-        let found = of_text(&text, Some(asked));
+        let found = of_text(&text, Some(asked), Some(asked)).ok()?;
         let has_keys = found.look.format.kind.is_json() && found.fields > 0;
         (text.is_whole || has_keys || found.look.records >= BRIEF_RECORDS).then_some(found)
     })
@@ -276,13 +303,13 @@ fn certain(kind: FormatKind, asked: Option<&FileFormat>, reason: String, records
         confidence: Confidence::Sure,
         header: FoundHeader::No,
         reasons: vec![reason],
-        likely_encoding: None,
         records,
         notes: Vec::new(),
     }
 }
 
-fn of_text(text: &Text, asked: Option<&FileFormat>) -> Detection {
+/// `encoded` is the format under which the text was decoded.
+fn of_text(text: &Text, asked: Option<&FileFormat>, encoded: Option<&FileFormat>) -> Result<Detection> {
     let is_xml = asked.map(|asked| asked.kind == FormatKind::Xml);
     let is_markup = text.text.trim_start().starts_with('<') && is_xml != Some(false);
     let found = if is_markup && non_tabular::foreign_markup(&text.text).is_none() {
@@ -294,9 +321,17 @@ fn of_text(text: &Text, asked: Option<&FileFormat>) -> Detection {
     };
     let mut found =
         found.unwrap_or_else(|| delimited::detect(text, asked.filter(|asked| asked.kind.is_delimited())));
-    let notes = encoding::detect(&mut found.look, text);
-    found.add_notes(notes);
-    found
+    // Binary data is not valid UTF-8 either, and no encoding would help.
+    if let Some(line) = text.invalid_line.filter(|_| found.unfit.is_none()) {
+        return Err(invalid_encoding(line, "UTF-8"));
+    }
+    if let Some(encoded) = encoded {
+        copy_encoding(encoded, &mut found.look.format);
+        if text.is_garbled {
+            found.add_notes(vec![garbled_text(&encoded.encoding)]);
+        }
+    }
+    Ok(found)
 }
 
 #[cfg(test)]

@@ -23,6 +23,8 @@ const MAX_CHARS: usize = 16 << 10;
 const EXPORT: &str = "export the data as CSV or JSON";
 pub(super) const FIXED_WIDTH: NonTabular =
     NonTabular::lines("fixed-width text", "use the format FIXED_WIDTH with FIELD_WIDTHS");
+const BINARY: NonTabular =
+    NonTabular::new("binary data", "load only the data files, or check COMPRESSION and ENCODING");
 const HTML: NonTabular = NonTabular::new(
     "an HTML page",
     "a download may have returned a sign-in or error page instead of the data",
@@ -44,6 +46,10 @@ impl NonTabular {
 
     pub(super) const fn lines(what: &'static str, remedy: &'static str) -> Self {
         Self { what, remedy, has_useful_lines: true }
+    }
+
+    pub fn is_binary(&self) -> bool {
+        *self == BINARY
     }
 
     /// The error for such a file.
@@ -93,10 +99,7 @@ pub(super) fn unfit(
     let lines = text.split('\n').flat_map(|line| line.split('\r'));
     let lines: Vec<&str> = lines.filter(|line| !line.trim().is_empty()).take(MAX_LINES).collect();
     if is_binary(head, &format.field_delimiter, is_regular, is_malformed) {
-        return Some(NonTabular::new(
-            "binary data",
-            "load only the data files, or check COMPRESSION and ENCODING",
-        ));
+        return Some(BINARY);
     }
     if let Some(unfit) = markup(head, &lines, is_regular).or_else(|| drawn_table(&lines)) {
         return Some(unfit);

@@ -1,6 +1,7 @@
 use super::*;
 
 mod ambiguity;
+mod encodings;
 mod guesses;
 mod layouts;
 mod reports;

@@ -12,7 +12,7 @@ use super::member_directories::MemberDirectories;
 use super::splitter::{Splitter, splitter};
 use super::utf8_check::Utf8Check;
 use crate::blocks::TextBlock;
-use crate::charset::Transcoder;
+use crate::charset::{Transcoder, invalid_encoding};
 use crate::decompress::{Unpacked, UnpackedMembers, Unpacker};
 use crate::errors;
 use crate::limits::{ARCHIVE_SAMPLE_BYTES, DecompressLimits, TextLimits};
@@ -46,6 +46,8 @@ struct Text {
 
 #[derive(Debug, Default)]
 struct Output {
+    /// The label of the encoding, for errors.
+    encoding: String,
     member: Option<Arc<str>>,
     /// An upper bound on the records so far.
     records: usize,
@@ -55,6 +57,11 @@ struct Output {
 
 impl Output {
     fn emit(&mut self, block: TextBlock, each: &mut EachMemberBlock<'_>) -> Result<()> {
+        if let Some(header) = block.header.as_ref().filter(|header| !header.fields().is_empty())
+            && header.texts.last().is_some_and(|names| std::str::from_utf8(names).is_err())
+        {
+            return Err(invalid_encoding(header.line, &self.encoding));
+        }
         self.records += block.max_records();
         if let Some(directories) = self.directories.take_if(|_| !block.bytes.is_empty()) {
             directories.report(&block);
@@ -73,24 +80,22 @@ impl Output {
 }
 
 impl Text {
-    fn new(spec: &Arc<DecodeSpec>, file: &str, limits: TextLimits) -> Result<Self> {
+    fn new(spec: &Arc<DecodeSpec>, limits: TextLimits) -> Result<Self> {
         Ok(Self {
-            utf8: Utf8Check::new(spec, file),
+            utf8: Utf8Check::new(spec),
             transcoder: Transcoder::for_format(&spec.format)?,
             splitter: splitter(spec, limits),
-            output: Output { footer: FooterCheck::new(spec), ..Output::default() },
+            output: Output {
+                encoding: spec.format.encoding.clone(),
+                footer: FooterCheck::new(spec),
+                ..Output::default()
+            },
         })
     }
 
     fn push(&mut self, bytes: &[u8], is_last: bool, each: &mut EachMemberBlock<'_>) -> Result<()> {
-        if let Some(footer) = &mut self.output.footer {
-            footer.count(bytes.len());
-        }
         let each = &mut |block| self.output.emit(block, each);
         if !bytes.is_empty() {
-            if self.utf8.push(bytes)? {
-                self.transcoder.switch_to_utf8();
-            }
             self.transcoder.push(bytes, &mut |text| self.splitter.push(text, each))?;
         }
         if is_last {
@@ -103,6 +108,7 @@ impl Text {
 
     /// Like `push`, without copying text that needs no transcoding.
     fn push_shared(&mut self, bytes: &Bytes, is_last: bool, each: &mut EachMemberBlock<'_>) -> Result<()> {
+        self.utf8.push(bytes)?;
         match self.transcoder.pass(bytes).filter(|_| !bytes.is_empty()) {
             Some(text) if is_last => {
                 self.splitter.finish_with(&text, &mut |block| self.output.emit(block, each))?;
@@ -125,7 +131,6 @@ impl Text {
 #[derive(Debug)]
 pub struct TextInput {
     spec: Arc<DecodeSpec>,
-    name: String,
     limits: TextLimits,
     unpacker: Unpacker,
     text: Text,
@@ -145,26 +150,24 @@ impl TextInput {
         text: TextLimits,
     ) -> Result<Self> {
         let spec = DecodeSpec::new(FileFormat { compression: codec, ..format.clone() }, Vec::new());
-        Self::for_file(&Arc::new(spec), "", "", decompress, text)
+        Self::for_file(&Arc::new(spec), "", decompress, text)
     }
 
-    /// Creates the input for the file at `path`. Notes call it `name`.
+    /// Creates the input for the file at `path`.
     ///
     /// # Errors
     /// Invalid input for an unknown encoding.
     pub fn for_file(
         spec: &Arc<DecodeSpec>,
         path: &str,
-        name: &str,
         decompress: DecompressLimits,
         limits: TextLimits,
     ) -> Result<Self> {
         Ok(Self {
             spec: Arc::clone(spec),
-            name: name.to_owned(),
             limits,
             unpacker: Unpacker::new(path, &spec.format, decompress),
-            text: Text::new(spec, name, limits)?,
+            text: Text::new(spec, limits)?,
             unsampled: 0,
         })
     }
@@ -205,12 +208,15 @@ impl TextInput {
                     self.text.output.directories = MemberDirectories::new(path, &self.spec);
                 }
                 Unpacked::Data(bytes) if is_sampled => self.unsampled += bytes.len() as u64,
-                Unpacked::Data(bytes) => self.text.push(bytes, false, each)?,
+                Unpacked::Data(bytes) => {
+                    self.text.utf8.push(bytes)?;
+                    self.text.push(bytes, false, each)?;
+                }
                 Unpacked::End => {
                     if !is_sampled {
                         self.text.push(&[], true, each)?;
                     }
-                    self.text = Text::new(&self.spec, &self.name, self.limits)?;
+                    self.text = Text::new(&self.spec, self.limits)?;
                 }
             }
             Ok(())

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use stevedore_decode::changes::{added_fields, envelope_positions, field_type};
 use stevedore_types::Result;
-use stevedore_types::file_format::{ChangeVersion, FileFormat};
+use stevedore_types::file_format::FileFormat;
 use stevedore_types::sql_type::SqlType;
 
 use super::column_type::ColumnType;
@@ -73,6 +73,6 @@ impl DeclaredTypes {
 /// DMS writes a DOUBLE as `+2.5e+04`. Inference takes any other text with a plus sign for a code.
 pub(super) fn without_plus_sign<'a>(text: &'a str, format: &FileFormat) -> &'a str {
     let is_double = |number: &&str| number.contains('e') && number.parse::<f64>().is_ok();
-    let number = text.strip_prefix('+').filter(|_| format.change_version == ChangeVersion::V2);
+    let number = text.strip_prefix('+').filter(|_| format.change_format.is_some());
     number.filter(is_double).unwrap_or(text)
 }

@@ -1,7 +1,7 @@
 //! Format detection for stage files: fetches their first bytes and runs [`stevedore_decode::sniff`] on them.
 
 use futures::{StreamExt, TryStreamExt};
-use stevedore_decode::sniff::{Detection, HEAD_BYTES, SniffResult, TAIL_BYTES, dialect_of};
+use stevedore_decode::sniff::{Detection, HEAD_BYTES, SniffResult, TAIL_BYTES, dialect_of, encoding_of};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
 
@@ -165,7 +165,8 @@ pub async fn detect_failed_file(
     used: &FileFormat,
     resources: &WorkerResources,
 ) -> Result<Detection> {
-    let unaided = detect_file(task, store, None, resources).await?;
+    let encoded = Some(encoding_of(used)).filter(|encoded| !encoded.explicit.is_empty());
+    let unaided = detect_file(task, store, encoded, resources).await?;
     if used.kind != FormatKind::Csv || !unaided.doubts_dialect() {
         return Ok(unaided);
     }

@@ -25,7 +25,7 @@ pub(super) struct Evidence {
     pub(super) unread: Option<String>,
     /// Only for schema evolution.
     pub(super) wider: Option<WiderTypes>,
-    /// Schema evolution adds CSV columns as VARCHAR, unless the table is strict.
+    /// False for a CSV file without new fields, which is read only to widen the columns of a table.
     infers_fields: bool,
 }
 

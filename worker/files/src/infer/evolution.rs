@@ -8,13 +8,12 @@ use std::collections::HashSet;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::Field;
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::flattening::FlatColumns;
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::type_policy::{Route, TypePolicy};
+use stevedore_types::type_policy::TypePolicy;
 
 use super::FileSample;
 use super::column_type::ColumnType;
@@ -107,7 +106,7 @@ impl<'a> Collector<'a> {
         let policy = self.policy(&fields);
         let mut declared = Vec::new();
         for (column, field) in sample.columns.iter_mut().zip(fields) {
-            let inferred = policy.new_column(&field, Route::Load);
+            let inferred = policy.new_column(&field);
             if policy.needs_fix(&field) && self.holds_file_for(&field.name) {
                 column.ty = ColumnType::default();
             } else if !self.format.kind.is_text() && !inferred.is_provisional {
@@ -141,16 +140,16 @@ impl<'a> Collector<'a> {
         let policy = self.policy(&fields);
         let mut found = Vec::new();
         for (field, file) in fields.into_iter().zip(files) {
-            let inferred = policy.new_column(&field, Route::Load);
-            let ty = if field.ty.is_none() || !inferred.null_markers.is_empty() {
+            let inferred = policy.new_column(&field);
+            let ty = if self.table.is_none() || field.ty.is_none() || !inferred.null_markers.is_empty() {
                 field.ty
             } else if inferred.is_provisional {
                 None
             } else {
                 Some(inferred.ty)
             };
-            // A strict table waits for a value that shows the type.
-            if ty.is_some() || !self.types.is_strict {
+            // A table waits for a value that shows the type.
+            if ty.is_some() || self.table.is_none() {
                 found.push(FoundColumn { name: field.name, ty, file, widens: false });
             }
         }
@@ -161,7 +160,7 @@ impl<'a> Collector<'a> {
     fn policy(&self, fields: &[Field]) -> TypePolicy {
         match self.table {
             Some(table) => TypePolicy::for_load(&table.rules, self.format, fields),
-            None => TypePolicy::new(Edition::First, fields),
+            None => TypePolicy::new(fields),
         }
     }
 

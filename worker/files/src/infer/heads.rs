@@ -6,7 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use stevedore_decode::decompress::{ContentHead, HeadReader};
 use stevedore_decode::limits::DecompressLimits;
-use stevedore_decode::sniff::{BRIEF_HEAD_BYTES, Detection, HEAD_BYTES, Head, detect, detect_briefly};
+use stevedore_decode::sniff::{
+    BRIEF_HEAD_BYTES, Detection, ENCODING_OPTIONS, HEAD_BYTES, Head, detect, detect_briefly,
+    detect_in_encoding,
+};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::{PinnedFile, Store};
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
@@ -100,11 +103,12 @@ impl Examiner {
         let Some(asked) = &self.asked else { return detect(head, None).map(Some) };
         let inner = FileFormat { compression: Compression::Auto, ..asked.clone() };
         let is_unpacking = |option: &&String| UNPACKING_OPTIONS.contains(&option.as_str());
-        // CSV is the default type, so it says nothing about the members that a pattern selects.
-        let is_type_open = asked.kind == FormatKind::Csv && asked.explicit == ["MEMBER_PATTERN"];
         let mut found = match self.extent {
+            // A brief check needs a format to compare the file with.
+            Extent::Brief if is_type_open(asked) => None,
             Extent::Brief => detect_briefly(head, &inner),
-            Extent::Members(_) => Some(detect(head, (!is_type_open).then_some(&inner))?),
+            Extent::Members(_) if is_type_open(asked) => Some(detect_in_encoding(head, asked)?),
+            Extent::Members(_) => Some(detect(head, Some(&inner))?),
         };
         if let Some(format) = found.as_mut().map(|found| &mut found.look.format)
             && format.kind.is_text()
@@ -119,6 +123,13 @@ impl Examiner {
         }
         Ok(found)
     }
+}
+
+/// CSV is the default type, so it says nothing about a file of which only the members or the encoding are stated.
+fn is_type_open(asked: &FileFormat) -> bool {
+    let leaves_open =
+        |option: &String| option == "MEMBER_PATTERN" || ENCODING_OPTIONS.contains(&option.as_str());
+    asked.kind == FormatKind::Csv && !asked.explicit.is_empty() && asked.explicit.iter().all(leaves_open)
 }
 
 /// Examines a file on the CPU pool. One request is enough, except for archives and codecs with large blocks.

@@ -12,7 +12,6 @@ mod changes;
 mod column_type;
 mod columns;
 mod detection;
-mod encodings;
 mod evidence;
 #[doc(hidden)]
 pub mod evolution;
@@ -39,8 +38,6 @@ pub use detection::detect_all;
 pub use detection::{FileDetection, FormatDetection, detect_format_of};
 #[doc(hidden)]
 pub use detection::{detect_failed_file, detect_file};
-#[doc(hidden)]
-pub use encodings::is_utf8_beyond_ascii;
 use futures::{StreamExt, TryStreamExt};
 use prefetch::{Prefetched, prefetch};
 use sampling::text_columns;
@@ -56,7 +53,6 @@ use evolution::{Collector, EvolvingTable, FoundColumn};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::flattening::FlatColumns;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, ErrorKind, Result};
 use text::Matching;
 #[doc(hidden)]
@@ -185,17 +181,9 @@ async fn merge_files(
     Ok(merge)
 }
 
-/// The sample size for text files.
-#[derive(Debug, Clone, Copy)]
-pub struct Sample {
-    pub records_per_file: usize,
-    /// The limit for all files together.
-    pub records: usize,
-}
-
 /// Returns the column names of files in order of appearance, each with a common type for all readable files, or none if only
-/// NULLs were seen. CSV and TSV columns come from the headers and are all VARCHAR. Unreadable files are skipped; the load
-/// handles their errors.
+/// NULLs were seen. CSV and TSV columns come from the headers and are all VARCHAR. Up to `max_records` of each JSON file are
+/// examined. Unreadable files are skipped; the load handles their errors.
 ///
 /// # Errors
 /// Fails if the store is unreachable, or if a file (which is named) has a column with no SQL type.
@@ -204,10 +192,10 @@ pub async fn columns_in_order(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
-    sample: Sample,
+    max_records: usize,
     resources: &WorkerResources,
 ) -> Result<Vec<(String, Option<SqlType>)>> {
-    let found = columns_for_table(files, store, format, case_sensitive, sample, None, resources).await?;
+    let found = columns_for_table(files, store, format, case_sensitive, max_records, None, resources).await?;
     Ok(found.into_iter().map(|column| (column.name, column.ty)).collect())
 }
 
@@ -218,59 +206,36 @@ pub async fn columns_for_table(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
-    sample: Sample,
+    max_records: usize,
     table: Option<&EvolvingTable>,
     resources: &WorkerResources,
 ) -> Result<Vec<FoundColumn>> {
     let mut collector = Collector::new(table, format, case_sensitive);
     let types = table.map(|table| WiderTypes::of(table, format));
-    let mut left = sample.records;
-    let mut files = files;
-    while !files.is_empty() && left > 0 {
-        // Read only as many files concurrently as cannot exceed the record limit together. The last files of a sample are read
-        // one by one.
-        let at_once = match format.kind.is_json() {
-            true => (left / sample.records_per_file.max(1)).max(1),
-            false => files.len(),
-        };
-        let (now, later) = files.split_at(at_once.min(files.len()));
-        files = later;
-        // A table cannot widen a TIMESTAMP to VARCHAR when later files turn out to hold other strings. A strict table
-        // holds such a file, and proposes the change.
-        let depth = Depth {
-            records: sample.records_per_file.min(left).max(1),
-            finds_times: types.as_ref().is_some_and(|types| types.is_strict),
-            table: types.as_ref(),
-        };
-        let mut found = prefetch(now, store, resources)
-            .map(|file| async move {
-                let Prefetched { task, store, .. } = &file;
-                let found = match format.kind.is_delimited() {
-                    true => header_columns(task, store, format, case_sensitive, depth, resources).await,
-                    false => columns_of(task, store, format, case_sensitive, depth, resources).await,
-                };
-                (found, task.name.clone())
-            })
-            .buffered(concurrency(format, now));
-        while let Some((found, name)) = found.next().await {
-            match found {
-                Ok(samples) => {
-                    for sample in samples {
-                        left = left.saturating_sub(sample.records);
-                        collector.add(&name, sample);
-                    }
-                }
-                Err(error) if is_fault_of_file(&error) && error.kind() != ErrorKind::Unsupported => {
-                    tracing::debug!(file = name, %error, "cannot infer columns from a file");
-                }
-                Err(error) => return Err(error.in_file(&name)),
+    let depth = Depth { records: max_records.max(1), finds_times: table.is_some(), table: types.as_ref() };
+    let mut found = prefetch(files, store, resources)
+        .map(|file| async move {
+            let Prefetched { task, store, .. } = &file;
+            let found = match format.kind.is_delimited() {
+                true => header_columns(task, store, format, case_sensitive, depth, resources).await,
+                false => columns_of(task, store, format, case_sensitive, depth, resources).await,
+            };
+            (found, task.name.clone())
+        })
+        .buffered(concurrency(format, files));
+    while let Some((found, name)) = found.next().await {
+        match found {
+            Ok(samples) => samples.into_iter().for_each(|sample| collector.add(&name, sample)),
+            Err(error) if is_fault_of_file(&error) && error.kind() != ErrorKind::Unsupported => {
+                tracing::debug!(file = name, %error, "cannot infer columns from a file");
             }
+            Err(error) => return Err(error.in_file(&name)),
         }
     }
     collector.finish()
 }
 
-/// The fields of a whole file, with the types that a strict table would give them.
+/// The fields of a whole file, with the types that a table would give them.
 #[doc(hidden)]
 pub async fn profile_fields(
     task: &FileTask,
@@ -280,7 +245,7 @@ pub async fn profile_fields(
     contract: &Contract,
     resources: &WorkerResources,
 ) -> Result<Vec<drift::Field>> {
-    let table = WiderTypes::of_empty_strict_table(TypePolicy::edition_of(&contract.rules, format));
+    let table = WiderTypes::default();
     let depth = Depth { records: usize::MAX, finds_times: true, table: Some(&table) };
     let mut merge = Merge::new(format.is_positional(), case_sensitive);
     for sample in columns_of(task, store, format, case_sensitive, depth, resources).await? {
@@ -303,8 +268,6 @@ struct Depth<'a> {
 /// The result of sampling one file.
 struct FileSample {
     columns: Vec<FileColumn>,
-    /// The number of records sampled, for formats without an embedded schema.
-    records: usize,
     /// The label of the archive member that was sampled.
     member: Option<String>,
     /// The columns of the table that the sampled values do not fit, with types that they do.
@@ -340,15 +303,16 @@ async fn columns_of(
     let mut columns = Vec::new();
     for ((name, ty, nullable), column) in columns_in_sql(&declared)?.into_iter().zip(&declared) {
         let known = column.known_type()?;
-        // The first edition would take the null type for VARCHAR, so its strict tables do not see such a new Parquet column.
+        // A change file declares its types, so a new column of the null type would be VARCHAR. It waits for a file with values.
         let is_hidden = known.is_none()
             && format.kind == FormatKind::Parquet
-            && depth.table.is_some_and(|table| table.edition.is_first() && table.needs_type(&name));
+            && format.change_format.is_some()
+            && depth.table.is_some_and(|table| table.needs_type(&name));
         if !is_hidden {
             columns.push(FileColumn { name, ty: ColumnType::with_relaxed(ty, known), nullable });
         }
     }
-    Ok(vec![FileSample { columns, records: 0, member: None, wider: Vec::new() }])
+    Ok(vec![FileSample { columns, member: None, wider: Vec::new() }])
 }
 
 /// The columns named by the header of a CSV or TSV file, or of each member of an archive; none if the file is empty.
@@ -362,26 +326,18 @@ async fn header_columns(
 ) -> Result<Vec<FileSample>> {
     let column = |name: String| FileColumn { ty: header_type(&name, format).into(), name, nullable: true };
     let table = depth.table;
-    let is_strict = table.is_some_and(|table| table.is_strict);
-    if table.is_none_or(|table| table.is_empty() || table.is_strict) {
-        let (names, is_archive) =
-            first_header(task, store, format, case_sensitive, is_strict, resources).await?;
-        if table.is_some_and(|table| {
-            (table.is_strict && is_archive) || names.iter().any(|name| table.needs_type(name))
-        }) {
-            let samples = text_columns(task, store, format, case_sensitive, depth, resources).await?;
-            return Ok(samples.into_iter().map(|sample| FileSample { records: 0, ..sample }).collect());
-        }
-        if !is_archive && table.is_none_or(WiderTypes::is_empty) {
-            let columns = names.into_iter().map(column).collect();
-            return Ok(vec![FileSample { columns, records: 0, member: None, wider: Vec::new() }]);
-        }
+    let (names, is_archive) = first_header(task, store, format, case_sensitive, resources).await?;
+    if table.is_some_and(|table| is_archive || names.iter().any(|name| table.needs_type(name))) {
+        return text_columns(task, store, format, case_sensitive, depth, resources).await;
+    }
+    if !is_archive && table.is_none_or(WiderTypes::is_empty) {
+        let columns = names.into_iter().map(column).collect();
+        return Ok(vec![FileSample { columns, member: None, wider: Vec::new() }]);
     }
     let depth = Depth { records: BATCH_RECORDS, finds_times: false, table };
     let samples = text_columns(task, store, format, case_sensitive, depth, resources).await?;
     let as_strings = |sample: FileSample| FileSample {
         columns: sample.columns.into_iter().map(|found| column(found.name)).collect(),
-        records: 0,
         ..sample
     };
     Ok(samples.into_iter().map(as_strings).collect())
@@ -404,7 +360,7 @@ pub async fn header_names(
     case_sensitive: bool,
     resources: &WorkerResources,
 ) -> Result<Vec<String>> {
-    Ok(first_header(task, store, format, case_sensitive, false, resources).await?.0)
+    Ok(first_header(task, store, format, case_sensitive, resources).await?.0)
 }
 
 /// The flag is true for an archive, whose other members may have other headers.
@@ -413,11 +369,9 @@ async fn first_header(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
-    detects_utf8: bool,
     resources: &WorkerResources,
 ) -> Result<(Vec<String>, bool)> {
     let mut spec = DecodeSpec::new(format.clone(), Vec::new());
-    spec.detects_utf8 = detects_utf8;
     (spec.raw_records, spec.batch_rows, spec.records_per_member) = (true, 1, Some(1));
     // Dropping the stream stops the read.
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());

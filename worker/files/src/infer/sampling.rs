@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use arrow::array::AsArray;
 use futures::TryStreamExt;
+use stevedore_decode::charset::encoding_advice;
+use stevedore_decode::sniff::ENCODING_OPTIONS;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, Member};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
@@ -12,6 +14,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::columns::FileColumn;
 use super::evidence::Evidence;
 use super::text::{self, Matching};
 use super::wider_types::WiderTypes;
@@ -106,6 +109,9 @@ impl Sampler {
             true => objects.finish()?,
             false => text::columns(&self.names, &fields, matching),
         };
+        if self.format.kind.is_json() {
+            refuse_invalid_keys(&columns, &self.format)?;
+        }
         if self.format.change_format.is_some() {
             declared.apply(&self.format, &self.names, &mut columns)?;
         }
@@ -115,14 +121,22 @@ impl Sampler {
                 let error = Error::bad_data(format!("no record can be read; {reason}"));
                 Err(member.into_iter().fold(error, Error::context))
             }
-            _ => Ok(FileSample {
-                columns,
-                records: self.records,
-                member,
-                wider: wider.map_or_else(Vec::new, WiderTypes::finish),
-            }),
+            _ => Ok(FileSample { columns, member, wider: wider.map_or_else(Vec::new, WiderTypes::finish) }),
         }
     }
+}
+
+/// Raw records have U+FFFD in place of invalid bytes, which must not become the name of a column.
+fn refuse_invalid_keys(columns: &[FileColumn], format: &FileFormat) -> Result<()> {
+    if ENCODING_OPTIONS.iter().any(|option| format.is_explicit(option)) {
+        return Ok(());
+    }
+    let Some(column) = columns.iter().find(|column| column.name.contains(char::REPLACEMENT_CHARACTER)) else {
+        return Ok(());
+    };
+    let advice = encoding_advice();
+    Err(Error::bad_data(format!("the key '{}' is not valid UTF-8; {advice}", column.name))
+        .diagnosed(advice.diagnostic))
 }
 
 /// The member of an archive, or one of several sheets, that a batch comes from.
@@ -144,7 +158,6 @@ pub(super) async fn text_columns(
         (spec.format.skip_header, spec.format.parse_header) = (0, true);
     }
     (spec.raw_records, spec.records_per_member) = (true, Some(depth.records));
-    spec.detects_utf8 = depth.table.is_some_and(|table| table.is_strict);
     spec.batch_rows = depth.records.saturating_add(1).min(BATCH_RECORDS);
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());
     let (mut samples, mut sampler) = (Vec::new(), Sampler::new(format, case_sensitive, depth, None));

@@ -71,8 +71,8 @@ async fn headers_name_the_columns_of_their_files_which_merge_by_name() {
     (format.parse_header, format.comment_prefix, format.null_if) = (true, "#".into(), vec!["NA".into()]);
     let found = files.infer(&[a.clone(), b.clone()], &format, 1000).await.unwrap();
     assert_eq!(found, ["NA VARCHAR [a.csv, b.csv]", "id DOUBLE [a.csv, b.csv]", "late BOOLEAN [b.csv]"]);
-    let (store, sample) = (files.warehouse.store(), Sample { records_per_file: 1, records: 10 });
-    let found = columns_in_order(&[a, b], store, &format, false, sample, &files.resources).await.unwrap();
+    let store = files.warehouse.store();
+    let found = columns_in_order(&[a, b], store, &format, false, 1, &files.resources).await.unwrap();
     let text = |name: &str| (name.to_owned(), Some(SqlType::String));
     assert_eq!(found, [text("NA"), text("id"), text("late")]);
     // The skipped line is empty, and the next line must not be used as a header.
@@ -127,7 +127,7 @@ async fn compressed_ndjson_merges_over_files() {
 }
 
 #[tokio::test]
-async fn sample_spans_files_and_skips_unreadable_input() {
+async fn columns_come_from_all_readable_files() {
     let files = Files::new();
     let mut tasks = Vec::new();
     for n in 0..12 {
@@ -136,21 +136,41 @@ async fn sample_spans_files_and_skips_unreadable_input() {
     }
     tasks.insert(1, files.put("broken.ndjson", b"no JSON\n".to_vec()).await);
     let format = FileFormat::defaults(FormatKind::Ndjson);
-    let found = async |records_per_file, records| {
-        let sample = Sample { records_per_file, records };
+    let found = async |max_records| {
         let store = files.warehouse.store();
-        let found = columns_in_order(&tasks, store, &format, false, sample, &files.resources).await.unwrap();
+        let found =
+            columns_in_order(&tasks, store, &format, false, max_records, &files.resources).await.unwrap();
         let shown = |(name, ty): &(String, Option<SqlType>)| match ty {
             Some(ty) => format!("{name} {ty}"),
             None => name.clone(),
         };
         found.iter().map(shown).collect::<Vec<_>>()
     };
-    assert_eq!(found(1, 100).await, ["a BIGINT"]);
-    assert_eq!(found(2, 5).await, ["a BIGINT", "b0", "b1"]);
-    assert_eq!(found(3, 4).await, ["a BIGINT", "b0", "c0 VARCHAR"]);
-    assert_eq!(found(2, 24).await.len(), 13);
-    assert_eq!(found(10, 1_000).await.len(), 25);
+    assert_eq!(found(1).await, ["a BIGINT"]);
+    assert_eq!(found(2).await.len(), 13);
+    let all = found(usize::MAX).await;
+    assert_eq!((&all[..3], all.len()), (&["a BIGINT", "b0", "c0 VARCHAR"].map(str::to_owned)[..], 25));
+}
+
+#[tokio::test]
+async fn a_header_that_is_not_utf_8_needs_its_encoding() {
+    let files = Files::new();
+    for (bytes, encoding, name) in [
+        (&b"Plze\xf2\n1\n"[..], "windows-1250", "Plzeň"),
+        (b"\xc4\xe3\xba\xc3\n1\n", "GBK", "你好"),
+        (b"i\0d\0\n\x001\0\n\0", "UTF-16LE", "id"),
+    ] {
+        let tasks = [files.put(encoding, bytes.to_vec()).await];
+        let mut format = FileFormat { parse_header: true, ..FileFormat::defaults(FormatKind::Csv) };
+        let error = files.infer(&tasks, &format, 10).await.unwrap_err();
+        assert!(error.has_code(&stevedore_types::diagnostic::Code::INVALID_ENCODING), "{error}");
+        assert!(
+            error.to_string().contains("line 1 ") && error.to_string().contains("ENCODING = "),
+            "{error}"
+        );
+        format.encoding = encoding.to_owned();
+        assert_eq!(files.infer(&tasks, &format, 10).await.unwrap(), [format!("{name} BIGINT [{encoding}]")]);
+    }
 }
 
 #[tokio::test]
@@ -167,9 +187,8 @@ async fn differing_column_types_merge_to_a_common_type() {
         files.put("b.parquet", b).await,
     ];
     let format = FileFormat::defaults(FormatKind::Parquet);
-    let sample = Sample { records_per_file: 1, records: 1 };
     let store = files.warehouse.store();
-    let found = columns_in_order(&tasks, store, &format, false, sample, &files.resources).await.unwrap();
+    let found = columns_in_order(&tasks, store, &format, false, 1, &files.resources).await.unwrap();
     let expected = [("x", SqlType::Int64), ("y", SqlType::String), ("z", SqlType::Int64)];
     assert_eq!(found, expected.map(|(name, ty)| (name.to_owned(), Some(ty))));
 }

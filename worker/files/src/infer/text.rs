@@ -62,7 +62,7 @@ impl FieldTypes {
         }
         if !self.ty.is_string() {
             let ty = match text.starts_with('{') {
-                // Edition 2 loads it as NULL into any other type.
+                // It loads as NULL into any other type.
                 false if text.trim_ascii().is_empty() => {
                     Some(ColumnType::with_relaxed(SqlType::String, None))
                 }

@@ -70,9 +70,7 @@ fn spec_of_fields(fields: &[&Field], format: &FileFormat) -> DecodeSpec {
             has_default: false,
         });
     }
-    let mut spec = DecodeSpec::new(format, columns);
-    spec.detects_utf8 = true;
-    spec
+    DecodeSpec::new(format, columns)
 }
 
 fn add_batch(mut samplers: Vec<ValueSampler>, batch: &RecordBatch) -> Result<Vec<ValueSampler>> {

@@ -4,13 +4,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde_json::value::RawValue;
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::flattening::{FlatColumns, SEPARATOR};
 use stevedore_types::schema::evolution::field_position;
 use stevedore_types::schema::{Column, widens_to};
 use stevedore_types::sql_type::SqlType::{self, Array, Decimal, Map, Tuple};
-use stevedore_types::type_policy::{TypePolicy, add_field, widen, widen_for_text};
+use stevedore_types::type_policy::{add_field, widen, widen_for_text};
 
 use super::evolution::EvolvingTable;
 use super::json::{Members, Objects};
@@ -25,9 +24,6 @@ pub(super) struct WiderTypes {
     names: Arc<HashMap<String, String>>,
     /// Under FLATTEN_OBJECTS, the objects around `columns`.
     objects: Arc<FlatColumns>,
-    /// Whether new columns get the types of their values in every format.
-    pub(super) is_strict: bool,
-    pub(super) edition: Edition,
 }
 
 impl WiderTypes {
@@ -57,24 +53,18 @@ impl WiderTypes {
                 &table.rules.aliases,
                 format.kind,
             )),
-            is_strict: table.rules.is_strict(),
-            edition: TypePolicy::edition_of(&table.rules, format),
             indexes: indexes.collect(),
             columns: columns.map(|column| (column.clone(), column.ty.clone())).collect(),
         }
-    }
-
-    pub(super) fn of_empty_strict_table(edition: Edition) -> Self {
-        Self { is_strict: true, edition, ..Self::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.columns.is_empty()
     }
 
-    /// Whether a field becomes a new column of a strict table.
+    /// Whether a field becomes a new column of the table.
     pub(super) fn needs_type(&self, field: &str) -> bool {
-        self.is_strict && !self.names.contains_key(&field.to_lowercase())
+        !self.names.contains_key(&field.to_lowercase())
     }
 
     pub(super) fn column_of_alias(&self, field: &str) -> Option<&str> {

@@ -18,7 +18,6 @@ use stevedore_decode::text::{self, BlockDecoder, TextInput};
 use stevedore_types::file_format::{ChangeFormat, FormatKind};
 
 use super::text::{DECODED_FACTOR, whole_input};
-use super::text_totals::report_skipped_columns;
 use super::{FileJob, FileTotals, findings_key};
 
 /// In smaller groups, each file is large enough to fill batches alone.
@@ -123,14 +122,11 @@ fn decode_text(
     }
     let JoinedRows { batches, rows } = text::decode_joined(decoder, &spec.format, &blocks, room / 2)
         .filter(|rows| spec.has_only_findings_of_columns() && !rows.may_lack_columns(spec))?;
-    let header = blocks.first()?.header.as_ref();
-    let note =
-        header.map(|header| report_skipped_columns(spec, &decoder.left_out(header))).unwrap_or_default();
     let totals = |(block, rows): (&TextBlock, u64)| FileTotals {
         lines: block.last_line,
         rows,
         bytes: block.input_bytes,
-        note: note.clone(),
+        note: String::new(),
         checksum: None,
     };
     Some((batches, blocks.iter().zip(rows).map(totals).collect()))

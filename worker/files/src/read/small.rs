@@ -133,7 +133,7 @@ async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut 
     let decode = move || {
         let decoded = inputs.into_iter().map_while(|(front, stored, bytes, key)| {
             let Decoded { batches, end } = match front.zip(text.as_deref()) {
-                Some((front, decoder)) => decode_text(front, &bytes, decoder, &spec, &mut room),
+                Some((front, decoder)) => decode_text(front, &bytes, decoder, &mut room),
                 None => decode_binary(&spec, stored.as_ref(), &bytes, &mut room),
             }?;
             spec.end_files(&[key]);
@@ -175,7 +175,6 @@ fn decode_text(
     mut front: TextInput,
     bytes: &Bytes,
     decoder: &dyn BlockDecoder,
-    spec: &DecodeSpec,
     room: &mut usize,
 ) -> Option<Decoded> {
     let (mut batches, mut totals, mut is_too_large) = (Vec::new(), TextTotals::default(), false);
@@ -189,7 +188,7 @@ fn decode_text(
         match (decoded, left.and_then(|left| left.checked_sub(bytes))) {
             (Some((mut decoded, _)), Some(left)) => {
                 *room = left;
-                totals.add(decoder, &info, &mut decoded);
+                totals.add(&info, &mut decoded);
                 batches.append(&mut decoded);
                 Ok(())
             }
@@ -200,6 +199,6 @@ fn decode_text(
         }
     };
     let read = front.read(bytes, true, &mut each);
-    let totals = FileTotals { bytes: bytes.len() as u64, ..totals.finish(spec).with_note(front.note()) };
+    let totals = FileTotals { bytes: bytes.len() as u64, ..totals.finish().with_note(front.note()) };
     (!is_too_large).then_some(Decoded { batches, end: read.map(|()| totals) })
 }

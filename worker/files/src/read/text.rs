@@ -46,7 +46,7 @@ fn limits_of(job: &FileJob) -> TextLimits {
 /// The pipeline for reading a whole file.
 pub(super) fn whole_input(job: &FileJob) -> Result<TextInput> {
     let limits = job.resources.settings.limits.decompress();
-    TextInput::for_file(&job.spec, &job.task.path, &job.task.name, limits, limits_of(job))
+    TextInput::for_file(&job.spec, &job.task.path, limits, limits_of(job))
 }
 
 /// How the splitting of a file ended.
@@ -298,7 +298,7 @@ pub(super) async fn decode_blocks(
     while let Some((mut decoded, held)) = decoded.try_next().await? {
         let held = Arc::new(held);
         loop {
-            totals.add(&*again, &decoded.info, &mut decoded.batches);
+            totals.add(&decoded.info, &mut decoded.batches);
             for batch in decoded.batches {
                 job.check_names(&batch).await?;
                 job.emit(batch, &held).await?;
@@ -308,5 +308,5 @@ pub(super) async fn decode_blocks(
             decoded = decode_some(&job.resources.cpu, &again, rest).await?;
         }
     }
-    Ok(totals.finish(&job.spec))
+    Ok(totals.finish())
 }

@@ -20,7 +20,6 @@ pub(super) struct Evolving {
     pub(super) new_columns: Vec<String>,
     /// See [`EvolutionScope::is_unexamined`].
     pub(super) is_unexamined: bool,
-    is_strict: bool,
     /// See [`EvolutionScope::unwritten`].
     unwritten: Vec<Column>,
     /// For the index of a file, an unwritten column in which it has a value.
@@ -42,14 +41,7 @@ impl Evolving {
             None => SharedColumn::UnlessEvolving,
         };
         let EvolutionScope { new: new_columns, unwritten, is_unexamined, .. } = scope.unwrap_or_default();
-        Ok(Self {
-            shared,
-            new_columns,
-            is_unexamined,
-            is_strict: rules.is_strict(),
-            unwritten,
-            dropped: Mutex::default(),
-        })
+        Ok(Self { shared, new_columns, is_unexamined, unwritten, dropped: Mutex::default() })
     }
 
     /// The columns that are decoded.
@@ -57,17 +49,13 @@ impl Evolving {
         TableSchema { columns: [&table.columns[..], &self.unwritten].concat() }
     }
 
-    /// Rows must not bypass [`Self::written`], and joined files would count as related by a value in a new column.
+    /// Rows must not bypass [`Self::written`]. Joined files would count as related by a value in a new column, and each file is
+    /// examined for a renamed field.
     pub(super) fn read_options(&self, options: ReadOptions) -> ReadOptions {
-        match &self.shared {
-            _ if !self.unwritten.is_empty() => {
-                ReadOptions { stored: None, joining: None, defaults: None, ..options }
-            }
-            SharedColumn::Besides(new) if !new.is_empty() => ReadOptions { joining: None, ..options },
-            // Each file is examined for a renamed field.
-            _ if self.is_strict && !self.new_columns.is_empty() => ReadOptions { joining: None, ..options },
-            _ => options,
+        if !self.unwritten.is_empty() {
+            return ReadOptions { stored: None, joining: None, defaults: None, ..options };
         }
+        if self.new_columns.is_empty() { options } else { ReadOptions { joining: None, ..options } }
     }
 
     /// Removes the unwritten columns from rows.
@@ -91,12 +79,12 @@ impl Evolving {
         };
         let name = &self.unwritten[*column].name;
         Err(Error::invalid(format!(
-            "field '{name}' is not a column of the table, and was sampled only in files that did not load"
+            "field '{name}' is not a column of the table, and schema evolution found it only in files that did not load"
         ))
         .diagnosed(Diagnostic::from(Code::UNKNOWN_FIELD).with_value(name))
         .in_file(&tasks[*file].name)
         .hint(
-            "add the column with ALTER TABLE … ADD COLUMN, or sample more JSON records with SCHEMA_EVOLUTION",
+            "add the column with ALTER TABLE … ADD COLUMN",
         ))
     }
 }

@@ -88,6 +88,8 @@ fn only_a_file_that_is_cut_off_is_dismissed_for_its_bad_records() {
         (Code::COLUMN_COUNT, 30, true, false, "1? dismiss"),
         (Code::COLUMN_COUNT, 40, false, false, "none"),
         (Code::MALFORMED_RECORD, 1, false, true, "1? dismiss"),
+        (Code::INVALID_ENCODING, 1, false, false, "1? ACCEPT REJECT ROWS"),
+        (Code::INVALID_ENCODING, 30, false, false, "1? dismiss"),
         (Code::CHECK_VIOLATION, 1, false, false, "1: ACCEPT REJECT ROWS"),
     ] {
         let first = Example { line: 3, value: "bad".to_owned() };

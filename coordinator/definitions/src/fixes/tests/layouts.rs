@@ -46,3 +46,16 @@ fn a_layout_has_patterns_instead_of_counts_and_tolerates_nothing() {
         );
     }
 }
+
+#[test]
+fn a_layout_sets_no_encoding_but_utf_8() {
+    for (used, code, option, is_offered) in [
+        ("TYPE = CSV", Code::INVALID_ENCODING, "ENCODING = 'windows-1252'", false),
+        ("TYPE = CSV", Code::INVALID_ENCODING, "ENCODING = 'UTF-16LE'", false),
+        ("TYPE = CSV ENCODING = 'GBK'", Code::GARBLED_TEXT, "ENCODING = 'UTF-8'", true),
+    ] {
+        let stop = Some(Stop { code, options: Some(option.to_owned()) });
+        let layouts = possible_layouts(&Profile { stop, ..Profile::default() }, &format(used));
+        assert_eq!(!layouts.is_empty(), is_offered, "{option}");
+    }
+}

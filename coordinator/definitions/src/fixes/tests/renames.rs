@@ -55,7 +55,7 @@ fn change(earlier: &str, later: &str, traits: &str) -> String {
 
 #[test]
 fn a_rename_rests_on_values() {
-    for (earlier, later, in_edition_1, in_edition_2) in [
+    for (earlier, later, in_change_files, in_other_files) in [
         ("id,town:towns", "id,place:towns", "1: place", "0: place"),
         ("id,town:towns", "id,currency:currency", "1:", "1:"),
         ("id,town:towns", "id,town_code:currency", "1?", "1?"),
@@ -83,10 +83,10 @@ fn a_rename_rests_on_values() {
         ("id,town:towns,qty:totals", "7,Town 3x:towns,5003:totals", "no", "no"),
         ("id,town:towns,qty:totals", "error:notes", "no", "no"),
     ] {
-        assert_eq!(change(earlier, later, "evolves"), in_edition_1, "{earlier} to {later}");
-        assert_eq!(change(earlier, later, "evolves edition=2"), in_edition_2, "{earlier} to {later}");
+        assert_eq!(change(earlier, later, "evolves changes"), in_change_files, "{earlier} to {later}");
+        assert_eq!(change(earlier, later, "evolves"), in_other_files, "{earlier} to {later}");
     }
-    assert_eq!(change("id,town:towns", "id,place:towns", "edition=2"), "1: place");
+    assert_eq!(change("id,town:towns", "id,place:towns", ""), "1: place");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_nested_field_is_renamed_within_its_object_or_together_with_it() {
         ("id,ship_to__a:totals,ship_to__b", "id,shipTo__a:totals,shipTo__b", "0: shipTo__a,shipTo__b"),
         ("id,to__a:totals,to__b:notes", "id,by__a:totals,by__b:notes", "1?"),
     ] {
-        assert_eq!(change(earlier, later, "evolves edition=2 flattens"), expected, "{earlier} to {later}");
+        assert_eq!(change(earlier, later, "evolves flattens"), expected, "{earlier} to {later}");
     }
 }
 
@@ -113,11 +113,7 @@ fn a_rare_field_is_paired_only_by_its_values_or_its_name() {
     for (later, expected) in
         [("id,amount_net:totals", "1?"), ("id,AMOUNT_:totals", "0: AMOUNT_"), ("id,sum:totals", "1:")]
     {
-        assert_eq!(
-            change("id,amount:totals", later, "evolves edition=2 flattens rare=amount"),
-            expected,
-            "{later}"
-        );
+        assert_eq!(change("id,amount:totals", later, "evolves flattens rare=amount"), expected, "{later}");
     }
 }
 

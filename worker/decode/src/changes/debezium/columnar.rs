@@ -12,9 +12,8 @@ use arrow::array::{
 use arrow::compute;
 use arrow::datatypes::{DataType, Field as ArrowField, Fields};
 use serde_json::Value;
-use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::error::{Error, Result};
-use stevedore_types::file_format::ChangeVersion;
+use stevedore_types::file_format::FileFormat;
 use stevedore_types::sql_type::SqlType;
 
 use super::event::{EventReader, made_up_value};
@@ -26,6 +25,7 @@ use super::{Operation, WRAPPER_FIELD, unavailable};
 use crate::cast::natural_type;
 use crate::changes::columnar::{AddedColumns, FlatBatch, json_writer};
 use crate::changes::json::Change;
+use crate::changes::report_unsafe_setting;
 use crate::columnar::{FileColumn, normalized_field};
 use crate::errors::some_names;
 use crate::spec::{DecodeSpec, OutputColumn};
@@ -71,11 +71,11 @@ fn not_events(field: &str) -> Error {
 }
 
 /// `None` if the Arrow type says it all.
-fn map_type(field: &ArrowField, avro: &Value, version: ChangeVersion) -> Option<(SqlType, Encoding)> {
+fn map_type(field: &ArrowField, avro: &Value, format: &FileFormat) -> Option<(SqlType, Encoding)> {
     let parameters = &avro["connect.parameters"];
     match field.data_type() {
         DataType::List(item) | DataType::LargeList(item) => {
-            let mapped = map_type(item, avro_type(&avro["items"]), version);
+            let mapped = map_type(item, avro_type(&avro["items"]), format);
             let is_binary = natural_type(item).is_ok_and(|ty| ty == SqlType::Binary);
             let (ty, encoding) = match mapped {
                 Some(mapped) => mapped,
@@ -93,7 +93,7 @@ fn map_type(field: &ArrowField, avro: &Value, version: ChangeVersion) -> Option<
             Some((map_decimal(parameters)?.0, Encoding::Plain))
         }
         _ if !avro["logicalType"].is_null() => None,
-        _ => map_logical_type(avro["connect.name"].as_str()?, parameters, version),
+        _ => map_logical_type(avro["connect.name"].as_str()?, parameters, format),
     }
 }
 
@@ -102,7 +102,7 @@ impl Layout {
     pub(in crate::changes) fn new(
         columns: &mut Vec<FileColumn>,
         avro: &Value,
-        version: ChangeVersion,
+        format: &FileFormat,
     ) -> Result<Self> {
         let is_of_avro = columns.iter().any(|column| column.raw.is_some());
         let stored: Fields =
@@ -125,7 +125,7 @@ impl Layout {
         let mut conversions = Vec::new();
         for field in row {
             let name = field.name();
-            let mapped = map_type(field, avro_field(avro_row, name), version);
+            let mapped = map_type(field, avro_field(avro_row, name), format);
             let conversion = mapped
                 .clone()
                 .filter(|(_, encoding)| *encoding != Encoding::Plain || field.data_type().is_nested());
@@ -156,7 +156,7 @@ impl Layout {
                  columns have NULLs, write the converter's JSON with replace.null.with.default=false",
                 some_names(self.with_defaults.iter().map(String::as_str))
             );
-            spec.report_note(Note::new(Code::DOUBTFUL_CHANGES, text));
+            report_unsafe_setting(spec, &text);
         }
         for (conversion, column) in self.conversions.iter_mut().zip(columns) {
             let is_binary = || spec.types_for_field(&column.name).any(|ty| *ty == SqlType::Binary);

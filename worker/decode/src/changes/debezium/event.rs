@@ -50,7 +50,7 @@ impl<'a, Row: Copy> EventReader<'a, Row> {
         }
         if operation == Operation::Truncate {
             // A query has no table whose rows could stay.
-            if !self.has_resync && !self.spec.contract.is_of_query() {
+            if !self.has_resync && self.spec.contract.is_of_load() {
                 return Err("the source table was truncated; to apply that, add the column _resync VARCHAR, and RESYNC BY (_resync) to the keyed table".to_owned());
             }
             std::mem::swap(&mut change.sequence, &mut change.resync);

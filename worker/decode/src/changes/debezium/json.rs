@@ -5,7 +5,6 @@ use std::hash::BuildHasher;
 
 use foldhash::fast::{FixedState, RandomState};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
-use stevedore_types::file_format::ChangeVersion;
 use stevedore_types::sql_type::SqlType;
 
 use super::envelope::{Envelope, EnvelopeReader};
@@ -110,8 +109,8 @@ impl<'a> Debezium<'a> {
 
     fn use_schema(&mut self, text: &str) -> Result<(), String> {
         if text != self.schema_text {
-            let version = self.spec.format.change_version;
-            self.schema = if text.is_empty() { None } else { Some(RowSchema::parse(text, version)?) };
+            let format = &self.spec.format;
+            self.schema = if text.is_empty() { None } else { Some(RowSchema::parse(text, format)?) };
             text.clone_into(&mut self.schema_text);
             self.fields.clear();
             self.report_undeclared_columns();
@@ -134,9 +133,6 @@ impl<'a> Debezium<'a> {
         }
         let mut note = missing_columns_note(names, spec);
         note.text += "; the changes of PostgreSQL lack generated columns";
-        if spec.format.change_version == ChangeVersion::V1 {
-            note.diagnostic.code = Code::DOUBTFUL_CHANGES;
-        }
         spec.report_note(note);
     }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use serde_json::Value;
-use stevedore_types::file_format::{BinaryFormat, ChangeVersion, FileFormat};
+use stevedore_types::file_format::{BinaryFormat, FileFormat};
 use stevedore_types::merged_type::MAX_DIGITS;
 use stevedore_types::sql_type::SqlType;
 
@@ -46,8 +46,7 @@ pub(super) enum Encoding {
 impl Encoding {
     /// What the column's type shows about a value without a schema. It shows no unit, and a scale only if the format says so.
     pub(super) fn from_target(target: Option<&SqlType>, format: &FileFormat) -> Self {
-        let has_binary_decimals =
-            format.change_version == ChangeVersion::V2 && format.binary_format == BinaryFormat::Base64;
+        let has_binary_decimals = format.binary_format == BinaryFormat::Base64;
         match target {
             Some(SqlType::Date) if format.date_format.is_empty() => Self::Date,
             Some(SqlType::Binary) if !format.is_explicit("BINARY_FORMAT") => Self::Base64,
@@ -70,7 +69,7 @@ pub(super) struct RowSchema {
 
 impl RowSchema {
     /// Takes the schema of the whole envelope.
-    pub(super) fn parse(text: &str, version: ChangeVersion) -> Result<Self, String> {
+    pub(super) fn parse(text: &str, format: &FileFormat) -> Result<Self, String> {
         let envelope: Value =
             serde_json::from_str(text).map_err(|error| format!("the event's schema is invalid: {error}"))?;
         let after =
@@ -82,7 +81,7 @@ impl RowSchema {
         let mut types = Vec::new();
         for field in fields {
             let name = field["field"].as_str().ok_or("the event's schema has a field without a name")?;
-            let (ty, encoding) = map_type(field, version).ok_or_else(|| {
+            let (ty, encoding) = map_type(field, format).ok_or_else(|| {
                 format!("the event's schema has an invalid type for field '{}'", crate::errors::cut(name))
             })?;
             encodings.insert(name.to_owned(), encoding);
@@ -92,11 +91,11 @@ impl RowSchema {
     }
 }
 
-fn map_type(schema: &Value, version: ChangeVersion) -> Option<(SqlType, Encoding)> {
+fn map_type(schema: &Value, format: &FileFormat) -> Option<(SqlType, Encoding)> {
     match schema["name"].as_str().unwrap_or_default() {
         "org.apache.kafka.connect.data.Decimal" => map_decimal(&schema["parameters"]),
-        name => map_logical_type(name, &schema["parameters"], version)
-            .or_else(|| map_physical_type(schema, version)),
+        name => map_logical_type(name, &schema["parameters"], format)
+            .or_else(|| map_physical_type(schema, format)),
     }
 }
 
@@ -108,7 +107,7 @@ pub(super) fn variable_decimal() -> (SqlType, Encoding) {
 pub(super) fn map_logical_type(
     name: &str,
     parameters: &Value,
-    version: ChangeVersion,
+    format: &FileFormat,
 ) -> Option<(SqlType, Encoding)> {
     const PACKAGES: [&str; 3] = ["org.apache.kafka.connect.data.", "io.debezium.time.", "io.debezium.data."];
     let logical_type = PACKAGES.iter().find_map(|package| name.strip_prefix(package))?;
@@ -116,7 +115,7 @@ pub(super) fn map_logical_type(
     let timestamp = |units_per_second| (SqlType::Timestamp, Encoding::Timestamp { units_per_second });
     Some(match logical_type {
         "VariableScaleDecimal" => variable_decimal(),
-        "Bits" if version == ChangeVersion::V2 => {
+        "Bits" if !format.has_old_change_notations() => {
             let length = parameters["length"].as_str().and_then(|length| length.parse().ok());
             let length = length.filter(|length| *length <= MAX_PADDED_BITS).unwrap_or_default();
             (SqlType::String, Encoding::Bits { length })
@@ -134,7 +133,7 @@ pub(super) fn map_logical_type(
     })
 }
 
-fn map_physical_type(schema: &Value, version: ChangeVersion) -> Option<(SqlType, Encoding)> {
+fn map_physical_type(schema: &Value, format: &FileFormat) -> Option<(SqlType, Encoding)> {
     let ty = match schema["type"].as_str()? {
         "boolean" => SqlType::Boolean,
         "int8" => SqlType::Int8,
@@ -147,7 +146,7 @@ fn map_physical_type(schema: &Value, version: ChangeVersion) -> Option<(SqlType,
         "struct" | "map" => SqlType::Variant,
         "bytes" => return Some((SqlType::Binary, Encoding::Base64)),
         "array" => {
-            let (ty, encoding) = map_type(&schema["items"], version)?;
+            let (ty, encoding) = map_type(&schema["items"], format)?;
             return Some((SqlType::Array(Box::new(ty)), Encoding::Array(Box::new(encoding))));
         }
         _ => return None,

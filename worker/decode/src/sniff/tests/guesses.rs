@@ -77,7 +77,6 @@ fn guesses_name_the_option_that_overrides_them() {
         ("# note\nid,n\n1,2\n", "COMMENT_PREFIX = ''"),
         ("1|C:\\\\tmp\n2|x\n", r"ESCAPE = '\\'"),
         ("1,a\n2,b,c\n3,d,e\n", "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE"),
-        ("i\0d\0\n\x001\0\n\0", "ENCODING = 'UTF-8'"),
     ] {
         let notes = looked("a.csv", text).notes;
         assert!(notes.concat().contains(option), "{text}: {notes:?}");

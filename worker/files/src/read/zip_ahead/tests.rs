@@ -51,8 +51,7 @@ fn read(archive: &[u8], threads: usize, memory_bytes: u64) -> (Outcome, usize) {
     let chunks = archive.chunks(30_011).map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
     let mut chunks = ZipAhead::new(chunks, Some(&spec.format), &resources);
     let limits = TextLimits { block_bytes: 64 << 10, max_record_bytes: 1 << 20 };
-    let mut input =
-        TextInput::for_file(&spec, "a.zip", "a.zip", DecompressLimits::default(), limits).unwrap();
+    let mut input = TextInput::for_file(&spec, "a.zip", DecompressLimits::default(), limits).unwrap();
     let taken = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&taken);
     let mut members = chunks.members();
