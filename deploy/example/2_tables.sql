@@ -11,7 +11,7 @@ CREATE OR ALTER TABLE orders_raw (
     id BIGINT NOT NULL,
     amount DECIMAL(10, 2) NOT NULL CHECK (amount >= 0),
     updated_at TIMESTAMP NOT NULL
-) STRICT = TRUE COMPRESS_METADATA = TRUE;
+) COMPRESS_METADATA = TRUE;
 
 -- The latest version of each order.
 CREATE OR ALTER TABLE orders FROM CHANGES orders_raw ON (id) SEQUENCE BY (updated_at)

@@ -1,8 +1,8 @@
 """Load files into Iceberg tables exactly once, and query them with SQL.
 
 >>> import stevedore_load
->>> stevedore_load.load("orders.csv", into="orders", strict=True)
->>> stevedore_load.load(data_frame, into="customers", strict=True)
+>>> stevedore_load.load("orders.csv", into="orders")
+>>> stevedore_load.load(data_frame, into="customers")
 >>> stevedore_load.sql("SELECT * FROM orders").pandas()
 
 `load`, `sql` and `table` share a default connection to the server at STEVEDORE_ADDR. If that variable is not set,

@@ -182,8 +182,8 @@ class Connection(AdbcDelegate):
         is skipped if the table has already loaded the same rows under that name. With `on_change="replace"`, different
         rows replace those that were loaded under the name.
 
-        A list or generator of dicts, or of pages of dicts, repeats like a data frame. In edition 2 or with `flatten`,
-        it loads like an NDJSON file, but Decimal, datetime and bytes keep their types.
+        A list or generator of dicts, or of pages of dicts, repeats like a data frame. It loads like an NDJSON
+        file, but Decimal, datetime and bytes keep their types.
 
         With `tables="{table}.csv"` and `into="shop.{table}"`, a directory loads into several tables, each in its own
         commit. If some fail, the others still load, and the error has `tables` and `failed_tables`.
@@ -223,13 +223,14 @@ class Connection(AdbcDelegate):
             allow_unrelated_files: Lets schema evolution accept a file that shares no column with the table.
             no_create: Fails if the table does not exist.
             dry_run: Returns the table definition and the files to load, without changing anything.
-            strict: Makes the table strict: it refuses a file whose values could be changed, lost or misplaced.
-            evolve: Enables schema evolution on the table: new fields become columns.
+            strict: For older scripts. Sets the table option STRICT.
+            evolve: Enables schema evolution on an existing table: new fields become columns. A new table has it.
             use_session: Whether the load follows USE, SET and SET ROLE. By default it ignores them with a warning.
             replace: Replaces all rows of the table with the new ones.
-            edition: 2 gives the table the recommended defaults: it is strict, evolves, flattens and infers exact types.
-            timezone: The zone of times without an offset. A table of edition 2 remembers that of its first load.
+            edition: For older scripts. Sets the table option EDITION.
+            timezone: The zone of times without an offset. A table remembers that of its first load.
             flatten: Loads the members of JSON and XML objects, and of dicts, as columns such as `user__login`.
+                A new table does so by default.
             sep: The field delimiter of CSV files, as in pandas, but not a regular expression.
             na_values: Strings that load as NULL in all columns, quoted or not. A number matches only as `str` writes
                 it. For a format other than CSV, also pass `format`.

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import chain
-from typing import IO, TYPE_CHECKING, Protocol, TypeAlias, cast
+from typing import IO, TYPE_CHECKING, Protocol, cast
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -22,7 +22,6 @@ import pyarrow.parquet as pq
 from ._errors import StevedoreError
 from ._frame_identity import FIRST_WITH_V2_PAGES, ValueDigest, earlier_checksums
 from ._parquet_parts import JoinedParquet
-from ._records import RecordBatches
 
 if TYPE_CHECKING:
     import pandas
@@ -34,7 +33,6 @@ _ROW_GROUP_BYTES = 64 << 20
 # Each holds a row group.
 _MAX_THREADS = 8
 
-_Reader: TypeAlias = "pa.RecordBatchReader | RecordBatches"
 _Outputs = dict[IO[bytes], dict[str, str]]
 """Files to write, with the options of their writers."""
 
@@ -103,9 +101,7 @@ def _opaque_column(frame: object) -> str | None:
     return next(opaque, None)
 
 
-def _open_reader(frame: object) -> _Reader:
-    if isinstance(frame, RecordBatches):
-        return frame
+def _open_reader(frame: object) -> pa.RecordBatchReader:
     if _is_frame_of("pandas", frame):
         return _pandas_reader(frame)
     return pa.RecordBatchReader.from_stream(frame)
@@ -117,7 +113,7 @@ def _pandas_reader(frame: pandas.DataFrame) -> pa.RecordBatchReader:
     return pa.Table.from_pandas(frame, preserve_index=not is_row_number).to_reader()
 
 
-def _plain_row_groups(reader: _Reader) -> tuple[pa.Schema, Iterator[pa.Table]]:
+def _plain_row_groups(reader: pa.RecordBatchReader) -> tuple[pa.Schema, Iterator[pa.Table]]:
     if not reader.schema.names:
         raise StevedoreError("invalid_input", "the data frame has no columns")
     # Arrow cannot decode a dictionary of string views in one cast.

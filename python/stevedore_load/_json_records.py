@@ -1,4 +1,4 @@
-"""Writes dicts as NDJSON for a table of edition 2, so that the server treats them as it would a file.
+"""Writes dicts as NDJSON, so that the server treats them as it would a file.
 
 Dates and times become ISO 8601 strings, from which the server infers their types. It cannot tell a Decimal from a
 float, or bytes from a string, so those are written as Extended JSON. Within a dict or list, they are plain JSON.
@@ -53,7 +53,7 @@ def as_ndjson(
 
 
 class _Identity:
-    """The digest that the rows have in edition 1, so that a table still knows them after its edition has changed.
+    """The digest that the rows have as a data frame, under which tables have recorded them since earlier releases.
 
     Rows that only JSON can hold are identified by their text.
     """

@@ -1,4 +1,4 @@
-"""Converts dicts to Arrow batches, with types that fit the values of all rows, as tables of edition 1 expect.
+"""Converts dicts to Arrow batches, with types that fit the values of all rows. Their digest identifies the dicts.
 
 pyarrow 27 cannot do that itself: `Table.from_pylist` drops the keys that the first row lacks, and `array` cuts off the
 time of a datetime that follows a date. The rows wait in a temporary file until the last one has settled the types.
@@ -7,11 +7,9 @@ time of a datetime that follows a date. The rows wait in a temporary file until 
 import datetime
 import pickle
 import sys
-import tempfile
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from contextlib import suppress
 from decimal import Decimal
 from enum import Enum
 from typing import IO, Any, TypeAlias
@@ -173,17 +171,6 @@ def to_builtin(value: object, path: str) -> object:
     raise BadValue(message, "convert it to a built-in type, such as str")
 
 
-@dataclass(frozen=True)
-class RecordBatches:
-    """Like a RecordBatchReader, but its errors do not pass through Arrow's C interface, which turns them into text."""
-
-    schema: pa.Schema
-    batches: Iterator[pa.RecordBatch]
-
-    def __iter__(self) -> Iterator[pa.RecordBatch]:
-        return self.batches
-
-
 class RecordSpool:
     """Keeps records in a file, and infers their types."""
 
@@ -198,25 +185,16 @@ class RecordSpool:
             self._store_chunk()
         self._chunk.append(self._row.add(record))
 
-    def finish(self) -> RecordBatches:
+    def finish(self) -> Iterator[pa.RecordBatch]:
         self._store_chunk()
         self._file.seek(0)
         schema = pa.schema(list(self._row.arrow_type()))
-        return RecordBatches(schema, (_read_batch(self._file, schema) for _ in range(self._stored_chunks)))
+        return (_read_batch(self._file, schema) for _ in range(self._stored_chunks))
 
     def _store_chunk(self) -> None:
         pickle.dump(self._chunk, self._file)
         self._chunk = []
         self._stored_chunks += 1
-
-
-@contextmanager
-def read_records(records: Iterable[object]) -> Iterator[RecordBatches]:
-    """Consumes all records first."""
-    with tempfile.TemporaryFile(prefix="stevedore-records-") as file:
-        spool = RecordSpool(file)
-        consume_records(records, spool.add)
-        yield spool.finish()
 
 
 def consume_records(records: Iterable[object], add: Callable[[Mapping[Any, object]], None]) -> None:

@@ -68,7 +68,7 @@ class Loaded:
     dry_run: bool = field(default=False, compare=False)
     """If true, nothing was loaded, and `report` has the plan."""
     created_lenient_table: bool = field(default=False, compare=False)
-    """Whether the load has created a table that is not strict."""
+    """Always false."""
 
     def __repr__(self) -> str:
         return to_text(self._counts(), self._caption())
@@ -96,8 +96,6 @@ class Loaded:
             lines.append(f"first error in '{error.file}'{line}: {error.message}")
         if len(self.file_errors) > MAX_ROWS:
             lines.append(f"file_errors has {format_count(len(self.file_errors) - MAX_ROWS, 'more file')}")
-        if any(load.created_lenient_table for load in (self, *self.tables.values())):
-            lines.append("the new table is not strict; with strict=True, it refuses changed and doubtful files")
         return lines + [f"note: {note}" for note in self.notes]
 
 
@@ -113,7 +111,6 @@ def report_of(result: Event, advice: list[str], table: str, is_dry_run: bool) ->
         table=table,
         file_errors=tuple(FileError(**error) for error in result["file_errors"]),
         dry_run=is_dry_run,
-        created_lenient_table=result.get("created_lenient_table", False),
     )
 
 

@@ -67,10 +67,7 @@ const COMMAND_HINTS: &[(&[&str], &str)] = &[
         &["export", "dump", "unload"],
         "write a result to a file with: stevedore sql 'SELECT * FROM t' -o t.csv",
     ),
-    (
-        &["import", "ingest", "copy", "insert"],
-        "load files with: stevedore load orders.csv --into orders --edition 2",
-    ),
+    (&["import", "ingest", "copy", "insert"], "load files with: stevedore load orders.csv --into orders"),
     (&["tables", "show", "list", "ls"], "list tables with: stevedore sql 'SHOW TABLES'"),
     (
         &["preview", "head", "inspect"],

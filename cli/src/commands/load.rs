@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use stevedore_types::edition::Edition;
+use stevedore_sql::load::plan::Shorthands;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
@@ -89,7 +89,7 @@ pub(super) struct LoadArgs {
     /// "parts: QUOTE = '^'" is for one table. Repeatable.
     #[arg(long, value_name = "[TABLE:]OPTIONS")]
     format_options: Vec<String>,
-    /// The time zone of times without an offset, such as America/New_York. A table of edition 2 remembers that of its first load
+    /// The time zone of times without an offset, such as America/New_York. A table remembers that of its first load
     /// [default: the table's, or UTC]
     #[arg(long, value_name = "ZONE")]
     timezone: Option<String>,
@@ -108,16 +108,17 @@ pub(super) struct LoadArgs {
     /// Repeatable.
     #[arg(long, value_name = "[TABLE=]NAMES", value_parser = ColumnsFlag::parse)]
     columns: Vec<ColumnsFlag>,
-    /// Give the table this edition. 2 is the newest, and recommended: it is strict, evolves, flattens, and infers exact types.
-    #[arg(long, value_name = "N", value_parser = Edition::parse)]
-    edition: Option<Edition>,
-    /// Make the table strict: this and later loads refuse a file whose values could be changed, lost or misplaced.
-    #[arg(long)]
+    /// Sets the table option EDITION.
+    #[arg(long, hide = true, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=2))]
+    edition: Option<u64>,
+    /// Sets the table option STRICT.
+    #[arg(long, hide = true)]
     strict: bool,
-    /// Enable schema evolution on the table: new fields become columns, in this and later loads.
+    /// Enable schema evolution on an existing table: new fields become columns, in this and later loads. A new table has it.
     #[arg(long)]
     evolve: bool,
-    /// Load the members of JSON and XML objects as columns, such as user__login, in this and later loads.
+    /// Load the members of JSON and XML objects as columns, such as user__login, in this and later loads. A new table does
+    /// so by default.
     #[arg(long)]
     flatten: bool,
     /// Create the table if it does not exist (the default).
@@ -130,7 +131,7 @@ pub(super) struct LoadArgs {
     #[arg(long, value_name = "MODE")]
     on_error: Option<String>,
     /// How to handle a file with a warning: continue, skip_file or abort, optionally only for some codes, as in
-    /// 'abort(unmatched_fields,empty_file)' or 'abort except(empty_file)' [default: continue, or abort for a strict table]
+    /// 'abort(unmatched_fields,empty_file)' or 'abort except(empty_file)' [default: abort]
     #[arg(long, value_name = "MODE", value_parser = on_warning)]
     on_warning: Option<OnWarning>,
     /// Keep the fields that match no column in this VARIANT column. A new table gets it.
@@ -142,8 +143,7 @@ pub(super) struct LoadArgs {
     /// Append the rejected rows to this local CSV file. Makes continue the default of --on-error.
     #[arg(long, value_name = "FILE")]
     rejects: Option<PathBuf>,
-    /// How to handle a file that has changed since it was loaded: skip, replace, append or error [default: append if both
-    /// versions are uploaded without --watch, otherwise skip; error for a strict table]
+    /// How to handle a file that has changed since it was loaded: skip, replace, append or error [default: error]
     #[arg(long, value_name = "MODE", value_parser = on_change)]
     on_change: Option<OnChange>,
     /// Also load files that are already loaded. This duplicates their rows, unless --on-change is replace.
@@ -162,7 +162,7 @@ pub(super) struct LoadArgs {
     /// For the Python module: extend --name so that a keyed table orders it after the loaded files.
     #[arg(long, hide = true, requires = "name")]
     sorts_last: bool,
-    /// For the Python module: report the table's edition and columns, and load nothing.
+    /// For the Python module: report the table's columns, and load nothing.
     #[arg(long, hide = true, requires = "json")]
     describe_target: bool,
     /// For the Python module: the open transaction of its connection.
@@ -278,12 +278,11 @@ impl LoadArgs {
             allow_unrelated_files: self.allow_unrelated_files,
             key: (key != KeyOptions::default()).then_some(key),
             transaction: self.transaction.clone(),
-            strict: self.strict,
+            shorthands: Shorthands { strict: self.strict, edition: self.edition },
             evolve: self.evolve,
             flatten: self.flatten,
             replace: self.replace,
             sorts_last: self.sorts_last,
-            edition: self.edition,
         }
     }
 }

@@ -58,7 +58,7 @@ impl ExistingTable {
         self.description.columns.iter().filter(|column| !is_computed(column)).cloned().collect()
     }
 
-    /// Makes a format without a header say so, because a strict table expects one.
+    /// Makes a format without a header say so, so that the pipe need not judge the first line of each file.
     ///
     /// # Errors
     /// No file could load.
@@ -113,16 +113,13 @@ impl ExistingTable {
                 .hint(format!("declare {} as its first column", column.definition())));
         }
         if let Some(first) = feed.columns.first().filter(|_| feed.computed.is_some())
-            && !(position(first) == Some(0) && description.is_strict())
+            && position(first) != Some(0)
         {
             return Err(Error::invalid(format!(
                 "the pipe computes '{}', and takes the other columns by name",
                 first.name
             ))
-            .hint(format!("make it the first column of {name}, and give that table EDITION = 2")));
-        }
-        if !description.is_strict() {
-            feed.copy_options.push("LOSSLESS = TRUE".to_owned());
+            .hint(format!("make it the first column of {name}")));
         }
         feed.pipe_comments.insert(0, format!("{name} exists, and is not defined here."));
         if self.has_rows {

@@ -1,7 +1,6 @@
 //! Decides the columns, the keyed table and the load rules of one table from its kind, its sample and the user's choices.
 
 use stevedore_sql::load::feed::{DatePattern, Feed, MARKER};
-use stevedore_sql::load::plan::TableDescription;
 use stevedore_sql::quote;
 use stevedore_types::drift::EMPTY_COLUMN;
 use stevedore_types::file_format::ChangeFormat;
@@ -17,7 +16,7 @@ use super::flags::{FileOrder, Kind};
 use super::keys::{self, Uniqueness};
 use super::names::Names;
 use super::producers::settings::{self, Partitions, Settings};
-use super::producers::{self, starts_full_load};
+use super::producers::starts_full_load;
 use super::reserved_names;
 use super::sample::{Sample, query};
 use super::source::{Source, data_paths};
@@ -47,20 +46,10 @@ pub(super) async fn design(
     kind: Kind,
 ) -> Result<Decision<Feed>> {
     let sample = &table.sample;
-    let existing = table.existing.as_ref().map(|existing| &existing.description);
-    let edition = existing.map_or(sample.edition, TableDescription::edition);
-    // Other tables have no rule for the fields that a file lacks.
-    let format = if existing.is_none_or(TableDescription::is_strict) {
-        sample.format.shown()
-    } else {
-        sample.format.in_sql()
-    };
     let feed = Feed {
-        edition,
         notes: sample.notes.clone(),
-        list_seconds: source.list_seconds(table.files).filter(|_| edition.is_first()),
         target_columns: sample.target_columns.clone(),
-        ..Feed::new(source.pipe_files(table.files), format, sample.columns.clone())
+        ..Feed::new(source.pipe_files(table.files), sample.format.shown(), sample.columns.clone())
             .remembering(&sample.format)
     };
     let mut designer = Designer { client, source, table, paths: data_paths(table.files), feed };
@@ -240,12 +229,6 @@ impl<'a> Designer<'a> {
     /// Returns whether the table needs to know the partition of each change.
     async fn check_producer(&mut self, key: &[String]) -> Result<bool> {
         let NewTable { sample, files, .. } = self.table;
-        if !sample.producer.is_some_and(|producer| sample.is_checked(producer)) {
-            return Ok(false);
-        }
-        let time = sample.format.get("CHANGE_TIME_FIELD").map(|name| format!(" CHANGE_TIME_FIELD = {name}"));
-        self.feed.load_format =
-            Some(format!("TYPE = {} {}{}", sample.format.kind, producers::VERSION, time.unwrap_or_default()));
         if sample.producer == Some(ChangeFormat::Dms) {
             settings::check_full_load(self.client, sample, &self.paths).await?;
         }

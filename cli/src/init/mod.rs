@@ -33,7 +33,7 @@ use output::Output;
 pub(crate) use render::recorded_flags;
 use sample::{Sample, Sampling};
 use source::Source;
-use stevedore_sql::load::dialect::{Notation, Settled};
+use stevedore_sql::load::dialect::Settled;
 use stevedore_sql::load::feed::Feed;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{ChangeFormat, FormatKind};
@@ -290,7 +290,7 @@ impl<'a> Generator<'a> {
     ) -> Result<Vec<NewTable<'a>>> {
         let Self { client, export, init, source, .. } = *self;
         let flags = &init.format_flags;
-        let survey = Survey { client, export, format: init.format, flags, notation: Notation::OfExport };
+        let survey = Survey { client, export, format: init.format, flags };
         let dialects = &match &source.workbook {
             Some(workbook) => workbook.dialects(flags).await,
             None => survey.run(&source.tables).await?,
@@ -310,8 +310,7 @@ impl<'a> Generator<'a> {
             }
         }
         // One producer has written all tables, so each shows how the others write booleans and missing values.
-        let edition = sampled.iter().map(|table| table.sample.edition).min().unwrap_or_default();
-        let policy = TypePolicy::new(edition, sampled.iter().flat_map(|table| &table.sample.profile.fields));
+        let policy = TypePolicy::new(sampled.iter().flat_map(|table| &table.sample.profile.fields));
         for table in &mut sampled {
             table.sample.refine(&policy);
         }

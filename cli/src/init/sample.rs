@@ -9,8 +9,8 @@ use stevedore_sql::load::{FormatOptions, join_options};
 use stevedore_sql::quote::{self, literal};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::SampleProfile;
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::{ChangeFormat, FormatKind};
+use stevedore_types::load_rules::{OnWarning, WarningAction};
 use stevedore_types::schema::Column;
 use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, Result};
@@ -35,8 +35,6 @@ pub(super) const CHANGE_FIELDS: [&str; 4] =
 pub(super) struct Sample {
     /// In the stage that exists while the command runs.
     files: Files,
-    /// The newest that the cluster has.
-    pub(super) edition: Edition,
     pub(super) format: FormatOptions,
     /// The planner's, until [`Self::refine`].
     pub(super) columns: Columns,
@@ -87,8 +85,6 @@ impl Sample {
             header: stated.header,
             columns: stated.columns.clone(),
             types: (!init.types.is_empty()).then(|| init.types.join(",")),
-            strict: existing.is_none(),
-            edition: Edition::NEWEST,
             new_table: existing.is_none(),
             ..LoadRequest::new(files.clone(), existing.map_or("sampled", |table| &table.name).to_owned())
         };
@@ -104,19 +100,12 @@ impl Sample {
         } else {
             settled = dialect.apply(&mut request);
         }
-        let mut planned = export.plan(&request, &settled).await;
-        if planned.as_ref().is_err_and(|error| error.has_code(&Code::FEATURE_LEVEL)) {
-            request.edition = Edition::First;
-            planned = export.plan(&request, &settled).await;
-        }
-        let edition = request.edition;
-        let mut plan = match planned {
+        let mut plan = match export.plan(&request, &settled, None).await {
             Ok(plan) => plan,
             Err(error) => {
-                // A header without rows is a guess, which a strict table refuses.
-                request.strict = false;
-                request.edition = Edition::First;
-                match export.plan(&request, &settled).await {
+                // A header without rows is a guess, but no row depends on it.
+                let accepting = OnWarning { action: WarningAction::Continue, ..OnWarning::default() };
+                match export.plan(&request, &settled, Some(accepting)).await {
                     Ok(plan) if lacks_rows(client, &files, &plan).await => plan,
                     _ => {
                         let shown =
@@ -159,7 +148,7 @@ impl Sample {
         let mut notes = plan.notes;
         // The other sheets have scripts of their own.
         notes.retain(|note| note.diagnostic.code != Code::OTHER_SHEETS || !is_one_of_sheets);
-        fixed.extend(settle_notes(&mut notes, &profile, &TypePolicy::new(edition, &profile.fields)));
+        fixed.extend(settle_notes(&mut notes, &profile, &TypePolicy::new(&profile.fields)));
         let notes = notes.iter().map(|note| scope.render_text(&note.text, &note.diagnostic.remedies));
         let mut notes: Vec<String> = notes.collect();
         if kind != Kind::Changes
@@ -177,7 +166,6 @@ impl Sample {
             has_open_end: plan.has_open_end,
             target_columns: plan.target_columns,
             files,
-            edition,
             format: plan.format,
             columns,
             profile,
@@ -188,7 +176,7 @@ impl Sample {
         };
         let lacks_schemas =
             sample.format.kind.is_json() && envelope.is_some_and(|envelope| !envelope.has("schema"));
-        if lacks_schemas && sample.is_checked(ChangeFormat::Debezium) {
+        if lacks_schemas && sample.producer == Some(ChangeFormat::Debezium) {
             let examined = settings::examined_paths(table, &paths);
             if encoded_values::check(client, &sample, &declared, &examined).await? {
                 sample.format = sample.format.or("BINARY_FORMAT", "BASE64");
@@ -199,11 +187,6 @@ impl Sample {
             }
         }
         Ok(Some(sample))
-    }
-
-    /// Whether the files are from this producer, and their format has the rules that check its settings.
-    pub(super) fn is_checked(&self, producer: ChangeFormat) -> bool {
-        self.producer == Some(producer) && self.format.get("CHANGE_VERSION") == Some("2")
     }
 
     pub(super) fn refine(&mut self, policy: &TypePolicy) {

@@ -24,11 +24,6 @@ use crate::load::tables::workbook::Workbook;
 use crate::shell::print_message;
 use crate::source::{GLOB, absolute, format_of, split};
 
-/// The number of files that an object store lists in one request.
-const FILES_PER_REQUEST: usize = 1_000;
-/// A pipe's shortest default pause between listings.
-const DEFAULT_LIST_SECONDS: usize = 2;
-
 pub(super) struct NewStage {
     pub(super) name: String,
     pub(super) url: String,
@@ -53,9 +48,6 @@ pub(super) struct Source {
     pub(super) unlisted: usize,
     /// `@stage/directory/`
     location: String,
-    is_object_store: bool,
-    /// Sorted by path.
-    all_files: Vec<ListedFile>,
     excluded: Vec<ListedFile>,
     pub(super) markers: Markers,
 }
@@ -157,13 +149,11 @@ impl Source {
         Ok(Self {
             markers: Markers::among(listing.files.iter().map(|file| file.path.as_str())),
             unlisted: listing.errors.len(),
-            all_files: listing.files,
             tables,
             refused,
             workbook,
             new_stage,
             location,
-            is_object_store: !is_local && !url.starts_with("sftp://"),
             excluded,
         })
     }
@@ -196,17 +186,6 @@ impl Source {
     pub(super) fn delivery_of<'p>(&self, table: &TableFiles, path: &'p str) -> Option<&'p str> {
         self.markers.delivery_of(&table.selection.directory, path)
     }
-
-    /// For edition 1, whose pipes share no budget. `None` keeps the default.
-    pub(super) fn list_seconds(&self, table: &TableFiles) -> Option<usize> {
-        let listed = self.all_files.iter().filter(|file| file.path.starts_with(&table.selection.directory));
-        list_seconds(self.tables.len(), listed.count()).filter(|_| self.is_object_store)
-    }
-}
-
-/// Object stores charge for listings. With this pause, all pipes together send about one request a second.
-fn list_seconds(pipes: usize, listed_files: usize) -> Option<usize> {
-    (pipes > DEFAULT_LIST_SECONDS).then(|| pipes * listed_files.div_ceil(FILES_PER_REQUEST).max(1))
 }
 
 /// The files that a pipe would read now, relative to the table's directory.
@@ -262,13 +241,6 @@ fn refuse_output_in_source(output: &Path, url: &str) -> Result<()> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-
-    #[test]
-    fn the_pause_between_listings_grows_with_pipes_and_files() {
-        assert_eq!(list_seconds(1, 50_000), None);
-        assert_eq!(list_seconds(40, 3), Some(40));
-        assert_eq!(list_seconds(200, 2_500), Some(600));
-    }
 
     #[test]
     fn a_single_table_is_a_directory_a_file_or_a_glob() {

@@ -13,21 +13,14 @@ use super::remedies::client_text;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct ChangeRule {
+    /// `None` only with `force`, and for standard input without a name.
     pub(super) on_change: Option<OnChange>,
     pub(super) force: bool,
 }
 
 impl ChangeRule {
     pub(super) fn of(load: &Load) -> Self {
-        // By default, a changed upload is loaded with this warning.
-        let skips = load
-            .on_warning
-            .as_ref()
-            .is_some_and(|rule| rule.skips_files() && rule.applies_to(&Code::POSSIBLE_DUPLICATE));
-        Self {
-            on_change: load.on_change.or((skips && !load.force).then_some(OnChange::Skip)),
-            force: load.force,
-        }
+        Self { on_change: load.on_change, force: load.force }
     }
 
     /// Whether to upload and load a file with this status.

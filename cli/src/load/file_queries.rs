@@ -17,6 +17,7 @@ use stevedore_sql::file_references::{
 use stevedore_sql::load::plan::escaped;
 use stevedore_sql::quote;
 use stevedore_sql::script::split_script_with_positions;
+use stevedore_types::load_rules::{OnWarning, WarningAction};
 use stevedore_types::scratch_names::PREFIX;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
@@ -145,6 +146,8 @@ impl FileTables {
             table: table.clone(),
             format_options: file.format_options.clone(),
             create: true,
+            // A query reports its doubts, and returns the rows.
+            on_warning: Some(OnWarning { action: WarningAction::Continue, ..OnWarning::default() }),
             ..Load::default()
         };
         // The future of a load is not `Send`, but those of the shell's public functions are.

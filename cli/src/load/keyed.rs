@@ -9,8 +9,6 @@ use stevedore_sql::ast::{KeyedAction, ObjectRef};
 use stevedore_sql::load::plan::{Plan, TableDescription, TableKey, stored_envelope};
 use stevedore_sql::{Statement, quote};
 use stevedore_types::diagnostic::Code;
-use stevedore_types::diagnostic::warnings::WarningAction;
-use stevedore_types::file_identity::OnChange;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::uploaded_file::{local_part_of_upload, upload_prefix};
@@ -131,8 +129,6 @@ pub(super) struct Keyed<'a> {
     /// Whether the table has no sequence.
     is_by_name: bool,
     with_ties: bool,
-    /// The table is a follower, whose files load as they would into its change table.
-    follows_all_rows: bool,
     warnings: RefreshWarnings,
     /// Whether a warning since the last refresh has said that new rows do not reach the table.
     may_be_stale: AtomicBool,
@@ -160,7 +156,6 @@ impl<'a> Keyed<'a> {
             exists: AtomicBool::new(existing.is_some()),
             is_by_name: false,
             with_ties: false,
-            follows_all_rows: false,
             warnings: RefreshWarnings::default(),
             may_be_stale: AtomicBool::new(false),
         };
@@ -169,9 +164,9 @@ impl<'a> Keyed<'a> {
             None => keyed.check_new()?,
         };
         keyed.changes = short_name(&definition.change_table);
-        keyed.follows_all_rows = definition.follows_all_rows();
-        keyed.is_by_name = definition.sequence_by.is_empty() && !keyed.follows_all_rows;
-        keyed.with_ties = definition.with_ties || keyed.follows_all_rows;
+        let follows_all_rows = definition.follows_all_rows();
+        keyed.is_by_name = definition.sequence_by.is_empty() && !follows_all_rows;
+        keyed.with_ties = definition.with_ties || follows_all_rows;
         // Those of earlier loads are not shown.
         keyed.warnings.take_new(client, &keyed.table).await;
         Ok((keyed.redirected()?, Some(keyed)))
@@ -241,25 +236,7 @@ impl<'a> Keyed<'a> {
             ))
             .hint(client_text!("use `--name`, or `--sequence-by` for a new table")));
         }
-        // ON_WARNING ignores what ON_CHANGE = SKIP skips. Omitting ON_CHANGE would count a file that was only touched as changed.
-        let aborts = load
-            .on_warning
-            .as_ref()
-            .is_some_and(|rule| rule.action == WarningAction::Abort && rule.applies_to(&Code::CHANGED_FILE));
-        let implied = if aborts { OnChange::Error } else { OnChange::Skip };
-        Ok(Load {
-            table: self.changes.clone(),
-            database: None,
-            partition_by: None,
-            on_change: if self.implies_on_change() { Some(implied) } else { load.on_change },
-            ..load.clone()
-        })
-    }
-
-    /// Two versions of an upload have one name, so a correction with an equal sequence could lose. Changed files are therefore
-    /// not loaded unless a flag says how.
-    pub(super) fn implies_on_change(&self) -> bool {
-        self.load.on_change.is_none() && !is_unnamed(self.load) && !self.load.force && !self.follows_all_rows
+        Ok(Load { table: self.changes.clone(), database: None, partition_by: None, ..load.clone() })
     }
 
     /// An upload keeps only its base name and its `name=value` directories, so others below `folder` cannot order changes.
@@ -336,7 +313,7 @@ impl<'a> Keyed<'a> {
 
     /// The table is defined before the stage's format is known. Without the format's clauses, it would keep deleted rows.
     fn refuse_inherited_change_format(&self, plan: &Plan) -> Result<()> {
-        match change_format_in(&plan.format.in_sql()) {
+        match change_format_in(&plan.format.shown()) {
             Some(producer) if self.change_format().is_none() && !self.exists.load(Ordering::Relaxed) => {
                 Err(Error::invalid(format!(
                     "the new keyed table '{}' needs the CHANGE_FORMAT of its files as a flag",
@@ -369,7 +346,6 @@ impl<'a> Keyed<'a> {
         let Some(columns) = &mut plan.new_columns else { return Ok(()) };
         let change_sequence = self.change_format().map(|_| CHANGE_SEQUENCE.to_owned());
         let names = || self.flags.key.iter().chain(&self.flags.sequence_by).chain(&change_sequence);
-        plan.has_required_columns = names().next().is_some();
         if let Some(name) = names().find(|name| !columns.iter().any(|column| column.has_name(name))) {
             let mut hint = format!("their columns are {}", Column::in_sql(columns));
             if let Some(producer) = stored_envelope(columns) {

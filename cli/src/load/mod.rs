@@ -24,13 +24,13 @@ mod last_name;
 mod links;
 mod loaded_files;
 mod manifest;
+mod mark;
 pub(crate) mod older_servers;
 mod plan;
 mod questions;
 mod rejects;
 mod rejects_file;
 pub(crate) mod remedies;
-mod remote;
 mod replacement;
 mod report;
 pub(crate) mod scratch;
@@ -55,13 +55,11 @@ use keyed::Keyed;
 use remedies::client_text;
 pub(crate) use report::{counted, json_fields};
 use scratch::Scratch;
-use sha2::{Digest, Sha256};
 pub use stevedore_sql::load::Header;
 use stevedore_sql::load::Request;
-use stevedore_sql::load::plan::{Audience, ColumnTypes, TableDescription};
+use stevedore_sql::load::plan::{Audience, ColumnTypes, Shorthands, TableDescription};
 use stevedore_sql::quote;
 use stevedore_types::diagnostic::{Diagnostic, Note};
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, SKIP_DELIVERY};
@@ -105,7 +103,7 @@ pub struct Load {
     pub idempotency_key: Option<String>,
     /// Report what would be loaded, without loading it.
     pub dry_run: bool,
-    /// `None` appends an upload that follows another version's upload, and skips any other changed file.
+    /// `None` fails at a changed file. Standard input without a name is never a changed file.
     pub on_change: Option<OnChange>,
     /// Whether to load files that are already loaded.
     pub force: bool,
@@ -130,7 +128,7 @@ pub struct Load {
     #[doc(hidden)]
     pub transaction: Option<String>,
     #[doc(hidden)]
-    pub strict: bool,
+    pub shorthands: Shorthands,
     #[doc(hidden)]
     pub evolve: bool,
     /// Whether the files replace all rows of the table.
@@ -140,8 +138,6 @@ pub struct Load {
     #[doc(hidden)]
     pub sorts_last: bool,
     #[doc(hidden)]
-    pub edition: Option<Edition>,
-    #[doc(hidden)]
     pub flatten: bool,
     /// The names of the fields of files without a header.
     #[doc(hidden)]
@@ -150,6 +146,15 @@ pub struct Load {
 
 impl Load {
     fn check(&self) -> Result<()> {
+        if self.shorthands.edition == Some(1) {
+            return Err(Error::invalid(client_text!(
+                "`--edition` no longer accepts 1, because all tables follow the same rules"
+            ))
+            .hint(client_text!(
+                "remove it, and state what a load may accept, such as `--on-change append`, `--on-warning continue`, \
+                 `PARSE_HEADER = FALSE`, `MISSING_FIELD_AS = FIELD_DEFAULT` or `ERROR_ON_UNKNOWN_FIELD = FALSE`"
+            )));
+        }
         ColumnTypes::parse(&self.types, Audience::Cli)?;
         selection::Exclusions::parse(&self.exclude)?;
         if self.sources == ["-"] && !self.exclude.is_empty() {
@@ -183,40 +188,6 @@ impl Load {
             ))),
             _ => Ok(()),
         }
-    }
-
-    /// A SQL comment that distinguishes different requests with the same key. The statement cannot, because stage names differ
-    /// on every run.
-    fn mark(&self) -> String {
-        let mut request = Self { dry_run: false, ..self.clone() };
-        // The module derives them from the table, which the first run may have created.
-        if self.is_converted_by_python() && self.format == Some(FormatKind::Parquet) {
-            request.format_options = None;
-        }
-        let load = format!("{request:?}");
-        // Keys outlive upgrades, so options added after 0.2.0 count only if they are set.
-        let load = load.replace(", on_change: None, force: false, rejects: None", "");
-        let load = load.replace(", types: [], exclude: []", "").replace(", content_ids: []", "");
-        let load =
-            load.replace(", on_warning: None, rescued_data_column: None, allow_unrelated_files: false", "");
-        let load = load.replace(", key: None", "").replace(", transaction: None", "");
-        let load = load
-            .replace(", strict: false, evolve: false", "")
-            .replace(", replace: false, sorts_last: false", "");
-        let load = load.replace(", except: [], is_strict: false, harmless: []", "");
-        let load =
-            load.replace(", edition: None", "").replace(", flatten: false", "").replace(", columns: []", "");
-        let digest = hex::encode(&Sha256::digest(load)[..8]);
-        format!("/* stevedore load {digest} */ ")
-    }
-
-    /// Whether a table that this load creates is strict.
-    fn asks_for_strict(&self) -> bool {
-        self.strict || self.asks_for_later_edition()
-    }
-
-    fn asks_for_later_edition(&self) -> bool {
-        self.edition > Some(Edition::First)
     }
 
     /// The load of one table of `--tables`.
@@ -322,7 +293,7 @@ async fn run_one(
     interrupt: &Interrupt,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
-    let Target { load, keyed, .. } = &resolve_target(client, load, false).await?;
+    let Target { load, keyed, .. } = &resolve_target(client, load).await?;
     let table = table_name(&load.table, load.database.as_deref())?;
     let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, changes::ChangeRule::of(load)));
     let work = Work::new(client, load, &table, options, &scratch, &uploads, interrupt)
@@ -343,7 +314,7 @@ struct Target<'a> {
     exists: bool,
 }
 
-async fn resolve_target<'a>(client: &'a Client, load: &'a Load, watches_markers: bool) -> Result<Target<'a>> {
+async fn resolve_target<'a>(client: &'a Client, load: &'a Load) -> Result<Target<'a>> {
     let (mut redirected, keyed, description) = find_target(client, load).await?;
     let table = table_name(&redirected.table, redirected.database.as_deref())?;
     if load.replace {
@@ -354,14 +325,12 @@ async fn resolve_target<'a>(client: &'a Client, load: &'a Load, watches_markers:
     if let Some(name) = load.name.as_deref().filter(|_| load.sorts_last && keyed.is_some()) {
         redirected.name = Some(last_name::after_loaded_files(client, &table, name).await?);
     }
-    let is_strict =
-        table_options::apply(client, &redirected, &table, description.as_ref(), watches_markers).await?;
-    if load.replace && !is_strict && load.on_warning.is_none() {
-        redirected.on_warning = Some(replacement::default_on_warning());
+    if let Some(existing) = &description {
+        table_options::apply(client, &redirected, &table, existing).await?;
     }
-    // Spares the upload of a changed file, which the server would refuse. Before 0.7.0, it would load it.
+    // Spares the upload of a changed file, which the server would refuse.
     let has_names = load.sources != ["-"] || load.name.is_some();
-    if is_strict && has_names && load.on_change.is_none() && !redirected.force {
+    if has_names && load.on_change.is_none() && !redirected.force {
         redirected.on_change = Some(OnChange::Error);
     }
     Ok(Target { load: redirected, keyed, exists: description.is_some() })
@@ -416,13 +385,6 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_idempotency_key_of_a_released_version_still_matches() {
-        let load = Load { table: "t".to_owned(), ..Load::default() };
-        assert_eq!(load.mark(), "/* stevedore load 31b488a266b080e3 */ ");
-        assert_ne!(load.mark(), Load { force: true, ..load }.mark());
-    }
 
     #[test]
     fn names_and_literals_survive_sql() {

@@ -3,10 +3,8 @@
 use stevedore_coordinator::ClientFacts;
 use stevedore_sql::load::plan::{TableDescription, table_from_rows};
 use stevedore_types::diagnostic::Code;
-use stevedore_types::edition::Edition;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::remedies::client_text;
 use super::rows_of;
 use crate::client::Client;
 
@@ -15,11 +13,6 @@ pub(crate) async fn describe_table(client: &Client, table: &str) -> Result<Table
     let described = rows_of(&client.query(&format!("DESC TABLE {table}")).await?)?;
     let shown = rows_of(&client.query(&format!("SHOW CREATE TABLE {table}")).await?)?;
     table_from_rows(&described, &shown)
-}
-
-/// Up to 0.3.0.
-pub(super) fn lacks_planner(error: &Error) -> bool {
-    error.kind() == ErrorKind::InvalidInput && error.message() == "unknown table function 'plan_load'"
 }
 
 /// Up to 0.3.0.
@@ -38,18 +31,4 @@ pub(super) fn lacks(error: &Error, word: &str) -> bool {
 pub(super) fn lacks_client_facts(error: &Error) -> bool {
     error.kind() == ErrorKind::InvalidInput
         && error.message().contains(&format!("unknown setting '{}'", ClientFacts::SETTING))
-}
-
-/// Up to 0.6.0. `edition` is what the refused statement has asked for.
-pub(super) fn lacks_edition(error: &Error, edition: Edition) -> bool {
-    !edition.is_first()
-        && (lacks(error, "argument edition") || lacks(error, "option EDITION") || lacks_planner(error))
-}
-
-pub(super) fn edition_error(edition: Edition) -> Error {
-    Error::not_supported(format!("edition {edition} in this cluster")).diagnosed(Code::FEATURE_LEVEL).hint(
-        client_text!(
-            "upgrade all coordinators and workers to 0.7.0, or use `--strict` and `--evolve` instead"
-        ),
-    )
 }

@@ -1,15 +1,14 @@
 //! Asks the server to plan a load, and prints the plan's notes with flags in place of SQL options.
 
 use stevedore_sql::ast::CopyOptions;
-use stevedore_sql::load::plan::{self, Audience, Files, LoadRequest, Plan};
+use stevedore_sql::load::plan::{Audience, Files, LoadRequest, Plan, Shorthands};
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::remedies::{Scope, client_text};
-use super::remote::Remote;
 use super::upload::Ready;
 use super::work::Detail;
-use super::{Load, older_servers, print_diagnosed, print_note, questions, rows_of};
+use super::{Load, print_diagnosed, print_note, questions, rows_of};
 use crate::client::Client;
 
 /// Maximum number of files that are checked against the format.
@@ -28,33 +27,26 @@ pub(super) fn request(load: &Load, files: &Files, table: &str) -> LoadRequest {
         on_error: load.on_error.clone(),
         on_change: load.on_change,
         force: load.force,
-        strict: load.strict,
-        evolve: load.evolve,
         flatten: load.flatten,
-        edition: load.edition.unwrap_or_default(),
+        shorthands: load.shorthands,
         max_files: MAX_FILES,
         ..LoadRequest::new(files.clone(), table.to_owned())
     }
 }
 
 /// `settled` has the notes about what the other tables of an export have added to the request.
-pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest, settled: &[Note]) -> Result<Plan> {
-    let plan: Plan = match server.client.query(&format!("SELECT details FROM {}", request.call())).await {
-        Ok(batches) => serde_json::from_str(&rows_of(&batches)?.concat().concat())
-            .map_err(|error| Error::internal(format!("the server's plan cannot be read: {error}"))),
-        Err(error) if older_servers::lacks_edition(&error, request.edition) => {
-            Err(older_servers::edition_error(request.edition))
-        }
-        Err(error) if request.flatten && older_servers::lacks(&error, "argument flatten") => {
-            Err(needs_upgrade(&client_text!("`--flatten`")))
-        }
-        Err(error) if !request.columns.is_empty() && older_servers::lacks(&error, "argument columns") => {
-            Err(needs_upgrade(&client_text!("`--columns`")))
-        }
-        Err(error) if older_servers::lacks_planner(&error) => plan::plan(server, request).await,
-        Err(error) => Err(error.without_position()),
-    }?;
-    let load = server.load;
+pub(super) async fn fetch(
+    client: &Client,
+    load: &Load,
+    request: &LoadRequest,
+    settled: &[Note],
+) -> Result<Plan> {
+    let mut plan = query_plan(client, request).await?;
+    // A server of 0.7.0 gives a new table the same rules only on request.
+    if !plan.has_safe_defaults && plan.new_columns.is_some() {
+        let shorthands = Shorthands { edition: Some(2), ..request.shorthands };
+        plan = query_plan(client, &LoadRequest { shorthands, ..request.clone() }).await?;
+    }
     let mut plan = plan.with_rules(&CopyOptions {
         on_warning: load.on_warning.clone(),
         rescued_data_column: load.rescued_data_column.clone(),
@@ -63,14 +55,15 @@ pub(super) async fn fetch(server: &Remote<'_>, request: &LoadRequest, settled: &
     });
     match plan.check_with(settled) {
         Ok(()) => Ok(plan),
-        Err(error) => Err(questions::with_first_rows(error, server.client, &request.files, &plan).await),
+        Err(error) => Err(questions::with_first_rows(error, client, &request.files, &plan).await),
     }
 }
 
-fn needs_upgrade(flag: &str) -> Error {
-    Error::not_supported(format!("{flag} in this cluster"))
-        .diagnosed(Code::FEATURE_LEVEL)
-        .hint("upgrade all coordinators and workers to 0.7.0")
+async fn query_plan(client: &Client, request: &LoadRequest) -> Result<Plan> {
+    let sql = format!("SELECT details FROM {}", request.call());
+    let batches = client.query(&sql).await.map_err(Error::without_position)?;
+    serde_json::from_str(&rows_of(&batches)?.concat().concat())
+        .map_err(|error| Error::internal(format!("the server's plan cannot be read: {error}")))
 }
 
 pub(super) fn print_notes(plan: &Plan, ready: &Ready, is_dry_run: bool, detail: Detail, scope: Scope<'_>) {

@@ -15,7 +15,7 @@ use crate::client::Client;
 const PYTHON_VARIABLE: &str = "STEVEDORE_FROM_PYTHON";
 
 /// The flags that take no value.
-const SWITCHES: [&str; 9] = [
+const SWITCHES: [&str; 8] = [
     "--allow-unrelated-files",
     "--dry-run",
     "--evolve",
@@ -23,7 +23,6 @@ const SWITCHES: [&str; 9] = [
     "--force",
     "--no-create",
     "--replace",
-    "--strict",
     "--with-ties",
 ];
 
@@ -250,7 +249,6 @@ mod tests {
                 "force=True, on_change='replace'",
             ),
             ("ON_ERROR = CONTINUE with REJECTS", "--rejects FILE", "rejects='FILE'"),
-            ("STRICT = TRUE on the table", "--strict", "strict=True"),
             ("LOSSLESS = FALSE", "LOSSLESS = FALSE", "LOSSLESS = FALSE"),
             ("--key", "--key", "`key`"),
             ("--max-tables 7", "--max-tables 7", "max_tables=7"),

@@ -8,8 +8,6 @@ use std::collections::BTreeSet;
 use arrow_flight::sql::EndTransaction;
 use stevedore_proto::v1;
 use stevedore_sql::quote::literal;
-use stevedore_types::diagnostic::Code;
-use stevedore_types::load_rules::{OnWarning, WarningAction};
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
@@ -50,12 +48,6 @@ pub(super) fn check_table(load: &Load, table: &str, follows_changes: bool) -> Re
         ));
     }
     Ok(())
-}
-
-/// Even a table that is not strict keeps its rows if sheets or fields of the new files would be skipped.
-pub(super) fn default_on_warning() -> OnWarning {
-    let codes = vec![Code::UNREAD_PARTS, Code::UNMATCHED_FIELDS];
-    OnWarning { action: WarningAction::Abort, codes, ..OnWarning::default() }
 }
 
 /// An open transaction that has deleted the rows of a table.

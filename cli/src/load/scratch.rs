@@ -6,10 +6,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use arrow::array::RecordBatch;
 use stevedore_sql::load::plan::Files;
 use stevedore_sql::quote::literal;
-use stevedore_types::diagnostic::Code;
 use stevedore_types::error::ResultExt;
 use stevedore_types::scratch_names::{PREFIX, creation_time};
 use stevedore_types::{Error, Result};
@@ -106,22 +104,6 @@ impl<'a> Scratch<'a> {
         }
         let stage = self.make("STAGE", &definition).await?;
         Ok(Files { location: format!("@{stage}/{prefix}"), ..files.clone() })
-    }
-
-    /// Runs the query that `sql` builds from a `file_format` argument. Servers before 0.3.0 accept only a name there, so a
-    /// temporary format is created for them.
-    pub(super) async fn query_with_format(
-        &self,
-        options: &str,
-        sql: impl Fn(&str) -> String,
-    ) -> Result<Vec<RecordBatch>> {
-        match self.client.query(&sql(&literal(options))).await {
-            Err(error) if error.has_code(&Code::MISSING_FILE_FORMAT) => {
-                let name = self.make("FILE FORMAT", options).await?;
-                self.client.query(&sql(&literal(&name))).await
-            }
-            result => result,
-        }
     }
 
     async fn make(&self, kind: &'static str, definition: &str) -> Result<String> {

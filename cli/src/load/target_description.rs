@@ -9,14 +9,13 @@ use super::{Load, find_target};
 use crate::client::Client;
 use crate::json_output;
 
-/// Describes the table that would receive the rows, as it would be after the options of `load` are set.
+/// Describes the table that would receive the rows.
 pub(crate) async fn report(client: &Client, load: &Load) -> Result<()> {
     load.check()?;
     let (_, _, existing) = find_target(client, load).await?;
     let takes_whole_records = existing
         .as_ref()
         .is_some_and(|table| matches!(table.columns.as_slice(), [only] if only.ty == SqlType::Variant));
-    let is_strict = existing.as_ref().is_some_and(|table| load.strict || table.is_strict());
     let table = match existing {
         Some(table) => table,
         None => {
@@ -25,11 +24,8 @@ pub(crate) async fn report(client: &Client, load: &Load) -> Result<()> {
         }
     };
     let target = json!({
-        "edition": load.edition.unwrap_or(table.edition()) as u8,
-        "is_strict": is_strict,
         "json_fields": json_fields(&table),
         "takes_whole_records": takes_whole_records,
-        "flattens": load.flatten || table.flattens_objects(),
     });
     json_output::set("target", target);
     Ok(())

@@ -23,7 +23,7 @@ use stevedore_types::checksum::Checksum;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER as FOLDER, upload_path};
-use stevedore_types::{Error, ErrorKind, Result, remedy};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::changes::{ChangeRule, changed_error};
 use super::job::is_lost;
@@ -79,8 +79,6 @@ pub(super) struct Ready {
     pub(super) skipped_reverted: FileTally,
     /// Files whose earlier rows the load replaces.
     replacing: FileTally,
-    /// Changed files that are appended by default, because their earlier version was uploaded too.
-    pub(super) reloaded: Vec<String>,
     /// The files in `names`, as they were looked up in the ledger.
     pub(super) sent: Vec<v1::LocalFile>,
 }
@@ -264,11 +262,8 @@ impl Ready {
         let loads = rule.loads(status);
         match status {
             LocalFileStatus::Unspecified | LocalFileStatus::New => {}
-            _ if loads => match rule.on_change {
-                Some(OnChange::Replace) => self.replacing.add(name),
-                None if !rule.force => self.reloaded.push(name.to_owned()),
-                _ => {}
-            },
+            _ if loads && rule.on_change == Some(OnChange::Replace) => self.replacing.add(name),
+            _ if loads => {}
             LocalFileStatus::Loaded => self.known += 1,
             LocalFileStatus::PartiallyLoaded => {
                 self.known += 1;
@@ -290,30 +285,17 @@ impl Ready {
             && (self.known > 0 || self.skipped_changed.count() + self.skipped_reverted.count() > 0)
     }
 
-    /// Notes for the user about reloaded and skipped files.
+    /// Notes for the user about replaced and skipped files.
     pub(super) fn notes(&self, load: &Load) -> Vec<Note> {
-        let is_dry_run = load.dry_run;
-        let (verb, flags) = if is_dry_run { ("would be", "") } else { ("was", " --force") };
-        let reloaded = |name: &String| {
-            let text = remedy!(
-                "'{}' has changed since it was last loaded; it {} loaded as a new file, and the earlier \
-                 rows remain (`--on-change replace{}` replaces them)",
-                name,
-                verb,
-                flags
-            );
-            Note::new(Diagnostic::from(Code::POSSIBLE_DUPLICATE).with_file(name), text)
-        };
-        let changed = if load.on_change.is_some() { Code::SKIPPED_CHANGE } else { Code::CHANGED_FILE };
-        let others = [
+        let notes = [
             self.replacing
                 .noted(Code::REPLACED_ROWS, "would replace the rows of an earlier version", str::to_owned)
-                .filter(|_| is_dry_run),
+                .filter(|_| load.dry_run),
             self.partial.noted(Code::SKIPPED_PARTIAL, SKIPPED_PARTIAL, str::to_owned),
-            self.skipped_changed.noted(changed, skipped_changed(), str::to_owned),
+            self.skipped_changed.noted(Code::SKIPPED_CHANGE, skipped_changed(), str::to_owned),
             self.skipped_reverted.noted(Code::SKIPPED_REVERTED, SKIPPED_REVERTED, str::to_owned),
         ];
-        self.reloaded.iter().map(reloaded).chain(others.into_iter().flatten()).collect()
+        notes.into_iter().flatten().collect()
     }
 
     /// The uploaded files, for use in statements.

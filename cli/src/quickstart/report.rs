@@ -33,7 +33,7 @@ pub(super) fn farewell(folder: &TourFolder) -> String {
 See these pipes in the web console, at http://127.0.0.1:8902/
   {program} local --data-dir {instance} --allow-fs {files}
 Load your own files once, without a server:
-  {program} load orders.csv --into orders --edition 2 --data-dir stevedore-data
+  {program} load orders.csv --into orders --data-dir stevedore-data
 Or keep loading them. Start a server, and run the other commands in a second terminal:
   {program} local --data-dir stevedore-data --allow-fs export
   {program} init export/ --tables '{{table}}/' --into shop --kind append

@@ -11,8 +11,6 @@ use super::choices::Choices;
 use super::sample::query;
 use crate::client::Client;
 
-/// In the format of a new pipe, and in the LOAD_FORMAT of its table, so that other loads read values alike.
-pub(super) const VERSION: &str = "CHANGE_VERSION = 2";
 const DMS_TIME: &str = "dms_timestamp";
 
 /// The names of the fields of the first records, with their envelope.
@@ -41,7 +39,7 @@ impl Envelope {
         let has_stated_order = choices.file_order.is_some() || !choices.sequence_by.is_empty();
         let is_wrapped = !has_stated_order && may_wrap_events(&self.0);
         let producer = self.producer(paths).or(is_wrapped.then_some(ChangeFormat::Debezium))?;
-        let mut options = format!("CHANGE_FORMAT = {producer} {VERSION}");
+        let mut options = format!("CHANGE_FORMAT = {producer}");
         if let (ChangeFormat::Dms, [time]) = (producer, choices.sequence_by.as_slice())
             && (!self.has(DMS_TIME) || time.eq_ignore_ascii_case(DMS_TIME))
             && !time.eq_ignore_ascii_case("change_seq")
@@ -108,11 +106,7 @@ mod tests {
             let words = |text: &str| text.split_whitespace().map(str::to_owned).collect();
             let choices = Choices { sequence_by: words(sequence), ..Choices::default() };
             let options = Envelope(words(fields)).format_options(&[path], &choices).unwrap_or_default();
-            assert_eq!(
-                options.replace("CHANGE_FORMAT = ", "").replace(&format!(" {VERSION}"), ""),
-                expected,
-                "{fields}"
-            );
+            assert_eq!(options.replace("CHANGE_FORMAT = ", ""), expected, "{fields}");
         }
     }
 }

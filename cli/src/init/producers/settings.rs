@@ -4,7 +4,7 @@ use stevedore_sql::quote;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::{Error, Result};
 
-use super::{VERSION, starts_full_load};
+use super::starts_full_load;
 use crate::client::Client;
 use crate::init::sample::{Sample, query};
 use crate::load::tables::grouping::TableFiles;
@@ -53,10 +53,7 @@ pub(in crate::init) fn examined_paths<'a>(table: &TableFiles, paths: &[&'a str])
 }
 
 fn refusal(finding: &str) -> Error {
-    Error::bad_data(finding).hint(format!(
-        "then remove these files; to load them anyway, add --format-options '{}'",
-        VERSION.replace('2', "1")
-    ))
+    Error::bad_data(finding).hint("then remove these files")
 }
 
 /// Refuses a full load of DMS whose rows have the times of their transfer.

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use stevedore_sql::load::plan::{Choice, Files, LoadRequest, Plan};
 use stevedore_types::diagnostic::Note;
+use stevedore_types::load_rules::OnWarning;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::OnceCell;
@@ -14,7 +15,6 @@ use crate::client::Client;
 use crate::load::access::{Wanted, choose_connection};
 use crate::load::environment::Connection;
 use crate::load::remedies::client_text;
-use crate::load::remote::Remote;
 use crate::load::scratch::Scratch;
 use crate::load::selection::Exclusions;
 use crate::load::sources::{LocalSources, Sources, stage_path, target_of};
@@ -139,10 +139,14 @@ impl<'a> Export<'a> {
         Ok((stage, connection))
     }
 
-    /// Runs the load planner, which changes nothing.
-    pub(crate) async fn plan(&self, request: &LoadRequest, settled: &[Note]) -> Result<Plan> {
-        let server = Remote { client: self.client, scratch: &self.scratch, load: &Load::default() };
-        plan::fetch(&server, request, settled).await
+    /// Runs the load planner, which changes nothing. Without `on_warning`, a guess is an error.
+    pub(crate) async fn plan(
+        &self,
+        request: &LoadRequest,
+        settled: &[Note],
+        on_warning: Option<OnWarning>,
+    ) -> Result<Plan> {
+        plan::fetch(self.client, &Load { on_warning, ..Load::default() }, request, settled).await
     }
 
     /// The sources of a load that names only these files, so that both loads give them the same names.

@@ -121,7 +121,7 @@ impl Grouping {
         Ok(Self { tables, refused, notes: notes.into_iter().flatten().collect() })
     }
 
-    /// Fails if any table is refused, as loads of the first edition do.
+    /// Fails if any table is refused.
     pub(crate) fn require_all(mut self) -> Result<Self> {
         match self.refused.pop_first() {
             Some((_, error)) => Err(error),

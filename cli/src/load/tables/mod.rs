@@ -24,7 +24,7 @@ use format_flags::FormatFlags;
 use grouping::{Grouping, TableFiles};
 use pattern::TablePattern;
 use side_by_side::TableLoad;
-use stevedore_sql::load::dialect::{Notation, Settled};
+use stevedore_sql::load::dialect::Settled;
 use stevedore_sql::parse_table_name;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, Result};
@@ -106,10 +106,7 @@ pub(crate) async fn run(
     for error in &listing.errors {
         print_diagnosed(Code::SKIPPED_FILE, &error.to_string());
     }
-    let mut grouping = Grouping::new(&loader.pattern, &listing.files, request.max_tables)?;
-    if !load.asks_for_later_edition() {
-        grouping = grouping.require_all()?;
-    }
+    let grouping = Grouping::new(&loader.pattern, &listing.files, request.max_tables)?;
     request.flags.check_tables(&grouping.names())?;
     if load.key.is_some() {
         grouping.refuse_change_table_names()?;
@@ -191,7 +188,7 @@ impl Loader<'_> {
 
     async fn attempt(&self, load: Load, index: usize, all: &[TableFiles]) -> Result<String> {
         match self.load_table(&load, index, all).await {
-            Err(error) if empty::is_no_rows_error(&error) && !load.asks_for_strict() => {
+            Err(error) if empty::is_no_rows_error(&error) => {
                 report_notes(self.load, &[Note::new(Code::EMPTY_FILE, error.to_string())])?;
                 Ok(format!("skipped {}: its files have no rows", load.table))
             }
@@ -219,7 +216,7 @@ impl Loader<'_> {
         }
         print_message(&format!("[{}/{}] {}", index + 1, all.len(), load.table));
         let shown = load.display_sources();
-        let Target { load, keyed, exists } = &resolve_target(client, load, false).await?;
+        let Target { load, keyed, exists } = &resolve_target(client, load).await?;
         let table = table_name(&load.table, load.database.as_deref())?;
         shared.claim_receiver(&table, &shown)?;
         let is_new = load.create && !exists;
@@ -253,9 +250,7 @@ impl Loader<'_> {
             let Self { client, load, .. } = *self;
             // The stage of the listing has been dropped.
             let export = Export::open(client, &load.sources.concat(), load.connection.as_deref())?;
-            let notation =
-                if load.asks_for_later_edition() { Notation::OfExport } else { Notation::OfEachTable };
-            let survey = Survey { client, export: &export, format: load.format, flags: self.flags, notation };
+            let survey = Survey { client, export: &export, format: load.format, flags: self.flags };
             let dialects = tokio::select! {
                 dialects = survey.run(all) => dialects,
                 () = self.interrupt.asked() => Err(Error::cancelled("interrupted; nothing was loaded")),

@@ -41,7 +41,6 @@ pub(crate) struct Survey<'a> {
     pub(crate) export: &'a Export<'a>,
     pub(crate) format: Option<FormatKind>,
     pub(crate) flags: &'a FormatFlags,
-    pub(crate) notation: Notation,
 }
 
 /// Files on this machine, which the server may not be able to read.
@@ -71,7 +70,7 @@ impl Survey<'_> {
                 group.iter().map(|table| self.examine(table, general, local.as_ref())).collect();
             let results = stream::iter(examinations).buffered(concurrent_tables(tables));
             let reports: Vec<TableReports> = results.map(Result::unwrap_or_default).collect().await;
-            let dialect = ExportDialect::of(&reports, self.notation);
+            let dialect = ExportDialect::of(&reports, Notation::OfExport);
             for (table, mut reports) in group.into_iter().zip(reports) {
                 let own = self.flags.of(&table.name);
                 if own.options() != general {

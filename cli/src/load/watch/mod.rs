@@ -18,7 +18,6 @@ use stevedore_sql::load::FormatOptions;
 use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::FormatKind;
-use stevedore_types::file_identity::OnChange;
 use stevedore_types::{Error, ErrorKind, Result};
 use tracker::Tracker;
 
@@ -64,8 +63,7 @@ pub(crate) async fn run(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     check_options(load)?;
-    let super::Target { load, keyed, .. } =
-        &super::resolve_target(client, load, watch.marker_file.is_some()).await?;
+    let super::Target { load, keyed, .. } = &super::resolve_target(client, load).await?;
     let table = table_name(&load.table, load.database.as_deref())?;
     let (settle_time, arguments, rejects) = (watch.settle_time, load.sources.clone(), load.rejects.clone());
     let exclusions = Exclusions::parse(&load.exclude)?;
@@ -83,9 +81,7 @@ pub(crate) async fn run(
         Ok(_) if let Some(keyed) = keyed => keyed.create().await?,
         _ => {}
     }
-    // Appending each version of a growing file would repeat its rows.
-    let rule = ChangeRule { on_change: load.on_change.or(Some(OnChange::Skip)), force: false };
-    let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, rule));
+    let (scratch, uploads) = (Scratch::new(client), Uploads::new(client, ChangeRule::of(load)));
     let interrupt = Interrupt::listen_for_stop()?;
     let work =
         Work::new(client, load, &table, options, &scratch, &uploads, &interrupt).feeding(keyed.as_ref());

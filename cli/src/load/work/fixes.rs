@@ -4,7 +4,6 @@ use std::io::Write;
 
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::plan::{Files, Layout, Plan};
-use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::LoadFix;
 use stevedore_types::{ErrorKind, Result};
 
@@ -29,13 +28,8 @@ impl Work<'_> {
         for _ in 0..MAX_ROUNDS {
             let Err(error) = &ended else { break };
             let Some(file) = error.file().filter(|_| error.kind() == ErrorKind::BadData) else { break };
-            // In other tables, a fix is only a hint for a value that no format option explains.
-            let is_about_value = error
-                .diagnostic()
-                .is_some_and(|found| found.code == Code::INVALID_VALUE && found.option.is_none());
             // The key would return the failed job, and the transaction would not see the new columns.
-            let runs_once = self.load.idempotency_key.is_some() || self.load.transaction.is_some();
-            if plan.is_strict && runs_once || !plan.is_strict && !is_about_value {
+            if self.load.idempotency_key.is_some() || self.load.transaction.is_some() {
                 break;
             }
             let search = async {

@@ -10,22 +10,22 @@ mod staging;
 mod stored_notes;
 
 use std::io::Write;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use staging::{is_unseen, nothing_found};
 use stevedore_proto::v1;
 use stevedore_sql::load::dialect::{Settled, grade_doubt};
+use stevedore_sql::load::join_options;
 use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan};
 use stevedore_status::error_of_status;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::error::ResultExt;
-use stevedore_types::file_identity::OnChange;
 use stevedore_types::schema::special_names::reserved_name_note;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result, flattening};
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -34,7 +34,6 @@ use super::input::Input;
 use super::interrupt::Interrupt;
 use super::keyed::Keyed;
 use super::rejects::Rejects;
-use super::remote::Remote;
 use super::replacement::Replacement;
 use super::report::{Report, print_all};
 use super::scratch::Scratch;
@@ -43,7 +42,7 @@ use super::sources::{LocalSources, Sources};
 use super::tables::empty;
 use super::upload::{Ready, Uploads};
 use super::{
-    Load, blocking, client_facts, database, is_external, job, manifest, older_servers, plan, print_diagnosed,
+    Load, blocking, client_facts, database, is_external, job, manifest, mark, plan, print_diagnosed,
     print_message, print_note, rejects_file, remedies, rows_of,
 };
 use crate::client::Client;
@@ -321,7 +320,7 @@ impl<'a> Work<'a> {
         }
         let (files, ready) = self.unless_interrupted(self.files(sources, input, table_exists)).await?;
         if let Some(on_warning) = &self.load.on_warning {
-            on_warning.check(&stored_notes::of_upload(&ready, self.load))?;
+            on_warning.check(&stored_notes::of_upload(&ready))?;
         }
         if ready.is_all_skipped() {
             let job = v1::Job::default();
@@ -387,7 +386,7 @@ impl<'a> Work<'a> {
         }
         self.print_plan(&plan, ready);
         // Provisional columns wait for their types.
-        let needs_rows = !(self.load.asks_for_later_edition() && plan.format.has_header());
+        let needs_rows = !plan.format.has_header();
         if self.export_sources.is_some() && needs_rows && empty::lacks_rows(self.client, files, &plan).await {
             return Err(empty::no_rows_error(&self.load.display_sources()));
         }
@@ -442,33 +441,13 @@ impl<'a> Work<'a> {
         {
             return Ok(());
         }
-        let is_new = self.created.load(Ordering::Relaxed);
-        let mut ended = self.run_job(&plan, files, ready, out).await;
-        if plan.rejects_late_fields
-            && ended.as_ref().is_err_and(|error| older_servers::lacks(error, "ERROR_ON_UNKNOWN_FIELD"))
-        {
-            plan.rejects_late_fields = false;
-            ended = self.run_job(&plan, files, ready, out).await;
-        }
-        let ended = match ended {
+        let ended = match self.run_job(&plan, files, ready, out).await {
             Err(error) if plan.is_sampled && error.kind() == ErrorKind::BadData => {
                 self.load_by_all_records(request, &plan, ready, out, error).await
             }
             ended => ended,
         };
-        let ended = if plan.is_strict || table_exists {
-            self.fix_and_load_again(ended, &plan, files, ready, out).await
-        } else {
-            ended
-        };
-        if is_new && ended.is_ok() && !plan.is_strict && !is_external && !self.detail.is_hidden() {
-            if plan.doubts_layout() {
-                print_note(
-                    "if the layout is wrong, drop the new table before you load the files with other options",
-                );
-            }
-            note_lenient_table();
-        }
+        let ended = self.fix_and_load_again(ended, &plan, files, ready, out).await;
         // Saving it is a commit, with which the transaction could conflict.
         if self.load.transaction.is_none() && self.committed.get().is_some_and(|job| job.rows_loaded > 0) {
             plan::save_format(self.client, &plan).await;
@@ -558,20 +537,14 @@ impl<'a> Work<'a> {
         self.run_job(&plan, &request.files, ready, out).await
     }
 
-    fn server(&self) -> Remote<'a> {
-        Remote { client: self.client, scratch: self.scratch, load: self.load }
-    }
-
     /// Its errors name the user's arguments, not the temporary stage.
     async fn plan(&self, request: &LoadRequest) -> Result<Plan> {
         let dialect = self.member.map(|member| member.dialect).filter(|_| request.new_table);
         let mut request = request.clone();
         let settled = dialect.map(|dialect| dialect.apply(&mut request)).unwrap_or_default();
         let (files, shown) = (&request.files, self.load.display_sources());
-        let mut plan = self
-            .unless_interrupted(plan::fetch(&self.server(), &request, &settled))
-            .await
-            .map_err(|error| {
+        let mut plan =
+            self.unless_interrupted(self.fetch_plan(&request, &settled)).await.map_err(|error| {
                 if error.kind() == ErrorKind::NotFound
                     && !error.has_code(&Code::MISSING_BUCKET)
                     && !error.has_code(&Code::MISSING_TABLE)
@@ -596,6 +569,18 @@ impl<'a> Work<'a> {
             }
         }
         Ok(plan)
+    }
+
+    async fn fetch_plan(&self, request: &LoadRequest, settled: &[Note]) -> Result<Plan> {
+        let plan = plan::fetch(self.client, self.load, request, settled).await?;
+        if !self.detail.is_hidden() || !plan.format.flattens_objects() {
+            return Ok(plan);
+        }
+        // A query on files keeps objects whole, unless its own options, which come last, say otherwise.
+        let whole = format!("TYPE = {} {} = FALSE", plan.format.kind, flattening::OPTION);
+        let request =
+            LoadRequest { format_options: join_options(&whole, &request.format_options), ..request.clone() };
+        plan::fetch(self.client, self.load, &request, settled).await
     }
 
     fn may_have_side_files(&self, files: &Files) -> bool {
@@ -665,7 +650,7 @@ impl<'a> Work<'a> {
         let job = self.committed.get_or_init(|| job);
         // After the commit, no error may drop the table.
         self.created.store(false, Ordering::Relaxed);
-        stored_notes::send(self.client, &job_id, plan, &stored_notes::of_upload(ready, self.load)).await;
+        stored_notes::send(self.client, &job_id, plan, &stored_notes::of_upload(ready)).await;
         match rejects {
             // Ctrl-C is the normal end of a watch, so it must not lose rejected rows.
             Some(rejects) => {
@@ -685,7 +670,7 @@ impl<'a> Work<'a> {
     ) -> Result<(String, bool)> {
         let own_key = Uuid::new_v4().to_string();
         let (key, mark) = match &self.load.idempotency_key {
-            Some(key) => (key, self.mark()),
+            Some(key) => (key, mark::of_load(self.load)),
             None => (&own_key, String::new()),
         };
         let sql = format!("{mark}{}", plan.copy(files, Layout::OneLine));
@@ -766,12 +751,7 @@ impl<'a> Work<'a> {
         notes.extend(ready.notes(self.load));
         notes.retain(|note| !(self.load.replace && note.diagnostic.code == Code::RELOADED_FILE));
         notes.retain(|note| !(self.detail.is_hidden() && note.diagnostic.code == Code::UNMATCHED_DIRECTORY));
-        for mut note in notes {
-            // The user has not asked for that.
-            if note.diagnostic.code == Code::SKIPPED_CHANGE && self.implies_on_change() {
-                note.diagnostic.code = Code::CHANGED_FILE;
-                stored_notes::send_more(self.client, &job.job_id, std::slice::from_ref(&note)).await;
-            }
+        for note in notes {
             let text = ready.shown(&note.text) + self.detail.addition_to(&note);
             let text = text + &remedies::for_code(note.diagnostic.code.as_str(), self.load);
             print_diagnosed(ready.shown_in(&note.diagnostic), &text);
@@ -814,21 +794,11 @@ impl<'a> Work<'a> {
         }
     }
 
-    fn implies_on_change(&self) -> bool {
-        self.keyed.is_some_and(Keyed::implies_on_change)
-    }
-
-    /// Keys outlive upgrades, and version 0.4.0 always implied SKIP.
-    fn mark(&self) -> String {
-        let on_change = if self.implies_on_change() { Some(OnChange::Skip) } else { self.load.on_change };
-        Load { on_change, ..self.load.clone() }.mark()
-    }
-
     /// Returns the job with the user's idempotency key, if there is one.
     async fn known_job(&self) -> Result<Option<v1::Job>> {
         let Some(key) = &self.load.idempotency_key else { return Ok(None) };
         let Some(job) = job::of_key(self.client, key).await? else { return Ok(None) };
-        if job.statement.starts_with(self.mark().trim_end()) {
+        if mark::matches(&job.statement, self.load, self.keyed.is_some()) {
             return Ok(Some(job));
         }
         Err(Error::conflict(format!(
@@ -846,17 +816,6 @@ fn error_with_display_names(error: Error, ready: &Ready) -> Error {
     }
     let diagnostic = error.diagnostic().map(|found| ready.shown_in(found));
     diagnostic.into_iter().fold(error.reworded(|text| ready.shown(text)), Error::diagnosed)
-}
-
-/// Once for a command. It is not among the warnings of `--json`, which programs take for a sign of trouble.
-fn note_lenient_table() {
-    static PRINTED: Once = Once::new();
-    json_output::set("created_lenient_table", true);
-    PRINTED.call_once(|| {
-        print_message(&client_text!(
-            "the new table is not strict; with `--strict`, it refuses changed and doubtful files"
-        ));
-    });
 }
 
 /// The value that did not fit the types of the sample, and the option under which it would.

@@ -4,11 +4,11 @@ use stevedore_proto::v1;
 use stevedore_sql::load::plan::Plan;
 use stevedore_status::{error_of_status, note_message};
 use stevedore_storage::{SKIPPED_REVERTED, skipped_changed};
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
+use stevedore_types::diagnostic::{Code, Note};
 
 use crate::client::Client;
+use crate::load::print_note;
 use crate::load::upload::Ready;
-use crate::load::{Load, print_note};
 
 pub(super) async fn send(client: &Client, job_id: &str, plan: &Plan, of_upload: &[Note]) {
     let notes: Vec<_> = plan.notes.iter().chain(of_upload).map(note_message).collect();
@@ -37,15 +37,8 @@ async fn send_messages(client: &Client, job_id: &str, notes: Vec<v1::Note>) {
     }
 }
 
-pub(super) fn of_upload(ready: &Ready, load: &Load) -> Vec<Note> {
-    let reloaded = ready.reloaded.iter().map(|name| {
-        let text = format!(
-            "'{name}' has changed since the last load, and counts as a new file: the earlier rows remain"
-        );
-        Note::new(Diagnostic::from(Code::POSSIBLE_DUPLICATE).with_file(name), text)
-    });
-    let code = if load.on_change.is_some() { Code::SKIPPED_CHANGE } else { Code::CHANGED_FILE };
-    let changed = ready.skipped_changed.noted(code, skipped_changed(), str::to_owned);
+pub(super) fn of_upload(ready: &Ready) -> Vec<Note> {
+    let changed = ready.skipped_changed.noted(Code::SKIPPED_CHANGE, skipped_changed(), str::to_owned);
     let reverted = ready.skipped_reverted.noted(Code::SKIPPED_REVERTED, SKIPPED_REVERTED, str::to_owned);
-    reloaded.chain(changed).chain(reverted).collect()
+    changed.into_iter().chain(reverted).collect()
 }

@@ -118,8 +118,7 @@ pub(super) async fn fix(user: User, Path(id): Path<String>) -> ActionResult {
     }
     let fix = outcome.script().ok_or_else(|| match outcome.hint() {
         Some(choices) => Error::conflict("no change is recommended for this file").suggest(choices),
-        None => Error::conflict("no change of the table or its format loads this file")
-            .hint("only files for strict tables get fixes"),
+        None => Error::conflict("no change of the table or its format loads this file"),
     })?;
     let sql = format!("{fix}{}", statement.sql);
     Ok(url(&["sql"]).with("sql", &script_of(&Statement { sql, ..statement.clone() })).redirect())

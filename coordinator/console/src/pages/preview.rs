@@ -1,7 +1,6 @@
 //! The preview of staged files, and the statements that are proposed to load them.
 
 use maud::{Html, html};
-use stevedore_types::edition::Edition;
 
 use super::PageResult;
 use super::sql::editor;
@@ -71,26 +70,21 @@ pub(super) async fn show_proposal(
     user: User,
     here: Url,
     Path(stage): Path<String>,
-    Query(mut request): Query<ProposalRequest>,
+    Query(request): Query<ProposalRequest>,
 ) -> PageResult {
-    if request.strict || here.get("strict").is_empty() {
-        request.edition = Some(Edition::NEWEST as u32);
-    }
     let proposal = propose(&user, &stage, &request).await;
     let (database, name) = match &proposal {
         Ok(proposal) => (proposal.database.as_str(), proposal.table.as_str()),
         Err(_) => (here.get("database"), here.get("table")),
     };
     let modes = [("once", "Once"), ("continuous", "Continuously, with a pipe")];
-    let changes = [("skip", "Skip"), ("replace", "Replace their rows")];
-    let strictness = [("true", "Yes: hold doubtful files"), ("false", "No")];
+    let changes = [("skip", "Fail (a pipe holds the file)"), ("replace", "Replace their rows")];
     let policies = [("abort", "Fail (a pipe skips the file)"), ("keep", "Keep them in a rejects table")];
     let content = html! {
         form.fields data-instant="proposal" {
             (hidden_fields(&here, &["path", "pattern", "file_format"]))
             (text_field("Database", "database", database, "default"))
             (text_field("Table", "table", name, ""))
-            (select_field("Strict", "strict", here.get("strict"), strictness))
             (select_field("Mode", "mode", here.get("mode"), modes))
             (select_field("Bad rows", "on_error", here.get("on_error"), policies))
             (select_field("Changed files", "on_change", here.get("on_change"), changes))

@@ -34,7 +34,7 @@ pub(super) async fn design(
 
     let columns = new_columns(user, request, plan, paths.len()).await?;
     let mut feed = Feed {
-        edition: request.edition,
+        shorthands: request.shorthands,
         ..Feed::new(files.clone(), plan.format.shown(), columns).remembering(&plan.format)
     };
     match request.on_change {
@@ -69,7 +69,7 @@ async fn new_columns(
     let records = profiled_records(plan, file_count);
     let profile =
         user.engine().profile_sample(&handle, location, pattern, &plan.format.shown(), records).await?;
-    let policy = TypePolicy::new(request.edition, &profile.fields);
+    let policy = TypePolicy::new(&profile.fields);
     let fixed = settle_notes(&mut plan.notes, &profile, &policy);
     Ok(Refinement { profile: &profile, format: &plan.format, policy: &policy, fixed: &fixed }.apply(planned))
 }

@@ -7,11 +7,10 @@ mod table;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stevedore_sql::load::feed::comment;
-use stevedore_sql::load::plan::{Layout, LoadRequest, Server, plan};
+use stevedore_sql::load::plan::{Layout, LoadRequest, Server, Shorthands, plan};
 use stevedore_sql::quote::{database_name, identifier, table_name};
 use stevedore_types::diagnostic::Note;
-use stevedore_types::edition::Edition;
-use stevedore_types::{ErrorKind, Result, drift, file_identity};
+use stevedore_types::{ErrorKind, Result, file_identity};
 
 use super::stage_files::StageFiles;
 use crate::user::User;
@@ -32,10 +31,9 @@ pub(crate) struct ProposalRequest {
     pub(crate) mode: Mode,
     pub(crate) on_error: OnError,
     pub(crate) on_change: OnChange,
-    /// Whether a new table is strict.
+    /// True gives a new table the option STRICT.
     pub(crate) strict: bool,
-    /// With 2, a new table is in that edition, and a pipe is the one that `stevedore init` writes. Until all members of the
-    /// cluster know editions, the table gets the options of 0.6.0. Default: 1.
+    /// Gives a new table the option EDITION. Only 2 is accepted.
     pub(crate) edition: Option<u32>,
 }
 
@@ -64,7 +62,7 @@ pub(crate) enum OnError {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum OnChange {
-    /// It is not loaded again.
+    /// It is not loaded again: it fails the load, and a pipe holds it.
     #[default]
     Skip,
     /// Its rows replace those of its earlier loads.
@@ -106,16 +104,12 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
     let server = user.planning_server().await?;
     let sql_name = table_name(&database, &table);
     let settings = server.settings(&files, Some(&sql_name)).await?;
-    let level = settings.feature_level.unwrap_or_default();
-    let asked_edition = Edition::parse(&request.edition.unwrap_or(1).to_string())?;
-    let edition = asked_edition.min(Edition::newest_at(level));
     let wanted = LoadRequest {
         format_options: request.file_format.clone().unwrap_or_default(),
         on_error: Some(on_error.to_owned()),
         on_change: (request.on_change == OnChange::Replace).then_some(file_identity::OnChange::Replace),
         rejects,
-        strict: edition.is_first() && (request.strict || !asked_edition.is_first()),
-        edition,
+        shorthands: Shorthands { strict: request.strict, edition: request.edition.map(u64::from) },
         ..LoadRequest::new(files, sql_name)
     };
     let mut plan = plan(&server, &wanted).await.map_err(|error| pipe::with_pattern_hint(error, path))?;
@@ -132,7 +126,7 @@ pub(crate) async fn propose(user: &User, stage: &str, request: &ProposalRequest)
             let mut load = String::new();
             // For an external table or change files, `init` defines two tables.
             let is_plain = !settings.is_external && !plan.format.has_option("CHANGE_FORMAT");
-            if !asked_edition.is_first() && plan.is_strict && level >= drift::LEVEL && is_plain {
+            if is_plain {
                 feed = feed::design(user, &wanted, &settings, &mut plan).await?;
                 create_table = create_table.map(|_| format!("CREATE {}", feed.table_definition(&plan.table)));
                 load = feed::inactive_alert(&database) + "\n";
