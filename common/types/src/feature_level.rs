@@ -5,13 +5,14 @@
 //! not used yet. A worker is never given work above its own level. Members that report no level are at level 0.
 
 /// The highest level that this version supports.
-pub const KNOWN_LEVEL: u32 = 6;
+pub const KNOWN_LEVEL: u32 = 7;
 
 /// The highest level that a release has shipped. Its commands, their effects and its recorded log never change.
-pub const RELEASED_LEVEL: u32 = 5;
+pub const RELEASED_LEVEL: u32 = 6;
 
 /// The first version that supports each level, starting at level 1.
-const FIRST_VERSIONS: [&str; KNOWN_LEVEL as usize] = ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"];
+const FIRST_VERSIONS: [&str; KNOWN_LEVEL as usize] =
+    ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"];
 
 /// The first version of Stevedore that supports a level.
 pub fn first_version(level: u32) -> &'static str {

@@ -17,12 +17,11 @@ pub mod datetime_pattern;
 pub mod diagnostic;
 #[doc(hidden)]
 pub mod drift;
-#[doc(hidden)]
-pub mod edition;
 pub mod error;
 #[doc(hidden)]
 pub mod extra_slots;
 pub mod feature_level;
+pub mod field_layout;
 #[doc(hidden)]
 pub mod file_fate;
 pub mod file_format;

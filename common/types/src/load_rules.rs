@@ -7,19 +7,16 @@ use serde::{Deserialize, Serialize};
 use crate::diagnostic::Code;
 pub use crate::diagnostic::warnings::{OnWarning, WarningAction};
 use crate::drift;
-use crate::edition::{self, Edition};
-use crate::file_identity::FileEntry;
+use crate::file_identity::{FileEntry, FileVersion, OnChange};
 use crate::schema::aliases::Aliases;
-use crate::schema::field_options::{NULL_IF_LEVEL, NullMarkers};
+use crate::schema::field_options::NullMarkers;
 
 pub const LEVEL: u32 = 3;
-/// The feature level of strict tables and IMPLICIT_DEFAULTS.
-pub const STRICT_LEVEL: u32 = 4;
+/// The feature level that a member needs to follow the rules of a load.
+pub const PLAN_LEVEL: u32 = 6;
 pub const RELOAD_LEVEL: u32 = 4;
 pub const EMPTY_FILE_LEVEL: u32 = 4;
-pub const PADDING_LEVEL: u32 = 6;
 pub const CORRECTION_LEVEL: u32 = 6;
-const REFUSED_DEFAULTS_LEVEL: u32 = 5;
 /// The value of ON_ERROR.
 pub const SKIP_DELIVERY: &str = "skip_delivery";
 
@@ -60,9 +57,15 @@ pub struct LoadRules {
     pub removes_padding: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub correction: Option<Correction>,
-    /// That of the table.
-    #[serde(skip_serializing_if = "Edition::is_first")]
-    pub edition: Edition,
+    /// The load is lossless although nothing states LOSSLESS, and `0630` is then a number. The plan's own flag is for the stated
+    /// option.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_lossless_by_default: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_column_list: bool,
+    /// A changed file that was modified before this time is skipped instead of held, as it was before the upgrade to 0.8.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skips_changes_before_ms: Option<i64>,
     /// The time zone of the table or of its pipe, if the load has another one. Older workers ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usual_timezone: Option<String>,
@@ -80,42 +83,17 @@ pub struct Correction {
 }
 
 impl LoadRules {
-    pub fn is_strict(&self) -> bool {
-        self.on_warning.is_strict
+    /// What a load with this ON_CHANGE does about one changed file. `None` skips it with a warning.
+    pub fn on_change_for(&self, on_change: Option<OnChange>, version: &FileVersion) -> Option<OnChange> {
+        let is_skipped =
+            self.skips_changes_before_ms.is_some_and(|upgrade_ms| version.last_modified_ms < upgrade_ms);
+        if is_skipped { None } else { on_change }
     }
 
-    /// Whether the second file of a snapshot is stopped. Released statements only get a warning, unless they name its code.
+    /// Whether the second file of a snapshot is stopped. That takes SINGLE_FILE_SNAPSHOTS, or its code in ON_WARNING.
     pub fn holds_repeated_snapshots(&self) -> bool {
         let code = Code::REPEATED_SNAPSHOT;
         self.on_warning.applies_to(&code)
             && self.single_file_snapshots.unwrap_or(self.on_warning.codes.contains(&code))
-    }
-
-    pub(crate) fn level(&self) -> u32 {
-        self.level_of_columns_and_files().max(self.on_warning.level())
-    }
-
-    fn level_of_columns_and_files(&self) -> u32 {
-        if !self.edition.is_first() {
-            edition::LEVEL
-        } else if !self.accepted.is_empty() {
-            drift::ACCEPTANCE_LEVEL
-        } else if self.correction.is_some() {
-            CORRECTION_LEVEL
-        } else if !self.provisional.is_empty() || self.single_file_snapshots.is_some() {
-            drift::LEVEL
-        } else if !self.null_markers.is_empty() {
-            NULL_IF_LEVEL
-        } else if !self.refused_defaults.is_empty() {
-            REFUSED_DEFAULTS_LEVEL
-        } else if self.is_reload {
-            RELOAD_LEVEL
-        } else if self.empty_file_column.is_some() {
-            EMPTY_FILE_LEVEL
-        } else if self.only_declared_defaults || !self.aliases.is_empty() {
-            STRICT_LEVEL
-        } else {
-            0
-        }
     }
 }

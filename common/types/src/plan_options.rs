@@ -104,7 +104,11 @@ impl PlanOptions {
     fn encode(&self) -> Vec<(&'static str, String)> {
         let mut settings = Vec::new();
         if self.load_rules != LoadRules::default() {
-            settings.push((LOAD_RULES, serde_json::json!(self.load_rules).to_string()));
+            let mut rules = serde_json::json!(self.load_rules);
+            // During a rolling upgrade, these select the same rules in members of 0.7.0.
+            rules["edition"] = "Second".into();
+            rules["on_warning"]["is_strict"] = true.into();
+            settings.push((LOAD_RULES, rules.to_string()));
         }
         if let Some(format) = &self.text_format {
             settings.push((TEXT_FORMAT, format.clone()));
@@ -168,9 +172,9 @@ impl PlanOptions {
 /// The feature level that the options in `settings` require.
 pub fn level<'a>(settings: impl IntoIterator<Item = (&'a String, &'a String)>) -> u32 {
     match PlanOptions::from_settings(settings) {
+        Ok(options) if options.load_rules != LoadRules::default() => load_rules::PLAN_LEVEL,
         Ok(options) if options.wants_profile => crate::drift::LEVEL,
-        Ok(options) if options.load_rules == LoadRules::default() => 0,
-        Ok(options) => options.load_rules.level(),
+        Ok(_) => 0,
         // The error is reported when the plan runs.
         Err(_) => load_rules::LEVEL,
     }
@@ -221,7 +225,7 @@ mod tests {
     #[test]
     fn rules_that_return_to_their_defaults_need_no_level() {
         let mut stored = settings(&[("timezone", "UTC"), ("__load_rules", r#"{"empty_file_column":"e"}"#)]);
-        assert_eq!(level(&stored), 4);
+        assert_eq!(level(&stored), 6);
         PlanOptions::update(&mut stored, |options| options.load_rules.empty_file_column = None).unwrap();
         assert_eq!(stored, settings(&[("timezone", "UTC")]));
         assert_eq!(level(&stored), 0);

@@ -418,7 +418,8 @@ fn diagnostics_of(job: JobId, files: &[v1::FileReport], of_query: &v1::QueryNote
         let diagnostic = with_remedies(file.error_diagnostic.as_ref()?, file, &file.first_error);
         Some((FileIndex(file.file), file.part, diagnostic))
     };
-    jobs::JobDiagnostics { job, notes, errors: files.iter().filter_map(error).collect(), findings }
+    let layout = files.iter().rev().find_map(|file| serde_json::from_str(&file.layout).ok());
+    jobs::JobDiagnostics { job, notes, errors: files.iter().filter_map(error).collect(), findings, layout }
 }
 
 /// The diagnostic of a `text` in the report on a `file`.

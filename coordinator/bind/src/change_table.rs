@@ -8,7 +8,8 @@ use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::keyed::{self, KeyedTable};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, external_catalogs};
-use stevedore_tables::committer::options::{EDITION, STRICT, is_load_option};
+use stevedore_tables::committer::options::is_load_option;
+use stevedore_types::options::table::{EDITION, STRICT};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 

@@ -1,13 +1,12 @@
 //! Guards statements that write SCHEMA for DATABASE.
 //!
-//! After `USE trial`, users of other systems take `SCHEMA landing` for a part of `trial`. Here every session shares it. Released
-//! programs may drop it knowingly, so the statement is refused only if a table has opted in with STRICT.
+//! After `USE trial`, users of other systems take `SCHEMA landing` for a part of `trial`. Here every session shares it.
+//! So dropping its tables takes the word DATABASE.
 
 use stevedore_parser::ast::{CreateMode, Statement};
 use stevedore_parser::script::has_schema_keyword;
 use stevedore_state::catalog;
 use stevedore_state::view::ReadView;
-use stevedore_tables::committer::options::is_strict;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::{Error, Result, quote};
 
@@ -38,7 +37,7 @@ impl<'a> SharedSchema<'a> {
     /// Returns the warning to give if the statement succeeds.
     ///
     /// # Errors
-    /// Invalid input if it would drop a strict table.
+    /// Invalid input if it would drop a table.
     pub fn check(&self, view: &dyn ReadView) -> Result<Note> {
         let Self { name, session_database, drops_tables } = *self;
         let mut text = format!(
@@ -48,12 +47,9 @@ impl<'a> SharedSchema<'a> {
             Some(database) if drops_tables => catalog::tables(view, database.id)?,
             _ => Vec::new(),
         };
-        if dropped.iter().any(|table| is_strict(&table.options)) {
-            let hint = format!("to drop its tables, write DATABASE {}", quote::identifier(name));
-            return Err(Error::invalid(format!("{text}, and it has strict tables")).about(name).hint(hint));
-        }
         if !dropped.is_empty() {
-            text.push_str(", and its tables were dropped");
+            let hint = format!("to drop its tables, write DATABASE {}", quote::identifier(name));
+            return Err(Error::invalid(format!("{text}, and it has tables")).about(name).hint(hint));
         }
         text.push_str("; give each environment its own names, and write DATABASE");
         Ok(Note::new(Diagnostic::from(Code::OTHER_DATABASE).with_value(name.to_owned()), text))

@@ -169,6 +169,8 @@ fn of_copy(copy: &CopySource) -> u32 {
         sample_files: _,
         // Only with ON_WARNING, which has its own level.
         listing_notes: _,
+        // Older workers compare no layouts.
+        loaded_layout: _,
         // Older workers read the rest of the file.
         takes_partial_checksums: _,
     } = copy;

@@ -25,15 +25,13 @@ pub enum Positions {
 }
 
 impl Positions {
-    pub fn of_copy(copy: &CopyInto, format: &FileFormat, is_strict: bool) -> Self {
+    pub fn of_copy(copy: &CopyInto, format: &FileFormat) -> Self {
         let has_names = !format.is_positional();
         let CopySource::Transform(transform) = &copy.source else {
             return Self::Fields { leading: 0, trailing: 0, are_matched_by_name: has_names };
         };
         let Some(items) = &transform.items else {
-            // `*` alone selects the columns of an embedded schema in order.
-            let are_matched_by_name = has_names && (is_strict || format.kind.is_text());
-            return Self::Fields { leading: 0, trailing: 0, are_matched_by_name };
+            return Self::Fields { leading: 0, trailing: 0, are_matched_by_name: has_names };
         };
         match items.iter().position(TransformItem::is_star) {
             Some(star) => Self::Fields {

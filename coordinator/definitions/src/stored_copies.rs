@@ -155,20 +155,16 @@ impl StoredCopy {
         Some(Note::new(Code::BROKEN_DEPENDENT, text))
     }
 
-    pub fn shift_note(&self, shift: &Shift) -> Note {
-        Note::new(Code::SHIFTED_COLUMNS, format!("{}; {}", self.describe(shift, "will"), self.remedy()))
-    }
-
     pub fn shift_error(&self, shift: &Shift, table: &Table) -> Error {
-        Error::invalid(format!("table '{}' is strict, and {}", table.name, self.describe(shift, "would")))
+        Error::invalid(format!("cannot change table '{}': {}", table.name, self.describe(shift)))
             .diagnosed(Code::UNSAFE_CHANGE)
             .hint(format!("first {}", self.remedy()))
     }
 
-    fn describe(&self, shift: &Shift, verb: &str) -> String {
+    fn describe(&self, shift: &Shift) -> String {
         let Shift { from, to } = shift;
         format!(
-            "{} loads by position, so it {verb} put the values of column '{from}' into '{to}'",
+            "{} loads by position, so it would put the values of column '{from}' into '{to}'",
             self.subject()
         )
     }

@@ -11,8 +11,9 @@ use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::catalog::{Table, quoted_name};
 use stevedore_state::keyed::{KeyedDefinition, KeyedOptions};
 use stevedore_tables::committer::layout::cluster_key;
-use stevedore_tables::committer::options::{self, EDITION, LOAD_FORMAT, as_properties};
+use stevedore_tables::committer::options::{self, LOAD_FORMAT, as_properties};
 use stevedore_tables::committer::redefine::TableEdits;
+use stevedore_types::options::table::{EDITION, EVOLUTION_REWRITE_LIMIT, expanded};
 use stevedore_types::quote::{identifier, literal};
 use stevedore_types::schema::checks::{self, Check};
 use stevedore_types::schema::evolution::extends_to;
@@ -85,14 +86,16 @@ impl Declared<'_> {
         self.create.comment.as_deref().unwrap_or_default()
     }
 
-    /// The table's options afterwards. The format that `stevedore load` has remembered stays.
+    /// The table's options afterwards. The format that loads have remembered stays, and so does a rewrite limit of 0, which an
+    /// upgrade may have set.
     pub fn options_of(&self, table: &Table) -> BTreeMap<String, String> {
         let mut options = table.options.clone();
-        // UNSET EDITION stores the first edition, which a definition need not state.
-        let is_in_first_edition = options::edition(&options).is_first();
-        options.retain(|name, _| name == LOAD_FORMAT || (name == EDITION && is_in_first_edition));
+        let keeps_limit = !self.options.contains_key(EDITION);
+        options.retain(|name, value| {
+            name == LOAD_FORMAT || (keeps_limit && name == EVOLUTION_REWRITE_LIMIT && value == "0")
+        });
         options.extend(self.options.clone());
-        options
+        if expanded(&options) == expanded(&table.options) { table.options.clone() } else { options }
     }
 
     fn needs_rebuild(&self, reason: &str) -> Error {

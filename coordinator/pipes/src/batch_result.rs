@@ -127,7 +127,7 @@ impl BatchResult {
                     transition.not_claimed(
                         ledger.status(path, version)?,
                         ledger.has_failed(path, version)?,
-                        bound.on_change,
+                        bound.rules.on_change_for(bound.on_change, version),
                         bound.purges,
                         bound.is_external,
                     )

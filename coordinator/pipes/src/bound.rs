@@ -69,8 +69,8 @@ pub struct BoundPipe {
     pub transform: Option<String>,
     /// Of everything, other than a file's content, that determines whether it has records.
     pub digest: String,
-    /// For a strict table, of the definitions that determine whether a file is held.
-    pub strict_digest: Option<String>,
+    /// Of the definitions that determine whether a file is held.
+    pub rules_digest: String,
 }
 
 impl BoundPipe {

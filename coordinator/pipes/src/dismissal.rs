@@ -71,7 +71,7 @@ fn can_be_dismissed(file: &PipeFile) -> bool {
     }
 }
 
-/// Whether the file was queued again, by RETRY or after a change of its strict table, and has not worked since.
+/// Whether the file was queued again, by RETRY or after a change of its table, and has not worked since.
 fn has_failed_before(file: &PipeFile) -> bool {
     let is_unexamined =
         file.state == FileState::Pending && file.observed.is_none() && !file.reason.is_empty();

@@ -15,7 +15,7 @@ pub(crate) fn sample_in_state(view: &dyn ReadView, pipe: &Pipe, state: FileState
     pipes::files_in_state(view, pipe.id, state, UnixMillis::MAX, SAMPLE)
 }
 
-/// Under ON_CHANGE = ERROR, the default of strict tables, a changed file fails without an attempt to load it. No other file does.
+/// Under ON_CHANGE = ERROR, the default, a changed file fails without an attempt to load it. No other file does.
 pub fn is_held_for_change(file: &PipeFile) -> bool {
     file.state == FileState::Failed && file.attempts == 0
 }

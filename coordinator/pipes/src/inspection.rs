@@ -278,7 +278,7 @@ impl Inspection {
                         overwritten.add(&path);
                     }
                     let status = ledger.status(&path, &version)?;
-                    let is_spent = match marker.as_ref().filter(|_| self.bound.rules.is_strict()) {
+                    let is_spent = match &marker {
                         Some(marker) => is_marker_spent(view, ledger.verdicts(), marker, &path, &version)?,
                         None => false,
                     };

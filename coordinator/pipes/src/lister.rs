@@ -1,6 +1,6 @@
 //! Lists the location of a pipe with AUTO_INGEST periodically: to find new files, or those that events have missed.
 //!
-//! In edition 2, a *poll* lists only the newest names, and a rarer *sweep* lists everything.
+//! A *poll* lists only the newest names, and a rarer *sweep* lists everything.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -136,7 +136,7 @@ impl Lister {
         let is_free = pace.sweep.requests == 0;
         let has_recent_files = progress.pending_files() > 0
             || self.replica.now_ms() - progress.idle_since(&self.pipe) < DELIVERY_MS;
-        Ok(if bound.rules.edition.is_first() || definition.list_interval_ms.is_some() || is_free {
+        Ok(if definition.list_interval_ms.is_some() || is_free {
             ListingMode::Unbudgeted
         } else if definition.integration.is_some() {
             ListingMode::Events

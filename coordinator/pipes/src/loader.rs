@@ -74,9 +74,9 @@ pub(crate) struct Loader {
     abort: Option<Abort>,
     /// The last batch that this loader has started is a single delivery.
     is_one_delivery: bool,
-    /// The [`BoundPipe::strict_digest`] for which this loader has retried the held files. Below feature level 5 the state does
+    /// The [`BoundPipe::rules_digest`] for which this loader has retried the held files. Below feature level 5 the state does
     /// not record it, so each new loader retries them.
-    strict_digest: Option<String>,
+    rules_digest: Option<String>,
     /// The paths and revisions of the held files whose fix was sought, so that a failed search is not repeated at once.
     examined: HashSet<(String, u64)>,
     /// The numbers of loaded and failed files when superseded snapshots were last sought.
@@ -123,7 +123,7 @@ impl Loader {
             stopped_by: None,
             abort: None,
             is_one_delivery: false,
-            strict_digest: None,
+            rules_digest: None,
             examined: HashSet::new(),
             counts_at_last_dismissal: (0, 0),
         }
@@ -187,11 +187,11 @@ impl Loader {
         if bound.scope != self.pipe.scope {
             return Ok(Change::Scope);
         }
-        let retried_for = match &self.strict_digest {
+        let retried_for = match &self.rules_digest {
             Some(digest) => Some(digest.clone()),
             None => pipes::strict_digest(&*self.replica.local(), &self.pipe)?,
         };
-        Ok(if bound.strict_digest == retried_for { Change::Nothing } else { Change::StrictRules })
+        Ok(if retried_for.as_ref() == Some(&bound.rules_digest) { Change::Nothing } else { Change::Rules })
     }
 
     async fn bind_and_act(
@@ -223,7 +223,7 @@ impl Loader {
         }
         match action {
             BoundAction::AdoptScope => self.adopt_scope(bound, progress).await?,
-            BoundAction::RetryHeldFiles => self.retry_held_files(bound.strict_digest).await?,
+            BoundAction::RetryHeldFiles => self.retry_held_files(Some(bound.rules_digest)).await?,
             BoundAction::RecheckStop => self.recheck_stop(&bound, now_ms).await?,
             BoundAction::RecheckAbort => self.recheck_abort(&bound).await?,
             BoundAction::Proceed => {
@@ -264,7 +264,7 @@ impl Loader {
             let step = PipeStep::RecordStrictDigest { version: self.pipe.version, digest: digest.clone() };
             self.replica.propose(self.pipe.step(step)).await?;
         }
-        self.strict_digest = digest;
+        self.rules_digest = digest;
         self.abort = None;
         Ok(())
     }

@@ -122,14 +122,7 @@ pub(crate) fn request_advice(pipe: &Pipe, pace: &ListingPace) -> Option<String> 
     let definition = &pipe.definition;
     let advice = match pace.mode {
         _ if definition.list_interval_ms.is_some() => {
-            "LIST_INTERVAL makes each listing complete, at a fixed pace; raise it, or unset it for a table with EDITION = 2"
-        }
-        // A poll would take one request too.
-        ListingMode::Unbudgeted if definition.integration.is_none() && pace.sweep.requests == 1 => {
-            FREQUENT_LISTINGS
-        }
-        ListingMode::Unbudgeted if definition.integration.is_none() => {
-            "each listing is complete; set EDITION = 2 on the table to list only the newest names, or use events (INTEGRATION)"
+            "LIST_INTERVAL makes each listing complete, at a fixed pace; raise it, or unset it"
         }
         ListingMode::Unbudgeted | ListingMode::Events => {
             "the location is large; remove loaded files, as PURGE does, or set a long LIST_INTERVAL"
@@ -235,17 +228,6 @@ mod tests {
             Listing { request: 1, ended_on_ms: 0, duration_ms: 0, files: requests * 1_000, error: None };
         schedule(&mut pace, &pipe, (&next, requests), stage, 0);
         (pace.pause_ms.map(|ms| ms / 1_000), pace.requests_per_day)
-    }
-
-    #[test]
-    fn edition_2_is_advised_only_if_a_poll_would_be_shorter() {
-        for (requests, is_advised) in [(1, false), (2, true)] {
-            let sweep = Sweep { requests, ..Sweep::default() };
-            let mode = ListingMode::Unbudgeted;
-            let pace = ListingPace { mode, sweep, requests_per_day: 20_000, ..ListingPace::default() };
-            let advice = request_advice(&pipe(&PipeDefinition::default()), &pace).unwrap_or_default();
-            assert_eq!(advice.contains("EDITION = 2"), is_advised, "{advice}");
-        }
     }
 
     #[test]

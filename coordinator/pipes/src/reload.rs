@@ -60,14 +60,6 @@ pub(crate) fn begun_ms(view: &dyn ReadView, clock: &dyn Clock, table: &Table) ->
     }))
 }
 
-/// Otherwise the batch reports `copied_rows`, so that the pipes of earlier releases keep running.
-fn stops_for_copied_rows(view: &dyn ReadView, bound: &BoundPipe) -> Result<bool> {
-    if bound.rules.is_strict() {
-        return Ok(bound.rules.on_warning.applies_to(&Code::COPIED_ROWS));
-    }
-    Ok(rebuilds::origins(view, &bound.table)?.is_swapped)
-}
-
 impl<'a> EarlierLoads<'a> {
     pub(crate) fn open(
         view: &'a dyn ReadView,
@@ -225,7 +217,7 @@ impl Reload {
                 }
             }
         }
-        if found.is_empty() && stops_for_copied_rows(view, bound)? {
+        if found.is_empty() && bound.rules.on_warning.applies_to(&Code::COPIED_ROWS) {
             return Self::among_copied(view, &copied, &earlier.own, files);
         }
         Ok(found.into_iter().min_by_key(|reload| (reload.is_safe, !reload.needs_decision)))

@@ -95,6 +95,10 @@ pub fn feature_level() -> Key {
     Key::new(b"Ml")
 }
 
+pub fn rules_upgrade() -> Key {
+    Key::new(b"Mr")
+}
+
 pub fn worker_level() -> Key {
     Key::new(b"Mv")
 }
@@ -527,6 +531,10 @@ pub fn sources_dropped(table: TableId, generation: u64) -> Key {
 
 pub fn load_details(table: TableId, generation: u64, job: JobId) -> Key {
     ledger_annex(table, generation).u8(b'j').job(job)
+}
+
+pub fn field_layout(table: TableId, generation: u64, location: &str) -> Key {
+    ledger_annex(table, generation).u8(b'y').text(location)
 }
 
 pub fn job_facts(table: TableId, generation: u64, job: JobId) -> Key {

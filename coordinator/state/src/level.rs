@@ -13,7 +13,7 @@ use crate::catalog::imports;
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, Stop, WriteSet};
-use crate::{keys, legacy};
+use crate::{keys, legacy, rules_upgrade};
 
 /// The stored level. Absent at level 0.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +61,9 @@ pub(crate) fn raise(writes: &mut WriteSet<'_>, level: u32, version: &str) -> Out
     }
     if writes.level()? < legacy::CHANGED_AT_LEVEL && legacy::CHANGED_AT_LEVEL < level {
         legacy::record_all(writes)?;
+    }
+    if writes.level()? < rules_upgrade::LEVEL && rules_upgrade::LEVEL <= level {
+        rules_upgrade::migrate(writes)?;
     }
     if level > feature_level(writes.view())? {
         writes.put(keys::feature_level(), &Raised { level, version: version.to_owned() })?;

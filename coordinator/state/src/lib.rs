@@ -49,6 +49,7 @@ pub mod redefine;
 mod relocation;
 pub mod restore;
 pub mod result;
+pub mod rules_upgrade;
 pub mod sealing;
 #[doc(hidden)]
 pub mod sessions;

@@ -64,7 +64,7 @@ impl BatchPlan {
                     ty,
                     nullable: column.nullable,
                     has_default: column.has_default,
-                    takes_blanks: !spec.contract.rules.edition.is_first(),
+                    takes_blanks: spec.contract.is_of_load(),
                     encoding: encoding_name(&spec.format.encoding),
                     notation: rules[i].text.notation,
                     text: TextSize::default(),

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use stevedore_types::diagnostic::{Code, Note, Remedy};
-use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::remedy;
 
 use crate::binding::{Edges, Need, Sighting, Unbound};
@@ -29,9 +28,6 @@ pub(crate) enum Finding {
     ParentValues,
     CutNanoseconds,
     RoundedIntegers,
-    RoundedFloats,
-    RoundedNumbers,
-    GarbledUtf8,
     FieldsByPosition,
     WholeRecords,
     CommentLikeRow,
@@ -57,14 +53,6 @@ impl Finding {
             }
             Self::CutNanoseconds => (Code::LOST_PRECISION, "nanoseconds were truncated to microseconds in"),
             Self::RoundedIntegers => (Code::LOST_PRECISION, "integers beyond 2^53 were rounded to DOUBLE in"),
-            Self::RoundedFloats => {
-                (Code::ROUNDED_FLOATS, "FLOAT has about 7 digits (DOUBLE has 15), so values were rounded in")
-            }
-            Self::RoundedNumbers => (
-                Code::ROUNDED_NUMBERS,
-                "values had too many decimal places (LOSSLESS = TRUE rejects such rows), and lost them in",
-            ),
-            Self::GarbledUtf8 => (Code::GARBLED_TEXT, "ENCODING garbled the text of UTF-8 files"),
             Self::FieldsByPosition => {
                 (Code::FIELDS_BY_POSITION, "no field name matched, so fields were loaded by position in")
             }
@@ -142,30 +130,27 @@ impl Found {
         }
     }
 
-    /// Records may omit optional fields, so a field that all of them lack counts only if it seems renamed, if the format
-    /// does not expect missing fields, or if they lack all fields.
+    /// Records may omit optional fields, so a field that all of them lack counts only if it seems renamed, or if they lack
+    /// all fields.
     fn conclude_absent(&mut self, spec: &DecodeSpec) {
         let fields = std::mem::take(&mut self.unread_fields).into_iter().collect();
         let mut unbound = Unbound::new(self.absent.take().unwrap_or_default(), fields, spec);
         unbound.paths = std::mem::take(&mut self.paths);
-        let is_strict = spec.contract.is_strict();
         let named = spec.columns.iter().filter(|column| matches!(column.source, ColumnSource::Name(_)));
         let absent: Vec<usize> =
             unbound.columns.iter().copied().filter(|column| spec.is_expected(*column)).collect();
-        let counts = spec.expects_all_fields()
-            || (!absent.is_empty() && absent.len() == named.count())
+        let counts = (!absent.is_empty() && absent.len() == named.count())
             || self.has_rescued_fields
             || self.names.contains_key(&Finding::UnmatchedField);
-        for column in absent.into_iter().filter(|_| counts && !is_strict) {
-            self.add(Finding::MissingColumn, &cut(&spec.columns[column].name));
-        }
         for (path, presence) in std::mem::take(&mut self.fields) {
             if counts && presence.is_absent && !presence.is_present {
                 self.add(Finding::MissingColumn, &cut(&path));
             }
         }
-        let is_query = spec.contract.is_of_query() && !spec.of_table;
-        if is_query && !unbound.columns.is_empty() && unbound.columns.len() == spec.columns.len() {
+        if !spec.contract.is_of_load()
+            && !unbound.columns.is_empty()
+            && unbound.columns.len() == spec.columns.len()
+        {
             let names = some_names(spec.columns.iter().map(|column| column.name.as_str()));
             self.add_note(&Note::new(
                 Code::MISSING_COLUMNS,
@@ -187,7 +172,7 @@ impl Found {
         }
         spec.selection.notes.iter().for_each(|note| self.add_note(note));
         let mut unmatched = self.names.get(&Finding::UnmatchedField).into_iter().flatten();
-        if spec.contract.is_strict()
+        if spec.contract.is_of_load()
             && let Some(path) = unmatched.find(|name| name.contains('.'))
         {
             let table = &spec.contract.table;
@@ -196,8 +181,8 @@ impl Found {
             );
             self.add_note(&Note::new(Code::UNMATCHED_FIELDS, text));
         }
-        // In a strict table, what RECORD_PATH skips counts as skipped on purpose.
-        if spec.contract.is_strict()
+        // In a load, what RECORD_PATH skips counts as skipped on purpose.
+        if spec.contract.is_of_load()
             && let Some(mut arrays) = self.names.remove(&Finding::OtherArrays)
         {
             self.names.entry(Finding::Metadata).or_default().append(&mut arrays);
@@ -261,19 +246,6 @@ impl Findings {
     #[doc(hidden)]
     pub fn add_note(&self, note: Note) {
         lock(&self.found).add_note(&note);
-    }
-
-    /// Reports a line at the end of a file, and the option that would skip it.
-    pub(crate) fn add_unskipped_footer(&self, line: &str, option: &str) {
-        self.add_note(Note::suggesting(
-            Code::POSSIBLE_TOTAL,
-            remedy!(
-                "the line '{}' at the end of a file was read as a row; if it is a footer, use `{}` and \
-                 load again with `FORCE = TRUE ON_CHANGE = REPLACE` (in a pipe, with ALTER PIPE … RELOAD)",
-                line,
-                option
-            ),
-        ));
     }
 
     pub(crate) fn set_footer(&self, footer: Vec<u8>) {
@@ -403,9 +375,7 @@ impl DecodeSpec {
             return false;
         }
         let found = lock(&findings.found);
-        let may_lack_field = self.expects_all_fields() && found.fields.values().any(|field| field.is_absent);
         found.notes.is_empty()
-            && !may_lack_field
             && found.names.iter().all(|(finding, names)| match finding {
                 Finding::MissingColumn | Finding::FieldsByPosition => true,
                 // A nested field may come from a JSON string.
@@ -416,9 +386,9 @@ impl DecodeSpec {
             })
     }
 
-    /// Whether a strict table may refuse a file for what the reader has found so far.
+    /// Whether a load may refuse a file for what the reader has found so far.
     pub fn may_hold_file(&self) -> bool {
-        let Some(findings) = self.findings.as_ref().filter(|_| self.contract.is_strict()) else {
+        let Some(findings) = self.findings.as_ref().filter(|_| self.contract.is_of_load()) else {
             return false;
         };
         let found = lock(&findings.found);
@@ -472,17 +442,5 @@ impl DecodeSpec {
     /// Whether a file is expected to have all nested fields of a column. Schema evolution does not record which it has added.
     pub(crate) fn expects_fields_of(&self, column: &str) -> bool {
         self.of_table && !self.evolves && self.findings.is_some() && !self.contract.is_optional(column)
-    }
-
-    pub(crate) fn expects_all_fields(&self) -> bool {
-        self.format.missing_field_as == MissingFieldAs::Error && !self.contract.is_strict()
-    }
-
-    /// Reports the columns that a header or schema lacks, unless the table is strict and gets a note with a remedy.
-    pub(crate) fn report_missing(&self, columns: &[usize]) {
-        for column in columns.iter().filter(|column| !self.contract.is_strict() && self.is_expected(**column))
-        {
-            self.report(Finding::MissingColumn, &self.columns[*column].name);
-        }
     }
 }

@@ -54,3 +54,5 @@ pub use crate::compat::in_root::*;
 pub use batches::selected;
 #[doc(hidden)]
 pub use columnar::columns_in_sql;
+
+pub use self::csv::first_lines::{Accepted, ByPosition, Layouts};

@@ -13,6 +13,7 @@ use stevedore_types::remedy;
 use stevedore_types::sql_type::SqlType;
 
 use crate::binding::{Contract, Need, Selection};
+use crate::csv::first_lines::ByPosition;
 use crate::errors;
 use crate::findings::{Finding, Findings};
 use crate::json::paths::PathSet;
@@ -98,14 +99,15 @@ pub struct CastOptions {
     /// Up to this many digits, leading zeros in a partition directory are padding.
     #[doc(hidden)]
     pub padded_directory_digits: usize,
-    /// For a strict table, `lossless` accepts digits below a microsecond and binary noise, but no other rounding of a FLOAT.
-    #[doc(hidden)]
-    pub is_strict: bool,
+    /// In a load, `lossless` accepts digits below a microsecond and binary noise, but no other rounding of a FLOAT.
+    pub is_of_load: bool,
+    /// Whether `lossless` accepts a number that is written like a code, such as `0630` or `+49`.
+    pub accepts_codes: bool,
 }
 
 impl CastOptions {
     pub(crate) fn day_numbers(&self) -> DayNumbers {
-        DayNumbers::new(self.is_strict, &self.epochs)
+        DayNumbers::new(self.is_of_load, &self.epochs)
     }
 }
 
@@ -122,7 +124,8 @@ impl Default for CastOptions {
             nan_display: None,
             hints_all: false,
             padded_directory_digits: 3,
-            is_strict: false,
+            is_of_load: false,
+            accepts_codes: false,
         }
     }
 }
@@ -150,8 +153,7 @@ pub struct DecodeSpec {
     /// For CSV and TSV without PARSE_HEADER, the required number of fields per record (ERROR_ON_COLUMN_COUNT_MISMATCH). `None`
     /// accepts any number.
     pub record_fields: Option<usize>,
-    /// All column names of the table, if columns are matched by name. A file's other columns are reported by
-    /// [`crate::text::BlockDecoder::left_out`] for CSV and TSV, and in `findings` for other formats.
+    /// All column names of the table, if columns are matched by name. A file's other columns are reported in `findings`.
     pub table: Option<Arc<Vec<String>>>,
     /// For text formats, replaces `columns` with one column that lists each record's raw fields (for JSON, the whole record).
     /// Used by schema inference.
@@ -174,16 +176,15 @@ pub struct DecodeSpec {
     /// If set, the whole row is returned as a struct of the values at these paths. See [`DecodeSpec::has_row_paths`].
     #[doc(hidden)]
     pub row_paths: Option<Arc<PathSet>>,
-    /// Whether a file that turns out to be UTF-8 is read as such, although ENCODING names a legacy encoding.
-    #[doc(hidden)]
-    pub detects_utf8: bool,
+    /// Set for a load whose format has no header.
+    pub by_position: Option<Arc<ByPosition>>,
     /// COLUMN_MATCH_MODE = CASE_SENSITIVE.
     pub case_sensitive: bool,
     /// Whether the columns are a table's columns, matched by name. If so, a file that has none of them is an error regardless
     /// of MISSING_FIELD_AS, and ORC files from old Hive versions, which have no column names, are matched by position.
     pub of_table: bool,
-    /// Whether the columns are all that the table accepts. If so, a missing nullable column gets its default regardless of
-    /// MISSING_FIELD_AS, and an unknown NDJSON or JSON field fails the file as invalid input.
+    /// Whether the columns are all that the table accepts. If so, an unknown
+    /// NDJSON or JSON field fails the file as invalid input.
     pub evolves: bool,
     #[doc(hidden)]
     pub shared: SharedColumn,
@@ -246,7 +247,7 @@ impl DecodeSpec {
             omits_messages: false,
             rescues: false,
             row_paths: None,
-            detects_utf8: false,
+            by_position: None,
             case_sensitive: false,
             of_table: false,
             evolves: false,
@@ -321,7 +322,7 @@ impl DecodeSpec {
         ))
         .diagnosed(Code::UNRELATED_FILE)
         .suggest(match self.evolves {
-            _ if self.assumes_header() => remedy!("check the file and its format; a strict table expects a header, unless the format has `PARSE_HEADER = FALSE`"),
+            _ if self.assumes_header() => remedy!("check the file and its format; this table expects a header, unless the format has `PARSE_HEADER = FALSE`"),
             true => remedy!("check the file and its format; if it belongs in this table, set `ALLOW_UNRELATED_FILES = TRUE`"),
             false => remedy!("check that this is the right file, or map its columns with COPY INTO t FROM (SELECT a, b FROM …)"),
         })
@@ -361,7 +362,11 @@ impl DecodeSpec {
             is_not_null && !column.has_default
         };
         match self.format.missing_field_as {
-            _ if self.fills_missing_strictly() => has_no_fallback(),
+            MissingFieldAs::Error if self.fills_missing_fields() && self.format.kind.is_json() => {
+                let may_be_absent = self.contract.is_optional(&column.name) || self.is_nested(&column.name);
+                !column.has_default && !(column.nullable && may_be_absent)
+            }
+            _ if self.fills_missing_fields() => has_no_fallback(),
             MissingFieldAs::Error => !(column.nullable && (self.evolves || self.is_nested(&column.name))),
             _ => {
                 self.contract.rules.only_declared_defaults && !self.format.kind.is_json() && has_no_fallback()
@@ -375,21 +380,16 @@ impl DecodeSpec {
     }
 
     /// Whether a missing column gets its DEFAULT or NULL, and is then judged by [`crate::binding`].
-    fn fills_missing_strictly(&self) -> bool {
-        self.contract.is_strict() && !self.format.is_explicit("MISSING_FIELD_AS")
+    fn fills_missing_fields(&self) -> bool {
+        self.contract.is_of_load() && !self.format.is_explicit("MISSING_FIELD_AS")
     }
 
-    /// Whether the first line is read as a header only because the table is strict.
+    /// Whether the first line is read as a header only because the table expects one.
     pub(crate) fn assumes_header(&self) -> bool {
         let options = ["PARSE_HEADER", "HEADER_PREFIX", "HEADER_PATTERN"];
-        self.contract.is_strict()
+        self.contract.is_of_load()
             && self.format.parse_header
             && !options.iter().any(|option| self.format.is_explicit(option))
-    }
-
-    /// In a strict table, schema evolution adds a column only once a value shows its type.
-    pub(crate) fn ignores_empty_fields(&self) -> bool {
-        self.evolves && self.contract.is_strict()
     }
 
     /// The name of the field that the n-th column is read from.
@@ -427,7 +427,7 @@ impl DecodeSpec {
     /// Whether rows that lack the column are marked as defaulted instead of NULL.
     pub(crate) fn missing_is_default(&self, column: &OutputColumn) -> bool {
         self.evolves
-            || self.fills_missing_strictly()
+            || self.fills_missing_fields()
             || self.format.missing_field_as == MissingFieldAs::FieldDefault
             || self.said_elsewhere.contains(&column.name)
     }

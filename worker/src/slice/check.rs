@@ -14,8 +14,8 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use stevedore_compute::normalize::{natural_batch, natural_schema};
+use stevedore_files::infer::columns_for_table;
 use stevedore_files::infer::evolution::EvolvingTable;
-use stevedore_files::infer::{Sample, columns_for_table};
 use stevedore_files::read::{FileEvent, ReadOptions, is_fault_of_file};
 use stevedore_proto::v1::{CopyCheck, CopyCheckKind, CopySource};
 use stevedore_types::plan_options::PlanOptions;
@@ -152,10 +152,7 @@ impl SliceRunner {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (store, format) = self.source_of(scan)?;
         let store = for_load(&store, source);
-        let sample = Sample {
-            records_per_file: usize::try_from(check.max_records_per_file).unwrap_or(usize::MAX),
-            records: usize::try_from(check.max_records).unwrap_or(usize::MAX),
-        };
+        let max_records = usize::try_from(check.max_records_per_file).unwrap_or(usize::MAX);
         let rules = PlanOptions::from_settings(settings)?.load_rules;
         let table = match &check.target {
             Some(target) => Some(EvolvingTable {
@@ -170,7 +167,7 @@ impl SliceRunner {
             &store,
             &format,
             scan.case_sensitive,
-            sample,
+            max_records,
             table.as_ref(),
             &self.resources,
         )

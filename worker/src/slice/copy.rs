@@ -13,6 +13,7 @@ mod epoch_units;
 mod evolution;
 mod expansion;
 mod file_runs;
+mod layouts;
 mod notes;
 mod partition_fields;
 mod provisional;
@@ -180,7 +181,7 @@ impl Transforms {
             field_ids: &self.field_ids,
             settings: &self.settings,
             disable_variant_check: self.source.disable_variant_check,
-            lossless: self.source.lossless,
+            lossless: self.source.lossless || self.rules.contract.rules.is_lossless_by_default,
             evolves: self.source.evolves,
             folders: &self.folders,
         };
@@ -537,6 +538,7 @@ impl SliceRunner {
             }
         }
         input.add_notes(&mut end.files, &states);
+        input.report_layout(&mut end.files);
         if let Some(transforms) = &input.transforms {
             transforms.evolving.check(&scan.files, &end.files)?;
         }
@@ -628,6 +630,7 @@ impl SliceRunner {
             on_warning,
             resources: self.resources.clone(),
         };
+        input.expect_layout().await;
         if !source.takes_all {
             input.skip_unwanted_files();
         }

@@ -78,8 +78,10 @@ impl SliceRunner {
         task: &FileTask,
         missing_column: Option<String>,
     ) -> Result<()> {
-        let (store, format) = self.source_of(scan)?;
-        let spec = input.transform.spec();
+        let (store, _) = self.source_of(scan)?;
+        let by_name = input.spec_of_recognized_header();
+        let spec = by_name.as_ref().unwrap_or(input.transform.spec());
+        let format = spec.format.clone();
         let rules = &spec.contract.rules;
         match profile_fields(task, &store, &format, scan.case_sensitive, &spec.contract, &self.resources)
             .await

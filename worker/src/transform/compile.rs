@@ -11,6 +11,7 @@ use arrow::datatypes::Field;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use stevedore_compute::functions;
+use stevedore_decode::ByPosition;
 use stevedore_decode::binding::{Contract, Selection};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
@@ -57,7 +58,8 @@ impl Transform {
         let for_defaults = cast.clone();
         let contract = &rules.contract;
         cast.lossless = request.lossless;
-        cast.is_strict = contract.is_strict();
+        cast.is_of_load = true;
+        cast.accepts_codes = contract.rules.is_lossless_by_default;
         cast.notation = Notation::of(request.format);
         let now = PlanOptions::from_settings(request.settings)?.statement_start();
         let mut targets = target_columns(request.table, request.field_ids)?;
@@ -79,7 +81,16 @@ impl Transform {
         };
         compiled.spec.case_sensitive = request.case_sensitive;
         compiled.spec.evolves = request.evolves;
-        compiled.spec.detects_utf8 = contract.is_strict() && request.lossless;
+        if request.format.is_positional() {
+            let table = request.table.columns.iter().map(|column| column.name.clone()).collect();
+            compiled.spec.by_position = Some(Arc::new(ByPosition {
+                takes_whole_records: compiled.record_columns.is_some(),
+                columns: (compiled.record_columns)
+                    .unwrap_or_else(|| targets.iter().map(|column| column.name.clone()).collect()),
+                table: Arc::new(table),
+                layouts: Arc::clone(&rules.layouts),
+            }));
+        }
         compiled.spec.cast = cast.clone();
         let cast_of =
             |target: &Option<usize>| target.and_then(|target| casts.get(target)).unwrap_or(&cast).clone();
@@ -89,11 +100,6 @@ impl Transform {
         let selection = Arc::make_mut(&mut compiled.spec.selection);
         let empty_file_columns = usize::from(contract.rules.empty_file_column.is_some());
         selection.has_fixed_columns |= targets.len() + empty_file_columns < request.table.columns.len();
-        for source in &compiled.sources {
-            if let OutputSource::Expression { direct: Some(column), .. } = source {
-                selection.stored_as_decoded.insert(*column);
-            }
-        }
         compiled.spec.keeps_faults = true;
         let mut sources: HashMap<i32, (usize, OutputSource)> = targets
             .iter()
@@ -185,6 +191,8 @@ struct Compiled {
     sources: Vec<OutputSource>,
     /// For each decoded column, its target column, if it feeds exactly one.
     decoded_for: Vec<Option<usize>>,
+    /// The table column for each field, if records are loaded whole.
+    record_columns: Option<Vec<String>>,
 }
 
 /// The table columns with these ids, or all columns if there are no ids.
@@ -302,6 +310,7 @@ fn by_match(
     mark_path_fallbacks(&mut spec, &path_fallbacks);
     let decoded_for = decoded.into_iter().map(Some).collect();
     Compiled {
+        record_columns: Some(spec.matched_columns().iter().map(|column| column.name.clone()).collect()),
         spec,
         file_columns,
         path_fallbacks,

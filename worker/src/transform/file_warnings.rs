@@ -10,7 +10,8 @@ use stevedore_types::sql_type::SqlType;
 use super::{OutputSource, Transform, TransformRequest};
 
 impl Transform {
-    /// In edition 2, the decoder judges the keys together with a file's fields. Otherwise an unmatched key only gets a warning.
+    /// If the table evolves, the decoder judges the keys together with a file's fields. Otherwise an unmatched key only gets a
+    /// note, because `source$file` has its value.
     #[must_use]
     pub(crate) fn with_directory_keys(mut self, request: &TransformRequest<'_>) -> Self {
         let read = self.read_keys();
@@ -21,17 +22,16 @@ impl Transform {
         let unread = spec.contract.fields_besides(&known, &keys, request.case_sensitive);
         let unread: Vec<String> = unread.into_iter().map(|position| keys[position].to_owned()).collect();
 
-        let are_fields = !spec.contract.rules.edition.is_first();
-        let decoder_reports_them = are_fields && spec.of_table && spec.contract.is_strict() && !spec.rescues;
+        let decoder_reports_them = request.evolves && spec.of_table && !spec.rescues;
         // A SELECT that lists its fields leaves out the others on purpose.
         let loads_all_fields = request.sql.is_empty() || spec.of_table;
         if !unread.is_empty() && loads_all_fields && !decoder_reports_them {
             let note = unmatched_keys_note(&unread, spec);
             Arc::make_mut(&mut spec.selection).notes.push(note);
         }
-        if are_fields {
-            let selection = Arc::make_mut(&mut spec.selection);
-            selection.read_keys = read;
+        let selection = Arc::make_mut(&mut spec.selection);
+        selection.read_keys = read;
+        if request.evolves {
             selection.unread_keys = unread;
         }
         self

@@ -9,6 +9,7 @@ use chrono::Utc;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 use stevedore_compute::functions::cast_with_epochs;
+use stevedore_decode::Layouts;
 use stevedore_decode::binding::Contract;
 use stevedore_decode::findings::Findings;
 use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
@@ -31,6 +32,7 @@ pub(crate) struct LoadRules {
     pub(super) checks: HashMap<String, String>,
     pub(crate) contract: Arc<Contract>,
     pub(super) findings: Option<Arc<Findings>>,
+    pub(crate) layouts: Arc<Layouts>,
     pub(super) has_empty_expansions: Arc<AtomicBool>,
 }
 
@@ -50,14 +52,11 @@ impl LoadRules {
         contract: Contract,
     ) -> Self {
         let stated = Epochs::stated(format.epoch_unit);
-        let new_unit = || match contract.is_strict() {
-            true => InferredUnit::strict(Utc::now().timestamp_micros()),
-            false => InferredUnit::default(),
-        };
+        let now = Utc::now().timestamp_micros();
         let rules = |column: &Column| ColumnRules {
             name: column.name.clone(),
             is_inferred: properties.get(&inferred_type_property(column.id)) == Some(&column.ty.to_string()),
-            unit: (stated.is_none() && !has_fields(&column.ty)).then(|| Arc::new(new_unit())),
+            unit: (stated.is_none() && !has_fields(&column.ty)).then(|| Arc::new(InferredUnit::of_load(now))),
         };
         let columns = table.columns.iter().map(rules).collect();
         let checks = properties.iter().filter(|(key, _)| key.starts_with(checks::PREFIX));
@@ -107,8 +106,9 @@ impl LoadRules {
         CastOptions {
             lossless: statement.lossless || rules.is_inferred,
             inferred: rules.is_inferred,
+            accepts_codes: statement.accepts_codes && !rules.is_inferred,
             // The elements of a VECTOR are approximate in any case.
-            is_strict: statement.is_strict && !matches!(column.ty, SqlType::Vector(_)),
+            is_of_load: statement.is_of_load && !matches!(column.ty, SqlType::Vector(_)),
             epochs: rules.unit.clone().map_or_else(|| self.stated.clone(), Epochs::Inferred),
             ..statement.clone()
         }

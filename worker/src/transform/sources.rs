@@ -12,7 +12,6 @@ use stevedore_query::planning::spelling::planned_names;
 use stevedore_query::scans::file_columns::{FileColumn, Metadata};
 use stevedore_query::scans::hive_partitions::HivePartitionColumn;
 use stevedore_query::scans::stage_scan::{WHOLE_ROW, position};
-use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::sql_type::SqlType;
 
 use super::TransformRequest;
@@ -159,9 +158,8 @@ pub(super) fn source_columns(
                 sources.add(&planned, name, ty.clone(), ColumnSource::Name(name.clone()));
             }
             mentioned.iter().for_each(|name| sources.add_by_alias(name, contract));
-            // MISSING_FIELD_AS determines whether a file may lack a column.
-            let may_lack = contract.is_strict() || request.format.missing_field_as != MissingFieldAs::Error;
-            for name in mentioned.iter().filter(|name| may_lack && may_be_named(name)) {
+            // The decoder judges whether a file may lack them.
+            for name in mentioned.iter().filter(|name| may_be_named(name)) {
                 let planned = name.to_lowercase();
                 let is_key = request.folders.key_for(name, contract, false).is_some();
                 if !is_key && sources.get_mut(&planned).is_none() {

@@ -1,13 +1,10 @@
 //! The `*` in the SELECT of a COPY. It supplies the target columns that the other expressions do not.
 //!
-//! In formats with an embedded schema the planner expands it to the file's columns in order. Text files declare
-//! no columns, so there it expands to the fields that a COPY without a SELECT would load into those target columns.
-//! Beside other expressions, it also matches by name if the file has exactly those target columns. For a strict table, it always does.
+//! It expands to the fields that a COPY without a SELECT would load into those target columns.
 
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, SetExpr, Statement};
-use stevedore_decode::binding::Contract;
 use stevedore_decode::names::NameIndex;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec};
 use stevedore_query::planning::names::mentioned;
@@ -21,11 +18,11 @@ pub(super) struct Star {
     pub(super) start: usize,
     /// The number of those columns.
     pub(super) width: usize,
-    pub(super) is_expanded: bool,
+    /// Whether the SELECT also reads a field such as `$2`.
+    pub(super) is_beside_positions: bool,
 }
 
-/// Finds the `*`, if there is one. Expands it, except where it selects the
-/// columns of an embedded schema by position.
+/// Expands the `*`, if there is one.
 ///
 /// # Errors
 /// Invalid input if the other expressions leave no column.
@@ -33,7 +30,6 @@ pub(super) fn expand(
     statement: &mut Statement,
     request: &TransformRequest<'_>,
     targets: &[&Column],
-    contract: &Contract,
 ) -> Result<Option<Star>> {
     let mentioned = mentioned(statement);
     let Statement::Query(query) = statement else { return Ok(None) };
@@ -50,31 +46,22 @@ pub(super) fn expand(
     }
     let supplied: Vec<&str> =
         targets.iter().skip(start).take(width).map(|column| column.name.as_str()).collect();
-    let fields: Vec<&str> = request.source_columns.iter().map(|(name, _)| name.as_str()).collect();
-    let has_targets = fields.len() + request.folders.names.len() >= width
-        && contract.fields_besides(&supplied, &fields, request.case_sensitive).is_empty();
-    let is_expanded =
-        contract.is_strict() || request.format.kind.is_text() || (select.projection.len() > 1 && has_targets);
-    if is_expanded {
-        let mentioned: Vec<&str> = mentioned.iter().map(String::as_str).collect();
-        let spellings = NameIndex::new(mentioned.iter().copied());
-        let mut items = Vec::new();
-        for (number, column) in (1..).zip(supplied) {
-            let name = match spellings.in_any_case(column).first() {
-                _ if request.format.is_positional() => format!("${number}"),
-                // A JSON field is decoded under only one spelling of its name.
-                Some(spelling) if !request.case_sensitive => mentioned[*spelling].to_owned(),
-                _ => column.to_owned(),
-            };
-            let alias = Ident::with_quote('"', format!("__star_{number}"));
-            items.push(SelectItem::ExprWithAlias {
-                expr: Expr::Identifier(Ident::with_quote('"', name)),
-                alias,
-            });
-        }
-        select.projection.splice(start..=start, items);
+    let mentioned: Vec<&str> = mentioned.iter().map(String::as_str).collect();
+    let spellings = NameIndex::new(mentioned.iter().copied());
+    let mut items = Vec::new();
+    for (number, column) in (1..).zip(supplied) {
+        let name = match spellings.in_any_case(column).first() {
+            _ if request.format.is_positional() => format!("${number}"),
+            // A JSON field is decoded under only one spelling of its name.
+            Some(spelling) if !request.case_sensitive => mentioned[*spelling].to_owned(),
+            _ => column.to_owned(),
+        };
+        let alias = Ident::with_quote('"', format!("__star_{number}"));
+        items.push(SelectItem::ExprWithAlias { expr: Expr::Identifier(Ident::with_quote('"', name)), alias });
     }
-    Ok(Some(Star { start, width, is_expanded }))
+    select.projection.splice(start..=start, items);
+    let is_beside_positions = mentioned.iter().any(|name| name.starts_with('$'));
+    Ok(Some(Star { start, width, is_beside_positions }))
 }
 
 /// Makes a decoder treat the fields that a `*` of `width` columns does not load as it does without a SELECT, so that none

@@ -28,10 +28,10 @@ const KEEP_TEXT: [&str; 11] = [
     "trim",
 ];
 
-/// Returns the warning for a table that is not strict. JSON numbers compare by value, so JSON gets none.
+/// Returns the warning if ON_WARNING accepts it. JSON numbers compare by value, so JSON gets none.
 ///
 /// # Errors
-/// Invalid input if a strict table would hold every file. That includes JSON, whose producer may begin to quote its numbers.
+/// Invalid input if the load would hold every file. That includes JSON, whose producer may begin to quote its numbers.
 pub(super) fn check(statement: &Statement, kind: FormatKind, contract: &Contract) -> Result<Option<Note>> {
     if !kind.is_text() {
         return Ok(None);
@@ -41,7 +41,7 @@ pub(super) fn check(statement: &Statement, kind: FormatKind, contract: &Contract
         "the SELECT compares the untyped fields {left} and {right}, and as text 9 is greater than 10"
     );
     let remedy = "cast both to the type that you mean, such as ::DOUBLE, ::DATE or ::VARCHAR";
-    if contract.is_strict() && contract.rules.on_warning.applies_to(&Code::TEXT_COMPARISON) {
+    if contract.rules.on_warning.applies_to(&Code::TEXT_COMPARISON) {
         return Err(Error::invalid(problem).diagnosed(Code::TEXT_COMPARISON).hint(remedy));
     }
     Ok(kind.is_delimited().then(|| Note::new(Code::TEXT_COMPARISON, format!("{problem}; {remedy}"))))

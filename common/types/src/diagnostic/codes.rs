@@ -8,14 +8,10 @@ pub enum Severity {
     Error,
     /// The table may lack data or have wrong data. This arises too late for ON_WARNING.
     Warning,
-    /// Arises while files are listed or read, in time for ON_WARNING.
+    /// Arises while files are listed or read, and stops the file unless ON_WARNING accepts it.
     LoadWarning,
-    /// A load warning since feature level 4. So that older loads keep running, it stops a load only if its table is strict or
-    /// ON_WARNING names it.
-    StrictWarning,
-    /// A load warning since feature level 6. So that older loads keep running, also those of strict tables, it stops a load only
-    /// if ON_WARNING names it.
-    AdvisoryWarning,
+    /// No load raises it any more. Stored warnings have it, and stored statements may name it in ON_WARNING.
+    Former,
     /// Only format detection finds it. `stevedore load` applies ON_WARNING to it.
     DetectionWarning,
     /// Information that arises while files are listed or read. ON_WARNING applies to it only if it names the code.
@@ -92,7 +88,7 @@ codes! {
     EXISTING_TABLE = "existing_table", Error, "The table or view already exists.";
     MISSING_OBJECT = "missing_object", Error, "An object of another kind does not exist.";
     EXISTING_OBJECT = "existing_object", Error, "An object of another kind already exists.";
-    UNSAFE_CHANGE = "unsafe_change", Error, "CREATE OR ALTER or a strict table refused a change.";
+    UNSAFE_CHANGE = "unsafe_change", Error, "A change was refused, because it would lose or misplace values.";
     CONSTRAINT_ADDED = "constraint_added", Error, "A CHECK constraint was added while the rows were written.";
     STORE_FAILURE = "store_failure", Error, "The store of a bucket failed temporarily.";
     UPLOAD_FAILURE = "upload_failure", Error, "A data file could not be written.";
@@ -113,7 +109,7 @@ codes! {
     SKIPPED_NAME = "skipped_name", LoadInformation, "Files were skipped because of their names.";
     NOT_READY = "not_ready", LoadInformation, "Files wait for MARKER_FILE or SETTLE_TIME.";
     POSSIBLE_DUPLICATE = "possible_duplicate", LoadWarning, "The table may already have the rows of these files.";
-    COPIED_ROWS = "copied_rows", StrictWarning, "A query may have copied the rows of a file into the table.";
+    COPIED_ROWS = "copied_rows", LoadWarning, "A query may have copied the rows of a file into the table.";
     NOW_EMPTY = "now_empty", LoadWarning, "A new version has no rows and replaces nothing.";
     PREFIX_MATCH = "prefix_match", LoadWarning, "The path names a file and is also a prefix of others.";
     MANIFEST = "manifest", LoadWarning, "A manifest is missing, or some of its files are.";
@@ -142,11 +138,11 @@ codes! {
     UNREAD_RECORDS = "unread_records", LoadWarning, lasting(4), "Records outside RECORD_PATH or ROW_TAG were not loaded.";
     PARENT_ATTRIBUTES = "parent_attributes", LoadWarning, lasting(4),
         "Values of parent elements, or of directories in an archive, were not loaded.";
-    SKIPPED_ROWS = "skipped_rows", LoadWarning, "COMMENT_PREFIX or SKIP_FOOTER skipped lines that look like rows.";
+    SKIPPED_ROWS = "skipped_rows", LoadWarning, "SKIP_HEADER, COMMENT_PREFIX or SKIP_FOOTER skipped lines that look like rows.";
     JOINED_ROWS = "joined_rows", LoadWarning, "Quotes joined tab-separated lines that look like rows.";
     LOST_PRECISION = "lost_precision", LoadWarning, lasting(5), "Nanoseconds or large integers were rounded.";
-    ROUNDED_FLOATS = "rounded_floats", StrictWarning, lasting(4), "A FLOAT column has too few digits for a field.";
-    ROUNDED_NUMBERS = "rounded_numbers", StrictWarning, lasting(5),
+    ROUNDED_FLOATS = "rounded_floats", Former, lasting(4), "A FLOAT column has too few digits for a field.";
+    ROUNDED_NUMBERS = "rounded_numbers", Former, lasting(5),
         "An integer or DECIMAL column has too few decimal places for a field.";
     GARBLED_TEXT = "garbled_text", LoadWarning, "A UTF-8 file was read with another ENCODING.";
     CELL_VALUES = "cell_values", LoadWarning, "A sheet has merged cells, formulas without results, or values that do not fit.";
@@ -161,38 +157,38 @@ codes! {
     WHOLE_RECORDS = "whole_records", LoadInformation, "A VARIANT column got whole records.";
     EPOCH_UNIT = "epoch_unit", Information, "The unit of epoch numbers was inferred.";
     EMPTY_EXPANSION = "empty_expansion", Information, "FLATTEN produced no rows for some values.";
-    PROBABLE_RENAME = "probable_rename", StrictWarning, lasting(4), "A file lacks a column and has a new field.";
-    MISSING_SELECTED_FIELDS = "missing_selected_fields", StrictWarning, lasting(4),
+    PROBABLE_RENAME = "probable_rename", LoadWarning, lasting(4), "A file lacks a column and has a new field.";
+    MISSING_SELECTED_FIELDS = "missing_selected_fields", LoadWarning, lasting(4),
         "A file lacks a field or path that the SELECT reads.";
-    MISPLACED_FIELDS = "misplaced_fields", StrictWarning, lasting(4),
-        "A column takes a field by position, although another field has its name.";
-    INVENTED_VALUES = "invented_values", StrictWarning, lasting(5), "A NOT NULL column without a DEFAULT got the zero of its type.";
-    SHORT_ROWS = "short_rows", StrictWarning, lasting(5), "Rows have too few fields, so values may be in the wrong columns.";
-    TEXT_COMPARISON = "text_comparison", StrictWarning, lasting(4),
+    MISPLACED_FIELDS = "misplaced_fields", LoadWarning, lasting(4),
+        "A file loads by position, but its header or its number of fields shows that the fields have moved.";
+    INVENTED_VALUES = "invented_values", LoadWarning, lasting(5), "A NOT NULL column without a DEFAULT got the zero of its type.";
+    SHORT_ROWS = "short_rows", LoadWarning, lasting(5), "Rows have too few fields, so values may be in the wrong columns.";
+    TEXT_COMPARISON = "text_comparison", LoadWarning, lasting(4),
         "A SELECT compares two untyped fields, and as text 9 is greater than 10.";
-    REWRITTEN_DELIVERY = "rewritten_delivery", StrictWarning, "A loaded delivery was written again under new file names.";
-    OVERWRITTEN_DIRECTORY = "overwritten_directory", AdvisoryWarning,
+    REWRITTEN_DELIVERY = "rewritten_delivery", LoadWarning, "A loaded delivery was written again under new file names.";
+    OVERWRITTEN_DIRECTORY = "overwritten_directory", LoadWarning,
         "New files have replaced all loaded files of a directory, whose rows are still in the table.";
-    UNCALCULATED_FORMULAS = "uncalculated_formulas", StrictWarning,
+    UNCALCULATED_FORMULAS = "uncalculated_formulas", LoadWarning,
         "A workbook was never calculated, and all formulas of the sheet store 0.";
-    UNFINISHED_FILE = "unfinished_file", StrictWarning, "A file with a temporary name is selected without being named.";
-    UNDONE_DELETE = "undone_delete", StrictWarning, "A replacement may bring back rows that were deleted from the earlier version.";
-    UNRELATED_CORRECTION = "unrelated_correction", StrictWarning, "A replacement shares almost no keys with the earlier version.";
-    FIRST_VALUES = "first_values", StrictWarning, "A file has values for a PROVISIONAL column, which needs a type first.";
-    REPEATED_SNAPSHOT = "repeated_snapshot", StrictWarning, "A snapshot has a second file, although earlier ones had one each.";
+    UNFINISHED_FILE = "unfinished_file", LoadWarning, "A file with a temporary name is selected without being named.";
+    UNDONE_DELETE = "undone_delete", LoadWarning, "A replacement may bring back rows that were deleted from the earlier version.";
+    UNRELATED_CORRECTION = "unrelated_correction", LoadWarning, "A replacement shares almost no keys with the earlier version.";
+    FIRST_VALUES = "first_values", LoadWarning, "A file has values for a PROVISIONAL column, which needs a type first.";
+    REPEATED_SNAPSHOT = "repeated_snapshot", LoadWarning, "A snapshot has a second file, although earlier ones had one each.";
     REMOVED_PART = "removed_part", Warning, "A snapshot was written again, and keeps the rows of a file that is gone.";
-    DOUBTFUL_DIALECT = "doubtful_dialect", StrictWarning, "Values may keep escapes, line endings or words that mean NULL.";
-    PADDED_FIELDS = "padded_fields", AdvisoryWarning, lasting(6), "A file has spaces beside its delimiters, and TRIM_SPACE is not set.";
-    UNMATCHED_DIRECTORY = "unmatched_directory", AdvisoryWarning, lasting(6), "The key of a key=value directory matches no column.";
-    MISSING_NESTED_FIELDS = "missing_nested_fields", AdvisoryWarning, lasting(6), "A file lacks a field of a TUPLE, which is NULL in its rows.";
-    DOUBTFUL_DIRECTORY = "doubtful_directory", AdvisoryWarning, lasting(6),
+    DOUBTFUL_DIALECT = "doubtful_dialect", LoadWarning, "Values may keep escapes, line endings or words that mean NULL.";
+    PADDED_FIELDS = "padded_fields", LoadInformation, lasting(6), "A file has spaces beside its delimiters, and TRIM_SPACE is not set.";
+    UNMATCHED_DIRECTORY = "unmatched_directory", LoadInformation, lasting(6), "The key of a key=value directory matches no column.";
+    MISSING_NESTED_FIELDS = "missing_nested_fields", LoadInformation, lasting(6), "A file lacks a field of a TUPLE, which is NULL in its rows.";
+    DOUBTFUL_DIRECTORY = "doubtful_directory", Former, lasting(6),
         "The value of a key=value directory loses leading zeros, or loads as the text NULL.";
-    OTHER_TIMEZONE = "other_timezone", AdvisoryWarning, lasting(6), "A load reads times in another zone than its table or that table's pipe.";
-    UNSAFE_CHANGES = "unsafe_changes", StrictWarning, lasting(5),
+    OTHER_TIMEZONE = "other_timezone", LoadInformation, lasting(6), "A load reads times in another zone than its table or that table's pipe.";
+    UNSAFE_CHANGES = "unsafe_changes", LoadWarning, lasting(5),
         "Change files show a setting of their producer under which changes are lost or misordered.";
     DOUBTFUL_CHANGES = "doubtful_changes", Warning, lasting(5), "Change files have loaded, but rows or values may be wrong.";
     REMOVED_KEYS = "removed_keys", Warning, "A full load or a truncation has removed keys from a keyed table.";
-    OUTDATED_CHANGES = "outdated_changes", StrictWarning,
+    OUTDATED_CHANGES = "outdated_changes", LoadWarning,
         "New changes of a keyed table lose to earlier ones, or nothing orders them.";
     LOST_SOURCES = "lost_sources", Warning, "A rewrite dropped the sources of rows, which ends REVERT for their files.";
     UPGRADED_FORMAT = "upgraded_format", Warning, "Another engine upgraded a table to Iceberg version 3, which ends REVERT.";
@@ -204,7 +200,6 @@ codes! {
     SIMILAR_TABLE = "similar_table", Warning, "Bulk ingestion created a table whose name differs from another only in case.";
 
     // Notes of CREATE OR REPLACE and DROP.
-    EDITION_CHANGED = "edition_changed", Information, "What a table's new edition changes about later loads.";
     DISCARDED_STATE = "discarded_state", Warning, "OR REPLACE or SWAP WITH discarded rows, options or other state.";
     OUTDATED_COPY = "outdated_copy", Warning, "After SWAP WITH, a table may lack the latest changes of the one whose name it took.";
     OTHER_DATABASE = "other_database", Warning, "A statement affects an object of another database.";
@@ -217,13 +212,12 @@ codes! {
     STREAM_CONSUMED_TWICE = "stream_consumed_twice", Warning, "A task consumes a stream twice, and may miss rows.";
     OTHER_OVERLOAD = "other_overload", Warning, "apply creates a procedure beside an overload that the script does not mention.";
     BROKEN_DEPENDENT = "broken_dependent", Warning, "A change makes another object fail, or leaves it behind.";
-    SHIFTED_COLUMNS = "shifted_columns", Warning, "After a change of columns, a pipe or task puts values into another column.";
     PARTIAL_HISTORY = "partial_history", Warning, "A query read only the newest rows of a history.";
 
     // Notes of format detection.
     HEADER_GUESS = "header_guess", DetectionWarning, "It is uncertain whether the first line is a header.";
-    LAYOUT_GUESS = "layout_guess", AdvisoryWarning,
-        "It is uncertain where the table starts, or which delimiter, quote or encoding it has.";
+    LAYOUT_GUESS = "layout_guess", LoadWarning,
+        "It is uncertain where the table starts, or which delimiter or quote it has.";
     LEADING_ZEROS = "leading_zeros", Information, "A sheet shows numbers with leading zeros.";
     RECORD_PATH = "record_path", Information, "It is uncertain which array or element holds the records.";
     NULL_MARKER = "null_marker", Information, "A value is read as NULL.";

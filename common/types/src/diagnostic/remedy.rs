@@ -19,10 +19,8 @@ const MAX_TEXT_BYTES: usize = 2048;
 const MAX_REMEDIES: usize = 64;
 
 /// Settings that take more words in SQL than `NAME = value`.
-const PHRASES: [(&str, Setting); 2] = [
-    ("ON_ERROR = CONTINUE with REJECTS", Setting::constant("REJECTS", "FILE")),
-    ("STRICT = TRUE on the table", Setting::constant("STRICT", "TRUE")),
-];
+const PHRASES: [(&str, Setting); 1] =
+    [("ON_ERROR = CONTINUE with REJECTS", Setting::constant("REJECTS", "FILE"))];
 
 /// Builds a [`Remedy`] as `format!` builds a string, but only with `{}`. Backticks in the template enclose options or flags, and an
 /// argument may be another remedy: ``remedy!("line {} is skipped; use `SKIP_HEADER = {}` to read it", line, line - 1)``.

@@ -9,9 +9,6 @@ use super::setting::Setting;
 use super::{Code, Diagnostic, Note, Remedy};
 use crate::{Error, Result, remedy};
 
-const LEVEL_5_CODES: [Code; 4] =
-    [Code::FIRST_VALUES, Code::REPEATED_SNAPSHOT, Code::DOUBTFUL_DIALECT, Code::UNSAFE_CHANGES];
-
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
@@ -31,10 +28,7 @@ pub struct OnWarning {
     /// The codes after EXCEPT.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub except: Vec<Code>,
-    /// Whether the table is strict.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_strict: bool,
-    /// What a strict table expects of its files, and does not report.
+    /// What the table expects of its files, and does not report.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub harmless: Vec<Code>,
 }
@@ -66,18 +60,6 @@ impl OnWarning {
         Self { action: WarningAction::Abort, codes: codes_for_on_warning(), ..Self::default() }
     }
 
-    /// The feature level of the members that can apply it.
-    pub fn level(&self) -> u32 {
-        if self.codes.iter().chain(&self.except).any(|code| code.severity() == Severity::AdvisoryWarning) {
-            return 6;
-        }
-        if self.codes.iter().chain(&self.except).any(|code| LEVEL_5_CODES.contains(code)) {
-            return 5;
-        }
-        let has_new_code = self.codes.iter().any(|code| code.severity() == Severity::StrictWarning);
-        if self.is_strict || has_new_code || !self.except.is_empty() { 4 } else { 3 }
-    }
-
     pub fn reports(&self, code: &Code) -> bool {
         !self.harmless.contains(code)
     }
@@ -90,16 +72,8 @@ impl OnWarning {
         if !self.codes.is_empty() {
             return self.codes.contains(code);
         }
-        if code.severity() == Severity::AdvisoryWarning {
-            return false;
-        }
-        // Pipes that are older than this check must keep loading.
-        let may_stop = code.is_warning() && *code != Code::DOUBTFUL_CHANGES;
-        if self.is_strict {
-            // A skipped temporary file is harmless, and a selected one is held as an unfinished file.
-            return may_stop && *code != Code::TEMPORARY_NAME;
-        }
-        may_stop && code.severity() != Severity::StrictWarning
+        // A skipped temporary file is harmless, and a selected one is held as an unfinished file.
+        code.is_warning() && ![Code::DOUBTFUL_CHANGES, Code::TEMPORARY_NAME].contains(code)
     }
 
     pub fn skips_files(&self) -> bool {
@@ -117,7 +91,7 @@ impl OnWarning {
         let Some(note) = self.first_of(notes).filter(|_| self.action == WarningAction::Abort) else {
             return Ok(());
         };
-        if self.is_strict {
+        if self.codes.is_empty() {
             return Err(self.abort_error(note).hint("nothing was loaded"));
         }
         let hint =
@@ -142,9 +116,9 @@ impl OnWarning {
         }
     }
 
-    /// The same rule without a warning that stops the load only because the table is strict.
+    /// The same rule with an exception for this code. `None` if the rule lists the codes that stop a file.
     pub fn accepting(&self, code: &Code) -> Option<Self> {
-        if !self.is_strict || !self.codes.is_empty() {
+        if !self.codes.is_empty() {
             return None;
         }
         let mut accepting = self.clone();

@@ -56,7 +56,12 @@ impl FileFormat {
     /// Whether records have [`ChangeFormat::SOURCE_TABLE`].
     #[doc(hidden)]
     pub fn has_source_table(&self) -> bool {
-        self.change_format == Some(ChangeFormat::Debezium) && self.change_version == ChangeVersion::V2
+        self.change_format == Some(ChangeFormat::Debezium)
+    }
+
+    /// Whether two types have the notation of [`ChangeVersion::V1`].
+    pub fn has_old_change_notations(&self) -> bool {
+        self.change_version == Some(ChangeVersion::V1)
     }
 
     /// Whether CHANGE_FORMAT adds this field, and a table need not have it.

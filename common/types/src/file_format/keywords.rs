@@ -231,13 +231,11 @@ keyword_enums! {
         /// Google Datastream.
         Datastream = "DATASTREAM",
     }
-    /// CHANGE_VERSION: the rules of CHANGE_FORMAT.
-    #[doc(hidden)]
-    #[derive(Default)]
+    /// CHANGE_VERSION: the notation of two types in change files.
     ChangeVersion {
-        #[default]
+        /// Debezium's BIT is little-endian BINARY, and Datastream's TIME in Avro is microseconds. Only for tables that had these
+        /// before 0.8.0.
         V1 = "1",
-        /// Stops files that show a wrong setting of their producer, and makes more types readable.
         V2 = "2",
     }
     /// QUOTE_STYLE (unload only).

@@ -85,7 +85,8 @@ pub struct FileFormat {
     pub date_order: DateOrder,
     #[serde(default, skip_serializing_if = "is_default")]
     pub epoch_unit: EpochUnit,
-    /// ERROR_ON_UNKNOWN_FIELD (NDJSON, JSON): a record with a field that matches no column of the table is rejected.
+    /// ERROR_ON_UNKNOWN_FIELD = TRUE: a field that matches no column of the table is an error. If the option is not set, it is a
+    /// warning that stops the file.
     #[serde(default, skip_serializing_if = "is_default")]
     pub error_on_unknown_field: bool,
     /// ESCAPE_FORMULAS (CSV, TSV; unload only): a string that a spreadsheet would evaluate gets a leading `'`.
@@ -167,7 +168,7 @@ pub struct FileFormat {
     pub change_format: Option<ChangeFormat>,
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
-    pub change_version: ChangeVersion,
+    pub change_version: Option<ChangeVersion>,
     /// CHANGE_TIME_FIELD: the TimestampColumnName of AWS DMS. If empty, it has the usual name.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
@@ -332,7 +333,7 @@ impl FileFormat {
             error_on_ambiguous_number: false,
             header_pattern: String::new(),
             change_format: None,
-            change_version: ChangeVersion::V1,
+            change_version: None,
             change_time_field: String::new(),
             sheet_pattern: String::new(),
             flatten_objects: false,

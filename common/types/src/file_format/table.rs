@@ -4,12 +4,12 @@
 //! its feature level and its description.
 
 use super::values::{
-    BOOL, CELL_RANGE, CHANGE_FORMAT, DATETIME_FORMAT, DECIMAL_SEPARATOR, ENCODING, ESCAPE, FIELD_COUNT, GAP,
-    NUMBER, QUOTE, Syntax, TEXT, TEXTS, WIDTHS, keyword,
+    BOOL, CELL_RANGE, CHANGE_FORMAT, CHANGE_VERSION, DATETIME_FORMAT, DECIMAL_SEPARATOR, ENCODING, ESCAPE,
+    FIELD_COUNT, GAP, NUMBER, QUOTE, Syntax, TEXT, TEXTS, WIDTHS, keyword,
 };
 use super::{
-    BinaryFormat, ChangeVersion, Compression, DateOrder, EmptyFieldAs, EncodingErrorMode, EpochUnit,
-    FileFormat, FormatKind, MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle,
+    BinaryFormat, Compression, DateOrder, EmptyFieldAs, EncodingErrorMode, EpochUnit, FileFormat, FormatKind,
+    MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle,
 };
 use crate::Result;
 use crate::options::{OptionSpec, ValueType, option};
@@ -71,14 +71,14 @@ const GENERAL: &[Row] = rows! {
         "Which values an unload quotes: the ambiguous ones, all but NULL, all but NULL and numbers, or none.";
     "NULL_FIELD_AS" => null_field_as: keyword!(NullFieldAs), default("NULL"), "How to load a JSON `null`.";
     "MISSING_FIELD_AS" => missing_field_as: keyword!(MissingFieldAs), default("ERROR"),
-        "How to load a column that a file or record lacks. NULL is only for text formats. A strict table accepts missing optional \
-         columns without this option.";
+        "How to load a column that a file or record lacks. NULL is only for text formats. A column with a DEFAULT may be \
+         missing without this option.";
     "NULL_IF" => null_if: TEXTS, default("()"), "Strings that load as NULL into any type, except inside nested values.";
     "USE_LOGIC_TYPE" => use_logic_type: BOOL, default("TRUE"),
         "FALSE reads dates and times as their stored integers, and Avro's decimals, durations and byte UUIDs as BINARY.";
-    "PARSE_HEADER" => parse_header: BOOL, default("FALSE"), level(1),
-        "Takes the names of the fields from the first line that is not skipped. A strict table expects a header unless you set \
-         FALSE.";
+    "PARSE_HEADER" => parse_header: BOOL, level(1),
+        "TRUE takes the names of the fields from the first line that is not skipped, and FALSE loads by position. By default, a \
+         load recognizes a header by the names of the table's columns.";
     "COMMENT_PREFIX" => comment_prefix: TEXT, default("''"), level(1),
         "Skips the lines that start with this text, except inside quotes.";
     "DECIMAL_SEPARATOR" => decimal_separator: DECIMAL_SEPARATOR, default("'.'"), level(1),
@@ -87,8 +87,9 @@ const GENERAL: &[Row] = rows! {
         "DMY reads `31/12/2024` and `31-12-24`. MDY reads `12/31/2024 11:59 PM`.";
     "EPOCH_UNIT" => epoch_unit: keyword!(EpochUnit), default("AUTO"), level(2),
         "The unit of numbers that are loaded as timestamps.";
-    "ERROR_ON_UNKNOWN_FIELD" => error_on_unknown_field: BOOL, default("FALSE"), level(2),
-        "Rejects a record with a field that matches no column, unless the COPY has a SELECT.";
+    "ERROR_ON_UNKNOWN_FIELD" => error_on_unknown_field: BOOL, level(2),
+        "By default, a field that matches no column stops its file. FALSE drops the field. TRUE rejects only its record in JSON and \
+         XML.";
     "ESCAPE_FORMULAS" => escape_formulas: BOOL, default("FALSE"), level(2),
         "When unloading, keeps a spreadsheet from evaluating strings.";
 };
@@ -96,7 +97,7 @@ const GENERAL: &[Row] = rows! {
 /// The options that unloading refuses.
 pub(super) const LOAD_ONLY: &[Row] = rows! {
     "CHANGE_FORMAT" => change_format: CHANGE_FORMAT, level(4), "The envelope of change events that records are unwrapped from.";
-    "CHANGE_VERSION" => change_version: keyword!(ChangeVersion), default("1"), level(5), "The rules of CHANGE_FORMAT.";
+    "CHANGE_VERSION" => change_version: CHANGE_VERSION, default("2"), level(5), "The rules of CHANGE_FORMAT. Only 2 is accepted.";
     "CHANGE_TIME_FIELD" => change_time_field: TEXT, default("''"), level(5), "The time column of AWS DMS, unless it is dms_timestamp.";
     "MEMBER_PATTERN" => member_pattern: TEXT, default("''"), level(2), "Selects the members of an archive.";
     "RECORD_PATH" => record_path: TEXT, default("''"), level(2), "The keys that lead to the array of records, separated by dots.";
@@ -125,7 +126,7 @@ pub(super) const LOAD_ONLY: &[Row] = rows! {
     "SKIP_NULL_RECORDS" => skip_null_records: BOOL, default("FALSE"), level(3), "Skips JSON records that are null.";
     "FIELD_COUNT" => field_count: FIELD_COUNT, level(3), "The number of fields that every record must have.";
     "ERROR_ON_AMBIGUOUS_NUMBER" => error_on_ambiguous_number: BOOL, default("FALSE"), level(3),
-        "Rejects a number such as `1.250` unless DECIMAL_SEPARATOR is set. A strict table does so by default if the delimiter is a \
+        "Rejects a number such as `1.250` unless DECIMAL_SEPARATOR is set. A load does so by default if the delimiter is a \
          semicolon.";
     "HEADER_PATTERN" => header_pattern: TEXT, default("''"), level(3),
         "Takes the first matching line as the header, and skips those above it.";

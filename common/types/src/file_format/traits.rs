@@ -60,6 +60,7 @@ macro_rules! with_field_options {
         with_value_options![
             $($option,)* "SKIP_HEADER", "PARSE_HEADER", "SKIP_FOOTER", "SKIP_REPEATED_HEADERS", "FOOTER_PATTERN", "HEADER_PATTERN",
             "MISSING_FIELD_AS", "TRIM_SPACE", "NULL_IF", "EMPTY_FIELD_AS", "ERROR_ON_COLUMN_COUNT_MISMATCH", "DECIMAL_SEPARATOR",
+            "ERROR_ON_UNKNOWN_FIELD",
         ]
     };
 }
@@ -195,6 +196,7 @@ const PARQUET: FormatTraits = FormatTraits {
     options: &[
         "COMPRESSION",
         "MISSING_FIELD_AS",
+        "ERROR_ON_UNKNOWN_FIELD",
         "NULL_IF",
         "USE_LOGIC_TYPE",
         "EPOCH_UNIT",
@@ -207,7 +209,7 @@ const ORC: FormatTraits = FormatTraits {
     extensions: &["orc"],
     magic: b"ORC",
     is_unloaded: false,
-    options: &["COMPRESSION", "MISSING_FIELD_AS", "EPOCH_UNIT"],
+    options: &["COMPRESSION", "MISSING_FIELD_AS", "ERROR_ON_UNKNOWN_FIELD", "EPOCH_UNIT"],
     ..PARQUET
 };
 const AVRO: FormatTraits = FormatTraits {
@@ -218,6 +220,7 @@ const AVRO: FormatTraits = FormatTraits {
     options: &[
         "COMPRESSION",
         "MISSING_FIELD_AS",
+        "ERROR_ON_UNKNOWN_FIELD",
         "NULL_IF",
         "USE_LOGIC_TYPE",
         "EPOCH_UNIT",
@@ -230,7 +233,7 @@ const ARROW: FormatTraits = FormatTraits {
     extensions: &["arrow", "feather"],
     magic: b"ARROW1",
     is_unloaded: false,
-    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF", "EPOCH_UNIT"],
+    options: &["COMPRESSION", "MISSING_FIELD_AS", "ERROR_ON_UNKNOWN_FIELD", "NULL_IF", "EPOCH_UNIT"],
     ..PARQUET
 };
 const ARROW_STREAM: FormatTraits =

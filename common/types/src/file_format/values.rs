@@ -1,6 +1,6 @@
 //! How each kind of value of a format option is parsed and printed.
 
-use super::{CellRange, ChangeFormat, DecimalSeparator, OptionValue};
+use super::{CellRange, ChangeFormat, ChangeVersion, DecimalSeparator, OptionValue};
 use crate::datetime_pattern::DateTimePattern;
 use crate::error::{Error, Result};
 use crate::options::ValueType;
@@ -104,6 +104,12 @@ pub(super) const CHANGE_FORMAT: Syntax<Option<ChangeFormat>> = Syntax {
     value_type: ValueType::Keyword(ChangeFormat::NAMES),
     parse: |option, value| ChangeFormat::parse(option, value.as_text(option)?).map(Some),
     to_sql: |format| format.map_or("NONE", ChangeFormat::as_str).to_owned(),
+};
+
+pub(super) const CHANGE_VERSION: Syntax<Option<ChangeVersion>> = Syntax {
+    value_type: ValueType::Keyword(ChangeVersion::NAMES),
+    parse: |option, value| ChangeVersion::parse(option, value.as_text(option)?).map(Some),
+    to_sql: |version| version.unwrap_or(ChangeVersion::V2).to_string(),
 };
 
 fn parse_texts(option: &str, value: &OptionValue) -> Result<Vec<String>> {

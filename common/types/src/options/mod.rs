@@ -54,10 +54,6 @@ pub struct OptionSpec {
     pub value_type: ValueType,
     /// In SQL. `None` if the option is unset by default, or if its default is computed.
     pub default: Option<&'static str>,
-    /// The default for a strict table, if it differs.
-    pub strict_default: Option<&'static str>,
-    /// The default for a table of edition 2, if it differs.
-    pub edition_default: Option<&'static str>,
     /// The feature level that every member needs before the option can be used.
     pub level: u32,
     /// Members of all levels behave as if the option were FALSE, so only TRUE needs `level`.
@@ -67,29 +63,12 @@ pub struct OptionSpec {
 
 /// An option of feature level 0 without a default.
 pub const fn option(name: &'static str, value_type: ValueType, description: &'static str) -> OptionSpec {
-    OptionSpec {
-        name,
-        value_type,
-        default: None,
-        strict_default: None,
-        edition_default: None,
-        level: 0,
-        needs_level_only_if_true: false,
-        description,
-    }
+    OptionSpec { name, value_type, default: None, level: 0, needs_level_only_if_true: false, description }
 }
 
 impl OptionSpec {
     pub const fn default(self, value: &'static str) -> Self {
         Self { default: Some(value), ..self }
-    }
-
-    pub const fn strict_default(self, value: &'static str) -> Self {
-        Self { strict_default: Some(value), ..self }
-    }
-
-    pub const fn edition_default(self, value: &'static str) -> Self {
-        Self { edition_default: Some(value), ..self }
     }
 
     pub const fn level(self, level: u32) -> Self {

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 
 use super::ValueType::{self, Bool, Keyword, Number, Size, Text};
 use super::{OptionSpec, find_option, option};
-use crate::edition::Edition;
+use crate::{Error, Result};
 
 /// Accepted for scripts of other systems, and never stored.
 pub const CHANGE_TRACKING: &str = "CHANGE_TRACKING";
 
-/// As it is stored.
+// As they are stored.
 pub const EDITION: &str = "edition";
+pub const STRICT: &str = "strict";
+pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
+pub const EVOLUTION_REWRITE_LIMIT: &str = "evolution_rewrite_limit";
 
 const WRITE_MODE: ValueType = Keyword(&["COPY_ON_WRITE", "MERGE_ON_READ"]);
 
@@ -23,7 +26,7 @@ pub const OPTIONS: &[OptionSpec] = &[
     option("DATA_RETENTION_PERIOD_IN_HOURS", Number { min: 0, max: 87_600 },
         "How long a superseded Iceberg snapshot is kept. The newest 100 never expire by age.")
         .default("120"),
-    option("ENABLE_SCHEMA_EVOLUTION", Bool, "Lets loads add and widen columns.").default("FALSE").edition_default("TRUE"),
+    option("ENABLE_SCHEMA_EVOLUTION", Bool, "Lets loads add and widen columns.").default("FALSE"),
     option("RECOMPRESS", Bool,
         "FALSE copies Parquet columns even if encoding them again would shrink them: less CPU time, a larger table.")
         .default("TRUE"),
@@ -42,37 +45,67 @@ pub const OPTIONS: &[OptionSpec] = &[
     option("UPDATE_MODE", WRITE_MODE, "Overrides WRITE_MODE for UPDATE.").level(3),
     option("MERGE_MODE", WRITE_MODE, "Overrides WRITE_MODE for MERGE INTO.").level(3),
     option("DEFER_REWRITES", Bool, "Makes merge-on-read statements leave all rewriting to compaction.").default("FALSE").level(3),
-    option("STRICT", Bool, "Holds a file whose values would be changed, lost or misplaced.")
-        .default("FALSE").edition_default("TRUE").level(4),
+    option("STRICT", Bool,
+        "TRUE is short for three defaults of the table's loads: `PARSE_HEADER = TRUE`, `LOSSLESS = TRUE`, and in JSON and XML \
+         `MISSING_FIELD_AS = FIELD_DEFAULT`.")
+        .level(4),
     option("ALLOW_EXTERNAL_REWRITES", Bool, "Lets other engines rewrite loaded rows, which ends REVERT for their files.")
-        .default("TRUE").strict_default("FALSE").level(4),
+        .default("FALSE").level(4),
     option("EVOLUTION_REWRITE_LIMIT", Size { min: 0, max: 1 << 50 },
-        "The size in bytes up to which schema evolution may rewrite a strict table to widen a column.")
-        .default("0").edition_default("10000000000").level(5),
+        "The size in bytes up to which schema evolution may rewrite a table to widen a column.")
+        .default("10000000000").level(5),
     option("ALLOW_FORMAT_UPGRADE", Bool, "Lets other engines upgrade the table to Iceberg version 3, which ends REVERT.")
-        .default("TRUE").edition_default("FALSE").level(5),
-    option("EDITION", Number { min: 1, max: 2 }, "The set of defaults that loads follow. An option that is stated still wins.")
-        .default("1").level(6),
+        .default("FALSE").level(5),
+    option("EDITION", Number { min: 1, max: 2 }, "2 is short for `STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE`.").level(6),
 ];
 
-pub fn edition(options: &BTreeMap<String, String>) -> Edition {
-    match options.get(EDITION) {
-        // A newer version may have written the properties of an external table.
-        Some(number) => Edition::parse(number).unwrap_or(Edition::NEWEST),
-        None => Edition::First,
-    }
+/// An option and its value, as they are stored.
+type Stored = (&'static str, &'static str);
+
+/// Each is short for other options. An option that the table states wins.
+const SHORTHANDS: &[(Stored, &[Stored])] =
+    &[((EDITION, "2"), &[(STRICT, "true"), (SCHEMA_EVOLUTION, "true")])];
+
+/// These have no effect on the stored tables and definitions that have them, and a new statement cannot use them.
+const REMOVED: &[Stored] = &[(EDITION, "1"), (STRICT, "false")];
+
+/// The options that accept what `STRICT = FALSE` and `EDITION = 1` accepted.
+pub const REPLACEMENTS: &str = "remove it, and state what a load may accept: LOSSLESS = FALSE, ON_CHANGE or ON_WARNING in the COPY, or \
+                                PARSE_HEADER, MISSING_FIELD_AS or ERROR_ON_UNKNOWN_FIELD = FALSE in its file format";
+
+pub fn is_removed(name: &str, value: &str) -> bool {
+    REMOVED.contains(&(name, value))
 }
 
-/// The value that a table has for an option: the stated one, or else the default of its edition. Keywords may be in either case.
-pub fn value<'a>(options: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str> {
-    if let Some(stated) = options.get(name) {
-        return Some(stated);
+/// # Errors
+/// Invalid input that names the options which replace it, if this value has been removed.
+pub fn refuse_removed(name: &str, value: &str) -> Result<()> {
+    if !is_removed(name, value) {
+        return Ok(());
     }
-    let spec = find_option(OPTIONS, name)?;
-    match edition(options) {
-        Edition::First => spec.default,
-        Edition::Second => spec.edition_default.or(spec.default),
+    let option = format!("{name} = {value}").to_ascii_uppercase();
+    Err(Error::invalid(format!("{option} is no longer supported, because all tables follow the same rules"))
+        .hint(REPLACEMENTS))
+}
+
+/// The options of a table with each shorthand replaced by what it stands for, and without removed values.
+pub fn expanded(options: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut expanded = options.clone();
+    for ((shorthand, value), implied) in SHORTHANDS {
+        if expanded.get(*shorthand).is_some_and(|stated| stated == value) {
+            expanded.remove(*shorthand);
+            for (name, value) in *implied {
+                expanded.entry((*name).to_owned()).or_insert_with(|| (*value).to_owned());
+            }
+        }
     }
+    expanded.retain(|name, value| !is_removed(name, value));
+    expanded
+}
+
+/// The value that a table has for an option: the stated one, that of a shorthand, or the default. Keywords may be in either case.
+pub fn value(options: &BTreeMap<String, String>, name: &str) -> Option<String> {
+    expanded(options).remove(name).or_else(|| Some(find_option(OPTIONS, name)?.default?.to_owned()))
 }
 
 pub fn is_enabled(options: &BTreeMap<String, String>, name: &str) -> bool {

@@ -69,6 +69,9 @@ pub struct StatementHandle {
     /// The client's idempotency key, which lets it resend the statement, or empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub key: String,
+    /// When the pipe or task that runs it was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub defined_on_ms: Option<i64>,
 }
 
 /// How a statement belongs to a transaction.
@@ -111,6 +114,7 @@ impl StatementHandle {
             traceparent: String::new(),
             transaction: None,
             key: String::new(),
+            defined_on_ms: None,
         }
     }
 

@@ -8,7 +8,6 @@ use stevedore_bind::results::schema_of;
 use stevedore_definitions::settings_clause;
 use stevedore_definitions::tables::layout_clauses;
 use stevedore_jobs::keyed::define;
-use stevedore_parser::edition_comment;
 use stevedore_parser::variables::text_literal;
 use stevedore_parser::{quote, stored_default};
 use stevedore_state::accounts::Identity;
@@ -16,10 +15,10 @@ use stevedore_state::catalog::{self, Table, quoted_name};
 use stevedore_state::keyed::KeyedTable;
 use stevedore_state::{keyed, streams};
 use stevedore_tables::committer::constraints;
-use stevedore_tables::committer::options::{EDITION, STRICT, edition};
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
 use stevedore_types::ids::TableId;
+use stevedore_types::options::table::expanded;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::field_options::FieldOptions;
 
@@ -69,12 +68,8 @@ fn column_list(metadata: &TableMetadata, schema: &TableSchema) -> Result<String>
 /// Follows the columns, or the clauses that a keyed table has in their place.
 fn table_attributes(table: &Table, metadata: &TableMetadata) -> Result<String> {
     let mut text = layout_clauses(metadata, &TableSchema::from_metadata(metadata)?.columns);
-    for (name, value) in table.options.iter().filter(|(name, _)| *name != EDITION) {
+    for (name, value) in &expanded(&table.options) {
         text.push_str(&format!(" {name} = {}", text_literal(value)));
-    }
-    let edition = edition(&table.options);
-    if !edition.is_first() {
-        text.push_str(&format!(" {}", edition_comment::write(edition, table.options.contains_key(STRICT))));
     }
     if !table.comment.is_empty() {
         text.push_str(&format!(" COMMENT = {}", text_literal(&table.comment)));

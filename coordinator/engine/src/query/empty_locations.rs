@@ -1,4 +1,4 @@
-//! Refuses a statement that would change the rows of a strict table because a location has no files, or because a JSON file
+//! Refuses a statement that would change the rows of a table because a location has no files, or because a JSON file
 //! has none of the fields that it reads. Files with a header or schema fail in that case.
 //!
 //! The parser finds the parts of a query whose outcome files could reverse. Counting the rows with and without those parts
@@ -60,7 +60,7 @@ pub(super) async fn check(
         if is_cause {
             let source = engine.stores.resolve(&*engine.replica.local(), source)?;
             let message = format!(
-                "the statement would change rows of the strict table '{}' because {}",
+                "the statement would change rows of table '{}' because {}",
                 table.name,
                 source.no_match_note().await
             );
@@ -71,10 +71,8 @@ pub(super) async fn check(
     }
     for relation in json_locations(spec) {
         if let Some(note) = counter.find_file_without_fields(relation, change).await? {
-            let message = format!(
-                "the statement would change rows of the strict table '{}', but {}",
-                table.name, note.text
-            );
+            let message =
+                format!("the statement would change rows of table '{}', but {}", table.name, note.text);
             return Err(Error::invalid(message).diagnosed(note.diagnostic).hint(
                 "if the field was renamed, read both names with coalesce; otherwise exclude the file with PATTERN",
             ));

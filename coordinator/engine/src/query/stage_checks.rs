@@ -7,7 +7,6 @@ use stevedore_proto::internal::OuterName;
 use stevedore_proto::v1::QuerySpec;
 use stevedore_proto::v1::relation::Relation;
 use stevedore_state::catalog::Table;
-use stevedore_tables::committer::options::is_strict;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -24,7 +23,7 @@ pub(crate) struct Target<'a> {
 /// Adds notes to a statement that is about to run.
 ///
 /// # Errors
-/// Invalid input if the target is strict, and the statement would change its rows because files or their columns are missing.
+/// Invalid input if the statement would change the rows of its target because files or their columns are missing.
 pub(crate) async fn check_stage_reads(
     engine: &Engine,
     handle: &StatementHandle,
@@ -32,9 +31,8 @@ pub(crate) async fn check_stage_reads(
     relations: &[RelationPlan],
     target: Option<Target<'_>>,
 ) -> Result<()> {
-    let strict_target = target.as_ref().filter(|target| is_strict(&target.table.options));
     let reads_files = spec.relations.iter().any(|sent| matches!(sent.relation, Some(Relation::Stage(_))));
-    if let Some(target) = strict_target.filter(|_| reads_files) {
+    if reads_files && let Some(target) = &target {
         let check = empty_locations::check(engine, handle, spec, relations, target.table, &target.change);
         run_cancellable(engine, handle, Box::pin(check)).await?;
     }
@@ -43,7 +41,7 @@ pub(crate) async fn check_stage_reads(
         let note = Note::new(Code::NO_MATCHING_FILE, source.no_match_note().await);
         engine.workers.put_notes(handle.id, &handle.user, vec![note]);
     }
-    let search = Box::pin(find_outer_name(engine, handle, spec, strict_target.is_some()));
+    let search = Box::pin(find_outer_name(engine, handle, spec, target.is_some()));
     let Some(OuterName { name, is_selected_for_in }) = search.await? else { return Ok(()) };
     let (problem, remedy) = if is_selected_for_in {
         (
@@ -58,22 +56,12 @@ pub(crate) async fn check_stage_reads(
             "name a column of the files, or qualify the outer column with its table",
         )
     };
-    if let Some(Target { table, .. }) = strict_target {
-        return Err(Error::invalid(format!("{problem}, and table '{}' is strict", table.name)).hint(remedy));
+    if target.is_some() {
+        return Err(Error::invalid(problem).hint(remedy));
     }
-    let text = match target.and_then(|target| undo_advice(handle, target.table)) {
-        Some(advice) => format!("{problem}; to undo the change, {advice}"),
-        None => format!("{problem}; {remedy}"),
-    };
+    let text = format!("{problem}; {remedy}");
     engine.workers.put_notes(handle.id, &handle.user, vec![Note::new(Code::MISSING_SELECTED_FIELDS, text)]);
     Ok(())
-}
-
-fn undo_advice(handle: &StatementHandle, table: &Table) -> Option<String> {
-    if handle.transaction_id().is_some() {
-        return Some("run ROLLBACK".to_owned());
-    }
-    Some(format!("restore the rows from the table AT (SNAPSHOT => '{}')", table.snapshot_id?))
 }
 
 /// Asks a worker whether a subquery over files reads an outer column instead of theirs.

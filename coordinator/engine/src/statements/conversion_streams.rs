@@ -10,8 +10,6 @@ use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::streams::{Stream, streams_on};
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::converted_columns;
-use stevedore_tables::committer::options::is_strict;
-use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::ids::TableId;
 use stevedore_types::schema::field_options::is_provisional;
 use stevedore_types::schema::{Column, ColumnChange};
@@ -20,16 +18,16 @@ use stevedore_types::{Error, Result};
 
 use crate::core::Engine;
 
-/// Returns a warning for each such stream. The table's keyed tables must be current.
+/// The table's keyed tables must be current.
 ///
 /// # Errors
-/// Conflict if there is one, and the table is strict.
+/// Conflict if there is such a stream.
 pub(super) async fn check_streams(
     engine: &Engine,
     handle: &StatementHandle,
     table: &ResolvedTable,
     changes: &[ColumnChange],
-) -> Result<Vec<Note>> {
+) -> Result<()> {
     let metadata = engine.tables.metadata_of(table).await?;
     let holds_any_value = |column: &Column| {
         matches!(column.ty, SqlType::String | SqlType::Binary)
@@ -37,12 +35,11 @@ pub(super) async fn check_streams(
     };
     // A keyed table has only values that its change table has had.
     if converted_columns(&metadata, changes)?.iter().all(holds_any_value) || !has_removed_rows(&metadata) {
-        return Ok(Vec::new());
+        return Ok(());
     }
     let view = engine.replica.read().await?;
     let seen = engine.access.seen(&handle.who).await?;
     let streams = streams_with_old_values(&*view, table.id)?;
-    let mut notes = Vec::new();
     for (database, stream) in streams {
         let status = engine.history.status_of_stream(&*view, stream, None).await?;
         if !status.behind.iter().flatten().any(removes_rows) {
@@ -56,14 +53,10 @@ pub(super) async fn check_streams(
         };
         let risk =
             format!("{subject} has unconsumed updates or deletes, whose old values may not fit the new type");
-        if is_strict(&table.options) {
-            return Err(Error::conflict(format!("{risk}, and the table is strict"))
-                .hint("consume the stream, and change the type before more rows are updated or deleted"));
-        }
-        let text = format!("{risk}; if reading it fails, read it without that column, or recreate it");
-        notes.push(Note::new(Code::BROKEN_DEPENDENT, text));
+        return Err(Error::conflict(risk)
+            .hint("consume the stream, and change the type before more rows are updated or deleted"));
     }
-    Ok(notes)
+    Ok(())
 }
 
 /// The streams on a table or its keyed tables that return the old values of changed rows, with their databases.

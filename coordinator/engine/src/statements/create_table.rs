@@ -251,15 +251,12 @@ impl Engine {
         }
         let (schema, relations, spec) = self.query_schema(handle, query).await?;
         let (if_not_exists, or_replace) = mode_flags(create.mode);
-        let replaced = catalog::table(&*view, &database, &name)?
-            .filter(|table| or_replace && options::is_strict(&table.options));
+        let replaced = if or_replace { catalog::table(&*view, &database, &name)? } else { None };
         let target = replaced.as_ref().map(|table| Target { table, change: RowChange::Overwrite });
         check_stage_reads(self, handle, &spec, &relations, target).await?;
         let mut columns = columns_of_query(&schema, &create.columns)?;
-        if !options::edition(&options::checked(&create.table_options())?).is_first() {
-            let names = readable_names(columns.iter().map(|column| column.name.as_str()));
-            columns.iter_mut().zip(names).for_each(|(column, name)| column.name = name);
-        }
+        let names = readable_names(columns.iter().map(|column| column.name.as_str()));
+        columns.iter_mut().zip(names).for_each(|(column, name)| column.name = name);
         if let Some(name) = external {
             if !consumed(&relations).is_empty() {
                 return Err(Error::not_supported("consuming a stream into an external table"));

@@ -8,7 +8,7 @@ use stevedore_parser::ast::{CreateMode, CreateTable};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::external_catalogs::ExternalName;
 use stevedore_tables::committer::options::{
-    ALLOW_FORMAT_UPGRADE, AUTO_OPTIMIZE, EDITION, MAX_SNAPSHOTS, RETENTION_HOURS, as_properties, is_strict,
+    ALLOW_FORMAT_UPGRADE, AUTO_OPTIMIZE, MAX_SNAPSHOTS, RETENTION_HOURS, as_properties,
 };
 use stevedore_tables::external::ExternalTable;
 use stevedore_types::diagnostic::Code;
@@ -88,9 +88,6 @@ impl Engine {
     ) -> Result<ExternalTable> {
         let (mut new, options) = definition(create, columns)?;
         check_definition(create, &options)?;
-        if is_strict(&options) || options.contains_key(EDITION) {
-            self.require_known_table_options(&options)?;
-        }
         new.properties = as_properties(&options);
         new.properties.extend(create.comment.clone().map(|comment| (COMMENT.to_owned(), comment)));
         self.add_constraints(handle, create, &mut new).await?;

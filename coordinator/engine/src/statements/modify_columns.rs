@@ -21,7 +21,7 @@ use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, keyed};
 use stevedore_tables::committer::options::LOAD_FORMAT;
 use stevedore_tables::committer::{adds_not_null, converted_columns};
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
@@ -71,7 +71,6 @@ impl Engine {
         lossy_columns: &[String],
     ) -> Result<Execution> {
         let request = RewriteRequest { name, changes: &changes, lossy_columns, new_load_format: None };
-        let mut notes = Vec::new();
         if !self.job_exists(handle).await? {
             self.wait_for_column_rewrite(handle, name).await?;
             let Some(table) = self.table_to_alter(handle, name, if_exists).await? else {
@@ -90,9 +89,9 @@ impl Engine {
                 }
                 return self.alter_columns(handle, name, if_exists, TableEdit::ModifyColumns(changes)).await;
             };
-            notes = start_rewrite(self, handle, name, &table, plan).await?;
+            start_rewrite(self, handle, name, &table, plan).await?;
         }
-        finish_rewrite(self, handle, &request, notes).await.map(|()| Execution::nothing())
+        finish_rewrite(self, handle, &request).await.map(|()| Execution::nothing())
     }
 
     /// Lets a statement that writes to a table start with the column types that a running rewrite is about to commit.
@@ -225,17 +224,17 @@ fn with_format_remedy(error: &Error) -> Error {
     error.clone().hint(hint)
 }
 
-/// Creates the job, which has the statement's id. Returns the warnings for [`finish_rewrite`].
+/// Creates the job, which has the statement's id.
 pub(super) async fn start_rewrite(
     engine: &Engine,
     handle: &StatementHandle,
     name: &ObjectRef,
     table: &ResolvedTable,
     mut plan: ColumnRewritePlan,
-) -> Result<Vec<Note>> {
+) -> Result<()> {
     refresh_followers(&engine.context(), table.id).await?;
     plan.skip_empty_columns(&engine.context(), &engine.tables.metadata_of(table).await?).await?;
-    let notes = check_streams(engine, handle, table, &plan.changes).boxed().await?;
+    check_streams(engine, handle, table, &plan.changes).boxed().await?;
     let plan = engine.store_plan(JobId(handle.id), JobPlan::ColumnRewrite(Box::new(plan))).await?;
     let spec = JobSpec {
         table: Some(table.id),
@@ -246,7 +245,7 @@ pub(super) async fn start_rewrite(
         transaction: None,
         ..query_job(JobKind::AlterTable, handle, plan)?
     };
-    engine.create_job(JobId(handle.id), spec).await.map(|_| notes)
+    engine.create_job(JobId(handle.id), spec).await.map(drop)
 }
 
 /// Waits for the job, and adds a remedy if it has rejected a value.
@@ -254,12 +253,8 @@ pub(super) async fn finish_rewrite(
     engine: &Engine,
     handle: &StatementHandle,
     request: &RewriteRequest<'_>,
-    notes: Vec<Note>,
 ) -> Result<()> {
     let Err(error) = engine.job_result(JobId(handle.id)).await else {
-        if !notes.is_empty() {
-            engine.workers.put_notes(handle.id, &handle.user, notes);
-        }
         return Ok(());
     };
     let Some(rejected) = error.diagnostic().filter(|found| found.code == Code::INVALID_VALUE) else {

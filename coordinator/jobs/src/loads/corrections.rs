@@ -51,7 +51,7 @@ pub(crate) fn undone_deletes(targets: &Targets, plan: &RemovalPlan) -> Vec<Note>
 }
 
 /// A note for each file that shares almost no keys with its earlier version. A keyed table of the loaded table defines the key.
-/// Without one, a column whose values all differ is used as the key, if the table is strict or ON_WARNING names the code.
+/// Without one, a column whose values all differ is used as the key.
 ///
 /// `successors` name files that replace others of their delivery. Rows may move between the files of a delivery, so one related
 /// file is enough there.
@@ -73,7 +73,7 @@ pub(crate) async fn unrelated_versions(
             let key = &keyed.definition.key;
             columns.retain(|column| key.iter().any(|id| current_id(sampler.metadata, *id) == column.id));
         }
-        None if followers.is_empty() && (rules.is_strict() || can_stop) => columns.retain(may_be_key),
+        None if followers.is_empty() => columns.retain(may_be_key),
         None => columns.clear(),
     }
     let mut notes = Vec::new();

@@ -15,7 +15,7 @@ const HARMLESS_OPTIONS: [&str; 7] = [
     "CURRENCY_SYMBOL",
 ];
 /// Without these, only values that have one meaning are valid. So they are harmless until they replace a stated value.
-/// A strict table still reads valid UTF-8 as such under a legacy encoding.
+/// Under a legacy encoding, a file in UTF-8 is held.
 const NOTATION_OPTIONS: [&str; 5] =
     ["ENCODING", "DATE_ORDER", "DATE_FORMAT", "TIMESTAMP_FORMAT", "THOUSANDS_SEPARATOR"];
 

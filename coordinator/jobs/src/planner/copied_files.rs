@@ -1,5 +1,5 @@
 //! Recognizes files that are new to a table's ledger, although a query has given the table their rows. Such a file loads with the
-//! warning `copied_rows`. A pipe stops before it if the table is strict or was swapped.
+//! warning `copied_rows`. A pipe stops before it unless ON_WARNING accepts that.
 
 use chrono::{DateTime, SecondsFormat};
 use stevedore_state::catalog::{self, Table};

@@ -7,6 +7,7 @@ use stevedore_proto::v1;
 use stevedore_state::jobs::{self, ErrorMode, OnError};
 use stevedore_state::keyed;
 use stevedore_state::ledger::FileNaming;
+use stevedore_state::ledger::layouts;
 use stevedore_state::view::ReadView;
 use stevedore_status::file_note;
 use stevedore_tables::stores::{ResolvedSource, Stores};
@@ -73,7 +74,9 @@ pub(super) fn copy_source(
         let Some(file) = jobs::job_file(view, key.job, FileIndex(index))? else { break };
         sample_files.push(file_task(index, &file.path, &file.name, &file.version));
     }
-    Ok(v1::CopySource { sample_files, listing_notes, ..copy_files(&source, plan, files)? })
+    let loaded_layout =
+        layouts::loaded_layout(view, key.job)?.map_or_default(|layout| serde_json::json!(layout).to_string());
+    Ok(v1::CopySource { sample_files, listing_notes, loaded_layout, ..copy_files(&source, plan, files)? })
 }
 
 /// The positions of the files from which a load infers epoch units: the first 16 and, in case those have no numbers, later ones

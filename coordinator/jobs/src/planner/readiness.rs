@@ -45,7 +45,6 @@ pub fn is_marker_spent(
 }
 
 pub(super) struct Readiness {
-    is_strict: bool,
     after_marker: FileTally,
     cutoff_ms: Option<i64>,
     markers: Option<MarkerFiles>,
@@ -55,12 +54,7 @@ pub(super) struct Readiness {
 
 impl Readiness {
     /// Returns `None` if all files are ready. The call must precede the listing.
-    pub(super) fn of(
-        source: &ResolvedSource,
-        options: &LoadOptions,
-        clock: &dyn Clock,
-        is_strict: bool,
-    ) -> Option<Self> {
+    pub(super) fn of(source: &ResolvedSource, options: &LoadOptions, clock: &dyn Clock) -> Option<Self> {
         // A pipe applies both options before it forms a batch.
         if options.pipe.is_some() {
             return None;
@@ -72,7 +66,6 @@ impl Readiness {
             .map(|name| MarkerFiles::new(source.store.clone(), &source.prefix, name));
         let (recent, unmarked) = Default::default();
         (cutoff_ms.is_some() || markers.is_some()).then_some(Self {
-            is_strict,
             after_marker: FileTally::default(),
             cutoff_ms,
             markers,
@@ -95,9 +88,7 @@ impl Readiness {
                 self.unmarked.add(&file.path);
                 return Ok(true);
             };
-            if self.is_strict
-                && is_marker_spent(&*replica.local(), verdicts, &marker, &file.path, &file.version)?
-            {
+            if is_marker_spent(&*replica.local(), verdicts, &marker, &file.path, &file.version)? {
                 self.after_marker.add(&file.path);
                 return Ok(true);
             }

@@ -17,7 +17,6 @@ use stevedore_state::ledger::{
 use stevedore_state::pipes;
 use stevedore_state::result::ClaimOutcome;
 use stevedore_storage::{FileTally, Store};
-use stevedore_tables::committer::options::is_strict;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::checksum::FileChecksum;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
@@ -238,7 +237,7 @@ impl<'a> Screening<'a> {
             fingerprint: fingerprint.map(|fingerprint| with_rejects(fingerprint, options)),
             uploads,
             unchangeable_uploads,
-            readiness: Readiness::of(source, options, replica.clock(), is_strict(&table.options)),
+            readiness: Readiness::of(source, options, replica.clock()),
             namesakes,
             replaced,
             copied,
@@ -313,8 +312,7 @@ impl<'a> Screening<'a> {
         Ok(screened)
     }
 
-    /// Whether ON_CHANGE = ERROR refuses an upload, because another version of its local file is loaded. The client decides that
-    /// too, but an older one does not see that a table with newer options is strict.
+    /// Whether ON_CHANGE = ERROR refuses an upload, because another version of its local file is loaded.
     fn is_refused_upload(&self, path: &str) -> Result<bool> {
         let (Some(uploads), Some((prefix, _))) = (&self.unchangeable_uploads, split_upload_path(path)) else {
             return Ok(false);

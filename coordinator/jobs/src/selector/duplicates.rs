@@ -106,7 +106,7 @@ impl<'a> Duplicates<'a> {
             undecided: Vec::new(),
             moves: Vec::new(),
             superseded,
-            sampler: if load.rules.is_strict() { load.sampler() } else { None },
+            sampler: load.sampler(),
             has_rows: HashMap::new(),
             notes: Vec::new(),
             others: FileTally::default(),

@@ -206,7 +206,8 @@ impl<'a> Listing<'a> {
     /// The verdict on a file fails the whole load.
     pub(super) fn check_verdict(&self, file: &FileEntry, screened: &Screened) -> Result<()> {
         let load = self.selector.load;
-        if screened.skip == Some(SkipReason::Changed) && load.options.on_change == Some(OnChange::Error) {
+        let on_change = load.rules.on_change_for(load.options.on_change, &file.version);
+        if screened.skip == Some(SkipReason::Changed) && on_change == Some(OnChange::Error) {
             return Err(changed_error(load.source.name_of(&file.path), load.table.is_external()));
         }
         Ok(())

@@ -124,7 +124,7 @@ impl Load {
     }
 
     pub(super) fn checks_reruns(&self) -> bool {
-        self.options.marker_file.is_some() && (self.rules.is_strict() || self.rules.skips_deliveries)
+        self.options.marker_file.is_some()
     }
 
     pub(super) fn job_file(&self, FileEntry { path, version }: FileEntry) -> JobFile {

@@ -29,8 +29,7 @@ use futures::FutureExt;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobFile};
 use stevedore_state::keyed::BaseFolder;
-use stevedore_types::diagnostic::Note;
-use stevedore_types::edition::Edition;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::FileIndex;
 use stevedore_types::{Error, Result};
@@ -87,13 +86,6 @@ impl<'a> Selector<'a> {
     async fn check(&mut self, files: &SelectedFiles) -> Result<()> {
         let load = self.load;
         let on_warning = &load.rules.on_warning;
-        if load.purpose == Purpose::Validation && load.rules.edition == Edition::First {
-            // The released VALIDATION_MODE has no rows for the other checks.
-            if load.stops_copies() {
-                contents::check(self, files, &Reruns::default(), &HashSet::new(), HashSet::new()).await?;
-            }
-            return Ok(());
-        }
         let ordered = name_order::check(self, files).await;
         self.require(ordered)?;
 
@@ -104,7 +96,7 @@ impl<'a> Selector<'a> {
         if load.checks_reruns() && !load.rule.force && load.options.on_change != Some(OnChange::Append) {
             reruns = Reruns::find(load, files, false).await?;
         }
-        if load.rules.is_strict() && load.options.on_change == Some(OnChange::Replace) {
+        if load.options.on_change == Some(OnChange::Replace) {
             let replaced = std::mem::take(&mut reruns);
             superseded.extend(replaced.superseded.into_keys());
             self.successors.extend(replaced.new_paths);
@@ -137,6 +129,11 @@ impl<'a> Selector<'a> {
     /// Applies ON_WARNING = ABORT to the notes that do not merely sum up held files.
     fn check_notes(&mut self) -> Result<()> {
         for note in self.notes.clone() {
+            // Any other changed file has failed the load already.
+            if note.diagnostic.code == Code::CHANGED_FILE && self.load.rules.skips_changes_before_ms.is_some()
+            {
+                continue;
+            }
             if self.held.values().flatten().all(|reason| reason.diagnostic.code != note.diagnostic.code) {
                 self.require(self.load.rules.on_warning.check(&[note]))?;
             }
@@ -146,7 +143,7 @@ impl<'a> Selector<'a> {
 
     async fn check_snapshots(&mut self, files: &SelectedFiles) -> Result<()> {
         let load = self.load;
-        let (Some(sampler), true) = (load.sampler(), load.rules.is_strict()) else { return Ok(()) };
+        let Some(sampler) = load.sampler() else { return Ok(()) };
         let Some(snapshots) = Snapshots::of_table(&sampler, load.table.id)? else { return Ok(()) };
         let found = load.ask_workers(|| snapshots.check(self, files).boxed()).await?;
         self.notes.extend(found.warnings);
@@ -165,11 +162,10 @@ impl<'a> Selector<'a> {
     fn hold(&mut self, path: &str, note: Note) -> Result<()> {
         let on_warning = &self.load.rules.on_warning;
         if self.load.job().is_some() && !on_warning.skips_files() {
-            let error = match on_warning.check(slice::from_ref(&note)) {
-                Err(error) => error,
-                // The edition holds the file, although the code alone would not.
-                Ok(()) => on_warning.abort_error(&note).hint("nothing was loaded"),
-            };
+            let error = on_warning
+                .check(slice::from_ref(&note))
+                .err()
+                .unwrap_or_else(|| on_warning.abort_error(&note));
             return Err(error.in_file(self.load.source.name_of(path)));
         }
         self.held.entry(path.to_owned()).or_default().push(note);
@@ -203,24 +199,16 @@ impl<'a> Selector<'a> {
 /// For a job with ON_CHANGE = REPLACE that has read its files: the paths of the vanished files whose rows it removes, each with the
 /// path of a successor.
 pub(crate) async fn superseded_files(load: &Load, job: &Job) -> Result<BTreeMap<String, String>> {
-    let mut superseded = BTreeMap::new();
-    if !load.checks_reruns() && !overwrites::edition_applies(load) {
-        return Ok(superseded);
-    }
     // A file that has failed, or has no rows, replaces nothing.
     let loaded = loaded_files(&load.replica, job, |file| file.status != FileStatusKind::Empty)?;
     let files =
         loaded.into_iter().map(|FileStatus { path, name, version, .. }| JobFile { path, name, version });
     let files = SelectedFiles::Listed(files.collect());
-    if load.rules.is_strict() {
-        superseded = Reruns::find(load, &files, true).await?.superseded;
-    }
-    if overwrites::edition_applies(load) {
-        let selector = Selector::new(load);
-        for overwrite in load.ask_workers(|| overwrites::find(&selector, &files).boxed()).await? {
-            if overwrite.action == Action::Replace {
-                superseded.extend(overwrite.gone.keys().map(|path| (path.clone(), overwrite.successor())));
-            }
+    let mut superseded = Reruns::find(load, &files, true).await?.superseded;
+    let selector = Selector::new(load);
+    for overwrite in load.ask_workers(|| overwrites::find(&selector, &files).boxed()).await? {
+        if overwrite.action == Action::Replace {
+            superseded.extend(overwrite.gone.keys().map(|path| (path.clone(), overwrite.successor())));
         }
     }
     Ok(superseded)
@@ -237,11 +225,8 @@ pub async fn is_held_as_rerun(load: &Load, file: &FileEntry) -> Result<bool> {
     Ok(load.rules.on_warning.first_of(note.as_slice()).is_some())
 }
 
-/// The names of the vanished files that the table's edition would let ON_CHANGE = REPLACE replace with this one.
+/// The names of the vanished files that ON_CHANGE = REPLACE would replace with this one.
 pub async fn overwritten_by(load: &Load, file: &FileEntry) -> Result<Vec<String>> {
-    if !overwrites::edition_applies(load) {
-        return Ok(Vec::new());
-    }
     let files = SelectedFiles::Listed([load.job_file(file.clone())].into());
     let mut overwrites = overwrites::find(&Selector::new(load), &files).await?;
     overwrites.retain(|overwrite| matches!(overwrite.action, Action::Ask | Action::Replace));

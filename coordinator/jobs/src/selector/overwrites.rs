@@ -18,10 +18,9 @@ use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note, Remedy};
-use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
-use stevedore_types::load_rules::{OnWarning, WarningAction};
+use stevedore_types::load_rules::OnWarning;
 use stevedore_types::location::{directory_of, is_in_partition, job_marker_of};
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER, split_upload_path, upload_prefix};
 use stevedore_types::{ErrorKind, Result, quote, remedy};
@@ -123,25 +122,19 @@ pub(super) enum Action {
 }
 
 impl Action {
-    /// `can_replace`: the edition lets the load remove the rows of this directory.
+    /// `can_replace`: the load is able to remove the rows of this directory.
     fn choose(on_warning: &OnWarning, on_change: Option<OnChange>, can_replace: bool) -> Self {
-        let is_named = on_warning.applies_to(&Code::OVERWRITTEN_DIRECTORY);
-        let stops_for_all = on_warning.action != WarningAction::Continue && on_warning.codes.is_empty();
-        if !can_replace || on_warning.except.contains(&Code::OVERWRITTEN_DIRECTORY) {
-            if is_named { Self::Hold } else { Self::Warn }
-        } else if on_change == Some(OnChange::Replace) {
+        let is_accepted = on_warning.except.contains(&Code::OVERWRITTEN_DIRECTORY);
+        if can_replace && !is_accepted && on_change == Some(OnChange::Replace) {
             Self::Replace
-        } else if is_named || stops_for_all {
+        } else if !on_warning.applies_to(&Code::OVERWRITTEN_DIRECTORY) {
+            Self::Warn
+        } else if can_replace {
             Self::Ask
         } else {
-            Self::Warn
+            Self::Hold
         }
     }
-}
-
-/// Whether the load treats an overwritten partition like a changed file.
-pub(super) fn edition_applies(load: &Load) -> bool {
-    load.rules.edition >= Edition::Second
 }
 
 /// The overwritten directories of the selected files that are not held already.
@@ -220,7 +213,7 @@ impl<'a> Check<'a> {
         let transaction = load.job().and(load.transaction);
         let table = transactions::table_of_job(view, transaction, load.table.id)?;
         let (Some(table), Some(sampler)) = (table, load.sampler()) else { return Ok(None) };
-        let is_named = rules.on_warning.applies_to(&Code::OVERWRITTEN_DIRECTORY);
+        let is_named = rules.on_warning.codes.contains(&Code::OVERWRITTEN_DIRECTORY);
         // In a keyed table, the new rows supersede the earlier ones.
         if !is_named && !ranking_tables_of(view, table.id)?.is_empty() {
             return Ok(None);
@@ -230,7 +223,7 @@ impl<'a> Check<'a> {
     }
 
     fn action(&self, is_dataset: bool) -> Action {
-        let can_replace = is_dataset && edition_applies(self.load) && !self.table.is_external();
+        let can_replace = is_dataset && !self.table.is_external();
         Action::choose(&self.load.rules.on_warning, self.load.options.on_change, can_replace)
     }
 
@@ -576,22 +569,24 @@ fn earlier_uploads(
 
 #[cfg(test)]
 mod tests {
+    use stevedore_types::load_rules::WarningAction;
+
     use super::*;
 
     #[test]
-    fn only_an_edition_that_can_replace_asks_or_replaces() {
+    fn an_overwritten_directory_is_held_unless_the_load_says_otherwise() {
         let code = || vec![Code::OVERWRITTEN_DIRECTORY];
-        let lenient = OnWarning::default();
-        let strict = OnWarning { action: WarningAction::SkipFile, is_strict: true, ..OnWarning::default() };
-        let named = OnWarning { codes: code(), ..strict.clone() };
-        let other = OnWarning { codes: vec![Code::EMPTY_FILE], ..strict.clone() };
-        let excepted = OnWarning { except: code(), ..strict.clone() };
-        for (on_warning, on_change, without_edition, with_edition) in [
-            (&strict, OnChange::Error, Action::Warn, Action::Ask),
-            (&strict, OnChange::Skip, Action::Warn, Action::Ask),
-            (&strict, OnChange::Replace, Action::Warn, Action::Replace),
-            (&lenient, OnChange::Error, Action::Warn, Action::Warn),
-            (&lenient, OnChange::Replace, Action::Warn, Action::Replace),
+        let continuing = OnWarning::default();
+        let stopping = OnWarning { action: WarningAction::SkipFile, ..OnWarning::default() };
+        let named = OnWarning { codes: code(), ..stopping.clone() };
+        let other = OnWarning { codes: vec![Code::EMPTY_FILE], ..stopping.clone() };
+        let excepted = OnWarning { except: code(), ..stopping.clone() };
+        for (on_warning, on_change, if_irreplaceable, if_replaceable) in [
+            (&stopping, OnChange::Error, Action::Hold, Action::Ask),
+            (&stopping, OnChange::Skip, Action::Hold, Action::Ask),
+            (&stopping, OnChange::Replace, Action::Hold, Action::Replace),
+            (&continuing, OnChange::Error, Action::Warn, Action::Warn),
+            (&continuing, OnChange::Replace, Action::Warn, Action::Replace),
             (&named, OnChange::Error, Action::Hold, Action::Ask),
             (&named, OnChange::Replace, Action::Hold, Action::Replace),
             (&other, OnChange::Error, Action::Warn, Action::Warn),
@@ -599,7 +594,7 @@ mod tests {
         ] {
             let actions =
                 [false, true].map(|can_replace| Action::choose(on_warning, Some(on_change), can_replace));
-            assert_eq!(actions, [without_edition, with_edition], "{on_warning} {on_change:?}");
+            assert_eq!(actions, [if_irreplaceable, if_replaceable], "{on_warning} {on_change:?}");
         }
     }
 }

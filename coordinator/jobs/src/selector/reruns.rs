@@ -62,8 +62,8 @@ impl Reruns {
     /// The warning for a file that would add its rows to those of the superseded files.
     pub(super) fn note_for(&self, path: &str) -> Option<Note> {
         let text = remedy!(
-            "its delivery was written again under new names, and the table has the rows of the earlier files (in a \
-                    strict table, `ON_CHANGE = REPLACE` replaces them, and APPEND keeps them)"
+            "its delivery was written again under new names, and the table has the rows of the earlier files (\
+                    `ON_CHANGE = REPLACE` replaces them, and APPEND keeps them)"
         );
         self.new_paths.contains(path).then(|| Note::new(Code::REWRITTEN_DELIVERY, text))
     }

@@ -11,10 +11,6 @@ pub(super) fn check(load: &Load) -> Result<()> {
     let rules = &load.rules;
     let followers = keyed::ranking_tables_of(&*load.replica.local(), load.table.id)?;
     let mut followers = followers.iter().map(|keyed| &keyed.definition);
-    if rules.single_file_snapshots == Some(true) && !rules.is_strict() {
-        return Err(Error::invalid("SINGLE_FILE_SNAPSHOTS needs a strict table")
-            .hint("remove the option, or run ALTER TABLE … SET STRICT = TRUE"));
-    }
     // The keyed table is absent while it is rebuilt, but another kind shows that the option is misplaced.
     let shows_snapshots = |keyed: &KeyedDefinition| keyed.with_ties && keyed.key.is_empty();
     if rules.single_file_snapshots == Some(true)

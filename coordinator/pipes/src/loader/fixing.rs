@@ -1,4 +1,4 @@
-//! Finds the fixes of a strict pipe's held files, between its batches.
+//! Finds the fixes of a pipe's held files, between its batches.
 
 use stevedore_state::CHUNK_BYTES;
 use stevedore_state::keyed::keyed_tables_of;
@@ -29,11 +29,7 @@ impl Loader {
     /// Begins after a file's first failure, so that its fix is known by the time that the pipe gives up on it.
     pub(super) async fn find_fixes(&mut self, bound: &BoundPipe, progress: &Progress) -> Result<Fixing> {
         let has_failures = progress.count(FileState::Failed) + progress.count(FileState::Retrying) > 0;
-        if !has_failures
-            || !bound.rules.is_strict()
-            || progress.stall.is_some()
-            || self.replica.level()? < drift::LEVEL
-        {
+        if !has_failures || progress.stall.is_some() || self.replica.level()? < drift::LEVEL {
             return Ok(Fixing::Done);
         }
         let files = self.files_without_fix()?;

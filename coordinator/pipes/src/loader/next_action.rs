@@ -66,8 +66,8 @@ pub(super) fn next_action(
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
     Nothing,
-    /// The table or the options of a strict load, so held files may load now.
-    StrictRules,
+    /// The table or the options of the load, so held files may load now.
+    Rules,
     /// The location or the ledger, which every record of a file refers to.
     Scope,
 }
@@ -85,7 +85,7 @@ pub(super) enum BoundAction {
 pub(super) fn bound_action(state: State, change: Change) -> BoundAction {
     match (change, state) {
         (Change::Scope, _) => BoundAction::AdoptScope,
-        (Change::StrictRules, _) => BoundAction::RetryHeldFiles,
+        (Change::Rules, _) => BoundAction::RetryHeldFiles,
         (Change::Nothing, State::Stopped) => BoundAction::RecheckStop,
         (Change::Nothing, State::Aborted) => BoundAction::RecheckAbort,
         (Change::Nothing, State::Loading(_) | State::Suspended | State::Ready) => BoundAction::Proceed,
@@ -130,8 +130,8 @@ mod tests {
         for (state, change, expected) in [
             (State::Stopped, Change::Scope, BoundAction::AdoptScope),
             (State::Ready, Change::Scope, BoundAction::AdoptScope),
-            (State::Aborted, Change::StrictRules, BoundAction::RetryHeldFiles),
-            (State::Suspended, Change::StrictRules, BoundAction::RetryHeldFiles),
+            (State::Aborted, Change::Rules, BoundAction::RetryHeldFiles),
+            (State::Suspended, Change::Rules, BoundAction::RetryHeldFiles),
             (State::Stopped, Change::Nothing, BoundAction::RecheckStop),
             (State::Aborted, Change::Nothing, BoundAction::RecheckAbort),
             (State::Suspended, Change::Nothing, BoundAction::Proceed),

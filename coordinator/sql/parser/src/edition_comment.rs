@@ -1,21 +1,12 @@
-//! How SHOW CREATE TABLE writes an edition.
+//! Reads the hint `/*+ EDITION = 2 */ strict = 'true'` as `EDITION = 2`.
 //!
-//! Clients up to 0.6.0 parse that text to learn whether a table is strict, and refuse an option that they do not know. So the
-//! edition is in a comment, and `strict = 'true'` follows it, unless the table states STRICT. The lexer reads both together as
-//! `EDITION = 2`, so the text recreates the table with exactly its options.
-
-use stevedore_types::edition::Edition;
+//! SHOW CREATE TABLE of 0.7.0 wrote it, and in a saved statement it is the only record that the table evolves.
 
 const START: &str = "/*+ EDITION";
 const END: &str = " */";
 const IMPLIED: &str = " strict = 'true'";
 
-pub fn write(edition: Edition, states_strict: bool) -> String {
-    let implied = if states_strict { "" } else { IMPLIED };
-    format!("{START} = {edition}{END}{implied}")
-}
-
-/// The parts of a text that [`write`] has produced. They have no line breaks and only ASCII characters.
+/// The parts of the hint. They have no line breaks and only ASCII characters.
 pub(crate) struct EditionComment<'a> {
     pub(crate) number: &'a str,
     /// The lengths of the name, the equals sign and the value, each with the text that belongs to it.
@@ -37,7 +28,6 @@ pub(crate) fn read(text: &str) -> Option<EditionComment<'_>> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
-    use super::*;
     use crate::Statement;
 
     fn options(clauses: &str) -> String {
@@ -49,8 +39,8 @@ mod tests {
 
     #[test]
     fn the_comment_recreates_exactly_the_stated_options() {
-        let (implied, stated) = (write(Edition::Second, false), write(Edition::Second, true));
-        assert_eq!(options(&implied), "edition=2");
+        let (implied, stated) = ("/*+ EDITION = 2 */ strict = 'true'", "/*+ EDITION = 2 */");
+        assert_eq!(options(implied), "edition=2");
         assert_eq!(options(&format!("{implied} recompress = FALSE")), "edition=2 recompress=false");
         assert_eq!(options(&format!("strict = 'true' {stated}")), "strict=true edition=2");
         assert_eq!(options(&implied.replace("true", "false")), "edition=2 strict=false");

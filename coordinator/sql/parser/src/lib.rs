@@ -17,8 +17,7 @@ pub mod completion;
 pub mod connection;
 #[doc(hidden)]
 pub mod definition_text;
-#[doc(hidden)]
-pub mod edition_comment;
+mod edition_comment;
 #[doc(hidden)]
 pub mod file_references;
 mod keywords;

@@ -161,6 +161,8 @@ impl<'a> Attempt<'a> {
         run.definition = legacy::task_definition(&*view, run.task, &run.definition).map_err(without_query)?;
         let owner = accounts::owner(&*view, &Object::Task(run.task)).map_err(without_query)?;
         let mut session = session_of(&run, owner);
+        let task = tasks::task(&*view, &run.name).map_err(without_query)?;
+        session.defined_on_ms = task.filter(|task| task.id == run.task).map(|task| task.created_on_ms);
         if let Some(submitted) = submission(&*view, run.id).map_err(without_query)? {
             session.who = submitted.by.identity();
             session.session = format!("script-{}", run.id.simple());

@@ -2,6 +2,7 @@
 
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::diagnostic::Code;
 
 use super::outbox::{Outbox, Topic};
 use super::{AlertOptions, Detail, Group, Kind, Sender, keys, options};
@@ -115,7 +116,15 @@ fn add_details(writes: &mut WriteSet<'_>, group: &mut Group, new: Vec<Detail>) -
 
 /// The pipe or task that ran the load of a warning, and the kind of its alert. `None` if there is no alert.
 fn alert_of(view: &dyn ReadView, warning: &Warning) -> Result<Option<(Sender, Kind)>> {
-    let Some(kind) = Kind::of_code(&warning.code) else { return Ok(None) };
+    const WARNINGS_UP_TO_LEVEL_6: [Code; 4] =
+        [Code::PADDED_FIELDS, Code::UNMATCHED_DIRECTORY, Code::MISSING_NESTED_FIELDS, Code::OTHER_TIMEZONE];
+    let kind = match Kind::of_code(&warning.code) {
+        Some(kind) => kind,
+        None if WARNINGS_UP_TO_LEVEL_6.contains(&warning.code) && crate::level::feature_level(view)? <= 6 => {
+            Kind::Warnings
+        }
+        None => return Ok(None),
+    };
     let sender = match (&warning.pipe, warning.job) {
         // The pipe tries these files again, and reports them to every webhook when it gives up.
         (Some(_), _) if kind == Kind::SkippedFiles => None,

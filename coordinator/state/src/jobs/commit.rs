@@ -260,6 +260,7 @@ pub(crate) fn finish(
             }
             crate::pipes::after_commit(writes, job, spec, ledger)?;
             copy_guard::after_commit(writes, job)?;
+            crate::ledger::layouts::after_commit(writes, job)?;
         }
     }
     let has_work = jobs::external_rejects::mark_pending(writes, job)? || (spec.purge && job.files > 0);

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::diagnostic::{Diagnostic, Note, older_releases};
+use stevedore_types::field_layout::LoadedLayout;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::{Error, Result};
 
@@ -25,6 +26,9 @@ pub struct JobDiagnostics {
     /// For `system.load_warnings`.
     #[serde(default, skip_serializing_if = "Findings::is_empty")]
     pub findings: Findings,
+    /// Of the last file that a report has loaded by position. Ignored below feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layout: Option<LoadedLayout>,
 }
 
 impl Command {
@@ -38,6 +42,7 @@ impl Command {
             notes,
             errors: Vec::new(),
             findings,
+            layout: None,
         })
     }
 
@@ -51,13 +56,23 @@ impl Command {
     #[doc(hidden)]
     pub fn add_warnings(job: JobId, notes: &[Note]) -> Self {
         let findings = Findings::of_notes(notes);
-        Self::Noop.diagnosed(JobDiagnostics { job, notes: Vec::new(), errors: Vec::new(), findings })
+        Self::Noop.diagnosed(JobDiagnostics {
+            job,
+            notes: Vec::new(),
+            errors: Vec::new(),
+            findings,
+            layout: None,
+        })
     }
 
     #[doc(hidden)]
     #[must_use]
     pub fn diagnosed(self, diagnostics: JobDiagnostics) -> Self {
-        if diagnostics.notes.is_empty() && diagnostics.errors.is_empty() && diagnostics.findings.is_empty() {
+        if diagnostics.notes.is_empty()
+            && diagnostics.errors.is_empty()
+            && diagnostics.findings.is_empty()
+            && diagnostics.layout.is_none()
+        {
             return self;
         }
         Self::Diagnosed { diagnostics, command: Box::new(self) }
@@ -81,6 +96,9 @@ pub(crate) fn run(
         jobs::create::put(writes, &job)?;
     }
     record_errors(writes, &job, diagnostics)?;
+    if let Some(layout) = &diagnostics.layout {
+        crate::ledger::layouts::report(writes, &job, layout)?;
+    }
     if job.phase.is_committed() {
         warnings::publish_late(writes, &job)?;
     }

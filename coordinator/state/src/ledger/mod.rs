@@ -18,6 +18,7 @@ pub mod contents;
 pub(crate) mod facts;
 mod file_links;
 pub(crate) mod finalize;
+pub mod layouts;
 mod loads;
 mod past_loads;
 mod read;

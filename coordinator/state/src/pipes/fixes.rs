@@ -1,6 +1,6 @@
 //! The fixes of a pipe's held files. Feature level 5.
 //!
-//! A fix lasts until its file is retried, changes or is forgotten. A strict pipe retries its files whenever their table or its
+//! A fix lasts until its file is retried, changes or is forgotten. A pipe retries its files whenever their table or its
 //! statement changes, so no fix outlives the definitions that it was found for.
 
 use serde::{Deserialize, Serialize};

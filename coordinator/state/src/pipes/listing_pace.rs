@@ -30,7 +30,7 @@ pub struct ListingPace {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ListingMode {
-    /// The pipe is outside the budget: its table is of edition 1, it has LIST_INTERVAL, or its requests are free.
+    /// The pipe is outside the budget: it has LIST_INTERVAL, or its requests are free.
     #[default]
     Unbudgeted,
     /// Sweeps find the files whose events were lost.

@@ -11,7 +11,7 @@ pub(crate) fn leave_gap(writes: &mut WriteSet<'_>, gap: u64) -> Result<()> {
     writes.put(keys::last_id(), &last.saturating_add(gap))
 }
 
-/// Makes strict pipes retry their held files, which may have been corrected, loaded and purged since the backup.
+/// Makes pipes retry their held files, which may have been corrected, loaded and purged since the backup.
 pub(crate) fn forget_strict_digests(writes: &mut WriteSet<'_>) -> Result<()> {
     for pipe in pipes(writes.view())? {
         writes.delete(keys::strict_digest(pipe.id));

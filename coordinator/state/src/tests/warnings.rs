@@ -6,7 +6,7 @@ use crate::warnings::{self, Finding, Findings, MAX_PER_JOB, MAX_PER_TABLE, Warni
 fn with_finding(command: Command, job: JobId, text: &str) -> Command {
     let mut findings = Findings::default();
     findings.push(Finding::of_file(FileIndex(0), Code::UNMATCHED_FIELDS, text));
-    command.diagnosed(JobDiagnostics { job, notes: Vec::new(), errors: Vec::new(), findings })
+    command.diagnosed(JobDiagnostics { layout: None, job, notes: Vec::new(), errors: Vec::new(), findings })
 }
 
 fn notes(code: &Code, count: usize) -> Vec<Note> {

@@ -70,18 +70,13 @@ impl Committer {
 
 #[cfg(test)]
 mod tests {
-    use super::super::options::{ALLOW_EXTERNAL_REWRITES, STRICT};
+    use super::super::options::ALLOW_EXTERNAL_REWRITES;
     use super::*;
 
     #[test]
-    fn the_option_overrides_the_default_of_strict() {
-        for (strict, allowed, is_admitted) in [
-            ("false", None, true),
-            ("true", None, false),
-            ("true", Some("true"), true),
-            ("false", Some("false"), false),
-        ] {
-            let mut options = BTreeMap::from([(STRICT.to_owned(), strict.to_owned())]);
+    fn a_rewrite_is_admitted_only_with_the_option() {
+        for (allowed, is_admitted) in [(None, false), (Some("true"), true), (Some("false"), false)] {
+            let mut options = BTreeMap::new();
             options.extend(allowed.map(|value: &str| (ALLOW_EXTERNAL_REWRITES.to_owned(), value.to_owned())));
             let lost = LostSources { snapshot_id: 7, data_files: 2 };
             assert_eq!(lost.admit(&options).is_ok(), is_admitted, "{options:?}");

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use stevedore_cluster::config::Scheduling;
 use stevedore_proto::v1::DeleteFiles;
 use stevedore_state::jobs::JobKind;
-#[doc(hidden)]
-pub use stevedore_types::options::table::{EDITION, edition};
+use stevedore_types::options::table::{EDITION, EVOLUTION_REWRITE_LIMIT, SCHEMA_EVOLUTION, STRICT};
 use stevedore_types::options::{OptionSpec, ValueType, find_option, names_of, table};
 use stevedore_types::{Error, Result};
 
@@ -47,20 +46,13 @@ pub const STATEMENT_MODES: [(&str, &str); 3] = [
 ];
 /// Whether merge-on-read statements leave all rewriting of data files to compaction.
 const DEFER_REWRITES: &str = "defer_rewrites";
-/// Whether loads add columns that the table lacks.
-pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
-/// The largest table, in bytes, that schema evolution rewrites to widen a column. Feature level 5.
-const EVOLUTION_REWRITE_LIMIT: &str = "evolution_rewrite_limit";
-/// Whether loads hold the files that they cannot store faithfully.
-#[doc(hidden)]
-pub const STRICT: &str = "strict";
-/// Whether other engines may rewrite loaded rows, which drops their sources. By default, only strict tables refuse that.
+/// Whether other engines may rewrite loaded rows, which drops their sources.
 #[doc(hidden)]
 pub const ALLOW_EXTERNAL_REWRITES: &str = "allow_external_rewrites";
 /// Whether other engines may upgrade the table to format version 3. Feature level 5.
 #[doc(hidden)]
 pub const ALLOW_FORMAT_UPGRADE: &str = "allow_format_upgrade";
-/// The file format options that `stevedore load` remembers for later loads. A COPY uses them only if the table is strict.
+/// The file format options that the table remembers for later loads.
 pub const LOAD_FORMAT: &str = "load_format";
 const MAX_TEXT_BYTES: usize = 4096;
 
@@ -167,13 +159,8 @@ pub fn evolution_rewrite_limit(options: &BTreeMap<String, String>) -> u64 {
     limit.and_then(|bytes| bytes.parse().ok()).unwrap_or_default()
 }
 
-#[doc(hidden)]
-pub fn is_strict(options: &BTreeMap<String, String>) -> bool {
-    table::is_enabled(options, STRICT)
-}
-
 pub(super) fn allows_external_rewrites(options: &BTreeMap<String, String>) -> bool {
-    options.get(ALLOW_EXTERNAL_REWRITES).map_or(!is_strict(options), |value| value == "true")
+    table::is_enabled(options, ALLOW_EXTERNAL_REWRITES)
 }
 
 /// Whether an option affects only the loading of files, which a keyed table leaves to its change table.
@@ -259,32 +246,27 @@ mod tests {
     #[test]
     fn stating_a_default_changes_nothing() {
         let effect = |options: &BTreeMap<String, String>| {
-            let flags = [is_automatic, takes_new_columns, is_strict, allows_external_rewrites];
+            let flags = [is_automatic, takes_new_columns, allows_external_rewrites];
             (retention(options), flags.map(|flag| flag(options)))
         };
         for spec in stored_options() {
             let name = spec.name.to_ascii_lowercase();
-            for (table, default) in
-                [(vec![], spec.default), (vec![(STRICT.into(), "true".into())], spec.strict_default)]
-            {
-                let Some(default) = default else { continue };
-                let stated = [table.clone(), vec![(name.clone(), default.to_ascii_lowercase())]].concat();
-                assert_eq!(effect(&checked(&stated).unwrap()), effect(&checked(&table).unwrap()), "{name}");
-            }
+            let Some(default) = spec.default else { continue };
+            let stated = checked(&[(name.clone(), default.to_ascii_lowercase())]).unwrap();
+            assert_eq!(effect(&stated), effect(&BTreeMap::new()), "{name}");
         }
     }
 
     #[test]
-    fn a_stated_option_wins_over_the_edition() {
+    fn a_stated_option_wins_over_a_shorthand() {
         let effect = |options: &[(&str, &str)]| {
             let options = options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-            let flags = [is_strict, takes_new_columns, allows_external_rewrites].map(|flag| flag(&options));
-            (flags, table::is_enabled(&options, ALLOW_FORMAT_UPGRADE), evolution_rewrite_limit(&options))
+            [table::is_enabled(&options, STRICT), takes_new_columns(&options)]
         };
-        assert_eq!(effect(&[(EDITION, "1")]), ([false, false, true], true, 0));
-        assert_eq!(effect(&[(EDITION, "2")]), ([true, true, false], false, 10_000_000_000));
-        let stated = [(EDITION, "2"), (STRICT, "false"), (EVOLUTION_REWRITE_LIMIT, "5")];
-        assert_eq!(effect(&stated), ([false, true, true], false, 5));
+        assert_eq!(effect(&[]), [false, false]);
+        assert_eq!(effect(&[(EDITION, "1")]), [false, false]);
+        assert_eq!(effect(&[(EDITION, "2")]), [true, true]);
+        assert_eq!(effect(&[(EDITION, "2"), (SCHEMA_EVOLUTION, "false")]), [true, false]);
     }
 
     #[test]

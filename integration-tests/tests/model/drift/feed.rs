@@ -7,7 +7,6 @@ use stevedore_integration_tests::site::{Site, create_pipe};
 use stevedore_integration_tests::{files, wait};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{Answer, Change, Fix, LoadFix, PipeFix, copy_clauses};
-use stevedore_types::edition::Edition;
 use stevedore_types::flattening::split_name;
 
 use super::producer::{Drift, Format, Producer, TrueRow};
@@ -38,7 +37,6 @@ pub struct Setup {
     pub is_nested: bool,
     pub route: Route,
     pub select: Select,
-    pub edition: Edition,
     pub evolves: bool,
     /// Evolution may rewrite the table.
     pub rewrites: bool,
@@ -122,10 +120,9 @@ impl Feed {
     pub async fn start(setup: Setup) -> Self {
         let site = Site::start().await;
         let awaited = if setup.awaits_field { ", extra VARCHAR DEFAULT NULL PROVISIONAL" } else { "" };
-        let edition = if setup.edition.is_first() { "" } else { "EDITION = 2 " };
         let table = format!(
             "CREATE OR ALTER TABLE t (id BIGINT NOT NULL, net DECIMAL(10, 2), tax DECIMAL(10, 2), note VARCHAR{awaited}) \
-             {edition}STRICT = {} ENABLE_SCHEMA_EVOLUTION = {} EVOLUTION_REWRITE_LIMIT = {}",
+             STRICT = {} ENABLE_SCHEMA_EVOLUTION = {} EVOLUTION_REWRITE_LIMIT = {}",
             setup.lenient_options.is_none(),
             setup.evolves,
             if setup.rewrites { 1 << 30 } else { 0 }

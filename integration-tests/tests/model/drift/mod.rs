@@ -15,7 +15,6 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use stevedore_integration_tests::settings::{number, seed};
-use stevedore_types::edition::Edition;
 
 use self::feed::{Feed, Route, Select, Setup, Violation};
 use self::producer::{Drift, Format};
@@ -44,7 +43,6 @@ fn draw(seed: u64, is_nested: bool) -> (Setup, Vec<Drift>) {
         is_nested,
         route,
         select,
-        edition: if seed % 3 == 1 { Edition::First } else { Edition::Second },
         evolves: select != Select::Listed && random.random(),
         rewrites: random.random(),
         has_markers: route != Route::Upload && random.random(),
@@ -57,7 +55,7 @@ fn draw(seed: u64, is_nested: bool) -> (Setup, Vec<Drift>) {
         UpperCase,
         WindowsText,
         QuoteNumbers,
-        if setup.format == Format::Csv && !setup.edition.is_first() { AddMarkedField } else { AddField },
+        if setup.format == Format::Csv { AddMarkedField } else { AddField },
         DropField,
         MoreDigits,
         ShortenedId,
@@ -138,7 +136,6 @@ async fn the_model_finds_the_swap_the_null_and_the_zero_of_other_tables() {
             is_nested: false,
             route: Route::Copy,
             select,
-            edition: Edition::First,
             evolves: false,
             rewrites: false,
             has_markers: false,

@@ -78,6 +78,7 @@ pub use map::MAP;
 #[doc(hidden)]
 pub use numbers::NUMBER;
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::load_rules::LoadRules;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::{Error, Result};
 #[doc(hidden)]
@@ -94,7 +95,7 @@ pub fn cast_options(settings: &HashMap<String, String>) -> Result<CastOptions> {
     let mut options = CastOptions::default();
     if plan.has_padded_directories {
         options.padded_directory_digits = usize::MAX;
-    } else if !plan.load_rules.edition.is_first() {
+    } else if plan.load_rules != LoadRules::default() {
         // As in inference, for which `007` is a code.
         options.padded_directory_digits = 2;
     }

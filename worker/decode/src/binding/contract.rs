@@ -62,12 +62,9 @@ impl Contract {
         Self { table: quote::qualified(name.split('.')), rules, columns: columns.collect() }
     }
 
-    pub fn is_strict(&self) -> bool {
-        self.rules.is_strict()
-    }
-
-    pub(crate) fn is_of_query(&self) -> bool {
-        self.table.is_empty()
+    /// False for a query on files.
+    pub fn is_of_load(&self) -> bool {
+        !self.table.is_empty()
     }
 
     /// The names that the field of a column may have, in order of precedence.
@@ -122,7 +119,7 @@ impl Contract {
     }
 
     /// The statement that gives a column these attributes.
-    pub(super) fn modify_column(&self, name: &str, attributes: &str) -> String {
+    pub(crate) fn modify_column(&self, name: &str, attributes: &str) -> String {
         let table = &self.table;
         match self.entry(name) {
             Some((column, Need::New(_))) => {

@@ -181,8 +181,8 @@ fn add_paths(value: &str, parent: &str, depth: usize, paths: &mut BTreeSet<Strin
 }
 
 impl DecodeSpec {
-    /// Whether a strict table would accept the new name of a field, as one that the SELECT skips or that evolution adds.
+    /// Whether a load would accept the new name of a field, as one that the SELECT skips or that evolution adds.
     pub(crate) fn compares_edges(&self) -> bool {
-        self.contract.is_strict() && (!self.selection.reads.is_empty() || self.contract.has_new_columns())
+        self.contract.is_of_load() && (!self.selection.reads.is_empty() || self.contract.has_new_columns())
     }
 }

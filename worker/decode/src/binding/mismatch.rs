@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, HashSet};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::flattening::{is_within, renamed_paths};
-use stevedore_types::quote;
 use stevedore_types::schema::field_options::aliases_clause;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result, quote};
 
 use super::{Need, Read, Sighting};
 use crate::errors::{cut, some_names};
@@ -74,8 +74,7 @@ impl Unbound {
         found
     }
 
-    /// The warnings of a load. Tables that are not strict get those about missing columns and unknown fields from
-    /// [`crate::findings`], in the released wording, and need no third one about the same names.
+    /// The warnings of a load.
     pub(crate) fn notes(&self, spec: &DecodeSpec) -> Vec<Note> {
         self.typed_notes(spec, &|_| None)
     }
@@ -85,21 +84,23 @@ impl Unbound {
         self.reported(spec).iter().map(|mismatch| mismatch.typed_note(spec, declared)).collect()
     }
 
-    /// The mismatches for which ON_WARNING stops the file, including those that [`crate::findings`] would report.
+    /// # Errors
+    /// Bad data for an unknown field of a header or schema, under ERROR_ON_UNKNOWN_FIELD = TRUE.
+    pub(crate) fn refuse_unknown_fields(&self, spec: &DecodeSpec) -> Result<()> {
+        if !spec.format.error_on_unknown_field {
+            return Ok(());
+        }
+        let mut mismatches = self.mismatches(spec).into_iter();
+        let Some(unknown) = mismatches.find(|mismatch| matches!(mismatch, Mismatch::UnknownFields(_))) else {
+            return Ok(());
+        };
+        let note = unknown.note(spec);
+        Err(Error::bad_data(note.text).diagnosed(Diagnostic { code: Code::UNKNOWN_FIELD, ..note.diagnostic }))
+    }
+
+    /// The mismatches for which ON_WARNING stops the file.
     pub(super) fn stopping(&self, spec: &DecodeSpec) -> Vec<Mismatch> {
         let mut found = self.reported(spec);
-        if spec.of_table && !spec.contract.is_strict() {
-            let unknown = self.unknown_fields(spec);
-            let expected = self.columns.iter().filter(|column| spec.is_expected(**column));
-            let missing: Vec<String> = expected.map(|column| spec.field_name(*column).to_owned()).collect();
-            let may_omit = spec.format.kind.is_json() && !spec.expects_all_fields() && unknown.is_empty();
-            if !missing.is_empty() && !may_omit {
-                found.push(Mismatch::MissingColumns(missing));
-            }
-            if !unknown.is_empty() && !spec.rescues {
-                found.push(Mismatch::UnknownFields(unknown));
-            }
-        }
         found.retain(|mismatch| {
             spec.contract.rules.on_warning.applies_to(&mismatch.note(spec).diagnostic.code)
         });
@@ -109,14 +110,7 @@ impl Unbound {
     fn reported(&self, spec: &DecodeSpec) -> Vec<Mismatch> {
         let stops_rename = spec.contract.rules.on_warning.applies_to(&Code::PROBABLE_RENAME);
         let mut found = self.mismatches(spec);
-        if !spec.contract.is_strict() {
-            let has_missing_columns = self.columns.iter().any(|column| spec.is_expected(*column));
-            found.retain(|mismatch| match mismatch {
-                Mismatch::ProbableRename { .. } => stops_rename || (spec.evolves && !has_missing_columns),
-                Mismatch::MissingColumns(_) | Mismatch::UnknownFields(_) => false,
-                Mismatch::MissingRead { .. } | Mismatch::OtherShape(_) => true,
-            });
-        } else if stops_rename
+        if stops_rename
             && matches!(found.first(), Some(Mismatch::ProbableRename { .. }))
             && !spec.format.kind.is_json()
         {
@@ -224,7 +218,7 @@ impl Unbound {
     }
 }
 
-/// For a strict table, describes a name that a header repeats although earlier files had it once. Either field may be the old one.
+/// Describes a name that a header repeats although earlier files had it once. Either field may be the old one.
 /// `unique_names` are the `given` ones, with a number for each repetition.
 pub(crate) fn newly_repeated_name(
     given: &[String],
@@ -232,9 +226,6 @@ pub(crate) fn newly_repeated_name(
     spec: &DecodeSpec,
 ) -> Option<Note> {
     let contract = &spec.contract;
-    if !contract.is_strict() {
-        return None;
-    }
     let is_new = |name: &str| matches!(contract.need(name), Need::New(_));
     let is_newly_repeated =
         |(name, numbered): &(&String, &String)| !name.is_empty() && is_new(numbered) && !is_new(name);
@@ -339,12 +330,19 @@ impl Mismatch {
                 about(Code::PROBABLE_RENAME, column, text)
             }
             Self::MissingColumns(names) => {
-                let text = format!("the file lacks {}; {}", list(names), allow_missing(&names[0], spec));
+                let mut text = format!("the file lacks {}; {}", list(names), allow_missing(&names[0], spec));
+                if !tolerates_missing_fields(spec) {
+                    text += ", or set MISSING_FIELD_AS = FIELD_DEFAULT in the file format";
+                }
                 about(Code::MISSING_COLUMNS, &names[0], text)
             }
             Self::UnknownFields(names) => {
                 let remedy = explain_false_names(names).unwrap_or_else(|| {
-                    format!("to load '{}', {}", names[0], add_column(&names[0], declared(&names[0]), spec))
+                    format!(
+                        "to load '{}', {}; to drop such fields, set ERROR_ON_UNKNOWN_FIELD = FALSE in the file format",
+                        names[0],
+                        add_column(&names[0], declared(&names[0]), spec)
+                    )
                 });
                 let text = format!("the table has no column for {}; {remedy}", list(names));
                 about(Code::UNMATCHED_FIELDS, &names[0], text)

@@ -114,7 +114,7 @@ impl Binding {
         let name = spec.field_name(column);
         // A single unknown field suggests another delimiter or an error page, and no change to the table.
         let is_unsplit = spec.format.kind.is_delimited() && fields.len() == 1 && self.unread.len() == 1;
-        if spec.contract.is_strict() && is_unsplit {
+        if spec.contract.is_of_load() && is_unsplit {
             return Err(spec.nothing_shared(fields.iter().copied()));
         }
         if let Some(explanation) = self.unbound(fields, spec).explain_required(spec) {
@@ -163,7 +163,7 @@ fn matching_fields<'a>(column: &str, index: &'a NameIndex<'_>, spec: &DecodeSpec
 /// Old Hive versions wrote ORC files with placeholder names, which load by position. Returns the column for each of the first
 /// fields of such a file, and nothing for any other file.
 pub(crate) fn columns_for_old_hive<'a>(fields: &[&str], spec: &'a DecodeSpec) -> Vec<&'a str> {
-    if !spec.must_share() || spec.contract.is_strict() || !are_of_old_hive(fields.iter().copied()) {
+    if !spec.must_share() || !are_of_old_hive(fields.iter().copied()) {
         return Vec::new();
     }
     let binding = Binding::of_merged_fields(fields, spec);

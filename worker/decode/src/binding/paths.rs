@@ -24,7 +24,7 @@ pub(crate) struct Sighting {
     pub(super) is_present: bool,
     /// Some object lacks the next step.
     pub(super) is_absent: bool,
-    /// Some value on the way cannot have the next step, such as a number in place of an object. Only for a strict table.
+    /// Some value on the way cannot have the next step, such as a number in place of an object. Only for a load.
     pub(super) has_other_shape: bool,
     /// The fields of those objects that the SELECT does not read.
     pub(super) unread: BTreeSet<String>,
@@ -112,9 +112,9 @@ fn is_read_below(parents: &[Step], name: &str, spec: &DecodeSpec) -> bool {
     reads.any(|read| read.path.starts_with(parents) && matches_step(name, read, parents.len(), spec))
 }
 
-/// Released loads into other tables keep reading a value of another shape as NULL.
+/// A query reads a value of another shape as NULL.
 fn checks_shape(read: &Read, spec: &DecodeSpec) -> bool {
-    read.is_direct && spec.contract.is_strict()
+    read.is_direct && spec.contract.is_of_load()
 }
 
 /// A column matches like any column, with aliases and in any case. The keys below it match exactly.

@@ -1,6 +1,5 @@
 //! What the SELECT of a COPY takes from a file.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use stevedore_types::diagnostic::{Code, Note};
@@ -17,11 +16,9 @@ pub struct Selection {
     pub notes: Vec<Note>,
     /// Whether the statement must be edited before it can load a new column.
     pub has_fixed_columns: bool,
-    /// The decoded columns that go into the table without an expression or a written cast.
-    pub stored_as_decoded: BTreeSet<usize>,
-    /// In edition 2: the directory keys that the load reads. They count as fields of every file.
+    /// The directory keys that the load reads. They count as fields of every file.
     pub read_keys: Vec<String>,
-    /// The same for those that no column takes.
+    /// The same for those that no column takes, if the table evolves.
     pub unread_keys: Vec<String>,
 }
 

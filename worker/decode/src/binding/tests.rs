@@ -34,7 +34,6 @@ fn spec(kind: FormatKind, new: &[&str]) -> DecodeSpec {
         has_default: column.default.is_some(),
     });
     let mut rules = LoadRules { only_declared_defaults: true, ..LoadRules::default() };
-    rules.on_warning.is_strict = true;
     rules.aliases.set("net", vec!["Net EUR".to_owned()]);
     let new: Vec<String> = new.iter().map(|name| (*name).to_owned()).collect();
     let contract =

@@ -5,18 +5,21 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use regex::bytes::Regex;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
-use crate::binding::Selection;
 use crate::csv::dialect::{Dialect, Ending};
+use crate::csv::first_lines::{HeaderLine, Judge, Line};
 use crate::csv::header::{Header, comparable};
 use crate::csv::report_lines::is_rule;
-use crate::findings::Findings;
+use crate::spec::DecodeSpec;
 
 /// The number of skipped lines, counted from the last, whose repetitions are recognized.
 const MAX_REPEATED_LINES: u64 = 16;
+/// The first record is not judged if more empty lines and comments precede it, because they must be buffered until then.
+const MAX_IGNORED_BYTES: usize = 64 << 10;
 
 /// The state of skipped lines and the header for one file.
 #[derive(Debug)]
@@ -31,8 +34,10 @@ pub(super) struct Head {
     again_at: usize,
     /// The lines so far that may be repeated.
     texts: Vec<Vec<u8>>,
-    /// For a load by position, which reports if the last skipped line names its columns in another order.
-    pub(super) load: Option<(Arc<Findings>, Arc<Selection>)>,
+    /// For a load by position, until its first lines have been judged.
+    load: Option<Arc<DecodeSpec>>,
+    /// For such a load, the last skipped line.
+    last_skipped: Option<Line>,
 }
 
 impl Head {
@@ -50,6 +55,7 @@ impl Head {
             again_at: 0,
             texts: Vec::new(),
             load: None,
+            last_skipped: None,
         }
     }
 
@@ -64,22 +70,22 @@ impl Head {
             again_at: 0,
             texts: Vec::new(),
             load: None,
+            last_skipped: None,
         }
     }
 
-    fn report_misplaced(&self, dialect: &Dialect, skipped: &[u8]) {
-        if let Some((findings, selection)) = self.load.as_ref().filter(|_| self.is_passed())
-            && let Ok(header) = Header::parse(dialect, skipped, 1, 2)
-            && let Some(note) =
-                selection.misplaced_field(&Vec::from_iter(header.fields().iter().map(String::as_str)))
-        {
-            findings.add_note(note);
-        }
+    /// Has the first lines judged, if this is the spec of a load by position.
+    pub(super) fn judge_for(&mut self, spec: &DecodeSpec) {
+        self.load = spec.by_position.is_some().then(|| Arc::new(spec.clone()));
     }
 
     /// Whether all skipped lines and the header have been consumed.
     pub(super) fn is_passed(&self) -> bool {
-        self.skip == 0 && !self.wants_header
+        !self.has_lines_to_consume() && self.load.is_none()
+    }
+
+    fn has_lines_to_consume(&self) -> bool {
+        self.skip > 0 || self.wants_header
     }
 
     /// Consumes the complete lines at the start of `text` and returns their size in bytes. `line` is the physical line of the
@@ -98,7 +104,7 @@ impl Head {
             return Ok(0);
         }
         let mut at = 0;
-        while !self.is_passed() && at < text.len() {
+        while self.has_lines_to_consume() && at < text.len() {
             let (mut fields, mut last) = (0, at);
             let record = dialect.walk(text, at, |end| {
                 fields += 1;
@@ -115,7 +121,9 @@ impl Head {
             if self.skip > 0 {
                 // Users count the lines that an editor shows, including empty ones.
                 self.skip -= 1;
-                self.report_misplaced(dialect, whole);
+                if self.skip == 0 && self.load.is_some() {
+                    self.last_skipped = parse_line(dialect, whole);
+                }
                 if dialect.skips_repeated_headers {
                     self.remember_skipped(content);
                 }
@@ -141,8 +149,73 @@ impl Head {
         {
             return Err(Error::bad_data(format!("no line matches HEADER_PATTERN '{pattern}'")));
         }
+        if at_end || !self.has_lines_to_consume() {
+            at += self.judge(dialect, &text[at..], at_end, line)?;
+        }
         self.again_at = 2 * (text.len() - at);
         Ok(at)
+    }
+
+    /// Judges the first lines of a load by position once `text` has its first record. Returns the number of bytes consumed, which
+    /// is 0 unless that record is a header.
+    fn judge(&mut self, dialect: &Dialect, text: &[u8], at_end: bool, line: &mut u64) -> Result<usize> {
+        let Some(spec) = self.load.clone() else { return Ok(0) };
+        let Some(judge) = Judge::of(&spec) else { return Ok(0) };
+        let mut first = None;
+        let mut end = 0;
+        let mut first_line = *line;
+        let mut next_line = *line;
+        while first.is_none() && end < MAX_IGNORED_BYTES {
+            if end == text.len() {
+                if at_end {
+                    break;
+                }
+                return Ok(0);
+            }
+            let mut fields = 0;
+            let record = dialect.walk(text, end, |_| fields += 1);
+            if record.ending != Ending::Delimiter && !at_end {
+                return Ok(0);
+            }
+            let whole = &text[end..record.next];
+            first_line = next_line;
+            next_line += record.lines();
+            end = record.next;
+            let content = dialect.without_line_end(whole);
+            if fields == 0
+                || content.trim_ascii().is_empty()
+                || dialect.skips_rules && is_rule(content, &dialect.delimiter)
+            {
+                continue;
+            }
+            let Some(parsed) = parse_line(dialect, whole) else { break };
+            first = parsed.fields.iter().any(|field| !field.is_empty()).then_some(parsed);
+        }
+        self.load = None;
+        let skipped = self.last_skipped.take();
+        let verdict = judge.verdict(skipped.as_ref(), first.as_ref());
+        let is_first_consumed = verdict.header == Some(HeaderLine::First);
+        let (names, names_line, records_line) = if is_first_consumed {
+            (first, first_line, next_line)
+        } else {
+            (skipped, line.saturating_sub(1), *line)
+        };
+        let mut header = match names.as_ref().filter(|_| verdict.is_by_name) {
+            Some(names) => Header::parse(dialect, &names.text, names_line, records_line)?,
+            None => Header::unnamed(Vec::new()),
+        };
+        header.texts = self.header.take().map_or_default(|skipped| skipped.texts.clone());
+        if let Some(names) = names.filter(|_| verdict.is_by_name || is_first_consumed) {
+            let text = comparable(dialect.without_line_end(&names.text)).to_vec();
+            if header.texts.last() != Some(&text) {
+                header.texts.push(text);
+            }
+        }
+        header.record_fields = verdict.record_fields;
+        header.note = verdict.note;
+        self.header = Some(Arc::new(header));
+        *line = records_line;
+        Ok(if is_first_consumed { end } else { 0 })
     }
 
     fn is_preamble(&self, line: &[u8]) -> bool {
@@ -155,7 +228,7 @@ impl Head {
         if self.skip < MAX_REPEATED_LINES && !comparable(line).is_empty() {
             self.texts.push(comparable(line).to_vec());
         }
-        if self.is_passed() {
+        if !self.has_lines_to_consume() {
             self.header = Some(Arc::new(Header::unnamed(std::mem::take(&mut self.texts))));
         }
     }
@@ -165,4 +238,10 @@ impl Head {
         header.texts.push(comparable(line).to_vec());
         (self.header, self.wants_header) = (Some(Arc::new(header)), false);
     }
+}
+
+/// `None` if the record is malformed.
+fn parse_line(dialect: &Dialect, record: &[u8]) -> Option<Line> {
+    let Ok(parsed) = Header::parse(dialect, record, 1, 2) else { return None };
+    Some(Line { fields: parsed.fields().to_vec(), text: Bytes::copy_from_slice(record) })
 }

@@ -40,6 +40,7 @@ use crate::csv::dialect::{Dialect, Ending};
 use crate::csv::header::Header;
 use crate::findings::Findings;
 use crate::limits::TextLimits;
+use crate::spec::DecodeSpec;
 
 /// Whole records, in file order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +56,7 @@ pub struct TextBlock {
     /// For JSON, the start and end of each element in `bytes`. `None` for formats whose records end at delimiters.
     pub elements: Option<Vec<(u32, u32)>>,
     /// For CSV and TSV with PARSE_HEADER, the header, which all blocks of the file share. A file without a header has no
-    /// records either.
+    /// records either. For a load by position, the verdict on the file's first lines.
     pub header: Option<Arc<Header>>,
 }
 
@@ -339,15 +340,11 @@ impl BlockSplitter {
         self.footer.as_mut().map_or(Ok(()), |footer| footer.release(each))
     }
 
-    /// Sets where skipped headers and footers are reported.
-    pub(crate) fn report_to(
-        &mut self,
-        findings: Option<Arc<Findings>>,
-        selection: &Arc<crate::binding::Selection>,
-    ) {
-        self.head.load = findings.clone().map(|findings| (findings, Arc::clone(selection)));
+    /// Sets the load that judges the first lines, and where a skipped footer is reported.
+    pub(crate) fn read_for(&mut self, spec: &DecodeSpec) {
+        self.head.judge_for(spec);
         if let Some(footer) = &mut self.footer {
-            footer.findings = findings;
+            footer.findings.clone_from(&spec.findings);
         }
     }
 

@@ -10,10 +10,11 @@ use stevedore_types::file_format::FileFormat;
 use stevedore_types::splitting::is_plain_utf8;
 
 use super::head::Head;
-use crate::charset::{BOM, utf_16};
+use crate::charset::{BOM, refuse_unmarked_utf_16, utf_16};
 use crate::csv::dialect::{CarriageReturn, Dialect, Ending};
 use crate::csv::header::Header;
 use crate::decompress::is_plain;
+use crate::spec::DecodeSpec;
 
 /// What precedes the first record of a file: a byte order mark, skipped lines and the header.
 #[derive(Debug, Clone, Default)]
@@ -37,15 +38,22 @@ pub enum ParsedHead {
 
 impl FileHead {
     /// Parses the head from the first bytes of a file.
-    pub fn parse(format: &FileFormat, bytes: &[u8]) -> ParsedHead {
-        if !is_plain_utf8(format) || utf_16(bytes).is_some() || !is_plain(bytes) {
+    pub fn parse(spec: &DecodeSpec, bytes: &[u8]) -> ParsedHead {
+        let format = &spec.format;
+        if !is_plain_utf8(format)
+            || utf_16(bytes).is_some()
+            || refuse_unmarked_utf_16(bytes).is_err()
+            || !is_plain(bytes)
+        {
             return ParsedHead::Indivisible;
         }
         let mark = if bytes.starts_with(BOM) { BOM.len() } else { 0 };
         let (mut head, mut line) = (Head::new(format), 1);
+        head.judge_for(spec);
         match head.take(&Dialect::of(format), &bytes[mark..], false, &mut line) {
             Err(_) => ParsedHead::Indivisible,
             Ok(_) if !head.is_passed() => ParsedHead::Incomplete,
+            Ok(taken) if std::str::from_utf8(&bytes[..mark + taken]).is_err() => ParsedHead::Indivisible,
             Ok(taken) => ParsedHead::Complete(Self {
                 records_at: (mark + taken) as u64,
                 lines: line - 1,
@@ -125,9 +133,18 @@ mod tests {
         let format =
             FileFormat { skip_header: 1, parse_header: true, ..FileFormat::defaults(FormatKind::Csv) };
         let text = "\u{feff}title\n\"a\nb\",c\n1,2\n".as_bytes();
-        assert!(matches!(FileHead::parse(&format, &text[..14]), ParsedHead::Incomplete));
-        let ParsedHead::Complete(head) = FileHead::parse(&format, text) else { panic!() };
+        assert!(matches!(
+            FileHead::parse(&DecodeSpec::new(format.clone(), Vec::new()), &text[..14]),
+            ParsedHead::Incomplete
+        ));
+        let ParsedHead::Complete(head) = FileHead::parse(&DecodeSpec::new(format.clone(), Vec::new()), text)
+        else {
+            panic!()
+        };
         assert_eq!((head.records_at, head.lines), (17, 3));
-        assert!(matches!(FileHead::parse(&format, b"\xff\xfea\0\n\0"), ParsedHead::Indivisible));
+        assert!(matches!(
+            FileHead::parse(&DecodeSpec::new(format.clone(), Vec::new()), b"\xff\xfea\0\n\0"),
+            ParsedHead::Indivisible
+        ));
     }
 }

@@ -39,17 +39,17 @@ pub(super) fn without_changed(
     let field = to.to_field("", true);
     let back = convert_plain(&values, &field, to, from, &plain, &mut Vec::new())?;
     let differs = compute::kernels::cmp::distinct(before, &back).map_err(arrow_error)?;
-    let CastOptions { inferred, is_strict, .. } = *env.options;
+    let CastOptions { inferred, is_of_load, .. } = *env.options;
     let is_noise = |row| {
-        is_strict
+        is_of_load
             && *from == SqlType::Float64
             && is_float_noise(show(before, row).as_bytes(), &show(&values, row))
     };
     let changed = |row: &usize| {
-        values.is_valid(*row) && !is_kept(before, &values, *row, inferred || is_strict) && !is_noise(*row)
+        values.is_valid(*row) && !is_kept(before, &values, *row, inferred || is_of_load) && !is_noise(*row)
     };
     let changed: Vec<usize> = differs.values().set_indices().filter(changed).collect();
-    let shortened = if is_strict && is_whole(to) { rows_beyond_exact_integers(before) } else { Vec::new() };
+    let shortened = if is_of_load && is_whole(to) { rows_beyond_exact_integers(before) } else { Vec::new() };
     if changed.is_empty() && shortened.is_empty() {
         return Ok(values);
     }

@@ -144,7 +144,7 @@ pub(super) fn convert(
     let (zone, epochs) = (env.zone, &env.options.epochs);
     let day_numbers = env.options.day_numbers();
     let check_exact = |millionths: i128| match env.options.lossless
-        && !env.options.is_strict
+        && !env.options.is_of_load
         && !epochs.is_exact(millionths, zone)
     {
         true => Err(INEXACT),
@@ -209,7 +209,7 @@ pub(super) fn convert(
         (Decimal(_, scale), Timestamp | TimestampTz) => {
             instants(numeric::map::<Decimal128Type, Micros>(&countable(array, epochs), rejects, |value| {
                 if env.options.lossless
-                    && !env.options.is_strict
+                    && !env.options.is_of_load
                     && value % power_of_ten(scale.saturating_sub(6).into()) != 0
                 {
                     return Err(INEXACT);

@@ -76,8 +76,8 @@ pub(super) fn from_text(
         notation: env.options.notation,
         epochs: env.options.epochs.clone(),
         inferred: env.options.inferred,
-        is_strict: env.options.is_strict,
-        rounding_report: None,
+        is_of_load: env.options.is_of_load,
+        accepts_codes: env.options.accepts_codes,
     };
     let first = rejects.len();
     let parsed = match to {

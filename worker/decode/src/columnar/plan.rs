@@ -140,9 +140,7 @@ impl ColumnPlan {
             outputs.push(Output { column: column.clone(), ty: SqlType::Variant, source });
         }
         if spec.findings.is_some() {
-            binding.unread.retain(|index| {
-                !(spec.ignores_empty_fields() && columns[*index].field.data_type().is_null())
-            });
+            binding.unread.retain(|index| !(spec.evolves && columns[*index].field.data_type().is_null()));
             let mut unbound = binding.unbound(&names, spec);
             unbound.paths = sightings_in_schema(
                 || columns.iter().map(|column| binary_variant::decoded(&column.field)).collect(),
@@ -150,12 +148,8 @@ impl ColumnPlan {
             );
             let declared =
                 |name: &str| columns.iter().find(|column| column.name == name)?.natural_type().ok();
+            unbound.refuse_unknown_fields(spec)?;
             unbound.typed_notes(spec, &declared).into_iter().for_each(|note| spec.report_note(note));
-            spec.report_missing(&unbound.columns);
-            for index in binding.unread.iter().filter(|index| !is_read[**index] && !spec.contract.is_strict())
-            {
-                spec.report_unmatched(names[*index], &omitted);
-            }
         }
         let present: Vec<usize> = (0..columns.len())
             .filter(|i| {
@@ -258,7 +252,9 @@ fn check_fields(
             return Err(Error::bad_data(format!(
                 "no field name of '{tuple}' matches: the file has {found}, the table has {wanted}"
             ))
-            .hint("map the fields in the SELECT of a COPY; without LOSSLESS they are loaded by position"));
+            .hint(
+                "map the fields in the SELECT of a COPY; with LOSSLESS = FALSE they are loaded by position",
+            ));
         }
         spec.report(Finding::FieldsByPosition, &tuple);
     }

@@ -20,9 +20,6 @@ use crate::cast::{self, CastContext};
 use crate::changes::columnar::FlatBatch;
 use crate::fault::{Fault, RowFault};
 use crate::findings::Finding;
-use crate::parse::lossless::CUT_NANOSECONDS;
-use crate::parse::rounded_floats::{RoundingReport, exceeds_float};
-use crate::parse::rounded_numbers::{exact_scale, exceeds_scale};
 use crate::source_records::attach_columns;
 use crate::spec::DecodedBatch;
 use crate::variant;
@@ -83,7 +80,7 @@ impl ColumnPlan {
         for (index, output) in self.outputs.iter().enumerate() {
             let first = rejected.len();
             let values = self.column(batch, index, output, &mut rejected)?;
-            self.reject_nanoseconds(batch, index, &values, &mut rejected)?;
+            self.report_lost_precision_of_output(batch, index)?;
             rejected[first..].sort_by_key(|(row, _, _)| *row);
             let default = matches!(output.source, ColumnOrigin::Missing) && output.column.has_default;
             if !output.column.nullable && !default && values.logical_null_count() > 0 {
@@ -151,34 +148,20 @@ impl ColumnPlan {
         self.prepare_for_cast(self.raw(batch, column)?, column)
     }
 
-    /// Returns the rows of a file's column that LOSSLESS rejects because they have nanoseconds. Without LOSSLESS, the lost
-    /// precision is reported instead.
-    fn too_precise(&self, array: &ArrayRef, column: usize, output: usize) -> Option<BooleanBuffer> {
-        let (column, ty) = (&self.columns[column], &self.outputs[output].ty);
-        let nanoseconds = || rows_with_nanoseconds(array, column.field.data_type());
-        if self.spec.cast_of(output).lossless {
-            return (!self.spec.cast.is_strict).then(nanoseconds).flatten();
+    /// Reports the digits that the values of a file's column lose in an output without LOSSLESS.
+    fn report_lost_precision(&self, array: &ArrayRef, column: usize, output: usize) {
+        if self.spec.findings.is_none() || self.spec.cast_of(output).lossless {
+            return;
         }
-        self.spec.findings.as_ref()?;
+        let (column, ty) = (&self.columns[column], &self.outputs[output].ty);
         if *ty == SqlType::Float64 && exceeds_double(array) {
             self.spec.report(Finding::RoundedIntegers, &column.name);
-        } else if *ty == SqlType::Float32 && exceeds_float(array) {
-            RoundingReport::of_column(&self.spec, &column.name)?.send(Finding::RoundedFloats);
-        } else if exact_scale(ty).is_some_and(|scale| exceeds_scale(array, scale)) {
-            RoundingReport::of_exact_column(&self.spec, output)?.send(Finding::RoundedNumbers);
-        } else if *ty != SqlType::Date && nanoseconds().is_some() {
+        } else if *ty != SqlType::Date && rows_with_nanoseconds(array, column.field.data_type()).is_some() {
             self.spec.report(Finding::CutNanoseconds, &column.name);
         }
-        None
     }
 
-    fn reject_nanoseconds(
-        &self,
-        batch: &RecordBatch,
-        index: usize,
-        values: &ArrayRef,
-        rejected: &mut Vec<Rejected>,
-    ) -> Result<()> {
+    fn report_lost_precision_of_output(&self, batch: &RecordBatch, index: usize) -> Result<()> {
         let output = &self.outputs[index];
         let (columns, rescued) = match &output.source {
             ColumnOrigin::Column(column) => (*column..column + 1, None),
@@ -187,19 +170,7 @@ impl ColumnPlan {
             ColumnOrigin::Missing => (0..0, None),
         };
         for column in columns.chain(rescued.into_iter().flatten()) {
-            let Some(rows) = self.too_precise(self.raw(batch, column)?, column, index) else { continue };
-            rejected.extend(rows.set_indices().map(|row| {
-                let (value, name) = (format!("{}…", cast::show(values, row)), &output.column.name);
-                (
-                    row,
-                    index,
-                    Fault::invalid_value(&value, &output.ty, CUT_NANOSECONDS).in_column(
-                        self.spec.number(index),
-                        name,
-                        &output.ty,
-                    ),
-                )
-            }));
+            self.report_lost_precision(self.raw(batch, column)?, column, index);
         }
         Ok(())
     }
@@ -252,9 +223,7 @@ impl ColumnPlan {
         column: usize,
         output: usize,
     ) -> Result<Option<ArrayRef>> {
-        if self.too_precise(array, column, output).is_some() {
-            return Ok(None);
-        }
+        self.report_lost_precision(array, column, output);
         let (options, output) = (self.spec.cast_of(output), &self.outputs[output]);
         let (array, from) = self.prepare_for_cast(array, column)?;
         let context = CastContext { column_number: 0, column_name: String::new() };

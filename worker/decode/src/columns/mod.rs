@@ -31,7 +31,6 @@ use crate::parse::datetime::Zone;
 use crate::parse::epoch::DayNumbers;
 use crate::parse::hints::ColumnHints;
 use crate::parse::notation::Notation;
-use crate::parse::rounded_floats::RoundingReport;
 use crate::parse::values::{TextRules, ValueText, WithParser, with_parser};
 use crate::parse::{Reason, lossy_head};
 use crate::spec::DecodeSpec;
@@ -312,8 +311,8 @@ impl ValueRules {
                 notation: Notation::of(&spec.format),
                 epochs: spec.cast.epochs.clone(),
                 inferred: spec.cast.inferred,
-                is_strict: spec.cast.is_strict,
-                rounding_report: None,
+                is_of_load: spec.cast.is_of_load,
+                accepts_codes: spec.cast.accepts_codes,
             },
             invalid_json_as_null: spec.cast.invalid_json_as_null,
             binary: spec.format.binary_format,
@@ -332,13 +331,8 @@ impl ValueRules {
         rules.text.lossless = cast.lossless || spec.sampled;
         rules.text.epochs = cast.epochs.clone();
         rules.text.inferred = cast.inferred;
+        rules.text.accepts_codes = cast.accepts_codes;
         rules.path = spec.columns.get(index).map(|column| column.name.clone()).unwrap_or_default();
-        let is_float = spec.columns.get(index).is_some_and(|column| column.ty == Some(SqlType::Float32));
-        if is_float && !cast.inferred {
-            rules.text.rounding_report = RoundingReport::of_column(spec, &rules.path);
-        } else {
-            rules.text.rounding_report = RoundingReport::of_exact_column(spec, index);
-        }
         rules.field_findings = spec.findings.clone().filter(|_| spec.expects_fields_of(&rules.path));
         rules
     }
@@ -381,7 +375,7 @@ impl WithParser for Column<'_> {
 /// # Errors
 /// Unsupported for a MAP whose keys are not scalars.
 pub(crate) fn builder(ty: &SqlType, rules: &ValueRules, room: Capacity) -> Result<Box<dyn Builder>> {
-    let day_numbers = DayNumbers::new(rules.text.is_strict, &rules.text.epochs);
+    let day_numbers = DayNumbers::new(rules.text.is_of_load, &rules.text.epochs);
     if let Some(column) = with_parser(ty, &rules.text, Column { ty, day_numbers, rows: room.rows }) {
         return Ok(column);
     }

@@ -35,6 +35,10 @@ pub struct Header {
     next_line: u64,
     /// The header and the skipped lines above it, in the form that [`comparable`] returns.
     pub(crate) texts: Vec<Vec<u8>>,
+    /// For a SELECT of positions: the number of fields that every record must have.
+    pub(crate) record_fields: Option<usize>,
+    /// Why these lines stop a load by position.
+    pub(crate) note: Option<Note>,
 }
 
 /// Removes what may differ between the copies of a header in concatenated files: a byte order mark and outer whitespace.
@@ -45,7 +49,7 @@ pub(crate) fn comparable(line: &[u8]) -> &[u8] {
 impl Header {
     /// The header of a file whose first lines are only skipped. It has no names and precedes no line.
     pub(crate) fn unnamed(texts: Vec<Vec<u8>>) -> Self {
-        Self { fields: Vec::new(), line: 0, next_line: 0, texts }
+        Self { fields: Vec::new(), line: 0, next_line: 0, texts, record_fields: None, note: None }
     }
 
     /// Parses the text after HEADER_PREFIX. CloudFront separates the names with spaces, but the values with tabs.
@@ -121,12 +125,17 @@ impl Header {
                 }
             })
             .collect();
-        Ok(Self { fields, line, next_line, texts: Vec::new() })
+        Ok(Self { fields, line, next_line, ..Self::unnamed(Vec::new()) })
     }
 
     /// The names as they appear in the file, without surrounding whitespace.
     pub fn fields(&self) -> &[String] {
         &self.fields
+    }
+
+    /// Whether the records below both have the same fields in the same places.
+    pub(crate) fn has_layout_of(&self, other: &Self) -> bool {
+        self.fields == other.fields && self.record_fields == other.record_fields
     }
 
     /// Whether the records that start on this physical line are the first in the file.
@@ -194,13 +203,9 @@ pub(crate) struct Layout {
     pub(crate) width: usize,
     /// The required field count, or `None` for any.
     pub(crate) expected: Option<FieldCount>,
-    /// Columns of the file that the table lacks.
-    pub(crate) left_out: Vec<String>,
     /// Whether the fields beyond `width` are lost, rather than rejected, rescued or not selected.
     pub(crate) drops_extra_fields: bool,
     pub(crate) rescued: Option<RescuedFields>,
-    /// The indexes of the requested columns that the file lacks.
-    pub(crate) missing: Vec<usize>,
     /// The warnings for a file that has rows.
     pub(crate) notes: Vec<Note>,
     /// The positions and names of unknown fields that are harmless while they have no value.
@@ -209,11 +214,12 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Builds the layout for files without a header, whose columns are matched by position.
+    /// Builds the layout for files whose columns are matched by position. `first_fields` is the number of fields that a SELECT
+    /// expects of one file.
     ///
     /// # Errors
     /// Invalid input for columns that have no position.
-    pub(crate) fn by_position(spec: &DecodeSpec) -> Result<Self> {
+    pub(crate) fn by_position(spec: &DecodeSpec, first_fields: Option<usize>) -> Result<Self> {
         let position = |column: &crate::spec::OutputColumn| match &column.source {
             ColumnSource::Position(position) => Ok(Some(*position)),
             _ => Err(Error::invalid(format!(
@@ -223,10 +229,10 @@ impl Layout {
         };
         let positions = spec.matched_columns().iter().map(position).collect::<Result<_>>()?;
         let expected = match spec.format.field_count {
-            0 => spec.record_fields.filter(|_| spec.format.error_on_column_count_mismatch),
+            0 => spec.record_fields.or(first_fields).filter(|_| spec.format.error_on_column_count_mismatch),
             declared => Some(declared),
         };
-        let layout = Self::new(positions, expected.map(FieldCount::exactly), Vec::new());
+        let layout = Self::new(positions, expected.map(FieldCount::exactly));
         Ok(match spec.record_fields {
             Some(fields) => layout.accounting_for(&column_names(&[], fields, true), spec),
             None => layout,
@@ -264,8 +270,9 @@ impl Layout {
         if let Some(changes) = &changes {
             binding.unread.extend(changes.unread_fields(&binding.positions));
         }
-        let left_out = left_out(&names, &index, &binding.unread, spec)?;
+        check_shared_columns(&names, &index, &binding.unread, spec)?;
         let unbound = binding.unbound(&names, spec);
+        unbound.refuse_unknown_fields(spec)?;
         let mut positions = binding.positions;
         if let Some(changes) = &mut changes {
             changes.take_columns(&mut positions, spec);
@@ -280,13 +287,12 @@ impl Layout {
                 false => FieldCount::or_open_end(fields),
             });
         }
-        let mut layout = Self::new(positions, expected, left_out);
+        let mut layout = Self::new(positions, expected);
         layout.changes = changes;
         layout.width = envelope.iter().map(|position| position + 1).fold(layout.width, usize::max);
         layout.notes = unbound.notes(spec);
         layout.notes.extend(spec.selection.misplaced_field(&names));
         layout.notes.extend(newly_repeated_name(&header.fields, &unique_names, spec));
-        layout.missing = unbound.columns;
         for position in presumed_empty {
             layout.width = layout.width.max(position + 1);
             layout.presumed_empty.push((position, unique_names[position].clone()));
@@ -310,18 +316,21 @@ impl Layout {
         self
     }
 
-    fn new(positions: Vec<Option<usize>>, expected: Option<FieldCount>, left_out: Vec<String>) -> Self {
+    fn new(positions: Vec<Option<usize>>, expected: Option<FieldCount>) -> Self {
         let width = positions.iter().flatten().max().map_or(0, |last| last + 1);
-        Self { positions, width, expected, left_out, ..Self::default() }
+        Self { positions, width, expected, ..Self::default() }
     }
 }
 
 /// A SELECT of positions would take any first row for the header, and lose it.
 fn check_assumed_header(names: &[&str], spec: &DecodeSpec) -> Result<()> {
+    let has_name = |column: &str| names.iter().any(|name| name.eq_ignore_ascii_case(column));
     let is_stated = !spec.assumes_header() || spec.format.is_explicit("SKIP_HEADER");
     if is_stated
         || spec.columns.iter().any(|column| matches!(column.source, ColumnSource::Name(_)))
-        || names.iter().any(|name| spec.contract.column(name).is_some())
+        || names.iter().all(|name| spec.contract.column(name).is_some())
+        || spec.selection.positions.iter().filter(|(column, _)| has_name(column)).count() * 2
+            > spec.selection.positions.len()
     {
         return Ok(());
     }
@@ -332,43 +341,28 @@ fn check_assumed_header(names: &[&str], spec: &DecodeSpec) -> Result<()> {
     .suggest(remedy!("set `PARSE_HEADER = TRUE` or `PARSE_HEADER = FALSE` in the file format")))
 }
 
-/// Spreadsheets pad a header with unnamed fields.
+/// Spreadsheets pad a header with unnamed fields, and schema evolution adds a column only once a value shows its type.
 fn take_presumed_empty(unread: &mut Vec<usize>, header: &Header, spec: &DecodeSpec) -> Vec<usize> {
     if !spec.of_table || spec.rescues || spec.findings.is_none() {
         return Vec::new();
     }
     let last_named = header.fields.iter().rposition(|name| !name.is_empty());
-    unread.extract_if(.., |position| spec.ignores_empty_fields() || Some(*position) > last_named).collect()
+    unread.extract_if(.., |position| spec.evolves || Some(*position) > last_named).collect()
 }
 
-/// Returns the `unread` fields that are not in the table, or not in the file that defines the columns of `*`.
-fn left_out(
+/// Refuses an `unread` field that is not in the file that defines the columns of `*`.
+fn check_shared_columns(
     names: &[&str],
     index: &NameIndex<'_>,
     unread: &[usize],
     spec: &DecodeSpec,
-) -> Result<Vec<String>> {
-    let (known, of) = match (&spec.table, spec.expected.as_deref()) {
-        _ if unread.is_empty() || spec.rescues || spec.contract.is_strict() => return Ok(Vec::new()),
-        (Some(table), _) => (table.as_slice(), None),
-        (None, Some(ExpectedColumns::Shared { of, all: Some(all) })) => (all.as_slice(), Some(of)),
-        _ => return Ok(Vec::new()),
+) -> Result<()> {
+    let Some(ExpectedColumns::Shared { of, all: Some(all) }) = spec.expected.as_deref() else {
+        return Ok(());
     };
-    let position_of = |column| {
-        spec.contract.names_of(column).find_map(|name| index.find(name, spec.case_sensitive).first())
-    };
-    let known: HashSet<&usize> = known.iter().map(String::as_str).filter_map(position_of).collect();
-    let unknown = unread.iter().filter(|position| !known.contains(position));
-    let unknown: Vec<String> = unknown.map(|position| names[*position].to_owned()).collect();
-    match (of, unknown.first()) {
-        (Some(of), Some(new)) => Err(Error::bad_data(format!(
-            "column '{new}' is not in file '{of}', which defines the columns of *"
-        ))
-        .suggest(merge_hint())),
-        (None, Some(new)) if spec.evolves => Err(Error::invalid(format!(
-            "column '{new}' is not in the table, and was not in any of the files when the load started"
-        ))
-        .hint("load the file again, or add the column with ALTER TABLE … ADD COLUMN")),
-        _ => Ok(unknown),
-    }
+    let known: HashSet<&usize> =
+        all.iter().filter_map(|name| index.find(name, spec.case_sensitive).first()).collect();
+    let Some(new) = unread.iter().find(|position| !known.contains(position)) else { return Ok(()) };
+    let message = format!("column '{}' is not in file '{of}', which defines the columns of *", names[*new]);
+    Err(Error::bad_data(message).suggest(merge_hint()))
 }

@@ -70,7 +70,7 @@ pub(crate) fn unpadding_dialect(
 ) -> Option<Dialect> {
     let is_decided = dialect.trim || spec.format.is_explicit("TRIM_SPACE");
     if is_decided
-        || spec.contract.is_of_query()
+        || !spec.contract.is_of_load()
         || dialect.fixed.is_some()
         || dialect.delimiter.contains(&b' ')
     {

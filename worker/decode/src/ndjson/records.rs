@@ -247,7 +247,7 @@ impl<'a> Records<'a> {
             required,
             any_required: required.iter().any(|required| *required),
             tell_unknown: false,
-            ignores_nulls: spec.ignores_empty_fields(),
+            ignores_nulls: spec.evolves,
             is_xml: spec.format.kind == FormatKind::Xml,
             unknown: Vec::new(),
             unremembered: None,

@@ -1,23 +1,18 @@
-//! Detects nanoseconds in INT96 timestamps. The library truncates them while decoding, so this module checks the raw pages. Row
-//! numbers are unknown there, so LOSSLESS fails the whole file instead of one row.
+//! Detects nanoseconds in INT96 timestamps. The library truncates them while decoding, so this module checks the raw pages.
 
 use std::sync::Arc;
 
 use ::parquet::arrow::arrow_reader::ArrowReaderMetadata;
 use ::parquet::basic::{Encoding, Type as PhysicalType};
 use ::parquet::column::page::{Page, PageIterator, PageMetadata, PageReader};
-use ::parquet::errors::{ParquetError, Result};
+use ::parquet::errors::Result;
 use ::parquet::schema::types::ColumnDescPtr;
-use stevedore_types::Error;
 
 use super::value_counts::{page_encoding, values_of};
 use crate::columnar::{ColumnOrigin, ColumnPlan};
 use crate::findings::{Finding, Findings};
 
-/// The prefix that identifies this error after it has passed through the library.
-const HAS_NANOSECONDS: &str = "TIMESTAMP would truncate the nanoseconds of INT96 column";
-
-/// Wraps the chunks of a leaf in the check, if the leaf is INT96 and the load is lossless or collects notes.
+/// Wraps the chunks of a leaf in the check, if the leaf is INT96 and a query collects notes.
 pub(super) fn checked(
     chunks: Box<dyn PageIterator>,
     reader: &ArrowReaderMetadata,
@@ -30,35 +25,22 @@ pub(super) fn checked(
         return chunks;
     };
     let root = schema.get_column_root_idx(leaf);
-    let mut outputs = plan.outputs.iter().enumerate().filter(|(_, output)| match &output.source {
+    let mut outputs = plan.outputs.iter().filter(|output| match &output.source {
         ColumnOrigin::Column(column) => *column == root,
         ColumnOrigin::WholeRow => true,
         ColumnOrigin::Rescued(rescued) => rescued.indexes().any(|column| column == root),
         ColumnOrigin::Missing => false,
     });
-    let lossless = outputs.clone().any(|(index, _)| plan.spec.cast_of(index).lossless);
     // A column that is read only for source records loses nothing.
     let findings = outputs.next().and(plan.spec.findings.clone());
-    if plan.spec.cast.is_strict || (!lossless && findings.is_none()) {
-        return chunks;
-    }
-    Box::new(Checked { inner: chunks, check: Check { column: Arc::clone(column), lossless, findings } })
-}
-
-/// Recovers our error from a library failure that this check caused.
-pub(super) fn error_of(failure: &str) -> Option<Error> {
-    let (_, column) = failure.split_once(HAS_NANOSECONDS)?;
-    Some(
-        Error::bad_data(format!("{HAS_NANOSECONDS}{column}"))
-            .hint("COPY INTO without LOSSLESS truncates them"),
-    )
+    let Some(findings) = findings.filter(|_| !plan.spec.cast.is_of_load) else { return chunks };
+    Box::new(Checked { inner: chunks, check: Check { column: Arc::clone(column), findings } })
 }
 
 #[derive(Clone)]
 struct Check {
     column: ColumnDescPtr,
-    lossless: bool,
-    findings: Option<Arc<Findings>>,
+    findings: Arc<Findings>,
 }
 
 impl Check {
@@ -78,10 +60,7 @@ impl Check {
             return Ok(());
         }
         let name = self.column.path().parts().first().map_or("", String::as_str);
-        if self.lossless {
-            return Err(ParquetError::General(format!("{HAS_NANOSECONDS} '{name}'")));
-        }
-        self.findings.iter().for_each(|findings| findings.add(Finding::CutNanoseconds, name));
+        self.findings.add(Finding::CutNanoseconds, name);
         Ok(())
     }
 }

@@ -160,6 +160,5 @@ fn part(task: &RowGroupTask) -> String {
 }
 
 fn damaged(task: &RowGroupTask, error: &dyn std::fmt::Display) -> Error {
-    super::int96::error_of(&error.to_string())
-        .unwrap_or_else(|| Error::bad_data(format!("{} is damaged: {error}", part(task))))
+    Error::bad_data(format!("{} is damaged: {error}", part(task)))
 }

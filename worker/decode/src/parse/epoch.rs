@@ -61,8 +61,8 @@ pub(crate) enum DayNumbers {
 }
 
 impl DayNumbers {
-    pub(crate) fn new(is_strict: bool, epochs: &Epochs) -> Self {
-        if is_strict && !matches!(epochs, Epochs::Stated { .. }) { Self::Plausible } else { Self::All }
+    pub(crate) fn new(is_of_load: bool, epochs: &Epochs) -> Self {
+        if is_of_load && !matches!(epochs, Epochs::Stated { .. }) { Self::Plausible } else { Self::All }
     }
 
     /// Like [`date_from_integer`].
@@ -199,13 +199,13 @@ mod tests {
     }
 
     #[test]
-    fn a_strict_table_doubts_the_day_numbers_of_spreadsheets() {
-        let strict = DayNumbers::new(true, &Epochs::ByMagnitude);
+    fn a_load_doubts_the_day_numbers_of_spreadsheets() {
+        let of_load = DayNumbers::new(true, &Epochs::ByMagnitude);
         for value in [-25_567, 0, 20_515, 29_220, 20_960_304] {
-            assert_eq!(strict.date(value), date_from_integer(value), "{value}");
+            assert_eq!(of_load.date(value), date_from_integer(value), "{value}");
         }
         for value in [29_221, 46_084, 84_005] {
-            assert_eq!(strict.date(value), Err(DOUBTFUL_DAY), "{value}");
+            assert_eq!(of_load.date(value), Err(DOUBTFUL_DAY), "{value}");
         }
         assert_eq!(DayNumbers::new(true, &Epochs::Stated { per_second: 1 }).date(46_084), Ok(46_084));
         assert_eq!(DayNumbers::new(false, &Epochs::ByMagnitude).date(46_084), Ok(46_084));

@@ -126,7 +126,7 @@ pub struct InferredUnit {
     has_numbers: AtomicBool,
     tallies: [Tally; READINGS.len()],
     /// The time of the load, if doubtful numbers are rejected.
-    strict_at: Option<i64>,
+    loaded_at: Option<i64>,
 }
 
 /// Statistics for the numbers of one reading.
@@ -164,7 +164,7 @@ impl Default for InferredUnit {
             latest: AtomicI64::new(0),
             has_numbers: AtomicBool::new(false),
             tallies: Default::default(),
-            strict_at: None,
+            loaded_at: None,
         }
     }
 }
@@ -184,15 +184,15 @@ impl Hash for InferredUnit {
 }
 
 impl InferredUnit {
-    /// For a strict table, which rejects the numbers that may not be counts since 1970. `now` is in microseconds.
+    /// For a load, which rejects the numbers that may not be counts since 1970. `now` is in microseconds.
     #[doc(hidden)]
-    pub fn strict(now: i64) -> Self {
-        Self { strict_at: Some(now), ..Self::default() }
+    pub fn of_load(now: i64) -> Self {
+        Self { loaded_at: Some(now), ..Self::default() }
     }
 
     /// Day serials and most dates without separators give times before 1980. YYYYMMDDHH gives one from 2030 onward.
     fn is_doubtful(&self, whole: i64, micros: i64) -> bool {
-        let Some(now) = self.strict_at else { return false };
+        let Some(now) = self.loaded_at else { return false };
         let is_far_ahead = micros > now + NEARBY as i64;
         micros < FIRST_TYPICAL || (is_far_ahead && whole % 100 < 24 && calendar_day(whole / 100).is_some())
     }
@@ -304,9 +304,10 @@ mod tests {
     }
 
     #[test]
-    fn a_strict_table_rejects_numbers_that_may_be_dates() {
+    fn a_load_rejects_numbers_that_may_be_dates() {
         let read_at = |seconds: i64, value: i64| {
-            Epochs::Inferred(Arc::new(InferredUnit::strict(seconds * 1_000_000))).of_integer(value, Zone::Utc)
+            Epochs::Inferred(Arc::new(InferredUnit::of_load(seconds * 1_000_000)))
+                .of_integer(value, Zone::Utc)
         };
         for value in [202_603_010_615, 2_026_030_106, 1_032_026, 46_082] {
             assert_eq!(read_at(1_772_000_000, value), Err(DOUBTFUL), "{value}");

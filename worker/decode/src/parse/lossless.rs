@@ -10,11 +10,14 @@
 //! | DATE | a time of day | midnight |
 //! | TIMESTAMP | nanoseconds; a local time that the clocks skip | a local time that occurs twice |
 //!
-//! A strict table also accepts nanoseconds and binary noise, and treats every FLOAT like an inferred one. It rejects an integer
-//! whose producer has evidently dropped digits: see `is_shortened`.
+//! A load also accepts nanoseconds and binary noise, and treats every FLOAT like an inferred one. It rejects an integer
+//! whose producer has evidently dropped digits: see `is_shortened`. Unless it states LOSSLESS, a column that the user has typed
+//! takes numbers that are written like codes: see `as_ordinary_number`.
 //!
 //! An out-of-range number is an error with or without LOSSLESS. Strings are checked by their parsers (`values`), and arrays of
 //! other types by the casts (`crate::cast`). Both call the functions here.
+
+use std::borrow::Cow;
 
 use stevedore_types::sql_type::SqlType;
 
@@ -24,7 +27,8 @@ use super::{Reason, trim};
 
 /// The reason for an element of a nested value. Messages for fields show the changed value instead.
 pub(crate) const CHANGED: Reason = "an element cannot be stored exactly in its type";
-pub(crate) const CUT_NANOSECONDS: Reason = "TIMESTAMP holds microseconds, so its nanoseconds would be truncated (STRICT = TRUE on the table accepts that)";
+pub(crate) const CUT_NANOSECONDS: Reason =
+    "TIMESTAMP holds microseconds, so its nanoseconds would be truncated";
 pub(crate) const SHORTENED: Reason = "its last digits were probably lost in a spreadsheet or a floating-point number; export it as text or as \
      an integer, or set LOSSLESS = FALSE if it is exact";
 pub(crate) const SKIPPED_TIME: Reason =
@@ -51,6 +55,25 @@ pub(crate) fn is_code(text: &[u8]) -> bool {
         }
         _ => false,
     }
+}
+
+/// The same number without a plus sign and leading zeros, and with a sign in its exponent. `None` if it has that form already.
+pub(crate) fn as_ordinary_number(text: &[u8]) -> Option<Cow<'_, [u8]>> {
+    let text = trim(text);
+    let is_negative = text.starts_with(b"-");
+    let mut digits = text.strip_prefix(b"-").or(text.strip_prefix(b"+")).unwrap_or(text);
+    while let [b'0', b'0'..=b'9', ..] = digits {
+        digits = &digits[1..];
+    }
+    let mut number = Cow::Borrowed(digits);
+    if is_code(digits) {
+        let exponent = digits.iter().take_while(|byte| byte.is_ascii_digit()).count() + 1;
+        number.to_mut().insert(exponent, b'+');
+    }
+    if is_negative && digits != b"0" {
+        number.to_mut().insert(0, b'-');
+    }
+    (*number != *text).then_some(number)
 }
 
 /// Whether a numeric string is written as an ordinary number and not as a code.

@@ -20,8 +20,6 @@ pub mod number;
 #[doc(hidden)]
 pub mod pattern;
 pub mod postgres_array;
-pub(crate) mod rounded_floats;
-pub(crate) mod rounded_numbers;
 pub(crate) mod short;
 pub(crate) mod values;
 

@@ -24,13 +24,11 @@ use super::datetime::{
 use super::decimal::{Digits, parse_decimal, scaled_fraction};
 use super::epoch_unit::Epochs;
 use super::lossless::{
-    CHANGED, CUT_NANOSECONDS, SHORTENED, decimal_keeps, float_keeps, integer_keeps, is_float_noise,
-    is_shortened, is_whole, safe_digits, would_change,
+    CHANGED, CUT_NANOSECONDS, SHORTENED, as_ordinary_number, decimal_keeps, float_keeps, integer_keeps,
+    is_float_noise, is_shortened, is_whole, safe_digits, would_change,
 };
 use super::notation::{FormattedDate, FormattedTimestamp, Notation};
 use super::number::{Float, Integer, parse_float, parse_integer};
-use super::rounded_floats::{RoundingReport, WatchedFloat};
-use super::rounded_numbers::RoundingWatch;
 use super::{Reason, short};
 use crate::Padded;
 
@@ -93,8 +91,8 @@ pub(crate) struct TextRules {
     pub(crate) epochs: Epochs,
     /// Whether schema evolution inferred the type.
     pub(crate) inferred: bool,
-    pub(crate) is_strict: bool,
-    pub(crate) rounding_report: Option<RoundingReport>,
+    pub(crate) is_of_load: bool,
+    pub(crate) accepts_codes: bool,
 }
 
 /// An operation that is generic over the parser type.
@@ -115,8 +113,9 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         Some(if rules.lossless {
             then.with(Lossless {
                 inferred: rules.inferred,
-                is_strict: rules.is_strict,
-                wants_all_digits: rules.is_strict && is_whole(ty),
+                is_of_load: rules.is_of_load,
+                accepts_codes: rules.accepts_codes,
+                wants_all_digits: rules.is_of_load && is_whole(ty),
                 ..Lossless::new(parser, ty)
             })
         } else {
@@ -134,15 +133,9 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
             true => checked(FormattedNumber(parser, rules.notation), ty, rules, then),
         }
     }
-    let watch = || RoundingWatch::new(rules.rounding_report.clone());
     macro_rules! integer {
         ($arrow:ty) => {
-            number(
-                IntegerText { watch: watch(), ..IntegerText::<$arrow>::new(rules.truncate) },
-                ty,
-                rules,
-                then,
-            )
+            number(IntegerText::<$arrow>::new(rules.truncate), ty, rules, then)
         };
     }
     let is_iso = rules.notation.date_order == DateOrder::Ymd && !rules.notation.has_patterns();
@@ -157,14 +150,14 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         SqlType::UInt32 => integer!(UInt32Type),
         SqlType::UInt64 => integer!(UInt64Type),
         SqlType::Float32 => {
-            let parser =
-                FloatText { inferred: rules.inferred || rules.is_strict, ..FloatText::new(&rules.nan) };
-            number(WatchedFloat::new(parser, rules.rounding_report.clone()), ty, rules, then)
+            let parser = FloatText::<arrow::datatypes::Float32Type> {
+                inferred: rules.inferred || rules.is_of_load,
+                ..FloatText::new(&rules.nan)
+            };
+            number(parser, ty, rules, then)
         }
         SqlType::Float64 => number(FloatText::<Float64Type>::new(&rules.nan), ty, rules, then),
-        SqlType::Decimal(precision, scale) => {
-            number(DecimalText { watch: watch(), ..DecimalText::new(*precision, *scale) }, ty, rules, then)
-        }
+        SqlType::Decimal(precision, scale) => number(DecimalText::new(*precision, *scale), ty, rules, then),
         SqlType::Date if is_iso => checked(DateText, ty, rules, then),
         SqlType::Date => checked(FormattedDate(rules.notation), ty, rules, then),
         SqlType::Timestamp | SqlType::TimestampTz if is_iso && !rules.notation.has_day_serials() => {
@@ -180,13 +173,12 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
 /// Parses integers. Fractions are truncated if `truncate` is set, and otherwise rounded.
 pub(crate) struct IntegerText<T> {
     truncate: bool,
-    watch: RoundingWatch,
     ty: PhantomData<fn() -> T>,
 }
 
 impl<T> IntegerText<T> {
     pub(crate) fn new(truncate: bool) -> Self {
-        Self { truncate, watch: RoundingWatch::default(), ty: PhantomData }
+        Self { truncate, ty: PhantomData }
     }
 }
 
@@ -195,7 +187,7 @@ impl<T: ArrowPrimitiveType<Native: Integer>> ValueText for IntegerText<T> {
 
     #[inline(always)]
     fn parse(&self, text: &[u8]) -> Result<T::Native, Reason> {
-        parse_integer(text, self.truncate).inspect(|_| self.watch.examine(text, 0))
+        parse_integer(text, self.truncate)
     }
 
     #[inline(always)]
@@ -256,12 +248,11 @@ impl<T: ArrowPrimitiveType<Native: Float + Into<f64>>> ValueText for FloatText<T
 pub(crate) struct DecimalText {
     precision: u8,
     scale: u8,
-    watch: RoundingWatch,
 }
 
 impl DecimalText {
     pub(crate) fn new(precision: u8, scale: u8) -> Self {
-        Self { precision, scale, watch: RoundingWatch::default() }
+        Self { precision, scale }
     }
 }
 
@@ -270,7 +261,7 @@ impl ValueText for DecimalText {
 
     #[inline(always)]
     fn parse(&self, text: &[u8]) -> Result<i128, Reason> {
-        parse_decimal(text, self.precision, self.scale).inspect(|_| self.watch.examine(text, self.scale))
+        parse_decimal(text, self.precision, self.scale)
     }
 
     #[inline(always)]
@@ -359,13 +350,21 @@ pub(crate) struct Lossless<P> {
     parser: P,
     ty: SqlType,
     inferred: bool,
-    is_strict: bool,
+    is_of_load: bool,
+    accepts_codes: bool,
     wants_all_digits: bool,
 }
 
 impl<P> Lossless<P> {
     pub(crate) fn new(parser: P, ty: &SqlType) -> Self {
-        Self { parser, ty: ty.clone(), inferred: false, is_strict: false, wants_all_digits: false }
+        Self {
+            parser,
+            ty: ty.clone(),
+            inferred: false,
+            is_of_load: false,
+            accepts_codes: false,
+            wants_all_digits: false,
+        }
     }
 }
 
@@ -378,10 +377,15 @@ impl<P: ValueText> Lossless<P> {
         if self.wants_all_digits && is_shortened(text) { Err(SHORTENED) } else { Ok(value) }
     }
 
-    /// Whether a strict table accepts what the type changes.
+    /// Whether a load accepts what the type changes.
     #[inline(never)]
     fn is_harmless(&self, text: &[u8], value: Native<P>) -> bool {
         if self.ty.is_numeric() {
+            if self.accepts_codes
+                && let Some(number) = as_ordinary_number(text)
+            {
+                return self.keeps(&number, value);
+            }
             return is_float_noise(text, &display_value::<P::Arrow>(value, &self.ty));
         }
         // A number of nanoseconds since 1970 has no reason.
@@ -412,7 +416,7 @@ impl<P: ValueText> ValueText for Lossless<P> {
 
     #[inline]
     fn keeps(&self, text: &[u8], value: Native<P>) -> bool {
-        self.parser.keeps(text, value) || (self.is_strict && self.is_harmless(text, value))
+        self.parser.keeps(text, value) || (self.is_of_load && self.is_harmless(text, value))
     }
 
     #[cold]

@@ -61,7 +61,11 @@ impl CsvDecoder {
             column_fields,
             dialect: Dialect::new(format),
             fields: FieldRules::new(format),
-            places: if format.parse_header { None } else { Some(Arc::new(Layout::by_position(&spec)?)) },
+            places: if format.parse_header {
+                None
+            } else {
+                Some(Arc::new(Layout::by_position(&spec, None)?))
+            },
             by_header: Mutex::default(),
             plan: BatchPlan::new(spec)?,
         })
@@ -69,14 +73,22 @@ impl CsvDecoder {
 
     /// Returns the column layout of a file, or `None` if it has no records.
     fn layout(&self, header: Option<&Arc<Header>>) -> Result<Option<Arc<Layout>>> {
-        let (None, Some(header)) = (&self.places, header) else { return Ok(self.places.clone()) };
+        let spec = &self.plan.spec;
+        let has_own_layout = |header: &&Arc<Header>| {
+            self.places.is_none() || !header.fields().is_empty() || header.record_fields.is_some()
+        };
+        let Some(header) = header.filter(has_own_layout) else { return Ok(self.places.clone()) };
         let seen = || self.by_header.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((known, layout)) = &*seen()
-            && (Arc::ptr_eq(known, header) || known.fields() == header.fields())
+            && (Arc::ptr_eq(known, header) || known.has_layout_of(header))
         {
             return Ok(Some(Arc::clone(layout)));
         }
-        let layout = Arc::new(Layout::of_header(header, &self.plan.spec)?);
+        let layout = Arc::new(match spec.by_name(0) {
+            Some(by_name) => Layout::of_header(header, &by_name)?,
+            None if spec.format.parse_header => Layout::of_header(header, spec)?,
+            None => Layout::by_position(spec, header.record_fields)?,
+        });
         *seen() = Some((Arc::clone(header), Arc::clone(&layout)));
         Ok(Some(layout))
     }
@@ -84,7 +96,8 @@ impl CsvDecoder {
     /// Reports spaces beside the delimiters, and returns the dialect that removes them if the load does that.
     fn handle_padding(&self, block: &TextBlock, layout: &Layout) -> Option<Dialect> {
         let spec = &self.plan.spec;
-        let unpadding = unpadding_dialect(&self.dialect, block.header.as_ref()?, &block.bytes, spec)?;
+        let header = block.header.as_ref().filter(|header| !header.fields().is_empty())?;
+        let unpadding = unpadding_dialect(&self.dialect, header, &block.bytes, spec)?;
         if let Some(note) = padding_note(&unpadding, layout, spec) {
             spec.report_note(note);
         }
@@ -107,7 +120,7 @@ impl CsvDecoder {
         {
             findings.add(Finding::ExtraFields, &format!("field {}", layout.width));
         }
-        if tokens.has_short_rows && layout.expected.is_none() && !spec.contract.table.is_empty() {
+        if tokens.has_short_rows && layout.expected.is_none() && spec.contract.is_of_load() {
             let text = "some rows have too few fields; unless they lack only the last ones, their values are in the wrong columns";
             findings.add_note(Note::new(Code::SHORT_ROWS, text));
         }
@@ -170,30 +183,6 @@ impl CsvDecoder {
         }
     }
 
-    /// A header that appears in a feed without headers is a bad row too, unless all columns are text.
-    fn report_new_header(&self, block: &TextBlock) {
-        let spec = &self.plan.spec;
-        let columns = spec.matched_columns();
-        let is_first = block.first_line == 1 && block.header.is_none();
-        let Some(findings) = spec.findings.as_ref().filter(|_| is_first && columns.len() > 1) else {
-            return;
-        };
-        let Ok(first) = Header::parse(&self.dialect, self.dialect.first_line(&block.bytes), 1, 2) else {
-            return;
-        };
-        let names = first.fields();
-        if names.len() == columns.len()
-            && names.iter().zip(columns).all(|(name, column)| name.eq_ignore_ascii_case(&column.name))
-            && columns.iter().all(|column| column.ty == Some(SqlType::String))
-        {
-            let text = remedy!(
-                "the first line has the names of the columns, but was read as a row; revert the file, and load it \
-                 with `PARSE_HEADER = TRUE`"
-            );
-            findings.add_note(Note::suggesting(Code::LAYOUT_GUESS, text));
-        }
-    }
-
     /// Whether a well-formed record has more than delimiters and whitespace after its first `width` fields.
     fn has_extra_value(&self, tokens: &Tokens, bytes: &[u8], width: usize) -> bool {
         let delimiter = &self.dialect.delimiter;
@@ -228,19 +217,20 @@ impl BlockDecoder for CsvDecoder {
             return Ok(None);
         };
 
+        if let Some(note) = block.header.as_ref().and_then(|header| header.note.clone()) {
+            self.plan.spec.report_note(note);
+        }
         if !bytes.is_empty() {
-            self.plan.spec.report_missing(&layout.missing);
             layout.notes.iter().for_each(|note| self.plan.spec.report_note(note.clone()));
         }
         self.report_repeated_header(&block);
-        self.report_new_header(&block);
         let unpadding = self.handle_padding(&block, &layout);
         let dialect = unpadding.as_ref().unwrap_or(&self.dialect);
         let width = layout.width;
         let has_several_fields = layout.expected.map_or(width, |expected| expected.fields) > 1;
         let mut tokeniser = Tokeniser::new(dialect, bytes, block.first_line, has_several_fields)
             .below(block.header.as_deref())
-            .skipping_empty_rows(self.plan.spec.contract.is_strict());
+            .skipping_empty_rows(self.plan.spec.contract.is_of_load());
         let rows_at_once = (FIELD_BATCH_SIZE / (width + 1)).min(block.max_records()).clamp(1, 256);
         let mut tokens = Tokens::new(width, layout.expected, rows_at_once);
         let mut batches = BatchAssembler::new(&self.plan, &block, width)?;
@@ -276,8 +266,8 @@ impl BlockDecoder for CsvDecoder {
                             fault.advise(advice, Some("TRIM_SPACE = TRUE"));
                         } else if self.plan.spec.format.field_count > 0 {
                             fault.advise("if the source added or dropped a column, adapt the statement and FIELD_COUNT", None);
-                        } else if self.plan.spec.contract.is_strict() && self.places.is_some() && *found > expected {
-                            fault.advise(remedy!("if the last fields are left out on purpose, select the others and set `FIELD_COUNT = {}`", found), None);
+                        } else if self.plan.spec.record_fields.is_some() && self.plan.spec.contract.is_of_load() && *found > expected {
+                            fault.advise(remedy!("to drop the last fields, select the others, or set `ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE`"), None);
                         }
                         fault
                     }
@@ -326,10 +316,5 @@ impl BlockDecoder for CsvDecoder {
         }
         batches.finish_block(each)?;
         tokeniser.finish().map(|()| None)
-    }
-
-    fn left_out(&self, header: &Arc<Header>) -> Vec<String> {
-        let layout = self.layout(Some(header)).ok().flatten();
-        layout.map_or(Vec::new(), |layout| layout.left_out.clone())
     }
 }

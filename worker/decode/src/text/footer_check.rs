@@ -1,5 +1,4 @@
-//! Reports a footer that is read as rows. Detection cannot see the end of a large file that is compressed or in UTF-16. For a strict
-//! table or a query, files of any size are checked. A strict table also reports a row that SKIP_FOOTER skips.
+//! Reports a footer that is read as rows. A load also reports a row that SKIP_FOOTER skips.
 
 use std::sync::Arc;
 
@@ -7,15 +6,13 @@ use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::remedy;
 
 use crate::blocks::TextBlock;
-use crate::sniff::{HEAD_BYTES, TAIL_BYTES, skipped_row, unskipped_footer};
+use crate::sniff::{TAIL_BYTES, skipped_row, unskipped_footer};
 use crate::spec::DecodeSpec;
 
 /// Keeps the end of one file or member.
 #[derive(Debug)]
 pub struct FooterCheck {
     spec: Arc<DecodeSpec>,
-    /// The bytes that were unpacked or transcoded.
-    size: usize,
     tail: Vec<u8>,
 }
 
@@ -25,42 +22,27 @@ impl FooterCheck {
         let is_stated =
             || ["SKIP_FOOTER", "FOOTER_PATTERN"].iter().any(|option| spec.format.is_explicit(option));
         let has_check = || checks_skipped_lines(spec) || !is_stated();
-        (spec.findings.is_some() && spec.format.kind.is_delimited() && has_check()).then(|| Self {
-            spec: Arc::clone(spec),
-            size: 0,
-            tail: Vec::new(),
-        })
-    }
-
-    /// A query detects its format from the first file alone.
-    fn checks_any_size(&self) -> bool {
-        self.spec.contract.is_strict() || self.spec.contract.is_of_query()
-    }
-
-    pub fn count(&mut self, bytes: usize) {
-        self.size = self.size.saturating_add(bytes);
+        (spec.findings.is_some() && spec.format.kind.is_delimited() && has_check())
+            .then(|| Self { spec: Arc::clone(spec), tail: Vec::new() })
     }
 
     pub fn push(&mut self, block: &TextBlock) {
-        if self.checks_any_size()
-            && self.tail.is_empty()
+        if self.tail.is_empty()
             && let Some(names) = block.header.as_ref().and_then(|header| header.texts.last())
         {
             self.tail = [names, self.spec.format.record_delimiter.as_bytes()].concat();
         }
         let block = &block.bytes;
-        if self.size > HEAD_BYTES || self.checks_any_size() {
-            let end = &block[block.len().saturating_sub(TAIL_BYTES)..];
-            self.tail.drain(..(self.tail.len() + end.len()).saturating_sub(TAIL_BYTES));
-            self.tail.extend_from_slice(end);
-        }
+        let end = &block[block.len().saturating_sub(TAIL_BYTES)..];
+        self.tail.drain(..(self.tail.len() + end.len()).saturating_sub(TAIL_BYTES));
+        self.tail.extend_from_slice(end);
     }
 
     pub fn finish(self) {
         let Some(findings) = &self.spec.findings else { return };
         let format = &self.spec.format;
         let tail = String::from_utf8_lossy(&self.tail);
-        let is_whole_table = self.checks_any_size() && self.tail.len() < TAIL_BYTES;
+        let is_whole_table = self.tail.len() < TAIL_BYTES;
         if checks_skipped_lines(&self.spec) {
             let footer = findings.take_footer();
             if let Some(line) = skipped_row(format, &tail, &String::from_utf8_lossy(&footer), is_whole_table)
@@ -73,9 +55,6 @@ impl FooterCheck {
             return;
         }
         let Some((line, option)) = unskipped_footer(format, &tail, is_whole_table) else { return };
-        if !self.checks_any_size() {
-            return findings.add_unskipped_footer(&line, &option);
-        }
         let text = remedy!(
             "the line '{}' may be a total; to skip it, use `{}`, and to keep it, `SKIP_FOOTER = 0`",
             line,
@@ -86,5 +65,5 @@ impl FooterCheck {
 }
 
 fn checks_skipped_lines(spec: &DecodeSpec) -> bool {
-    spec.contract.is_strict() && spec.format.skip_footer > 0
+    spec.contract.is_of_load() && spec.format.skip_footer > 0
 }

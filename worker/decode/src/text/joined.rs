@@ -12,7 +12,6 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use super::{BlockDecoder, TextInput};
 use crate::binding::EDGE_RECORDS;
 use crate::blocks::TextBlock;
-use crate::csv::header::Header;
 use crate::spec::{DecodeSpec, DecodedBatch, JoinedRows};
 
 impl TextInput {
@@ -60,10 +59,7 @@ impl JoinedRows {
     /// Whether one of the files may lack a column in all of its records or at one end, which only decoding it alone can tell.
     #[doc(hidden)]
     pub fn may_lack_columns(&self, spec: &DecodeSpec) -> bool {
-        let is_reported = |column: usize| match spec.of_table {
-            true => spec.expects_all_fields() && spec.is_expected(column),
-            false => spec.may_lack(column),
-        };
+        let is_reported = |column: usize| !spec.of_table && spec.may_lack(column);
         let compares_edges = spec.compares_edges();
         let is_doubtful = |column| {
             self.has_file_of_nulls(column) || (compares_edges && self.null_count(column) >= EDGE_RECORDS)
@@ -100,9 +96,11 @@ fn join(format: &FileFormat, files: &[TextBlock]) -> Option<(TextBlock, Vec<u64>
     let mut text = Vec::with_capacity(files.iter().map(|file| file.bytes.len() + delimiter.len()).sum());
     let (mut first_lines, mut last_line) = (Vec::with_capacity(files.len()), 0);
     for file in files {
-        if file.bytes.is_empty()
-            || file.header.as_deref().map(Header::fields) != header.as_deref().map(Header::fields)
-        {
+        let has_same_layout = match (&file.header, &header) {
+            (Some(own), Some(first)) => own.note.is_none() && own.has_layout_of(first),
+            (own, first) => own.is_none() && first.is_none(),
+        };
+        if file.bytes.is_empty() || !has_same_layout {
             return None;
         }
         match text.last() {

@@ -26,7 +26,6 @@ pub use self::input::{EachMemberBlock, MemberBlock, TextInput};
 pub use self::joined::decode_joined;
 use crate::blocks::TextBlock;
 use crate::changes::json::JsonChangeDecoder;
-use crate::csv::header::Header;
 pub use crate::spec::EachBatch;
 use crate::spec::{DecodeSpec, DecodedBatch, Member};
 use crate::text::csv::CsvDecoder;
@@ -61,12 +60,6 @@ pub trait BlockDecoder: Send + Sync {
             Ok(if bytes < most_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
         Ok((batches, rest))
-    }
-
-    /// Returns the header's columns that the table lacks, if the spec asks for them.
-    fn left_out(&self, header: &Arc<Header>) -> Vec<String> {
-        let _ = header;
-        Vec::new()
     }
 
     /// The number of leading columns in which a value shows that the file has a requested field.

@@ -150,9 +150,6 @@ impl NdjsonDecoder {
         }
         for name in records.unmatched().filter(|name| !records.tell_unknown && !self.omitted.contains(name)) {
             findings.add_unread_field(&name);
-            if !spec.contract.is_strict() {
-                spec.report_unmatched(&name, &self.omitted);
-            }
         }
     }
 
@@ -167,14 +164,22 @@ impl NdjsonDecoder {
         let mut fault = self.plan.missing_field(self.names.name(slot), column);
         if self.plan.column_type(0) == Some(&SqlType::Variant) && spec.of_table && self.slots.len() == 1 {
             fault.advise("to load whole records, use COPY INTO … FROM (SELECT $1 FROM …)", None);
-        } else if spec.contract.is_strict() {
+        } else if spec.contract.is_of_load() {
             let fields = records.unmatched().map(String::from).collect();
             let mut unbound = Unbound { columns: [absent, &[column]].concat(), fields, paths: Vec::new() };
             unbound.columns.sort_unstable();
             let is_in_other_records = (0..records.rows()).any(|row| records.value(row, slot).is_some());
             let explanation = unbound.explain_required(spec).filter(|_| !is_in_other_records);
-            let set_aside = remedy!("to set such records aside, use `ON_ERROR = CONTINUE with REJECTS`");
-            fault.advise(explanation.map_or(set_aside, Remedy::from), None);
+            let advice = match explanation {
+                _ if spec.columns[column].nullable => {
+                    remedy!(
+                        "if the field is optional, set `MISSING_FIELD_AS = FIELD_DEFAULT` in the file format"
+                    )
+                }
+                Some(explanation) => Remedy::from(explanation),
+                None => remedy!("to set such records aside, use `ON_ERROR = CONTINUE with REJECTS`"),
+            };
+            fault.advise(advice, None);
         }
         fault
     }
@@ -257,7 +262,7 @@ impl NdjsonDecoder {
             records.fill(rows_at_once.min(batches.remaining_rows()));
             if let Some((row, name)) = records.unknown().first().filter(|_| spec.evolves) {
                 let place = records.lines().get(*row).map_or(String::new(), |line| format!("line {line}: "));
-                return Err(unknown_field(name, &place, spec));
+                return Err(unknown_field(name, &place));
             }
             if records.rows() == 0 {
                 break;
@@ -375,18 +380,10 @@ fn unsampled_field(name: &str) -> Fault {
     fault
 }
 
-/// The error for a field that the table does not have and will not get, because it first appeared after the sampled records.
-fn unknown_field(name: &str, place: &str, spec: &DecodeSpec) -> Error {
+/// The error for a field that schema evolution has not added, as when its column needs NULL_IF. The file then gets a fix.
+fn unknown_field(name: &str, place: &str) -> Error {
     let shown: String = name.chars().take(100).collect();
-    let message = format!(
-        "{place}field '{shown}' is not a column of the table, and was not in any of the records sampled for \
-         new columns"
-    );
-    // Edition 2 also leaves a field without a column if that needs NULL_IF. The file then gets a fix that adds it.
-    let gets_fix = spec.contract.is_strict() && !spec.contract.rules.edition.is_first();
-    let error = if gets_fix { Error::bad_data(message) } else { Error::invalid(message) };
-    error.diagnosed(Diagnostic::from(Code::UNKNOWN_FIELD).with_value(shown)).hint(
-        "sample more records with SCHEMA_EVOLUTION = (SAMPLE_FILES = …, SAMPLE_RECORDS_PER_FILE = …, \
-         SAMPLE_TOTAL_RECORDS = …), or add the column with ALTER TABLE … ADD COLUMN",
-    )
+    Error::bad_data(format!("{place}field '{shown}' is not a column of the table"))
+        .diagnosed(Diagnostic::from(Code::UNKNOWN_FIELD).with_value(shown))
+        .hint("add the column with ALTER TABLE … ADD COLUMN")
 }

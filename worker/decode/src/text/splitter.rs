@@ -44,11 +44,11 @@ pub(super) fn splitter(spec: &DecodeSpec, limits: TextLimits) -> Box<dyn Splitte
             ElementSplitter::new(limits)
                 .with_record_path(&format.record_path)
                 .reporting_to(spec.findings.clone())
-                .reporting_missing_records_to(spec.findings.clone().filter(|_| spec.contract.is_strict())),
+                .reporting_missing_records_to(spec.findings.clone().filter(|_| spec.contract.is_of_load())),
         ),
         _ => {
             let mut splitter = Box::new(BlockSplitter::new(format, limits));
-            splitter.report_to(spec.findings.clone(), &spec.selection);
+            splitter.read_for(spec);
             splitter
         }
     }

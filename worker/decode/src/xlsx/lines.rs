@@ -30,8 +30,6 @@ pub(crate) struct Remarks {
     pub(crate) errors: BTreeSet<String>,
     /// The zero-based fields that have numbers which are padded with zeros.
     pub(crate) padded_fields: BTreeSet<usize>,
-    /// The first cell whose zeros are dropped, and what it shows.
-    unpadded: Option<((u32, u32), String)>,
     formula_without_result: Option<(u32, u32)>,
     inexact_integer: Option<(u32, u32)>,
     formula_with_zero: Option<(u32, u32)>,
@@ -71,7 +69,6 @@ impl Remarks {
     pub(super) fn forget_below(&mut self, last_row: u64) {
         let is_loaded = |position: &(u32, u32)| u64::from(position.0) < last_row;
         self.formula_without_result = self.formula_without_result.filter(is_loaded);
-        self.unpadded.take_if(|(position, _)| !is_loaded(position));
         self.inexact_integer = self.inexact_integer.filter(is_loaded);
         self.formula_with_zero = self.formula_with_zero.filter(is_loaded);
     }
@@ -84,15 +81,6 @@ impl Remarks {
              workbook in a spreadsheet program"
         );
         Some(Note::new(Code::UNCALCULATED_FORMULAS, text))
-    }
-
-    pub(super) fn leading_zeros_note(&self) -> Option<Note> {
-        let (position, shown) = self.unpadded.as_ref()?;
-        let text = format!(
-            "cells such as {} are shown as {shown}, and load as plain numbers; a table of edition 2 keeps their zeros",
-            cell_name(*position)
-        );
-        Some(Note::new(Code::LEADING_ZEROS, text))
     }
 
     pub(super) fn notes(&self) -> Vec<String> {
@@ -206,13 +194,7 @@ impl<'a> Layout<'a> {
             remarks.add((row.index, *column), cell, &line[start..]);
             if let Some(padding) = row.padding(*column).filter(|_| row.index >= self.first_data_row) {
                 remarks.padded_fields.insert((column - self.first_column) as usize);
-                if !self.spec.contract.rules.edition.is_first() {
-                    padding.apply(line, start);
-                } else if remarks.unpadded.is_none() {
-                    let mut shown = line[start..].to_owned();
-                    padding.apply(&mut shown, 0);
-                    remarks.unpadded = (shown != line[start..]).then_some(((row.index, *column), shown));
-                }
+                padding.apply(line, start);
             }
         }
         for (column, result) in row.formulas.iter().filter_map(|index| row.cells.get(*index)) {

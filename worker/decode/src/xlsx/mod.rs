@@ -59,7 +59,6 @@ pub fn split(package: Package, spec: &DecodeSpec, each: &mut EachMemberBlock<'_>
         let (remarks, merged_cells) = split_sheet(&mut workbook, sheet, spec, input_bytes, each)?;
         let of_cells =
             remarks.notes().into_iter().chain(merged_cells).map(|text| Note::new(Code::CELL_VALUES, text));
-        let of_cells = of_cells.chain(remarks.leading_zeros_note());
         for mut note in of_cells.chain(remarks.uncalculated_note().filter(|_| awaits_calculation)) {
             if sheets.len() > 1 {
                 note.text.insert_str(0, &format!("{}: ", label(sheet)));
@@ -91,11 +90,12 @@ fn split_sheet(
     let format = &spec.format;
     let above = FileFormat { skip_header: lines::skipped_rows(format), ..format.clone() };
     let mut splitter = BlockSplitter::new(&above, workbook.limits.text);
-    splitter.report_to(spec.findings.clone(), &spec.selection);
+    splitter.read_for(spec);
     splitter.count_input(input_bytes);
 
     let member: Arc<str> = label(sheet).into();
-    let mut footer = if spec.contract.is_strict() { FooterCheck::new(&Arc::new(spec.clone())) } else { None };
+    let mut footer =
+        if spec.contract.is_of_load() { FooterCheck::new(&Arc::new(spec.clone())) } else { None };
     let mut last_row = 0;
     let mut each = |block: TextBlock| {
         if !block.bytes.is_empty() {

@@ -52,11 +52,11 @@ impl PartSplitter {
         let has_footer = format.has_footer() && task.range_end >= task.size;
         let range = task.range_start..task.range_end;
         // Such a part counts only if it starts where the previous one ended, so the first part has checked the head.
-        let head = if range.start > 0 && has_quoted_line_breaks(format) && !format.parse_header && !has_footer
-        {
+        let may_have_header = format.parse_header || spec.by_position.is_some();
+        let head = if range.start > 0 && has_quoted_line_breaks(format) && !may_have_header && !has_footer {
             Some(FileHead::default())
         } else {
-            read_head(file, format, resources).await?
+            read_head(file, spec, resources).await?
         };
         let Some(head) = head else { return Ok(None) };
         let splitter = BlockSplitter::for_part(format, limits, &head, range.clone(), task.lines_before);
@@ -111,13 +111,14 @@ impl PartSplitter {
 
 async fn read_head(
     file: &PinnedFile,
-    format: &Arc<FileFormat>,
+    spec: &Arc<DecodeSpec>,
     resources: &WorkerResources,
 ) -> Result<Option<FileHead>> {
     let mut window = WINDOW_BYTES;
     loop {
-        let (bytes, format) = (file.read_range(0..window.min(file.size())).await?, Arc::clone(format));
-        match resources.cpu.run_opening(move || Ok(FileHead::parse(&format, &bytes))).await? {
+        let bytes = file.read_range(0..window.min(file.size())).await?;
+        let spec = Arc::clone(spec);
+        match resources.cpu.run_opening(move || Ok(FileHead::parse(&spec, &bytes))).await? {
             ParsedHead::Complete(head) => return Ok(Some(head)),
             ParsedHead::Incomplete if window < file.size().min(LARGEST_WINDOW) => window *= GROWTH,
             ParsedHead::Incomplete | ParsedHead::Indivisible => return Ok(None),

@@ -15,9 +15,8 @@ use stevedore_decode::parquet::RowFilter;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_files::infer::json::Objects;
 use stevedore_files::infer::{
-    FileDetection, FormatDetection, InferredColumn, ParquetInfo, Sample, columns_in_order, detect_all,
-    first_record_fields, header_names, header_type, infer_columns, inspect_parquet, is_utf8_beyond_ascii,
-    profile_files,
+    FileDetection, FormatDetection, InferredColumn, ParquetInfo, columns_in_order, detect_all,
+    first_record_fields, header_names, header_type, infer_columns, inspect_parquet, profile_files,
 };
 use stevedore_files::read::{
     FileEvent, FileRead, ReadOptions, WorkerResources, file_columns, read_file, read_files_for,
@@ -82,10 +81,8 @@ impl StageFiles {
     async fn header_columns(&self, scan: &StageScan, format: &FileFormat) -> Result<Vec<String>> {
         let (store, case_sensitive) = (self.store(scan)?, scan.case_sensitive);
         if format.missing_field_as != MissingFieldAs::Error {
-            let sample = Sample { records_per_file: 1, records: usize::MAX };
             let columns =
-                columns_in_order(&scan.files, &store, format, case_sensitive, sample, &self.resources)
-                    .await?;
+                columns_in_order(&scan.files, &store, format, case_sensitive, 1, &self.resources).await?;
             return Ok(columns.into_iter().map(|(name, _)| name).collect());
         }
         for file in scan.files.iter().filter(|file| file.size > 0) {
@@ -97,36 +94,6 @@ impl StageFiles {
             }
         }
         Ok(Vec::new())
-    }
-
-    /// If a legacy encoding was detected for any file, sets the encoding explicitly for the UTF-8 files in `found`.
-    ///
-    /// # Errors
-    /// Bad data for a UTF-8 file that is not in `found`, and so would be read in the legacy encoding.
-    async fn protect_utf8(&self, scan: &StageScan, store: &Store, found: &mut [FileDetection]) -> Result<()> {
-        let is_detected = |file: &&FileDetection| {
-            let look = &file.detection.look;
-            look.likely_encoding == Some(look.format.encoding.as_str())
-        };
-        let Some(legacy) = found.iter().find(is_detected).cloned() else { return Ok(()) };
-        for (index, task) in scan.files.iter().filter(|file| file.size > 0).take(SAMPLE_FILES).enumerate() {
-            let own = found.get_mut(index).map(|file| &mut file.detection.look.format);
-            let format = own.as_deref().unwrap_or(&legacy.detection.look.format);
-            if !format.kind.is_text() || !is_utf8_beyond_ascii(task, store, format, &self.resources).await {
-                continue;
-            }
-            let Some(own) = own else {
-                return Err(Error::bad_data(format!(
-                    "the files have different encodings: '{}' is {}, '{}' is UTF-8",
-                    legacy.name, legacy.detection.look.format.encoding, task.name
-                ))
-                .hint("read them separately, or set ENCODING in the file format"));
-            };
-            if !own.explicit.iter().any(|option| option == "ENCODING") {
-                own.explicit.push("ENCODING".to_owned());
-            }
-        }
-        Ok(())
     }
 
     async fn infer_json(&self, scan: &StageScan, format: &FileFormat) -> Result<Vec<(String, SqlType)>> {
@@ -230,22 +197,6 @@ impl StageReader for StageFiles {
         let mut columns =
             infer_columns(&scan.files, &store, &format, scan.case_sensitive, max_records, &self.resources)
                 .await?;
-        // A format without an explicit ENCODING has garbled the names.
-        if format.kind.is_text()
-            && columns.iter().any(|column| column.name.contains([char::REPLACEMENT_CHARACTER, '\0']))
-            && let Some(first) = self.look(scan, 1).await?.pop()
-        {
-            let format = FileFormat { encoding: first.look.format.encoding, ..format };
-            columns = infer_columns(
-                &scan.files,
-                &store,
-                &format,
-                scan.case_sensitive,
-                max_records,
-                &self.resources,
-            )
-            .await?;
-        }
         add_inferred(scan, &mut columns);
         Ok(columns)
     }
@@ -276,9 +227,7 @@ impl StageReader for StageFiles {
         };
         let tasks: Vec<FileTask> =
             scan.files.iter().filter(|file| file.size > 0).take(files).cloned().collect();
-        let mut found = detect_all(tasks, store.clone(), asked, self.resources.clone()).await?;
-        self.protect_utf8(scan, &store, &mut found).await?;
-        Ok(found)
+        detect_all(tasks, store, asked, self.resources.clone()).await
     }
 
     async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetInfo>> {

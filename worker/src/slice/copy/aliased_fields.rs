@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use stevedore_files::infer::{Sample, columns_in_order};
+use stevedore_files::infer::columns_in_order;
 use stevedore_files::read::WorkerResources;
 use stevedore_proto::v1::FileTask;
 use stevedore_query::QueryEngine;
@@ -15,7 +15,7 @@ use stevedore_types::sql_type::SqlType;
 
 use super::{Columns, Transforms};
 
-const SAMPLE: Sample = Sample { records_per_file: 1000, records: 1000 };
+const SAMPLE_RECORDS: usize = 1000;
 
 /// The aliases of a transform that the files must be examined for.
 pub(super) async fn names(engine: &QueryEngine, sql: &str, format: &FileFormat) -> Result<Vec<String>> {
@@ -36,7 +36,8 @@ pub(super) async fn of_file(
 ) -> Result<Columns> {
     let whole =
         [FileTask { range_start: 0, range_end: 0, part: 0, parts: 1, lines_before: 0, ..task.clone() }];
-    let fields = columns_in_order(&whole, store, &transforms.format, false, SAMPLE, resources).await?;
+    let fields =
+        columns_in_order(&whole, store, &transforms.format, false, SAMPLE_RECORDS, resources).await?;
     let fields: HashSet<String> = fields.iter().map(|(name, _)| name.to_lowercase()).collect();
     let is_field = |alias: &&String| fields.contains(*alias);
     Ok(transforms.aliases.iter().filter(is_field).map(|name| (name.clone(), SqlType::String)).collect())

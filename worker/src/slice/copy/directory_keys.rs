@@ -12,15 +12,12 @@ use stevedore_proto::v1::{FileTask, StageScan};
 use stevedore_query::scans::hive_partitions::{common_types, is_same_name};
 use stevedore_query::scans::stage_scan::StageFile;
 use stevedore_types::Result;
-use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::Field;
 use stevedore_types::load_rules::LoadRules;
 use stevedore_types::location::hive_partitions::{HivePartitionType, HivePartitionValue};
-use stevedore_types::quote;
 use stevedore_types::schema::{Column, TableSchema};
-use stevedore_types::sql_type::SqlType;
 
-use super::{Events, Input, Transforms, file_runs};
+use super::{Events, Input, file_runs};
 use crate::transform::Transform;
 
 /// What DuckDB and Iceberg write for NULL.
@@ -50,7 +47,7 @@ impl KeyRules<'_> {
     }
 
     fn means_null(&self, key: &str, value: &str) -> bool {
-        if !self.rules.edition.is_first() && NULL_WORDS.contains(&value) {
+        if NULL_WORDS.contains(&value) {
             return true;
         }
         if self.rules.null_markers.is_empty() {
@@ -65,11 +62,8 @@ impl KeyRules<'_> {
         columns.find(|column| self.rules.aliases.names_of(&column.name).any(|name| is_same_name(name, key)))
     }
 
-    /// Adds the new keys of edition 2 to the `columns` that schema evolution has found in the files.
+    /// Adds the new keys to the `columns` that schema evolution has found in the files.
     pub(in crate::slice) fn add_new_columns(&self, scan: &StageScan, columns: &mut Vec<FoundColumn>) {
-        if self.rules.edition.is_first() {
-            return;
-        }
         let files = self.files(scan, &scan.files);
         for (name, ty) in common_types(files.iter().flat_map(|file| file.folders.clone())) {
             if self.column(&name).is_some() || columns.iter().any(|column| is_same_name(&column.name, &name))
@@ -86,12 +80,6 @@ impl KeyRules<'_> {
             columns.insert(place.unwrap_or(columns.len()), column);
         }
     }
-}
-
-/// A day of the year is usually padded to three digits.
-fn counts_days(key: &str) -> bool {
-    let key = key.to_lowercase();
-    key == "doy" || key.contains("day")
 }
 
 fn has_key(file: &StageFile, name: &str) -> bool {
@@ -149,46 +137,5 @@ impl Input {
             fields.push(Field { example: Some(value.clone()), ..Field::with_type(name.clone(), ty) });
         }
         fields
-    }
-
-    /// The warning for a key that loads with another value than in edition 2.
-    pub(super) fn doubtful_key(&self, index: usize) -> Option<Note> {
-        let transforms = self.transforms.as_ref()?;
-        if !transforms.rules.contract.rules.edition.is_first() {
-            return None;
-        }
-        self.names[index].folders.iter().find_map(|key| transforms.doubt_about(key))
-    }
-}
-
-impl Transforms {
-    fn doubt_about(&self, key: &HivePartitionValue) -> Option<Note> {
-        let value = key.value.as_deref()?;
-        let is_null_word = NULL_WORDS.contains(&value);
-        let is_code = value.len() == 3
-            && value.starts_with('0')
-            && value.parse::<u8>().is_ok()
-            && !counts_days(&key.name);
-        if !is_null_word && !is_code {
-            return None;
-        }
-        let contract = &self.rules.contract;
-        let rules = KeyRules { table: &self.table, rules: &contract.rules, has_select: false };
-        let column = rules.column(&key.name)?;
-        let statement =
-            format!("ALTER TABLE {} MODIFY COLUMN {}", contract.table, quote::identifier(&column.name));
-        let name = &key.name;
-        let text = if is_null_word && column.ty == SqlType::String {
-            format!(
-                "the directory '{name}={value}' loads as text; if it means NULL, run {statement} NULL_IF ('{value}')"
-            )
-        } else if is_code && column.ty.is_numeric() && self.source.lossless {
-            format!(
-                "directories '{name}=0…' lose their leading zeros; if they are codes, run {statement} VARCHAR"
-            )
-        } else {
-            return None;
-        };
-        Some(Note::new(Diagnostic::from(Code::DOUBTFUL_DIRECTORY).with_column(&column.name), text))
     }
 }

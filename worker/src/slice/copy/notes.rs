@@ -27,9 +27,6 @@ impl Input {
         found
             .notes
             .extend(self.transforms.iter().filter_map(|transforms| transforms.first_values.note(index)));
-        if !has_no_records && self.files[index].size > 0 {
-            found.notes.extend(self.doubtful_key(index));
-        }
         found
     }
 
@@ -43,7 +40,7 @@ impl Input {
     }
 
     fn empty_file_text(&self) -> &'static str {
-        // Only a strict table of snapshots takes copies for harmless.
+        // Only a table of snapshots takes copies for harmless.
         if self.on_warning.reports(&Code::DUPLICATE_CONTENT) {
             return "the file has no records";
         }
@@ -69,13 +66,13 @@ impl Input {
         self.is_read_whole(index) && found.notes.is_empty() && !found.has_unread_parts
     }
 
-    /// Whether a warning could skip one of several files whose rows are already mixed. For a strict table, the reader itself does not
+    /// Whether a warning could skip one of several files whose rows are already mixed. The reader itself does not
     /// join files that have a finding.
     pub(super) fn may_skip_joined_files(&self) -> bool {
         let has_listing_notes =
             self.transforms.iter().any(|transforms| !transforms.source.listing_notes.is_empty());
         let rule = &self.on_warning;
-        rule.skips_files() && (!rule.is_strict || has_listing_notes || rule.applies_to(&Code::EMPTY_FILE))
+        rule.skips_files() && (has_listing_notes || rule.applies_to(&Code::EMPTY_FILE))
     }
 
     /// The note for which ON_WARNING stops a file that has ended.
@@ -114,9 +111,7 @@ impl Input {
         }
         let of_files = self.findings().map(Findings::typed_notes).unwrap_or_default();
         let of_empty = empty.noted(Code::EMPTY_FILE, "without rows", str::to_owned);
-        let mut loaded = (0..reports.len()).filter(|index| reports[*index].rows > 0);
-        let of_keys = loaded.find_map(|index| self.doubtful_key(index));
-        for note in of_full_load.into_iter().chain(of_empty).chain(of_files).chain(of_keys).chain(general) {
+        for note in of_full_load.into_iter().chain(of_empty).chain(of_files).chain(general) {
             add_to_summary(reports, note);
         }
     }

@@ -106,6 +106,7 @@ impl SliceRunner {
                 transform: source.transform.clone(),
                 relation: source.relation.clone(),
                 sample_files: source.sample_files.clone(),
+                loaded_layout: source.loaded_layout.clone(),
                 listing_notes: source.listing_notes.clone(),
                 // Helpers get no credentials for the warehouse.
                 rejects: source.rejects.as_ref().map(|rejects| Rejects { target: None, ..*rejects }),

@@ -14,7 +14,7 @@ use stevedore_compute::error::from_datafusion;
 use stevedore_compute::functions;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
 use stevedore_decode::binding::{Contract, Selection};
-use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, ExpectedColumns};
+use stevedore_decode::spec::{CastOptions, DecodeSpec, ExpectedColumns};
 use stevedore_query::planning::optimizer::optimizes_scans;
 use stevedore_query::planning::{coercion, parse};
 use stevedore_types::schema::Column;
@@ -52,8 +52,7 @@ struct Planned {
     /// For each target, the notation of the field that its value comes from.
     formats: Vec<Option<FieldFormat>>,
     selection: Selection,
-    /// The number of columns that `*` stands for.
-    star_width: Option<usize>,
+    star: Option<Star>,
 }
 
 /// The physical form of a [`Select`].
@@ -65,7 +64,7 @@ struct Expressions {
 
 impl SelectCompiler<'_> {
     pub(super) async fn compile(&self) -> Result<Compiled> {
-        let Planned { mut select, mut sources, formats, selection, star_width } = self.plan().await?;
+        let Planned { mut select, mut sources, formats, selection, star } = self.plan().await?;
         let direct = DirectDecoding::plan(self, &mut select, &mut sources)?;
         let mut documents = self.plan_documents(&mut select, &sources)?;
         let mut expressions = self.compile_expressions(select, &sources, &documents)?;
@@ -85,9 +84,11 @@ impl SelectCompiler<'_> {
         spec.numbers = used.numbers;
         spec.row_paths.clone_from(&paths.of_decoder);
         spec.selection = Arc::new(selection);
-        self.check_other_fields(&mut spec, star_width);
+        if let Some(star) = &star {
+            star::check_other_fields(&mut spec, star.width, self.request.table);
+        }
         mark_path_fallbacks(&mut spec, &used.path_fallbacks);
-        if (used.has_file_types || star_width.is_some()) && self.request.format.kind.says_columns() {
+        if (used.has_file_types || star.is_some()) && self.request.format.kind.says_columns() {
             spec.expected = Some(Arc::new(ExpectedColumns::Same(self.request.source_columns.to_vec())));
         }
         Ok(Compiled {
@@ -99,6 +100,14 @@ impl SelectCompiler<'_> {
             levels: expressions.levels,
             sources: self.output_sources(expressions.projection, formats, &direct, &input),
             decoded_for: used.decoded_for,
+            record_columns: star.filter(|star| !star.is_beside_positions).map(|star| {
+                self.targets
+                    .iter()
+                    .skip(star.start)
+                    .take(star.width)
+                    .map(|column| column.name.clone())
+                    .collect()
+            }),
         })
     }
 
@@ -107,7 +116,7 @@ impl SelectCompiler<'_> {
         let mut statement = parse(request.sql)?;
         aliases::expand(&mut statement, request, state)?;
         let comparison_note = text_order::check(&statement, request.format.kind, contract)?;
-        let star = star::expand(&mut statement, request, targets, contract)?;
+        let star = star::expand(&mut statement, request, targets)?;
         let star_width = star.as_ref().map(|star| star.width);
         let mut sources = source_columns(&statement, request, star_width, contract);
         let (mut select, formats) = analyze(state, statement, request, &sources).await?;
@@ -125,27 +134,15 @@ impl SelectCompiler<'_> {
 
         let mut selection = reads::selection_of(&select, &sources, targets);
         selection.notes.extend(comparison_note);
-        self.describe_star(&mut selection, star);
+        selection.has_fixed_columns =
+            star.as_ref().is_none_or(|star| star.start + star.width < targets.len());
 
         select.prune().map_err(|e| from_datafusion(&e))?;
         if optimizes_scans(request.settings) {
             let timezone = functions::cast_options(request.settings)?.timezone;
             keep_types(&mut select, &mut sources, request, &timezone).map_err(|e| from_datafusion(&e))?;
         }
-        Ok(Planned { select, sources, formats, selection, star_width })
-    }
-
-    /// Records which targets a `*` fills by position.
-    fn describe_star(&self, selection: &mut Selection, star: Option<Star>) {
-        selection.has_fixed_columns =
-            star.as_ref().is_none_or(|star| star.start + star.width < self.targets.len());
-        if let Some(star) = star.filter(|star| !star.is_expanded) {
-            let supplied = self.targets.iter().skip(star.start).take(star.width);
-            selection.positions = supplied.map(|column| column.name.clone()).zip(0..).collect();
-            let fields: Vec<&str> =
-                self.request.source_columns.iter().map(|(name, _)| name.as_str()).collect();
-            selection.notes.extend(selection.misplaced_field(&fields));
-        }
+        Ok(Planned { select, sources, formats, selection, star })
     }
 
     /// Replaces paths into JSON documents with columns, which are extracted in one pass.
@@ -184,28 +181,6 @@ impl SelectCompiler<'_> {
             projection.push(expr);
         }
         Ok(Expressions { filter, levels, projection })
-    }
-
-    /// Makes the decoder notice fields that the SELECT would otherwise drop or misplace.
-    fn check_other_fields(&self, spec: &mut DecodeSpec, star_width: Option<usize>) {
-        let format = self.request.format;
-        let is_strict = self.contract.is_strict();
-        if let Some(width) = star_width
-            && (format.kind.is_text() || is_strict)
-        {
-            star::check_other_fields(spec, width, self.request.table);
-        } else if is_strict
-            && format.is_positional()
-            && format.field_count == 0
-            && format.field_widths.is_empty()
-        {
-            // Without names, only the number of fields can show that one was inserted.
-            let widths = spec.columns.iter().filter_map(|column| match column.source {
-                ColumnSource::Position(position) => Some(position + 1),
-                _ => None,
-            });
-            spec.record_fields = widths.max();
-        }
     }
 
     fn output_sources(

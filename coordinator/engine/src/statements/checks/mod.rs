@@ -8,10 +8,10 @@
 
 mod accounts;
 mod awkward_names;
-mod editions;
 mod names;
 mod pipes;
 mod powers;
+mod removed_options;
 mod streams;
 mod tables;
 mod tasks;
@@ -28,6 +28,7 @@ use stevedore_types::diagnostic::Note;
 use stevedore_types::{ErrorKind, Result};
 
 use self::awkward_names::AwkwardNames;
+pub(crate) use self::removed_options::check_format;
 use self::tables::ReplacedTable;
 use super::keyed_names::FollowUp;
 use super::vacuum;
@@ -50,6 +51,7 @@ impl Checks {
         handle: &StatementHandle,
         statement: &Statement,
     ) -> Result<Self> {
+        removed_options::check(&*engine.replica.local(), handle, statement)?;
         let mut notes = Vec::new();
         if warnings::can_arise(statement) {
             notes = warnings::of(&*engine.access.seen(&handle.who).await?, statement, &handle.database)?;
@@ -59,7 +61,6 @@ impl Checks {
         }
         notes.extend(advice("lost sources", tables::lost_sources(engine, handle, statement).await));
         notes.extend(advice("reinserted rows", tables::reinserted_rows(engine, handle, statement)));
-        notes.extend(advice("edition", editions::changes(engine, handle, statement).boxed().await));
         notes.extend(advice("append-only streams", streams::notes(engine, handle, statement).await));
         notes.extend(advice("unknown rows", pipes::unknown_rows(engine, handle, statement).await));
         notes

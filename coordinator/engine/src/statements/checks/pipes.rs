@@ -1,5 +1,5 @@
 //! Warns about statements that affect a pipe in a way that their user may not expect. Names only pipes that the user can see.
-//! For a strict table, refuses those that would make a pipe or task fill the wrong columns.
+//! Refuses those that would make a pipe or task fill the wrong columns.
 
 use stevedore_bind::names::{existing_table, full_name};
 use stevedore_bind::session::handle::StatementHandle;
@@ -11,7 +11,6 @@ use stevedore_pipes::adoption;
 use stevedore_pipes::bound::BoundPipe;
 use stevedore_state::accounts::Seen;
 use stevedore_state::pipes::{self, Pipe, Scope};
-use stevedore_tables::committer::options::is_strict;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::load_rules::RELOAD_LEVEL;
 use stevedore_types::{Result, quote};
@@ -86,10 +85,10 @@ pub(super) async fn earlier_definition(
     Ok(Some(Note::new(Code::EARLIER_DEFINITION, text)))
 }
 
-/// Warns about the pipes and tasks that a change of columns stops or shifts. Must be called before the statement runs.
+/// Warns about the pipes and tasks that a change of columns stops. Must be called before the statement runs.
 ///
 /// # Errors
-/// The table is strict, and values would go into another column than before.
+/// Values would go into another column than before.
 pub(super) async fn check_column_edit(
     engine: &Engine,
     handle: &StatementHandle,
@@ -111,7 +110,6 @@ pub(super) async fn check_column_edit(
     if new_columns == old_columns {
         return Ok(notes);
     }
-    let is_strict = is_strict(&table.options);
     let may_shift = new_columns.len() != old_columns.len();
     for stored in copies {
         notes.extend(stored.failure_note(&edit, old_columns.len()));
@@ -119,12 +117,12 @@ pub(super) async fn check_column_edit(
             continue;
         }
         // Without its stage or format, it loads nothing.
-        let Ok(format) = format_of_copy(&engine.replica, &table, &stored.copy) else { continue };
-        let positions = Positions::of_copy(&stored.copy, &format, is_strict);
-        match positions.find_shift(&metadata, &new_columns, stored.defined_on_ms) {
-            Some(shift) if is_strict => return Err(stored.shift_error(&shift, &table)),
-            Some(shift) => notes.push(stored.shift_note(&shift)),
-            None => {}
+        let Ok(format) = format_of_copy(&engine.replica, &table, &stored.copy, stored.defined_on_ms) else {
+            continue;
+        };
+        let positions = Positions::of_copy(&stored.copy, &format);
+        if let Some(shift) = positions.find_shift(&metadata, &new_columns, stored.defined_on_ms) {
+            return Err(stored.shift_error(&shift, &table));
         }
     }
     Ok(notes)

@@ -14,17 +14,20 @@ use stevedore_jobs::keyed::guards::check_placeholders;
 use stevedore_jobs::planner::evolution::{Inspection, inspect_files};
 use stevedore_jobs::planner::plan::{CopyPlan, TransformPlan};
 use stevedore_jobs::selector::{Load, Purpose, Reader};
-use stevedore_parser::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
+use stevedore_parser::ast::{
+    ColumnMatchMode, ColumnRef, CopyInto, CopyOptions, CopySource, FileFormatRef, OnError, TransformItem,
+};
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{ClaimRule, ErrorMode, OnError as StateOnError};
 use stevedore_state::streams;
 use stevedore_tables::committer::options::takes_new_columns;
 use stevedore_tables::committer::{Evolution, assign_ids};
 use stevedore_tables::stores::{HivePartitionRoot, SourcePlan};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
-use stevedore_types::load_rules::PADDING_LEVEL;
+use stevedore_types::load_rules::LoadRules;
 use stevedore_types::location::Location;
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::plan_options::{PlanOptions, PurgeTo};
@@ -41,6 +44,7 @@ use super::rescue::bind_rescued_column;
 use super::timezone;
 use crate::core::Engine;
 use crate::query::relations::stands_for_url;
+use crate::statements::checks::check_format;
 
 /// A COPY, bound to the objects that it names.
 pub(crate) struct BoundCopy {
@@ -119,7 +123,7 @@ impl Engine {
         let mut policy = Policy::default();
         if let Some(table) = &table {
             problems.check("table", stevedore_state::keyed::check_writable(&*view, table.id));
-            policy = Policy::of_table(&*view, table)?;
+            policy = Policy::of_table(&*view, table, handle.defined_on_ms)?;
         }
         let planned =
             self.stores.plan(&*view, &handle.user, copy.location(), copy.files.clone(), copy.pattern.clone());
@@ -133,8 +137,13 @@ impl Engine {
         let stage_options =
             stage.as_ref().and_then(|stage| problems.check("stage", copy_options_of(&stage.copy_options)));
         let declared = declared_format(&*view, copy.file_format.as_ref(), stage.as_ref());
+        if let Some(FileFormatRef::Inline(format)) = &copy.file_format {
+            problems.check("file format", check_format(&*view, handle, format));
+        }
+        let states_header = matches!(&declared, Ok(Some(format)) if format.is_explicit("PARSE_HEADER"));
         let format = problems.check("file format", declared.and_then(|format| policy.format(format)));
-        let mut options = policy.options(copy, stage_options.unwrap_or_default(), format.as_ref());
+        let mut options =
+            policy.options(copy, stage_options.unwrap_or_default(), format.as_ref(), states_header);
         let resolved = source
             .as_ref()
             .and_then(|source| problems.check("location", self.stores.resolve(&*view, source)));
@@ -189,16 +198,16 @@ impl Engine {
         };
         let mut columns = bind_columns(copy, &schema, problems);
         problems.check("options", bind_empty_file_column(&mut columns, &options, &schema));
-        let transform = bind_transform(copy, columns.len(), problems);
+        let transform = bind_transform(copy, &columns, problems);
         let (Some(mut source), Some(format)) = (source, format) else { return Ok(None) };
         if !options.hive_partitioning() {
             source.folder_columns = None;
         }
         let evolves_select = self.evolves_select(handle, copy, &table, &schema, &options).await?;
-        let evolution = evolution_plan(&table, copy, &format, &options, evolves_select);
+        let evolution = evolution_plan(&table, copy, &format, evolves_select);
         let evolution = problems.check("options", evolution).flatten();
         let mut plan =
-            CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
+            CopyPlan { evolution, ..copy_plan(handle, copy, source, format, transform, &columns, &options) };
         PlanOptions { purge_to, ..PlanOptions::default() }.add_to(&mut plan.settings);
         if plan.lossless && legacy::is_legacy_table(&*self.replica.local(), table.id)? {
             PlanOptions { has_padded_directories: true, ..PlanOptions::default() }.add_to(&mut plan.settings);
@@ -253,7 +262,7 @@ impl Engine {
         })
     }
 
-    /// Whether a COPY with a SELECT adds columns. It did not in 0.5.0, so it must keep working without ALTER.
+    /// Whether a COPY with a SELECT adds columns. Without ALTER, it holds a file with a new field instead.
     async fn evolves_select(
         &self,
         handle: &StatementHandle,
@@ -299,7 +308,7 @@ impl Engine {
     async fn removes_padding(&self, plan: &CopyPlan, metadata: &TableMetadata) -> Result<bool> {
         let format = &plan.format;
         let is_open = format.kind.is_delimited() && format.parse_header && !format.is_explicit("TRIM_SPACE");
-        if !is_open || !plan.rules()?.is_strict() || self.replica.level()? < PADDING_LEVEL {
+        if !is_open {
             return Ok(false);
         }
         Ok(self.committer.has_unpadded_strings(metadata).await.unwrap_or_else(|error| {
@@ -355,8 +364,12 @@ fn bind_columns<'a>(copy: &CopyInto, schema: &'a TableSchema, problems: &mut Pro
         .collect()
 }
 
-fn bind_transform(copy: &CopyInto, targets: usize, problems: &mut Problems) -> Option<TransformPlan> {
+fn bind_transform(copy: &CopyInto, columns: &[&Column], problems: &mut Problems) -> Option<TransformPlan> {
     let CopySource::Transform(transform) = &copy.source else { return None };
+    let targets = columns.len();
+    if let Some(items) = transform.items.as_ref().filter(|_| copy.columns.is_none()) {
+        problems.check("transform", check_select_order(copy, items, columns));
+    }
     if transform.parameters > 0 {
         problems.add("transform", Error::not_supported_yet("parameters in the transform of COPY INTO"));
     }
@@ -370,6 +383,35 @@ fn bind_transform(copy: &CopyInto, targets: usize, problems: &mut Problems) -> O
         problems.add("transform", Error::invalid(message).hint(hint));
     }
     Some(TransformPlan { sql: transform.sql.clone(), relation: transform.relation.clone() })
+}
+
+/// The items of a SELECT fill the columns by position, whatever their names say.
+fn check_select_order(copy: &CopyInto, items: &[TransformItem], columns: &[&Column]) -> Result<()> {
+    if items.len() != columns.len() || items.iter().any(TransformItem::is_star) {
+        return Ok(());
+    }
+    let mut misplaced = Vec::new();
+    for (item, column) in items.iter().zip(columns) {
+        let name = match (&item.alias, &item.source) {
+            (Some(name), _) | (None, Some(ColumnRef::Name(name))) => name,
+            _ => continue,
+        };
+        if !name.eq_ignore_ascii_case(&column.name) {
+            misplaced.push((name, &column.name));
+        }
+    }
+    // A name that belongs to a column which its own item fills is only read twice.
+    let is_displaced = |name: &str| misplaced.iter().any(|(_, column)| column.eq_ignore_ascii_case(name));
+    let mut swapped = misplaced.iter().filter(|(name, _)| is_displaced(name));
+    let (Some((name, column)), Some(_)) = (swapped.next(), swapped.next()) else { return Ok(()) };
+    let message = format!(
+        "the SELECT has the table's columns in another order, so '{name}' would fill column '{column}'"
+    );
+    let hint = format!(
+        "list the target columns in the order of the SELECT: COPY INTO {} (…) FROM (…)",
+        copy.table.in_sql()
+    );
+    Err(Error::invalid(message).diagnosed(Code::MISPLACED_FIELDS).hint(hint))
 }
 
 pub(super) fn set_field_options(
@@ -389,6 +431,7 @@ pub(super) fn set_field_options(
 /// The plan of a bound COPY that does not change the table's schema.
 fn copy_plan(
     handle: &StatementHandle,
+    copy: &CopyInto,
     source: SourcePlan,
     format: FileFormat,
     transform: Option<TransformPlan>,
@@ -396,7 +439,8 @@ fn copy_plan(
     options: &CopyOptions,
 ) -> CopyPlan {
     let mut settings = handle.settings.clone();
-    PlanOptions { load_rules: options.rules(), ..PlanOptions::default() }.add_to(&mut settings);
+    let load_rules = LoadRules { has_column_list: copy.columns.is_some(), ..options.rules() };
+    PlanOptions { load_rules, ..PlanOptions::default() }.add_to(&mut settings);
     CopyPlan {
         source,
         format,
@@ -404,7 +448,7 @@ fn copy_plan(
         field_ids: columns.iter().map(|column| column.id).collect(),
         case_sensitive: options.column_match_mode() == ColumnMatchMode::CaseSensitive,
         disable_variant_check: options.disable_variant_check(),
-        lossless: options.lossless(),
+        lossless: options.lossless == Some(true),
         on_error: on_error_of(options.on_error()),
         return_failed_only: options.return_failed_only(),
         settings,

@@ -26,8 +26,7 @@ pub(super) fn has_open_select(copy: &CopyInto, schema: &TableSchema, options: &C
     let on_warning = options.rules().on_warning;
     // A field that only an expression reads is not meant to become a column.
     let is_known = |name: &String| name.starts_with("metadata$") || schema.column(name).is_some();
-    on_warning.is_strict
-        && on_warning.applies_to(&Code::UNMATCHED_FIELDS)
+    on_warning.applies_to(&Code::UNMATCHED_FIELDS)
         && takes_appended_columns(copy)
         && transform.positions.is_empty()
         && transform.columns.iter().all(is_known)
@@ -36,12 +35,11 @@ pub(super) fn has_open_select(copy: &CopyInto, schema: &TableSchema, options: &C
 /// How a COPY finds the columns to add; `None` if it does not change the table's schema.
 ///
 /// # Errors
-/// Invalid input for SCHEMA_EVOLUTION in a statement that adds no columns, or finds them without sampling.
+/// Invalid input for SCHEMA_EVOLUTION in a statement that adds no columns.
 pub(crate) fn evolution_plan(
     table: &Table,
     copy: &CopyInto,
     format: &FileFormat,
-    options: &CopyOptions,
     has_open_select: bool,
 ) -> Result<Option<EvolutionPlan>> {
     let by_place = format.kind.is_delimited() && !format.parse_header;
@@ -75,21 +73,5 @@ pub(crate) fn evolution_plan(
             false => Ok(None),
         };
     }
-    if is_said && !format.kind.is_json() {
-        return Err(Error::invalid(format!(
-            "the option SCHEMA_EVOLUTION controls the sampling of NDJSON and JSON files; all {} files are examined",
-            format.kind
-        ))
-        .hint("omit the option"));
-    }
-    // A type that fits only a sample would hold the file that has brought the column.
-    if options.rules().is_strict() && options.schema_evolution.is_none() {
-        return Ok(Some(EvolutionPlan::ALL_RECORDS));
-    }
-    let sample = options.schema_evolution();
-    Ok(Some(EvolutionPlan {
-        sample_files: sample.files(),
-        sample_records_per_file: sample.records_per_file(),
-        sample_total_records: sample.total_records(),
-    }))
+    Ok(Some(EvolutionPlan::ALL_RECORDS))
 }

@@ -397,12 +397,12 @@ fn statement_section(report: &mut Report, copy: &CopyInto, parts: &CopyParts) {
     // The format of a missing stage is unknown.
     if let (Some(format), true) = (format, source.is_some() || copy.file_format.is_some()) {
         report.fact("file format", None, Some(format.kind.to_string()));
-        if options.rules().is_strict() {
-            let mut format = format.clone();
-            if format.parse_header && !format.is_explicit("PARSE_HEADER") {
-                format.explicit.push("PARSE_HEADER".to_owned());
-            }
-            report.fact("strict", None, Some(format!("files are read with {format}")));
+        let mut format = format.clone();
+        if format.parse_header && !format.is_explicit("PARSE_HEADER") {
+            format.explicit.push("PARSE_HEADER".to_owned());
+        }
+        if !format.explicit.is_empty() {
+            report.fact("format options", None, Some(format!("files are read with {format}")));
         }
     }
     report.fact("on_error", None, Some(options.on_error_text()));

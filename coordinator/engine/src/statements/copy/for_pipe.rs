@@ -249,7 +249,8 @@ pub(super) fn owners_handle(replica: &Replica, pipe: &Pipe) -> Result<StatementH
     let is_replaced =
         accounts::user(view, &pipe.user)?.is_some_and(|user| user.took_name_after(pipe.created_on_ms));
     let user = if is_replaced { format!("{} (dropped)", pipe.user) } else { pipe.user.clone() };
-    Ok(handle_for(&legacy::pipe_definition(view, pipe)?, user, Identity::of_owner(owner)))
+    let handle = handle_for(&legacy::pipe_definition(view, pipe)?, user, Identity::of_owner(owner));
+    Ok(StatementHandle { defined_on_ms: Some(pipe.created_on_ms), ..handle })
 }
 
 pub(super) fn stage_of_copy(replica: &Replica, copy: &CopyInto) -> Result<Option<Stage>> {
@@ -258,10 +259,19 @@ pub(super) fn stage_of_copy(replica: &Replica, copy: &CopyInto) -> Result<Option
 }
 
 /// The format in which a COPY reads files. Unlike binding, this works while its columns do not fit the table.
-pub(crate) fn format_of_copy(replica: &Replica, table: &Table, copy: &CopyInto) -> Result<FileFormat> {
+pub(crate) fn format_of_copy(
+    replica: &Replica,
+    table: &Table,
+    copy: &CopyInto,
+    defined_on_ms: UnixMillis,
+) -> Result<FileFormat> {
     let stage = stage_of_copy(replica, copy)?;
     let view = &*replica.local();
-    Policy::of_table(view, table)?.format(declared_format(view, copy.file_format.as_ref(), stage.as_ref())?)
+    Policy::of_table(view, table, Some(defined_on_ms))?.format(declared_format(
+        view,
+        copy.file_format.as_ref(),
+        stage.as_ref(),
+    )?)
 }
 
 /// Parses and authorizes the statement.
@@ -294,14 +304,10 @@ pub(crate) async fn bind_pipe_copy(
         marker_file: bound.options.marker_file.clone(),
     };
     let rules = bound.plan.rules()?;
-    let mut strict_digest = None;
-    if rules.is_strict() {
-        let of_rows = fingerprint(&bound.plan, &*engine.tables.metadata_of(&bound.table).await?)?;
-        let rewrite_limit = evolution_rewrite_limit(&bound.table.options);
-        strict_digest = Some(format!("{of_rows} {} {rewrite_limit}", bound.options));
-    }
+    let of_rows = fingerprint(&bound.plan, &*engine.tables.metadata_of(&bound.table).await?)?;
+    let rewrite_limit = evolution_rewrite_limit(&bound.table.options);
     Ok(BoundPipe {
-        strict_digest,
+        rules_digest: format!("{of_rows} {rewrite_limit} {}", bound.options),
         digest: selection_digest(&bound.plan, &source)?,
         transform: bound.plan.transform.map(|transform| transform.sql),
         rules,

@@ -99,7 +99,7 @@ impl Engine {
             let Some(file) = error.file().filter(|_| !exists && error.kind() == ErrorKind::BadData) else {
                 if exists { continue } else { return Err(error) }
             };
-            match self.fix_for_copy(handle, copy, file, fixes::Tables::Strict).boxed().await {
+            match self.fix_for_copy(handle, copy, file).boxed().await {
                 LoadFix::Applied { change, warnings } => changes.extend([change].into_iter().chain(warnings)),
                 outcome => return Err(outcome.advise(error, |hint| hint)),
             }

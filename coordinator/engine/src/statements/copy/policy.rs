@@ -1,57 +1,94 @@
 //! Decides the options and the format of a COPY from its statement, its stage and its table. Every route binds through here.
 //!
-//! STRICT only changes defaults: what the statement or the stage states wins.
+//! A table only supplies defaults: what the statement or the stage states wins.
 
-use stevedore_detect::remembered::{complete_format, inherit_flattening};
+use stevedore_detect::remembered::{complete_format, has_header, inherit_flattening};
 use stevedore_parser::ast::{CopyInto, CopyOptions, OnError};
 use stevedore_state::catalog::Table;
 use stevedore_state::keyed::keyed_tables_of;
-use stevedore_state::level::feature_level;
+use stevedore_state::rules_upgrade::RulesUpgrade;
 use stevedore_state::view::ReadView;
-use stevedore_tables::committer::options::{LOAD_FORMAT, edition, is_strict};
+use stevedore_tables::committer::options::{LOAD_FORMAT, takes_new_columns};
 use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
-use stevedore_types::edition::Edition;
-use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::file_format::{ChangeVersion, FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
-
-/// The feature level from which a job can withhold a delivery.
-const DELIVERY_LEVEL: u32 = 3;
+use stevedore_types::options::table::{self, STRICT};
 
 /// What a table contributes to its loads.
 #[derive(Debug, Default)]
 pub(super) struct Policy {
-    edition: Edition,
-    is_strict: bool,
+    expects_header: bool,
+    /// JSON and XML records may omit a nullable field.
+    allows_omitted_fields: bool,
+    /// LOSSLESS counts as stated, so `0630` is no number.
+    states_lossless: bool,
     /// A keyed table WITH TIES follows it, so each delivery is a snapshot.
     takes_snapshots: bool,
     /// Such a snapshot can have several files, because a sequence identifies it.
     has_snapshots_in_parts: bool,
     /// LOAD_FORMAT.
     remembered_format: Option<String>,
+    before_upgrade: BeforeUpgrade,
+}
+
+/// What keeps the values of a table from before 0.8.0 consistent.
+#[derive(Debug, Default)]
+struct BeforeUpgrade {
+    has_old_change_notations: bool,
+    /// The pipe or task has always read its files without the table's LOAD_FORMAT.
+    ignores_remembered_format: bool,
+    skips_changes_before_ms: Option<UnixMillis>,
 }
 
 impl Policy {
-    pub(super) fn of_table(view: &dyn ReadView, table: &Table) -> Result<Self> {
+    /// `defined_on_ms` is the creation time of the pipe or task that runs the COPY.
+    pub(super) fn of_table(
+        view: &dyn ReadView,
+        table: &Table,
+        defined_on_ms: Option<UnixMillis>,
+    ) -> Result<Self> {
         let mut snapshots = keyed_tables_of(view, table.id)?;
         snapshots.retain(|keyed| keyed.definition.with_ties);
-        let is_strict = is_strict(&table.options);
+        let upgrade = RulesUpgrade::read(view)?;
+        let was_lenient = upgrade.was_lenient(table);
+        let before_upgrade = BeforeUpgrade {
+            has_old_change_notations: upgrade.follows(table.created_on_ms),
+            ignores_remembered_format: was_lenient && defined_on_ms.is_some_and(|ms| upgrade.follows(ms)),
+            skips_changes_before_ms: was_lenient.then_some(upgrade.time_ms),
+        };
+        let remembered_format = table.options.get(LOAD_FORMAT).cloned();
+        let remembers_header =
+            !before_upgrade.ignores_remembered_format && remembered_format.as_deref().is_some_and(has_header);
+        let is_strict = table::is_enabled(&table.options, STRICT);
+        // The user has not chosen the types of such a table.
+        let evolves = takes_new_columns(&table.options);
         Ok(Self {
-            edition: edition(&table.options),
-            is_strict,
+            expects_header: is_strict || remembers_header,
+            allows_omitted_fields: is_strict || evolves,
+            states_lossless: is_strict || (evolves && !was_lenient),
             takes_snapshots: !snapshots.is_empty(),
-            has_snapshots_in_parts: feature_level(view)? >= DELIVERY_LEVEL
-                && snapshots.iter().any(|keyed| !keyed.definition.sequence.is_empty()),
-            remembered_format: table.options.get(LOAD_FORMAT).cloned(),
+            has_snapshots_in_parts: snapshots.iter().any(|keyed| !keyed.definition.sequence.is_empty()),
+            remembered_format,
+            before_upgrade,
         })
     }
 
     /// `declared` is the format of the statement, or else that of the stage.
     pub(super) fn format(&self, declared: Option<Box<FileFormat>>) -> Result<FileFormat> {
-        let mut format = match (self.remembered_format.as_ref().filter(|_| self.is_strict), declared) {
-            (Some(remembered), declared) => complete_format(declared.as_deref(), remembered)?,
-            (None, Some(declared)) => *declared,
-            (None, None) => FileFormat::defaults(FormatKind::Parquet),
+        // A stored format that states version 1 has no version.
+        let declared_version = declared
+            .as_ref()
+            .filter(|format| format.is_explicit("CHANGE_VERSION"))
+            .map(|format| format.change_version);
+        let mut format = match (&self.remembered_format, declared) {
+            (Some(remembered), declared) if !self.before_upgrade.ignores_remembered_format => {
+                complete_format(declared.as_deref(), remembered)?
+            }
+            (_, Some(declared)) => *declared,
+            (_, None) => FileFormat::defaults(FormatKind::Parquet),
         };
         if let Some(remembered) = &self.remembered_format {
             inherit_flattening(&mut format, remembered);
@@ -59,27 +96,38 @@ impl Policy {
         let states_no_header = format.is_explicit("PARSE_HEADER")
             || format.kind == FormatKind::FixedWidth
             || format.field_delimiter.is_empty();
-        if self.is_strict && format.is_positional() && !states_no_header {
+        if self.expects_header && format.is_positional() && !states_no_header {
             // The last of the skipped lines has the names.
             format.skip_header = format.skip_header.saturating_sub(1);
             format.parse_header = true;
         }
+        if self.allows_omitted_fields && format.kind.is_json() && !format.is_explicit("MISSING_FIELD_AS") {
+            format.missing_field_as = MissingFieldAs::FieldDefault;
+        }
+        if format.change_format.is_some() {
+            let states_version_2 =
+                declared_version.unwrap_or(format.change_version) == Some(ChangeVersion::V2);
+            let is_old = self.before_upgrade.has_old_change_notations && !states_version_2;
+            format.change_version = Some(if is_old { ChangeVersion::V1 } else { ChangeVersion::V2 });
+        }
         // Files with semicolons often have decimal commas, and `1.250` then means 1250.
         let number_options = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "ERROR_ON_AMBIGUOUS_NUMBER"];
         let states_numbers = number_options.iter().any(|option| format.is_explicit(option));
-        format.error_on_ambiguous_number |=
-            self.is_strict && format.field_delimiter == ";" && !states_numbers;
+        format.error_on_ambiguous_number |= format.field_delimiter == ";"
+            && !states_numbers
+            && !self.before_upgrade.ignores_remembered_format;
         Ok(format)
     }
 
+    /// `states_header`: the statement or its stage has PARSE_HEADER, and not only the table.
     pub(super) fn options(
         &self,
         copy: &CopyInto,
         stage: CopyOptions,
         format: Option<&FileFormat>,
+        states_header: bool,
     ) -> CopyOptions {
         let mut options = stated_options(copy, stage);
-        options.edition = self.edition;
         let has_on_error = options.on_error.is_some();
         if options.is_of_pipe {
             options.force = Some(false);
@@ -93,9 +141,6 @@ impl Policy {
         // CONTINUE gives up bad rows. A snapshot without one of its files would also delete all the keys of that file.
         options.skips_deliveries |=
             self.has_snapshots_in_parts && has_deliveries && options.on_error() == OnError::Continue;
-        if !self.is_strict {
-            return options;
-        }
         // Any other COPY loads all its files or none.
         let may_take_part = options.is_of_pipe
             || options.max_files.is_some()
@@ -104,17 +149,20 @@ impl Policy {
             options.on_error = Some(OnError::SkipFile);
             options.skips_deliveries = true;
         }
-        let mut defaults = CopyOptions::strict_defaults();
-        if options.force() || copy.is_insert {
-            // FORCE and INSERT load every file, whether or not it has changed.
-            defaults.on_change = None;
+        // FORCE and INSERT load every file, whether or not it has changed.
+        if options.on_change.is_none() && !options.force() && !copy.is_insert {
+            options.on_change = Some(OnChange::Error);
+            options.skips_changes_before_ms = self.before_upgrade.skips_changes_before_ms;
         }
-        options = options.or(&defaults);
-        options.on_warning = Some(self.strict_on_warning(&options, format));
+        if self.states_lossless {
+            options.lossless.get_or_insert(true);
+        }
+        let accepted = accepted_warnings(copy, &options, format, states_header);
+        options.on_warning = Some(self.on_warning(&options, accepted));
         options
     }
 
-    fn strict_on_warning(&self, options: &CopyOptions, format: Option<&FileFormat>) -> OnWarning {
+    fn on_warning(&self, options: &CopyOptions, accepted: Vec<Code>) -> OnWarning {
         let mut rule = options.on_warning.clone().unwrap_or_else(|| {
             let skips_files = options.is_of_pipe
                 || matches!(
@@ -123,11 +171,10 @@ impl Policy {
                 );
             OnWarning {
                 action: if skips_files { WarningAction::SkipFile } else { WarningAction::Abort },
-                except: accepted_warnings(options, format),
+                except: accepted,
                 ..OnWarning::default()
             }
         });
-        rule.is_strict = true;
         // A snapshot may return to an earlier state, but an empty one would leave the previous one in place.
         let harmless = if self.takes_snapshots { Code::DUPLICATE_CONTENT } else { Code::EMPTY_FILE };
         if !rule.codes.contains(&harmless) {
@@ -157,10 +204,15 @@ fn stated_options(copy: &CopyInto, mut stage: CopyOptions) -> CopyOptions {
 }
 
 /// The warnings about what a stated option allows.
-fn accepted_warnings(options: &CopyOptions, format: Option<&FileFormat>) -> Vec<Code> {
+fn accepted_warnings(
+    copy: &CopyInto,
+    options: &CopyOptions,
+    format: Option<&FileFormat>,
+    states_header: bool,
+) -> Vec<Code> {
     let mut codes = Vec::new();
     if !options.lossless() {
-        codes.push(Code::LOST_PRECISION);
+        codes.extend([Code::LOST_PRECISION, Code::FIELDS_BY_POSITION]);
     }
     if options.implicit_defaults == Some(true) {
         codes.push(Code::INVENTED_VALUES);
@@ -169,8 +221,15 @@ fn accepted_warnings(options: &CopyOptions, format: Option<&FileFormat>) -> Vec<
     if !format.error_on_column_count_mismatch {
         codes.extend([Code::EXTRA_FIELDS, Code::SHORT_ROWS]);
     }
-    if format.is_explicit("ERROR_ON_UNKNOWN_FIELD") && !format.error_on_unknown_field {
+    let drops_unknown_fields = match format.is_explicit("ERROR_ON_UNKNOWN_FIELD") {
+        true => !format.error_on_unknown_field,
+        false => copy.columns.is_some() || (format.is_positional() && !format.error_on_column_count_mismatch),
+    };
+    if drops_unknown_fields {
         codes.push(Code::UNMATCHED_FIELDS);
+    }
+    if states_header && format.is_positional() {
+        codes.push(Code::LAYOUT_GUESS);
     }
     codes
 }
@@ -179,7 +238,6 @@ fn accepted_warnings(options: &CopyOptions, format: Option<&FileFormat>) -> Vec<
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use stevedore_parser::ast::{FileFormatRef, Statement};
-    use stevedore_types::file_identity::OnChange;
 
     use super::*;
 
@@ -189,12 +247,12 @@ mod tests {
         *copy
     }
 
-    fn strict() -> Policy {
-        Policy { is_strict: true, ..Policy::default() }
+    fn expecting_header() -> Policy {
+        Policy { expects_header: true, ..Policy::default() }
     }
 
     #[test]
-    fn stated_options_win_over_strict_defaults() {
+    fn stated_options_win_over_defaults() {
         for (is_of_pipe, statement, stage, expected) in [
             (false, "", "", "abort, ABORT, error"),
             (true, "", "", "skip_file, SKIP_FILE, error"),
@@ -204,11 +262,16 @@ mod tests {
             (true, "MARKER_FILE = 'm'", "ON_ERROR = SKIP_FILE", "skip_file, SKIP_FILE, error"),
             (false, "MARKER_FILE = 'm' MAX_FILES = 1", "", "skip_delivery, SKIP_FILE, error"),
             (false, "FORCE = TRUE", "ON_WARNING = CONTINUE", "abort, CONTINUE, none"),
-            (false, "", "LOSSLESS = FALSE", "abort, ABORT EXCEPT (lost_precision), error"),
+            (
+                false,
+                "",
+                "LOSSLESS = FALSE",
+                "abort, ABORT EXCEPT (lost_precision, fields_by_position), error",
+            ),
         ] {
             let mut statement = copy(statement);
             statement.options.is_of_pipe = is_of_pipe;
-            let options = strict().options(&statement, copy(stage).options, None);
+            let options = Policy::default().options(&statement, copy(stage).options, None, false);
             let on_change = options.on_change.map_or("none", OnChange::as_str);
             assert_eq!(
                 format!("{}, {}, {on_change}", options.on_error_text(), options.rules().on_warning),
@@ -221,14 +284,14 @@ mod tests {
     fn the_table_decides_which_warnings_stop_a_load() {
         let codes = [Code::PROBABLE_RENAME, Code::EMPTY_FILE, Code::DUPLICATE_CONTENT];
         for (policy, options, expected) in [
-            (Policy::default(), "ON_WARNING = ABORT", [false, true, true]),
+            (Policy::default(), "ON_WARNING = ABORT", [true, false, true]),
             (Policy::default(), "ON_WARNING = ABORT (probable_rename)", [true, false, false]),
-            (Policy::default(), "ON_WARNING = ABORT EXCEPT (empty_file)", [false, false, true]),
-            (strict(), "", [true, false, true]),
-            (strict(), "ON_WARNING = ABORT (empty_file)", [false, true, false]),
-            (Policy { takes_snapshots: true, ..strict() }, "", [true, true, false]),
+            (Policy::default(), "ON_WARNING = ABORT EXCEPT (probable_rename)", [false, false, true]),
+            (Policy::default(), "", [true, false, true]),
+            (Policy::default(), "ON_WARNING = ABORT (empty_file)", [false, true, false]),
+            (Policy { takes_snapshots: true, ..Policy::default() }, "", [true, true, false]),
         ] {
-            let rule = policy.options(&copy(options), CopyOptions::default(), None).rules().on_warning;
+            let rule = policy.options(&copy(options), CopyOptions::default(), None, false).rules().on_warning;
             assert_eq!(codes.each_ref().map(|code| rule.applies_to(code)), expected, "{policy:?} {options}");
         }
     }
@@ -236,7 +299,7 @@ mod tests {
     #[test]
     fn a_partial_format_is_completed() {
         let remembered = "TYPE = CSV FIELD_DELIMITER = ';' DECIMAL_SEPARATOR = ','";
-        let policy = Policy { remembered_format: Some(remembered.to_owned()), ..strict() };
+        let policy = Policy { remembered_format: Some(remembered.to_owned()), ..expecting_header() };
         for (declared, expected) in [
             ("", "';' ',' 0 true"),
             ("SKIP_HEADER = 3", "';' ',' 2 true"),

@@ -1,7 +1,7 @@
 //! Decides in which time zone a load reads times without an offset.
 //!
-//! A zone that the session or pipe states wins. Otherwise the table's applies, which is TIMEZONE in its LOAD_FORMAT. A table of
-//! edition 2 gets that from its first load.
+//! A zone that the session or pipe states wins. Otherwise the table's applies, which is TIMEZONE in its LOAD_FORMAT. A table
+//! gets that from its first load.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +15,14 @@ use stevedore_detect::remembered;
 use stevedore_jobs::planner::plan::CopyPlan;
 use stevedore_parser::ast::CopyInto;
 use stevedore_state::catalog::Table;
-use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{self, is_empty_table, is_filled_by_pipes};
 use stevedore_state::view::ReadView;
-use stevedore_tables::committer::options::{LOAD_FORMAT, edition};
+use stevedore_tables::committer::options::LOAD_FORMAT;
+use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::quote::literal;
 use stevedore_types::zone_rules::ZoneRules;
-use stevedore_types::{Result, edition};
 
 use super::bind::BoundCopy;
 use super::fixes::{other_statement, table_in_sql};
@@ -35,7 +34,7 @@ const DEFAULT_ZONE: &str = "UTC";
 pub(super) fn bind(replica: &Replica, table: &Table, copy: &CopyInto, plan: &mut CopyPlan) -> Result<()> {
     let view = &*replica.local();
     inherit(&mut plan.settings, &table.options)?;
-    if copy.options.is_of_pipe || feature_level(view)? < edition::LEVEL {
+    if copy.options.is_of_pipe {
         return Ok(());
     }
     let usual = usual_zones(view, table)?;
@@ -100,7 +99,7 @@ async fn try_remember(
 
 /// Whether the table may still take the zone of a load or of its pipes. Rows from other sources may have been read in any zone.
 fn is_unsettled(view: &dyn ReadView, table: &Table) -> Result<bool> {
-    if edition(&table.options).is_first() || remembered_zone(&table.options).is_some() {
+    if remembered_zone(&table.options).is_some() {
         return Ok(false);
     }
     Ok(is_empty_table(view, table)? || is_filled_by_pipes(view, table)?)

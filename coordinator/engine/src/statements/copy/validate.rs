@@ -37,9 +37,8 @@ impl Engine {
         let mut bound = self.bind_copy_plan(handle, copy).await?;
         let mode = copy.validation.unwrap_or(ValidationMode::ReturnErrors);
         // The rows also include the columns that the COPY would add.
-        let may_change = bound.plan.evolution.is_some() || !bound.plan.rules()?.edition.is_first();
         let new_columns = match mode {
-            ValidationMode::ReturnRows(_) if may_change => {
+            ValidationMode::ReturnRows(_) => {
                 let files = self.validated_files(handle, &bound, false).await?.files;
                 self.forecast(handle, copy, &mut bound, &files, &files).boxed().await?
             }

@@ -43,11 +43,10 @@ impl CreateOrAlter<'_> {
         // The table must not be rewritten if another change is going to fail.
         rest.dry_run(None).boxed().await?;
         self.begin(action).await?;
-        let mut notes = Vec::new();
         if !engine.job_exists(handle).await? {
-            notes = start_rewrite(engine, handle, &create.table, table, plan).await?;
+            start_rewrite(engine, handle, &create.table, table, plan).await?;
         }
-        finish_rewrite(engine, handle, &request, notes).await.map(|()| true)
+        finish_rewrite(engine, handle, &request).await.map(|()| true)
     }
 }
 

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::edition::Edition;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{self, LoadRules, OnWarning, SKIP_DELIVERY};
 use stevedore_types::options::ValueType::{
@@ -44,10 +43,9 @@ macro_rules! copy_options {
             #[doc(hidden)]
             #[serde(skip)]
             pub is_of_pipe: bool,
-            /// That of the table. Set when the statement is bound.
-            #[doc(hidden)]
+            /// See [`LoadRules::skips_changes_before_ms`]. Set when the statement is bound.
             #[serde(skip)]
-            pub edition: Edition,
+            pub skips_changes_before_ms: Option<i64>,
             /// Notes about options of other systems that the statement set and that have no effect. Not stored.
             #[serde(skip)]
             pub warnings: Vec<String>,
@@ -76,12 +74,12 @@ copy_options! {
     "COLUMN_MATCH_MODE" => column_match_mode: ColumnMatchMode, Keyword(&["CASE_SENSITIVE", "CASE_INSENSITIVE"]), default("CASE_INSENSITIVE"),
         "Whether the case of column names matters.";
     "DISABLE_VARIANT_CHECK" => disable_variant_check: bool, Bool, default("FALSE"), "Loads invalid JSON into a VARIANT as NULL.";
-    "LOSSLESS" => lossless: bool, Bool, default("FALSE"), strict_default("TRUE"), level_if_true(1),
-        "Rejects values that the column's type would change.";
-    "SCHEMA_EVOLUTION" => schema_evolution: SchemaSample, List, "How much of the files is sampled for new columns.";
+    "LOSSLESS" => lossless: bool, Bool, default("TRUE"), level_if_true(1),
+        "Rejects values that the column's type would change. If stated, it also rejects `0630` as a number.";
+    "SCHEMA_EVOLUTION" => schema_evolution: SchemaSample, List, "Has no effect, because schema evolution examines all records.";
     "HIVE_PARTITIONING" => hive_partitioning: bool, Bool, default("TRUE"), level_if_true(1),
         "Reads name=value directories as columns.";
-    "ON_CHANGE" => on_change: OnChange, Keyword(&["SKIP", "REPLACE", "APPEND", "ERROR"]), default("SKIP"), strict_default("ERROR"), level(2),
+    "ON_CHANGE" => on_change: OnChange, Keyword(&["SKIP", "REPLACE", "APPEND", "ERROR"]), default("ERROR"), level(2),
         "What to do with a file that has changed since it was loaded.";
     "REJECTS" => rejects: ObjectRef, Object, level(2), "The table that keeps the bad rows.";
     "REJECTS_LIMIT" => rejects_limit: u64, Number { min: 1, max: u64::MAX }, default("100000"), level(2),
@@ -92,7 +90,7 @@ copy_options! {
     "SETTLE_TIME" => settle_time_ms: u64, Duration, level(2), "Leaves a file for later if it was modified within this time.";
     "MARKER_FILE" => marker_file: String, FileName, default("''"), level(2),
         "Loads a directory only if it has a file of this name.";
-    #[doc(hidden)] "ON_WARNING" => on_warning: OnWarning, Keyword(&["CONTINUE", "SKIP_FILE", "ABORT"]), default("CONTINUE"), strict_default("ABORT"), level(3),
+    #[doc(hidden)] "ON_WARNING" => on_warning: OnWarning, Keyword(&["CONTINUE", "SKIP_FILE", "ABORT"]), default("ABORT"), level(3),
         "What to do with a file that has a warning.";
     #[doc(hidden)] "RESCUED_DATA_COLUMN" => rescued_data_column: String, Column, default("''"), level(3),
         "A VARIANT column that keeps the fields that no other column takes.";
@@ -100,7 +98,7 @@ copy_options! {
         "A BOOLEAN column that is TRUE in the one row of a file without records.";
     #[doc(hidden)] "ALLOW_UNRELATED_FILES" => allow_unrelated_files: bool, Bool, default("FALSE"), level(3),
         "Lets schema evolution load a file that has none of the table's columns.";
-    #[doc(hidden)] "IMPLICIT_DEFAULTS" => implicit_defaults: bool, Bool, default("TRUE"), strict_default("FALSE"), level(4),
+    #[doc(hidden)] "IMPLICIT_DEFAULTS" => implicit_defaults: bool, Bool, default("FALSE"), level(4),
         "Lets FIELD_DEFAULT give a NOT NULL column without a DEFAULT the zero of its type.";
     #[doc(hidden)] "SINGLE_FILE_SNAPSHOTS" => single_file_snapshots: bool, Bool, level(5),
         "Whether each snapshot is one file, so that a second one with its date is held.";
@@ -218,23 +216,6 @@ impl CopyOptions {
         Some((&row.spec, (row.field)(self)))
     }
 
-    /// The defaults of a strict table, except that of ON_WARNING, which depends on the other options.
-    #[doc(hidden)]
-    pub fn strict_defaults() -> Self {
-        let mut defaults = Self::default();
-        for row in ROWS {
-            let Some(text) = row.spec.strict_default else { continue };
-            match (row.field)(&mut defaults) {
-                Field::Bool(value) => *value = Some(text == "TRUE"),
-                Field::OnChange(mode) => {
-                    *mode = OnChange::ALL.into_iter().find(|mode| mode.as_str().eq_ignore_ascii_case(text));
-                }
-                _ => {}
-            }
-        }
-        defaults
-    }
-
     /// Returns these options, with unset ones taken from `fallback` (a stage's options).
     #[must_use]
     pub fn or(&self, fallback: &Self) -> Self {
@@ -290,9 +271,6 @@ impl CopyOptions {
         if !self.monitoring.is_unset() {
             levels.push(("MONITOR_FILES", stevedore_types::drift::LEVEL));
         }
-        if let Some(rule) = &self.on_warning {
-            levels.push(("this form of ON_WARNING", rule.level()));
-        }
         levels
     }
 
@@ -318,9 +296,10 @@ impl CopyOptions {
             empty_file_column: self.empty_file_column.clone().filter(|name| !name.is_empty()),
             allows_unrelated_files: self.allow_unrelated_files.unwrap_or(false),
             skips_deliveries: self.skips_deliveries,
-            only_declared_defaults: self.implicit_defaults == Some(false),
+            only_declared_defaults: self.implicit_defaults != Some(true),
             single_file_snapshots: self.single_file_snapshots,
-            edition: self.edition,
+            is_lossless_by_default: self.lossless.is_none(),
+            skips_changes_before_ms: self.skips_changes_before_ms,
             ..LoadRules::default()
         }
     }
@@ -363,19 +342,14 @@ impl CopyOptions {
         self.disable_variant_check.unwrap_or(false)
     }
 
-    /// Defaults to false.
+    /// Defaults to true.
     pub fn lossless(&self) -> bool {
-        self.lossless.unwrap_or(false)
+        self.lossless.unwrap_or(true)
     }
 
     /// Defaults to false.
     pub fn manifest(&self) -> bool {
         self.manifest.unwrap_or(false)
-    }
-
-    /// Each sample size defaults to AUTO.
-    pub fn schema_evolution(&self) -> SchemaSample {
-        self.schema_evolution.unwrap_or_default()
     }
 
     /// Whether `name=value` directories become columns. Defaults to true.

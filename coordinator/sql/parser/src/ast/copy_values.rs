@@ -35,7 +35,7 @@ impl fmt::Display for OnError {
     }
 }
 
-/// SCHEMA_EVOLUTION: how much of the NDJSON and JSON files is sampled to find new columns. `None` means AUTO.
+/// SCHEMA_EVOLUTION, which is accepted as in Databend and has no effect. `None` means AUTO.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SchemaSample {
@@ -48,23 +48,6 @@ pub struct SchemaSample {
     /// SAMPLE_TOTAL_RECORDS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub total_records: Option<u64>,
-}
-
-impl SchemaSample {
-    /// The number of files. Defaults to 64.
-    pub fn files(&self) -> u32 {
-        self.files.unwrap_or(64)
-    }
-
-    /// The number of records per file. Defaults to 1,000.
-    pub fn records_per_file(&self) -> u64 {
-        self.records_per_file.unwrap_or(1_000)
-    }
-
-    /// The number of records across all files. Defaults to 10,000.
-    pub fn total_records(&self) -> u64 {
-        self.total_records.unwrap_or(10_000)
-    }
 }
 
 impl fmt::Display for SchemaSample {

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::edition::Edition;
 use stevedore_types::options::table;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::schema::field_options::FieldOptions;
@@ -79,13 +78,9 @@ impl CreateTable {
             .map_err(|e| Error::internal(format!("the options of fields cannot be read: {e}")))
     }
 
-    /// Whether a boolean option, named in lower case, is true, as stated or through the edition.
+    /// Whether a boolean option, named in lower case, is true, as stated or through a shorthand.
     pub fn is_enabled(&self, option: &str) -> bool {
         table::is_enabled(&self.table_options().into_iter().collect(), option)
-    }
-
-    pub fn edition(&self) -> Edition {
-        table::edition(&self.table_options().into_iter().collect())
     }
 
     /// The options without the constraints and those of fields.

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use stevedore_types::edition::Edition;
 use stevedore_types::file_format::OptionValue;
 use stevedore_types::options::{OptionSpec, ValueType, find_option, names_of, table};
 use stevedore_types::schema::checks::Check;
@@ -539,7 +538,7 @@ impl<'a> Parser<'a> {
             return Ok(Statement::AlterTableSetOptions { table, if_exists, options });
         }
         if self.unset_edition() {
-            let options = vec![(table::EDITION.to_owned(), Edition::First.to_string())];
+            let options = vec![(table::EDITION.to_owned(), "1".to_owned())];
             return Ok(Statement::AlterTableSetOptions { table, if_exists, options });
         }
         for (words, what) in [

@@ -34,7 +34,7 @@ impl NestedNames {
     pub(super) fn new(names: &[String], spec: &DecodeSpec) -> Self {
         let kind = spec.format.kind;
         let mut columns = FlatColumns::default();
-        if spec.of_table && !spec.contract.is_of_query() {
+        if spec.of_table && spec.contract.is_of_load() {
             // An object that only a WHERE reads is not stored, so its new fields still need columns.
             columns = spec.contract.flat_columns(kind);
         } else {

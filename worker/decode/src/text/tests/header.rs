@@ -18,12 +18,6 @@ fn failure(spec: &DecodeSpec, input: &str) -> String {
     decode_with(spec, input.as_bytes(), 1 << 20, 1 << 20).unwrap_err().to_string()
 }
 
-fn left_out(spec: &DecodeSpec, input: &str) -> Vec<String> {
-    let blocks = blocks_within(spec, input.as_bytes(), TextLimits::default(), 1 << 20).unwrap();
-    let header = blocks.first().and_then(|block| block.header.clone()).unwrap();
-    text_decoder(Arc::new(spec.clone())).unwrap().left_out(&header)
-}
-
 #[test]
 fn columns_are_found_by_name_in_any_order_and_case() {
     let csv = by_name(FormatKind::Csv, &["id INT", "first_name VARCHAR", "city VARCHAR"]);
@@ -107,16 +101,6 @@ fn a_file_without_any_column_of_the_table_is_refused_whatever_the_options() {
             );
         }
     }
-}
-
-#[test]
-fn columns_that_the_table_lacks_are_told() {
-    let mut spec = by_name(FormatKind::Csv, &["id INT", "name VARCHAR"]);
-    assert!(left_out(&spec, "id,NAME,\n1,x,\n").is_empty());
-    assert_eq!(left_out(&spec, "town,id,,name\n"), ["town", "c3"]);
-    // A table column that the statement does not load is not reported as missing from the table.
-    spec.columns.pop();
-    assert_eq!(left_out(&spec, "town,id,name\n"), ["town"]);
 }
 
 #[test]

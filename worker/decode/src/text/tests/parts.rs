@@ -38,7 +38,10 @@ fn decode_in_parts(
     window: usize,
 ) -> Option<Decoded> {
     let (format, input) = (&spec.format, Bytes::from(input.to_owned()));
-    let ParsedHead::Complete(head) = FileHead::parse(format, &input) else { return None };
+    let ParsedHead::Complete(head) = FileHead::parse(&DecodeSpec::new(format.clone(), Vec::new()), &input)
+    else {
+        return None;
+    };
     let size = input.len() as u64;
     let mut bounds: Vec<u64> = cuts.iter().map(|cut| cut % (size + 1)).chain([0, size]).collect();
     bounds.sort_unstable();

@@ -19,7 +19,7 @@ use crate::jobs::MAX_RUNS;
 
 impl Engine {
     /// Binds the COPY to the table that the fixes for the `checked` files would leave, and returns the columns that `files` would then
-    /// add or widen. The results of edition 1 are released, and ignore fixes.
+    /// add or widen.
     pub(in super::super) async fn forecast(
         &self,
         handle: &StatementHandle,
@@ -30,11 +30,10 @@ impl Engine {
     ) -> Result<Vec<Column>> {
         let new_columns = self.new_columns(handle, bound, files).await?;
         let rules = bound.plan.rules()?;
-        let is_fixed = !rules.edition.is_first()
-            && !checked.is_empty()
+        let is_fixed = !checked.is_empty()
             && (bound.plan.evolution.is_some() || !rules.provisional.is_empty())
             && bound.options.on_error() == OnError::Abort
-            && applies_fixes(handle, bound)
+            && applies_fixes(handle)
             && self.can_find_fixes()?
             && self.require_alter(handle, copy).await.is_ok();
         if !is_fixed {

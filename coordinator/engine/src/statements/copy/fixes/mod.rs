@@ -1,4 +1,4 @@
-//! Finds the fix for a file that has failed a load. In a strict table, it applies one that has no question.
+//! Finds the fix for a file that has failed a load. It applies one that has no question.
 //!
 //! Pipes, COPY and `stevedore load` all come here, with the handle of their COPY. So the file is read, and the table changed, with
 //! the privileges of that statement.
@@ -29,7 +29,6 @@ use stevedore_jobs::selector::snapshots::Repetition;
 use stevedore_parser::ast::{CopyInto, ObjectRef, Statement};
 use stevedore_pipes::bound::Hold;
 use stevedore_state::worker_level::worker_level;
-use stevedore_tables::committer::options::is_strict;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{self, Change, Fix, LoadFix, Question};
 use stevedore_types::file_identity::{FileEntry, OnChange};
@@ -46,13 +45,6 @@ use crate::core::Engine;
 /// A statement waits this long for the fix that goes with its error.
 const COPY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// For which tables a fix is looked for. That reads the file again, which the released COPY into other tables does not.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Tables {
-    Strict,
-    All,
-}
-
 impl Engine {
     /// For a client whose COPY, the statement of the handle, has failed as a job because of the named file.
     ///
@@ -64,19 +56,12 @@ impl Engine {
         handle: &'a StatementHandle,
         file: &'a str,
     ) -> BoxFuture<'a, Result<LoadFix>> {
-        Box::pin(self.fix_for_statement(handle, file, Tables::All))
+        Box::pin(self.fix_for_statement(handle, file))
     }
 
-    async fn fix_for_statement(
-        &self,
-        handle: &StatementHandle,
-        file: &str,
-        tables: Tables,
-    ) -> Result<LoadFix> {
+    async fn fix_for_statement(&self, handle: &StatementHandle, file: &str) -> Result<LoadFix> {
         match self.parsed(handle, &mut Entry::default()).await? {
-            (Statement::CopyIntoTable(copy), handle) => {
-                Ok(self.fix_for_copy(&handle, &copy, file, tables).await)
-            }
+            (Statement::CopyIntoTable(copy), handle) => Ok(self.fix_for_copy(&handle, &copy, file).await),
             (other, _) => Err(Error::invalid(format!("{} loads no files", other.name()))),
         }
     }
@@ -90,7 +75,7 @@ impl Engine {
     ) -> BoxFuture<'a, Result<LoadFix>> {
         Box::pin(async move {
             match self.job_result(job).await.err().as_ref().and_then(Error::file) {
-                Some(file) => self.fix_for_statement(handle, file, Tables::Strict).await,
+                Some(file) => self.fix_for_statement(handle, file).await,
                 None => Ok(LoadFix::Unknown),
             }
         })
@@ -102,12 +87,10 @@ impl Engine {
         handle: &StatementHandle,
         copy: &CopyInto,
         name: &str,
-        tables: Tables,
     ) -> LoadFix {
         let search = async {
             let bound = self.bind_copy_plan(handle, copy).await?;
-            let is_wanted = tables == Tables::All || is_strict(&bound.table.options);
-            if copy.is_insert || !is_wanted || !self.can_find_fixes()? {
+            if copy.is_insert || !self.can_find_fixes()? {
                 return Ok(LoadFix::Unknown);
             }
             let Some(file) = self.listed_file(&bound, name).await? else { return Ok(LoadFix::Unknown) };
@@ -148,7 +131,7 @@ impl Engine {
         loader: Loader<'_>,
     ) -> Result<LoadFix> {
         let purges = bound.options.purge();
-        let may_apply = applies_fixes(handle, &bound);
+        let may_apply = applies_fixes(handle);
         let rehearsal = Rehearsal::new(self, handle, copy, &bound, file).boxed().await?;
         let fix = match hold {
             Hold::Failed(reason) => fix_for_failure(&rehearsal, reason, loader).boxed().await?,
@@ -176,8 +159,8 @@ impl Engine {
 }
 
 /// Whether a load applies a fix that has no question. A transaction would not see the change.
-fn applies_fixes(handle: &StatementHandle, bound: &BoundCopy) -> bool {
-    is_strict(&bound.table.options) && handle.transaction.is_none()
+fn applies_fixes(handle: &StatementHandle) -> bool {
+    handle.transaction.is_none()
 }
 
 async fn fix_for_failure(rehearsal: &Rehearsal<'_>, reason: &str, loader: Loader<'_>) -> Result<Fix> {

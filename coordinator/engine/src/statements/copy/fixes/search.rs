@@ -5,8 +5,9 @@ use stevedore_definitions::fixes::{
 };
 use stevedore_jobs::planner::table_size::TableSize;
 use stevedore_state::keyed::{KeyedTable, keyed_tables_of};
+use stevedore_state::rules_upgrade::RulesUpgrade;
 use stevedore_tables::committer::layout::used_columns;
-use stevedore_tables::committer::options::{evolution_may_rewrite, is_strict, takes_new_columns};
+use stevedore_tables::committer::options::{evolution_may_rewrite, takes_new_columns};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::{Answer, Change, Fix, Profile, Stop};
 use stevedore_types::schema::TableSchema;
@@ -49,8 +50,7 @@ pub(super) enum Finding {
 /// # Errors
 /// The file cannot be read, or no worker is available.
 pub(super) async fn find_fix(rehearsal: &Rehearsal<'_>, reason: &str, loader: Loader<'_>) -> Result<Finding> {
-    let with_fields = is_strict(&rehearsal.bound.table.options);
-    let Some(profile) = unless_refused(rehearsal.profile(&[], with_fields).await)? else {
+    let Some(profile) = unless_refused(rehearsal.profile(&[], true).await)? else {
         return Ok(Finding::Unknown);
     };
     if profile.fits() {
@@ -143,7 +143,7 @@ async fn fix_table(
     loader: Loader<'_>,
 ) -> Result<Option<Fix>> {
     let Rehearsal { engine, bound, metadata, schema, .. } = rehearsal;
-    let options = &bound.table.options;
+    let options = &RulesUpgrade::read(&*engine.replica.local())?.options_of(&bound.table);
     let keyed_tables = keyed_tables_of(&*engine.replica.local(), bound.table.id)?;
     let mut partition_columns = used_columns(metadata);
     for keyed in &keyed_tables {
@@ -158,7 +158,7 @@ async fn fix_table(
         format: &bound.plan.format,
         types: &types,
         takes_new_columns: takes_appended_columns(rehearsal.copy),
-        evolves: is_strict(options) && takes_new_columns(options),
+        evolves: takes_new_columns(options),
         may_rewrite: evolution_may_rewrite(options, TableSize::at(metadata, None).bytes),
         key_columns: &key_columns(&keyed_tables, schema),
         partition_columns: &partition_columns,

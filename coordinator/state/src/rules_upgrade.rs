@@ -1,0 +1,97 @@
+//! Gives the tables of earlier releases the rules that all tables follow since 0.8.0.
+//!
+//! The migration changes only options: no row, column or history. It also records its time, because a few things that are older
+//! keep their meaning.
+
+use std::collections::BTreeMap;
+
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::options::table::{self, EDITION, EVOLUTION_REWRITE_LIMIT, SCHEMA_EVOLUTION, STRICT};
+
+use crate::catalog::{self, Table, external};
+use crate::keys;
+use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet};
+
+pub const LEVEL: u32 = 7;
+
+/// When the state reached [`LEVEL`]. Until it has, everything counts as older.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RulesUpgrade {
+    pub time_ms: UnixMillis,
+}
+
+impl RulesUpgrade {
+    pub fn read(view: &dyn ReadView) -> Result<Self> {
+        Ok(Self { time_ms: keys::read(view, &keys::rules_upgrade())?.unwrap_or(UnixMillis::MAX) })
+    }
+
+    /// Whether an object that was created at this time is from an earlier release.
+    pub fn follows(self, created_on_ms: UnixMillis) -> bool {
+        created_on_ms <= self.time_ms
+    }
+
+    /// Whether earlier loads into a table skipped changed files, and COPY ignored its LOAD_FORMAT.
+    pub fn was_lenient(self, table: &Table) -> bool {
+        self.follows(table.created_on_ms) && !table::is_enabled(&table.options, STRICT)
+    }
+
+    /// A table's options, also while the migration is still to come.
+    pub fn options_of(self, table: &Table) -> BTreeMap<String, String> {
+        if self.time_ms == UnixMillis::MAX { migrated(&table.options) } else { table.options.clone() }
+    }
+}
+
+pub(crate) fn migrate(writes: &mut WriteSet<'_>) -> Outcome<()> {
+    for mut table in external::all_tables(writes.view())? {
+        let options = migrated(&table.options);
+        if options != table.options {
+            table.options = options;
+            catalog::tables::put(writes, &table)?;
+        }
+    }
+    let now_ms = writes.now_ms;
+    Ok(writes.put(keys::rules_upgrade(), &now_ms)?)
+}
+
+fn migrated(stored: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut options = stored.clone();
+    let has_edition_2 = options.get(EDITION).is_some_and(|number| number == "2");
+    if table::is_enabled(stored, SCHEMA_EVOLUTION) && !has_edition_2 {
+        options.entry(EVOLUTION_REWRITE_LIMIT.to_owned()).or_insert_with(|| "0".to_owned());
+    }
+    // Without its exception, the shorthand would make the table strict.
+    if has_edition_2 && !table::is_enabled(stored, STRICT) {
+        return table::expanded(&options);
+    }
+    options.retain(|name, value| !table::is_removed(name, value));
+    options
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn options(text: &str) -> BTreeMap<String, String> {
+        let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    #[test]
+    fn a_table_evolves_only_if_it_did_before_and_within_its_old_limit() {
+        const EVOLVES: &str = "enable_schema_evolution=true";
+        for (stored, expected) in [
+            (String::new(), String::new()),
+            ("edition=1 strict=false recompress=false".to_owned(), "recompress=false".to_owned()),
+            ("strict=true".to_owned(), "strict=true".to_owned()),
+            ("edition=2".to_owned(), "edition=2".to_owned()),
+            (EVOLVES.to_owned(), format!("{EVOLVES} evolution_rewrite_limit=0")),
+            (format!("{EVOLVES} evolution_rewrite_limit=5"), format!("{EVOLVES} evolution_rewrite_limit=5")),
+            (format!("{EVOLVES} strict=true"), format!("{EVOLVES} strict=true evolution_rewrite_limit=0")),
+            ("edition=2 strict=false".to_owned(), EVOLVES.to_owned()),
+        ] {
+            assert_eq!(migrated(&options(&stored)), options(&expected), "{stored}");
+        }
+    }
+}
