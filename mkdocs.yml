@@ -84,8 +84,7 @@ nav:
       - concepts.md
       - guide/load-history.md
       - guide/file-states.md
-      - guide/strict-tables.md
-      - guide/editions.md
+      - guide/load-rules.md
       - guide/keyed-tables.md
       - guide/deliveries.md
       - Problems and warnings: guide/problems.md
@@ -156,7 +155,6 @@ nav:
           - reference/python.md
           - guide/errors.md
       - guide/limits.md
-      - guide/compatibility.md
       - changelog.md
   - Operations:
       - operator/README.md
