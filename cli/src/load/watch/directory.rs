@@ -2,7 +2,7 @@
 //!
 //! These functions block.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
 use stevedore_types::location::is_temporary;
@@ -26,7 +26,8 @@ pub(super) struct Directory {
 
 #[derive(Debug, Default)]
 pub(super) struct Scan {
-    pub(super) files: Vec<LocalFile>,
+    /// The files that load together or not at all: those below one marker file, or else each by itself.
+    pub(super) deliveries: Vec<Vec<LocalFile>>,
     /// Why other files are not being loaded.
     pub(super) notes: Vec<String>,
 }
@@ -90,21 +91,24 @@ impl Directory {
         notes.extend(
             manifests.map(|file| format!("skipping the Redshift manifest '{}'", self.name_of(&file))),
         );
-        if let Some(marker) = &self.marker_file {
-            let mut marked = HashMap::new();
-            files.retain(|file| {
-                let Some(parent) = file.path.parent().filter(|_| !file.path.ends_with(marker)) else {
-                    return false;
-                };
-                *marked.entry(parent.to_owned()).or_insert_with(|| {
-                    let mut above = parent.ancestors().take_while(|above| above.starts_with(&self.path));
-                    above.any(|above| above.join(marker).is_file())
-                })
+        let Some(marker) = &self.marker_file else {
+            return Ok(Scan { deliveries: files.into_iter().map(|file| vec![file]).collect(), notes });
+        };
+        let mut marked_directories: HashMap<PathBuf, Option<PathBuf>> = HashMap::new();
+        let mut deliveries: BTreeMap<PathBuf, Vec<LocalFile>> = BTreeMap::new();
+        for file in files.into_iter().filter(|file| !file.path.ends_with(marker)) {
+            let Some(parent) = file.path.parent() else { continue };
+            let marked = marked_directories.entry(parent.to_owned()).or_insert_with(|| {
+                let mut above = parent.ancestors().take_while(|above| above.starts_with(&self.path));
+                above.find(|above| above.join(marker).is_file()).map(ToOwned::to_owned)
             });
-            let unmarked = marked.into_iter().filter(|(_, is_marked)| !is_marked);
-            notes.extend(unmarked.map(|(path, _)| format!("waiting for '{marker}' in '{}'", path.display())));
+            if let Some(directory) = marked {
+                deliveries.entry(directory.clone()).or_default().push(file);
+            }
         }
-        Ok(Scan { files, notes })
+        let unmarked = marked_directories.into_iter().filter(|(_, marked)| marked.is_none());
+        notes.extend(unmarked.map(|(path, _)| format!("waiting for '{marker}' in '{}'", path.display())));
+        Ok(Scan { deliveries: deliveries.into_values().collect(), notes })
     }
 
     /// The name of a file in messages.

@@ -99,7 +99,7 @@ pub(crate) async fn run(
     ));
     while !interrupt.is_asked() {
         let started = Instant::now();
-        let due = watcher.due_files().await;
+        let due = watcher.due_deliveries().await;
         let pause = settle_time.clamp(MIN_SCAN_INTERVAL, SCAN_INTERVAL).max(started.elapsed() * PAUSE_FACTOR);
         watcher.load(&due, out).await;
         let _ = tokio::time::timeout(pause, interrupt.asked()).await;
@@ -139,10 +139,12 @@ struct Watcher<'a> {
 }
 
 impl Watcher<'_> {
-    async fn due_files(&mut self) -> Vec<LocalFile> {
+    async fn due_deliveries(&mut self) -> Vec<Vec<LocalFile>> {
         let directory = self.directory.clone();
         let (due, notes) = match blocking(move || directory.scan()).await {
-            Ok(Scan { files, notes }) => (self.tracker.observe(files, Instant::now()), notes),
+            Ok(Scan { deliveries, notes }) => {
+                (self.tracker.observe_deliveries(deliveries, Instant::now()), notes)
+            }
             Err(error) => (Vec::new(), vec![format!("loading is delayed: {error}")]),
         };
         let earlier = std::mem::replace(&mut self.notes, notes.into_iter().collect());
@@ -152,41 +154,58 @@ impl Watcher<'_> {
         due
     }
 
-    async fn load(&mut self, due: &[LocalFile], out: &mut (dyn Write + Send)) {
-        let (mut new, mut loaded) = (Vec::new(), 0);
-        for files in due.chunks(BATCH_SIZE) {
-            match self.work.unless_interrupted(self.statuses(files)).await {
-                Ok(statuses) => {
-                    for (file, status) in files.iter().zip(statuses) {
-                        if matches!(status, LocalFileStatus::Loaded | LocalFileStatus::PartiallyLoaded) {
-                            self.tracker.finish(std::slice::from_ref(file));
-                            loaded += 1;
-                        } else {
-                            new.push(file.clone());
-                        }
-                    }
+    async fn load(&mut self, due: &[Vec<LocalFile>], out: &mut (dyn Write + Send)) {
+        let mut batches = batches_of(self.without_loaded_files(due).await);
+        batches.reverse();
+        while let Some(batch) = batches.pop().filter(|_| !self.work.interrupt.is_asked()) {
+            let mut deliveries = self.loadable(batch).await;
+            let files = deliveries.concat();
+            let Err(error) = self.load_batch(&files, out).await else { continue };
+            if affects_all_files(&error) {
+                self.stall(&[files, batches.concat().concat()].concat(), &error);
+                return;
+            }
+            if deliveries.len() > 1 {
+                batches.extend([deliveries.split_off(deliveries.len() / 2), deliveries]);
+            } else if let [delivery] = self.loadable(deliveries).await.as_slice() {
+                self.fail(delivery, &error);
+            }
+        }
+    }
+
+    /// Also omits the deliveries whose files cannot be looked up.
+    async fn without_loaded_files(&mut self, due: &[Vec<LocalFile>]) -> Vec<Vec<LocalFile>> {
+        let mut new = Vec::new();
+        let mut loaded = 0;
+        for batch in batches_of(due.to_vec()) {
+            let files = batch.concat();
+            let mut statuses = match self.work.unless_interrupted(self.statuses(&files)).await {
+                Ok(statuses) => statuses.into_iter(),
+                Err(error) => {
+                    self.stall(&files, &error);
+                    continue;
                 }
-                Err(error) => self.stall(files, &error),
+            };
+            for mut delivery in batch {
+                let is_loaded = |_: &mut LocalFile| {
+                    matches!(
+                        statuses.next(),
+                        Some(LocalFileStatus::Loaded | LocalFileStatus::PartiallyLoaded)
+                    )
+                };
+                let finished: Vec<LocalFile> = delivery.extract_if(.., is_loaded).collect();
+                self.tracker.finish(&finished);
+                loaded += finished.len();
+                if !delivery.is_empty() {
+                    new.push(delivery);
+                }
             }
         }
         if loaded > 0 {
             self.stalled_by = None;
             print_message(&format!("skipped: {} already loaded", counted(loaded, "file")));
         }
-        let mut batches: Vec<_> = new.chunks(BATCH_SIZE).rev().map(<[_]>::to_vec).collect();
-        while let Some(files) = batches.pop().filter(|_| !self.work.interrupt.is_asked()) {
-            let mut files = self.loadable(files).await;
-            let Err(error) = self.load_batch(&files, out).await else { continue };
-            if affects_all_files(&error) {
-                self.stall(&[files, batches.concat()].concat(), &error);
-                return;
-            }
-            if files.len() > 1 {
-                batches.extend([files.split_off(files.len() / 2), files]);
-            } else if let [file] = self.loadable(files).await.as_slice() {
-                self.fail(file, &error);
-            }
-        }
+        new
     }
 
     /// Looks files up without reading them, which recognizes those that the server has read in place.
@@ -205,17 +224,19 @@ impl Watcher<'_> {
         }
     }
 
-    /// Drops the files that have changed or vanished since the scan, and reports those that cannot be opened.
-    async fn loadable(&mut self, files: Vec<LocalFile>) -> Vec<LocalFile> {
+    /// Drops the deliveries in which a file has changed or vanished since the scan, and reports those that cannot be opened.
+    async fn loadable(&mut self, deliveries: Vec<Vec<LocalFile>>) -> Vec<Vec<LocalFile>> {
         let opened = blocking(move || {
-            let opened = files.into_iter().map(|file| (std::fs::File::open(&file.path).map(drop), file));
-            Ok(opened.filter(|(_, file)| file.is_unchanged()).collect::<Vec<_>>())
+            let opened = deliveries.into_iter().map(|files| {
+                (files.iter().try_for_each(|file| std::fs::File::open(&file.path).map(drop)), files)
+            });
+            Ok(opened.filter(|(_, files)| files.iter().all(LocalFile::is_unchanged)).collect::<Vec<_>>())
         });
         let mut loadable = Vec::new();
-        for (opened, file) in opened.await.unwrap_or_default() {
+        for (opened, files) in opened.await.unwrap_or_default() {
             match opened {
-                Ok(()) => loadable.push(file),
-                Err(error) => self.fail(&file, &error.into()),
+                Ok(()) => loadable.push(files),
+                Err(error) => self.fail(&files, &error.into()),
             }
         }
         loadable
@@ -250,10 +271,12 @@ impl Watcher<'_> {
         }
     }
 
-    fn fail(&mut self, file: &LocalFile, error: &Error) {
+    fn fail(&mut self, files: &[LocalFile], error: &Error) {
         use ErrorKind::{BadData, InvalidInput, NotFound, Unsupported};
-        let files = std::slice::from_ref(file);
-        let when = if matches!(error.kind(), BadData | InvalidInput | NotFound | Unsupported)
+        let Some(first) = files.first() else { return };
+        // A delivery is also fixed by removing its bad file, which changes none of the others.
+        let when = if files.len() == 1
+            && matches!(error.kind(), BadData | InvalidInput | NotFound | Unsupported)
             && !error.is_retryable()
         {
             self.tracker.finish(files);
@@ -262,9 +285,28 @@ impl Watcher<'_> {
             self.tracker.retry(files, MAX_FILE_DELAY, Instant::now());
             "later"
         };
-        let name = self.directory.name_of(file);
-        print_message(&format!("error: '{name}' was not loaded, and is tried again {when}: {error}"));
+        let name = self.directory.name_of(first);
+        let subject =
+            if files.len() == 1 { format!("'{name}'") } else { format!("the delivery of '{name}'") };
+        print_message(&format!("error: {subject} was not loaded, and is tried again {when}: {error}"));
     }
+}
+
+/// Groups deliveries into batches of up to [`BATCH_SIZE`] files. A larger delivery is a batch of its own.
+fn batches_of(deliveries: Vec<Vec<LocalFile>>) -> Vec<Vec<Vec<LocalFile>>> {
+    let mut batches: Vec<Vec<Vec<LocalFile>>> = Vec::new();
+    let mut files = 0;
+    for delivery in deliveries {
+        files += delivery.len();
+        match batches.last_mut() {
+            Some(batch) if files <= BATCH_SIZE => batch.push(delivery),
+            _ => {
+                files = delivery.len();
+                batches.push(vec![delivery]);
+            }
+        }
+    }
+    batches
 }
 
 /// Whether any other batch would have failed in the same way.

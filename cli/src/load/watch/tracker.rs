@@ -28,7 +28,7 @@ impl Tracker {
     }
 
     /// Takes the result of a scan, and forgets all other files. Returns the files that are due, sorted by path.
-    pub(super) fn observe(&mut self, files: Vec<LocalFile>, now: Instant) -> Vec<LocalFile> {
+    fn observe(&mut self, files: Vec<LocalFile>, now: Instant) -> Vec<LocalFile> {
         let mut known = std::mem::take(&mut self.files);
         let new = || State { due_at: now.checked_add(self.settle_time), last_delay: Duration::ZERO };
         self.files = files
@@ -37,6 +37,26 @@ impl Tracker {
             .collect();
         let due = self.files.iter().filter(|(_, state)| state.due_at.is_some_and(|at| at <= now));
         due.map(|(file, _)| file.clone()).collect()
+    }
+
+    /// Like [`Self::observe`]. A delivery is due as a whole, once one of its files is due and all have settled.
+    pub(super) fn observe_deliveries(
+        &mut self,
+        mut deliveries: Vec<Vec<LocalFile>>,
+        now: Instant,
+    ) -> Vec<Vec<LocalFile>> {
+        let due = self.observe(deliveries.concat(), now);
+        deliveries.retain(|files| {
+            files.iter().any(|file| due.binary_search(file).is_ok())
+                && !files.iter().any(|file| self.is_settling(file, now))
+        });
+        deliveries.sort();
+        deliveries
+    }
+
+    fn is_settling(&self, file: &LocalFile, now: Instant) -> bool {
+        let state = self.files.get(file);
+        state.is_some_and(|state| state.last_delay.is_zero() && state.due_at.is_some_and(|at| at > now))
     }
 
     /// The files are not due again until they change.
@@ -87,6 +107,22 @@ mod tests {
             loads.extend(due.iter().map(|_| second));
         }
         assert_eq!(loads, [9, 20, 31]);
+    }
+
+    #[test]
+    fn a_delivery_is_due_as_a_whole_once_all_its_files_have_settled() {
+        let (mut tracker, start) = (Tracker::new(5 * SECOND), Instant::now());
+        let mut loads = Vec::new();
+        for second in 0..30 {
+            let other = LocalFile { path: "b.csv".into(), size: 1, modified_ms: 0 };
+            let size = [3, 15].into_iter().filter(|changed_at| *changed_at <= second).count() as u64;
+            let delivery = [file(size, 0), vec![other]].concat();
+            for due in tracker.observe_deliveries(vec![delivery], start + second * SECOND) {
+                tracker.finish(&due);
+                loads.push((second, due.len()));
+            }
+        }
+        assert_eq!(loads, [(8, 2), (20, 2)]);
     }
 
     #[test]
