@@ -32,7 +32,16 @@ impl LoadFix {
     /// Replaces the advice in the error of the COPY, which knows only the first fault of the file, by that of the fix. `render` spells
     /// the hint for the client.
     pub fn advise(&self, error: Error, render: impl FnOnce(Remedy) -> Remedy) -> Error {
-        let (Self::Held { fix, .. }, Some(hint)) = (self, self.hint()) else { return error };
+        let (Self::Held { fix, .. }, Some(mut hint)) = (self, self.hint()) else { return error };
+        if error
+            .diagnostic()
+            .is_some_and(|found| found.value.as_deref() == Some(Code::UNMATCHED_FIELDS.as_str()))
+        {
+            hint = remedy!(
+                "to drop such fields, set `ERROR_ON_UNKNOWN_FIELD = FALSE` in the file format. {}",
+                hint
+            );
+        }
         let states_only_cause = error.diagnostic().is_some_and(|found| {
             [Code::INVALID_VALUE, Code::NULL_VALUE].contains(&found.code) && found.option.is_none()
         });

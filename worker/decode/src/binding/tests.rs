@@ -12,7 +12,7 @@ use super::mismatch::Mismatch;
 use super::*;
 use crate::spec::OutputColumn;
 
-/// A strict load into `(id NOT NULL, net ALIASES ('Net EUR'), unit DEFAULT 1, seen DEFAULT now())` that adds the `new` columns.
+/// A load into `(id NOT NULL, net ALIASES ('Net EUR'), unit DEFAULT 1, seen DEFAULT now())` that adds the `new` columns.
 fn spec(kind: FormatKind, new: &[&str]) -> DecodeSpec {
     let declared = [("id", None), ("net", None), ("unit", Some("1")), ("seen", Some("now()"))];
     let column = |(name, default): (&str, Option<&str>)| Column {
@@ -38,7 +38,12 @@ fn spec(kind: FormatKind, new: &[&str]) -> DecodeSpec {
     let new: Vec<String> = new.iter().map(|name| (*name).to_owned()).collect();
     let contract =
         Arc::new(Contract::new("db.t", &table, &HashMap::new(), &new, rules, &|sql| sql == "now()"));
-    DecodeSpec { contract, of_table: true, ..DecodeSpec::new(FileFormat::defaults(kind), outputs.collect()) }
+    let mut format = FileFormat::defaults(kind);
+    if kind.is_json() {
+        // As in a table that evolves.
+        format.missing_field_as = stevedore_types::file_format::MissingFieldAs::FieldDefault;
+    }
+    DecodeSpec { contract, of_table: true, ..DecodeSpec::new(format, outputs.collect()) }
 }
 
 fn mismatches(header: &str, spec: &DecodeSpec) -> Result<Vec<Mismatch>> {

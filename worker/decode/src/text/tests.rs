@@ -643,14 +643,14 @@ fn where_the_table_takes_new_columns_nullable_fields_may_be_missing_and_unknown_
     }
     for (text, told) in [
         ("{\"id\":1}\n\n{\"id\":2,\"l\\u0061te\":1}\n{\"other\":1}\n", "line 3: field 'late'"),
-        ("{\"id\":1,\"x\":null}\n", "line 1: field 'x'"),
+        ("{\"id\":1,\"x\":null}\n{\"id\":1,\"x\":2}\n", "line 2: field 'x'"),
         // An invalid record has no fields to report.
         ("{\"x\":1,}\n{\"id\":1,\"late\":{\"id\":2}}\n", "line 2: field 'late'"),
     ] {
         for (block, piece) in [(1, 1), (1 << 20, 1 << 20)] {
             let error = decode_with(&spec, text.as_bytes(), block, piece).unwrap_err();
             assert!(error.message().starts_with(told), "{error}");
-            assert_eq!(error.kind(), stevedore_types::ErrorKind::InvalidInput);
+            assert_eq!(error.kind(), stevedore_types::ErrorKind::BadData);
         }
     }
     // More names than the cache holds.

@@ -37,12 +37,12 @@ async fn a_file_in_parts_has_the_warnings_of_the_whole_file() {
     let reports = load(WarningAction::Continue, &[][..]).await.unwrap().files;
     let codes: Vec<_> =
         reports.iter().map(|file| Vec::from_iter(file.warnings.iter().map(code_of)).join(" ")).collect();
-    assert_eq!(codes, ["", "unmatched_fields", "unmatched_fields", "unmatched_fields missing_columns"]);
+    assert_eq!(codes, ["", "unmatched_fields", "unmatched_fields", "probable_rename unmatched_fields"]);
 
     let reports = load(WarningAction::SkipFile, &[][..]).await.unwrap().files;
     assert_eq!(Vec::from_iter(reports.iter().map(|file| file.rows)), [3000, 0, 0, 0]);
 
-    let error = load(WarningAction::Abort, &["missing_columns"][..]).await.unwrap_err().error;
+    let error = load(WarningAction::Abort, &["probable_rename"][..]).await.unwrap_err().error;
     assert!(error.has_code(&Code::WARNING_ABORT) && error.file() == Some("renamed"), "{error}");
 }
 

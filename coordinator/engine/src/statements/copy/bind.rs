@@ -140,10 +140,9 @@ impl Engine {
         if let Some(FileFormatRef::Inline(format)) = &copy.file_format {
             problems.check("file format", check_format(&*view, handle, format));
         }
-        let states_header = matches!(&declared, Ok(Some(format)) if format.is_explicit("PARSE_HEADER"));
+        let stated = declared.as_ref().map_or_default(|declared| policy.stated_format(declared.as_deref()));
         let format = problems.check("file format", declared.and_then(|format| policy.format(format)));
-        let mut options =
-            policy.options(copy, stage_options.unwrap_or_default(), format.as_ref(), states_header);
+        let mut options = policy.options(copy, stage_options.unwrap_or_default(), format.as_ref(), stated);
         let resolved = source
             .as_ref()
             .and_then(|source| problems.check("location", self.stores.resolve(&*view, source)));

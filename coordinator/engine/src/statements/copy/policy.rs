@@ -2,7 +2,7 @@
 //!
 //! A table only supplies defaults: what the statement or the stage states wins.
 
-use stevedore_detect::remembered::{complete_format, has_header, inherit_flattening};
+use stevedore_detect::remembered::{complete_format, has_header, has_missing_field_rule, inherit_flattening};
 use stevedore_parser::ast::{CopyInto, CopyOptions, OnError};
 use stevedore_state::catalog::Table;
 use stevedore_state::keyed::keyed_tables_of;
@@ -23,6 +23,9 @@ pub(super) struct Policy {
     expects_header: bool,
     /// JSON and XML records may omit a nullable field.
     allows_omitted_fields: bool,
+    /// The table itself has MISSING_FIELD_AS for them, which `load` and the pipes of `init` repeat.
+    states_omitted_fields: bool,
+    evolves: bool,
     /// LOSSLESS counts as stated, so `0630` is no number.
     states_lossless: bool,
     /// A keyed table WITH TIES follows it, so each delivery is a snapshot.
@@ -41,6 +44,13 @@ struct BeforeUpgrade {
     /// The pipe or task has always read its files without the table's LOAD_FORMAT.
     ignores_remembered_format: bool,
     skips_changes_before_ms: Option<UnixMillis>,
+}
+
+/// The format options that accept a warning only if the statement or its stage states them, and not if the table does.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct StatedFormat {
+    has_parse_header: bool,
+    fills_missing_fields: bool,
 }
 
 impl Policy {
@@ -68,6 +78,9 @@ impl Policy {
         Ok(Self {
             expects_header: is_strict || remembers_header,
             allows_omitted_fields: is_strict || evolves,
+            states_omitted_fields: is_strict
+                || remembered_format.as_deref().is_some_and(has_missing_field_rule),
+            evolves,
             states_lossless: is_strict || (evolves && !was_lenient),
             takes_snapshots: !snapshots.is_empty(),
             has_snapshots_in_parts: snapshots.iter().any(|keyed| !keyed.definition.sequence.is_empty()),
@@ -119,13 +132,21 @@ impl Policy {
         Ok(format)
     }
 
-    /// `states_header`: the statement or its stage has PARSE_HEADER, and not only the table.
+    pub(super) fn stated_format(&self, declared: Option<&FileFormat>) -> StatedFormat {
+        let Some(format) = declared else { return StatedFormat::default() };
+        let repeats_table = format.kind.is_json() && self.states_omitted_fields;
+        StatedFormat {
+            has_parse_header: format.is_explicit("PARSE_HEADER"),
+            fills_missing_fields: format.missing_field_as != MissingFieldAs::Error && !repeats_table,
+        }
+    }
+
     pub(super) fn options(
         &self,
         copy: &CopyInto,
         stage: CopyOptions,
         format: Option<&FileFormat>,
-        states_header: bool,
+        stated: StatedFormat,
     ) -> CopyOptions {
         let mut options = stated_options(copy, stage);
         let has_on_error = options.on_error.is_some();
@@ -157,7 +178,7 @@ impl Policy {
         if self.states_lossless {
             options.lossless.get_or_insert(true);
         }
-        let accepted = accepted_warnings(copy, &options, format, states_header);
+        let accepted = accepted_warnings(copy, &options, format, stated, self.evolves);
         options.on_warning = Some(self.on_warning(&options, accepted));
         options
     }
@@ -171,10 +192,17 @@ impl Policy {
                 );
             OnWarning {
                 action: if skips_files { WarningAction::SkipFile } else { WarningAction::Abort },
-                except: accepted,
                 ..OnWarning::default()
             }
         });
+        // One more exception must not stop a load that the default accepts.
+        if options.on_warning.is_none() || !rule.except.is_empty() {
+            for code in accepted {
+                if !rule.except.contains(&code) {
+                    rule.except.push(code);
+                }
+            }
+        }
         // A snapshot may return to an earlier state, but an empty one would leave the previous one in place.
         let harmless = if self.takes_snapshots { Code::DUPLICATE_CONTENT } else { Code::EMPTY_FILE };
         if !rule.codes.contains(&harmless) {
@@ -208,7 +236,8 @@ fn accepted_warnings(
     copy: &CopyInto,
     options: &CopyOptions,
     format: Option<&FileFormat>,
-    states_header: bool,
+    stated: StatedFormat,
+    evolves: bool,
 ) -> Vec<Code> {
     let mut codes = Vec::new();
     if !options.lossless() {
@@ -228,7 +257,14 @@ fn accepted_warnings(
     if drops_unknown_fields {
         codes.push(Code::UNMATCHED_FIELDS);
     }
-    if states_header && format.is_positional() {
+    if stated.fills_missing_fields {
+        codes.push(Code::MISSING_SELECTED_FIELDS);
+        // Otherwise the new field stops the file anyway, and a rename is the better explanation.
+        if evolves || drops_unknown_fields {
+            codes.push(Code::PROBABLE_RENAME);
+        }
+    }
+    if stated.has_parse_header && format.is_positional() {
         codes.push(Code::LAYOUT_GUESS);
     }
     codes
@@ -271,7 +307,8 @@ mod tests {
         ] {
             let mut statement = copy(statement);
             statement.options.is_of_pipe = is_of_pipe;
-            let options = Policy::default().options(&statement, copy(stage).options, None, false);
+            let options =
+                Policy::default().options(&statement, copy(stage).options, None, StatedFormat::default());
             let on_change = options.on_change.map_or("none", OnChange::as_str);
             assert_eq!(
                 format!("{}, {}, {on_change}", options.on_error_text(), options.rules().on_warning),
@@ -291,7 +328,10 @@ mod tests {
             (Policy::default(), "ON_WARNING = ABORT (empty_file)", [false, true, false]),
             (Policy { takes_snapshots: true, ..Policy::default() }, "", [true, true, false]),
         ] {
-            let rule = policy.options(&copy(options), CopyOptions::default(), None, false).rules().on_warning;
+            let rule = policy
+                .options(&copy(options), CopyOptions::default(), None, StatedFormat::default())
+                .rules()
+                .on_warning;
             assert_eq!(codes.each_ref().map(|code| rule.applies_to(code)), expected, "{policy:?} {options}");
         }
     }

@@ -436,7 +436,13 @@ mod tests {
                 options.manifest(),
                 options.hive_partitioning(),
             ];
-            (flags, options.on_error(), options.column_match_mode(), options.rejects_limit(), options.rules())
+            // A stated LOSSLESS also refuses codes, and ON_WARNING gets its default when the statement is bound.
+            let rules = LoadRules {
+                is_lossless_by_default: true,
+                on_warning: OnWarning::default(),
+                ..options.rules()
+            };
+            (flags, options.on_error(), options.column_match_mode(), options.rejects_limit(), rules)
         };
         for Row { spec, .. } in ROWS {
             let Some(default) = spec.default else { continue };
