@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
 use futures::StreamExt;
-use stevedore_decode::binding::{Contract, add_fault, add_nested_misfits, unmatched_names};
+use stevedore_decode::binding::{Contract, add_fault, add_nested_misfits, doubt_fractions, unmatched_names};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
 use stevedore_files::infer::{detect_failed_file, infer_columns, profile_fields, sample_values};
 use stevedore_files::read::{FileEvent, ReadOptions, read_file};
@@ -49,6 +49,7 @@ impl SliceRunner {
         match self.prepared(source, target, table, settings, None).await {
             Ok(Prepared::Input(input)) => {
                 let missing_column = add_faults(&input, source, &mut profile).await?;
+                doubt_fractions(&mut profile);
                 profile.first_values = input.first_values(0);
                 for misfits in &mut profile.misfits {
                     misfits.parts = self.find_nested_misfits(&misfits.column, &input, scan, task).await?;

@@ -202,6 +202,12 @@ pub struct Misfits {
     /// For a nested column: those of its fields or elements, by their [paths](crate::schema::evolution::Difference::path).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<Misfits>,
+    /// For a column of whole numbers, while its file is read: a value such as `1.250`, whose point may separate thousands.
+    #[serde(skip)]
+    pub doubtful_fraction: Option<String>,
+    /// The same for one such as `0.125`, which shows that the point is a decimal point.
+    #[serde(skip)]
+    pub has_certain_fraction: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

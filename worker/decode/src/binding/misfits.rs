@@ -1,14 +1,16 @@
 //! Sorts the bad rows of a file into its profile, by the kind of change that would load them.
 
-use stevedore_types::diagnostic::setting::{NUMBER_OPTIONS, Settings};
+use stevedore_types::diagnostic::setting::{NUMBER_OPTIONS, Setting, Settings};
 use stevedore_types::drift::{Acceptance, BadRecords, Example, Misfits, Profile, Stop};
-use stevedore_types::file_format::quoted;
+use stevedore_types::file_format::{FileFormat, FormatKind, quoted};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::is_marker;
 
 use crate::fault::{Fault, FaultKind};
+use crate::parse::amount::may_have_thousands;
 use crate::parse::inference::{Numbers, is_time_with_nanoseconds, time_type};
+use crate::parse::lossless::is_whole;
 use crate::parse::notation::Notation;
 use crate::parse::null_markers::is_zero_date;
 use crate::spec::DecodeSpec;
@@ -112,12 +114,35 @@ pub(super) fn add_value(
         misfits.add_marker(value);
     } else if let Some(digits) = digits.filter(|_| ty.is_numeric() && !has_other_notation) {
         misfits.add_digits(digits);
+        if is_whole(ty) && leaves_point_open(&spec.format) && may_have_thousands(text.as_bytes()) {
+            misfits.doubtful_fraction.get_or_insert_with(|| value.to_owned());
+        } else if text.contains('.') {
+            misfits.has_certain_fraction = true;
+        }
     } else if *ty == SqlType::Date && is_timestamp(text.as_bytes(), notation) {
         misfits.has_times = true;
     } else {
         misfits.add_text(value);
         let options = options.map(str::to_owned).or_else(|| notation_with_suffix(text, ty));
         options.as_deref().and_then(Settings::parse).iter().for_each(|options| misfits.add_notation(options));
+    }
+}
+
+/// Whether nothing says what a point in a number means. A workbook and JSON store numbers as such.
+fn leaves_point_open(format: &FileFormat) -> bool {
+    let options = ["DECIMAL_SEPARATOR", "THOUSANDS_SEPARATOR", "ERROR_ON_AMBIGUOUS_NUMBER"];
+    format.kind.is_delimited()
+        && format.kind != FormatKind::Xlsx
+        && !options.iter().any(|option| format.is_explicit(option))
+}
+
+/// Called after the last fault of a file. A column of whole numbers does not widen for fractions that may all be thousands.
+pub fn doubt_fractions(profile: &mut Profile) {
+    for misfits in profile.misfits.iter_mut().filter(|misfits| !misfits.has_certain_fraction) {
+        if let Some(value) = misfits.doubtful_fraction.take() {
+            misfits.add_text(&value);
+            misfits.add_notation(&Settings(vec![Setting::DECIMAL_COMMA]));
+        }
     }
 }
 

@@ -21,7 +21,7 @@ use stevedore_types::{Error, Result, remedy};
 pub use self::contract::Contract;
 pub(crate) use self::contract::Need;
 pub(crate) use self::edges::{EDGE_RECORDS, Edges};
-pub use self::misfits::{add_fault, is_accepted};
+pub use self::misfits::{add_fault, doubt_fractions, is_accepted};
 pub use self::mismatch::unmatched_keys_note;
 pub(crate) use self::mismatch::{
     Unbound, missing_columns_note, missing_nested_fields_note, newly_repeated_name,

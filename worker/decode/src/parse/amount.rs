@@ -203,7 +203,7 @@ pub(super) fn with_plain<R>(text: &[u8], notation: &Notation, read: impl FnOnce(
 
 /// Whether a number like `1.250` would also be valid with a decimal comma.
 #[inline]
-fn may_have_thousands(text: &[u8]) -> bool {
+pub(crate) fn may_have_thousands(text: &[u8]) -> bool {
     let [whole @ .., b'.', b'0'..=b'9', b'0'..=b'9', b'0'..=b'9'] = text else { return false };
     matches!(split_digits(Amount::split(whole, b"").digits), ([b'1'..=b'9', rest @ ..], []) if rest.len() < 3)
 }

@@ -18,6 +18,8 @@ const MIN_SPARSE_KEYS: usize = 16;
 /// Fewer keys that occur only once, or fewer objects, show no map.
 const MIN_UNIQUE_KEYS: usize = 8;
 const MIN_COMPARED_OBJECTS: u64 = 5;
+/// This many are enough if no two objects have a key in common.
+const MIN_UNSHARED_KEYS: usize = 5;
 /// The largest objects stay whole if the table would get wider than this.
 const MAX_COLUMNS: usize = 1_000;
 /// A key with this many digits is an id or a date.
@@ -239,10 +241,13 @@ impl<'a> Tree<'a> {
                 || new_members.len() >= MIN_UNIQUE_KEYS && is_sparse(nesting, keys);
         }
         let keys = members.len();
+        let shares_no_key = keys >= MIN_UNSHARED_KEYS
+            && keys > nesting.most_members + 1
+            && members.clone().all(|member| member.ty.nesting().count == 1);
         let data_keys = members
             .filter(|member| is_data(member.name.get(name.len() + SEPARATOR.len()..).unwrap_or_default()))
             .count();
-        is_sparse(nesting, keys) || 2 * data_keys > keys
+        shares_no_key || is_sparse(nesting, keys) || 2 * data_keys > keys
     }
 
     fn is_in_table(&self, name: &str) -> bool {

@@ -1,8 +1,12 @@
 //! Decides whether a load has FLATTEN_OBJECTS, and makes its table remember that.
 
-use stevedore_types::diagnostic::Code;
+use std::collections::HashSet;
+
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::Records;
-use stevedore_types::flattening::{LEVEL, OPTION};
+use stevedore_types::flattening::{LEVEL, OPTION, enclosing_objects};
+use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result, remedy};
 
 use super::{Planner, TableDescription};
@@ -24,6 +28,37 @@ impl Planner<'_> {
             detected.format = format.clone().or(OPTION, "TRUE");
         }
         Ok(())
+    }
+
+    /// Turns the default off if the files have both an object `ship` and a key such as `ship__to`, because two paths would then
+    /// fill one column. Returns whether the format has changed.
+    pub(super) fn avoid_colliding_paths(
+        &self,
+        detected: &mut Detected,
+        profile: &SampleProfile,
+    ) -> Result<bool> {
+        let mut is_stated = self.request.flatten;
+        for options in [&self.request.format_options, &self.settings.file_format] {
+            let stated = FormatOptions::parse(options, Some(detected.format.kind))?;
+            is_stated |= stated.is_some_and(|stated| stated.has_option(OPTION));
+        }
+        if is_stated || !detected.format.flattens_objects() {
+            return Ok(false);
+        }
+        let whole = profile.fields.iter().filter(|field| field.ty == Some(SqlType::Variant));
+        let whole: HashSet<String> = whole.map(|field| field.name.to_lowercase()).collect();
+        let mut names = profile.fields.iter().map(|field| &field.name);
+        let Some(key) =
+            names.find(|name| enclosing_objects(&name.to_lowercase()).any(|object| whole.contains(object)))
+        else {
+            return Ok(false);
+        };
+        let text = format!(
+            "objects are not flattened, because the key '{key}' could also name the member of an object"
+        );
+        self.findings().notes.push(Note::new(Code::LOAD_PLAN, text));
+        detected.format = detected.format.clone().without(OPTION).or(OPTION, "FALSE");
+        Ok(true)
     }
 
     fn check_flattening(&self, format: &FormatOptions) -> Result<()> {

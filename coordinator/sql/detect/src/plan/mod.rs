@@ -143,10 +143,13 @@ impl<'a> Planner<'a> {
                 (None, SampleProfile::default(), false)
             }
             None => {
-                let (profile, depth) = self
-                    .sample_new_table(&mut detected, &types)
-                    .await
-                    .map_err(|error| self.with_doubt(error))?;
+                let mut sampled = self.sample_new_table(&mut detected, &types).await;
+                if let Ok((profile, _)) = &sampled
+                    && self.avoid_colliding_paths(&mut detected, profile)?
+                {
+                    sampled = self.sample_new_table(&mut detected, &types).await;
+                }
+                let (profile, depth) = sampled.map_err(|error| self.with_doubt(error))?;
                 profiled_format = Some(detected.format.clone());
                 let columns = self.new_columns(&mut detected, &profile, &types, depth).await?;
                 (Some(columns), profile, depth != Depth::Whole && detected.format.kind.is_text())

@@ -21,7 +21,10 @@ pub(super) fn tidiness(table: &[Record<'_>]) -> usize {
     }
     let is_leftover = |c: char| c == '"' || c.is_control() || SEPARATORS.contains(c) || SYMBOLS.contains(c);
     let is_tidy = |cell: &&Cell<'_>| {
-        cell.is_quoted() || !(cell.text().starts_with(is_leftover) || cell.text().ends_with(is_leftover))
+        let text = cell.text();
+        let unsigned = text.strip_prefix('+').filter(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+        cell.is_quoted()
+            || !(unsigned.unwrap_or(&text).starts_with(is_leftover) || text.ends_with(is_leftover))
     };
     let cells = || table.iter().flat_map(|record| &record.cells);
     (TIDY * cells().filter(is_tidy).count()).div_ceil(cells().count().max(1))
