@@ -50,7 +50,9 @@ def wait(is_done: Callable[[], object]) -> None:
 
 def load(console: Console, pipe: LocalPipe, files: int, by_pipe: bool) -> str:
     """Returns the id of the largest recent load."""
-    options, valid = "ON_ERROR = CONTINUE", files - len(range(0, files, ORIGINALS))
+    # The files are links to a few originals.
+    options = "ON_ERROR = CONTINUE ON_WARNING = ABORT EXCEPT (duplicate_content)"
+    valid = files - len(range(0, files, ORIGINALS))
     console.sql(f"CREATE STREAM changes ON TABLE {pipe.table}")
     console.sql(f"CREATE TASK hourly SCHEDULE = 60 MINUTE AS {pipe.copy_statement()}")
     pipe.create(f"AUTO_INGEST = {by_pipe}", options)

@@ -3,7 +3,7 @@
     integration-tests/python/run install
     STEVEDORE_BIN=target/release/stevedore integration-tests/python/run module benchmarks.follower_benchmark
 
-Each round loads the same CSV file again into a strict table, and refreshes its follower. Both tables have the
+Each round loads the same CSV file again into a table, and refreshes its follower. Both tables have the
 compatible encodings, as `stevedore init` writes them. The CPU seconds are those of `stevedore local`.
 """
 
@@ -73,7 +73,7 @@ def main() -> None:
             table = create_table("t", {name: kind for name, (kind, _) in COLUMNS.items()}, None)
             run(connection, f"CREATE CATALOG lake TYPE = ICEBERG CONNECTION = (ADDRESS = '{catalog.url}')")
             run(connection, "CREATE DATABASE lake.db")
-            run(connection, f"{table} STRICT = TRUE AUTO_OPTIMIZE = FALSE {COMPATIBLE}")
+            run(connection, f"{table} AUTO_OPTIMIZE = FALSE {COMPATIBLE}")
             run(connection, f"CREATE TABLE lake.db.t FROM CHANGES t MAX_DELAY = 1 HOUR {COMPATIBLE}")
             options = "FILE_FORMAT = (TYPE = CSV) FORCE = TRUE ON_CHANGE = APPEND"
             copy = f"COPY INTO t FROM 'fs://{files}/rows.csv' {options}"

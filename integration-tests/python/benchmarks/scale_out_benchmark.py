@@ -26,7 +26,7 @@ from pathlib import Path
 import fastavro
 import pyarrow.parquet
 
-from benchmarks.scaling_benchmark import CORES, Load, connect, link, start_cluster
+from benchmarks.scaling_benchmark import ALLOW_COPIES, CORES, Load, connect, link, start_cluster
 from load_benchmark import CACHE, create_table, peak_memory
 from stevedore_server import run
 
@@ -152,7 +152,7 @@ def measure(load: Input, workers: int, folder: Path) -> tuple[float, str]:
         address, (_, *pids) = start_cluster(stack, home, Load(workers=workers, cores_each=1))
         connection = stack.enter_context(connect(address))
         run(connection, create_table("t", LINEITEM, load.partition))
-        options = f"FILE_FORMAT = (TYPE = {FORMATS[load.kind]}) {load.options}"
+        options = f"FILE_FORMAT = (TYPE = {FORMATS[load.kind]}) {load.options} {ALLOW_COPIES}"
         cpu = cpu_seconds(pids)
         with throttled(pids):
             started = time.monotonic()

@@ -31,6 +31,8 @@ from stevedore_server import READY_WITHIN_SECONDS, binary, free_port, run
 
 CORES = sorted(os.sched_getaffinity(0))
 VALUES = 20_000_000
+# Large inputs repeat the same files.
+ALLOW_COPIES = "ON_WARNING = ABORT EXCEPT (duplicate_content)"
 
 
 @dataclass
@@ -156,14 +158,14 @@ def measure(load: Load, folder: Path, runs: int) -> Iterator[tuple[float, int, i
             buckets = f"bucket({load.partitions}, {next(iter(columns))})"
             run(connection, create_table("t", columns, buckets if load.partitions else None))
             if load.ledger:
-                run(connection, f"COPY INTO t FROM 'fs://{old}/' FILE_FORMAT = (TYPE = CSV)")
+                run(connection, f"COPY INTO t FROM 'fs://{old}/' FILE_FORMAT = (TYPE = CSV) {ALLOW_COPIES}")
                 # Its entries in the ledger are written after its commit.
                 time.sleep(load.ledger / 10_000)
             source = f"fs://{new}/"
             if load.delay_ms is not None:
                 source = f"{stack.enter_context(slow_store(new, load.delay_ms))}/[0-{load.files - 1}].csv"
             started = time.monotonic()
-            report = run(connection, f"COPY INTO t FROM '{source}' FILE_FORMAT = (TYPE = CSV)")
+            report = run(connection, f"COPY INTO t FROM '{source}' FILE_FORMAT = (TYPE = CSV) {ALLOW_COPIES}")
             seconds = time.monotonic() - started
             if len(report) != load.files:
                 raise SystemExit(f"{len(report)} of {load.files} files were loaded")

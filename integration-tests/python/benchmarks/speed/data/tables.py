@@ -4,10 +4,10 @@ import sys
 import zipfile
 from pathlib import Path
 
-from benchmarks.strict_loads.data.synthetic import Target
-from benchmarks.strict_loads.measurement import run_command
-from benchmarks.strict_loads.peer_engines import ONE_PARQUET_FILE
-from benchmarks.strict_loads.schemas import TRIPS
+from benchmarks.speed.data.synthetic import Target
+from benchmarks.speed.measurement import run_command
+from benchmarks.speed.peer_engines import ONE_PARQUET_FILE
+from benchmarks.speed.schemas import TRIPS
 
 
 def select_trips(count: int, first: int = 0) -> str:

@@ -4,8 +4,8 @@ import pyarrow as pa
 import pyarrow.csv
 import pyarrow.parquet
 
-from benchmarks.strict_loads.data.synthetic import Target
-from benchmarks.strict_loads.schemas import PAGE_VIEWS
+from benchmarks.speed.data.synthetic import Target
+from benchmarks.speed.schemas import PAGE_VIEWS
 
 VIEWS_PER_VISIT = 5
 LINKED_PAGES = ["page", "referrer", "landing", "search"]

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from benchmarks.strict_loads.data.synthetic import Target
+from benchmarks.speed.data.synthetic import Target
 from load_benchmark import CACHE
 
 Dataset = Callable[[Target], None]
@@ -13,7 +13,7 @@ Dataset = Callable[[Target], None]
 
 def ensure_generated(dataset: Dataset, scale: float, peers_python: str) -> Path:
     """Returns the dataset's directory, with its files in the page cache so that the first engine is not slower."""
-    directory = CACHE / "strict-loads" / f"scale-{scale:g}" / dataset.__name__
+    directory = CACHE / "speed" / f"scale-{scale:g}" / dataset.__name__
     if not directory.exists():
         print(f"generating {directory}", file=sys.stderr)
         unfinished = directory.with_suffix(".partial")

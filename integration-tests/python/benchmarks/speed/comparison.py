@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from benchmarks.strict_loads import peer_runs
-from benchmarks.strict_loads.checksum import checksum_output
-from benchmarks.strict_loads.loads import Load
-from benchmarks.strict_loads.measurement import Measurement, Workspace, parse_measurement, run_command
+from benchmarks.speed import peer_runs
+from benchmarks.speed.checksum import checksum_output
+from benchmarks.speed.loads import Load
+from benchmarks.speed.measurement import Measurement, Workspace, parse_measurement, run_command
 from load_benchmark import CACHE, contenders
 
 OURS = "Stevedore"
@@ -82,7 +82,7 @@ def copy_and_sync(source: str, destination: str) -> None:
 
 def compare(engines: Mapping[str, Engine], source: Path, compared: str | None, runs: int) -> Results:
     """Raises an error if an engine fails or the rows differ. A peer that is clearly not the fastest runs once."""
-    with tempfile.TemporaryDirectory(prefix="strict-loads-", dir=CACHE) as root:
+    with tempfile.TemporaryDirectory(prefix="speed-", dir=CACHE) as root:
         prepared = {name: PreparedEngine(engines[name], Workspace(source, Path(root, name))) for name in engines}
         results: Results = {}
         checksums = {}

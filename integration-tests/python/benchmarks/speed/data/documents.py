@@ -1,6 +1,6 @@
 """Nested JSON and XML, modelled on GH Archive, Bluesky's event stream and Stack Exchange's dumps."""
 
-from benchmarks.strict_loads.data.synthetic import Target
+from benchmarks.speed.data.synthetic import Target
 
 API = "https://api.example.org"
 ACCOUNT_LINKS = "picture profile fans idols snippets favorites projects activity"

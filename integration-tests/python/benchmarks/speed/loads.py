@@ -4,9 +4,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.strict_loads import our_runs, peer_runs, schemas, statements
-from benchmarks.strict_loads.data import Dataset, documents, feeds, many_files, page_views, tables
-from benchmarks.strict_loads.our_engine import ColdStart, FrameLoad, OnServer
+from benchmarks.speed import our_runs, peer_runs, schemas, statements
+from benchmarks.speed.data import Dataset, documents, feeds, many_files, page_views, tables
+from benchmarks.speed.our_engine import ColdStart, FrameLoad, OnServer
 
 
 class Load(NamedTuple):

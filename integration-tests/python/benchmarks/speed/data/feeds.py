@@ -1,7 +1,7 @@
 """Files that arrive over time: daily snapshots, and a database's changes."""
 
-from benchmarks.strict_loads.data.synthetic import Target
-from benchmarks.strict_loads.schemas import CHANGE_FILES, FULL_LOAD_FILE, SNAPSHOT_FILES
+from benchmarks.speed.data.synthetic import Target
+from benchmarks.speed.schemas import CHANGE_FILES, FULL_LOAD_FILE, SNAPSHOT_FILES
 
 
 def customer_snapshots(target: Target) -> None:

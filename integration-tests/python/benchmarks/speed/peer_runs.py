@@ -1,15 +1,15 @@
 """The peers of each load, with their fastest settings. The peers' Python runs this module once for each step:
 
-python -m benchmarks.strict_loads.peer_runs FUNCTION PEER SOURCE WORKSPACE {set-up,checked,unchecked}
+python -m benchmarks.speed.peer_runs FUNCTION PEER SOURCE WORKSPACE {set-up,checked,unchecked}
 """
 
 import sys
 from functools import partial
 from pathlib import Path
 
-from benchmarks.strict_loads import polars_readers, schemas, statements
-from benchmarks.strict_loads.measurement import Workspace, print_measurement
-from benchmarks.strict_loads.peer_engines import (
+from benchmarks.speed import polars_readers, schemas, statements
+from benchmarks.speed.measurement import Workspace, print_measurement
+from benchmarks.speed.peer_engines import (
     CSV_PER_THREAD,
     JSON_PER_THREAD,
     ONE_PARQUET_FILE,
@@ -23,7 +23,7 @@ from benchmarks.strict_loads.peer_engines import (
     Peer,
     Polars,
 )
-from benchmarks.strict_loads.schemas import Schema
+from benchmarks.speed.schemas import Schema
 
 Peers = dict[str, Peer]
 

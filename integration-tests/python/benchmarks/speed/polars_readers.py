@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from benchmarks.strict_loads.schemas import FORUM_POSTS, TPCH_TABLES, Schema
+from benchmarks.speed.schemas import FORUM_POSTS, TPCH_TABLES, Schema
 
 if TYPE_CHECKING:
     from polars import DataType, LazyFrame

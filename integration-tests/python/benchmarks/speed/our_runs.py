@@ -3,32 +3,32 @@
 from functools import partial
 from pathlib import Path
 
-from benchmarks.strict_loads import schemas, statements
-from benchmarks.strict_loads.init_scripts import FeedScripts, read_feed_scripts
-from benchmarks.strict_loads.our_engine import FrameLoad, OnServer, Session
-from benchmarks.strict_loads.schemas import Schema
+from benchmarks.speed import schemas, statements
+from benchmarks.speed.init_scripts import FeedScripts, read_feed_scripts
+from benchmarks.speed.our_engine import FrameLoad, OnServer, Session
+from benchmarks.speed.schemas import Schema
 
 
 def copy_files(session: Session, file_format: str) -> None:
     session.sql(f"COPY INTO t FROM 'fs://{session.workspace.source}/' FILE_FORMAT = ({file_format})")
 
 
-def copy_into_declared_table(schema: Schema, file_format: str, is_strict: bool = True) -> OnServer:
-    create = f"CREATE TABLE t ({schemas.column_definitions(schema)})" + (" STRICT = TRUE" if is_strict else "")
+def copy_into_declared_table(schema: Schema, file_format: str) -> OnServer:
+    create = f"CREATE TABLE t ({schemas.column_definitions(schema)})"
     return OnServer(partial(copy_files, file_format=file_format), setup=partial(Session.sql, statement=create))
 
 
 def create_evolving_table(session: Session) -> None:
     columns = "id BIGINT, placed DATE, buyer BIGINT, channel VARCHAR, price DECIMAL(12, 2), item VARCHAR"
-    session.sql(f"CREATE TABLE t ({columns}) STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE")
+    session.sql(f"CREATE TABLE t ({columns}) ENABLE_SCHEMA_EVOLUTION = TRUE")
 
 
-def load_strictly(session: Session) -> None:
-    session.command("load", session.workspace.source, "--into", "t", "--strict")
+def load_files(session: Session) -> None:
+    session.command("load", session.workspace.source, "--into", "t")
 
 
 def load_tpch_tables(session: Session) -> None:
-    session.command("load", session.workspace.source, "--tables", "{table}.csv", "--into", "tpch.{table}", "--strict")
+    session.command("load", session.workspace.source, "--tables", "{table}.csv", "--into", "tpch.{table}")
 
 
 def export_tpch_tables(session: Session) -> None:
@@ -98,7 +98,7 @@ def create_change_feed(session: Session) -> None:
 
 
 def load_unclustered_trips(session: Session) -> None:
-    load_strictly(session)
+    load_files(session)
     session.sql(f"ALTER TABLE t CLUSTER BY ({', '.join(schemas.TRIP_ORDER)})")
 
 
@@ -108,14 +108,14 @@ def unload(session: Session, file_format: str) -> None:
 
 def load_sales_and_buyers(session: Session) -> None:
     for table in ["sales", "buyers"]:
-        session.command("load", session.workspace.source / f"{table}.parquet", "--into", table, "--strict")
+        session.command("load", session.workspace.source / f"{table}.parquet", "--into", table)
 
 
 def query_sales(query: str) -> OnServer:
     """As on a server that has been running, another query comes first."""
     return OnServer(
         partial(Session.sql, statement=query.format(sales="t")),
-        setup=load_strictly,
+        setup=load_files,
         warm_up=partial(Session.sql, statement="SELECT count(*) FROM t"),
         export=Session.export_last_result,
     )
@@ -126,9 +126,8 @@ COPY_PAGE_VIEWS = copy_into_declared_table(
 )
 COPY_DOCUMENTS = copy_into_declared_table({"record": "VARIANT"}, "TYPE = NDJSON")
 COPY_TRIPS = copy_into_declared_table(schemas.TRIPS, "TYPE = CSV PARSE_HEADER = TRUE")
-COPY_TRIPS_LENIENTLY = copy_into_declared_table(schemas.TRIPS, "TYPE = CSV PARSE_HEADER = TRUE", is_strict=False)
 COPY_DRIFTING = OnServer(partial(copy_files, file_format="TYPE = CSV PARSE_HEADER = TRUE"), setup=create_evolving_table)
-LOAD = OnServer(load_strictly)
+LOAD = OnServer(load_files)
 LOAD_TPCH = OnServer(load_tpch_tables, export=export_tpch_tables)
 APPEND_FEED = OnServer(run_pipe_copy, setup=create_append_feed)
 JSON_FEED = OnServer(run_pipe_copy, setup=create_feed_of_whole_objects)
@@ -143,12 +142,10 @@ CHANGE_FEED = OnServer(
     export=partial(export_columns, schema=schemas.INVOICES),
 )
 OPTIMIZE = OnServer(partial(Session.sql, statement="OPTIMIZE TABLE t COMPACT"), setup=load_unclustered_trips)
-UNLOAD_CSV = OnServer(partial(unload, file_format="TYPE = CSV OUTPUT_HEADER = TRUE"), setup=load_strictly, export=None)
-UNLOAD_PARQUET = OnServer(partial(unload, file_format="TYPE = PARQUET"), setup=load_strictly, export=None)
-FETCH = OnServer(
-    partial(Session.sql, statement="SELECT * FROM t"), setup=load_strictly, export=Session.export_last_result
-)
-UNLOAD_JSON = OnServer(partial(unload, file_format="TYPE = NDJSON"), setup=load_strictly, export=None)
+UNLOAD_CSV = OnServer(partial(unload, file_format="TYPE = CSV OUTPUT_HEADER = TRUE"), setup=load_files, export=None)
+UNLOAD_PARQUET = OnServer(partial(unload, file_format="TYPE = PARQUET"), setup=load_files, export=None)
+FETCH = OnServer(partial(Session.sql, statement="SELECT * FROM t"), setup=load_files, export=Session.export_last_result)
+UNLOAD_JSON = OnServer(partial(unload, file_format="TYPE = NDJSON"), setup=load_files, export=None)
 DASHBOARD = query_sales(statements.DASHBOARD)
 POINT = query_sales(statements.POINT)
 ROLLUP = OnServer(
@@ -156,6 +153,6 @@ ROLLUP = OnServer(
     setup=load_sales_and_buyers,
 )
 UPDATE = OnServer(
-    partial(Session.sql, statement="UPDATE t SET channel = 'partner' WHERE channel = 'reseller'"), setup=load_strictly
+    partial(Session.sql, statement="UPDATE t SET channel = 'partner' WHERE channel = 'reseller'"), setup=load_files
 )
 FRAME = FrameLoad("sales.parquet")

@@ -1,8 +1,8 @@
-"""The speed of strict tables, `stevedore load --strict` and the feeds of `stevedore init`, beside other engines.
+"""The speed of COPY INTO, `stevedore load` and the feeds of `stevedore init`, beside other engines.
 
     python -m venv peers && peers/bin/pip install chdb deltalake duckdb fastexcel lxml pandas polars pyarrow xlsxwriter
     export STEVEDORE_BIN=target/release/stevedore
-    integration-tests/python/run module benchmarks.strict_loads --peers-python peers/bin/python
+    integration-tests/python/run module benchmarks.speed --peers-python peers/bin/python
 
 The files are generated once, in STEVEDORE_BENCHMARK_DIR (default: ~/.cache/stevedore-benchmark). The engines take
 turns, each run in a new process, and their first runs must produce the same rows. A peer whose first run takes a
@@ -20,17 +20,15 @@ import os
 import shutil
 import sys
 
-from benchmarks.strict_loads import our_runs, report
-from benchmarks.strict_loads.comparison import OURS, compare, list_engines
-from benchmarks.strict_loads.data import ensure_generated, tables
-from benchmarks.strict_loads.loads import LOADS, STEPS, Load
+from benchmarks.speed import report
+from benchmarks.speed.comparison import compare, list_engines
+from benchmarks.speed.data import ensure_generated
+from benchmarks.speed.loads import LOADS, STEPS, Load
 from load_benchmark import print_header, print_row
-
-STRICT_COST = "strict-cost"
 
 
 def parse_arguments() -> argparse.Namespace:
-    names = [*LOADS, *STEPS, STRICT_COST]
+    names = [*LOADS, *STEPS]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("loads", nargs="*", default=names, metavar="LOAD", help=f"default: {' '.join(names)}")
     parser.add_argument("--runs", type=int, default=3, help="repetitions of each load (default: 3)")
@@ -58,12 +56,6 @@ def run_load(load: Load, arguments: argparse.Namespace) -> float:
     return report.speed_ratio(results)
 
 
-def run_strict_cost(arguments: argparse.Namespace) -> None:
-    source = ensure_generated(tables.trips_csv, arguments.scale, arguments.peers_python)
-    engines = {OURS: our_runs.COPY_TRIPS, "lenient": our_runs.COPY_TRIPS_LENIENTLY}
-    print(f"\n{report.format_strict_cost(compare(engines, source, '*', arguments.runs))}")
-
-
 def run_group(title: str, group: dict[str, Load], arguments: argparse.Namespace) -> list[str]:
     """Prints a table of the selected loads, and returns the names of those that failed."""
     names = [name for name in arguments.loads if name in group]
@@ -87,12 +79,6 @@ def run_group(title: str, group: dict[str, Load], arguments: argparse.Namespace)
 def main() -> None:
     arguments = parse_arguments()
     failures = run_group("Load", LOADS, arguments) + run_group("Step", STEPS, arguments)
-    if STRICT_COST in arguments.loads:
-        try:
-            run_strict_cost(arguments)
-        except Exception as error:
-            failures.append(STRICT_COST)
-            print(f"{STRICT_COST} failed: {error!r}", file=sys.stderr)
     if failures:
         sys.exit(f"failed: {', '.join(failures)}")
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from benchmarks.strict_loads.measurement import Measurement, Stopwatch, Workspace, measure_command
+from benchmarks.speed.measurement import Measurement, Stopwatch, Workspace, measure_command
 
 if TYPE_CHECKING:
     import duckdb

@@ -13,8 +13,8 @@ import pyarrow as pa
 import pyarrow.parquet
 from adbc_driver_flightsql.dbapi import Connection
 
-from benchmarks.strict_loads import measurement
-from benchmarks.strict_loads.measurement import Measurement, Stopwatch, Workspace, parse_measurement, run_command
+from benchmarks.speed import measurement
+from benchmarks.speed.measurement import Measurement, Stopwatch, Workspace, parse_measurement, run_command
 from load_benchmark import peak_memory
 from stevedore_server import Server, arrow, binary
 
@@ -96,7 +96,7 @@ class FrameLoad:
 
         def load(session: Session) -> None:
             with module.connect(session.server.address) as connection:
-                connection.load(frame, into="t", strict=True)
+                connection.load(frame, into="t")
 
         # The module runs the program that it finds on the path.
         with mock.patch.dict(os.environ, PATH=f"{Path(binary()).parent}{os.pathsep}{os.environ['PATH']}"):
@@ -115,7 +115,7 @@ class ColdStart:
 
     def measure(self, workspace: Workspace, is_checked: bool) -> Measurement:
         if self.query is None:
-            command = serverless_command(workspace, "load", workspace.source, "--into", "t", "--strict")
+            command = serverless_command(workspace, "load", workspace.source, "--into", "t")
         else:
             command = serverless_command(workspace, "sql", "-e", self.query.format(source=workspace.source))
         result = parse_measurement(run_command([sys.executable, "-m", measurement.__name__, *command]))

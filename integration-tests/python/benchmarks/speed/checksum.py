@@ -3,8 +3,8 @@
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.strict_loads.peer_engines import connect_duckdb
-from benchmarks.strict_loads.schemas import TRIPS
+from benchmarks.speed.peer_engines import connect_duckdb
+from benchmarks.speed.schemas import TRIPS
 
 
 class Checksum(NamedTuple):

@@ -3,9 +3,9 @@
 import statistics
 from pathlib import Path
 
-from benchmarks.strict_loads.comparison import OURS, Results
-from benchmarks.strict_loads.data import files_in
-from benchmarks.strict_loads.loads import Load
+from benchmarks.speed.comparison import OURS, Results
+from benchmarks.speed.data import files_in
+from benchmarks.speed.loads import Load
 
 TITLES = ["Stevedore, s", "Fastest peer, s", "Peer ÷ Stevedore", "MB written (DuckDB)", "Peak memory, MB"]
 
@@ -59,12 +59,3 @@ def format_cells(load: Load, source: Path, results: Results) -> list[str]:
 
 def format_mean(ratios: list[float]) -> str:
     return f"The geometric mean of the {len(ratios)} ratios is {statistics.geometric_mean(ratios):.2f}."
-
-
-def format_strict_cost(results: Results) -> str:
-    """The only peer in `results` is Stevedore with a lenient table."""
-    return (
-        f"COPY of the taxi trips takes {format_seconds(results, OURS)} s into a strict table, and "
-        f"{format_seconds(results, fastest_peer(results))} s into a lenient one "
-        f"(strict ÷ lenient: {1 / speed_ratio(results):.2f})."
-    )

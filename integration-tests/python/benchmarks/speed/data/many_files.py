@@ -1,7 +1,7 @@
 """Directories of small files, whose fixed cost outweighs that of their rows."""
 
-from benchmarks.strict_loads.data.synthetic import Target
-from benchmarks.strict_loads.peer_engines import ONE_PARQUET_FILE
+from benchmarks.speed.data.synthetic import Target
+from benchmarks.speed.peer_engines import ONE_PARQUET_FILE
 
 DAYS_BETWEEN_NEW_COLUMNS = 60
 
@@ -17,7 +17,7 @@ def select_orders(count: int, first: int = 0) -> str:
 
 
 def order_documents(target: Target) -> None:
-    """One order in each file. Many have the same size, so a strict table must compare their content."""
+    """One order in each file. Many have the same size, so a load must compare their content."""
     documents = target.db.sql(f"SELECT id, to_json(orders) FROM ({select_orders(target.scaled(10_000))}) AS orders")
     for number, document in documents.fetchall():
         (target.directory / f"{number:06}.json").write_text(document)

@@ -7,7 +7,7 @@ import numpy
 import pyarrow as pa
 import pyarrow.compute
 
-from benchmarks.strict_loads.peer_engines import connect_duckdb
+from benchmarks.speed.peer_engines import connect_duckdb
 
 MIN_ROWS = 100
 VOCABULARY_SIZE = 30_000
