@@ -61,7 +61,7 @@ def test_a_warning_is_shown_as_a_box(page):
         ("how-to/revert-a-load/", "how-to/correct-data/#revert-a-load"),
         ("how-to/revert-a-load/#revert-a-whole-copy", "how-to/correct-data/#revert-a-whole-copy"),
         ("how-to/catalog-trino/#limitations", "how-to/other-engines/#trino-limits"),
-        ("guide/without-strict/#modified-uploads", "guide/compatibility/#modified-uploads"),
+        ("guide/without-strict/#modified-uploads", "guide/load/#changed-files"),
         ("speed/#small-commits", "internals/benchmarks/#small-commits"),
     ],
 )
