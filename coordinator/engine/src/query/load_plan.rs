@@ -22,8 +22,9 @@ use stevedore_detect::plan::{
 };
 use stevedore_jobs::planner::shared_listing::SharedListing;
 use stevedore_parser::ast::{Statement, TableFunction};
-use stevedore_state::catalog::Stage;
+use stevedore_state::catalog::{self, Stage};
 use stevedore_state::external_catalogs;
+use stevedore_state::rules_upgrade::RulesUpgrade;
 use stevedore_tables::stores::SourcePlan;
 use stevedore_types::drift::SampleProfile;
 use stevedore_types::location::hive_partitions::folder_values;
@@ -158,14 +159,22 @@ impl<'a> PlanningServer<'a> {
         self.engine.stores.plan(&*self.engine.replica.local(), &self.caller.user, &location, None, pattern)
     }
 
-    fn is_external(&self, table: &str) -> Result<bool> {
+    /// What the table contributes, whether or not it exists.
+    fn table_settings(&self, table: &str) -> Result<Settings> {
         // Parsing a statement applies the session's catalog to the name.
         let parsed = self.engine.parse(&self.statement(format!("DESC TABLE {table}")));
         let (Statement::DescTable { table }, _) = parsed.map_err(Error::without_position)? else {
-            return Ok(false);
+            return Ok(Settings::default());
         };
-        let (database, _) = qualified(&self.caller, &table);
-        Ok(external_catalogs::split(&*self.engine.replica.local(), &database)?.is_some())
+        let (database, name) = qualified(&self.caller, &table);
+        let view = &*self.engine.replica.local();
+        let upgrade = RulesUpgrade::read(view)?;
+        Ok(Settings {
+            is_external: external_catalogs::split(view, &database)?.is_some(),
+            may_have_inferred_types: catalog::table(view, &database, &name)?
+                .is_some_and(|table| upgrade.was_lenient(&table)),
+            ..Settings::default()
+        })
     }
 }
 
@@ -208,10 +217,10 @@ impl Server for PlanningServer<'_> {
                     .map(|stage| copy_options_of(&stage.copy_options))
                     .transpose()?
                     .unwrap_or_default(),
-                is_external: table.map_or(Ok(false), |table| self.is_external(table))?,
                 feature_level: Some(self.engine.replica.level()?),
                 kind_by_name: None,
                 url_keys,
+                ..table.map(|table| self.table_settings(table)).transpose()?.unwrap_or_default()
             })
         })
     }

@@ -79,6 +79,11 @@ pub(crate) fn is_same_type(a: FormatKind, b: FormatKind) -> bool {
     a == b || [a, b].iter().all(|kind| matches!(kind, FormatKind::Json | FormatKind::Ndjson))
 }
 
+/// Whether a LOAD_FORMAT states TYPE, as that of every table whose columns were inferred from text does.
+pub fn has_type(load_format: &str) -> bool {
+    matches!(FormatOptions::parse(load_format, None), Ok(Some(_)))
+}
+
 /// Whether a LOAD_FORMAT states MISSING_FIELD_AS. A malformed one does not.
 pub fn has_missing_field_rule(load_format: &str) -> bool {
     stored_options(load_format).is_ok_and(|options| options.has_option(MISSING_FIELDS))

@@ -2,7 +2,9 @@
 //!
 //! A table only supplies defaults: what the statement or the stage states wins.
 
-use stevedore_detect::remembered::{complete_format, has_header, has_missing_field_rule, inherit_flattening};
+use stevedore_detect::remembered::{
+    complete_format, has_header, has_missing_field_rule, has_type, inherit_flattening,
+};
 use stevedore_parser::ast::{CopyInto, CopyOptions, OnError};
 use stevedore_state::catalog::Table;
 use stevedore_state::keyed::keyed_tables_of;
@@ -73,15 +75,18 @@ impl Policy {
         let remembers_header =
             !before_upgrade.ignores_remembered_format && remembered_format.as_deref().is_some_and(has_header);
         let is_strict = table::is_enabled(&table.options, STRICT);
-        // The user has not chosen the types of such a table.
         let evolves = takes_new_columns(&table.options);
+        // An external table remembers no format, so any that evolves may have inferred types.
+        let is_inferred = evolves
+            && !was_lenient
+            && (table.is_external() || remembered_format.as_deref().is_some_and(has_type));
         Ok(Self {
             expects_header: is_strict || remembers_header,
             allows_omitted_fields: is_strict || evolves,
             states_omitted_fields: is_strict
                 || remembered_format.as_deref().is_some_and(has_missing_field_rule),
             evolves,
-            states_lossless: is_strict || (evolves && !was_lenient),
+            states_lossless: is_strict || is_inferred,
             takes_snapshots: !snapshots.is_empty(),
             has_snapshots_in_parts: snapshots.iter().any(|keyed| !keyed.definition.sequence.is_empty()),
             remembered_format,

@@ -186,7 +186,12 @@ impl<'a> Planner<'a> {
         table_options.extend(request.shorthands.options().iter().map(TableOption::in_sql));
         table_options.extend(load_format.take_if(|_| known.is_none() && settings.feature_level.is_some()));
 
-        let row_options = vec![statements::on_error_clause(request.on_error.as_deref().unwrap_or("ABORT"))];
+        let mut row_options =
+            vec![statements::on_error_clause(request.on_error.as_deref().unwrap_or("ABORT"))];
+        if settings.may_have_inferred_types && known.is_some() {
+            // Otherwise the code `01234` would become a number.
+            row_options.push("LOSSLESS = TRUE".to_owned());
+        }
         let Findings { notes, may_have_manifest, .. } = std::mem::take(&mut *self.findings());
         let is_for_init = request.new_table && self.is_reviewed();
         // A profile has all fields of all records, whatever this option says.

@@ -49,6 +49,8 @@ pub struct Settings {
     pub copy_options: CopyOptions,
     /// Whether the table belongs to an external catalog.
     pub is_external: bool,
+    /// The table is from a release that left no sign of whether its types were inferred.
+    pub may_have_inferred_types: bool,
     /// `None` if it is unknown.
     pub feature_level: Option<u32>,
     /// The type that the user's glob indicates, for files that cannot be listed.
