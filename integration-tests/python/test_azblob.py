@@ -97,7 +97,7 @@ def stage(connection, database, store, prefix):
 
 def test_files_are_listed_previewed_and_loaded_once(connection, store, prefix, stage, tmp_path):
     for n in range(3):
-        sample_rows.write_parquet(tmp_path / "x.parquet", sample_rows.rows(20))
+        sample_rows.write_parquet(tmp_path / "x.parquet", sample_rows.rows(20 + n))
         store.put(f"{prefix}/day=1/part {n} %41.parquet", (tmp_path / "x.parquet").read_bytes())
     store.put(f"{prefix}/day=1/notes.txt", b"not for loading")
     listed = run(connection, f"LIST @{stage}/day=1/ PATTERN = '.*[.]parquet'")
@@ -108,10 +108,10 @@ def test_files_are_listed_previewed_and_loaded_once(connection, store, prefix, s
     assert [row["id"] for row in previewed] == [1, 2]
 
     run(connection, "CREATE TABLE t (id BIGINT, price DECIMAL(12, 2))")
-    copy = f"COPY INTO t FROM @{stage}/day=1/ PATTERN = '.*[.]parquet' FILE_FORMAT = (TYPE = PARQUET)"
-    assert [row["Rows_loaded"] for row in run(connection, copy)] == [20, 20, 20]
+    copy = f"COPY INTO t (id, price) FROM @{stage}/day=1/ PATTERN = '.*[.]parquet' FILE_FORMAT = (TYPE = PARQUET)"
+    assert [row["Rows_loaded"] for row in run(connection, copy)] == [20, 21, 22]
     assert run(connection, copy) == []
-    assert run(connection, "SELECT count(*) AS n, sum(id) AS s FROM t") == [{"n": 60, "s": 630}]
+    assert run(connection, "SELECT count(*) AS n, sum(id) AS s FROM t") == [{"n": 63, "s": 694}]
 
 
 def test_files_are_purged_and_removed(connection, store, prefix, stage):

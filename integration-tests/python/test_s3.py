@@ -11,7 +11,7 @@ import pytest
 from moto.server import ThreadedMotoServer
 
 import sample_rows
-from stevedore_server import Server, error_of, run
+from stevedore_server import Server, error_of, free_port, run
 
 BUCKET = "road-tests"
 ROLE = "arn:aws:iam::123456789012:role/loader"
@@ -101,7 +101,7 @@ def stage(connection, database, store, prefix):
 
 def test_files_are_listed_previewed_and_loaded_once(connection, store, prefix, stage, tmp_path):
     for n in range(3):
-        sample_rows.write_parquet(tmp_path / "x.parquet", sample_rows.rows(20))
+        sample_rows.write_parquet(tmp_path / "x.parquet", sample_rows.rows(20 + n))
         store.put(f"{prefix}/day=1/part-{n}.parquet", (tmp_path / "x.parquet").read_bytes())
     store.put(f"{prefix}/day=1/notes.txt", b"not for loading")
     listed = run(connection, f"LIST @{stage}/day=1/ PATTERN = '.*[.]parquet'")
@@ -111,10 +111,10 @@ def test_files_are_listed_previewed_and_loaded_once(connection, store, prefix, s
     assert [row["id"] for row in previewed] == [1, 2]
 
     run(connection, "CREATE TABLE t (id BIGINT, price DECIMAL(12, 2))")
-    copy = f"COPY INTO t FROM @{stage}/day=1/ PATTERN = '.*[.]parquet' FILE_FORMAT = (TYPE = PARQUET)"
-    assert [row["Rows_loaded"] for row in run(connection, copy)] == [20, 20, 20]
+    copy = f"COPY INTO t (id, price) FROM @{stage}/day=1/ PATTERN = '.*[.]parquet' FILE_FORMAT = (TYPE = PARQUET)"
+    assert [row["Rows_loaded"] for row in run(connection, copy)] == [20, 21, 22]
     assert run(connection, copy) == []
-    assert run(connection, "SELECT count(*) AS n, sum(id) AS s FROM t") == [{"n": 60, "s": 630}]
+    assert run(connection, "SELECT count(*) AS n, sum(id) AS s FROM t") == [{"n": 63, "s": 694}]
 
 
 def test_a_location_needs_no_stage(connection, database, store, prefix):
@@ -151,9 +151,10 @@ def test_a_bucket_that_does_not_exist_is_named(connection, store):
 
 
 def test_an_endpoint_that_does_not_answer_is_named(connection, store):
-    options = store.connection_options().replace(store.endpoint, "http://127.0.0.1:9")
+    closed = f"127.0.0.1:{free_port()}"
+    options = store.connection_options().replace(store.endpoint, f"http://{closed}")
     error = error_of(connection, f"LIST 's3://{BUCKET}/' CONNECTION = ({options})")
-    assert "127.0.0.1:9" in error, error
+    assert closed in error, error
 
 
 def test_a_folder_without_files_loads_nothing(connection, stage):
@@ -216,6 +217,7 @@ def test_a_role_that_does_not_exist_is_named(connection, store, prefix):
 def test_the_identity_of_the_machine_is_used_only_where_the_operator_allows_it(store, prefix, tmp_path):
     store.put(f"{prefix}/a.csv", b"1\n")
     environment = {"AWS_ACCESS_KEY_ID": store.key, "AWS_SECRET_ACCESS_KEY": store.secret}
+    environment["AWS_EC2_METADATA_DISABLED"] = "true"
     place = f"ENDPOINT_URL = '{store.endpoint}' REGION = 'us-east-1'"
     statement = f"LIST 's3://{BUCKET}/{prefix}/' CONNECTION = ({place})"
     options = dict(allow_private_network=True, environment=environment)
@@ -293,11 +295,10 @@ def identity_services(store):
 @pytest.mark.parametrize("identity", ["instance", "web-identity", "another-web-identity"])
 def test_a_machine_is_known_by_its_metadata_service_or_its_web_identity(store, prefix, tmp_path, identity, identity_services):
     store.put(f"{prefix}/a.csv", b"1\n")
-    if identity == "instance":
-        environment = {"AWS_METADATA_ENDPOINT": identity_services}
-    else:
+    environment = {"AWS_METADATA_ENDPOINT": identity_services}
+    if identity != "instance":
         (tmp_path / "token").write_text(TOKEN if identity == "web-identity" else "of somebody else")
-        environment = {
+        environment |= {
             "AWS_WEB_IDENTITY_TOKEN_FILE": str(tmp_path / "token"), "AWS_ROLE_ARN": MACHINE_ROLE,
             "AWS_ENDPOINT_URL_STS": identity_services,
         }
@@ -314,8 +315,8 @@ def test_a_machine_is_known_by_its_metadata_service_or_its_web_identity(store, p
 
 def test_oss_and_cos_are_s3_under_other_names(connection, database, store, prefix):
     store.put(f"{prefix}/a.csv", b"1\n")
-    run(connection, "CREATE TABLE t (id INT)")
     for scheme, keys in (("oss", ("ACCESS_KEY_ID", "ACCESS_KEY_SECRET")), ("cos", ("SECRET_ID", "SECRET_KEY"))):
+        run(connection, "CREATE OR REPLACE TABLE t (id INT)")
         options = f"ENDPOINT_URL = '{store.endpoint}' {keys[0]} = '{store.key}' {keys[1]} = '{store.secret}'"
         location = f"'{scheme}://{BUCKET}/{prefix}/' CONNECTION = ({options})"
         for expected in ([1], []):

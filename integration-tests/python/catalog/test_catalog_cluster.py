@@ -180,7 +180,7 @@ def test_every_row_appears_once_when_the_leader_is_killed(coordinators, tmp_path
     file_format = "TYPE = CSV PARSE_HEADER = TRUE MISSING_FIELD_AS = NULL"
     for sql in [
         f"CREATE STAGE files URL = 'fs://{files}/' FILE_FORMAT = ({file_format})",
-        "CREATE TABLE t (id BIGINT)",
+        "CREATE TABLE t (id BIGINT) ALLOW_EXTERNAL_REWRITES = TRUE",
         "CREATE TABLE target (id BIGINT)",
         "CREATE STREAM appended ON TABLE t",
         "CREATE TASK load SCHEDULE = 500 MILLISECOND AS COPY INTO t FROM @files/task/",

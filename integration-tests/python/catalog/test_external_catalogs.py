@@ -429,7 +429,7 @@ def test_a_load_skips_loaded_files_and_records_its_history(lake):
     table.append(pa.table({"id": [3]}))
     lake.put("a.csv", 1, 2, 99)
     lake.put("b.csv", 4)
-    assert lake.copy() == ["b.csv"]
+    assert lake.copy("ON_CHANGE = SKIP") == ["b.csv"]
     assert ids(table) == lake.ids() == [1, 2, 3, 4]
     history = lake.sql(f"SELECT * FROM copy_history('{lake.t}')")
     statuses = sorted((Path(row["file_name"]).name, row["status"]) for row in history)
@@ -570,9 +570,9 @@ def test_stevedore_load_creates_the_table_and_skips_loaded_files(lake, tmp_path)
 
 
 def test_an_external_table_remembers_that_it_flattens(lake):
-    for number, flags in ((1, ["--flatten"]), (2, [])):
+    for number in (1, 2):
         lake.put(f"{number}.ndjson", f'{{"user": {{"id": {number}}}}}')
-        done = lake.site.server.load(lake.files, "--into", lake.t, *flags)
+        done = lake.site.server.load(lake.files, "--into", lake.t)
         assert done.returncode == 0, done.stderr
     assert sorted(row["user__id"] for row in lake.table().scan().to_arrow().to_pylist()) == [1, 2]
 

@@ -1,4 +1,4 @@
-"""CHECK constraints, STRICT and ALIASES on the tables of an external catalog."""
+"""CHECK constraints, load rules and ALIASES on the tables of an external catalog."""
 
 import threading
 
@@ -81,15 +81,15 @@ def test_create_or_alter_changes_an_external_table_at_once(detached, proxy):
     assert external.scan(lake.table()) == [{"id": 1, "n": None}]
 
 
-def test_a_strict_table_holds_a_renamed_field_until_it_has_an_alias(detached, proxy):
+def test_a_table_holds_a_renamed_field_until_it_has_an_alias(detached, proxy):
     lake = detached
     lake.attach(proxy.url)
-    lake.sql(f"CREATE TABLE {lake.t} (id BIGINT, amount DECIMAL(10, 2)) STRICT = TRUE")
+    lake.sql(f"CREATE TABLE {lake.t} (id BIGINT, amount DECIMAL(10, 2))")
     lake.put("a.csv", "amount,key", "1.50,1")
     assert f"ALTER TABLE {lake.t} MODIFY COLUMN id ALIASES ('key')" in lake.copy_error().replace('"', "")
     lake.sql(f"ALTER TABLE {lake.t} MODIFY COLUMN id ALIASES ('key')")
     assert lake.copy() == ["a.csv"]
-    lake.sql(f"ALTER TABLE {lake.t} SET STRICT = FALSE")
     lake.put("b.csv", "2,1.505")
-    assert lake.copy() == ["b.csv"]
+    assert "LOSSLESS" in lake.copy_error()
+    assert lake.copy("LOSSLESS = FALSE") == ["b.csv"]
     assert lake.ids() == [1, 2]

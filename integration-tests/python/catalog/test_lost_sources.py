@@ -26,7 +26,8 @@ def stored(loads, database):
     return [message for (message,) in loads.sql(f"SELECT message FROM system.load_warnings WHERE {where}")]
 
 
-def test_a_rewrite_of_loaded_rows_stores_one_warning(loads, database, table):
+def test_an_allowed_rewrite_of_loaded_rows_stores_one_warning(loads, database, table):
+    loads.sql("ALTER TABLE t SET ALLOW_EXTERNAL_REWRITES = TRUE")
     compact(table())
     [message] = stored(loads, database)
     assert "replaced 2 data files" in message
@@ -35,8 +36,7 @@ def test_a_rewrite_of_loaded_rows_stores_one_warning(loads, database, table):
     assert len(stored(loads, database)) == 1
 
 
-def test_a_strict_table_refuses_only_rewrites_until_they_are_allowed(loads, database, table):
-    loads.sql("ALTER TABLE t SET STRICT = TRUE")
+def test_a_table_refuses_only_rewrites_until_they_are_allowed(loads, database, table):
     table().append(pa.table({"id": [4, 5]}))
     table().delete("id = 3")
     table().delete("id = 4")
@@ -53,16 +53,15 @@ def upgrade(opened):
     opened.catalog.commit_table(opened, (), (UpgradeFormatVersionUpdate(format_version=3),))
 
 
-def test_an_upgrade_to_version_3_is_a_problem_unless_it_is_refused(loads, database, table):
+def test_an_upgrade_to_version_3_is_refused_until_it_is_allowed_and_then_is_a_problem(loads, database, table):
     def problems():
         return [row for row in loads.sql("SHOW PROBLEMS") if "upgraded_format" in row and database in str(row)]
 
-    loads.sql("ALTER TABLE t SET ALLOW_FORMAT_UPGRADE = FALSE")
     with pytest.raises(Exception, match=r"would end REVERT.*ALLOW_FORMAT_UPGRADE = TRUE"):
         upgrade(table())
     loads.sql("REVERT FILE 'b.csv' IN t")
     assert not problems()
-    loads.sql("ALTER TABLE t SET OPTIONS (STRICT = TRUE ALLOW_FORMAT_UPGRADE = TRUE)")
+    loads.sql("ALTER TABLE t SET ALLOW_FORMAT_UPGRADE = TRUE")
     upgrade(table())
     [problem] = problems()
     assert "ends REVERT" in str(problem)
@@ -70,6 +69,7 @@ def test_an_upgrade_to_version_3_is_a_problem_unless_it_is_refused(loads, databa
 
 
 def test_a_follower_is_rebuilt_after_a_rewrite(loads, table):
+    loads.sql("ALTER TABLE t SET ALLOW_EXTERNAL_REWRITES = TRUE")
     loads.sql("CREATE TABLE f FROM CHANGES t MAX_DELAY = 1 HOUR")
     compact(table())
     loads.sql("ALTER TABLE f REFRESH")

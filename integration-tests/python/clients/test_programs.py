@@ -34,7 +34,7 @@ def as_json(server, *arguments):
 
 def test_load_and_verify_of_a_stage_print_json(server, connection, database, files):
     run(connection, "CREATE TABLE t (id INT, v VARCHAR)")
-    write(files / "in/a.csv", "id,v,more\n1,a,x\ntwo,b,x\n")
+    write(files / "in/a.csv", "id,v\n1,a\ntwo,b\n")
     write(files / "b.csv", "id,v\n3,c\n")
     stage, table = f"@{files.stage}", f"{database}.t"
     load = ["load", f"{stage}/in/", "--into", table]
@@ -45,7 +45,6 @@ def test_load_and_verify_of_a_stage_print_json(server, connection, database, fil
     loaded = as_json(server, *load, "--on-error", "continue")
     assert (loaded["rows"], loaded["files"], loaded["rejected_rows"], loaded["error"]) == (1, 1, 1, None)
     assert run(connection, "SELECT source$job AS job FROM t") == [{"job": loaded["job_id"]}]
-    assert "unmatched_fields" in [warning["code"] for warning in loaded["warnings"]]
     assert [(error["file"], error["line"]) for error in loaded["file_errors"]] == [("in/a.csv", 3)]
     assert as_json(server, *load)["skipped_files"] == {"already_loaded": 1}
 
@@ -54,6 +53,11 @@ def test_load_and_verify_of_a_stage_print_json(server, connection, database, fil
     assert "b.csv" in [each["file"] for each in verified["discrepancies"]]
     assert as_json(server, "load", stage.upper(), "--exclude", "a.*", "--into", table)["rows"] == 1
     assert as_json(server, "verify", table, f"{stage}/b")["statuses"] == {"ok": 1}
+    write(files / "wide.csv", "id,v,more\n4,d,x\n")
+    wide = ["load", f"{stage}/wide.csv", "--into", table]
+    assert as_json(server, *wide)["error"]["code"] == "unmatched_fields"
+    dropped = as_json(server, *wide, "--format-options", "ERROR_ON_UNKNOWN_FIELD = FALSE")
+    assert dropped["rows"] == 1 and "unmatched_fields" in [warning["code"] for warning in dropped["warnings"]]
     assert as_json(server, "load", "@typo", "--into", table)["error"]["code"] == "missing_stage"
 
 
@@ -65,6 +69,8 @@ def test_the_module_has_the_options_of_the_command(module, server):
     pandas_arguments = {"sep", "na_values", "encoding"}
     for load in (module.load, module.Connection.load):
         names = set(inspect.signature(load).parameters) - {"self", "files", "use_session"} - pandas_arguments
+        # The help omits the shorthands.
+        names -= {"strict", "edition"}
         assert {name.replace("_", "-") for name in names} == flags
 
 

@@ -19,17 +19,19 @@ NOON = datetime.datetime(2026, 3, 14, 12, tzinfo=datetime.timezone.utc)
 def test_dicts_keep_their_values(mine, load):
     first = {"id": 1, "zip": "007", "price": Decimal("1.5"), "at": NOON, "day": NOON.date(), "raw": b"\xff"}
     first |= {"huge": 2**64, "tags": ["a"], "place": {"name": "x", "open": True}}
-    assert load([first], strict=True).rows == 1
+    assert load([first]).rows == 1
     second = first | {"id": 2, "price": Decimal("12345.5")}
     assert load((second,)).rows == 1
-    assert mine.sql("SELECT * FROM t ORDER BY id").rows() == [first, second]
+    nested = {"tags": '["a"]', "place__name": "x", "place__open": True}
+    expected = [{key: value for key, value in row.items() if key != "place"} | nested for row in (first, second)]
+    assert mine.sql("SELECT * FROM t ORDER BY id").rows() == expected
 
 
 def test_a_frame_of_many_row_groups_loads_as_one_file_in_its_order(mine, load):
     ids = numpy.arange(1_200_000)
     frame = pandas.DataFrame({"id": ids, "name": pandas.Series(ids % 7).astype(str).where(ids % 3 > 0)})
     frame = frame.assign(**{f"flag_{number}": ids % 2 == 0 for number in range(15)})
-    assert load(frame, strict=True).rows == len(frame)
+    assert load(frame).rows == len(frame)
     assert mine.sql("SELECT count(DISTINCT source$file), max(source$row - id) FROM t").fetchone() == (1, 1)
     summary = "SELECT sum(id), count(name), sum(name::INT), count_if(flag_14) FROM t"
     assert mine.sql(summary).fetchone() == (ids.sum(), 800_000, (ids % 7)[ids % 3 > 0].sum(), 600_000)
@@ -42,8 +44,8 @@ def test_the_last_row_of_a_generator_can_add_keys_and_widen_types(mine, load):
 
     assert load(rows()).rows == 10_001
     assert mine.sql("SELECT * FROM t WHERE id IN (0, 10000) ORDER BY id").rows() == [
-        {"id": 0, "amount": 1.0, "place": {"name": "x", "floor": None}, "tags": [], "late": None},
-        {"id": 10_000, "amount": 2.5, "place": {"name": None, "floor": 3}, "tags": [7], "late": "yes"},
+        {"id": 0, "amount": 1.0, "place__name": "x", "place__floor": None, "tags": "[]", "late": None},
+        {"id": 10_000, "amount": 2.5, "place__name": None, "place__floor": 3, "tags": "[7]", "late": "yes"},
     ]
 
 
@@ -55,7 +57,7 @@ def test_a_generator_may_reuse_its_dict(mine, load):
             yield row
 
     load(rows())
-    assert sorted(mine.sql("SELECT ids FROM t").fetchall()) == [([0],), ([0, 1],)]
+    assert sorted(mine.sql("SELECT ids FROM t").fetchall()) == [("[0,1]",), ("[0]",)]
 
 
 def test_values_of_other_libraries_are_converted(mine, load):
@@ -68,18 +70,10 @@ def test_values_of_other_libraries_are_converted(mine, load):
 @pytest.mark.parametrize(
     ("values", "message", "line"),
     [
-        ([1, "two"], "'v' mixes int and str", 2),
-        ([1, True], "mixes int and bool", 2),
-        ([NOON.date(), NOON], "mixes date and datetime", 2),
-        ([NOON, NOON.replace(tzinfo=None)], "without a time zone", 2),
         ([Decimal(1), 0.1], "mixes Decimal and float", 2),
-        ([{"a": [1]}, None, {"a": [[]]}], r"'v.a\[\]' mixes int and list", 3),
         ([Decimal("NaN")], "no DECIMAL can hold", 1),
-        ([{1: 2}], "key 1 is not a string", 1),
         ([object()], "type object", 1),
         ([pandas.DateOffset(months=1)], "type DateOffset", 1),
-        ([{}], "'v' has only empty dicts", None),
-        ([2**60 + 1, 0.5], "^field 'v' has a value that its type cannot hold", None),
     ],
 )
 def test_a_value_that_would_change_fails_the_load(module, mine, load, values, message, line):
@@ -87,6 +81,24 @@ def test_a_value_that_would_change_fails_the_load(module, mine, load, values, me
         load([{"v": value} for value in values])
     assert (refused.value.kind, refused.value.line) == ("invalid_input", line)
     assert mine.sql("SHOW TABLES").rows() == []
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ([1, "two"], ["1", "two"]),
+        ([1, True], ["1", "true"]),
+        ([NOON.date(), NOON], [NOON.replace(hour=0), NOON]),
+        ([NOON, NOON.replace(tzinfo=None)], [NOON, NOON]),
+        ([{"a": [1]}, None, {"a": [[]]}], ["[1]", None, "[[]]"]),
+        ([{1: 2}], [2]),
+        ([{}], ["{}"]),
+        ([2**60 + 1, 0.5], [2**60 + 1, 0.5]),
+    ],
+)
+def test_mixed_values_get_a_column_that_holds_them_all(mine, load, values, expected):
+    load([{"id": id, "v": value} for id, value in enumerate(values)])
+    assert mine.sql("SELECT * FROM t ORDER BY id").fetchall() == list(enumerate(expected))
 
 
 def test_a_failing_generator_loads_nothing(mine, load):
@@ -116,7 +128,7 @@ def test_other_iterables_are_files_or_say_what_to_pass(module, load, tmp_path):
 
 
 def test_named_dicts_load_once_and_can_be_corrected(mine, load):
-    assert [load([{"id": 1}], name="monday", strict=True).rows for _ in range(2)] == [1, 0]
+    assert [load([{"id": 1}], name="monday").rows for _ in range(2)] == [1, 0]
     assert load([{"id": 2}], name="monday", on_change="replace").replaced_rows == 1
     assert mine.sql("SELECT id FROM t").fetchall() == [(2,)]
 
@@ -125,16 +137,15 @@ def test_a_result_can_be_loaded(mine, load):
     assert load(mine.sql("SELECT number AS id FROM numbers(3)")).rows == 3
 
 
-@pytest.mark.parametrize("strict", [True, False])
-def test_an_unnamed_frame_is_no_copy_of_an_equal_one(mine, load, strict):
+def test_an_unnamed_frame_is_no_copy_of_an_equal_one(mine, load):
     for state in ("open", "closed", "open"):
-        loaded = load(pyarrow.table({"id": [1], "state": [state]}), key="id", strict=strict)
+        loaded = load(pyarrow.table({"id": [1], "state": [state]}), key="id")
         assert "duplicate_content" not in [warning.code for warning in loaded.warnings]
     assert mine.sql("SELECT state FROM t").fetchall() == [("open",)]
 
 
-def test_a_strict_table_still_refuses_a_named_copy(module, load):
-    load([{"id": 1}], name="monday", strict=True)
+def test_a_named_copy_is_refused(module, load):
+    load([{"id": 1}], name="monday")
     with pytest.raises(module.StevedoreError, match="duplicate_content"):
         load([{"id": 1}], name="tuesday")
 
@@ -143,7 +154,7 @@ def test_an_unnamed_frame_wins_over_earlier_files_and_loses_to_the_next_one(mine
     for day in (1, 2):
         file = tmp_path / f"tickets-{day}.csv"
         file.write_text(f"id,state\n1,day {day}\n")
-        load(file, key="id", strict=True)
+        load(file, key="id")
         assert mine.sql("SELECT state FROM t").fetchall() == [(f"day {day}",)]
         for state in ("closed", "open"):
             assert not load([{"id": 1, "state": state}]).warnings
@@ -175,8 +186,8 @@ def test_messages_name_arguments_and_keep_values(module, mine, load, tmp_path):
         load(file, force=True, on_change="skip")
 
 
-def test_an_error_of_a_load_names_no_flag(module, load):
-    load([{"id": 1}], strict=True)
+def test_an_error_of_a_load_names_no_flag(module, mine, load):
+    mine.sql("CREATE TABLE t (id BIGINT)")
     with pytest.raises(module.StevedoreError) as refused:
         load([{"id": 2, "extra": "x"}])
     assert " --" not in str(refused.value)

@@ -33,15 +33,15 @@ def statuses(api: Api, **query: object) -> list[tuple[str, str]]:
 
 
 def test_each_outcome_is_listed_once_on_pages_of_any_size(console: Console, feed: LocalPipe) -> None:
-    for name in ["changed", "forgotten", "replaced", "reverted", "twice"]:
-        feed.write(name, 1)
+    for id, name in enumerate(["changed", "forgotten", "replaced", "reverted", "twice"]):
+        feed.write(name, id)
     feed.write("bad", "x")
     feed.write("empty")
     feed.write("Über/Part (1)", 1, "oops", 3)
     feed.sql(feed.copy_statement("ON_ERROR = CONTINUE"))
-    feed.write("changed", 1, 2)
-    feed.write("replaced", 1, 2)
-    feed.sql(feed.copy_statement("ON_ERROR = CONTINUE"))
+    feed.write("changed", 0, 5)
+    feed.write("replaced", 2, 6)
+    feed.sql(feed.copy_statement("ON_ERROR = CONTINUE ON_CHANGE = SKIP"))
     feed.sql(feed.copy_statement("FILES = ('replaced') ON_CHANGE = REPLACE"))
     feed.sql(feed.copy_statement("FILES = ('twice') FORCE = TRUE"))
     feed.sql(f"REVERT FILE 'reverted' IN {feed.table}")

@@ -16,7 +16,7 @@ SINGLE_CSV = (
 def test_a_button_applies_the_chosen_answer_with_the_privileges_of_its_statements(tmp_path):
     with Console(tmp_path, accounts=True) as console:
         stage = console.stage({"a.csv": "id,score\n1,<b>\n2,NA\n"}, "FILE_FORMAT = (TYPE = CSV)")
-        console.sql("CREATE TABLE scores (id INT, score INT) STRICT = TRUE")
+        console.sql("CREATE TABLE scores (id INT, score INT)")
         console.sql(f"CREATE PIPE p AUTO_INGEST = TRUE MAX_DELAY = 0 AS COPY INTO scores FROM @{stage} SETTLE_TIME = 0")
         wait_for(lambda: console.sql("SELECT * FROM system.fixes"))
 
@@ -53,7 +53,7 @@ def test_a_button_applies_the_chosen_answer_with_the_privileges_of_its_statement
 def test_the_fix_of_a_failed_copy_opens_in_the_editor(tmp_path):
     with Console(tmp_path) as console:
         stage = console.stage({"a.csv": "id,amounts\n1,30\n"}, "FILE_FORMAT = (TYPE = CSV)")
-        console.sql("CREATE TABLE orders (id INT, amount INT) STRICT = TRUE")
+        console.sql("CREATE TABLE orders (id INT, amount INT)")
         load = console.api.load(f"COPY INTO orders FROM @{stage}")
         address = f"{console.url}/loads/{load['id']}/fix"
         page = html.unescape(requests.post(address, headers={"origin": console.url}, timeout=TIMEOUT_SECONDS).text)

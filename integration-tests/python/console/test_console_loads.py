@@ -67,7 +67,7 @@ def test_an_ended_load_keeps_its_phases_workers_and_files(console: Console) -> N
 
 
 def test_skipped_files_come_last_on_pages_of_any_size(console: Console) -> None:
-    target = Target(console, {f"{number}.csv": "1\n" for number in range(5)})
+    target = Target(console, {f"{number}.csv": f"{number}\n" for number in range(5)})
     target.load("MAX_FILES = 3")
     load = target.load()
     files = target.files(load)

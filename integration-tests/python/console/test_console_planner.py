@@ -31,13 +31,13 @@ def local(console):
     return console.files
 
 
-def load(console, folder, files, table, *flags):
+def load(console, folder, files, table, *flags, status=0):
     folder.mkdir(exist_ok=True)
     for name, text in files.items():
         (folder / name).write_text(text)
     command = [binary(), "load", "--addr", console.server.address, folder, "--into", table, *flags]
     ran = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert ran.returncode == 0, ran.stderr
+    assert ran.returncode == status, ran.stderr
     return ran
 
 
@@ -96,18 +96,18 @@ def test_a_proposed_pipe_is_the_one_that_init_writes(console, tmp_path, feed):
         text = " ".join(list(row.values())[1] for row in shown)
         return text.replace(pipe, "p").replace('"', "")
 
-    proposal = console.api.get(f"stages/{stage}/proposal", table=feed, mode="continuous", edition=2)
+    proposal = console.api.get(f"stages/{stage}/proposal", table=feed, mode="continuous")
     console.api.post("statements", sql=";\n".join([*proposal["setup"], proposal["load"]]))
     proposed = take_definitions(proposal["pipe"])
     for arguments in (["init", f"@{stage}/", "--into", feed, "--kind", "append", "--output", "."], ["apply", "."]):
         subprocess.run([binary(), *arguments, "--addr", console.server.address], cwd=tmp_path, check=True)
     assert proposed == take_definitions(f"default_{feed}")
-    assert clause in proposed and "EDITION = 2" in proposed
+    assert clause in proposed and "ENABLE_SCHEMA_EVOLUTION = TRUE" in proposed.upper()
 
 
 def test_a_proposed_pipe_follows_the_choices_of_the_form(console):
     stage = console.stage({"a.csv": ORDERS}, "COPY_OPTIONS = (SETTLE_TIME = 0 SECOND)")
-    request = {"table": stage, "mode": "continuous", "edition": 2, "on_error": "keep", "on_change": "replace"}
+    request = {"table": stage, "mode": "continuous", "on_error": "keep", "on_change": "replace"}
     proposal = console.api.get(f"stages/{stage}/proposal", **request)
     console.api.post("statements", sql=";\n".join([*proposal["setup"], proposal["load"]]))
     wait_for(lambda: console.ids(stage) == [1, 2] or None)
@@ -160,7 +160,7 @@ def test_the_cli_plans_again_if_its_sample_was_too_small(console, tmp_path, name
 
 
 @pytest.mark.parametrize("table", ["in_place", "uploaded"])
-def test_an_upload_and_its_local_original_are_reported(console, local, tmp_path, table):
+def test_an_upload_and_its_local_original_do_not_both_load(console, local, tmp_path, table):
     def load_upload(name, text):
         console.api.put("stages/~/files", text.encode(), path=f"{table}/{name}")
         return str(console.api.load(copy(table, f"@~/{table}/{name}")))
@@ -170,8 +170,9 @@ def test_an_upload_and_its_local_original_are_reported(console, local, tmp_path,
     assert warning in load_upload("a.csv", ORDERS)
     assert warning not in load_upload("b.csv", "id,name\n4,x\n")
     assert warning not in load_upload("c.csv", "id,name\n5,x\n")
-    assert warning in load(console, folder, {"c.csv": "id,name\n5,x\n"}, table).stderr
-    assert "changed" in load(console, folder, {"c.csv": "id,name\n66,x\n"}, table).stderr
+    assert warning in load(console, folder, {"c.csv": "id,name\n5,x\n"}, table, status=1).stderr
+    assert "changed" in load(console, folder, {"c.csv": "id,name\n66,x\n"}, table, status=1).stderr
+    assert console.ids(table) == [1, 2, 3, 4, 5]
 
 
 def test_an_upload_fails_if_its_file_was_claimed_or_loaded_in_place_meanwhile(console, local):

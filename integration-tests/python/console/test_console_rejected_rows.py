@@ -95,7 +95,8 @@ def test_marks_follow_a_transform(console):
 
 def test_pages_have_each_error_once(console):
     record = '{"a": ["x", "y", "z"]}\n'
-    load = Load(console, {"it's\\a": record, "j.gz": b"\x1f\x8b damaged", "k": record}, "NDJSON", "n INT")
+    files = {"it's\\a": record, "j.gz": b"\x1f\x8b damaged", "k": record.replace("z", "w")}
+    load = Load(console, files, "NDJSON", "n INT")
     rows = load.run(source="(SELECT f.value FROM @{stage}, LATERAL FLATTEN(input => $1:a) f)").rows()
     assert [(row["file"], row["row"]) for row in rows] == [("it's\\a", 1)] * 3 + [("j.gz", None)] + [("k", 1)] * 3
     assert load.rows(limit=1) == rows

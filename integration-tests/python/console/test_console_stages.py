@@ -9,7 +9,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from support.console_fixture import Console
-from support.coordinator_cluster import wait_for
+from support.coordinator_cluster import fails, wait_for
 from support.mocks.cloud_mocks import serving
 
 ORDERS = "id,name\n1,Ada\n2,Grace\n"
@@ -125,7 +125,7 @@ def test_a_proposal_loads_what_the_cli_loads(console, case):
 
 @pytest.mark.parametrize("odd", [{"b.csv": "id;name\n3;Alan\n"}, {"b.csv": "3,Alan\n4,Tony\n"}, {"a.json": '{"x":1}'}])
 def test_files_that_differ_get_an_error_with_a_working_pattern(console, odd):
-    stage = console.stage({f"a{n}.csv": ORDERS for n in range(5)} | odd)
+    stage = console.stage({f"a{n}.csv": ORDERS.replace("1", f"1{n}") for n in range(5)} | odd)
     error = console.api.error("GET", route(stage, "proposal"))
     assert f"'{next(iter(odd))}'" in error["message"]
     if "PARSE_HEADER = FALSE" not in error["hint"]:
@@ -173,7 +173,8 @@ def test_a_corrected_file_replaces_its_rows_on_request(console):
     stage = console.stage({"a.csv": ORDERS}, "COPY_OPTIONS = (ON_CHANGE = APPEND)")
     load(console, stage)
     console.write(stage, {"a.csv": SWAPPED})
-    load(console, stage)
+    with fails("ON_CHANGE"):
+        load(console, stage)
     assert len(rows(console, stage)) == 2
     load(console, stage, on_change="replace")
     assert rows(console, stage) == [(3, "Alan")]
@@ -186,7 +187,10 @@ def test_an_existing_table_is_loaded_by_name_with_its_format_and_keeps_rejects(c
     proposal = load(console, stage, path="later.csv", table="visits", on_error="keep")
     assert (proposal["table_exists"], proposal["setup"]) == (True, [])
     assert 'the table has no column for "extra" VARCHAR' in proposal["notes"]
-    assert [str(day) for _, day in rows(console, "visits")] == ["2024-01-31", "2024-02-01"]
+    assert [(str(day), extra) for _, day, extra in rows(console, "visits")] == [
+        ("2024-01-31", None),
+        ("2024-02-01", "x"),
+    ]
     assert console.sql("SELECT line FROM visits_rejects") == [{"line": 3}]
 
 

@@ -152,16 +152,17 @@ print(json.dumps([stevedore_load.sql(f"SELECT * FROM {table}").rows() for table 
     assert rows == [[{"id": 1, "city": "Lima"}], [{"id": 2, "customer": "Grace"}]]
 
 
-def test_a_load_warns_and_a_strict_table_refuses(script, tmp_path):
-    (tmp_path / "renamed.csv").write_text("id,client\n3,Ada\n")
+def test_a_load_warns_of_a_dropped_field_and_refuses_a_renamed_one(script, tmp_path):
+    (tmp_path / "wide.csv").write_text("id,customer,vip\n3,Alan,yes\n")
+    (tmp_path / "renamed.csv").write_text("id,client\n4,Tony\n")
     warned, refusal = script("""
 import warnings
+stevedore_load.sql("CREATE TABLE declared (id INT, customer VARCHAR)")
 with warnings.catch_warnings(record=True) as caught:
-    stevedore_load.load("orders.csv", "plain")
-    stevedore_load.load("renamed.csv", "plain")
-stevedore_load.load("orders.csv", "safe", strict=True)
+    stevedore_load.load("wide.csv", "declared", format_options="ERROR_ON_UNKNOWN_FIELD = FALSE")
+stevedore_load.load("orders.csv", "inferred")
 try:
-    stevedore_load.load("renamed.csv", "safe")
+    stevedore_load.load("renamed.csv", "inferred")
 except stevedore_load.StevedoreError as error:
     print(json.dumps([[f"{each.category.__name__} in {each.filename}" for each in caught], f"{error} {error.hint}"]))
 """)
@@ -188,7 +189,7 @@ print(json.dumps([stevedore_load.sql(statement).notes for statement in statement
 def test_a_load_returns_notes_and_rejected_counts(script, tmp_path):
     (tmp_path / "wide.csv").write_text("id,customer,vip\n5,Ada,yes\n")
     for name in ("tolerated", "skipped"):
-        (tmp_path / f"{name}.csv").write_text("id,customer\n6,Ada\nseven,Grace\n")
+        (tmp_path / f"{name}.csv").write_text(f"id,customer\n6,{name}\nseven,Grace\n")
     (tmp_path / "many.csv").write_text("id,customer\n8,Ada\n" + "x,Grace\n" * 1200)
     *counts, notes = script("""
 loads = [
@@ -209,9 +210,10 @@ def test_a_load_keeps_rejected_rows_and_replaces_a_corrected_delivery(script, tm
     counts = script("""
 import pathlib, pyarrow as pa
 stevedore_load.load("orders.csv", "orders")
+bad, corrected = (pa.table({"id": ["3", id], "customer": ["Alan", "Tony"]}) for id in ("four", "4"))
 loads = [
-    stevedore_load.load(pa.table({"id": ["3", "four"]}), "orders", name="monday", rejects=pathlib.Path("r.csv")),
-    stevedore_load.load(pa.table({"id": ["3", "4"]}), "orders", name="monday", on_change="replace"),
+    stevedore_load.load(bad, "orders", name="monday", rejects=pathlib.Path("r.csv")),
+    stevedore_load.load(corrected, "orders", name="monday", on_change="replace"),
     stevedore_load.load("orders.csv", "orders", on_change="replace", force=True),
 ]
 print(json.dumps([[each.rows, each.rejected_rows, each.replaced_rows] for each in loads]))
@@ -316,21 +318,24 @@ print(json.dumps(loaded))
 
 
 def test_a_named_frame_is_loaded_once_however_it_is_chunked(script):
-    counts, notes = script("""
+    *counts, copied, changed = script("""
 import pyarrow as pa
+def outcome(frame, name):
+    try:
+        return stevedore_load.load(frame, "t", name=name).rows
+    except stevedore_load.StevedoreError as error:
+        return str(error)
+
 table = pa.table({"id": range(20_000), "text": [f"t{n % 50}" if n % 3 else None for n in range(20_000)]})
 encoded = table.set_column(1, "text", table["text"].dictionary_encode())
 loads = [
-    stevedore_load.load(frame, "t", name=name)
-    for frame, name in [
-        (table, "monday"), (table.to_reader(777), "monday"), (encoded, "monday"), (table, "tuesday"),
-        (table.slice(1), "monday"), (table.slice(0, 0), None),
-    ]
+    (table, "monday"), (table.to_reader(777), "monday"), (encoded, "monday"), (table.slice(0, 0), None),
+    (table, "tuesday"), (table.slice(1), "monday"),
 ]
-print(json.dumps([[each.rows for each in loads], loads[4].notes]))
+print(json.dumps([outcome(frame, name) for frame, name in loads]))
 """)
-    assert counts == [20_000, 0, 0, 20_000, 19_999, 0]
-    assert any("'monday' has changed" in note for note in notes), notes
+    assert counts == [20_000, 0, 0, 0]
+    assert "duplicate_content" in copied and "changed" in changed and "on_change=" in changed
 
 
 def test_a_named_frame_is_recognized_after_an_upgrade(script):
@@ -347,7 +352,7 @@ with as_parquet(table, identify=True, on_rows=int) as (file, _), tempfile.Tempor
     loads = [connection._run_load({"--into": "t", "--format": "parquet", "--name": "old"}, [], ["-"], old, None)]
 loads += [connection.load(table, "t", name=name) for name in ("old", "new")]
 pq.ParquetWriter = functools.partial(pq.ParquetWriter, use_dictionary=False)
-loads += [connection.load(frame, "t", name="new") for frame in (table, table.take([1, 0]))]
+loads += [connection.load(frame, "t", name="new", on_change="append") for frame in (table, table.take([1, 0]))]
 print(json.dumps([each.rows for each in loads]))
 """)
     assert counts == [2, 0, 2, 0, 2]
@@ -367,7 +372,7 @@ def broken():
     raise OSError("the source broke")
 
 stevedore_load.load(pandas.Series(["orders.csv"]), "orders")
-mixed = pa.table({"id": ["3", "four"]})
+mixed = pa.table({"id": ["3", "four"], "customer": ["Alan", "Tony"]})
 errors = [
     error(mixed),
     error(pa.RecordBatchReader.from_batches(pa.schema({"id": pa.int64()}), broken())),

@@ -153,10 +153,11 @@ def test_corrections_and_late_files_load_together(feed):
 
 
 def test_a_file_with_a_warning_fails_its_delivery(feed):
+    options = f"{MARKED} ON_WARNING = SKIP_FILE (empty_file)"
     deliver(feed, "mon", a=1)
     feed.write("mon/empty.csv")
-    assert "'mon/empty.csv'" in copy(feed, f"{MARKED} ON_WARNING = SKIP_FILE")["mon/a.csv"]
-    feed.create(POLLING, f"{MARKED} ON_WARNING = SKIP_FILE")
+    assert "'mon/empty.csv'" in copy(feed, options)["mon/a.csv"]
+    feed.create(POLLING, options)
     feed.wait_for_files({"mon/a.csv": "waiting", "mon/empty.csv": "retrying"})
     feed.sql(f"DROP PIPE {feed.name}")
     assert copy(feed, MARKED) == {}

@@ -99,7 +99,7 @@ def with_bad_files(sql, folder, alerts):
     pipe.write("deleted.csv", "four")
     pipe.write("good.csv", 1)
     (pipe.folder / "truncated.csv.gz").write_bytes(gzip.compress(b"9\n")[:12])
-    pipe.write("with-header.csv", "id", 5)
+    pipe.write("with-header.csv", "number", 5)
     pipe.create(f"{POLLING} {ALERTS}")
     return pipe
 
@@ -299,8 +299,8 @@ def test_transform_rejects_and_purge(sql, pipe):
 @pytest.mark.parametrize(
     ("on_change", "ids", "files"),
     [
-        ("", [1], {"a.csv": "skipped"}),
-        ("ON_CHANGE = ERROR", [1], {"a.csv": "failed"}),
+        ("", [1], {"a.csv": "failed"}),
+        ("ON_CHANGE = SKIP", [1], {"a.csv": "skipped"}),
         ("ON_CHANGE = APPEND", [1, 20], {}),
         ("ON_CHANGE = REPLACE", [20], {}),
     ],
@@ -311,7 +311,7 @@ def test_a_changed_file(pipe, on_change, ids, files):
     pipe.create(POLLING, on_change)
     pipe.expect(1, 2)
     pipe.write("a.csv", 20)
-    if on_change:
+    if on_change != "ON_CHANGE = SKIP":
         pipe.write("same.csv", 2)
     pipe.write("z.csv", 3)
     pipe.expect(*ids, 2, 3)

@@ -40,8 +40,8 @@ UNUSUAL_DAYS = {
     7: Day("id,amount\n7,9.50\n", (), FAILED, "city"),
     8: Day(good(1).content, (), FAILED, "orders-01.csv"),
     9: Day(gzip.compress(good(9).content.encode())[:-12], (), FAILED, "gzip", "orders-09.csv.gz"),
-    10: Day("", (), FAILED, "empty"),
-    11: Day(HEADER, (), FAILED, "no records"),
+    10: Day(""),
+    11: Day(HEADER),
     13: Day(f"{HEADER}12,Köln,1.00\n", (), FAILED, "changed", "orders-12.csv"),
     15: Day(f"{HEADER}15,Köln,9.50\n115,Köln,N/A\n", (15,), REJECTED, "N/A"),
     16: Day(f"{HEADER}16,Köln,9.50\n116,Köln,-9.50\n", (16,), REJECTED, "positive_amount"),
@@ -77,8 +77,7 @@ def test_a_month_of_deliveries(tmp_path, folder):
         feed = Feed(sql, folder)
         feed.create(
             f"MAX_DELAY = 0 {hook.option}",
-            """FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE COMPRESSION = AUTO)
-            ON_ERROR = CONTINUE REJECTS = rejects ON_WARNING = SKIP_FILE""",
+            "FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE COMPRESSION = AUTO) ON_ERROR = CONTINUE REJECTS = rejects",
         )
         for day in month:
             if day.alert == "SCHEMA_CHANGED":

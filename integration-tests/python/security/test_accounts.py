@@ -47,7 +47,7 @@ def test_a_load_needs_no_privilege_beyond_its_table(shop, tmp_path, monkeypatch)
     for day in ("monday", "tuesday"):
         files = [tmp_path / f"{day}-{n}.csv" for n in (1, 2)]
         for file in files:
-            file.write_text("id,item\n1,cog\n")
+            file.write_text(f"id,item\n1,cog of {file.stem}\n")
         done = shop.load(*files, "--into", "parts")
         assert done.returncode == 0 and "loaded 2 rows" in done.stdout, done.stderr
 
