@@ -62,14 +62,14 @@ class Outcome:
         return {row[0] for row in self.project.sql("SHOW TABLES FROM shop")}
 
     def expects_table(self, table):
-        """Only `init` creates a table without rows, and it needs a header for that."""
+        """A table without rows is created only from a header."""
         shows_columns = self.export.has_header and not self.export.omits_lone_header
-        return bool(TABLES[table].rows) or self.command == "init" and shows_columns
+        return bool(TABLES[table].rows) or shows_columns
 
     def expected_value(self, value):
         if isinstance(value, bool) and self.export.has_integer_booleans:
             return int(value)
-        if isinstance(value, Decimal) and (self.command == "load" or self.export.omits_scale):
+        if isinstance(value, Decimal) and self.export.omits_scale:
             return float(value)
         if isinstance(value, datetime):
             # Stevedore's TIMESTAMP is always in UTC.
@@ -153,11 +153,8 @@ def test_a_table_equals_its_source(outcome, table):
     source = TABLES[table]
     loaded = arrow(outcome.project.connection, f"SELECT * FROM shop.{table}")
     actual = count_rows(row.values() for row in loaded.to_pylist())
-    rows = source.rows
-    if outcome.command == "load" and table == "products" and b"t\n" in outcome.file_of(table).read_bytes():
-        # `load` keeps its released types, and a column of only `t` may be text.
-        rows = [(*row[:-1], "t") for row in rows]
-    expected = count_rows(map(outcome.expected_value, row) for row in rows)
+    expected = count_rows(map(outcome.expected_value, row) for row in source.rows)
     assert actual == expected, f"missing {list_rows(expected - actual)}, unexpected {list_rows(actual - expected)}"
     if outcome.export.has_header:
-        assert loaded.column_names == [*source.columns, *([] if rows else ["_empty"])]
+        marks_empty = outcome.command == "init" and not source.rows
+        assert loaded.column_names == [*source.columns, *(["_empty"] if marks_empty else [])]

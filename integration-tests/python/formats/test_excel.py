@@ -174,30 +174,30 @@ def test_formulas_merged_cells_and_long_numbers_get_notes(loads):
 
 
 @pytest.mark.parametrize(("awaits_calculation", "other", "is_held"), [(1, 0, True), (1, 4, False), (0, 0, False)])
-def test_a_strict_table_holds_formulas_that_were_never_calculated(loads, awaits_calculation, other, is_held):
+def test_formulas_that_were_never_calculated_are_held(loads, awaits_calculation, other, is_held):
     parts = parts_of([("id", "n"), (1, 77), (2, 88)])
     for placeholder, result in [(77, 0), (88, other)]:
         parts[SHEET] = parts[SHEET].replace(f"<v>{placeholder}</v>", f"<f>A2*2</f><v>{result}</v>")
     book = parts["xl/workbook.xml"].replace('fullCalcOnLoad="1"', f'fullCalcOnLoad="{awaits_calculation}"')
     loads.write({"a.xlsx": zip_of(parts | {"xl/workbook.xml": book})})
     if is_held:
-        assert "held for uncalculated_formulas: formulas such as B2" in loads.failed("--strict")
+        assert "held for uncalculated_formulas: formulas such as B2" in loads.failed()
     else:
-        assert "never calculated" not in loads.loaded("--strict")
+        assert "never calculated" not in loads.loaded()
 
 
 @pytest.mark.parametrize("footer", ["SKIP_FOOTER = 1", "FOOTER_PATTERN = '^Total'"])
-def test_a_strict_table_ignores_formulas_in_a_skipped_footer(loads, footer):
-    loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
+def test_formulas_in_a_skipped_footer_are_ignored(loads, footer):
+    loads.create("id INT, n INT")
     loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7), (2, "=B2"), ("Total", "=SUM(B2:B3)")])})
     assert "such as B3" in loads.copy_error(f"TYPE = XLSX {footer}")
     loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7), (2, 8), ("Total", "=SUM(B2:B3)")])})
     assert loads.copied(f"TYPE = XLSX {footer}") == [(1, 7), (2, 8)]
 
 
-def test_a_strict_table_explains_how_to_load_every_sheet(loads):
+def test_the_error_explains_how_to_load_every_sheet(loads):
     loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7)], More=[("n", "id"), (8, 2)])})
-    loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
+    loads.create("id INT, n INT")
     assert "SHEET_PATTERN = '.*'" in loads.copy_error("TYPE = XLSX")
     assert """answer, add --format-options "SHEET_PATTERN = '.*'\"""" in loads.failed()
     for _ in range(2):
@@ -207,7 +207,7 @@ def test_a_strict_table_explains_how_to_load_every_sheet(loads):
 
 def test_sheets_can_still_be_appended_one_by_one(loads):
     loads.write({"a.xlsx": workbook(Orders=[("id", "n"), (1, 7)], More=[("id", "n"), (2, 8)])})
-    loads.sql("CREATE OR REPLACE TABLE t (id INT, n INT) STRICT = TRUE")
+    loads.create("id INT, n INT")
     loads.copied("TYPE = XLSX SHEET = 'Orders'")
     assert loads.copied("TYPE = XLSX SHEET = 'More'", "FORCE = TRUE ON_CHANGE = APPEND") == [(1, 7), (2, 8)]
 
@@ -222,7 +222,7 @@ def regions(**more):
 
 def test_a_pattern_selects_visible_sheets_whose_rows_know_their_sheet(loads):
     loads.write({"a.xlsx": regions()})
-    loads.sql("CREATE OR REPLACE TABLE t (id INT, sheet VARCHAR) STRICT = TRUE")
+    loads.create("id INT, sheet VARCHAR")
     query = f"SELECT id, metadata$sheet_name FROM {loads.location}"
     loads.sql(f"COPY INTO t FROM ({query}) FILE_FORMAT = ({HEADED} SHEET_PATTERN = 'Region .*')")
     assert loads.rows() == [(1, "Region N"), (2, "Region N"), (3, "Region S")]
@@ -245,7 +245,7 @@ def test_a_bad_sheet_or_pattern_loads_nothing(loads):
 def test_load_infers_types_from_all_selected_sheets(loads):
     loads.write({"a.xlsx": workbook(N=[("id", "amount"), (1, 2)], S=[("id", "amount"), (2, 2.5)])})
     for _ in range(2):
-        loads.loaded("--strict", "--format-options", "SHEET_PATTERN = '.*'")
+        loads.loaded("--format-options", "SHEET_PATTERN = '.*'")
         assert loads.rows() == [(1, 2), (2, 2.5)]
 
 
@@ -253,7 +253,7 @@ def test_tables_makes_a_table_of_each_sheet(loads, database):
     sheets = {"Order Items": TABLE, "Customer's": [("name", "age"), ("Ada", 36)], "Blank": []}
     loads.write({"a.xlsx": workbook(**sheets)})
     for _ in range(2):
-        result = loads.server.load(loads.folder / "a.xlsx", "--tables", "{table}", "--into", database, "--strict")
+        result = loads.server.load(loads.folder / "a.xlsx", "--tables", "{table}", "--into", database)
         assert result.returncode == 0 and "warning" not in result.stderr, result.stderr
         assert loads.sql("SELECT * FROM order_items ORDER BY 1") == ROWS
         assert loads.sql("SELECT * FROM customer_s") == [("Ada", 36)]

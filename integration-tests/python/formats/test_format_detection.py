@@ -161,12 +161,12 @@ def test_backslashes_survive_unloading_with_escape(loads: Loads) -> None:
 
 
 def test_a_late_utf_8_file_is_not_read_in_the_encoding_of_the_first_ones(loads: Loads) -> None:
-    text = "id,name\n1,José Müller\n"
-    loads.write({f"{n}.csv": text.encode("utf-8" if n == 6 else "windows-1252") for n in range(8)})
-    result = loads.load()
-    assert result.returncode == 1 and "'6.csv'" in result.stderr and "is UTF-8" in result.stderr, result.stderr
-    assert "rejected: " in loads.load("--on-error", "skip_file").stdout
-    assert loads.rows() == [(1, "José Müller")] * 7
+    loads.write({f"{n}.csv": f"id,name\n{n},José Müller\n".encode("utf-8" if n == 6 else "cp1252") for n in range(8)})
+    flags = ["--format-options", "ENCODING = 'windows-1252'"]
+    error = loads.failed(*flags)
+    assert "'6.csv'" in error and "is UTF-8" in error
+    assert "6.csv" in loads.load(*flags, "--on-error", "skip_file").stdout
+    assert loads.rows() == [(n, "José Müller") for n in range(8) if n != 6]
 
 
 def test_a_late_invalid_byte_has_a_hint(loads: Loads) -> None:
@@ -181,7 +181,7 @@ def test_a_stated_encoding_is_doubted_only_for_invalid_bytes(
     loads.write({"a.csv": f"id,name\n{first_id},José Müller\n2,Köln\n".encode("latin-1")})
     loads.create("id INT, name VARCHAR")
     error = loads.error(loads.copy(f"FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE ENCODING = '{encoding}')"))
-    assert ("the text looks like" in error) == is_doubted, error
+    assert ("ENCODING" in error) == is_doubted, error
 
 
 def test_comments_that_look_like_rows_are_quoted_in_a_note(loads: Loads) -> None:

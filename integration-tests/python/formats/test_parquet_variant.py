@@ -29,13 +29,13 @@ def events(loads, tmp_path):
 
 @pytest.mark.parametrize("source", ["{}", "(SELECT id, v FROM {})", "(SELECT id, $1:v FROM {} WHERE id >= 0)"])
 def test_a_variant_column_gets_the_documents(events, source):
-    events.sql("CREATE OR REPLACE TABLE t (id INT, v VARIANT) STRICT = TRUE")
+    events.create("id INT, v VARIANT")
     events.sql(f"COPY INTO t FROM {source.format(events.location)} {PARQUET}")
     assert [json.loads(text) for (text,) in events.sql("SELECT v FROM t ORDER BY id")] == DOCUMENTS
 
 
-def test_a_strict_table_reads_a_path(events):
-    events.sql("CREATE OR REPLACE TABLE t (id INT, a VARCHAR) STRICT = TRUE")
+def test_a_select_reads_a_path(events):
+    events.create("id INT, a VARCHAR")
     events.sql(f"COPY INTO t FROM (SELECT id, v:a FROM {events.location} WHERE id < 3) {PARQUET}")
     assert events.sql("SELECT a FROM t ORDER BY id") == [("1",), ("two",), ("3",)]
 

@@ -16,10 +16,10 @@ OPTIONS = {name: (file_format.replace(r"\|", "|"), options) for name, file_forma
 @pytest.mark.parametrize("producer", FILES | OPTIONS)
 def test_files_load_without_options_and_with_the_documented_ones(loads: Loads, producer: str) -> None:
     loads.write(FILES[producer])
-    loads.loaded("--strict")
+    loads.loaded()
     rows = [(*row[:-1], row[-1].date()) if producer == "mongoexport" else row for row in loads.rows()]
     assert rows == ROWS
-    loads.sql("CREATE OR REPLACE TABLE t (id INT, part VARCHAR, price DOUBLE, day DATE) STRICT = TRUE")
+    loads.create("id INT, part VARCHAR, price DOUBLE, day DATE")
     file_format, options = OPTIONS[producer]
     if "MANIFEST" in options:
         options += " ON_WARNING = ABORT EXCEPT (manifest)"

@@ -13,7 +13,7 @@ from formats.test_excel import workbook
 RESCUE = "RESCUED_DATA_COLUMN = rest"
 HEADED = "CSV PARSE_HEADER = TRUE"
 RAGGED = "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE"
-STRICT = "ON_WARNING = ABORT (unmatched_fields, extra_fields)"
+DROP_NOTHING = "ON_WARNING = ABORT (unmatched_fields, extra_fields)"
 NESTED = "id INT, rest VARIANT, place TUPLE(town VARCHAR), items ARRAY(TUPLE(n INT))"
 RECORDS = [
     {"ID": 1, "rest": 2.5, "place": {"town": "A", "zip": "N"}, "items": [{"n": 1, "x": None}, {"n": 2, "x": 3}]},
@@ -47,7 +47,9 @@ WRITERS = {
 
 
 def rescued(loads, kind, options="", target="t"):
-    loads.sql(f"COPY INTO {target} FROM {loads.location} FILE_FORMAT = (TYPE = {kind}) {RESCUE} {STRICT} {options}")
+    loads.sql(
+        f"COPY INTO {target} FROM {loads.location} FILE_FORMAT = (TYPE = {kind}) {RESCUE} {DROP_NOTHING} {options}"
+    )
     return [text and json.loads(text) for (text,) in loads.sql("SELECT rest::VARCHAR FROM t ORDER BY id")]
 
 

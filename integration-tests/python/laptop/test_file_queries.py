@@ -18,7 +18,7 @@ def test_a_query_sees_what_a_load_would_and_leaves_nothing(project):
     assert [name for (name, *_) in project.sql("SHOW DATABASES") if name.startswith("load_")] == []
     project.run("load", "orders.csv", "--into", "t")
     assert shown.stdout == project.run("sql", "--format", "csv", "-e", "DESCRIBE t; FROM t ORDER BY id").stdout
-    assert "load_" not in shown.stderr and "strict" not in shown.stderr
+    assert "load_" not in shown.stderr
 
 
 def test_a_preview_checks_the_whole_file_but_stores_only_its_rows(project):
@@ -62,7 +62,7 @@ def test_functions_read_a_path_and_files_can_choose_rows_to_change(project):
     project.write("ids", "a|b\n1|2\n")
     assert project.sql("SELECT count(*) FROM read_csv('ids', header = false, delim = '|') a, read_csv('ids')") == [(2,)]
     assert "sample_size, types" in project.error("sql", "FROM read_csv('ids', sample_size = -1, types = {'a': 'INT'})")
-    project.sql("CREATE TABLE t (id INT) STRICT = TRUE; INSERT INTO t VALUES (1), (2), (3)")
+    project.sql("CREATE TABLE t (id INT); INSERT INTO t VALUES (1), (2), (3)")
     assert "no column 'id'" in project.error("sql", "DELETE FROM t WHERE id IN (SELECT id FROM read_csv('ids'))")
     project.sql("DELETE FROM t WHERE id IN (SELECT id FROM 'orders.csv')")
     project.sql("UPDATE t SET id = id + (SELECT max(id) FROM 'orders.csv')")
@@ -96,11 +96,11 @@ def test_the_shell_reads_a_directory_only_while_a_statement_names_it(project):
 def test_a_subquery_does_not_read_the_outer_column_that_its_file_lacks(project):
     project.write("renamed.csv", "member\n1\n")
     project.write("ids.csv", "id\n1\n")
-    project.sql("CREATE TABLE t (id INT) STRICT = TRUE; INSERT INTO t VALUES (1), (2)")
+    project.sql("CREATE TABLE t (id INT); INSERT INTO t VALUES (1), (2)")
     others = "SELECT * FROM t WHERE id NOT IN (SELECT id FROM '{}')"
     assert "no column 'id'" in project.run("sql", "-e", others.format("renamed.csv")).stderr
     error = project.error("sql", "-e", "INSERT OVERWRITE t " + others.format("renamed.csv"))
-    assert "no column 'id'" in error and "strict" in error
+    assert "no column 'id'" in error
     assert project.sql(f"INSERT OVERWRITE t {others.format('ids.csv')}; FROM t")[-1] == (2,)
 
 

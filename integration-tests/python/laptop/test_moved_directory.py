@@ -19,7 +19,7 @@ IDS = "SELECT id FROM t ORDER BY id"
 def filled(project):
     """`t` has the ids 1, 3 and 4."""
     project.write("in/a.csv", "id,name\n1,Ada\n2,Grace\n3,Edith\n")
-    project.run("load", "in/", "--into", "t", "--strict")
+    project.run("load", "in/", "--into", "t")
     project.write("in/b.csv", "id,name\n4,Mary\n")
     project.run("load", "in/", "--into", "t")
     project.sql(
@@ -103,10 +103,8 @@ def test_a_kill_during_the_first_start_loses_nothing_even_if_the_directory_moves
 
 
 def test_sources_that_have_moved_do_not_load_twice_unnoticed(filled):
-    filled.run("load", "in/", "--into", "lenient")
     project = moved(filled, "second")
     assert "--replace" in project.error("load", "in/", "--into", "t")
-    assert "warning[duplicate_content]" in project.run("load", "in/", "--into", "lenient").stderr
     project.run("load", "in/", "--into", "t", "--replace")
     assert "nothing new" in project.run("load", "in/", "--into", "t").stdout
     assert project.sql(IDS) == [(1,), (2,), (3,), (4,)]

@@ -16,11 +16,10 @@ def csv(ids):
     return "id,name\n" + "".join(f"{n},name {n}\n" for n in ids)
 
 
-@pytest.mark.parametrize("strict", [["--strict"], []])
 @pytest.mark.parametrize("uploads", [False, True])
-def test_random_histories_agree_with_a_model(server, connection, database, folder, tmp_path, strict, uploads):
+def test_random_histories_agree_with_a_model(server, connection, database, folder, tmp_path, uploads):
     loads = Loads(server, connection, database, (tmp_path if uploads else folder) / database)
-    generator = random.Random(f"{os.environ.get('STEVEDORE_SEED', '1')}{strict}{uploads}")
+    generator = random.Random(f"{os.environ.get('STEVEDORE_SEED', '1')}{uploads}")
     ids = iter(range(1, 10_000))
     files, rows, loaded = {}, {}, {}
 
@@ -41,7 +40,7 @@ def test_random_histories_agree_with_a_model(server, connection, database, folde
             rows |= {n: name for name in files if name not in loaded for n in files[name]}
             loaded = files | loaded
         elif step == "replace":
-            assert "warning[" not in loads.loaded("--replace", *strict)
+            assert "warning[" not in loads.loaded("--replace")
             rows, loaded = {n: name for name in files for n in files[name]}, dict(files)
             assert uploads or {row[1] for row in loads.sql(f"VERIFY t FROM {loads.location}")} == {"ok"}
         elif step == "delete" and rows:
@@ -55,7 +54,7 @@ def test_random_histories_agree_with_a_model(server, connection, database, folde
 
 def test_a_replacement_is_one_commit_or_none(loads):
     loads.write({"a.csv": csv([1, 2])})
-    loads.loaded("--strict")
+    loads.loaded()
     for content, cause in [(csv([3]) + "x,y\n", "invalid value"), (csv([]), "")]:
         loads.write({"a.csv": content})
         assert cause in loads.failed("--replace")
@@ -68,11 +67,11 @@ def test_a_replacement_is_one_commit_or_none(loads):
 
 
 @pytest.mark.parametrize("uploads", [False, True])
-def test_a_strict_replacement_refuses_a_copy(server, connection, database, folder, tmp_path, uploads):
+def test_a_replacement_refuses_a_copy(server, connection, database, folder, tmp_path, uploads):
     loads = Loads(server, connection, database, (tmp_path if uploads else folder) / database)
     loads.write({"a.csv": csv([1, 2]), "a (1).csv": csv([1, 2])})
-    assert "in the same load" in loads.failed("--strict", "--replace")
-    loads.loaded("--strict", path="a.csv")
+    assert "in the same load" in loads.failed("--replace")
+    loads.loaded(path="a.csv")
     error = loads.failed("--replace")
     assert "in the same load" in error
     assert "held for duplicate_content" in loads.load("--replace", "--dry-run").stdout
@@ -90,7 +89,7 @@ def test_an_overwritten_directory_is_reported_with_its_revert(
 ):
     loads = Loads(server, connection, database, (tmp_path if uploads else folder) / database)
     loads.write({f"{directory}part-a.csv": csv([1]), "_SUCCESS": ""})
-    loads.loaded("--strict")
+    loads.loaded()
     loads.write({f"{directory}part-b.csv": csv([2])})
     assert "overwritten_directory" not in loads.loaded()
     for path in loads.folder.rglob("*.csv"):
@@ -113,14 +112,14 @@ def test_an_overwritten_directory_is_reported_with_its_revert(
 
 @pytest.mark.parametrize("uploads", [False, True])
 @pytest.mark.parametrize("directory", ["month=2/", "2/"])
-def test_edition_2_holds_an_overwritten_directory_until_it_is_replaced(
+def test_an_overwritten_directory_is_held_until_it_is_replaced(
     server, connection, database, folder, tmp_path, uploads, directory
 ):
     loads = Loads(server, connection, database, (tmp_path if uploads else folder) / database)
     other = directory.replace("2", "1")
     loads.write({f"{directory}part-a.csv": csv([1]), f"{directory}part-b.csv": csv([2]), f"{directory}_SUCCESS": ""})
     loads.write({f"{other}part-a.csv": csv([9]), f"{other}_SUCCESS": ""})
-    loads.loaded("--edition", "2")
+    loads.loaded()
     for path in loads.folder.rglob("*.csv"):
         path.unlink()
     loads.write({f"{directory}part-c.csv": csv([1]), f"{directory}part-d.csv": csv([3])})
@@ -133,7 +132,7 @@ def test_edition_2_holds_an_overwritten_directory_until_it_is_replaced(
 
 def test_a_replacement_can_add_columns(loads):
     loads.write({"a.csv": csv([1])})
-    loads.loaded("--strict", "--evolve")
+    loads.loaded()
     loads.write({"a.csv": "id,name,city\n2,Ada,London\n"})
     loads.loaded("--replace")
     assert loads.rows() == [(2, "Ada", "London")]
@@ -151,27 +150,25 @@ def test_the_hint_for_a_keyed_table_refreshes_it(loads):
 def test_python_replaces_rows_with_a_frame(module, server, database):
     with module.connect(server.address) as connection:
         for rows in ([{"id": 1}, {"id": 2}], [{"id": 3}]):
-            loaded = connection.load(rows, f"{database}.t", strict=True, replace=True)
+            loaded = connection.load(rows, f"{database}.t", replace=True)
         assert (loaded.replaced_rows, connection.sql(f"FROM {database}.t").fetchall()) == (2, [(3,)])
 
 
 @pytest.mark.own_server
-def test_a_load_creates_its_database_and_mentions_a_lenient_table(project):
+def test_a_load_creates_its_database(project):
     project.write("a.csv", csv([1]))
     assert "CREATE DATABASE" in project.run("load", "a.csv", "--into", "raw.t", "--dry-run").stdout
     assert "created database" not in project.error("load", "b.csv", "--into", "raw.t")
-    first, second = (project.run("load", "a.csv", "--into", "raw.t").stderr for _ in range(2))
-    assert "created database raw" in first and first.count("--strict") == 1 and "--strict" not in second
-    assert "--strict" not in project.run("load", "a.csv", "--into", "raw.u", "--strict").stderr
+    assert "created database raw" in project.run("load", "a.csv", "--into", "raw.t").stderr
 
 
 def test_the_remedy_for_a_new_field_has_its_declared_type(loads):
     pyarrow.parquet.write_table(pyarrow.table({"id": [1], "quantity": [5]}), loads.folder / "a.parquet")
-    loads.sql("CREATE TABLE t (id BIGINT) STRICT = TRUE")
+    loads.sql("CREATE TABLE t (id BIGINT)")
     assert "ADD COLUMN IF NOT EXISTS quantity BIGINT" in loads.copy_error("TYPE = PARQUET")
 
 
-def test_a_replacement_that_would_leave_out_data_is_refused_also_if_the_table_is_not_strict(loads):
+def test_a_replacement_that_would_leave_out_data_is_refused(loads):
     loads.write({"a.xlsx": workbook(N=[("id", "n"), (1, 7)], S=[("id", "n"), (2, 8)])})
     loads.loaded("--format-options", "SHEET_PATTERN = '.*'")
     assert "SHEET_PATTERN" in loads.failed("--replace")

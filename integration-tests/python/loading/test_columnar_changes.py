@@ -30,7 +30,7 @@ def test_a_bad_change_rejects_only_its_row(loads):
     events = [datastream_event([1], None), datastream_event([], {"id": 2}), datastream_event([1], {"id": 3})]
     loads.write({"a": dms_file("parquet", 1, [{"Op": "X", "id": 0}, {"Op": "D", "id": 1}])})
     loads.write({"b": datastream_file("avro", {"id": "long"}, events)})
-    loads.sql(f"CREATE TABLE t (id BIGINT NOT NULL, {ADDED}) STRICT = TRUE")
+    loads.sql(f"CREATE TABLE t (id BIGINT NOT NULL, {ADDED})")
     for name, file_format, reason in [("a", DMS, "invalid DMS operation 'X'"), ("b", DATASTREAM, "no 'payload'")]:
         copy = f"COPY INTO t FROM {loads.location} FILES = ('{name}') {file_format}"
         assert reason in loads.error(copy)

@@ -91,9 +91,9 @@ def test_dms_change_files_are_told_from_the_full_load(local: Loads) -> None:
 
 
 def test_fields_that_a_late_file_gained_are_kept(loads: Loads) -> None:
-    loads.write({f"{n:02}.log": "1,GET,200\n" for n in range(70)} | {"70.log": "2,PUT,201,eu\n"})
+    loads.write({f"{n:02}.log": f"{n},GET,200\n" for n in range(70)} | {"70.log": "70,PUT,201,eu\n"})
     loads.loaded(*hinted_flags(loads.failed().split("; otherwise")[0]))
-    assert loads.rows() == [(1, "GET", 200, None)] * 70 + [(2, "PUT", 201, "eu")]
+    assert loads.rows() == [(n, "GET", 200, None) for n in range(70)] + [(70, "PUT", 201, "eu")]
 
 
 def test_an_archive_of_two_tables_gets_a_member_pattern(local: Loads) -> None:

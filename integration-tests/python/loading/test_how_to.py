@@ -26,9 +26,7 @@ from test_docs import DOCS, edits, run_page, statements
 HOW_TO = DOCS / "how-to"
 CORRECT_DATA = "correct-data.md"
 ORDERS = guide_files.orders(1, 10).encode()
-CREATE_ORDERS = (
-    "CREATE TABLE orders (id BIGINT, customer VARCHAR, amount DECIMAL(10, 2), placed_at TIMESTAMP) STRICT = TRUE"
-)
+CREATE_ORDERS = "CREATE TABLE orders (id BIGINT, customer VARCHAR, amount DECIMAL(10, 2), placed_at TIMESTAMP)"
 TIMEOUT_SECONDS = 120
 
 azurite = test_azblob.store

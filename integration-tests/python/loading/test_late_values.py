@@ -18,16 +18,6 @@ def project(tmp_path):
         yield project
 
 
-def test_a_late_marker_is_named_with_the_option_that_reads_it(project):
-    output = project.stevedore("load", "export/stays.csv", "--into", "stays")
-    assert "column 'ward' has the value 'NA'" in output
-    assert "NULL_IF = ('NA')" in output
-
-    project.sql("DROP TABLE stays")
-    project.stevedore("load", "export/stays.csv", "--into", "stays", "--format-options", "NULL_IF = ('NA')")
-    assert project.sql("SELECT max(ward) FROM stays") == [(49,)]
-
-
-def test_in_edition_2_late_values_give_the_types_of_init(project):
-    project.stevedore("load", "export/stays.csv", "--into", "stays", "--edition", "2")
+def test_late_values_give_the_types_of_init(project):
+    project.stevedore("load", "export/stays.csv", "--into", "stays")
     assert project.sql("SELECT max(ward), count(ward), sum(fee) FROM stays") == [(49, ROWS - 1, Decimal("10.50"))]

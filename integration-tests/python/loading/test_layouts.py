@@ -56,13 +56,11 @@ def test_a_question_shows_the_rows_and_its_answer_applies_to_one_table(project):
     assert "unknown table 'region'" in project.init(*APPEND, "--header=region=yes", tables=FLAT, status=1)
 
 
-def test_only_edition_2_asks_and_a_table_remembers_the_answer(project):
+def test_load_asks_and_a_table_remembers_the_answer(project):
     project.write({"first.txt": QUOTED_PARTS, "later.txt": "4|^Elm^|^washer^\n"})
     first, later = ("load", "export/first.txt", "--into"), ("load", "export/later.txt", "--into")
-    assert "warning[layout_guess]" in project.stevedore(*first, "lenient", "--strict")
-    project.expect("SELECT min(c2) FROM lenient", ("^Alder^",))
-    assert "QUOTE = '^'" in project.stevedore(*first, "parts", "--edition", "2", status=1)
-    project.stevedore(*first, "parts", "--edition", "2", "--format-options", "QUOTE = '^'")
+    assert "QUOTE = '^'" in project.stevedore(*first, "parts", status=1)
+    project.stevedore(*first, "parts", "--format-options", "QUOTE = '^'")
     project.stevedore(*later, "parts")
     project.expect("SELECT c2 FROM parts", ("Alder",), ("Birch",), ("Cedar",), ("Elm",))
 
@@ -78,7 +76,7 @@ def test_a_table_of_whole_lines_keeps_getting_them(project):
 
 def test_columns_names_the_fields_of_new_and_existing_tables(project):
     project.write({"a.txt": "1|01234|NA|\n2|56789|5|\n", "b.txt": "7,3\n", "named.txt": "id,n\n1,2\n"})
-    load = ("load", "--edition", "2", "--into", "t", "--columns")
+    load = ("load", "--into", "t", "--columns")
     project.stevedore(*load, "id,zip,n", "--types", "id=INT", "export/a.txt")
     project.stevedore(*load, "n,id", "--on-warning", "continue", "export/b.txt")
     project.expect("SELECT * FROM t", (1, "01234", None), (2, "56789", 5), (3, None, 7))
@@ -89,7 +87,7 @@ def test_columns_names_the_fields_of_new_and_existing_tables(project):
 def test_a_value_after_the_delimiter_that_ends_each_line_holds_its_file(project):
     rows = "".join(f"{n}|x|\n" for n in range(3000))
     project.write({"a.txt": "1|a|\n2|b|\n", "b.txt": rows + "5|e|more\n"})
-    load = ("load", "--edition", "2", "--into", "t", "--columns", "id,name")
+    load = ("load", "--into", "t", "--columns", "id,name")
     assert "c3" not in project.stevedore(*load, "export/a.txt")
     assert "held for extra_fields" in project.stevedore(*load, "export/b.txt", status=1)
     project.expect("SELECT count(*) FROM t", (2,))
@@ -106,9 +104,9 @@ def test_init_checks_a_key_among_the_given_names(project):
 
 def test_an_existing_table_gets_only_a_pipe(project):
     project.sql("CREATE DATABASE shop")
-    project.sql("CREATE TABLE shop.parts (no INT NOT NULL, price DECIMAL(9, 3)) EDITION = 2")
+    project.sql("CREATE TABLE shop.parts (no INT NOT NULL, price DECIMAL(9, 3))")
     project.sql("CREATE TABLE shop.makers (name VARCHAR, id SMALLINT)")
-    project.sql("CREATE TABLE shop.bins (place INT, size INT) EDITION = 2")
+    project.sql("CREATE TABLE shop.bins (place INT, size INT)")
     files = {"parts/1.txt": "1|2.5|\n2|3|\n", "makers/1.txt": "id,name\n1,Alder\n", "bins/1.txt": "a,b\n1,2\n"}
     project.write(files | {"Two/1.txt": "id\n1\n", "two/1.txt": "id\n2\n"})
     output = project.init(*APPEND, status=1)
@@ -128,11 +126,11 @@ def test_an_existing_table_gets_only_a_pipe(project):
 def test_a_change_table_of_the_user_needs_the_columns_that_the_pipe_computes(project):
     project.write({"stock/2026-03-01.csv": "id,n\n1,5\n", "stock/2026-03-02.csv": "id,n\n1,6\n"})
     project.sql("CREATE DATABASE shop")
-    project.sql("CREATE TABLE shop.stock_snapshots (id INT, n TINYINT) EDITION = 2")
+    project.sql("CREATE TABLE shop.stock_snapshots (id INT, n TINYINT)")
     flags = ("--kind", "snapshots", "--file-order", "YYYY-MM-DD")
     assert "_file_date" in project.init(*flags, status=1)
     columns = "_file_date DATE NOT NULL, id INT, n TINYINT"
-    project.sql(f"CREATE OR REPLACE TABLE shop.stock_snapshots ({columns}) EDITION = 2")
+    project.sql(f"CREATE OR REPLACE TABLE shop.stock_snapshots ({columns})")
     project.init(*flags)
     project.apply()
     project.expect("SELECT id, n FROM shop.stock", (1, 6))
@@ -145,18 +143,17 @@ def test_the_sheets_of_a_workbook_share_a_header_and_keep_their_zeros(project):
     project.apply()
     project.expect("SELECT zip FROM shop.sites", ("01234",), ("56789",))
     project.expect("SELECT * FROM shop.buyers", ("Ada", "North"))
-    output = project.stevedore("load", "export/book.xlsx", "--tables", "{table}", "--into", "old", "--strict")
-    assert "cells such as B2 are shown as 01234" in output
-    project.expect("SELECT zip FROM old.sites", (1234,), (56789,))
+    project.stevedore("load", "export/book.xlsx", "--tables", "{table}", "--into", "loaded")
+    project.expect("SELECT zip FROM loaded.sites", ("01234",), ("56789",))
 
 
 @pytest.mark.parametrize("position", [3, 2500])
 def test_a_column_that_stays_text_names_the_value_and_its_remedy(project, position):
     project.write({"stays.txt": "id,ward\n" + "".join(f"{i},{'n.d.' if i == position else i}\n" for i in range(3000))})
-    output = project.stevedore("load", "export/stays.txt", "--into", "untyped", "--edition", "2")
+    output = project.stevedore("load", "export/stays.txt", "--into", "untyped")
     remedy = re.search(r"'ward'.*--format-options .(NULL_IF = \('n.d.'\))", output)
     assert remedy, output
-    project.stevedore("load", "export/stays.txt", "--into", "typed", "--edition", "2", "--format-options", remedy[1])
+    project.stevedore("load", "export/stays.txt", "--into", "typed", "--format-options", remedy[1])
     project.expect("SELECT max(ward), count(ward) FROM typed", (2999, 2999))
 
 
@@ -173,9 +170,8 @@ def test_a_late_legacy_byte_is_not_blamed_on_a_stated_dialect(project):
     project.write({"1.txt": b"~1~^~Alder, pale~^~Elm~^1.5\n" * 30_000 + b"~2~^~Entr\xe9e~^~Elm~^2\n"})
     options = "FIELD_DELIMITER = '^' QUOTE = '~'"
     load = ("load", "export/1.txt", "--header=no", "--format-options", options, "--into")
-    for arguments in [("plain",), ("newest", "--edition", "2")]:
-        error = project.stevedore(*load, *arguments, status=1)
-        assert "ENCODING = 'windows-1252'" in error and "delimiter looks like" not in error
+    error = project.stevedore(*load, "t", status=1)
+    assert "ENCODING = 'windows-1252'" in error and "delimiter looks like" not in error
 
 
 def test_a_header_among_files_of_text_without_one_is_reported(project):

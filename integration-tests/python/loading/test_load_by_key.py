@@ -144,28 +144,27 @@ def test_a_table_with_a_time_zone_is_recognized_as_keyed(loads):
     assert loads.rows() == [(1, 3, "U"), (2, 2, "I")]
 
 
-def test_a_changed_upload_is_skipped_unless_it_replaces(loads, tmp_path):
+def test_a_changed_upload_stops_unless_it_replaces(loads, tmp_path):
     loads.folder = tmp_path
     loads.write({"1.csv": FIRST})
     loads.loaded(*KEY)
     loads.write({"1.csv": "ID,lsn,op\n1,3,C\n"})
-    assert "skipped" in loads.loaded()
+    assert "--on-change replace" in loads.failed()
     assert len(loads.sql("SELECT * FROM t_changes")) == 3
     loads.loaded("--on-change=replace")
     assert loads.rows() == [(1, 3, "C")]
 
 
 @pytest.mark.parametrize("is_uploaded", [False, True])
-def test_an_overwritten_file_is_a_warning(loads, tmp_path, is_uploaded):
+def test_an_overwritten_file_stops_the_load(loads, tmp_path, is_uploaded):
     loads.folder = tmp_path if is_uploaded else loads.folder
     loads.write({"1.csv": FIRST})
     loads.loaded(*KEY)
     loads.write({"1.csv": FIRST})
-    assert "changed_file" not in loads.loaded("--on-warning", "abort")
+    assert "changed_file" not in loads.loaded()
     loads.write({"1.csv": SECOND})
-    assert "has changed" in loads.failed("--on-warning", "abort")
     result = loads.load()
-    assert "warning[changed_file]" in result.stderr and "--on-change append" in result.stderr
+    assert result.returncode == 1 and "has changed" in result.stderr and "--on-change append" in result.stderr
     assert "is up to date" not in result.stdout
 
 
@@ -202,13 +201,13 @@ def test_an_external_table(loads, server, database, tmp_path):
     assert loads.rows() == [(1, 3, "U")]
 
 
-def test_a_strict_change_table_proposes_one_wider_type(loads):
-    flags = ("--strict", "--key", "id", "--sequence-by", "day")
+def test_a_change_table_that_does_not_evolve_proposes_one_wider_type(loads):
     loads.write({"1.csv": "id,day,n\n1,1,1\n"})
-    loads.loaded(*flags)
+    loads.loaded("--key", "id", "--sequence-by", "day")
+    loads.sql("ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = FALSE)")
     loads.write({"2.csv": "id,day,n\n1,2,1.5\n"})
-    error = loads.failed(*flags)
+    error = loads.failed()
     assert error.count("ALTER TABLE") == 1
     loads.sql(error[error.index("ALTER TABLE") :].splitlines()[0].split(";")[0])
-    loads.loaded(*flags)
+    loads.loaded()
     assert loads.rows() == [(1, 2, 1.5)]

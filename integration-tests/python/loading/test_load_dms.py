@@ -58,7 +58,7 @@ def test_the_first_load_suggests_the_format_and_later_loads_detect_it(loads: Loa
     loads.write({f"LOAD00000001.{extension}": full_load(extension, 1, 1, 2)})
     notes = loads.loaded("--dry-run").splitlines()
     (note,) = [line for line in notes if "DMS change files" in line]
-    loads.loaded("--key", "id", "--strict", *hinted_flags(note))
+    loads.loaded("--key", "id", *hinted_flags(note))
     loads.write({f"2.{extension}": dms_file(extension, 2, [{"Op": "D", "id": 1}])})
     loads.loaded()
     assert ids(loads) == [2]
@@ -71,7 +71,7 @@ def test_the_first_load_suggests_the_format_and_later_loads_detect_it(loads: Loa
 def test_an_empty_full_load_is_reported_with_its_remedy(loads: Loads, extension: str) -> None:
     name = f"LOAD00000001.{extension}"
     loads.write({name: full_load(extension, 1, 1, 2)})
-    loads.loaded(*FLAGS, "--strict")
+    loads.loaded(*FLAGS)
     empty = io.BytesIO()
     if extension == "csv":
         empty.write((loads.folder / name).read_bytes().splitlines(keepends=True)[0])

@@ -4,7 +4,7 @@
 def test_a_new_table_gets_the_rescued_data_column(loads):
     loads.write({"a.csv": "id,name\n1,x\n", "b.csv": "id,name,color\n2,y,red\n"})
     for path in ("a.csv", "b.csv"):
-        loads.loaded("--rescued-data-column", "rest", "--on-warning", "abort(unmatched_fields)", path=path)
+        loads.loaded("--rescued-data-column", "rest", path=path)
     assert loads.sql("SELECT id, rest['color']::VARCHAR FROM t ORDER BY id") == [(1, None), (2, "red")]
 
 

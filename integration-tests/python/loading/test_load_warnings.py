@@ -20,6 +20,7 @@ DELIVERY = {
     "bad.csv": "id\nx\n",
 }
 WARNINGS = [("bad.csv", "skipped_file"), ("mixed.csv", "rejected_rows"), ("wide.csv", "unmatched_fields")]
+ACCEPT = "ON_ERROR = CONTINUE ON_WARNING = CONTINUE"
 AMBIGUOUS = {"a.csv": "id,day\n1,01/02/2024\n2,03/04/2024\n"}
 
 
@@ -52,7 +53,7 @@ def submit(console, path, **form):
 
 def test_a_copy_stores_a_warning_for_each_file(console):
     name = table_for(console, DELIVERY)
-    result = console.server.sql_shell("-e", f"COPY INTO {name} FROM @{name} ON_ERROR = CONTINUE")
+    result = console.server.sql_shell("-e", f"COPY INTO {name} FROM @{name} {ACCEPT}")
     assert result.stderr.count("warning[unmatched_fields]:") == 1
     assert stored(console, name) == WARNINGS
     columns = list(console.sql("SELECT * FROM system.load_warnings LIMIT 1")[0])
@@ -61,7 +62,7 @@ def test_a_copy_stores_a_warning_for_each_file(console):
 
 def test_a_pipe_stores_the_same_warnings_and_shows_them_in_its_status(console):
     name = table_for(console, DELIVERY | {"_SUCCESS": "done"})
-    copy = f"COPY INTO {name} FROM @{name} ON_ERROR = CONTINUE SETTLE_TIME = 0 SECOND"
+    copy = f"COPY INTO {name} FROM @{name} {ACCEPT} SETTLE_TIME = 0 SECOND"
     console.sql(f"CREATE PIPE {name} AUTO_INGEST = TRUE MAX_DELAY = 0 AS {copy}")
     wait_for(lambda: len(stored(console, name)) >= 4)
     assert stored(console, name) == [("_SUCCESS", "skipped_name"), *WARNINGS]
@@ -70,7 +71,7 @@ def test_a_pipe_stores_the_same_warnings_and_shows_them_in_its_status(console):
 
 
 def test_a_failed_load_stores_only_the_file_at_fault_once(console):
-    name = table_for(console, {name: DELIVERY[name] for name in ("bad.csv", "wide.csv")})
+    name = table_for(console, {name: DELIVERY[name] for name in ("bad.csv", "good.csv")})
     for _ in range(2):
         console.api.error("POST", "statements", sql=f"COPY INTO {name} FROM @{name}")
     assert stored(console, name) == [("bad.csv", "skipped_file")]
@@ -79,7 +80,7 @@ def test_a_failed_load_stores_only_the_file_at_fault_once(console):
 def test_a_transaction_stores_warnings_when_it_commits(console):
     name = table_for(console, DELIVERY)
     for end, expected in (("ROLLBACK", []), ("COMMIT", [("wide.csv", "unmatched_fields")])):
-        script = console.api.post("statements", sql=f"BEGIN; COPY INTO {name} FROM @{name}/wide.csv; {end}")
+        script = console.api.post("statements", sql=f"BEGIN; COPY INTO {name} FROM @{name}/wide.csv {ACCEPT}; {end}")
         assert "surcharge" in script["results"][1]["notes"][0]
         assert stored(console, name) == expected
 
@@ -96,7 +97,7 @@ def test_a_listing_warns_of_each_file_and_idle_runs_repeat_nothing(console):
 
 def test_a_large_load_counts_the_warnings_that_it_cuts(console):
     name = table_for(console, {f"{n}.csv": f"id,extra\n{n},1\nx,1\n" for n in range(1100)})
-    console.sql(f"COPY INTO {name} FROM @{name} ON_ERROR = CONTINUE")
+    console.sql(f"COPY INTO {name} FROM @{name} {ACCEPT}")
     rows = stored(console, name, "code, message")
     assert [code for code, _ in rows] == ["rejected_rows"] * 100 + ["unmatched_fields"] + ["warnings_omitted"] * 2
     assert all("(1000)" in message for _, message in rows[-2:])
@@ -112,7 +113,7 @@ def test_statements_that_query_a_stage_store_its_notes(console):
 
 def test_the_command_and_the_console_store_the_notes_of_detection(console):
     name = console.stage(AMBIGUOUS)
-    assert console.server.load(console.files / name, "--into", f"{name}_cli").returncode == 0
+    assert console.server.load(console.files / name, "--into", f"{name}_cli", "--on-warning=continue").returncode == 0
     page = requests.get(f"{console.url}/stages/{name}/load?table={name}", timeout=TIMEOUT_SECONDS).text
     sql, plan = re.search(r'<textarea.*?>(.*?)</textarea>.*?name="plan" value="(.*?)"', page, re.DOTALL).groups()
     submit(console, f"/stages/{name}/load", sql=html.unescape(sql), plan=html.unescape(plan))
@@ -181,7 +182,7 @@ def test_messages_need_select_and_name_only_visible_streams(tmp_path):
     with Console(tmp_path, accounts=True) as console:
         name = table_for(console, DELIVERY)
         console.sql(f"CREATE STREAM feed ON TABLE {name}")
-        console.sql(f"COPY INTO {name} FROM @{name} ON_ERROR = CONTINUE")
+        console.sql(f"COPY INTO {name} FROM @{name} {ACCEPT}")
         owner = console.user(f"SELECT, INSERT, DELETE ON default.{name}", f"READ ON STAGE {name}")
 
         def run(user, sql="SELECT file, message FROM system.load_warnings"):

@@ -88,12 +88,13 @@ BAD_FILES = {
 @pytest.mark.parametrize(("file_format", "content", "code", "cause"), BAD_FILES.values(), ids=BAD_FILES)
 def test_a_bad_file_is_stopped_with_its_cause(loads, file_format, content, code, cause):
     loads.write({"bad": content})
-    error = loads.copy_error(file_format, "ON_ERROR = CONTINUE ON_WARNING = ABORT")
+    named = f"({code})" if code == "empty_file" else ""
+    error = loads.copy_error(file_format, f"ON_ERROR = CONTINUE ON_WARNING = ABORT {named}")
     assert "'bad'" in error and code in error and cause in error
-    assert cause in copy(loads, "ON_WARNING = SKIP_FILE VALIDATION_MODE = RETURN_ERRORS", file_format)[-1][-1]
+    assert cause in copy(loads, f"ON_WARNING = SKIP_FILE {named} VALIDATION_MODE = RETURN_ERRORS", file_format)[-1][-1]
     [result] = copy(loads, f"ON_ERROR = CONTINUE ON_WARNING = SKIP_FILE ({code}) PURGE = TRUE", file_format)
     assert cause in result[3] and loads.rows() == []
-    assert bool(loads.copied(file_format, "ON_ERROR = CONTINUE")) == (code != "empty_file")
+    assert bool(loads.copied(file_format, "ON_ERROR = CONTINUE ON_WARNING = CONTINUE")) == (code != "empty_file")
     assert ("bad", code) in warnings(loads)
 
 
@@ -120,15 +121,15 @@ def test_a_good_file_has_no_warning(loads, file_format, content):
 def test_small_files_have_their_own_warnings(loads, file_format, encode):
     renamed = [*range(7, 15), 20]
     loads.write({f"{n:02}": encode({"id": n, "w" if n in renamed else "v": "a"}) for n in range(40)})
-    assert len(loads.copied(file_format)) == 40
+    assert len(loads.copied(file_format, "ON_WARNING = CONTINUE")) == 40
     assert warnings(loads) == [("07", "missing_columns"), ("07", "unmatched_fields")]
     assert warnings(loads, "message LIKE '%(in 9 files, most recently ''20'')'") == warnings(loads)
 
 
 def test_nested_fields_count_and_columns_with_a_source_do_not(loads):
     loads.create("p TUPLE(x INT), day INT, seen INT DEFAULT 1")
-    loads.write({"day=1/a": '{"p":{"x":1}}', "day=1/b": '{"p":{"x":1,"y":2}}', "day=2/a": '{"p":{"x":1}}'})
-    copy(loads, "", NDJSON)
+    loads.write({"day=1/a": '{"p":{"x":1}}', "day=1/b": '{"p":{"x":1,"y":2}}', "day=2/a": '{"p":{"x":2}}'})
+    copy(loads, "ON_WARNING = CONTINUE", NDJSON)
     assert warnings(loads) == [("day=1/b", "unmatched_fields")]
 
 
@@ -137,7 +138,7 @@ def test_a_nested_field_is_missing_if_the_whole_file_lacks_it(loads, file_format
     loads.create("p ARRAY(TUPLE(x INT, y INT))")
     rows = [[{"x": n}] if n == 7 else [{"x": n}, {"x": n, "y": 1}] for n in range(12)]
     loads.write({str(n): encode({"p": row}) for n, row in enumerate(rows)})
-    copy(loads, "", file_format)
+    copy(loads, "ON_WARNING = CONTINUE", file_format)
     assert warnings(loads) == [("7", "missing_columns")]
     assert "from a file: p.y" in loads.copy_error(file_format, "ON_WARNING = ABORT FORCE = TRUE")
 
@@ -187,7 +188,7 @@ def test_notes_of_the_listing_abort(loads):
     assert len(loads.rows()) == 1
     assert len(loads.copied(CSV, "ON_WARNING = ABORT ON_CHANGE = SKIP")) == 2
     loads.write({"c": ""})
-    assert "empty_file" in loads.copy_error(CSV, "ON_WARNING = ABORT ON_CHANGE = SKIP")
+    assert "empty_file" in loads.copy_error(CSV, "ON_WARNING = ABORT (empty_file) ON_CHANGE = SKIP")
 
 
 @pytest.mark.parametrize("store", ["fs", "s3"])
@@ -258,7 +259,7 @@ def test_abort_stops_a_pipe_until_the_file_is_fixed(loads, connection):
     pipe = LocalPipe(lambda sql: run(connection, sql), loads.folder)
     pipe.write("a", 1)
     pipe.write("empty")
-    pipe.create(POLLING, "ON_WARNING = ABORT")
+    pipe.create(POLLING, "ON_WARNING = ABORT (empty_file)")
     pipe.wait(lambda: "empty_file" in (pipe.status()["state_reason"] or ""))
     assert pipe.ids() == []
     pipe.write("empty", 2)
@@ -269,15 +270,14 @@ def test_load_aborts_for_a_possible_total_and_for_a_copy(loads):
     loads.create("item VARCHAR, amount INT")
     rows = "item,amount\na,1\nb,2\nc,3\n"
     loads.write({"total.csv": rows + "Total,9\n", "a.csv": rows, "b.csv": rows})
-    assert "possible_total" in loads.failed("--on-warning", "abort", path="total.csv")
-    loads.loaded("--on-warning", "abort", path="a.csv")
-    assert "duplicate_content" in loads.failed("--on-warning", "abort", path="b.csv")
+    assert "possible_total" in loads.failed(path="total.csv")
+    loads.loaded(path="a.csv")
+    assert "duplicate_content" in loads.failed(path="b.csv")
 
 
 @pytest.mark.parametrize("is_uploaded_first", [False, True])
-def test_a_strict_table_compares_uploads_with_files_in_place(loads, tmp_path, is_uploaded_first):
+def test_uploads_are_compared_with_files_in_place(loads, tmp_path, is_uploaded_first):
     first, second = (tmp_path, loads.folder) if is_uploaded_first else (loads.folder, tmp_path)
-    loads.sql("CREATE OR REPLACE TABLE t (id INT, v VARCHAR) STRICT = TRUE")
     loads.folder = first
     loads.write({"a.csv": GOOD})
     loads.loaded(path="a.csv")
@@ -308,8 +308,8 @@ def test_load_stops_for_a_changed_upload(loads, tmp_path):
     loads.write({"a.csv": GOOD})
     loads.loaded()
     loads.write({"a.csv": GOOD + "2,a\n"})
-    assert "possible_duplicate" in loads.failed("--on-warning", "abort")
-    assert "skipped, although changed" in loads.loaded("--on-warning", "skip_file")
+    assert "has changed" in loads.failed()
+    assert "skipped, although changed" in loads.loaded("--on-change", "skip")
     assert len(loads.rows()) == 1
 
 
@@ -349,4 +349,4 @@ def test_load_stops_for_another_date_order(loads):
     loads.create("id INT, day DATE")
     loads.write({"a.csv": "id,day\n1,31/01/2025\n", "b.csv": "id,day\n2,01/31/2025\n"})
     loads.loaded(path="a.csv")
-    assert "files_differ" in loads.failed("--on-warning", "abort", path="b.csv")
+    assert "files_differ" in loads.failed(path="b.csv")

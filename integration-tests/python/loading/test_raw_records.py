@@ -49,7 +49,10 @@ ONLY_IN_ARROW = {
 def test_a_raw_record_equals_the_whole_row_in_a_query(connection, files, kind, write, columns):
     write(pa.table(columns), str(files / f"a.{kind}"))
     run(connection, "CREATE TABLE t (id INT)")
-    run(connection, f"COPY INTO t FROM @{files.stage} FILE_FORMAT = (TYPE = {kind}) ON_ERROR = CONTINUE REJECTS = r")
+    run(
+        connection,
+        f"COPY INTO t (id) FROM @{files.stage} FILE_FORMAT = (TYPE = {kind}) ON_ERROR = CONTINUE REJECTS = r",
+    )
     assert run(connection, "SELECT id FROM t ORDER BY id") == [{"id": 1}, {"id": 3}]
     records = [json.loads(row["raw_record"]) for row in run(connection, 'SELECT * FROM r ORDER BY "row"')]
     rows = run(

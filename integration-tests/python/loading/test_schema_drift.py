@@ -75,7 +75,7 @@ def test_an_unrelated_file_fails_alone_and_in_a_batch(loads, kind):
 def test_unrelated_files_load_into_an_empty_table_or_on_request(loads):
     create(loads, "placeholder INT")
     loads.write({"a": "x,y\n1,2\n", "b": "x;y\n3;4\n"})
-    assert loads.copied(CSV, "ON_ERROR = SKIP_FILE") == [(None, "1", "2")]
+    assert loads.copied(CSV, "ON_ERROR = SKIP_FILE") == [(None, 1, 2)]
     assert (None, None, None, "3;4") in loads.copied(CSV, "ALLOW_UNRELATED_FILES = TRUE")
 
 
@@ -121,11 +121,10 @@ def test_files_skipped_for_a_warning_or_their_delivery_change_nothing(loads):
     assert loads.copied(f"{CSV} ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE", options) == [(2, 0, "n"), (3, 0, None)]
 
 
-def test_a_field_sampled_only_in_a_skipped_file_is_not_dropped_from_another(loads):
+def test_a_field_that_a_skipped_file_has_first_is_not_dropped_from_another(loads):
     create(loads, "id INT")
     loads.write({"bad": ndjson({"id": "x", "late": 1}), "good": ndjson({"id": 1}, {"id": 2, "late": 2})})
-    error = loads.copy_error(NDJSON, "ON_ERROR = SKIP_FILE SCHEMA_EVOLUTION = (SAMPLE_RECORDS_PER_FILE = 1)")
-    assert "file 'good': field 'late'" in error and loads.rows() == []
+    assert loads.copied(NDJSON, "ON_ERROR = SKIP_FILE") == [(1, None), (2, 2)]
 
 
 @pytest.mark.parametrize("route", ["parquet", "json", "alter"])
@@ -191,7 +190,8 @@ def test_a_new_nested_field_never_rounds(loads):
     loads.write({"a": ndjson({"p": {"b": 1}})})
     loads.copied(NDJSON)
     loads.write({"b": ndjson({"p": {"b": 1.5}})})
-    assert "1.5" in loads.copy_error(NDJSON)
+    loads.copied(NDJSON)
+    assert loads.sql("SELECT p.b FROM t ORDER BY 1") == [(1,), (1.5,)]
 
 
 def test_concurrent_loads_keep_each_others_nested_fields(loads):

@@ -65,7 +65,7 @@ class Lake:
         return self.gate.measure(announce_and_wait)
 
     def fill_by_commits(self, commits):
-        self.sql(f"CREATE TABLE t ({COLUMNS}) EDITION = 2 AUTO_OPTIMIZE = FALSE")
+        self.sql(f"CREATE TABLE t ({COLUMNS}) AUTO_OPTIMIZE = FALSE")
         for number in range(commits):
             self.put_orders("t", [number])
             self.sql("COPY INTO t FROM @s/t/")
@@ -92,18 +92,18 @@ def lake(tmp_path):
 def test_a_backlog_of_small_files_is_fetched_once_and_together(lake, etag_format, files, trips):
     lake.gate.store.etag_format = etag_format
     lake.put_orders("t", range(files))
-    lake.sql(f"CREATE TABLE t ({COLUMNS}) EDITION = 2")
+    lake.sql(f"CREATE TABLE t ({COLUMNS})")
     lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=files + 20, trips=trips)
     assert lake.count("t") == files * ROWS_PER_FILE
 
 
-def test_a_strict_table_reads_only_the_parquet_columns_that_it_needs(lake):
+def test_a_load_reads_only_the_parquet_columns_that_it_needs(lake):
     numbers = numpy.random.default_rng(1)
     columns = {f"c{column}": numbers.integers(1 << 62, size=500_000) for column in range(40)}
     file = io.BytesIO()
     pq.write_table(pa.table(columns), file, use_dictionary=False, row_group_size=50_000)
     lake.put("t/wide.parquet", file.getvalue())
-    lake.sql("CREATE TABLE t (c3 BIGINT, c27 BIGINT) EDITION = 2")
+    lake.sql("CREATE TABLE t (c3 BIGINT, c27 BIGINT)")
     cost = lake.cost_of("COPY INTO t FROM (SELECT c3, c27 FROM @s/t/) FILE_FORMAT = (TYPE = PARQUET)")
     cost.assert_within(requests=40, trips=20)
     assert 8e6 < cost.read_bytes < 12e6
@@ -120,7 +120,7 @@ def test_loaded_files_are_listed_in_concurrent_ranges(lake):
 
 
 def test_a_file_is_committed_within_few_trips_of_its_event(lake):
-    lake.sql(f"CREATE TABLE t ({COLUMNS}) EDITION = 2 AUTO_OPTIMIZE = FALSE")
+    lake.sql(f"CREATE TABLE t ({COLUMNS}) AUTO_OPTIMIZE = FALSE")
     lake.create_pipe_with_events()
     for number in range(4):
         lake.put_orders("t", [number])
@@ -129,7 +129,7 @@ def test_a_file_is_committed_within_few_trips_of_its_event(lake):
 
 
 def test_a_change_reaches_a_keyed_table_within_few_trips_of_its_event(lake):
-    lake.sql("CREATE TABLE t (id BIGINT NOT NULL, version BIGINT NOT NULL) EDITION = 2 AUTO_OPTIMIZE = FALSE")
+    lake.sql("CREATE TABLE t (id BIGINT NOT NULL, version BIGINT NOT NULL) AUTO_OPTIMIZE = FALSE")
     lake.sql("CREATE TABLE keyed FROM CHANGES t ON (id) SEQUENCE BY (version) MAX_DELAY = 0 SECOND")
     lake.create_pipe_with_events()
     for version in range(4):

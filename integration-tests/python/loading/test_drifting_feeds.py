@@ -1,4 +1,4 @@
-"""`stevedore load` with strict tables, and the detection of formats that drifting feeds have shown."""
+"""`stevedore load` and format detection on feeds whose files drift."""
 
 import json
 
@@ -10,7 +10,7 @@ from stevedore_server import Server, run
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
-    with Server(tmp_path_factory.mktemp("strict") / "data", allow_fs=[tmp_path_factory.getbasetemp()]) as started:
+    with Server(tmp_path_factory.mktemp("drift") / "data", allow_fs=[tmp_path_factory.getbasetemp()]) as started:
         yield started
 
 
@@ -42,17 +42,16 @@ def feed(server, tmp_path):
 
 def test_a_copy_needs_nothing_that_the_first_load_detected(feed):
     feed.put("1.csv", "id;amount\n1;1.250,50\n")
-    feed.load("--strict", "--evolve")
+    feed.load()
     feed.put("2.csv", "amount;id;units\n1.250;2;9\n")
     feed.sql("COPY INTO {t} FROM {url}")
     assert feed.sql("SELECT amount, units FROM {t} ORDER BY id") == [(1250.5, None), (1250.0, 9)]
     assert "ABORT" in feed.load("--dry-run")
 
 
-@pytest.mark.parametrize("flags", [(), ("--strict",)])
-def test_a_renamed_key_is_never_invented(feed, flags):
+def test_a_renamed_key_is_never_invented(feed):
     feed.put("1.csv", "order_id,amount\n1,5\n2,6\n")
-    feed.load("--key", "order_id", *flags)
+    feed.load("--key", "order_id")
     feed.put("2.csv", "Order ID,amount\n1,50\n2,60\n")
     assert "MODIFY COLUMN order_id ALIASES ('Order ID')" in feed.load(succeeds=False)
     feed.sql("ALTER TABLE {t}_changes MODIFY COLUMN order_id ALIASES ('Order ID')")
@@ -60,24 +59,19 @@ def test_a_renamed_key_is_never_invented(feed, flags):
     assert feed.sql("SELECT * FROM {t} ORDER BY 1") == [(1, 50), (2, 60)]
 
 
-def test_an_existing_table_becomes_strict(feed):
+def test_a_declared_table_stops_at_a_new_field(feed):
     feed.sql("CREATE TABLE {t} (id INT)")
     feed.put("1.csv", "id,n\n1,2\n")
-    assert "ADD COLUMN IF NOT EXISTS n BIGINT" in feed.load("--strict", succeeds=False)
+    assert "ADD COLUMN IF NOT EXISTS n BIGINT" in feed.load(succeeds=False)
     assert "warning[unmatched_fields]: " in feed.load("--on-warning", "abort except (unmatched_fields)")
 
 
-def test_a_file_without_a_header_needs_a_flag(feed):
+def test_under_strict_a_file_without_a_header_needs_a_flag(feed):
     feed.sql("CREATE TABLE {t} (id INT, n INT) STRICT = TRUE")
     feed.put("1.csv", "1,2\n3,4\n")
     assert "--header=no" in feed.load(succeeds=False)
     feed.load("--header=no")
     assert feed.sql("SELECT sum(n) FROM {t}") == [(6,)]
-
-
-def test_a_watch_refuses_markers(feed):
-    feed.sql("CREATE TABLE {t} (id INT) STRICT = TRUE")
-    assert "use a pipe with MARKER_FILE" in feed.load("--watch", "--marker-file", "_SUCCESS", succeeds=False)
 
 
 def test_a_padded_header_is_not_a_row(feed):
@@ -86,9 +80,11 @@ def test_a_padded_header_is_not_a_row(feed):
     assert feed.sql("SELECT count(*), sum(n) FROM {t}") == [(5, 15)]
 
 
-def test_a_no_break_space_is_not_chinese(feed):
+def test_one_legacy_byte_needs_the_encoding(feed):
     feed.put("1.csv", "id,site\n" + "".join(f"{n},Mill Road\n" for n in range(99)) + "99,\xa0K Depot\n", "cp1252")
-    feed.load()
+    option = "ENCODING = 'windows-1252'"
+    assert option in feed.load(succeeds=False)
+    feed.load("--format-options", option)
     assert feed.sql("SELECT site FROM {t} WHERE id = 99") == [("\xa0K Depot",)]
 
 
@@ -134,7 +130,7 @@ def test_a_copy_holds_a_file_with_a_total(feed, kind):
     book.save(feed.directory / "1.xlsx")
     for number in range(20):
         feed.put(f"{number}.csv", f"site,n\na,1\nb,2\nc,{number}\n" + ("Total,7\n" if number == 4 else ""))
-    feed.sql("CREATE TABLE {t} (site VARCHAR, n INT) STRICT = TRUE")
+    feed.sql("CREATE TABLE {t} (site VARCHAR, n INT)")
     options = f"PATTERN = '.*{kind}' FILE_FORMAT = (TYPE = {kind}) ON_ERROR = SKIP_FILE RETURN_FAILED_ONLY = TRUE"
     [(_, rows, _, error, _)] = feed.sql("COPY INTO {t} FROM {url} " + options)
     assert rows == 0
@@ -144,4 +140,4 @@ def test_a_copy_holds_a_file_with_a_total(feed, kind):
 def test_a_first_load_warns_if_its_files_differ(feed):
     feed.put("1.csv", "id,a,amount\n1,1,5\n")
     feed.put("2.csv", "id,a,total\n2,2,6\n")
-    assert "warning[missing_columns]: the file lacks" in feed.load("--strict")
+    assert "warning[missing_columns]: the file lacks" in feed.load()
