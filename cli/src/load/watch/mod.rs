@@ -195,7 +195,7 @@ impl Watcher<'_> {
                 };
                 let finished: Vec<LocalFile> = delivery.extract_if(.., is_loaded).collect();
                 self.tracker.finish(&finished);
-                loaded += finished.len();
+                loaded += finished.len() as u64;
                 if !delivery.is_empty() {
                     new.push(delivery);
                 }
