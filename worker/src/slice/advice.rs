@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use stevedore_decode::charset::encoding_advice;
 use stevedore_decode::fault::{Fault, FaultKind};
 use stevedore_decode::sniff::Detection;
+use stevedore_decode::spec::DecodeSpec;
 use stevedore_files::infer::detect_failed_file;
 use stevedore_files::read::{FileEvent, WorkerResources, is_fault_of_file};
 use stevedore_proto::v1::FileTask;
@@ -46,15 +47,20 @@ fn is_manifest(task: &FileTask, found: &Detection) -> bool {
 #[derive(Debug)]
 pub(super) struct FormatAdvisor {
     store: Store,
-    format: FileFormat,
+    spec: DecodeSpec,
     resources: WorkerResources,
     /// The last file whose row errors received advice. One detection per file is enough.
     advised: AtomicU32,
 }
 
 impl FormatAdvisor {
-    pub(super) fn new(store: Store, format: FileFormat, resources: WorkerResources) -> Self {
-        Self { store, format, resources, advised: AtomicU32::new(u32::MAX) }
+    pub(super) fn new(store: Store, spec: DecodeSpec, resources: WorkerResources) -> Self {
+        Self { store, spec, resources, advised: AtomicU32::new(u32::MAX) }
+    }
+
+    /// With the header that the load has recognized, which therefore needs no advice.
+    fn format(&self) -> FileFormat {
+        self.spec.of_recognized_header().map_or_else(|| self.spec.format.clone(), |by_name| by_name.format)
     }
 
     /// Adds advice to the event if it needs any.
@@ -104,10 +110,10 @@ impl FormatAdvisor {
     /// Advice is best effort. If detection fails, the file already has its own error.
     async fn detect_format(&self, task: &FileTask) -> Option<Result<Detection>> {
         // Detection would describe a member that is not being loaded.
-        if !self.format.member_pattern.is_empty() {
+        if !self.spec.format.member_pattern.is_empty() {
             return None;
         }
-        Some(detect_failed_file(task, &self.store, &self.format, &self.resources).await)
+        Some(detect_failed_file(task, &self.store, &self.format(), &self.resources).await)
     }
 
     /// `fault` is that of a row, unless the whole file has failed.
@@ -116,7 +122,9 @@ impl FormatAdvisor {
             fault.is_some_and(|fault| fault.is_invalid_utf8 || fault.kind == FaultKind::InvalidEncoding);
         let found = match self.detect_format(task).await {
             Some(Ok(found)) => found,
-            Some(Err(error)) if error.has_code(&Code::INVALID_ENCODING) && self.format.kind.is_text() => {
+            Some(Err(error))
+                if error.has_code(&Code::INVALID_ENCODING) && self.spec.format.kind.is_text() =>
+            {
                 return Some(encoding_advice());
             }
             _ => return has_invalid_text.then(encoding_advice),
@@ -126,18 +134,18 @@ impl FormatAdvisor {
         }
         match found.unfit {
             // A damaged Parquet file is binary data too.
-            Some(unfit) if !self.format.kind.is_text() && unfit.is_binary() => None,
-            Some(unfit) if self.format.has_fields() => Some(unfit.note()),
+            Some(unfit) if !self.spec.format.kind.is_text() && unfit.is_binary() => None,
+            Some(unfit) if self.spec.format.has_fields() => Some(unfit.note()),
             // The invalid bytes may be beyond the part of the file that was examined.
-            _ => (found.advice(&self.format).map(|advice| self.with_stated_header(advice)))
+            _ => (found.advice(&self.format()).map(|advice| self.with_stated_header(advice)))
                 .or_else(|| has_invalid_text.then(encoding_advice)),
         }
     }
 
     /// If a header is only expected by default, SKIP_HEADER counts it too, unless the format states PARSE_HEADER.
     fn with_stated_header(&self, advice: Note) -> Note {
-        if self.format.parse_header
-            && !self.format.is_explicit("PARSE_HEADER")
+        if self.format().parse_header
+            && !self.spec.format.is_explicit("PARSE_HEADER")
             && let Some(options) = &advice.diagnostic.option
             && options.contains("SKIP_HEADER")
             && !options.contains("PARSE_HEADER")
@@ -154,20 +162,20 @@ impl FormatAdvisor {
         let found = self.detect_format(task).await?.ok().filter(|found| found.look.records > 0)?;
         let look = &found.look;
         // Detection takes lines of `null` for CSV.
-        if self.format.skip_null_records && !look.format.kind.is_json() {
+        if self.spec.format.skip_null_records && !look.format.kind.is_json() {
             return None;
         }
         // Tombstones may be objects too.
-        if self.format.skip_null_records && self.format.change_format.is_some() {
+        if self.spec.format.skip_null_records && self.spec.format.change_format.is_some() {
             return None;
         }
         let no_data = |format: &FileFormat| format.skip_header + u64::from(format.parse_header);
-        if no_data(&look.format) + look.records as u64 <= no_data(&self.format) {
+        if no_data(&look.format) + look.records as u64 <= no_data(&self.format()) {
             return None;
         }
         Some(advised(
             &Error::bad_data("the file contains records, but these options yield none"),
-            found.advice(&self.format)?,
+            found.advice(&self.format())?,
         ))
     }
 }

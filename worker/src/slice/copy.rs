@@ -274,8 +274,8 @@ impl Input {
 
     /// Reads some of the files in order, each with the transform for its own columns. Indexes refer to the full file list.
     pub(super) fn read(&self, files: Range<usize>, consumer: ReadOptions) -> Events {
-        let format = self.transform.spec().format.clone();
-        let adviser = Arc::new(FormatAdvisor::new(self.store.clone(), format, self.resources.clone()));
+        let spec = self.transform.spec().clone();
+        let adviser = Arc::new(FormatAdvisor::new(self.store.clone(), spec, self.resources.clone()));
         let (tasks, has_lines) = (Arc::clone(&self.files), self.has_lines());
         let evolving = self.transforms.as_ref().map(|transforms| Arc::clone(&transforms.evolving));
         let consumer = evolving.iter().fold(consumer, |options, evolving| evolving.read_options(options));

@@ -50,6 +50,7 @@ impl SliceRunner {
             Ok(Prepared::Input(input)) => {
                 let missing_column = add_faults(&input, source, &mut profile).await?;
                 doubt_fractions(&mut profile);
+                profile.has_recognized_header = input.transform.spec().of_recognized_header().is_some();
                 profile.first_values = input.first_values(0);
                 for misfits in &mut profile.misfits {
                     misfits.parts = self.find_nested_misfits(&misfits.column, &input, scan, task).await?;
@@ -80,7 +81,7 @@ impl SliceRunner {
         missing_column: Option<String>,
     ) -> Result<()> {
         let (store, _) = self.source_of(scan)?;
-        let by_name = input.spec_of_recognized_header();
+        let by_name = input.transform.spec().of_recognized_header();
         let spec = by_name.as_ref().unwrap_or(input.transform.spec());
         let format = spec.format.clone();
         let rules = &spec.contract.rules;

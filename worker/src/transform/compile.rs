@@ -95,6 +95,9 @@ impl Transform {
         let cast_of =
             |target: &Option<usize>| target.and_then(|target| casts.get(target)).unwrap_or(&cast).clone();
         compiled.spec.column_casts = compiled.decoded_for.iter().map(cast_of).collect();
+        for column in compiled.cast_columns {
+            compiled.spec.column_casts[column].lossless = false;
+        }
         compiled.spec.findings.clone_from(&rules.findings);
         compiled.spec.contract = Arc::clone(contract);
         let selection = Arc::make_mut(&mut compiled.spec.selection);
@@ -191,6 +194,8 @@ struct Compiled {
     sources: Vec<OutputSource>,
     /// For each decoded column, its target column, if it feeds exactly one.
     decoded_for: Vec<Option<usize>>,
+    /// The decoded columns that a cast in the SELECT converts.
+    cast_columns: Vec<usize>,
     /// The table column for each field, if records are loaded whole.
     record_columns: Option<Vec<String>>,
 }
@@ -310,6 +315,7 @@ fn by_match(
     mark_path_fallbacks(&mut spec, &path_fallbacks);
     let decoded_for = decoded.into_iter().map(Some).collect();
     Compiled {
+        cast_columns: Vec::new(),
         record_columns: Some(spec.matched_columns().iter().map(|column| column.name.clone()).collect()),
         spec,
         file_columns,

@@ -40,6 +40,8 @@ pub struct Profile {
     pub layout: Option<DetectedLayout>,
     /// The file is not a table, or breaks off, in any format.
     pub is_damaged: bool,
+    /// The load is planned by position, but the file has a header with the names of columns.
+    pub has_recognized_header: bool,
 }
 
 /// The rows whose fault is not a column's value.

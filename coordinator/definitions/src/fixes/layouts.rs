@@ -119,6 +119,11 @@ pub fn possible_layouts(profile: &Profile, used: &FileFormat) -> Vec<Layout> {
     layouts
 }
 
+/// Whether the file is of another type than the load reads, so that its names and values mean nothing.
+pub fn is_of_other_type(profile: &Profile, used: &FileFormat) -> bool {
+    profile.layout.as_ref().is_some_and(|found| used.kind.is_delimited() && !found.format.kind.is_delimited())
+}
+
 fn difference(DetectedLayout { format: found, first_record }: &DetectedLayout, used: &FileFormat) -> Layout {
     let mut layout = Layout::default();
     let kind = if can_read(used.kind, found) { used.kind } else { found.kind };
@@ -141,7 +146,14 @@ fn difference(DetectedLayout { format: found, first_record }: &DetectedLayout, u
         }
     }
     let has_other_title = found.skip_header != used.skip_header || !used.header_pattern.is_empty();
-    if kind.is_delimited() && used.parse_header && found.header_prefix.is_empty() && has_other_title {
+    let needs_pattern = match used.parse_header {
+        true => has_other_title,
+        // The load would recognize the header, were it not for the lines above it.
+        false => {
+            !used.is_explicit("PARSE_HEADER") && found.parse_header && found.skip_header > used.skip_header
+        }
+    };
+    if kind.is_delimited() && found.header_prefix.is_empty() && needs_pattern {
         add_header_pattern(&mut layout, first_record, used);
     }
     layout

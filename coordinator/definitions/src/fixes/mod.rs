@@ -29,7 +29,7 @@ pub use self::deliveries::{
     empty_snapshot_question, failed_rival_question, overwritten_partition_question,
     repeated_snapshot_question, reused_name_question, rewritten_delivery_question, warning_question,
 };
-pub use self::layouts::{Layout, possible_layouts};
+pub use self::layouts::{Layout, is_of_other_type, possible_layouts};
 pub use self::renames::add_renames;
 pub use self::values::may_change_scale;
 

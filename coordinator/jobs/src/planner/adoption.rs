@@ -279,12 +279,14 @@ impl Claims<'_> {
             let found = histories.find(&*self.replica.local(), &file.path, &file.version)?;
             match found {
                 None if histories.all.is_empty() && file.version.last_modified_ms < before_ms => {
-                    // A file that the pipe has failed to load stays in its list.
+                    // A file that the pipe has failed to load stays in its list, also if it is queued again.
                     let record = match histories.adoption.pipe {
                         Some(pipe) => pipes::file(&*self.replica.local(), pipe, &file.path)?,
                         None => None,
                     };
-                    if record.is_none_or(|record| record.attempts == 0) {
+                    if record
+                        .is_none_or(|record| record.attempts == 0 && record.origin != pipes::Origin::Retry)
+                    {
                         self.add(file).await?;
                     }
                 }

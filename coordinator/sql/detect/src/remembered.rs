@@ -79,6 +79,10 @@ pub(crate) fn is_same_type(a: FormatKind, b: FormatKind) -> bool {
     a == b || [a, b].iter().all(|kind| matches!(kind, FormatKind::Json | FormatKind::Ndjson))
 }
 
+pub fn with_header(load_format: &str) -> String {
+    join_options(load_format, "PARSE_HEADER = TRUE").trim().to_owned()
+}
+
 /// Whether a LOAD_FORMAT states TYPE, as that of every table whose columns were inferred from text does.
 pub fn has_type(load_format: &str) -> bool {
     matches!(FormatOptions::parse(load_format, None), Ok(Some(_)))
@@ -245,11 +249,11 @@ pub(crate) fn undetected_syntax(format: &FormatOptions) -> FormatOptions {
 pub(crate) fn overriding(
     format: FormatOptions,
     remembered: &FormatOptions,
-    examined: &[FileReport],
+    may_lose_wrapper: bool,
 ) -> FormatOptions {
     let defaults = FileFormat::defaults(format.kind);
     let mut options = vec!["FIELD_DELIMITER"];
-    if !examined.is_empty() {
+    if may_lose_wrapper {
         options.push("RECORD_PATH");
     }
     options.retain(|option| remembered.has_option(option) && format.kind.traits().options.contains(option));

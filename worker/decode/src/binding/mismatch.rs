@@ -56,8 +56,15 @@ impl Unbound {
             let missing: Vec<&str> = self.lacking(spec).map(|column| spec.field_name(column)).collect();
             let unknown = self.unknown_fields(spec);
             found.extend(self.probable_rename(&missing, &unknown, spec));
-            let least_tolerated =
-                if tolerates_missing_fields(spec) { Need::Expected } else { Need::Optional };
+            let invents_values = !spec.contract.rules.only_declared_defaults
+                && spec.format.missing_field_as == MissingFieldAs::FieldDefault;
+            let least_tolerated = if invents_values {
+                Need::Required
+            } else if tolerates_missing_fields(spec) {
+                Need::Expected
+            } else {
+                Need::Optional
+            };
             let needed: Vec<String> = missing
                 .into_iter()
                 .filter(|name| spec.contract.need(name) < least_tolerated)

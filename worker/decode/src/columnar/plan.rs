@@ -7,6 +7,7 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use serde_json::Value;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::error::{Error, ErrorKind, Result};
+use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::merged_type::reads_exactly;
 use stevedore_types::sql_type::SqlType;
 
@@ -269,7 +270,7 @@ fn check_fields(
     }
     let name = &spec.columns[output].name;
     let missing = cast::missing_fields(name, &found, wanted);
-    if spec.expects_fields_of(name) {
+    if spec.expects_fields_of(name) && spec.format.missing_field_as == MissingFieldAs::Error {
         missing.iter().for_each(|field| spec.report(Finding::MissingColumn, field));
     } else if spec.of_table && !missing.is_empty() {
         missing_nested_fields_note(name, &missing, spec).into_iter().for_each(|note| spec.report_note(note));

@@ -99,8 +99,13 @@ impl DecodeSpec {
         self.by_position.as_ref().is_some_and(|load| self.format.skip_header > 0 || !load.takes_whole_records)
     }
 
+    /// The same load by name, if the file that it has accepted last has a header.
+    pub fn of_recognized_header(&self) -> Option<Self> {
+        self.by_name(self.by_position.as_ref()?.layouts.latest()?.lines_above_header?)
+    }
+
     /// The same load for a file with a header below this many lines. `None` unless it takes whole records by position.
-    pub fn by_name(&self, lines_above_header: u64) -> Option<Self> {
+    pub(crate) fn by_name(&self, lines_above_header: u64) -> Option<Self> {
         let load = self.by_position.as_ref().filter(|load| load.takes_whole_records)?;
         let mut spec = self.clone();
         spec.format.parse_header = true;
@@ -152,7 +157,8 @@ impl<'a> Judge<'a> {
             verdict.note.take_if(|note| note.diagnostic.code != Code::SKIPPED_ROWS);
             return verdict;
         }
-        if self.counts_fields() {
+        // No delimiter that follows the first field can move it.
+        if self.counts_fields() && (self.width() > 1 || layout.fields == 1) {
             verdict.record_fields = Some(layout.fields.max(self.width()));
         }
         if verdict.note.is_none() && !verdict.is_by_name {
@@ -186,7 +192,7 @@ impl<'a> Judge<'a> {
         }
         let names_in_table = self.places_of(&self.load.table, line).iter().flatten().count();
         let has_only_names = line.fields.len() > 1 && names_in_table == line.fields.len();
-        if names_all || has_only_names || !self.is_valid_row(line) {
+        if names_all || has_only_names || !has_number_or_date(line) && !self.is_valid_row(line) {
             let is_by_name = self.load.takes_whole_records;
             let note = if is_by_name { None } else { self.misplaced_field(line) };
             return Verdict { header: Some(HeaderLine::First), is_by_name, note, ..Verdict::default() };

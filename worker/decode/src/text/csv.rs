@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::file_format::FormatKind;
+use stevedore_types::file_format::{EmptyFieldAs, FormatKind};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result, remedy};
 
@@ -143,6 +143,19 @@ impl CsvDecoder {
         }
     }
 
+    /// A spreadsheet saves its empty rows as lines of delimiters, but a database writes a row of NULLs the same way. So a load skips
+    /// them only if there is a header or PARSE_HEADER, and the format gives empty fields no meaning.
+    fn skips_empty_rows(&self, block: &TextBlock) -> bool {
+        let spec = &self.plan.spec;
+        let format = &spec.format;
+        let has_header = block.header.as_ref().is_some_and(|header| !header.fields().is_empty());
+        let reads_empty_fields = format.null_display.is_empty()
+            || format.is_explicit("EMPTY_FIELD_AS") && format.empty_field_as != EmptyFieldAs::Null;
+        spec.contract.is_of_load()
+            && (has_header || format.is_explicit("PARSE_HEADER"))
+            && !reads_empty_fields
+    }
+
     /// Whether a well-formed record has a value at this position.
     fn has_value(&self, dialect: &Dialect, tokens: &Tokens, bytes: &[u8], position: usize) -> bool {
         let cells = CsvCells { bytes, tokens, dialect, rules: &self.fields, position, is_string: true };
@@ -230,7 +243,7 @@ impl BlockDecoder for CsvDecoder {
         let has_several_fields = layout.expected.map_or(width, |expected| expected.fields) > 1;
         let mut tokeniser = Tokeniser::new(dialect, bytes, block.first_line, has_several_fields)
             .below(block.header.as_deref())
-            .skipping_empty_rows(self.plan.spec.contract.is_of_load());
+            .skipping_empty_rows(self.skips_empty_rows(&block));
         let rows_at_once = (FIELD_BATCH_SIZE / (width + 1)).min(block.max_records()).clamp(1, 256);
         let mut tokens = Tokens::new(width, layout.expected, rows_at_once);
         let mut batches = BatchAssembler::new(&self.plan, &block, width)?;

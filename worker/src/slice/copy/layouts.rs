@@ -75,10 +75,4 @@ impl Input {
             report.layout = json;
         }
     }
-
-    /// The spec with which the file that was read last has loaded by name, although the load is planned by position.
-    pub(in crate::slice) fn spec_of_recognized_header(&self) -> Option<DecodeSpec> {
-        let latest = self.transforms.as_ref()?.rules.layouts.latest()?;
-        self.transform.spec().by_name(latest.lines_above_header?)
-    }
 }

@@ -100,6 +100,7 @@ impl SelectCompiler<'_> {
             levels: expressions.levels,
             sources: self.output_sources(expressions.projection, formats, &direct, &input),
             decoded_for: used.decoded_for,
+            cast_columns: used.cast_columns,
             record_columns: star.filter(|star| !star.is_beside_positions).map(|star| {
                 self.targets
                     .iter()

@@ -3,7 +3,7 @@
 //! A column that is only cast, or loaded unchanged, is decoded directly to its final type, so text is parsed once. This
 //! optimization is disabled if there is a WHERE, because rows that it filters out must not be rejected for an invalid value.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
@@ -26,6 +26,8 @@ pub(super) struct DirectDecoding {
     pub(super) target_of_source: HashMap<String, usize>,
     /// For each target, the source column that is loaded unchanged, and whose rows can ask for the target's default.
     pub(super) source_of_target: Vec<Option<String>>,
+    /// The source columns that are decoded to the type of a cast in the SELECT, which may change their values.
+    pub(super) cast_sources: HashSet<String>,
 }
 
 impl DirectDecoding {
@@ -35,8 +37,11 @@ impl DirectDecoding {
         select: &mut Select,
         sources: &mut Sources,
     ) -> Result<Self> {
-        let mut direct =
-            Self { target_of_source: HashMap::new(), source_of_target: vec![None; compiler.targets.len()] };
+        let mut direct = Self {
+            target_of_source: HashMap::new(),
+            source_of_target: vec![None; compiler.targets.len()],
+            cast_sources: HashSet::new(),
+        };
         direct.allow_defaults(compiler, &select.projection, sources);
         if select.filter.is_none() && select.levels.is_empty() {
             direct.move_casts(compiler, &mut select.projection, sources)?;
@@ -67,13 +72,16 @@ impl DirectDecoding {
         for (index, (expr, target)) in projection.iter_mut().zip(compiler.targets).enumerate() {
             let Some((name, cast_type)) = cast_chain(expr) else { continue };
             let has_cast = cast_type.is_some();
-            // A lossless decoder would reject values that an explicit cast is allowed to change.
-            if uses.get(&name) != Some(&1) || has_cast && compiler.casts[index].lossless {
+            // A decoder that is not lossless would report the digits that a cast of a binary number is allowed to lose.
+            let may_move = compiler.request.format.kind.is_text() || cast_type == Some(SqlType::Variant);
+            let options = &compiler.casts[index];
+            let keeps_cast = has_cast && options.lossless && !(options.accepts_codes && may_move);
+            if uses.get(&name) != Some(&1) || keeps_cast {
                 continue;
             }
             let ty = cast_type.unwrap_or_else(|| target.ty.clone());
             match sources.get_mut(&name) {
-                Some(SourceColumn::File(FileColumn::Folder(column))) => {
+                Some(SourceColumn::File(FileColumn::Folder(column))) if !(has_cast && options.lossless) => {
                     column.context =
                         CastContext { column_number: index + 1, column_name: target.name.clone() };
                     column.ty = ty;
@@ -85,6 +93,9 @@ impl DirectDecoding {
                         column.nullable = target.nullable;
                         column.has_default = has_default(target, compiler.request, compiler.contract);
                         self.source_of_target[index] = Some(name.clone());
+                    }
+                    if has_cast {
+                        self.cast_sources.insert(name.clone());
                     }
                     self.target_of_source.insert(name, index);
                 }

@@ -20,6 +20,8 @@ pub(super) struct UsedColumns {
     pub(super) numbers: Vec<usize>,
     /// For each decoded column, its target, if it has a single one.
     pub(super) decoded_for: Vec<Option<usize>>,
+    /// The indexes of the decoded columns that a cast in the SELECT converts.
+    pub(super) cast_columns: Vec<usize>,
     pub(super) path_fallbacks: Vec<PathFallback>,
     pub(super) file_columns: Vec<FileColumn>,
     /// Whether a column keeps the type that it has in the file.
@@ -46,6 +48,9 @@ impl UsedColumns {
                     let is_json_row =
                         column.source == ColumnSource::WholeRow && column.ty == Some(SqlType::Variant);
                     used.has_file_types |= target.is_none() && !is_json_row;
+                    if direct.cast_sources.contains(name) {
+                        used.cast_columns.push(index);
+                    }
                     used.decoded.push(column.clone());
                     used.numbers.push(column_number);
                     used.decoded_for.push(target);

@@ -38,7 +38,11 @@ impl Target {
             };
         }
         match &self.remembered {
-            Some(remembered) => format = remembered::overriding(format, remembered, &detected.sample),
+            Some(remembered) => {
+                // Evolution would add the fields of an error response, which has no wrapper either.
+                let may_lose_wrapper = !self.evolves && !detected.sample.is_empty();
+                format = remembered::overriding(format, remembered, may_lose_wrapper);
+            }
             None if self.evolves => {
                 detected.to_remember = Some(remembered::with_layout(detected.to_remember.take(), &format));
             }

@@ -1,8 +1,11 @@
 //! Applies a fix that has no question, as schema evolution.
 
+use stevedore_detect::remembered;
+
+use stevedore_tables::committer::options::{LOAD_FORMAT, takes_new_columns};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::{Change, LoadFix, table_statements};
-use stevedore_types::quote::identifier;
+use stevedore_types::quote::{identifier, literal};
 use stevedore_types::schema::field_options::{FieldOptions, aliases_clause, null_if_clause};
 use stevedore_types::{ErrorKind, Result};
 
@@ -30,6 +33,32 @@ pub(super) async fn apply(rehearsal: &Rehearsal<'_>, changes: &[Change]) -> Resu
         tracing::warn!(%error, "new columns count as declared, so CREATE OR ALTER TABLE must name them");
     }
     Ok(LoadFix::Applied { change: change_note(changes, rehearsal), warnings })
+}
+
+/// Schema evolution needs the names of the fields before a load starts. So when a file that does not fit has a header which the load
+/// has only recognized, a table that evolves expects one from then on. Returns `None` if that does not apply.
+pub(super) async fn remember_header(rehearsal: &Rehearsal<'_>) -> Result<Option<LoadFix>> {
+    let Rehearsal { engine, handle, copy, bound, .. } = *rehearsal;
+    let load_format = bound.table.options.get(LOAD_FORMAT).map_or("", String::as_str);
+    if !takes_new_columns(&bound.table.options)
+        || !bound.plan.format.is_positional()
+        || copy.columns.is_some()
+        || remembered::has_header(load_format)
+    {
+        return Ok(None);
+    }
+    let profile = rehearsal.profile(&[], false).await?;
+    if profile.fits() || !profile.has_recognized_header {
+        return Ok(None);
+    }
+    let sql = format!(
+        "ALTER TABLE {} SET OPTIONS (LOAD_FORMAT = {})",
+        table_in_sql(handle, copy),
+        literal(&remembered::with_header(load_format))
+    );
+    engine.execute(&other_statement(handle, sql)).await?;
+    let text = "the files have a header, so the table's LOAD_FORMAT now has PARSE_HEADER = TRUE";
+    Ok(Some(LoadFix::Applied { change: Note::new(Code::FORMAT_GUESS, text), warnings: Vec::new() }))
 }
 
 /// Returns their notes.

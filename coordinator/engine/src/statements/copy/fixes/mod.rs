@@ -133,6 +133,15 @@ impl Engine {
         let purges = bound.options.purge();
         let may_apply = applies_fixes(handle);
         let rehearsal = Rehearsal::new(self, handle, copy, &bound, file).boxed().await?;
+        if may_apply && matches!(hold, Hold::Failed(_)) {
+            match automatic::remember_header(&rehearsal).boxed().await {
+                Ok(Some(applied)) => return Ok(applied),
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::warn!(table = bound.table_name, %error, "the table could not remember its header")
+                }
+            }
+        }
         let fix = match hold {
             Hold::Failed(reason) => fix_for_failure(&rehearsal, reason, loader).boxed().await?,
             Hold::Changed => {

@@ -1,7 +1,7 @@
 //! Alternates between deciding on a fix and rehearsing it, until the file loads under it.
 
 use stevedore_definitions::fixes::{
-    Layout, Loader, Situation, decide, may_change_scale, possible_layouts, warning_question,
+    Layout, Loader, Situation, decide, is_of_other_type, may_change_scale, possible_layouts, warning_question,
 };
 use stevedore_jobs::planner::table_size::TableSize;
 use stevedore_state::keyed::{KeyedTable, keyed_tables_of};
@@ -65,7 +65,10 @@ pub(super) async fn find_fix(rehearsal: &Rehearsal<'_>, reason: &str, loader: Lo
     };
     let code = profile.stop.map(|stop| stop.code);
     Ok(match fix {
-        Some(fix) => Finding::Fix(Fix { warning: code.filter(|code| !code.is_error()), ..fix }),
+        Some(fix) => Finding::Fix(Fix {
+            warning: code.filter(|code| !code.is_error() && *code != Code::default()),
+            ..fix
+        }),
         None if profile.is_damaged => Finding::Damaged,
         None => Finding::Unknown,
     })
@@ -77,7 +80,10 @@ async fn fix_content(
     profile: &Profile,
     loader: Loader<'_>,
 ) -> Result<Option<Fix>> {
-    let of_table = fix_table(rehearsal, &[], profile.clone(), loader).await?;
+    let of_table = match is_of_other_type(profile, &rehearsal.bound.plan.format) {
+        true => None,
+        false => fix_table(rehearsal, &[], profile.clone(), loader).await?,
+    };
     let questions = of_table.as_ref().map_or(usize::MAX, |fix| fix.questions.len());
     for layout in possible_layouts(profile, &rehearsal.bound.plan.format) {
         if questions > 0
