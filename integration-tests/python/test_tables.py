@@ -188,8 +188,9 @@ def test_parquet_row_groups_of_the_same_types_are_taken_as_they_are_stored(serve
     [theirs] = duckdb.connect().execute("SELECT count(*), sum(id), count(name) FROM read_parquet(?)", [path]).fetchall()
     assert (ours["n"], ours["s"], ours["c"]) == theirs
 
-    run(connection, "CREATE TABLE strict (id BIGINT NOT NULL, name VARCHAR)")
-    [report] = run(connection, f"COPY INTO strict FROM @{files.stage} FILES = ('bad.parquet') ON_ERROR = CONTINUE")
+    run(connection, """CREATE TABLE required (id BIGINT NOT NULL, name VARCHAR, at TIMESTAMP, ratio DOUBLE,
+        amount DECIMAL(20, 2), ok BOOLEAN, day DATE)""")
+    [report] = run(connection, f"COPY INTO required FROM @{files.stage} FILES = ('bad.parquet') ON_ERROR = CONTINUE")
     assert (report["Rows_loaded"], report["Errors_seen"], report["First_error_line"]) == (count - 1, 1, 1)
 
 

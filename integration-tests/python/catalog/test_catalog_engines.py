@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from pyiceberg.catalog import load_catalog
-from pyiceberg.exceptions import CommitFailedException
+from pyiceberg.exceptions import BadRequestError, CommitFailedException
 from pyiceberg.table import StaticTable
 from pyiceberg.transforms import BucketTransform, IdentityTransform
 from pyiceberg.types import LongType
@@ -239,6 +239,10 @@ def create_table(db, *ids):
         db.copy(*ids)
 
 
+def allow_rewrites(db):
+    run(db.connection, "ALTER TABLE t SET ALLOW_EXTERNAL_REWRITES = TRUE")
+
+
 def create_streams(db):
     run(db.connection, "CREATE STREAM appended ON TABLE t")
     run(db.connection, "CREATE STREAM changed ON TABLE t APPEND_ONLY = FALSE")
@@ -367,6 +371,7 @@ def test_delete_files_stop_only_the_standard_stream(db, kind, engine):
 @engines("spark")
 def test_a_copy_on_write_delete_stops_every_stream(db, engine):
     create_table(db, 1, 2)
+    allow_rewrites(db)
     create_streams(db)
     engine.rows("DELETE FROM t WHERE id = 1")
     for stream in ("appended", "changed"):
@@ -549,6 +554,9 @@ def test_compaction_and_expiry_keep_streams_and_the_load_history(db, kind, engin
     create_streams(db)
     db.copy(2)
     db.copy(3)
+    with pytest.raises(RuntimeError, match="ALLOW_EXTERNAL_REWRITES"):
+        engine.rows(compact)
+    allow_rewrites(db)
     engine.rows(compact)
     assert engine.rows(f"SELECT record_count FROM {metadata.format('files')}") == [[3]]
     db.copy(4)
@@ -661,6 +669,9 @@ def test_pyiceberg_creates_changes_and_evolves_a_table(db):
     created = db.snapshot()
     db.copy(3, 4)
     create_streams(db)
+    with pytest.raises(BadRequestError, match="ALLOW_EXTERNAL_REWRITES"):
+        db.table().delete("id = 3")
+    allow_rewrites(db)
     db.table().delete("id = 3")
     assert NO_LINEAGE in error_of(db.connection, "SELECT * FROM appended")
     db.table().upsert(pa.table([[1, 5], ["merged", "c5"]], SCHEMA), join_cols=["id"])
@@ -727,6 +738,7 @@ def test_polars_appends_overwrites_and_adds_a_column(db):
     write(pl.DataFrame(frame(1, 2, 3)), mode="append")
     db.copy(4)
     assert db.consume("appended") == db.consume("changed") == cities(1, 2, 3, 4)
+    allow_rewrites(db)
     write(pl.DataFrame(frame(5)), mode="overwrite", overwrite_filter=pl.col("id") == 1)
     assert NO_LINEAGE in error_of(db.connection, "SELECT * FROM appended")
     write(pl.DataFrame(frame(6)).with_columns(size=pl.col("id") * 10), mode="append", schema_mode="merge")

@@ -1,4 +1,4 @@
-"""The rows of the matrix: what a producer delivers, and what a table of edition 2 makes of it on every route."""
+"""The rows of the matrix: what a producer delivers, and what an inferred table makes of it on every route."""
 
 import datetime
 import io

@@ -1,4 +1,4 @@
-"""The columns of the matrix: the ways in which files reach a table of edition 2, or are examined.
+"""The columns of the matrix: the ways in which files reach an inferred table, or are examined.
 
 A route is a function that takes the batches of a delivery one by one, as a user of that route would.
 """
@@ -65,7 +65,7 @@ def examining(examine: Callable[[Feed, Delivery], Outcome]) -> Callable[[Feed, D
 
 def create_table(feed: Feed) -> None:
     feed.create_stage()
-    arguments = f"location => '@{feed.name}/', table_name => '{feed.table}', edition => 2"
+    arguments = f"location => '@{feed.name}/', table_name => '{feed.table}'"
     feed.sql(feed.sql(f"SELECT create_table FROM plan_load({arguments})")[0]["create_table"])
 
 
@@ -115,7 +115,7 @@ def refresh_pipe(feed: Feed, _files: list[Path], _timezone: str | None) -> Held:
 
 def load_command(feed: Feed, sources: list[Path], timezone: str | None, *flags: str) -> Held:
     zone = ["--timezone", timezone] if timezone else []
-    result = feed.stevedore("load", *sources, "--into", feed.table, "--edition", 2, "--json", *zone, *flags)
+    result = feed.stevedore("load", *sources, "--into", feed.table, "--json", *zone, *flags)
     assert result.stdout, result.stderr
     error = json.loads(result.stdout)["error"]
     return held_by_error(error["file"], error["code"], error["message"]) if error else {}
@@ -150,7 +150,7 @@ def call_python(feed: Feed, function: Callable[..., object], *arguments: object,
 
 
 def load_path(feed: Feed, _files: list[Path], timezone: str | None) -> Held:
-    return call_python(feed, feed.client.load, feed.directory, feed.table, edition=2, timezone=timezone)
+    return call_python(feed, feed.client.load, feed.directory, feed.table, timezone=timezone)
 
 
 def loading_rows(read: Callable[[Path], object]) -> Load:
@@ -159,9 +159,7 @@ def loading_rows(read: Callable[[Path], object]) -> Load:
     def load(feed: Feed, files: list[Path], timezone: str | None) -> Held:
         held: Held = {}
         for file in files:
-            held |= call_python(
-                feed, feed.client.load, read(file), feed.table, edition=2, timezone=timezone, name=file.name
-            )
+            held |= call_python(feed, feed.client.load, read(file), feed.table, timezone=timezone, name=file.name)
         return held
 
     return load
@@ -177,7 +175,7 @@ def read_dicts(file: Path) -> list[object]:
 def propose(feed: Feed, mode: str) -> Row:
     """Returns the proposal, after running its setup."""
     feed.create_stage()
-    proposal = feed.console.api.get(f"stages/{feed.name}/proposal", database=feed.name, table="t", mode=mode, edition=2)
+    proposal = feed.console.api.get(f"stages/{feed.name}/proposal", database=feed.name, table="t", mode=mode)
     for statement in proposal["setup"]:
         feed.console.api.post("statements", sql=statement)
     return proposal
@@ -240,7 +238,7 @@ def validate(feed: Feed, delivery: Delivery) -> Outcome:
 
 
 def query_files(feed: Feed, delivery: Delivery) -> Outcome:
-    """A query has no edition, so its values are cast to the table's types."""
+    """A query infers other types than a new table, so its values are cast to the table's."""
     for batch in delivery.batches:
         feed.write(batch)
     columns = re.findall(r"(\w+) (\w+(?:\(.*?\))?)(?: PROVISIONAL)?", delivery.outcome.columns)

@@ -16,8 +16,8 @@ from support.releases.corrections import is_corrected
 from support.releases.results import outcome
 from support.suites import ROOT
 
-ORDERS = {"a.csv": "id,name,amount,day\n1,Ada,3.50,2024-01-31\n2,,12,2024-02-29\n"}
-CORRECTED = {"a.csv": "id,name,amount,day\n1,Ada,4.50,2024-01-31\n"}
+ORDERS = {"a.csv": "id,name,amount,day\n1,Ada,3.5,2024-01-31\n2,,12,2024-02-29\n"}
+CORRECTED = {"a.csv": "id,name,amount,day\n1,Ada,4.5,2024-01-31\n"}
 BAD_ROW = {"b.csv": "id,name,amount,day\n3,Eve,much,2024-03-01\n4,Bob,1,2024-03-02\n"}
 LOAD = "load in --into TABLE"
 VERIFY = "verify TABLE in"
@@ -26,23 +26,28 @@ COUNTS = ("ok", "rows", "files", "rejected_rows", "rejected_files", "replaced_ro
 # A step writes files, runs a command, or runs SQL if it starts in upper case.
 SCENARIOS = {
     "repeated": [ORDERS, LOAD, LOAD, VERIFY, f"{LOAD} --force"],
-    "changed": [ORDERS, LOAD, CORRECTED, LOAD, VERIFY, f"{LOAD} --on-change error", f"{LOAD} --on-change replace"],
+    "changed": [ORDERS, LOAD, CORRECTED, VERIFY, f"{LOAD} --on-change error", f"{LOAD} --on-change replace"],
+    "changed_without_option": [ORDERS, LOAD, CORRECTED, LOAD],
     "bad_row": [ORDERS, LOAD, BAD_ROW, LOAD, f"{LOAD} --on-error skip_file", f"{LOAD} --on-error continue"],
-    "new_column": [ORDERS, LOAD, {"b.csv": "day,id,note\n2024-03-01,3,x\n"}, LOAD],
+    "new_column": [ORDERS, LOAD, {"b.csv": "day,id,name,amount,note\n2024-03-01,3,Eve,1,x\n"}, LOAD],
+    "missing_column": [ORDERS, LOAD, {"b.csv": "day,id\n2024-03-01,3\n"}, LOAD],
     "overwritten": [ORDERS, LOAD, "INSERT OVERWRITE t SELECT * FROM t", VERIFY, LOAD],
     "options": [ORDERS | BAD_ROW, f"{LOAD} --exclude b.* --types amount=DECIMAL(8,2) --partition-by month(day)"],
     "refused": [ORDERS, f"{LOAD} --no-create", f"{LOAD} --dry-run", f"{LOAD} --no-such-flag", LOAD],
     "keyed": [ORDERS | {"b.csv": CORRECTED["a.csv"]}, f"{LOAD} --key id"],
     "inferred_types": [
-        {"a.csv": 'zip,big,flag,at,dot,list\n01234,12345678901234567890,true,2024-01-31T08:00:00Z,15.3.11,"1,10"\n'},
+        {"a.csv": "zip,big,flag,at,dot\n01234,12345678901234567890,true,2024-01-31T08:00:00Z,15.3.11\n"},
         LOAD,
     ],
+    "cents": [{"a.csv": "id,amount\n1,0.10\n"}, LOAD],
+    "list_or_number": [{"a.csv": 'id,list\n1,"1,10"\n'}, LOAD, f"{LOAD} --format-options \"DECIMAL_SEPARATOR = '.'\""],
     "european": [
-        {"a.csv": "Straße;Preis;Tag\r\nÄcker;1.250,50;31.01.2024\r\n".encode("cp1252")},
+        {"a.csv": "Straße;Preis;Tag\r\nÄcker;1.250,5;31.01.2024\r\n".encode("cp1252")},
         f"{LOAD} --format-options \"ENCODING = 'windows-1252'\"",
     ],
     "no_header": [{"a.tsv.gz": gzip.compress(b"1\tC:\\temp\t\\N\n2\tx\t0.5\n")}, LOAD],
-    "ndjson": [{"a.ndjson": '{"id":1,"o":{"a":[1,2]},"n":1}\n{"n":2.5,"id":2,"at":"2024-01-31"}\n'}, LOAD],
+    "ndjson": [{"a.ndjson": '{"id":1,"a":[1,2],"n":1}\n{"n":2.5,"id":2,"at":"2024-01-31"}\n'}, LOAD],
+    "nested_object": [{"a.ndjson": '{"id":1,"o":{"a":[1,2]}}\n'}, LOAD],
     "json_document": [{"a.json": '{"data":[{"id":1,"tags":["a"]},{"id":2,"tags":[]}]}'}, LOAD],
     "xml": [{"a.xml": '<rows><row id="1"><n>1.5</n></row><row id="2"><n>2</n></row></rows>'}, LOAD],
     "directories": [{"day=2024-01-31/month=01/doy=001/account=0123/a.csv": "id,v\n1,2\n"}, LOAD],

@@ -64,7 +64,8 @@ def in_copy(trees: Trees, _: list[Row]) -> Script:
         return f"($1:{name}::{COLUMNS[name].type})".replace("::VARIANT", "")
 
     select = f"SELECT $1:id, {select_list(trees, field)} FROM @{STAGE}"
-    copy = f"COPY INTO target FROM ({select}) FILE_FORMAT = (TYPE = NDJSON)"
+    # The expressions also read paths that no record has.
+    copy = f"COPY INTO target FROM ({select}) FILE_FORMAT = (TYPE = NDJSON MISSING_FIELD_AS = NULL)"
     return Script([create_target(trees, []), copy, "SELECT * FROM target"], expected(trees))
 
 

@@ -6,7 +6,15 @@ An entry must say why the old result was wrong. A difference from another databa
 import re
 
 # A regular expression that occurs in the statement or in the name of the case, and the reason.
-CORRECTIONS: dict[str, str] = {}
+CORRECTIONS: dict[str, str] = {
+    "^changed_without_option$": "`load` appended a changed file, so its earlier rows were there twice.",
+    "^new_column$": "`load` dropped the new field, and succeeded.",
+    "^missing_column$": "`load` filled the columns that a CSV file lacks with NULL, and succeeded.",
+    "^cents$": "An amount of money became a DOUBLE, which cannot hold 0.10, while `init` made it a DECIMAL.",
+    "^list_or_number$": "The list `1,10` became the number 1.1 by a guess.",
+    "^nested_object$": "An object became one VARIANT, so a renamed member went unnoticed, while `init` flattened it.",
+    "^code_directory$": "`load` refused `0123` for a column that the user had declared as INT, while COPY loaded it.",
+}
 
 
 def is_corrected(case: str) -> bool:
