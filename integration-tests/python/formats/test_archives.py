@@ -32,24 +32,25 @@ def noise(rows: int) -> bytes:
 
 
 def test_codecs_are_identified_by_content(loads: Loads) -> None:
-    files = {
-        "gzip": gzip.compress(NUT),
-        "bz2.gz": bz2.compress(NUT),
-        "plain.gz": NUT,
-        "hadoop.deflate": zlib.compress(NUT),
-        "twice.gz": gzip.compress(gzip.compress(NUT)),
-        "frame": lz4(NUT),
-        "a.snappy": hadoop(NUT, "snappy"),
-        "snappy": hadoop(NUT, "snappy"),
-        "a.lz4": hadoop(NUT, "lz4_raw"),
-        "lz4": hadoop(NUT, "lz4_raw"),
+    codecs = {
+        "gzip": gzip.compress,
+        "bz2.gz": bz2.compress,
+        "plain.gz": bytes,
+        "hadoop.deflate": zlib.compress,
+        "twice.gz": lambda data: gzip.compress(gzip.compress(data)),
+        "frame": lz4,
+        "a.snappy": lambda data: hadoop(data, "snappy"),
+        "snappy": lambda data: hadoop(data, "snappy"),
+        "a.lz4": lambda data: hadoop(data, "lz4_raw"),
+        "lz4": lambda data: hadoop(data, "lz4_raw"),
     }
-    loads.write(files)
+    loads.write({name: encode(b"id,item\n%d,nut\n" % n) for n, (name, encode) in enumerate(codecs.items())})
+    rows = [(n, "nut") for n in range(len(codecs))]
     loads.loaded()
-    assert loads.rows() == [(2, "nut")] * len(files)
+    assert loads.rows() == rows
     loads.create(COLUMNS)
     assert "but COMPRESSION is GZIP" in loads.follow_copy_hint(f"{CSV} COMPRESSION = GZIP")
-    assert loads.rows() == [(2, "nut")] * len(files)
+    assert loads.rows() == rows
 
 
 def test_empty_parts_are_empty_files(loads: Loads) -> None:
@@ -99,15 +100,19 @@ def test_each_member_has_its_own_header_mark_and_codec(loads: Loads) -> None:
     archives += [tar_of(members, tarfile.USTAR_FORMAT), lz4(tar_of(members, tarfile.GNU_FORMAT))]
     archives += [zip_of({"inner.tgz": gzip.compress(tar_of(members))})]
     loads.write({f"{n:02}": archive for n, archive in enumerate(archives)})
-    notes = loads.loaded()
-    assert "were skipped: README.txt, latest.csv" in notes and "MACOSX" not in notes
+    error = loads.failed()
+    assert "were skipped: README.txt, latest.csv" in error and "MACOSX" not in error
+    # The link is not loaded, and all archives have the same members.
+    accepted = "ABORT EXCEPT (unread_parts, duplicate_content)"
+    loads.loaded("--on-warning", accepted)
     assert loads.rows() == sorted(ROWS * len(archives))
     loads.create(COLUMNS)
-    assert loads.copied(CSV) == loads.copied(CSV) == sorted(ROWS * len(archives))
+    for _ in range(2):
+        assert loads.copied(CSV, f"ON_WARNING = {accepted}") == sorted(ROWS * len(archives))
 
 
 def test_the_schema_covers_all_members(loads: Loads) -> None:
-    loads.write({"a.zip": zip_of({"a.csv": noise(3000), "b.csv": b"price,id\n2.5,-1\n"})})
+    loads.write({"a.zip": zip_of({"a.csv": noise(3000), "b.csv": b"price,id,item\n2.5,-1,x\n"})})
     loads.loaded()
     assert loads.types() == {"id": "BIGINT", "item": "VARCHAR", "price": "DOUBLE"}
     assert loads.sql("SELECT count(*), sum(price) FROM t") == [(3001, 2.5)]
@@ -166,9 +171,10 @@ def test_row_errors_name_the_member_and_its_line(loads: Loads, rows: int) -> Non
 def test_json_members_are_checked_separately(loads: Loads) -> None:
     loads.create("id INT")
     cases = [(b'[{"id": "x"}]', "element 1: invalid value"), (b'{"other": 1}', "none of the file's columns")]
+    file_format = "TYPE = JSON MISSING_FIELD_AS = NULL ERROR_ON_UNKNOWN_FIELD = FALSE"
     for content, problem in cases:
         loads.write({"a.zip": zip_of({"a.json": b'[{"id": 1}]', "b.json": content})})
-        assert f"member 'b.json': {problem}" in loads.copy_error("TYPE = JSON MISSING_FIELD_AS = NULL")
+        assert f"member 'b.json': {problem}" in loads.copy_error(file_format)
 
 
 def test_bad_archives_are_errors_that_name_the_cause(loads: Loads) -> None:

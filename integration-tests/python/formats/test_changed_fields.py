@@ -35,7 +35,7 @@ def test_field_count_guards_positions(loads):
 @pytest.mark.parametrize("kind", [HEADED, "CSV SKIP_HEADER = 1"])
 def test_dropped_fields_are_a_warning_unless_they_are_empty(loads, kind):
     loads.create("a VARCHAR, b INT")
-    arguments = f"TYPE = {kind} {RAGGED}", "ON_WARNING = ABORT"
+    arguments = f"TYPE = {kind} {RAGGED}", "ON_WARNING = ABORT (extra_fields)"
     loads.write({"a.csv": "a,b\nx,1,,,\r\ny\n"})
     assert loads.copied(*arguments) == [("x", 1), ("y", None)]
     loads.write({"b.csv": "a,b\nAlfa,21,66\n"})
@@ -46,7 +46,7 @@ def test_timestamps_do_not_pass_as_integers(loads):
     loads.write({"a.parquet": WRITERS["PARQUET"]([{"at": datetime(2024, 5, 1, tzinfo=timezone.utc)}])})
     loads.create("at BIGINT")
     assert "DATE or TIMESTAMP" in loads.failed()
-    assert "microseconds since 1970" in loads.copy_error("TYPE = PARQUET", "ON_WARNING = ABORT")
+    assert "DATE or TIMESTAMP" in loads.copy_error("TYPE = PARQUET")
     loads.sql(f"COPY INTO t FROM (SELECT at::BIGINT / 1000 FROM {loads.location}) LOSSLESS = TRUE")
     assert loads.rows() == [(1714521600000,)]
 
@@ -71,7 +71,9 @@ def test_codes_in_directories_keep_their_zeros(loads):
     loads.loaded()
     assert loads.rows() == [(1, 2, 1, "0123")]
     loads.create("id INT, v INT, month INT, account INT")
-    assert "account=0123" in loads.failed()
+    assert "'0123' in 'account'" in loads.copy_error("TYPE = CSV", "LOSSLESS = TRUE")
+    loads.loaded()
+    assert loads.rows() == [(1, 2, 1, 123)]
 
 
 def test_a_padded_day_of_the_year_loads_into_an_integer_column(loads):
@@ -83,7 +85,7 @@ def test_a_padded_day_of_the_year_loads_into_an_integer_column(loads):
 
 def test_directories_in_an_archive_are_named(loads):
     loads.write({"a.zip": zip_of({"v=2/country=SE/a.csv": "id,v\n1,2\n"})})
-    assert "unpack it to load: country" in loads.loaded()
+    assert "unpack it to load: country" in loads.failed()
 
 
 def test_a_star_reports_the_fields_beyond_its_columns(loads):

@@ -4,6 +4,7 @@ import gzip
 import io
 import zipfile
 from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
 
 import openpyxl
 import pytest
@@ -11,7 +12,7 @@ from openpyxl.utils.datetime import MAC_EPOCH, WINDOWS_EPOCH
 
 from stevedore_server import Server
 from support.data.archive_files import zip_of
-from support.load_fixture import Loads, hinted_flags
+from support.load_fixture import Loads
 
 HEADED = "TYPE = XLSX PARSE_HEADER = TRUE"
 COLUMNS = "id INT, item VARCHAR, day DATE"
@@ -60,7 +61,7 @@ def test_cells_keep_their_values_and_types(loads, epoch, iso_dates):
     cells = same | {"price": 4.35 * 3, "at": at.replace(tzinfo=None), "t": time(13, 45), "took": timedelta(hours=36)}
     loads.write({"a.xlsx": workbook(prepare, Orders=[list(cells), list(cells.values())])})
     loads.loaded()
-    assert loads.rows() == [(*same.values(), 13.05, at, "13:45:00", "36:00:00")]
+    assert loads.rows() == [(*same.values(), Decimal("13.05"), at, "13:45:00", "36:00:00")]
 
 
 @pytest.mark.parametrize("comment", ["", "<!-- not plain -->"])
@@ -100,15 +101,19 @@ def test_layouts_are_detected_or_declared(loads, layout):
 
 
 @pytest.mark.parametrize(
-    ("names", "rows"),
+    ("names", "rows", "is_proven"),
     [
-        (("region", date(2024, 1, 1), date(2024, 2, 1)), [("North", 1, 2), ("South", 3, 4)]),
-        (("name", "team"), [("Ann", "Red"), ("Bo", None), ("Cy", None)]),
+        (("region", date(2024, 1, 1), date(2024, 2, 1)), [("North", 1, 2), ("South", 3, 4)], True),
+        (("name", "team"), [("Ann", "Red"), ("Bo", None), ("Cy", None)], False),
     ],
 )
-def test_unusual_headers_are_found_below_a_title(loads, names, rows):
+def test_unusual_headers_are_found_below_a_title(loads, names, rows, is_proven):
     loads.write({"a.xlsx": workbook(Report=[["Annual report"], [], names, *rows])})
-    loads.loaded()
+    if is_proven:
+        loads.loaded()
+    else:
+        assert "line 3 ('name, team') is assumed to be the header" in loads.refused()
+        loads.loaded("--header")
     assert (list(loads.types()), loads.rows()) == (list(map(str, names)), rows)
 
 
@@ -143,10 +148,10 @@ def test_sheets(loads):
         book.active = 2
 
     loads.write({"a.xlsx": workbook(hide, Old=TABLE[:2], Empty=[], Orders=TABLE)})
-    notes = loads.loaded()
-    assert "only sheet 'Orders' is read, not Old;" in notes and loads.rows() == ROWS, notes
+    assert "unread_parts" in loads.follow_load_hint()
+    assert loads.rows() == ROWS
     loads.create(COLUMNS)
-    loads.loaded(*hinted_flags(notes))
+    loads.loaded("--format-options", "SHEET = 'Old'")
     assert loads.rows() == ROWS[:1]
     loads.create(COLUMNS)
     assert loads.copied(f"{HEADED} SHEET = 'ORDERS'") == ROWS
@@ -160,7 +165,7 @@ def test_a_cover_sheet_is_passed_over(loads):
     assert loads.rows() == ROWS
 
 
-def test_formulas_merged_cells_and_long_numbers_get_notes(loads):
+def test_formulas_merged_cells_and_long_numbers_stop_the_load(loads):
     rows = [("id", "n"), (1, "=A2*2"), (2, 2**53), (3,)]
     loads.write(
         {
@@ -168,7 +173,8 @@ def test_formulas_merged_cells_and_long_numbers_get_notes(loads):
             "b.xlsx": edited("<v>8</v>", "<f>A2*2</f><v>8</v>", rows=[rows[0], (4, 8)]),
         }
     )
-    notes = loads.loaded()
+    assert "held for cell_values" in loads.failed()
+    notes = loads.loaded("--on-warning", "abort except (cell_values)")
     assert loads.rows() == [(1, None), (2, 2**53), (3, None), (4, 8)]
     assert all(text in notes for text in ["result, such as B2", "such as B3 are exact", "such as B3:B4"]), notes
 
@@ -300,7 +306,7 @@ def unreadable_files():
         ("(.xlsb)", zip_of({"[Content_Types].xml": "<Types/>", "xl/workbook.bin": "\x83\x01"})),
         ("(.ods)", zip_of({"mimetype": "application/vnd.oasis.opendocument.spreadsheet"}, zipfile.ZIP_STORED)),
         ("not an Excel workbook", zip_of({"a.xlsx": good})),
-        ("not an Excel workbook", b"id,item\n1,bolt\n"),
+        ("TYPE = CSV", b"id,item\n1,bolt\n"),
         ("gzip", gzip.compress(good)),
         ("truncated", good[:-200]),
         ("checksum", good.replace(b"<v>45413", b"<v>45414")),

@@ -32,13 +32,14 @@ def test_short_first_rows_fail_or_load_with_the_flag_of_the_note(loads: Loads) -
 def test_a_title_is_skipped_with_a_note_but_not_without_a_header(loads: Loads) -> None:
     loads.write({"a.csv": "Parts list,,\n" + HEADER + ROWS})
     assert "line 1 ('Parts list') is skipped as a title" in loads.loaded("--dry-run")
-    loads.loaded("--header=no")
+    assert "line 1 ('Parts list') may be data" in loads.refused("--header=no")
+    loads.loaded("--header=no", "--format-options", "SKIP_HEADER = 0")
     assert len(loads.rows()) == 4
 
 
 def test_a_guessed_header_is_reported_with_its_flag(loads: Loads) -> None:
     loads.write({"a.csv": "axle,Ulm,red\ncog,Rome,blue\nrim,Bern,green\n"})
-    assert "assumed to be the header; use --header=no to load it as a row" in loads.loaded("--dry-run")
+    assert "assumed to be the header; use --header=no to load it as a row" in loads.refused()
     assert "assumed" not in loads.loaded("--header=no")
     assert len(loads.rows()) == 3
 
@@ -139,16 +140,23 @@ def test_text_that_is_no_table_loads_only_with_a_format(loads: Loads, text: str,
 @pytest.mark.parametrize(
     ("content", "rows"),
     [
-        ("Ah, it does.\nIt does not.\nOne, two, six.\n", [("Ah, it does.",), ("It does not.",), ("One, two, six.",)]),
         ("eni port bytes\neni-1 443 840\neni-2 22 40\n", [("eni-1", 443, 840), ("eni-2", 22, 40)]),
         ("1\tx\\\ty\n2\tup\\\ndown\n3\t\\N\n4\tz\n", [(1, "x\ty"), (2, "up\ndown"), (3, None), (4, "z")]),
         ("1|x\\|y\n2|up\\\ndown\n3|D:\\\\logs\n4|z\n", [(1, "x|y"), (2, "up\ndown"), (3, "D:\\logs"), (4, "z")]),
     ],
 )
-def test_sentences_logs_and_escaped_exports_load(loads: Loads, content: str, rows: list[tuple[Any, ...]]) -> None:
+def test_logs_and_escaped_exports_load(loads: Loads, content: str, rows: list[tuple[Any, ...]]) -> None:
     loads.write({"a.txt": content})
     loads.loaded()
     assert loads.rows() == rows
+
+
+def test_sentences_are_not_split_at_their_commas(loads: Loads) -> None:
+    lines = ["Ah, it does.", "It does not.", "One, two, six."]
+    loads.write({"a.txt": "\n".join(lines) + "\n"})
+    assert "to confirm it, use --header=no" in loads.refused()
+    loads.loaded("--header=no")
+    assert loads.rows() == [(line,) for line in lines]
 
 
 def test_backslashes_survive_unloading_with_escape(loads: Loads) -> None:
@@ -164,7 +172,7 @@ def test_a_late_utf_8_file_is_not_read_in_the_encoding_of_the_first_ones(loads: 
     loads.write({f"{n}.csv": f"id,name\n{n},José Müller\n".encode("utf-8" if n == 6 else "cp1252") for n in range(8)})
     flags = ["--format-options", "ENCODING = 'windows-1252'"]
     error = loads.failed(*flags)
-    assert "'6.csv'" in error and "is UTF-8" in error
+    assert "'6.csv'" in error and "ENCODING = 'UTF-8'" in error
     assert "6.csv" in loads.load(*flags, "--on-error", "skip_file").stdout
     assert loads.rows() == [(n, "José Müller") for n in range(8) if n != 6]
 
@@ -184,9 +192,9 @@ def test_a_stated_encoding_is_doubted_only_for_invalid_bytes(
     assert ("ENCODING" in error) == is_doubted, error
 
 
-def test_comments_that_look_like_rows_are_quoted_in_a_note(loads: Loads) -> None:
+def test_comments_that_look_like_rows_stop_the_load(loads: Loads) -> None:
     loads.write({"a.csv": "# export\nid,n\nA1,1\nA2,2\n", "b.csv": "id,n\n#1001,5\nA3,7\n"})
-    assert "as many fields as a row, such as: '#1001,5'" in loads.loaded()
+    assert "as many fields as a row, such as: '#1001,5'" in loads.failed()
 
 
 def test_infer_schema_takes_the_options_that_infer_format_returns(loads: Loads) -> None:

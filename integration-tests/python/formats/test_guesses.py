@@ -33,10 +33,10 @@ def zipped(members: dict[str, Any]) -> bytes:
 
 @pytest.mark.parametrize("header", ["load;host;lat;day;version\n", ""])
 def test_columns_keep_their_text_beside_converted_ones(loads: Loads, header: str) -> None:
-    for name in ["1.csv", "2.csv"]:
-        loads.write({name: header + "0,5;10.120.130.140;52.520;31.01.2025;3.1.12\n" * 2})
+    for name, rows in [("1.csv", 2), ("2.csv", 3)]:
+        loads.write({name: header + "0,5;10.120.130.140;52.520;31.01.2025;3.1.12\n" * rows})
         assert ("stays text" in loads.loaded(path=name)) == (name == "1.csv")
-    assert loads.rows() == [(0.5, "10.120.130.140", "52.520", date(2025, 1, 31), "3.1.12")] * 4
+    assert loads.rows() == [(0.5, "10.120.130.140", "52.520", date(2025, 1, 31), "3.1.12")] * 5
 
 
 def test_the_type_of_a_column_resolves_its_values(loads: Loads) -> None:
@@ -44,10 +44,12 @@ def test_the_type_of_a_column_resolves_its_values(loads: Loads) -> None:
     loads.loaded()
     assert loads.rows()[0] == ("2,10", "7/20/45")
     loads.create("n DOUBLE, day DATE")
-    assert "column 'day' are ambiguous" in loads.loaded()
+    comma = ["--format-options", "DECIMAL_SEPARATOR = ','"]
+    assert "column 'n' are ambiguous" in loads.failed()
+    assert "column 'day' are ambiguous" in loads.follow_load_hint(*comma)
     assert loads.rows()[0] == (2.1, date(2045, 7, 20))
     loads.sql("DROP TABLE t")
-    loads.loaded("--types", "n=DOUBLE")
+    assert "column 'n' are ambiguous" in loads.follow_load_hint("--types", "n=DOUBLE")
     assert loads.rows()[0] == (2.1, "7/20/45")
 
 
@@ -76,17 +78,18 @@ def test_a_late_copy_of_the_header_is_skipped(loads: Loads, rows: int) -> None:
     assert loads.sql("SELECT count(*), sum(n) FROM t") == [(2 * rows, 2 * rows)]
 
 
-def test_a_copy_of_the_header_among_text_is_reported(loads: Loads) -> None:
+def test_a_copy_of_the_header_among_text_stops_the_load(loads: Loads) -> None:
     loads.write({"a.csv": ("name,note\n" + f"a,{PADDING}\n" * SIZES[0]) * 2})
-    assert "SKIP_REPEATED_HEADERS" in loads.loaded()
+    assert "SKIP_REPEATED_HEADERS" in loads.follow_load_hint("--header")
+    assert len(loads.rows()) == 2 * SIZES[0]
 
 
 def test_fixed_widths_are_remembered(loads: Loads) -> None:
     for name, gap in [("1.txt", 4), ("2.txt", 14), ("3.txt", 14)]:
         loads.write({name: "".join(f"2025-01-0{n}  fee{' ' * gap}25.00\n" for n in (1, 2, 3))})
-    assert "differ from those of the other files" in loads.loaded("--dry-run")
+    assert "differ from those of the other files" in loads.refused()
     loads.loaded(path="1.txt")
-    assert "differ from those of earlier loads" in loads.loaded(path="2.txt")
+    assert "differ from those of earlier loads" in loads.failed(path="2.txt")
     loads.create("day DATE, item VARCHAR, debit DOUBLE, credit DOUBLE")
     loads.loaded("--format-options", "FIELD_WIDTHS = (12, 7, 10, 10)", path="1.txt")
     assert "differ" not in loads.loaded(path="3.txt")
@@ -101,16 +104,17 @@ def test_a_row_that_starts_like_the_total_is_loaded(loads: Loads, shop: str) -> 
     assert loads.rows() == rows
 
 
-def test_a_total_without_a_label_is_removed_by_its_note(loads: Loads) -> None:
+def test_a_total_without_a_label_is_removed_by_its_hint(loads: Loads) -> None:
     loads.write({"a.xlsx": workbook([["part", "n"], ["axle", 2.5], ["cog", 3], [None, 5.5]])})
-    loads.loaded(*hinted_flags(loads.loaded()))
+    loads.loaded(*hinted_flags(loads.refused())[:2])
     assert loads.rows() == [("axle", 2.5), ("cog", 3)]
 
 
 def test_the_count_of_a_trailer_is_compared(loads: Loads) -> None:
     for trailer, differs in [("TRAILER,2", False), ("T,0004", False), ("EOF,20250131", False), ("TRAILER,3", True)]:
         loads.write({"a.csv": f'id,item,n\n1,"rear\naxle",5\n2,cog,6\n{trailer}\n'})
-        assert ("differs from the number of rows, 2" in loads.loaded("--force")) == differs, trailer
+        output = loads.failed("--force") if differs else loads.loaded("--force")
+        assert ("differs from the number of rows, 2" in output) == differs, trailer
 
 
 @pytest.mark.parametrize("name", ["a.xlsx", "a.csv"])
@@ -143,9 +147,9 @@ def test_a_header_pattern_skips_preambles_of_any_length(loads: Loads, kind: str)
     assert "no line matches HEADER_PATTERN" in loads.copy_error(f"TYPE = {kind} {option}")
 
 
-def test_members_with_few_shared_columns_are_reported(loads: Loads) -> None:
+def test_members_with_few_shared_columns_are_refused(loads: Loads) -> None:
     loads.write({"a.zip": zipped({"parts.csv": "id,part,n\n1,cog,2\n", "shops.csv": "id,shop,city\n1,Acme,Ulm\n"})})
-    assert "mostly differ" in loads.loaded()
+    assert "mostly differ" in loads.refused()
 
 
 def test_typed_dates_among_date_cells_are_dates(loads: Loads) -> None:

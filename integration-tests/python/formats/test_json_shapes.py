@@ -11,6 +11,7 @@ from support.load_fixture import Loads
 
 A, B = '{"id":1,"kind":"}{"}', '{"id":2,"kind":"buy"}'
 ROWS = [(1, "}{"), (2, "buy")]
+SOME_FIELDS = "TYPE = NDJSON ERROR_ON_UNKNOWN_FIELD = FALSE"
 
 
 @pytest.mark.parametrize(
@@ -63,8 +64,8 @@ def test_one_variant_column_takes_whole_records_unless_it_names_a_field(loads: L
 def test_records_and_fields_are_not_mixed(loads: Loads) -> None:
     loads.write({"a.ndjson": '{"id":1}\n{"id":2,"data":5}\n'})
     loads.create("data VARIANT")
-    assert "SELECT $1" in loads.copy_error("TYPE = NDJSON")
-    assert loads.copied("TYPE = NDJSON MISSING_FIELD_AS = NULL") == [("5",), (None,)]
+    assert "no column for 'id'" in loads.copy_error("TYPE = NDJSON")
+    assert loads.copied(f"{SOME_FIELDS} MISSING_FIELD_AS = NULL") == [("5",), (None,)]
 
 
 def test_mongodb_extended_json(loads: Loads) -> None:
@@ -84,9 +85,9 @@ def test_mongodb_extended_json(loads: Loads) -> None:
         == [("66a1", 9007199254740993, Decimal("1.10"), date(1970, 1, 2))] * 3
     )
     loads.create("at DATE, raw BINARY, sizes ARRAY(INT)")
-    assert loads.copied("TYPE = NDJSON") == [(date(1970, 1, 2), b"hi", [4])] * 3
+    assert loads.copied(SOME_FIELDS) == [(date(1970, 1, 2), b"hi", [4])] * 3
     loads.create("n VARCHAR, sizes ARRAY(VARCHAR)")
-    n, [size] = loads.copied("TYPE = NDJSON")[0]
+    n, [size] = loads.copied(SOME_FIELDS)[0]
     assert (json.loads(n), [json.loads(size)]) == (fields["n"], fields["sizes"])
 
 
@@ -217,4 +218,4 @@ def test_the_last_duplicate_key_wins_in_nested_objects(loads, last, others):
 def test_a_key_is_not_confused_with_its_unescaped_form(loads):
     loads.write({"a.ndjson": '{"\\\\u0061":1,"id":1}\n{"\\u0061":2,"id":2}\n'})
     loads.create("id INT, a INT")
-    assert loads.copied("TYPE = NDJSON MISSING_FIELD_AS = NULL") == [(1, None), (2, 2)]
+    assert loads.copied(f"{SOME_FIELDS} MISSING_FIELD_AS = NULL") == [(1, None), (2, 2)]

@@ -48,7 +48,9 @@ def test_the_type_is_inferred(events):
 @pytest.mark.parametrize("source", ["{}", "(SELECT id, v FROM {})"])
 def test_a_declared_tuple_gets_the_encoding(events, source):
     events.create("id INT, v TUPLE(metadata BINARY, value BINARY)")
-    events.sql(f"COPY INTO t FROM {source.format(events.location)} {PARQUET}")
+    # The shredded parts have no field.
+    file_format = "FILE_FORMAT = (TYPE = PARQUET ERROR_ON_UNKNOWN_FIELD = FALSE)"
+    events.sql(f"COPY INTO t FROM {source.format(events.location)} {file_format}")
     assert events.sql("SELECT count(v.metadata) FROM t") == [(len(DOCUMENTS),)]
 
 

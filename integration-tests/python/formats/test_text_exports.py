@@ -79,9 +79,11 @@ def test_exports_load_by_detection_and_by_options(loads: Loads, text: str, optio
 
 
 def test_a_detected_footer_takes_no_row_from_other_files(loads: Loads) -> None:
-    loads.write({f"{n:02}.csv": TABLE + ("" if n % 2 else "Total,,5\n") for n in range(12)})
+    loads.write(
+        {f"{n:02}.csv": TABLE.replace("cog", f"cog {n:02}") + ("" if n % 2 else "Total,,5\n") for n in range(12)}
+    )
     assert "footer lines were skipped: 'Total,,5'" in loads.loaded()
-    assert loads.rows() == sorted(ROWS * 12)
+    assert sorted(loads.rows()) == [ROWS[0]] * 12 + [(2, f"cog {n:02}", None) for n in range(12)]
     assert loads.sql(f"SELECT count(*) FROM {loads.location}") == [(24,)]
 
 
@@ -107,9 +109,10 @@ def test_errors_beyond_the_sample_name_the_option(loads: Loads, line: str, optio
     assert loads.sql("SELECT sum(n) FROM t") == [(3001,)]
 
 
-def test_rows_between_stray_quotes_beyond_the_sample_get_a_note(loads: Loads) -> None:
+def test_rows_between_stray_quotes_beyond_the_sample_stop_the_load(loads: Loads) -> None:
     loads.write({"a.txt": (LARGE + '7,"a,1\n8,b",1\n').replace(",", "\t")})
-    assert "quotes joined lines" in loads.loaded()
+    assert "held for joined_rows" in loads.follow_load_hint()
+    assert len(loads.rows()) == 3002
 
 
 @pytest.mark.parametrize(
@@ -143,12 +146,12 @@ def test_a_trailer_as_wide_as_the_rows_is_skipped(loads: Loads) -> None:
 
 
 @pytest.mark.parametrize(("rows", "encoding"), [(1, "utf-8"), (3000, "utf-8"), (3000, "utf-16")])
-def test_a_total_that_loads_as_a_row_is_removed_by_its_note(loads: Loads, rows: int, encoding: str) -> None:
+def test_a_possible_total_is_removed_by_its_hint(loads: Loads, rows: int, encoding: str) -> None:
     text = ("item,n\n" + f"{'x' * 100},1\n" * rows + f"Total,{rows}\n").encode(encoding)
     loads.write({"a.csv.gz": gzip.compress(text)})
-    notes = loads.loaded()
-    assert loads.sql("SELECT sum(n) FROM t") == [(2 * rows,)]
-    assert "load again" not in loads.loaded(*hinted_flags(notes))
+    error = loads.failed()
+    assert "possible_total" in error
+    loads.loaded(*hinted_flags(error)[:2])
     assert loads.sql("SELECT sum(n) FROM t") == [(rows,)]
 
 

@@ -7,7 +7,7 @@ import pytest
 from support.load_fixture import Loads, hinted_flags
 
 CSV = "TYPE = CSV FIELD_DELIMITER = '|' PARSE_HEADER = TRUE"
-MONEY = "DECIMAL(12, 2)"
+MONEY = "DECIMAL(18, 2)"
 DAY, TIME = "2024-05-01", "2024-05-01 22:00:01+00:00"
 
 
@@ -22,11 +22,11 @@ def column(loads: Loads) -> list[str]:
 @pytest.mark.parametrize(
     ("values", "ty", "expected"),
     [
-        (["1.234,56", "100,00-"], "DOUBLE", ["1234.56", "-100.0"]),
-        (["$5.00", "($1,234.50)", " $ -  "], "DOUBLE", ["5.0", "-1234.5", "0.0"]),
+        (["1.234,56", "100,00-"], MONEY, ["1234.56", "-100.00"]),
+        (["$5.00", "($1,234.50)", " $ -  "], MONEY, ["5.00", "-1234.50", "0.00"]),
         (["1\u202f234,5\u00a0€", "-7 €"], "DOUBLE", ["1234.5", "-7.0"]),
-        (["CHF 1'234.50"], "DOUBLE", ["1234.5"]),
-        (["100.25-", "(3.50)", "7"], "DOUBLE", ["-100.25", "-3.5", "7.0"]),
+        (["CHF 1'234.50"], MONEY, ["1234.50"]),
+        (["100.25-", "(3.50)", "7"], MONEY, ["-100.25", "-3.50", "7.00"]),
         (["1,234", "1,234,567"], "BIGINT", ["1234", "1234567"]),
         (["01-MAY-24"], "DATE", [DAY]),
         (["5/13/2024, 3:05:00 PM"], "TIMESTAMP", ["2024-05-13 15:05:00+00:00"]),
@@ -57,16 +57,14 @@ def test_lookalikes_stay_text(loads: Loads) -> None:
         ("€6.00", "5,678", "(3,4)", "(0.12)", "1985", "104", "555 654 321", "{}", "f", "CAD200"),
     ]
     loads.write({"a.csv": "".join("|".join(row) + "\n" for row in [tuple("abcdefghij"), *rows])})
-    assert "amounts in both $ and €" in loads.loaded("--header")
+    assert "numbers like 1,234 are ambiguous" in loads.refused("--header")
+    assert "amounts in both $ and €" in loads.loaded("--header", "--format-options", "DECIMAL_SEPARATOR = '.'")
     assert loads.rows() == rows
 
 
-def test_ambiguous_amounts_load_by_their_note(loads: Loads) -> None:
+def test_ambiguous_amounts_load_by_their_hint(loads: Loads) -> None:
     write(loads, ["1.234 €"])
-    notes = loads.loaded()
-    assert column(loads) == ["1.234 €"]
-    loads.sql("DROP TABLE t")
-    loads.loaded(*hinted_flags(notes)[:2])
+    loads.loaded(*hinted_flags(loads.refused())[:2])
     assert column(loads) == ["1234.0"]
 
 
@@ -76,7 +74,7 @@ def test_another_currency_is_never_merged(loads: Loads) -> None:
     assert "the files differ" in loads.refused()
     loads.loaded(path="a.csv")
     assert "'€6.00'" in loads.failed(path="b.csv")
-    assert column(loads) == ["5.0"]
+    assert column(loads) == ["5.00"]
 
 
 def test_postgresql_values(loads: Loads) -> None:
@@ -106,7 +104,7 @@ def test_zero_dates_load_as_null_by_their_hint(loads: Loads, zero: str) -> None:
     loads.loaded(*hinted_flags(notes))
     assert (loads.types()["v"], column(loads)) == ("DATE", [DAY, "None"])
     loads.create("id INT, v DATE")
-    loads.follow_copy_hint(CSV)
+    loads.follow_load_hint()
     assert column(loads) == [DAY, "None"]
 
 

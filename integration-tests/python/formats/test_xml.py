@@ -22,7 +22,16 @@ ORDERS = """<?xml version="1.0" encoding="ISO-8859-15"?>
 def test_load_detects_rows_and_types(loads: Loads) -> None:
     loads.write({"a.xml": ORDERS, "b.xml": "<export><header/><orders/></export>"})
     assert "each <order> element is a row, and anything outside them is skipped (header)" in loads.loaded()
-    assert list(loads.types().values()) == ["BIGINT", "VARCHAR", "VARCHAR", "DATE", "BOOLEAN", "VARIANT", "VARIANT"]
+    flattened_total = ["DECIMAL(18, 2)", "VARCHAR"]
+    assert list(loads.types().values()) == [
+        "BIGINT",
+        "VARCHAR",
+        "VARCHAR",
+        "DATE",
+        "BOOLEAN",
+        *flattened_total,
+        "VARIANT",
+    ]
     assert [row[:5] for row in loads.rows()] == [
         (1, "bolt & nut, 2 €", "01067", date(2024, 5, 1), True),
         (2, None, None, None, None),
@@ -36,7 +45,7 @@ def test_load_detects_rows_and_types(loads: Loads) -> None:
 def test_copy_adapts_elements_to_the_columns(loads: Loads) -> None:
     loads.write({"a.xml": ORDERS})
     loads.create("id INT, total DECIMAL(5, 2), tags ARRAY(VARCHAR)")
-    assert "ROW_TAG = 'order'" in loads.follow_copy_hint("TYPE = XML")
+    assert "ROW_TAG = 'order'" in loads.follow_copy_hint("TYPE = XML ERROR_ON_UNKNOWN_FIELD = FALSE")
     assert loads.rows() == [(1, Decimal("2.50"), ["new", "gift"]), (2, Decimal(3), ["sale"])]
 
 
