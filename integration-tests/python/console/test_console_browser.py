@@ -165,7 +165,8 @@ def test_corrected_uploads_replace_their_rows_and_edits_are_protected(tab, conso
     name = console.table({"a.csv": "1,a\n", "b.csv": "2,b\n"})
     first = console.api.load(f"COPY INTO {name} FROM @{name}")
     tab.open(f"/stages/{name}")
-    files = [{"name": file, "mimeType": "text/csv", "buffer": b"30,c\n"} for file in ("a.csv", "b.csv")]
+    corrections = {"a.csv": b"10,a\n", "b.csv": b"20,b\n"}
+    files = [{"name": file, "mimeType": "text/csv", "buffer": rows} for file, rows in corrections.items()]
     tab.page.get_by_label("choose files").set_input_files(files)
     tab.button("Replace all").click()
     expect(tab.main).to_contain_text("2 of 2 files uploaded")
@@ -177,7 +178,7 @@ def test_corrected_uploads_replace_their_rows_and_edits_are_protected(tab, conso
     tab.field("Changed files").select_option(label="Replace their rows")
     tab.submit("Run")
     expect(tab.header).to_contain_text("Committed")
-    assert console.ids(name) == [30, 30]
+    assert console.ids(name) == [10, 20]
     tab.open(f"/loads/{first['id']}")
     expect(tab.header).to_contain_text("Reverted or replaced")
 

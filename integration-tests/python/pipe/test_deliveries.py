@@ -145,7 +145,9 @@ def test_corrections_and_late_files_load_together(feed):
     deliver(feed, "mon", a=1, b=2)
     copy(feed, MARKED)
     deliver(feed, "mon", a=10, late=30)
-    assert "'mon/a.csv'" in copy(feed, MARKED)["mon/late.csv"]
+    with fails("'mon/a.csv' has changed.*ON_CHANGE = REPLACE"):
+        copy(feed, MARKED)
+    assert "'mon/a.csv'" in copy(feed, f"{MARKED} ON_CHANGE = SKIP")["mon/late.csv"]
     for rows, ids in ((["bad"], [1, 2]), ([], [1, 2]), ([20], [10, 20, 30])):
         feed.write("mon/b.csv", *rows)
         copy(feed, f"{MARKED} ON_CHANGE = REPLACE")
@@ -195,7 +197,7 @@ def test_a_file_that_is_short_by_its_footer_fails_its_delivery(feed):
     deliver(feed, "tue", a="4\nTRAILER,1")
     errors = copy(feed, options)
     assert errors.keys() == {"mon/a.csv", "mon/b.csv"}
-    assert all("fewer rows" in error for error in errors.values())
+    assert all("'TRAILER,5' differs from the number of rows" in error for error in errors.values())
     feed.create(POLLING, options)
     feed.wait_for_files({"mon/a.csv": "waiting", "mon/b.csv": "retrying"})
     assert feed.ids() == [4]

@@ -80,13 +80,9 @@ def test_a_month_of_deliveries(tmp_path, folder):
             "FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE COMPRESSION = AUTO) ON_ERROR = CONTINUE REJECTS = rejects",
         )
         for day in month:
-            if day.alert == "SCHEMA_CHANGED":
-                # If an automatic retry saw the new column, the RETRY below would not read the file again.
-                feed.wait(lambda: feed.files()["orders-05.csv"]["state"] == "failed")
             feed.deliver(day.name, day.content)
         feed.wait_for_status(state="RUNNING", pending_files=0)
-        # Its error now lists the new column, and is still counted once.
-        feed.alter("RETRY FILES = ('orders-05.csv')")
+        # The new column makes the pipe try the file again. Its error now lists that column, and is still counted once.
         feed.wait(lambda: "discount" in str(feed.files()["orders-05.csv"]))
 
         discount = {id: Decimal("0.15") for day in month[27:] for id in day.ids}
