@@ -96,10 +96,11 @@ impl SliceRunner {
         let is_unrelated = profile.stop.as_ref().is_some_and(|stop| stop.code == Code::UNRELATED_FILE);
         let without_column =
             if is_unrelated { names.clone() } else { marked_fields(&profile.fields, rules, &format) };
-        profile.names = unmatched_names(&names, &without_column, spec);
-        // The fields do not show what only some change events lack.
+        let of_records =
+            std::mem::replace(&mut profile.names, unmatched_names(&names, &without_column, spec));
+        // The fields do not show what only some records lack.
         if profile.names.needed.is_empty() && profile.names.optional.is_empty() {
-            profile.names.needed.extend(missing_column);
+            profile.names.needed = missing_column.map_or(of_records.needed, |column| vec![column]);
         }
         let is_new = |field: &&Field| profile.names.new.iter().any(|name| is_same_name(name, &field.name));
         let (mut sampled, known): (Vec<&Field>, Vec<&Field>) = profile.fields.iter().partition(is_new);

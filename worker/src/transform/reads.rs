@@ -51,13 +51,18 @@ pub(super) fn selection_of(select: &Select, sources: &Sources, targets: &[&Colum
     }
     let mut selection = Selection::default();
     for (expr, target) in select.projection.iter().zip(targets) {
-        collector.add(expr, Some(target));
+        let is_optional = target.default.as_ref().is_some_and(|sql| sql.eq_ignore_ascii_case("NULL"));
+        collector.add(expr, Some(target), is_optional);
         if let Some(position) = cast_chain(expr).and_then(|(name, _)| positions.get(&name).copied()) {
             selection.positions.push((target.name.clone(), position));
         }
     }
-    let of_levels = select.levels.iter().flat_map(|level| level.arguments.iter().chain(&level.filter));
-    of_levels.chain(&select.filter).for_each(|expr| collector.add(expr, None));
+    for level in &select.levels {
+        // OUTER keeps a row that lacks the array. The columns that read its elements decide whether they need it.
+        level.arguments.iter().for_each(|expr| collector.add(expr, None, level.expansion.outer));
+        level.filter.iter().for_each(|expr| collector.add(expr, None, false));
+    }
+    select.filter.iter().for_each(|expr| collector.add(expr, None, false));
     Selection { reads: collector.reads, ..selection }
 }
 
@@ -82,10 +87,7 @@ impl Collector {
         reads
     }
 
-    fn add(&mut self, expr: &Expr, target: Option<&Column>) {
-        let is_declared_optional = target
-            .and_then(|column| column.default.as_ref())
-            .is_some_and(|sql| sql.eq_ignore_ascii_case("NULL"));
+    fn add(&mut self, expr: &Expr, target: Option<&Column>, is_declared_optional: bool) {
         let _ = expr.apply(|expr| {
             let handles_null = |expr: &Expr| tests_null(expr) || has_alternatives(expr);
             if !handles_null(expr) && expr.exists(|part| Ok(handles_null(part)))? {

@@ -31,9 +31,9 @@ const KEEP_TEXT: [&str; 11] = [
 /// Returns the warning if ON_WARNING accepts it. JSON numbers compare by value, so JSON gets none.
 ///
 /// # Errors
-/// Invalid input if the load would hold every file. That includes JSON, whose producer may begin to quote its numbers.
+/// Invalid input if the load would hold every file.
 pub(super) fn check(statement: &Statement, kind: FormatKind, contract: &Contract) -> Result<Option<Note>> {
-    if !kind.is_text() {
+    if !kind.is_delimited() {
         return Ok(None);
     }
     let ControlFlow::Break([left, right]) = walk(statement, &mut Comparisons) else { return Ok(None) };
@@ -44,7 +44,7 @@ pub(super) fn check(statement: &Statement, kind: FormatKind, contract: &Contract
     if contract.rules.on_warning.applies_to(&Code::TEXT_COMPARISON) {
         return Err(Error::invalid(problem).diagnosed(Code::TEXT_COMPARISON).hint(remedy));
     }
-    Ok(kind.is_delimited().then(|| Note::new(Code::TEXT_COMPARISON, format!("{problem}; {remedy}"))))
+    Ok(Some(Note::new(Code::TEXT_COMPARISON, format!("{problem}; {remedy}"))))
 }
 
 struct Comparisons;

@@ -33,14 +33,20 @@ impl LoadFix {
     /// the hint for the client.
     pub fn advise(&self, error: Error, render: impl FnOnce(Remedy) -> Remedy) -> Error {
         let (Self::Held { fix, .. }, Some(mut hint)) = (self, self.hint()) else { return error };
-        if error
-            .diagnostic()
-            .is_some_and(|found| found.value.as_deref() == Some(Code::UNMATCHED_FIELDS.as_str()))
-        {
-            hint = remedy!(
-                "to drop such fields, set `ERROR_ON_UNKNOWN_FIELD = FALSE` in the file format. {}",
-                hint
-            );
+        match error.diagnostic() {
+            Some(found) if found.value.as_deref() == Some(Code::UNMATCHED_FIELDS.as_str()) => {
+                hint = remedy!(
+                    "to drop such fields, set `ERROR_ON_UNKNOWN_FIELD = FALSE` in the file format. {}",
+                    hint
+                );
+            }
+            Some(found) if found.code == Code::MISSING_FIELD => {
+                hint = remedy!(
+                    "to load defaults for all missing fields, set `MISSING_FIELD_AS = FIELD_DEFAULT` in the file format. {}",
+                    hint
+                );
+            }
+            _ => {}
         }
         let states_only_cause = error.diagnostic().is_some_and(|found| {
             [Code::INVALID_VALUE, Code::NULL_VALUE].contains(&found.code) && found.option.is_none()

@@ -33,7 +33,8 @@ const MAX_STORED_BYTES: u64 = 1 << 30;
 const NO_RECORDS: &str =
     "the pipe's WHERE excludes its directory, or its format finds no records; REVERT FILE removes the rows";
 const DISCARD_EDITS: &str = "to accept that, run REVERT FILE … FORGET ON_UPDATED = DELETE and ALTER PIPE … REFRESH, \
-                             or for all files the pipe's COPY with FORCE = TRUE ON_CHANGE = REPLACE";
+                             or for all files the pipe's COPY with FORCE = TRUE ON_CHANGE = REPLACE \
+                             ON_WARNING = ABORT EXCEPT (undone_delete)";
 const REREAD: &str = "if it was misread, run REVERT FILE … FORGET and ALTER PIPE … REFRESH, \
                       or for all files the pipe's COPY with FORCE = TRUE ON_CHANGE = REPLACE";
 

@@ -544,7 +544,7 @@ impl<'a> Screening<'a> {
                 namesake.matches.add(&file.path);
                 notes.push(Note::new(
                     Code::POSSIBLE_DUPLICATE,
-                    "loaded before from another endpoint or revision",
+                    "loaded before from another endpoint or revision (ENDPOINT_ALIASES declares that two endpoints are one store)",
                 ));
             }
         }

@@ -129,12 +129,12 @@ impl<'a> Selector<'a> {
     /// Applies ON_WARNING = ABORT to the notes that do not merely sum up held files.
     fn check_notes(&mut self) -> Result<()> {
         for note in self.notes.clone() {
-            // Any other changed file has failed the load already.
-            if note.diagnostic.code == Code::CHANGED_FILE && self.load.rules.skips_changes_before_ms.is_some()
-            {
+            // ON_CHANGE has decided about a changed file.
+            let code = &note.diagnostic.code;
+            if *code == Code::CHANGED_FILE && !self.load.rules.on_warning.codes.contains(code) {
                 continue;
             }
-            if self.held.values().flatten().all(|reason| reason.diagnostic.code != note.diagnostic.code) {
+            if self.held.values().flatten().all(|reason| reason.diagnostic.code != *code) {
                 self.require(self.load.rules.on_warning.check(&[note]))?;
             }
         }

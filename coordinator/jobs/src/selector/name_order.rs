@@ -45,7 +45,7 @@ pub(super) async fn check(selector: &mut Selector<'_>, files: &SelectedFiles) ->
     if selector.base_folder.as_ref().is_some_and(|base| base.folder.is_none()) {
         let text = "earlier files were loaded from several directories, so changes with equal sequences are ordered by file \
                     name without the directory; to order them by path, truncate the change table and load them again";
-        selector.notes.push(Note::new(Code::OUTDATED_CHANGES, text));
+        selector.notes.push(Note::new(Code::CHANGE_TABLE, text));
     }
     by_name.retain(|keyed| keyed.definition.sequence.is_empty());
     if by_name.is_empty() {

@@ -31,6 +31,14 @@ pub fn add_fault(profile: &mut Profile, fault: &Fault, line: u64, spec: &DecodeS
         }
         return is_bad_record;
     };
+    // The column could hold NULL, so the question is whether records may lack its field.
+    if fault.kind == FaultKind::MissingField && column.nullable {
+        add_stop(profile, fault, None);
+        if !profile.names.needed.contains(&column.name) {
+            profile.names.needed.push(column.name.clone());
+        }
+        return false;
+    }
     let misfits = profile.misfits_of(&column.name);
     misfits.rows += 1;
     match fault.value.as_deref().filter(|_| fault.kind == FaultKind::InvalidValue) {

@@ -156,7 +156,10 @@ impl ColumnPlan {
         let (column, ty) = (&self.columns[column], &self.outputs[output].ty);
         if *ty == SqlType::Float64 && exceeds_double(array) {
             self.spec.report(Finding::RoundedIntegers, &column.name);
-        } else if *ty != SqlType::Date && rows_with_nanoseconds(array, column.field.data_type()).is_some() {
+        } else if *ty != SqlType::Date
+            && !self.spec.cast_of(output).accepts_codes
+            && rows_with_nanoseconds(array, column.field.data_type()).is_some()
+        {
             self.spec.report(Finding::CutNanoseconds, &column.name);
         }
     }

@@ -72,8 +72,9 @@ impl DirectDecoding {
         for (index, (expr, target)) in projection.iter_mut().zip(compiler.targets).enumerate() {
             let Some((name, cast_type)) = cast_chain(expr) else { continue };
             let has_cast = cast_type.is_some();
-            // A decoder that is not lossless would report the digits that a cast of a binary number is allowed to lose.
-            let may_move = compiler.request.format.kind.is_text() || cast_type == Some(SqlType::Variant);
+            let may_move = compiler.request.format.kind.is_text()
+                || (sources.get_mut(&name).zip(cast_type.as_ref()))
+                    .is_some_and(|(source, to)| is_silent_in_decoder(&source.sql_type(), to));
             let options = &compiler.casts[index];
             let keeps_cast = has_cast && options.lossless && !(options.accepts_codes && may_move);
             if uses.get(&name) != Some(&1) || keeps_cast {
@@ -107,6 +108,12 @@ impl DirectDecoding {
         }
         Ok(())
     }
+}
+
+/// A decoder that is not lossless reports the digits that other casts of binary values are allowed to lose.
+fn is_silent_in_decoder(from: &SqlType, to: &SqlType) -> bool {
+    let is_between_numbers = from.is_numeric() && to.is_numeric() && *to != SqlType::Float64;
+    *from == SqlType::String || *to == SqlType::Variant || from == to || is_between_numbers
 }
 
 /// How often the expressions read each column.

@@ -1,7 +1,7 @@
 //! Refuses the values of options that selected older rules. A pipe or task from before the upgrade still runs with them.
 
 use stevedore_bind::session::handle::StatementHandle;
-use stevedore_parser::ast::{FileFormatRef, Statement};
+use stevedore_parser::ast::{FileFormatRef, KeyedAction, Statement};
 use stevedore_state::rules_upgrade::RulesUpgrade;
 use stevedore_state::view::ReadView;
 use stevedore_types::file_format::FileFormat;
@@ -11,6 +11,11 @@ use stevedore_types::{Error, Result};
 pub(super) fn check(view: &dyn ReadView, handle: &StatementHandle, statement: &Statement) -> Result<()> {
     let options = match statement {
         Statement::CreateTable(create) => &create.options,
+        Statement::CreateOrAlter { create, .. } => return check(view, handle, create),
+        Statement::Keyed(keyed) => match &keyed.action {
+            KeyedAction::Create(create) => &create.table.options,
+            _ => return Ok(()),
+        },
         Statement::AlterTableSetOptions { options, .. } => options,
         Statement::CreateFileFormat { format, .. } => return check_format(view, handle, format),
         Statement::CreateStage(create) => match &create.file_format {
