@@ -10,6 +10,7 @@ mod copies;
 mod corrections;
 mod dismissal;
 mod fixes;
+mod held_files;
 mod idle;
 mod keyed;
 mod layout;
@@ -24,7 +25,6 @@ mod selection;
 mod snapshots;
 mod stage_monitor;
 mod store_faults;
-mod strict;
 mod swaps;
 mod warnings;
 

@@ -8,7 +8,7 @@ use stevedore_integration_tests::files;
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_proto::v1::GetJobRequest;
 use stevedore_sql::ast::CopyOptions;
-use stevedore_types::diagnostic::codes::CODES;
+use stevedore_types::diagnostic::codes::{CODES, Severity};
 use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::options::{pipe, table};
@@ -31,10 +31,8 @@ async fn errors_and_notes_of_a_job_keep_their_fields() {
     write("1\n1'000\n");
     let error = client.query("COPY INTO t FROM @s").await.unwrap_err();
     let found = error.diagnostic().unwrap().clone();
-    assert!(
-        error.message().ends_with(&format!("use {} to read it", found.option.as_ref().unwrap())),
-        "{error}"
-    );
+    assert!(found.option.as_ref().unwrap().starts_with("THOUSANDS_SEPARATOR"), "{found:?}");
+    assert!(error.message().contains("THOUSANDS_SEPARATOR"), "{error}");
     let expected = Diagnostic::from(Code::INVALID_VALUE)
         .with_file(LONG_NAME)
         .with_line(2)
@@ -45,16 +43,18 @@ async fn errors_and_notes_of_a_job_keep_their_fields() {
     write("1\n");
     client.query("COPY INTO t FROM @s").await.unwrap();
     write("2\n\"3\n4\n");
-    let copy = client.prepare("COPY INTO t FROM @s").await.unwrap();
+    let error = client.query("COPY INTO t FROM @s").await.unwrap_err();
+    assert_eq!(error.diagnostic(), Some(&Diagnostic::from(Code::CHANGED_FILE).with_file(LONG_NAME)));
+    let copy = client.prepare("COPY INTO t FROM @s ON_CHANGE = SKIP").await.unwrap();
     client.run(&copy).await.unwrap().batches.try_collect::<Vec<_>>().await.unwrap();
     let request = GetJobRequest { job_id: copy.job_id.unwrap(), ..Default::default() };
     let job = client.jobs().get_job(request).await.unwrap().into_inner();
     let expected =
-        Diagnostic::from(Code::CHANGED_FILE).with_file(LONG_NAME).with_option("ON_CHANGE = REPLACE");
+        Diagnostic::from(Code::SKIPPED_CHANGE).with_file(LONG_NAME).with_option("ON_CHANGE = REPLACE");
     assert_eq!(client.job_diagnostics(&job).await.notes[0].diagnostic, expected);
 
-    let error =
-        client.query("COPY INTO t FROM @s ON_ERROR = CONTINUE ON_CHANGE = REPLACE").await.unwrap_err();
+    let replace = "COPY INTO t FROM @s ON_ERROR = CONTINUE ON_CHANGE = REPLACE ON_WARNING = CONTINUE";
+    let error = client.query(replace).await.unwrap_err();
     assert_eq!(error.diagnostic(), Some(&Diagnostic::from(Code::INCOMPLETE_FILE).with_file(LONG_NAME)));
 }
 
@@ -76,7 +76,7 @@ fn root() -> &'static Path {
 #[test]
 fn every_code_is_documented() {
     let guide = std::fs::read_to_string(root().join("docs/guide/errors.md")).unwrap();
-    for code in CODES {
+    for code in CODES.iter().filter(|code| code.severity != Severity::Former) {
         assert!(guide.contains(&format!("`{}`", code.name)), "{}", code.name);
     }
 }

@@ -64,6 +64,9 @@ async fn files_become_a_table_that_fits_them() {
     // The table exists now, so columns are matched by the header.
     files::write(&folder.join("in/late.csv"), "customer,id\nDan,4\n");
     let late = format!("fs://{}/in/late.csv", folder.display());
+    let error = loaded(&client, &load(&late, "default.orders")).await.unwrap_err().to_string();
+    assert!(error.contains("placed") && error.contains("DEFAULT NULL"), "{error}");
+    client.query("ALTER TABLE orders MODIFY COLUMN placed DEFAULT NULL").await.unwrap();
     loaded(&client, &load(&late, "default.orders")).await.unwrap();
     assert_eq!(
         rows(&client, "SELECT id, customer, placed FROM orders WHERE id > 3").await,
@@ -81,8 +84,8 @@ async fn each_format_is_told_by_its_extension() {
     files::write(&folder.join("e/a.ndjson"), "{\"id\":1,\"v\":{\"k\":[1]}}\n{\"id\":2,\"late\":true}\n");
     loaded(&client, &load(&format!("{}/e/a.ndjson", folder.display()), "events")).await.unwrap();
     assert_eq!(
-        rows(&client, "SELECT * FROM events ORDER BY id").await,
-        ["1 | {\"k\":[1]} | NULL", "2 | NULL | true"]
+        rows(&client, "SELECT id, v__k, late FROM events ORDER BY id").await,
+        ["1 | [1] | NULL", "2 | NULL | true"]
     );
     files::write(&folder.join("p/a.parquet"), files::parquet_of_json("{\"id\":1,\"name\":\"Ada\"}\n"));
     files::write(&folder.join("p/b.parquet"), files::parquet_of_json("{\"id\":2}\n"));

@@ -14,6 +14,7 @@ mod directory_keys;
 mod drift;
 mod driver;
 mod generator;
+mod headers;
 mod name_orders;
 mod operations;
 mod oracle;

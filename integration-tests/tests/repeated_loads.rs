@@ -74,13 +74,16 @@ async fn a_known_alias_of_an_endpoint_is_the_same_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_endpoint_gets_a_note_and_can_be_declared_an_alias() {
+async fn an_unknown_endpoint_stops_the_copy_and_can_be_declared_an_alias() {
     let (instance, client) = start().await;
     let (old, new) = (s3_over(instance.files()).await, s3_over(instance.files()).await);
     files::write(&instance.files().join("1.csv"), "1,a\n");
     copy(&client, &copy_from("bucket", &old.endpoint(), "")).await;
-    let again = copy(&client, &copy_from("bucket", &new.endpoint(), "")).await;
+    let from_new = copy_from("bucket", &new.endpoint(), "");
     let alias = format!("ENDPOINT_ALIASES = '{}'", old.endpoint());
+    let error = client.query(&from_new).await.unwrap_err().to_string();
+    assert!(error.contains("possible_duplicate") && error.contains("ENDPOINT_ALIASES"), "{error}");
+    let again = copy(&client, &format!("{from_new} ON_WARNING = ABORT EXCEPT (possible_duplicate)")).await;
     assert_eq!(again.rows_loaded, 1);
     assert_note(&again, &["same path, size and ETag", &alias, "'1.csv'"]);
 
@@ -131,12 +134,16 @@ async fn a_truncated_file_is_reported_as_partially_loaded_by_every_copy() {
     let (file, whole) = (instance.files().join("x.csv.gz"), files::gzip(text.as_bytes()));
     files::write(&file, &whole[..whole.len() - 1000]);
     let sql = "COPY INTO t FROM @s ON_ERROR = CONTINUE PURGE = TRUE";
-    let first = copy(&client, sql).await;
+    let error = client.query(sql).await.unwrap_err().to_string();
+    assert!(error.contains("incomplete_file") && file.exists(), "{error}");
+    let first = copy(&client, &format!("{sql} ON_WARNING = ABORT EXCEPT (incomplete_file)")).await;
     assert!((1..400_000).contains(&first.rows_loaded) && file.exists(), "{first:?}");
     assert_note(&first, &["'x.csv.gz' is partially loaded", "could not be read to the end"]);
     assert_note(&copy(&client, sql).await, &["only partially loaded before", "'x.csv.gz'"]);
     files::write(&file, &whole);
-    let completed = copy(&client, sql).await;
+    let error = client.query(sql).await.unwrap_err().to_string();
+    assert!(error.contains("has changed since it was loaded"), "{error}");
+    let completed = copy(&client, &format!("{sql} ON_CHANGE = SKIP")).await;
     assert_note(&completed, &["only partially loaded before"]);
     assert_note(&completed, &["changed since the last load"]);
     assert!(completed.rows_loaded == 0 && file.exists());

@@ -30,13 +30,18 @@ const EXCEPTIONS: &[&str] = &[
     // It belongs to another command, or to a mode that `load` or Python lacks.
     "(--allow-fs)",
     "(stevedore init",
-    "--marker-file for a strict table",
     "cat PARTS | stevedore load",
     "gpg --decrypt",
     "part of a delivery could replace",
     "set ON_ERROR = SKIP_DELIVERY",
     "so the pipes cannot use them",
     "the pipes stall when they expire",
+    // The findings about a file's header and fields keep SQL's wording.
+    "PARSE_HEADER = FALSE",
+    "PARSE_HEADER = TRUE instead of",
+    "set FIELD_COUNT",
+    "or set MISSING_FIELD_AS",
+    "to drop such fields",
     // `Remedy::from_constant` marks it.
     "(QUOTE = NONE separates them)",
     // The renderer's own spelling.

@@ -2,12 +2,12 @@
 
 use stevedore_integration_tests::site::{Site, create_pipe};
 
-use super::fixes::{follow_remedy, problem, values};
+use super::fixes::{COPY_WITH_DATE, follow_remedy, problem, values};
 use super::{NONE, assert_contains};
 
 async fn site_with(columns: &str) -> Site {
     let site = Site::start().await;
-    site.run(&format!("CREATE OR REPLACE TABLE t ({columns}) EDITION = 2")).await;
+    site.run(&format!("CREATE OR REPLACE TABLE t ({columns}) ENABLE_SCHEMA_EVOLUTION = TRUE")).await;
     site
 }
 
@@ -153,8 +153,7 @@ async fn an_empty_snapshot_takes_one_answer_and_its_stream_sees_the_deletes() {
     let site = site_with("day DATE NOT NULL, id INT NOT NULL, v VARCHAR").await;
     site.run("CREATE TABLE current FROM CHANGES t SEQUENCE BY (day) WITH TIES").await;
     site.put("2026-03-01.csv", "id,v\n1,x\n");
-    site.run(&create_pipe("", "COPY INTO t FROM (SELECT left(metadata$filename, 10)::DATE, * FROM @s)"))
-        .await;
+    site.run(&create_pipe("", COPY_WITH_DATE)).await;
     site.settle().await;
     site.run("ALTER TABLE current REFRESH").await;
     site.run("CREATE STREAM changes ON TABLE current APPEND_ONLY = FALSE").await;
@@ -178,9 +177,7 @@ async fn a_sound_snapshot_loads_although_a_damaged_one_of_its_date_is_newer() {
     site.run("CREATE TABLE latest FROM CHANGES t SEQUENCE BY (day) WITH TIES").await;
     site.put("2026-03-02.csv", "id,v\n1,x\n");
     site.put("2026-03-02_v2.csv", "id,v\n2,x\n3");
-    let copy =
-        "COPY INTO t FROM (SELECT left(metadata$filename, 10)::DATE, * FROM @s) SINGLE_FILE_SNAPSHOTS = TRUE";
-    site.run(&create_pipe("", copy)).await;
+    site.run(&create_pipe("", &format!("{COPY_WITH_DATE} SINGLE_FILE_SNAPSHOTS = TRUE"))).await;
     site.settle().await;
     // The pipe's own attempts may separate the files.
     if site.ids().await.is_empty() {

@@ -42,7 +42,8 @@ async fn file_that_is_announced_again_while_it_fails_stalls_nothing() {
     site.deliver("a.csv", [1]);
     site.run(&create_pipe(
         "INTEGRATION = 'events'",
-        "COPY INTO t FROM @s ON_CHANGE = REPLACE ON_ERROR = CONTINUE",
+        // The file then fails only after its rows have been written.
+        "COPY INTO t FROM @s ON_CHANGE = REPLACE ON_ERROR = CONTINUE ON_WARNING = CONTINUE",
     ))
     .await;
     site.settle().await;
@@ -57,9 +58,9 @@ async fn file_that_is_announced_again_while_it_fails_stalls_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_finds_a_json_field_beyond_the_sample() {
+async fn a_pipe_adds_a_json_field_that_only_the_last_record_has() {
     let site = Site::start().await;
-    site.run("ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)").await;
+    site.run("CREATE OR REPLACE TABLE t (id INT) ENABLE_SCHEMA_EVOLUTION = TRUE").await;
     site.put("a.json", "{\"id\": 1}\n".repeat(1_500) + "{\"id\": 2, \"coupon\": 5}\n");
     site.pipe("FILE_FORMAT = (TYPE = NDJSON)").await;
     assert_eq!(site.run("SELECT sum(coupon) AS n FROM t").await[0]["n"], "5");

@@ -8,7 +8,7 @@ use super::{NONE, assert_contains};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_keyed_table_follows_the_wider_type_that_a_held_file_needs() {
     let site = Site::start().await;
-    site.run("CREATE OR REPLACE TABLE t (id INT NOT NULL, v BIGINT) STRICT = TRUE").await;
+    site.run("CREATE OR REPLACE TABLE t (id INT NOT NULL, v BIGINT)").await;
     site.run("CREATE TABLE k FROM CHANGES t ON (id) MAX_DELAY = 0").await;
     site.put("1.csv", "id,v\n1,10\n");
     site.pipe("").await;
@@ -79,7 +79,7 @@ async fn maintenance_rewrites_a_keyed_table_that_follows_a_promotion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_type_change_warns_of_a_stream_with_unconsumed_updates() {
+async fn a_type_change_waits_for_a_stream_with_unconsumed_updates() {
     let site = Site::start().await;
     site.run("CREATE TABLE y (id VARCHAR, amount VARCHAR)").await;
     site.run("INSERT INTO y VALUES ('1', '1,50')").await;
@@ -87,6 +87,10 @@ async fn a_type_change_warns_of_a_stream_with_unconsumed_updates() {
     assert_eq!(notes(&site, "ALTER TABLE y ALTER COLUMN id TYPE INT").await, "");
 
     site.run("UPDATE y SET amount = replace(amount, ',', '.')").await;
-    let warning = notes(&site, "ALTER TABLE y ALTER COLUMN amount TYPE DECIMAL(12, 2)").await;
-    assert_contains(warning, "stream 'default.changes' has unconsumed updates or deletes");
+    let change = "ALTER TABLE y ALTER COLUMN amount TYPE DECIMAL(12, 2)";
+    let refusal = site.try_run(change).await.unwrap_err();
+    assert_contains(refusal, "stream 'default.changes' has unconsumed updates or deletes");
+    site.run("CREATE TABLE consumed (amount VARCHAR)").await;
+    site.run("INSERT INTO consumed SELECT amount FROM changes").await;
+    assert_eq!(notes(&site, change).await, "");
 }

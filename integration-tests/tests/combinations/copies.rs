@@ -12,17 +12,15 @@ use super::assert_contains;
 
 const COPY: &str = "COPY INTO t FROM @s";
 
-async fn strict_site() -> Site {
+async fn site_with_kms() -> Site {
     let site = Site::start().await;
     site.store.enable_kms();
-    site.run("ALTER TABLE t SET STRICT = TRUE").await;
-    site.run("ALTER STAGE s SET FILE_FORMAT = (TYPE = CSV PARSE_HEADER = FALSE)").await;
     site
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_is_held_and_the_other_files_of_its_slice_load() {
-    let site = strict_site().await;
+    let site = site_with_kms().await;
     site.deliver("a.csv", [1]);
     let reads = site.s3.count(Operation::Read, "/in/");
     site.deliver("b.csv", [2]);
@@ -43,7 +41,7 @@ async fn a_copy_is_held_and_the_other_files_of_its_slice_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_concurrent_loads_of_one_content_only_the_first_adds_it() {
-    let site = strict_site().await;
+    let site = site_with_kms().await;
     for (name, id) in [("first/a.csv", 1), ("second/a.csv", 1), ("second/b.csv", 2)] {
         site.deliver(name, [id]);
     }
@@ -63,7 +61,7 @@ async fn of_two_concurrent_loads_of_one_content_only_the_first_adds_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_does_not_commit_a_copy_of_a_file_that_was_loaded_meanwhile() {
-    let site = strict_site().await;
+    let site = site_with_kms().await;
     site.deliver("a.csv", [1]);
     site.deliver("b.csv", [1]);
     let session = Client::connect(&site.url()).await.unwrap();
@@ -86,8 +84,8 @@ fn wide_parquet(first_id: i64) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_column_of_a_parquet_file_is_enough_to_recognize_it_after_a_rebuild_and_a_restore() {
-    let site = strict_site().await;
-    site.run("CREATE TABLE w (c3 BIGINT) STRICT = TRUE").await;
+    let site = site_with_kms().await;
+    site.run("CREATE TABLE w (c3 BIGINT)").await;
     site.back_up().await;
     let copy = "COPY INTO w FROM (SELECT c3 FROM @s) FILE_FORMAT = (TYPE = PARQUET)";
     let content = wide_parquet(0);
@@ -96,7 +94,7 @@ async fn one_column_of_a_parquet_file_is_enough_to_recognize_it_after_a_rebuild_
     assert!(site.store.bytes_read("a.parquet") < content.len() as u64 / 4);
 
     site.restore().await;
-    site.run("CREATE OR REPLACE TABLE w STRICT = TRUE AS SELECT * FROM w").await;
+    site.run("CREATE OR REPLACE TABLE w AS SELECT * FROM w").await;
     site.run("ALTER TABLE w ADOPT HISTORY").await;
     site.put("a.parquet", &content);
     site.run(copy).await;

@@ -5,19 +5,21 @@ use stevedore_integration_tests::site::Site;
 use super::{NONE, assert_contains, truncated_gzip};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn skipped_correction_raises_an_alert_and_loads_after_revert() {
-    let site = Site::start().await;
-    site.deliver("a.csv", [1]);
-    site.pipe("").await;
-    site.deliver("a.csv", [2]);
-    site.settle().await;
-    assert_eq!(site.pipe_files().await, ["a.csv: skipped"]);
-    site.advance_until("an alert arrives", async || site.alerts().concat().contains("a.csv")).await;
+async fn held_correction_raises_an_alert_and_loads_after_revert() {
+    for (options, report) in [("", "a.csv: failed"), ("ON_CHANGE = SKIP", "a.csv: skipped")] {
+        let site = Site::start().await;
+        site.deliver("a.csv", [1]);
+        site.pipe(options).await;
+        site.deliver("a.csv", [2]);
+        site.settle().await;
+        assert_eq!(site.pipe_files().await, [report]);
+        site.advance_until("an alert arrives", async || site.alerts().concat().contains("a.csv")).await;
 
-    site.run("REVERT FILE 'a.csv' IN t").await;
-    // `settle` does not wait for a file that is still recorded as skipped or waiting.
-    site.advance_until("the pipe is done with the file", async || site.pipe_files().await == NONE).await;
-    assert_eq!(site.ids().await, [2]);
+        site.run("REVERT FILE 'a.csv' IN t").await;
+        // `settle` does not wait for a file that is still recorded as held or waiting.
+        site.advance_until("the pipe is done with the file", async || site.pipe_files().await == NONE).await;
+        assert_eq!(site.ids().await, [2]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,6 +49,8 @@ async fn verify_does_not_pass_files_that_were_read_in_part() {
     site.put("a.csv.gz", truncated_gzip(0..200_000));
     site.put("b.csv", "1,y\n2,\"y\n3,y\n");
     site.put("c.csv", "1,y\nbad,y\n3,y\n");
-    site.run("COPY INTO t FROM @s ON_ERROR = CONTINUE").await;
+    let copy = "COPY INTO t FROM @s ON_ERROR = CONTINUE";
+    assert_contains(site.try_run(copy).await.unwrap_err(), "incomplete_file");
+    site.run(&format!("{copy} ON_WARNING = ABORT EXCEPT (incomplete_file)")).await;
     assert_eq!(site.verify().await, ["a.csv.gz: incomplete", "b.csv: incomplete", "c.csv: ok"]);
 }

@@ -64,9 +64,8 @@ async fn the_record_ends_with_the_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strict_table_retries_a_dismissed_file_only_by_name() {
+async fn a_dismissed_file_is_retried_only_by_name() {
     let site = Site::start().await;
-    site.run("ALTER TABLE t SET STRICT = TRUE").await;
     site.put("a.csv", "id,w\n1,x\n");
     site.pipe("").await;
     assert_eq!(dismiss(&site, "").await, "1");
@@ -124,7 +123,7 @@ async fn a_pipe_that_a_warning_has_stopped_continues() {
     let site = Site::start().await;
     site.put("a.csv", "id,v\n");
     site.put("b.csv", "id,v\n1,x\n");
-    site.pipe("FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE) ON_WARNING = ABORT").await;
+    site.pipe("FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE) ON_WARNING = ABORT (empty_file)").await;
     site.advance_until("the pipe stops", async || site.status().await["state_reason"].contains("a.csv"))
         .await;
     assert_eq!(dismiss(&site, "FILES = ('a.csv')").await, "1");

@@ -6,11 +6,12 @@ use stevedore_integration_tests::site::{Row, Site, create_pipe};
 use super::{NONE, assert_contains};
 
 const EVOLVES: &str = "ENABLE_SCHEMA_EVOLUTION = TRUE";
-const REWRITES: &str = "ENABLE_SCHEMA_EVOLUTION = TRUE EVOLUTION_REWRITE_LIMIT = 1000000";
+pub(super) const COPY_WITH_DATE: &str = "COPY INTO t FROM (SELECT left(metadata$filename, 10)::DATE, * FROM @s) \
+                                         FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)";
 
 async fn site_with(columns: &str, options: &str) -> Site {
     let site = Site::start().await;
-    site.run(&format!("CREATE OR REPLACE TABLE t ({columns}) STRICT = TRUE {options}")).await;
+    site.run(&format!("CREATE OR REPLACE TABLE t ({columns}) {options}")).await;
     site
 }
 
@@ -62,9 +63,10 @@ async fn one_fix_covers_all_faults_of_two_files_and_survives_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn evolution_rewrites_a_small_table_under_a_pipe_and_a_select() {
-    let site = site_with("name VARCHAR, id INT, rate INT, day DATE", REWRITES).await;
+    let site = site_with("name VARCHAR, id INT, rate INT, day DATE", EVOLVES).await;
     site.put("a.csv", "id,rate,day\n1,5,2026-03-01\n");
-    site.run(&create_pipe("", "COPY INTO t FROM (SELECT metadata$filename, * FROM @s)")).await;
+    let copy = "COPY INTO t FROM (SELECT metadata$filename, * FROM @s) FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)";
+    site.run(&create_pipe("", copy)).await;
     site.settle().await;
     site.put("b.csv", "id,rate,day,tests\n2,1.5,2026-03-02 10:30:00,900\n3,2,2026-03-02,12000\n");
     site.advance_until("the file loads", async || site.ids().await.len() == 3).await;
@@ -80,7 +82,7 @@ async fn evolution_rewrites_a_small_table_under_a_pipe_and_a_select() {
 #[tokio::test(flavor = "multi_thread")]
 async fn automatic_fixes_outlast_the_definition_and_report_a_view_that_they_break() {
     let columns = "id INT, rate INT, day DATE";
-    let site = site_with(columns, REWRITES).await;
+    let site = site_with(columns, EVOLVES).await;
     site.run("CREATE VIEW overdue AS SELECT day + 30 AS due FROM t").await;
     site.run("CREATE VIEW rates AS SELECT rate + 1 AS next FROM t").await;
     site.put("a.csv", "id,rate,day\n1,5,2026-03-01\n");
@@ -94,7 +96,7 @@ async fn automatic_fixes_outlast_the_definition_and_report_a_view_that_they_brea
     assert_contains(&cause, "view 'default.overdue'");
     assert!(!cause.contains("rates"), "{cause}");
 
-    let definition = |columns| format!("CREATE OR ALTER TABLE t ({columns}) STRICT = TRUE {REWRITES}");
+    let definition = |columns| format!("CREATE OR ALTER TABLE t ({columns}) {EVOLVES}");
     assert_eq!(site.run(&definition(columns)).await[0]["action"], "unchanged");
     // A widened column is still a declared one.
     assert_contains(site.try_run(&definition("id INT, day DATE")).await.unwrap_err(), "lacks column 'rate'");
@@ -120,7 +122,7 @@ async fn a_table_above_its_limit_and_a_key_are_not_rewritten_unasked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_widens_for_each_file_and_loads_it_once() {
-    let site = site_with("id INT, a INT, b INT", REWRITES).await;
+    let site = site_with("id INT, a INT, b INT", EVOLVES).await;
     site.put("1.csv", "id,a,b\n1,1,1\n");
     site.put("2.csv", "id,a,b\n2,1.5,1\n");
     site.put("3.csv", "id,a,b\n3,1,2.5\n");
@@ -160,7 +162,7 @@ async fn another_delimiter_changes_the_pipe_and_keeps_the_format_of_its_stage() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_page_is_dismissed_and_its_correction_loads() {
-    let site = site_with("id INT, v VARCHAR", REWRITES).await;
+    let site = site_with("id INT, v VARCHAR", EVOLVES).await;
     site.put("a.csv", "id,v\n1,x\n");
     site.pipe("").await;
     site.put("b.csv", "<html>\n<body>503 Service Unavailable</body>\n</html>\n");
@@ -177,8 +179,7 @@ async fn a_damaged_snapshot_is_dismissed_only_after_a_newer_one_has_loaded() {
     site.put("2026-03-01/a.csv", "id,v\n1,x\n");
     site.put("2026-03-02/a.csv", "id,v\n2,x\n3");
     site.put("2026-03-02/b.csv", "id,v\n4,x\n");
-    site.run(&create_pipe("", "COPY INTO t FROM (SELECT left(metadata$filename, 10)::DATE, * FROM @s)"))
-        .await;
+    site.run(&create_pipe("", COPY_WITH_DATE)).await;
     problem(&site).await;
     site.settle().await;
     assert_eq!(site.pipe_files().await, ["2026-03-02/a.csv: failed"]);
@@ -285,7 +286,7 @@ async fn a_provisional_column_that_cannot_be_converted_keeps_its_values_as_text(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_word_in_a_sequence_has_no_remedy_but_a_notation_in_a_key_has() {
-    let site = site_with("id INT, day DATE NOT NULL, version INT NOT NULL", REWRITES).await;
+    let site = site_with("id INT, day DATE NOT NULL, version INT NOT NULL", EVOLVES).await;
     site.run("CREATE TABLE latest FROM CHANGES t ON (day) SEQUENCE BY (version)").await;
     site.put("a.csv", "id,day,version\n1,2026-03-31,9\n");
     site.pipe("").await;
@@ -307,7 +308,7 @@ async fn a_word_in_a_sequence_has_no_remedy_but_a_notation_in_a_key_has() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_column_of_words_has_no_remedy() {
     let site = Site::start().await;
-    site.run("CREATE OR REPLACE TABLE t (id INT, day DATE) PARTITION BY (day) STRICT = TRUE").await;
+    site.run("CREATE OR REPLACE TABLE t (id INT, day DATE) PARTITION BY (day)").await;
     site.put("a.csv", "id,day\n1,Mon\n2,Tue\n3,Wed\n4,Thu\n5,Fri\n");
     site.pipe("").await;
     assert_eq!(problem(&site).await["remedy"], "NULL");
@@ -339,10 +340,7 @@ async fn a_rename_is_asked_unless_the_newest_files_lacked_the_field() {
         ("PURGE = TRUE", [("a.csv", LACKING), ("b.csv", "id\n4\n")], false),
     ] {
         site.run("REMOVE @s").await;
-        site.run(&format!(
-            "CREATE OR REPLACE TABLE t (id INT, discount INT DEFAULT NULL) STRICT = TRUE {EVOLVES}"
-        ))
-        .await;
+        site.run(&format!("CREATE OR REPLACE TABLE t (id INT, discount INT DEFAULT NULL) {EVOLVES}")).await;
         assert_eq!(asks_about_rename(&site, options, &earlier).await, is_asked, "{options} {earlier:?}");
     }
 }

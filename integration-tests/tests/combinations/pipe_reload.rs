@@ -76,9 +76,10 @@ async fn both_remedies_reload_a_file_with_deleted_and_updated_rows() {
     let site = Site::start().await;
     site.deliver("a.csv", [1, 2]);
     site.pipe("").await;
+    let force = "FORCE = TRUE ON_CHANGE = REPLACE ON_WARNING = ABORT EXCEPT (undone_delete)";
     let remedies = [
         ("FORGET ON_UPDATED = DELETE", "REVERT FILE 'a.csv' IN t FORGET ON_UPDATED = DELETE"),
-        ("FORCE = TRUE ON_CHANGE = REPLACE", "COPY INTO t FROM @s FORCE = TRUE ON_CHANGE = REPLACE"),
+        (force, &format!("COPY INTO t FROM @s {force}")),
     ];
     for (options, remedy) in remedies {
         site.run("DELETE FROM t WHERE id = 1").await;
@@ -144,15 +145,16 @@ async fn a_reload_purges_only_files_that_were_loaded_with_purge() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strict_table_accepts_new_keys_and_its_keyed_table_keeps_the_order() {
+async fn a_reload_may_change_keys_and_a_keyed_table_keeps_the_order() {
     let site = Site::start().await;
-    site.run("CREATE OR REPLACE TABLE t (id INT NOT NULL, v VARCHAR) STRICT = TRUE").await;
+    site.run("CREATE OR REPLACE TABLE t (id INT NOT NULL, v VARCHAR)").await;
     site.run("CREATE TABLE k FROM CHANGES t ON (id)").await;
     site.put("day/a.csv", "id,v\n1,old\n");
     site.put("day/b.csv", "id,v\n1,new\n");
     site.put("day/_SUCCESS", "");
     site.pipe("MARKER_FILE = '_SUCCESS'").await;
-    let copy = "COPY INTO t FROM (SELECT id::INT + 100, v FROM @s) MARKER_FILE = '_SUCCESS'";
+    let copy = "COPY INTO t FROM (SELECT id::INT + 100, v FROM @s) \
+                FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE) MARKER_FILE = '_SUCCESS'";
     site.run(&create_pipe("", copy)).await;
     for name in ["b", "a"] {
         let rows = site.run(&format!("{RELOAD} PATTERN = 'day/{name}[.]csv'")).await;
@@ -164,10 +166,10 @@ async fn a_strict_table_accepts_new_keys_and_its_keyed_table_keeps_the_order() {
     assert_eq!(rows, ["101 new"]);
 }
 
-/// A strict pipe that has loaded `a.csv`, and then `b.csv` after the answer that sets `option`.
+/// A pipe that has loaded `a.csv`, and then `b.csv` after the answer that sets `option`.
 async fn site_after_answer(column: &str, values: [&str; 2], option: &str) -> Site {
     let site = Site::start().await;
-    site.run(&format!("CREATE OR REPLACE TABLE t (id INT, v {column}) STRICT = TRUE")).await;
+    site.run(&format!("CREATE OR REPLACE TABLE t (id INT, v {column})")).await;
     site.put("a.csv", format!("id,v\n1,\"{}\"\n", values[0]));
     site.pipe("FILE_FORMAT = (TYPE = CSV)").await;
     site.put("b.csv", format!("id,v\n2,\"{}\"\n", values[1]));

@@ -1,4 +1,4 @@
-//! Pipes of edition 2 that list only the newest names. No sweep is due unless a test skips the time until it.
+//! Pipes that list only the newest names. No sweep is due unless a test skips the time until it.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use stevedore_integration_tests::wait;
 const OLD_FILES: u32 = 1_200;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(15 * 60);
 
-async fn site_with(table_options: &str, pipe_options: &str, copy_options: &str) -> Site {
+async fn site_with(pipe_options: &str, copy_options: &str) -> Site {
     let site = Site::start().await;
-    site.run(&format!("CREATE OR REPLACE TABLE t (id INT) {table_options}")).await;
+    site.run("CREATE OR REPLACE TABLE t (id INT)").await;
     for number in 0..OLD_FILES {
         site.put(&format!("{number:04}.csv"), "id\n0\n");
     }
@@ -35,7 +35,7 @@ async fn expect_ids(site: &Site, ids: &[u32]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_first_late_file_waits_for_a_sweep() {
-    let site = site_with("EDITION = 2", "", "").await;
+    let site = site_with("", "").await;
     let second_pages = site.s3.count(Operation::List, "continuation-token");
     put(&site, "0001-late.csv", 1);
     put(&site, "1100-concurrent.csv", 2);
@@ -54,20 +54,17 @@ async fn only_the_first_late_file_waits_for_a_sweep() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn edition_1_and_a_stated_interval_list_everything() {
-    for (table_options, pipe_options, advice) in
-        [("", "", "set EDITION = 2"), ("EDITION = 2", "LIST_INTERVAL = 1 SECOND", "LIST_INTERVAL makes")]
-    {
-        let site = site_with(table_options, pipe_options, "").await;
-        put(&site, "0001-late.csv", 1);
-        expect_ids(&site, &[1]).await;
-        wait::until(advice, async || site.status().await["request_advice"].contains(advice)).await;
-    }
+async fn a_stated_interval_lists_everything() {
+    let site = site_with("LIST_INTERVAL = 1 SECOND", "").await;
+    put(&site, "0001-late.csv", 1);
+    expect_ids(&site, &[1]).await;
+    let advice = "LIST_INTERVAL makes";
+    wait::until(advice, async || site.status().await["request_advice"].contains(advice)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refresh_finds_what_polls_skip() {
-    let site = site_with("EDITION = 2", "", "").await;
+    let site = site_with("", "").await;
     put(&site, "0001-late.csv", 1);
     site.run("ALTER PIPE p REFRESH PREFIX = '0001-'").await;
     expect_ids(&site, &[1]).await;
@@ -76,7 +73,7 @@ async fn refresh_finds_what_polls_skip() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_poll_that_finds_a_part_of_a_delivery_lists_the_rest() {
-    let site = site_with("EDITION = 2", "", "MARKER_FILE = '_SUCCESS' ON_ERROR = SKIP_FILE").await;
+    let site = site_with("", "MARKER_FILE = '_SUCCESS' ON_ERROR = SKIP_FILE").await;
     let polls = site.s3.count(Operation::List, "start-after");
     site.clock.advance(SWEEP_INTERVAL);
     wait::until("the quiet pipe polls", async || {
@@ -93,7 +90,7 @@ async fn a_poll_that_finds_a_part_of_a_delivery_lists_the_rest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_poll_that_begins_in_an_overwritten_directory_lists_all_of_it() {
-    let site = site_with("EDITION = 2", "", "").await;
+    let site = site_with("", "").await;
     put(&site, "0001-new.csv", 1);
     for number in 0..OLD_FILES {
         site.store.remove(&format!("{STAGE}{number:04}.csv"));

@@ -88,7 +88,7 @@ async fn a_failed_file_is_announced_once_across_restarts_and_retries() {
     assert_contains(&before["cause"], "'a.csv'");
 
     site.restart().await;
-    apply_remedy(&site).await;
+    site.run("ALTER PIPE p RETRY").await;
     site.settle().await;
     pass_delays(&site).await;
     assert_eq!(site.run("SHOW PROBLEMS LIKE 'p'").await[0]["since"], before["since"]);
@@ -366,7 +366,6 @@ async fn a_failed_condition_is_resolved_when_it_works_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_copy_is_one_problem_that_ends_with_its_dismissal() {
     let site = Site::start().await;
-    site.run("ALTER TABLE t SET STRICT = TRUE").await;
     site.put("a.csv", "id,v\n1,x\n");
     start_pipe(&site, "").await;
     site.put("b.csv", "id,v\n1,x\n");
@@ -381,7 +380,7 @@ async fn a_pipe_recovers_only_with_a_file_that_loses_no_field() {
     let site = Site::start().await;
     site.run("ALTER NOTIFICATION INTEGRATION alerts SET EVENTS = ALL").await;
     site.put("a.csv", "id,v,extra\n1,x,y\n");
-    site.pipe("FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)").await;
+    site.pipe("FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE) ON_WARNING = CONTINUE").await;
     let mut expected = vec!["LOAD_WARNING unmatched_fields"];
     expect_messages(&site, &expected).await;
     for (name, content, message) in [
@@ -402,12 +401,12 @@ async fn an_acknowledgement_of_requested_behavior_lasts() {
     let site = Site::start().await;
     site.run("CREATE OR REPLACE TABLE t (id INT NOT NULL, price DECIMAL(10, 2), v VARCHAR)").await;
     let format = "TYPE = CSV ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE EMPTY_FIELD_AS = FIELD_DEFAULT";
-    let copy = format!("COPY INTO t FROM @s FILE_FORMAT = ({format})");
-    site.put("a.csv", "1,1.005,x\n2,1\n,1,x\n");
+    let copy = format!("COPY INTO t FROM @s FILE_FORMAT = ({format}) IMPLICIT_DEFAULTS = TRUE");
+    site.put("a.csv", "1,1.05,x\n2,1\n,1,x\n");
     site.run(&copy).await;
-    expect_problems(&site, &["t: invented_values", "t: rounded_numbers", "t: short_rows"]).await;
+    expect_problems(&site, &["t: invented_values", "t: short_rows"]).await;
     site.run("ACKNOWLEDGE ALL ON TABLE t").await;
-    site.put("b.csv", "3,2.005,x\n4,1\n,2,x\n");
+    site.put("b.csv", "3,2.05,x\n4,1\n,2,x\n");
     site.run(&copy).await;
     pass_delays(&site).await;
     assert_eq!(problems(&site).await, NONE);

@@ -133,14 +133,23 @@ async fn a_pipe_with_purge_to_keeps_every_delivery_of_a_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_row_does_not_end_a_recurring_delivery() {
+async fn a_recurring_delivery_is_held_after_a_bad_row_until_on_change_appends() {
     let site = Site::start().await;
-    site.pipe("PURGE = TRUE ON_ERROR = CONTINUE REJECTS = r").await;
-    for content in ["1,x\n", "2,x\nbad,x\n", "3,x\n", "4,x\n"] {
+    let options = "PURGE = TRUE ON_ERROR = CONTINUE REJECTS = r";
+    site.pipe(options).await;
+    for (content, is_kept) in [("1,x\n", false), ("2,x\nbad,x\n", true), ("3,x\n", true)] {
         site.put("export.csv", content);
         site.settle().await;
-        assert_eq!(site.has_file("export.csv"), content.contains("bad"), "{content}");
+        assert_eq!(site.has_file("export.csv"), is_kept, "{content}");
     }
+    // It could be a correction of the file that PURGE has kept.
+    assert_contains(&site.run("SELECT reason FROM system.pipe_files").await[0]["reason"], "reused_name");
+    assert_eq!(site.ids().await, [1, 2]);
+
+    site.pipe(&format!("{options} ON_CHANGE = APPEND")).await;
+    site.put("export.csv", "4,x\n");
+    site.settle().await;
+    assert!(!site.has_file("export.csv"));
     assert_eq!(site.ids().await, [1, 2, 3, 4]);
     assert_eq!(site.pipe_files().await, NONE);
     assert_eq!(site.run("SELECT * FROM r").await.len(), 1);

@@ -22,12 +22,12 @@ fn revert_in(message: &str) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strict_pipe_loads_the_new_file_and_its_problem_ends_with_the_revert() {
+async fn the_problem_of_an_accepted_overwrite_ends_with_the_revert() {
     let site = Site::start().await;
-    site.run("CREATE OR REPLACE TABLE t (id INT, month INT) STRICT = TRUE").await;
+    site.run("CREATE OR REPLACE TABLE t (id INT, month INT)").await;
     site.put("month=1/a.csv", "id\n1\n");
     site.put("month=2/a.csv", "id\n2\n");
-    site.pipe("").await;
+    site.pipe("ON_WARNING = SKIP_FILE EXCEPT (overwritten_directory)").await;
     site.run("REMOVE @s").await;
     site.put("month=2/b.csv", "id\n2\n3\n");
     site.settle().await;
@@ -39,10 +39,10 @@ async fn a_strict_pipe_loads_the_new_file_and_its_problem_ends_with_the_revert()
     site.advance_until("the problem ends", async || site.run(query).await.is_empty()).await;
 }
 
-/// A pipe into a table of edition 2, whose partition `month=2/` is then emptied. Another one expires.
+/// A pipe whose partition `month=2/` is then emptied. Another one expires.
 async fn emptied_partition(options: &str) -> Site {
     let site = Site::start().await;
-    site.run("CREATE OR REPLACE TABLE t (id INT, month INT) EDITION = 2").await;
+    site.run("CREATE OR REPLACE TABLE t (id INT, month INT)").await;
     site.put("month=1/a.csv", ids_file(1..=1));
     site.put("month=2/a.csv", ids_file(2..=2));
     site.put("month=2/b.csv", ids_file(10..=39));
@@ -65,7 +65,7 @@ async fn answer(site: &Site, number: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn edition_2_asks_whether_new_files_replace_the_vanished_ones() {
+async fn a_pipe_asks_whether_new_files_replace_the_vanished_ones() {
     for (number, kept) in [(1, 0), (2, 31)] {
         let site = emptied_partition("").await;
         site.put("month=2/c.csv", ids_file(10..=40));
@@ -95,7 +95,7 @@ async fn a_partition_with_other_keys_is_replaced_only_after_a_question() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rewritten_file_is_no_copy_and_a_bad_one_replaces_nothing() {
     let site = Site::start().await;
-    site.run("CREATE OR REPLACE TABLE t (id INT, month INT) EDITION = 2").await;
+    site.run("CREATE OR REPLACE TABLE t (id INT, month INT)").await;
     site.put("month=1/a.csv", ids_file(1..=1));
     site.put("month=1/b.csv", ids_file(2..=2));
     site.put("month=2/a.csv", ids_file(3..=3));
@@ -112,32 +112,34 @@ async fn a_rewritten_file_is_no_copy_and_a_bad_one_replaces_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_is_sent_again_does_not_replace_an_inbox() {
     let site = Site::start().await;
-    site.run("CREATE OR REPLACE TABLE t (id INT) EDITION = 2").await;
+    site.run("CREATE OR REPLACE TABLE t (id INT)").await;
     let copy = format!("{COPY} ON_CHANGE = REPLACE");
     site.put("a.csv", ids_file(1..=1));
     site.put("b.csv", ids_file(2..=3));
     site.run(&copy).await;
     site.run("REMOVE @s").await;
     site.put("c.csv", ids_file(2..=4));
-    site.run(&copy).await;
+    let error = site.try_run(&copy).await.unwrap_err();
+    assert_contains(&error, "held for overwritten_directory");
+    assert_contains(&error, "ON_CHANGE = APPEND");
+    assert_eq!(site.ids().await, [1, 2, 3]);
+
+    site.run(&format!("{COPY} ON_CHANGE = APPEND")).await;
     assert_eq!(site.ids().await, [1, 2, 2, 3, 3, 4]);
-    assert_eq!(warnings(&site).await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rerun_job_is_held_if_on_warning_names_the_code() {
+async fn a_rerun_job_is_held_until_on_change_replaces_it() {
     let site = Site::start().await;
-    let copy = format!("{COPY} ON_WARNING = ABORT (overwritten_directory)");
     site.deliver("part-0-a.csv", [1]);
     site.put("_SUCCESS", "");
-    site.run(&copy).await;
+    site.run(COPY).await;
     site.run("REMOVE @s/part").await;
     site.deliver("part-0-b.csv", [2]);
-    let error = site.try_run(&copy).await.unwrap_err().to_string();
+    assert_contains(site.try_run(COPY).await.unwrap_err(), "ON_CHANGE = REPLACE");
     assert_eq!(site.ids().await, [1]);
 
-    site.run(revert_in(&error)).await;
-    site.run(&copy).await;
+    site.run(&format!("{COPY} ON_CHANGE = REPLACE")).await;
     assert_eq!(site.ids().await, [2]);
 }
 
@@ -198,7 +200,7 @@ async fn a_partition_that_returns_at_another_depth_is_held_until_its_revert() {
     let (flat, deep) = ("month=2/a.csv", "month=2/day=1/a.csv");
     for (old, new) in [(flat, deep), (deep, flat)] {
         let site = Site::start().await;
-        site.run("CREATE OR REPLACE TABLE t (id INT, month INT, day INT DEFAULT NULL) EDITION = 2").await;
+        site.run("CREATE OR REPLACE TABLE t (id INT, month INT, day INT DEFAULT NULL)").await;
         site.put(old, ids_file(1..=2));
         site.run(COPY).await;
         site.run("REMOVE @s").await;

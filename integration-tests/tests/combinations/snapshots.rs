@@ -7,10 +7,7 @@ use super::{NONE, assert_contains};
 
 async fn site_with(copy_options: &str) -> Site {
     let site = Site::start().await;
-    site.run(
-        "CREATE OR REPLACE TABLE t (day INT NOT NULL, id INT) STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE",
-    )
-    .await;
+    site.run("CREATE OR REPLACE TABLE t (day INT NOT NULL, id INT) ENABLE_SCHEMA_EVOLUTION = TRUE").await;
     site.run("CREATE TABLE newest FROM CHANGES t SEQUENCE BY (day) WITH TIES").await;
     site.put("1.csv", "day,id\n1,1\n");
     site.put("2.csv", "day,id\n2,2\n");

@@ -150,18 +150,17 @@ async fn swapped_by_renaming() -> Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_pipe_warns_about_copied_rows() {
+async fn new_pipe_that_accepts_copied_rows_warns_about_them() {
     let site = swapped_by_renaming().await;
-    site.pipe("ON_WARNING = ABORT").await;
+    site.pipe("ON_WARNING = SKIP_FILE EXCEPT (copied_rows)").await;
     expect_ids(&site, &[1, 1]).await;
     assert!(!site.run("SELECT code FROM system.load_warnings WHERE code = 'copied_rows'").await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_pipe_of_a_strict_table_stops_before_copied_rows() {
+async fn new_pipe_stops_before_copied_rows() {
     let site = swapped_by_renaming().await;
-    site.run("ALTER TABLE t SET OPTIONS (STRICT = TRUE)").await;
-    site.pipe("FILE_FORMAT = (TYPE = CSV PARSE_HEADER = FALSE)").await;
+    site.pipe("").await;
     assert_contains(expect_stop(&site).await, "ADOPT HISTORY");
     site.run("ALTER TABLE t ADOPT HISTORY").await;
     expect_ids(&site, &[1]).await;

@@ -45,15 +45,19 @@ async fn completed_file_is_no_new_delivery() {
     let copy = "COPY INTO t FROM @s PURGE = TRUE ON_ERROR = CONTINUE";
     site.put("a.csv", "1,x\n2");
     site.put("b.csv.gz", truncated_gzip([5]));
-    site.run(copy).await;
+    site.run(&format!("{copy} ON_WARNING = ABORT EXCEPT (incomplete_file)")).await;
     site.put("a.csv", "1,x\n2,x\n");
     site.put("b.csv.gz", [truncated_gzip([5]), vec![0]].concat());
     let before = site.ids().await;
-    assert_contains(codes(&site, copy).await.concat(), "changed_file");
+    assert_contains(site.try_run(copy).await.unwrap_err(), "has changed since it was loaded");
+    let copy = format!("{copy} ON_CHANGE = SKIP");
+    assert_contains(codes(&site, &copy).await.concat(), "skipped_change");
     assert_eq!(site.ids().await, before);
 
     site.deliver("a.csv", [8, 9]);
-    assert_contains(codes(&site, copy).await.concat(), "reused_name");
+    assert_contains(site.try_run(&copy).await.unwrap_err(), "held for reused_name");
+    let accepting = format!("{copy} ON_WARNING = ABORT EXCEPT (reused_name)");
+    assert_contains(codes(&site, &accepting).await.concat(), "reused_name");
     assert_eq!(site.ids().await, [&before[..], &[8, 9]].concat());
     let job = &site.run("SELECT source$job AS job FROM t WHERE id = 8").await[0]["job"];
     site.run(&format!("REVERT FILE 'a.csv' IN t OF JOB '{job}'")).await;
@@ -80,7 +84,9 @@ async fn corrections_report_their_side_effects() {
     assert_eq!(codes(&site, "INSERT INTO t FROM @s/b.csv").await, ["reloaded_file"]);
     assert_eq!(site.ids().await, [2, 4, 4]);
     site.run("CREATE OR REPLACE TABLE t AS SELECT * FROM t").await;
-    assert_eq!(codes(&site, "COPY INTO t FROM @s/b.csv").await, ["possible_duplicate"]);
+    let copy = "COPY INTO t FROM @s/b.csv";
+    assert_contains(site.try_run(copy).await.unwrap_err(), "ADOPT HISTORY");
+    assert_eq!(codes(&site, &format!("{copy} ON_WARNING = CONTINUE")).await, ["possible_duplicate"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

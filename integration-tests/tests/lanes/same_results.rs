@@ -14,6 +14,7 @@ use super::*;
 /// Portions of 512 KiB, which hold enough short rows for a row group.
 const LANE_BYTES: u64 = 16 << 20;
 const LINES: usize = 150_000;
+const ACCEPT_INCOMPLETE: &str = "ON_WARNING = ABORT EXCEPT (incomplete_file)";
 const COLUMNS: &str = "(id BIGINT, text VARCHAR)";
 
 struct Loads {
@@ -142,8 +143,10 @@ async fn errors() {
     let third = loads.compare("bad.csv", &bad, COLUMNS, &format!("{csv} ON_ERROR = ABORT_3")).await;
     assert!(third.contains("invalid value 'x'") && third != aborted, "{third}");
     let unclosed = text(|n| if n == 100_000 { format!("{n},\"open\n") } else { format!("{n},some text\n") });
-    let continued =
-        loads.compare("unclosed.csv", unclosed, COLUMNS, &format!("{csv} ON_ERROR = CONTINUE")).await;
+    let held = loads.compare("unclosed.csv", &unclosed, COLUMNS, &format!("{csv} ON_ERROR = CONTINUE")).await;
+    assert!(held.contains("incomplete_file"), "{held}");
+    let options = format!("{csv} ON_ERROR = CONTINUE {ACCEPT_INCOMPLETE}");
+    let continued = loads.compare("unclosed.csv", unclosed, COLUMNS, &options).await;
     assert!(continued.contains("\"100000\", \"1\"") && continued.contains("100001"), "{continued}");
     // With these line breaks, the skipped header is the whole file.
     let returns = text(|n| format!("{n},some text\r"));
@@ -187,7 +190,7 @@ async fn rejected_rows() {
     }
     // The last message contains a line number, and is not the file's first error.
     let unclosed = text(|n| if n == 5 { "x,bad\n".into() } else { format!("{n},some text\n") }) + "0,\"open";
-    loads.compare("unclosed.csv", unclosed, COLUMNS, options).await;
+    loads.compare("unclosed.csv", unclosed, COLUMNS, &format!("{options} {ACCEPT_INCOMPLETE}")).await;
     assert_eq!(run(&loads.client, kept).await, [["2", "150001", "150001"]]);
 }
 

@@ -36,7 +36,7 @@ fn cases() -> Vec<Case> {
         text(
             "semicolons.csv",
             "id;name;amount\n1;Zoe;12,50\n2;Jose;7,25\n",
-            &["id BIGINT, name VARCHAR, amount DOUBLE", "1 | Zoe | 12.5", "2 | Jose | 7.25"],
+            &["id BIGINT, name VARCHAR, amount DECIMAL(18, 2)", "1 | Zoe | 12.50", "2 | Jose | 7.25"],
         ),
         text(
             "separator named.csv",
@@ -46,7 +46,7 @@ fn cases() -> Vec<Case> {
         text(
             "no names.csv",
             "1;Zoe;12,50\n2;Jose;7,25\n",
-            &["c1 BIGINT, c2 VARCHAR, c3 DOUBLE", "1 | Zoe | 12.5", "2 | Jose | 7.25"],
+            &["c1 BIGINT, c2 VARCHAR, c3 DECIMAL(18, 2)", "1 | Zoe | 12.50", "2 | Jose | 7.25"],
         ),
         text(
             "returns.csv",

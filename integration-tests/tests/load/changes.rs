@@ -87,13 +87,13 @@ async fn every_mode_from_a_web_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn the_notes_of_the_defaults_name_the_option() {
+async fn a_changed_file_fails_by_default_and_the_error_names_the_option() {
     let at = Deliveries::start("INSERT").await;
-    for (route, name, ids) in [(InPlace, "a.csv", "1"), (Upload, "b.csv", "1 1 2")] {
-        at.write(name, "1");
+    for (route, name, id, ids) in [(InPlace, "a.csv", "1", "1"), (Upload, "b.csv", "2", "1 2")] {
+        at.write(name, id);
         at.load(route, name, "").await.said();
-        at.write(name, "2");
-        assert_has(&at.load(route, name, "").await.said(), &["--on-change replace"]);
+        at.write(name, "3");
+        assert_has(&at.load(route, name, "").await.failed(), &["has changed", "--on-change replace"]);
         assert_eq!(at.ids().await, ids);
     }
 }

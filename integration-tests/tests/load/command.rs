@@ -42,14 +42,14 @@ async fn a_file_that_the_server_may_not_read_is_sent_and_loaded_once() {
     std::fs::create_dir(home.join("sub")).unwrap();
     let said = load(&instance, &home.join("sub"), &["../my.csv", "--into", "t"]).await.said();
     assert!(said.contains("nothing new") && said.contains("1 file already loaded"), "{said}");
-    // Changed content makes a new file. The load's other files are not uploaded again.
+    // Changed content is added only on request. The load's other files are not uploaded again.
     files::write(&home.join("my.csv"), "id,name\n3,Cyd\n");
     files::write(&home.join("new.csv"), "id,name\n4,Dan\n");
-    let said = load(&instance, home, &["my.csv", "new.csv", "--into", "t"]).await.said();
-    assert!(
-        said.contains("'my.csv' has changed since it was last loaded") && said.contains("2 rows from 2"),
-        "{said}"
-    );
+    let error = load(&instance, home, &["my.csv", "new.csv", "--into", "t"]).await.failed();
+    assert!(error.contains("my.csv' has changed since it was loaded"), "{error}");
+    let said =
+        load(&instance, home, &["my.csv", "new.csv", "--into", "t", "--on-change=append"]).await.said();
+    assert!(said.contains("2 rows from 2"), "{said}");
     let said = load(&instance, home, &[".", "--into", "t"]).await.said();
     assert!(said.contains("2 files already loaded"), "{said}");
     assert_eq!(
@@ -333,7 +333,7 @@ async fn errors_about_missing_or_ragged_files_say_what_to_do() {
 async fn a_load_without_a_server_leaves_a_current_version_hint() {
     let home = tempfile::tempdir().unwrap();
     for (version, name) in [("00001-", "a.csv"), ("00002-", "b.csv")] {
-        files::write(&home.path().join(name), "id\n1\n");
+        files::write(&home.path().join(name), format!("id,name\n1,{name}\n"));
         ran(command("127.0.0.1:9", home.path(), &[name, "--into", "t", "--data-dir", "data"])).await.said();
         let mut tables = std::fs::read_dir(home.path().join("data/warehouse/default")).unwrap();
         let hint = tables.next().unwrap().unwrap().path().join("metadata/version-hint.text");

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use stevedore_integration_tests::files;
 use stevedore_integration_tests::instance::TestInstance;
+use stevedore_types::file_identity::OnChange;
 
 use super::{load, loaded, rows};
 
@@ -18,6 +19,16 @@ async fn start(root: &Path, allowed: &[PathBuf]) -> TestInstance {
 
 async fn load_into_t(instance: &TestInstance, path: &Path) -> String {
     loaded(&instance.client().await, &load(path.to_str().unwrap(), "t")).await.unwrap()
+}
+
+/// Checks that a changed file fails the load, and then loads the other files.
+async fn load_beside_change(instance: &TestInstance, path: &Path) -> String {
+    let client = instance.client().await;
+    let mut command = load(path.to_str().unwrap(), "t");
+    let error = loaded(&client, &command).await.unwrap_err().to_string();
+    assert!(error.contains("then_changed.csv' has changed"), "{error}");
+    command.on_change = Some(OnChange::Skip);
+    loaded(&client, &command).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,19 +49,19 @@ async fn a_file_has_one_identity_by_both_routes() {
     write("in_place.csv", 4);
     write("in_place_then_changed.csv", 5);
     let instance = start(root, std::slice::from_ref(&folder)).await;
-    let report = load_into_t(&instance, &link).await;
+    let report = load_beside_change(&instance, &link).await;
     assert!(
         report.contains("from 2 files") && report.contains("1 file already loaded, 1 file changed"),
         "{report}"
     );
-    let report = load_into_t(&instance, &link).await;
+    let report = load_beside_change(&instance, &link).await;
     assert!(report.contains("3 files already loaded, 1 file changed"), "{report}");
     instance.stop().await;
 
     std::fs::remove_file(folder.join("uploaded_then_changed.csv")).unwrap();
     write("in_place_then_changed.csv", 66);
     let instance = start(root, &[]).await;
-    let report = load_into_t(&instance, &link).await;
+    let report = load_beside_change(&instance, &link).await;
     assert!(
         report.contains("nothing new") && report.contains("2 files already loaded, 1 file changed"),
         "{report}"

@@ -91,7 +91,7 @@ async fn check_arrivals(instance: &TestInstance, folder: &Path) {
     deliver(folder, "batch/bad.csv", "2 3");
     watcher.prints("loaded 2 rows").await;
     deliver(folder, "a.csv", "1 7");
-    watcher.prints("1 file changed since the last load").await;
+    watcher.prints("has changed since it was loaded").await;
     let output = watcher.stop(Signal::INT).await;
     for name in ["bad.csv", "binary.parquet"] {
         let error = format!("'batch/{name}' was not loaded, and is tried again when it changes");
@@ -152,6 +152,34 @@ async fn files_wait_to_settle_and_for_their_marker_and_keep_their_partitions() {
         rows(&client, "SELECT id, day, _part FROM t WHERE id < 4 ORDER BY id").await,
         ["1 | 1 | a", "2 | 2 | b", "3 | 2 | b"]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_delivery_with_a_bad_file_loads_only_once_that_is_fixed() {
+    let elsewhere = tempfile::tempdir().unwrap();
+    for is_uploaded in [false, true] {
+        let instance = TestInstance::start().await;
+        let client = instance.client().await;
+        let folder = if is_uploaded { elsewhere.path() } else { instance.files() };
+        client.query("CREATE TABLE t (id INT, name VARCHAR)").await.unwrap();
+        for (name, ids) in [("monday/a.csv", "1"), ("monday/late/b.csv", "2 three"), ("tuesday/a.csv", "4 5")]
+        {
+            deliver(folder, name, ids);
+        }
+        files::write(&folder.join("monday/READY"), "");
+        files::write(&folder.join("tuesday/READY"), "");
+        let watcher = Watcher::start(instance.url(), folder, ". --settle-time=0 --marker-file=READY").await;
+        watcher.prints("the delivery of 'monday/a.csv' was not loaded").await;
+        watcher.prints("loaded 2 rows from 1 file").await;
+        assert_has(&watcher.output(), &["b.csv", "'three'"]);
+        assert_eq!(ids(&client).await, "4 5");
+
+        deliver(folder, "monday/late/b.csv", "2 3");
+        watcher.prints("loaded 3 rows from 2 files").await;
+        watcher.stop(Signal::INT).await;
+        assert_eq!(ids(&client).await, "1 2 3 4 5");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

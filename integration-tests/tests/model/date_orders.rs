@@ -28,7 +28,7 @@ struct Model {
 impl Model {
     async fn start() -> Self {
         let site = Site::start().await;
-        site.run("CREATE OR REPLACE TABLE t (id INT, day DATE) STRICT = TRUE").await;
+        site.run("CREATE OR REPLACE TABLE t (id INT, day DATE)").await;
         site.pipe("FILE_FORMAT = (TYPE = CSV DATE_ORDER = MDY)").await;
         Self { site, is_day_first: false, files: Vec::new() }
     }

@@ -69,9 +69,9 @@ async fn special_characters_stay_in_their_values() {
         let random = &mut StdRng::seed_from_u64(seed);
         let record_delimiter = RECORD_DELIMITERS[seed as usize % RECORD_DELIMITERS.len()];
         let mut model = Model { site: Site::start().await, record_delimiter, values: Vec::new() };
-        model.site.run("CREATE OR REPLACE TABLE t (id INT, value VARCHAR) EDITION = 2").await;
+        model.site.run("CREATE OR REPLACE TABLE t (id INT, value VARCHAR)").await;
         model.site.run("CREATE STAGE unloaded").await;
-        model.site.pipe(&format!("FILE_FORMAT = ({} PARSE_HEADER = FALSE)", model.format())).await;
+        model.site.pipe(&format!("FILE_FORMAT = ({})", model.format())).await;
         let drawn = (0..STEPS).map(|_| *[Deliver, Deliver, Reload, Restart, Unload].choose(random).unwrap());
         let steps: Vec<Step> = [Deliver].into_iter().chain(drawn).chain([Unload]).collect();
         for (number, step) in steps.into_iter().enumerate() {

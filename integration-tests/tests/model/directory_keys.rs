@@ -1,4 +1,4 @@
-//! A partitioned feed with local times reaches a table of edition 2 by every route, in batches of any mix. A file must load once,
+//! A partitioned feed with local times reaches a table that evolves by every route, in batches of any mix. A file must load once,
 //! with the keys of its directories and in the feed's time zone, unless it lacks its directory.
 
 use rand::rngs::StdRng;
@@ -40,7 +40,10 @@ struct Model {
 impl Model {
     async fn start() -> Self {
         let site = Site::start().await;
-        site.run("CREATE OR REPLACE TABLE t (id INT, sold TIMESTAMP, day INT) EDITION = 2").await;
+        site.run(
+            "CREATE OR REPLACE TABLE t (id INT, sold TIMESTAMP, day INT) ENABLE_SCHEMA_EVOLUTION = TRUE",
+        )
+        .await;
         site.run("SET timezone = 'America/New_York'").await;
         site.run(&create_pipe("", "COPY INTO t FROM @s/Pipe/")).await;
         site.run("UNSET timezone").await;

@@ -1,4 +1,4 @@
-//! A large feed of edition 2 whose names arrive in order, at random within the newest directory, late, or again.
+//! A large feed whose names arrive in order, at random within the newest directory, late, or again.
 //!
 //! Each file must load exactly once. Only the first one that polls skip may wait for a sweep.
 
@@ -71,7 +71,7 @@ async fn run(seed: u64) {
     for _ in 0..OLD_DIRECTORIES {
         feed.add_directory();
     }
-    feed.site.run("CREATE OR REPLACE TABLE t (id INT) EDITION = 2").await;
+    feed.site.run("CREATE OR REPLACE TABLE t (id INT)").await;
     feed.site.run(COPY).await;
     feed.site.run(&format!("CREATE PIPE p AUTO_INGEST = TRUE MAX_DELAY = 0 AS {COPY}")).await;
     wait::until("the pipe lists", async || feed.site.status().await["last_listing_on"] != "NULL").await;

@@ -210,9 +210,11 @@ pub enum Opt {
     Replace,
     Append,
     FailChanged,
-    /// ON_WARNING = SKIP_FILE for the warnings about a file's content.
+    /// ON_WARNING = SKIP_FILE, only for the warnings about a file's content.
     SkipWarned,
     AbortWarned,
+    /// ON_WARNING = CONTINUE.
+    AcceptWarned,
     /// RESCUED_DATA_COLUMN. Takes effect without a WHERE.
     Rescue,
     /// FIELD_COUNT = 2.

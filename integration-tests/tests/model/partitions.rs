@@ -69,7 +69,7 @@ async fn run(seed: u64) {
     let site = Site::start().await;
     site.run(
         "CREATE OR REPLACE TABLE t (id INT NOT NULL, v INT, _sequence VARCHAR NOT NULL, _deleted BOOLEAN NOT NULL, \
-         _resync VARCHAR, _source_table VARCHAR NOT NULL) STRICT = TRUE",
+         _resync VARCHAR, _source_table VARCHAR NOT NULL)",
     )
     .await;
     site.run(
@@ -77,7 +77,7 @@ async fn run(seed: u64) {
          RESYNC BY (_resync) FOR EACH (_source_table) UNCHANGED VALUE '__debezium_unavailable_value'",
     )
     .await;
-    let copy = "COPY INTO t FROM @s FILE_FORMAT = (TYPE = NDJSON CHANGE_FORMAT = DEBEZIUM CHANGE_VERSION = 2) \
+    let copy = "COPY INTO t FROM @s FILE_FORMAT = (TYPE = NDJSON CHANGE_FORMAT = DEBEZIUM) \
                 ON_WARNING = ABORT EXCEPT (duplicate_content)";
     let mut source = Source::default();
     for round in 0..ROUNDS {

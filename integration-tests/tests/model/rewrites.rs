@@ -1,7 +1,7 @@
 //! A producer that adds, overwrites and expires partitions, beside an inbox and a directory with a retention period.
 //!
-//! Exactly the overwritten directories must be reported, and the reported statements must leave the rows that the producer means.
-//! In edition 2, an overwritten partition is held instead, until the first answer has set ON_CHANGE = REPLACE.
+//! Exactly the overwritten directories must be held, and their remedies must leave the rows that the producer means. For a
+//! partition, the first answer sets ON_CHANGE = REPLACE. A load that accepts the warning must report the statements instead.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::site::{Site, create_pipe};
 
 const STEPS: u32 = 24;
-const COPY: &str =
-    "COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV PARSE_HEADER = FALSE) HIVE_PARTITIONING = FALSE";
+const COPY: &str = "COPY INTO t FROM @s HIVE_PARTITIONING = FALSE";
+const ACCEPTING_COPY: &str = "COPY INTO t FROM @s HIVE_PARTITIONING = FALSE ON_WARNING = CONTINUE";
 /// Its name does not show that it is overwritten.
 const EXPORT: &str = "export/";
 
@@ -35,8 +35,8 @@ enum Step {
 struct Model {
     site: Site,
     is_piped: bool,
-    has_edition: bool,
-    /// The question of edition 2 has been answered.
+    copy: &'static str,
+    /// The question about a partition has been answered.
     replaces: bool,
     /// The files in the store, oldest first, by directory.
     files: BTreeMap<String, Vec<String>>,
@@ -47,16 +47,13 @@ struct Model {
 }
 
 impl Model {
-    async fn start(is_piped: bool, has_edition: bool) -> Self {
+    async fn start(is_piped: bool, copy: &'static str) -> Self {
         let site = Site::start().await;
-        if has_edition {
-            site.run("ALTER TABLE t SET OPTIONS (EDITION = 2)").await;
-        }
         if is_piped {
-            site.run(&create_pipe("", COPY)).await;
+            site.run(&create_pipe("", copy)).await;
         }
         let (files, ids) = Default::default();
-        Self { site, is_piped, has_edition, replaces: false, files, ids, last_number: 0, warnings: 0 }
+        Self { site, is_piped, copy, replaces: false, files, ids, last_number: 0, warnings: 0 }
     }
 
     /// Writes a file with the `repeated` ids and a new one.
@@ -133,22 +130,50 @@ impl Model {
         self.replaces = true;
     }
 
+    /// Checks that the load is held and changes no row, and runs the statements that its reason names.
+    async fn revert_earlier_rows(&mut self) {
+        let site = &self.site;
+        let before = site.ids().await;
+        let reason = if self.is_piped {
+            site.settle().await;
+            site.run("SELECT reason FROM system.pipe_files").await[0]["reason"].clone()
+        } else {
+            self.warnings += 1;
+            site.try_run(&self.statement()).await.unwrap_err().to_string()
+        };
+        assert!(reason.contains("held for overwritten_directory"), "{reason}");
+        assert_eq!(site.ids().await, before);
+        let (_, remedy) = reason.split_once(", run ").unwrap();
+        for sql in remedy.split_once(", and load again").unwrap().0.split("; ") {
+            site.run(sql).await;
+        }
+        if self.is_piped {
+            site.run("ALTER PIPE p RETRY").await;
+        }
+    }
+
+    fn statement(&self) -> String {
+        format!("{} {}", self.copy, if self.replaces { "ON_CHANGE = REPLACE" } else { "" })
+    }
+
     async fn load_and_check(&mut self, step: Step, has_overwritten: bool) {
-        let is_replaced = has_overwritten && self.has_edition && matches!(step, Step::OverwritePartition);
-        if is_replaced && !self.replaces {
-            self.answer().await;
+        let is_accepted = self.copy == ACCEPTING_COPY;
+        if has_overwritten && !is_accepted {
+            match step {
+                Step::OverwritePartition if self.replaces => {}
+                Step::OverwritePartition => self.answer().await,
+                _ => self.revert_earlier_rows().await,
+            }
         }
         if self.is_piped {
             self.site.settle().await;
-        } else if self.replaces {
-            self.site.run(&format!("{COPY} ON_CHANGE = REPLACE")).await;
         } else {
-            self.site.run(COPY).await;
+            self.site.run(&self.statement()).await;
         }
         let query =
             "SELECT message FROM system.load_warnings WHERE code = 'overwritten_directory' ORDER BY time";
         let warnings = self.site.run(query).await.split_off(self.warnings);
-        assert_eq!(warnings.len(), usize::from(has_overwritten && !is_replaced), "{warnings:?}");
+        assert_eq!(warnings.len(), usize::from(has_overwritten && is_accepted), "{warnings:?}");
         self.warnings += warnings.len();
         for warning in warnings {
             let (_, remedy) = warning["message"].split_once(", run ").unwrap();
@@ -178,7 +203,7 @@ async fn only_overwritten_directories_are_reported() {
     ];
     for seed in seed()..seed() + number("STEVEDORE_MODEL_SEEDS", 4) {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut model = Model::start(seed % 2 == 0, seed % 4 >= 2).await;
+        let mut model = Model::start(seed % 2 == 0, if seed % 4 >= 2 { COPY } else { ACCEPTING_COPY }).await;
         for number in 0..STEPS {
             let step = *steps.choose(&mut random).unwrap();
             println!("seed {seed}, step {number}: {step:?}");

@@ -50,6 +50,7 @@ pub fn copy(options: &Options) -> String {
             Opt::FailChanged => clauses.push("ON_CHANGE = ERROR"),
             Opt::SkipWarned => clauses.extend(["ON_WARNING = SKIP_FILE", WARNINGS]),
             Opt::AbortWarned => clauses.extend(["ON_WARNING = ABORT", WARNINGS]),
+            Opt::AcceptWarned => clauses.push("ON_WARNING = CONTINUE"),
             Opt::Rescue => clauses.extend(rescues(options).then_some("RESCUED_DATA_COLUMN = rest")),
             Opt::FieldCount => clauses.push("FILE_FORMAT = (FORMAT_NAME = 'two_fields')"),
             Opt::Purge if options.contains(&Opt::Archive) => clauses.push(&purge_to),

@@ -48,7 +48,7 @@ async fn only_a_file_that_was_purged_makes_room_for_a_new_one() {
     site.lose_and_restore().await;
     deliver("kept.csv", 0, ROWS + 1);
     deliver("purged.csv", 2, ROWS + 1);
-    site.run("COPY INTO src FROM @bucket/in/").await;
+    site.run("COPY INTO src FROM @bucket/in/ ON_CHANGE = SKIP").await;
     assert_eq!(site.run(FILES).await, ["0", "1", "2"]);
 }
 

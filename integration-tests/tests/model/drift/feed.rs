@@ -43,8 +43,8 @@ pub struct Setup {
     pub has_markers: bool,
     /// The table has a PROVISIONAL column for the field that the producer will add.
     pub awaits_field: bool,
-    /// The format options for a table that is not strict.
-    pub lenient_options: Option<&'static str>,
+    /// The format options of a COPY that also accepts all warnings and invented values.
+    pub unsafe_format: Option<&'static str>,
     pub editing: Editing,
 }
 
@@ -56,7 +56,7 @@ impl Setup {
     }
 
     fn copy(self, format_option: &str) -> String {
-        let Self { format, select, has_markers, lenient_options, .. } = self;
+        let Self { format, select, has_markers, unsafe_format, .. } = self;
         let source = match select {
             Select::None => "FROM @s",
             Select::Star => "FROM (SELECT * FROM @s WHERE tax::DOUBLE > 0)",
@@ -64,10 +64,15 @@ impl Setup {
         };
         let source = self.with_column_names(source);
         let markers = if has_markers { "MARKER_FILE = '_SUCCESS' ON_CHANGE = REPLACE" } else { "" };
-        format!(
-            "COPY INTO t {source} FILE_FORMAT = (TYPE = {format:?} {}) {markers}",
-            lenient_options.unwrap_or(format_option)
-        )
+        if let Some(options) = unsafe_format {
+            return format!(
+                "COPY INTO t {source} FILE_FORMAT = (TYPE = {format:?} {options}) IMPLICIT_DEFAULTS = TRUE ON_WARNING = CONTINUE"
+            );
+        }
+        // A SELECT knows the names of fields only from a stated header.
+        let needs_names = select != Select::None && matches!(format, Format::Csv | Format::Xlsx);
+        let header = if needs_names { "PARSE_HEADER = TRUE" } else { "" };
+        format!("COPY INTO t {source} FILE_FORMAT = (TYPE = {format:?} {header} {format_option}) {markers}")
     }
 }
 
@@ -122,8 +127,7 @@ impl Feed {
         let awaited = if setup.awaits_field { ", extra VARCHAR DEFAULT NULL PROVISIONAL" } else { "" };
         let table = format!(
             "CREATE OR ALTER TABLE t (id BIGINT NOT NULL, net DECIMAL(10, 2), tax DECIMAL(10, 2), note VARCHAR{awaited}) \
-             STRICT = {} ENABLE_SCHEMA_EVOLUTION = {} EVOLUTION_REWRITE_LIMIT = {}",
-            setup.lenient_options.is_none(),
+             ENABLE_SCHEMA_EVOLUTION = {} EVOLUTION_REWRITE_LIMIT = {}",
             setup.evolves,
             if setup.rewrites { 1 << 30 } else { 0 }
         );
@@ -211,7 +215,10 @@ impl Feed {
                 has_all_columns && (self.setup.evolves || self.setup.select == Select::Listed)
             }
             MoreDigits => self.setup.evolves && self.setup.rewrites,
-            DropField => self.setup.format == Format::Ndjson && self.setup.select != Select::Listed,
+            DropField => {
+                self.setup.format == Format::Ndjson
+                    && (self.setup.evolves || self.setup.route == Route::Upload)
+            }
             Replace => !has_all_columns,
             _ => {
                 matches!(

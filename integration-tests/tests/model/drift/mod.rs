@@ -1,4 +1,4 @@
-//! A model test of strict tables, whose producer drifts.
+//! A model test of loads whose producer drifts.
 //!
 //! Every loaded value must be what its file said, in the column that the file meant. Any other file must be held, with a fix whose
 //! first answers then load it, if they are recommended. Otherwise the user knows the answer, which must be among the others.
@@ -47,7 +47,7 @@ fn draw(seed: u64, is_nested: bool) -> (Setup, Vec<Drift>) {
         rewrites: random.random(),
         has_markers: route != Route::Upload && random.random(),
         awaits_field: random.random(),
-        lenient_options: None,
+        unsafe_format: None,
         editing: EDITINGS[seed as usize % EDITINGS.len()],
     };
     let mut drifts = vec![
@@ -96,7 +96,7 @@ async fn run(setup: Setup, drifts: &[Drift]) -> Result<(), (Drift, Violation)> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn a_strict_table_loads_the_truth_or_holds_the_file() {
+async fn a_table_loads_the_truth_or_holds_the_file() {
     run_seeds(false).await;
 }
 
@@ -120,9 +120,9 @@ async fn run_seeds(is_nested: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn the_model_finds_the_swap_the_null_and_the_zero_of_other_tables() {
+async fn the_model_finds_the_swap_the_null_and_the_zero_that_options_allow() {
     for (format, select, options, drift) in [
-        (Format::Parquet, Select::Star, "", Drift::Reorder),
+        (Format::Csv, Select::None, "SKIP_HEADER = 1 PARSE_HEADER = FALSE", Drift::Reorder),
         (Format::Ndjson, Select::Listed, "MISSING_FIELD_AS = NULL", Drift::Rename("net")),
         (
             Format::Csv,
@@ -140,7 +140,7 @@ async fn the_model_finds_the_swap_the_null_and_the_zero_of_other_tables() {
             rewrites: false,
             has_markers: false,
             awaits_field: false,
-            lenient_options: Some(options),
+            unsafe_format: Some(options),
             editing: Editing::Never,
         };
         let result = Box::pin(run(setup, &[drift])).await;

@@ -32,7 +32,7 @@ struct Model {
 impl Model {
     async fn start() -> Self {
         let site = Site::start().await;
-        site.run("CREATE OR REPLACE TABLE t (day INT NOT NULL, id INT, version INT) STRICT = TRUE").await;
+        site.run("CREATE OR REPLACE TABLE t (day INT NOT NULL, id INT, version INT)").await;
         site.run("CREATE TABLE newest FROM CHANGES t SEQUENCE BY (day) WITH TIES").await;
         site.run(&create_pipe("", "COPY INTO t FROM @s ON_CHANGE = REPLACE SINGLE_FILE_SNAPSHOTS = TRUE"))
             .await;

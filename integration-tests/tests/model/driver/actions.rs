@@ -183,6 +183,7 @@ impl Driver {
         let sources = vec![self.site.directory().join(LOCAL).display().to_string()];
         let mut load =
             Load { sources, table: "t".to_owned(), header: Header::Yes, transaction, ..Load::default() };
+        load.format_options = Some("MISSING_FIELD_AS = FIELD_DEFAULT".to_owned());
         if self.has_noise {
             load.header = Header::Auto;
             let format = "TYPE = NDJSON SKIP_NULL_RECORDS = TRUE MISSING_FIELD_AS = FIELD_DEFAULT";

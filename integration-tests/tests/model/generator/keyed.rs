@@ -70,8 +70,9 @@ fn script_of(seed: u64, history: fn(&mut Generator) -> Vec<Op>) -> Script {
     Script(super::with_redeployment(ops))
 }
 
+/// Keyed tables must also follow corrections with other keys, and files that load twice. Other rounds have the defaults.
 fn load_with(on_change: Opt) -> Op {
-    Op::Load(Route::Copy, vec![Opt::Continue, on_change])
+    Op::Load(Route::Copy, vec![Opt::Continue, Opt::AcceptWarned, on_change])
 }
 
 fn follower(table: &str, is_automatic: bool, options: &str) -> Op {

@@ -141,7 +141,9 @@ impl Generator {
         }
         ops.push(Op::SendCopies);
         // Whatever still waits must be loadable.
-        ops.extend([Op::Resume, Op::Retry, Op::Load(Route::Copy, vec![Opt::Continue]), Op::Consume]);
+        let tolerant = vec![Opt::Continue, Opt::SkipChanged, Opt::AcceptWarned];
+        ops.extend([Op::Resume, Op::Retry, Op::Load(Route::Copy, vec![Opt::SkipFile, Opt::SkipChanged])]);
+        ops.extend([Op::Load(Route::Copy, tolerant), Op::Consume]);
         ops
     }
 
@@ -271,8 +273,13 @@ impl Generator {
             return Op::Poll;
         }
         let (route, mut options) = (self.pick(&self.routes.clone()), self.options(0.4));
-        if self.chance(0.3) {
-            options.push(self.pick(&[Opt::SkipWarned, Opt::AbortWarned]));
+        if self.chance(0.4) {
+            options.push(self.pick(&[
+                Opt::SkipWarned,
+                Opt::AbortWarned,
+                Opt::AcceptWarned,
+                Opt::AcceptWarned,
+            ]));
         }
         if route == Route::Upload {
             use Opt::*;
@@ -292,7 +299,9 @@ impl Generator {
         let mut options = self.options(0.15);
         options.extend(self.chance(0.4).then_some(Opt::Events));
         options.extend(self.chance(0.2).then_some(Opt::SmallBatches));
-        options.extend(self.chance(0.2).then_some(Opt::SkipWarned));
+        if self.chance(0.4) {
+            options.push(self.pick(&[Opt::SkipWarned, Opt::AcceptWarned]));
+        }
         options
     }
 

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::{Oracle, Setting};
 use crate::model::content::{self, Content};
-use crate::model::operations::{LOCAL, Op, Opt, Options, Route, rescues};
+use crate::model::operations::{LOCAL, Op, Opt, Options, Route, rescues, skips_deliveries};
 
 /// What the table's load history must say about a delivery.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -14,7 +14,8 @@ pub enum State {
     Loaded,
     /// Reverted or replaced. It must not load again.
     Removed,
-    /// Loaded into an earlier table or from an earlier endpoint. A COPY may load it again, but a pipe must ask first.
+    /// Loaded into an earlier table or from an earlier endpoint. A COPY that accepts the warning may load it again,
+    /// but a pipe must ask first.
     Forgotten,
     /// It may load once more, but need not: the user allowed that, or the order of two operations is unknown.
     Undecided,
@@ -84,6 +85,11 @@ impl Delivery {
         self.load.as_ref().is_some_and(|load| load.loaders.iter().any(|loader| loader.has(option)))
     }
 
+    /// Whether the load history must know that PURGE has deleted it.
+    pub fn is_surely_purged(&self) -> bool {
+        self.is_purged && self.load.as_ref().is_some_and(|load| !load.is_disturbed)
+    }
+
     /// Whether the next file of this name is a new delivery, rather than a change.
     fn frees_its_name(&self) -> bool {
         let is_undisturbed = self.load.as_ref().is_some_and(|load| !load.is_disturbed);
@@ -141,7 +147,18 @@ impl Loader {
             }
             _ => false,
         };
-        has_warning && (self.has(Opt::SkipWarned) || self.has(Opt::AbortWarned))
+        has_warning && !self.has(Opt::AcceptWarned)
+    }
+
+    /// Whether ON_WARNING has its default, which also stops the files that would double or bring back rows.
+    pub fn stops_at_any_warning(&self) -> bool {
+        ![Opt::SkipWarned, Opt::AbortWarned, Opt::AcceptWarned].into_iter().any(|option| self.has(option))
+    }
+
+    /// That is the default of a pipe with a marker.
+    pub fn skips_deliveries(&self) -> bool {
+        let has_default = self.route.is_none() && !self.has(Opt::Continue) && !self.has(Opt::SkipFile);
+        skips_deliveries(&self.options) || (has_default && self.has(Opt::Marker))
     }
 
     pub fn refuses_header(&self, delivery: &Delivery) -> bool {
@@ -149,9 +166,7 @@ impl Loader {
     }
 
     pub fn loads_changes(&self) -> bool {
-        let by_default =
-            self.route == Some(Route::Upload) && !self.has(Opt::SkipChanged) && !self.has(Opt::FailChanged);
-        by_default || self.has(Opt::Replace) || self.has(Opt::Append)
+        self.has(Opt::Replace) || self.has(Opt::Append)
     }
 
     pub fn ids(&self, delivery: &Delivery) -> Vec<u32> {
@@ -224,11 +239,11 @@ impl Oracle {
     }
 
     pub(super) fn must_wait(&self, loader: &Loader, delivery: &Delivery) -> bool {
-        loader.has(Opt::Marker) && !self.marked.iter().any(|directory| delivery.name.starts_with(directory))
+        loader.has(Opt::Marker) && !self.marked.keys().any(|directory| delivery.name.starts_with(directory))
     }
 
     pub(super) fn may_skip(&self, loader: &Loader, delivery: &Delivery) -> bool {
-        !loader.loads_changes() && self.may_be_changed(delivery)
+        loader.has(Opt::SkipChanged) && self.may_be_changed(delivery)
     }
 
     pub(super) fn may_fail(&self, loader: &Loader, delivery: &Delivery) -> bool {
@@ -238,6 +253,35 @@ impl Oracle {
             || loader.refuses_header(delivery)
             || loader.is_warned_of(delivery, self.evolves && loader.route.is_some())
             || (replaces && (!delivery.content.is_complete() || self.has_unknown_sources))
-            || (loader.has(Opt::FailChanged) && self.may_be_changed(delivery))
+            || (!loader.loads_changes() && !loader.has(Opt::SkipChanged) && self.may_be_changed(delivery))
+            || (loader.has(Opt::Replace)
+                && self.may_overwrite_directory(delivery)
+                && self.may_keep_rows(delivery))
+            || (loader.stops_at_any_warning() && self.may_double_or_revive_rows(loader, delivery))
+    }
+
+    /// Whether a replacement of a directory's rows may be refused.
+    fn may_keep_rows(&self, delivery: &Delivery) -> bool {
+        self.has_unknown_sources || !delivery.content.is_complete()
+    }
+
+    fn may_double_or_revive_rows(&self, loader: &Loader, delivery: &Delivery) -> bool {
+        let may_be_duplicate = matches!(delivery.state, State::Forgotten | State::Undecided);
+        let reuses_kept_name = self.predecessor(delivery).is_some_and(|old| {
+            old.possibly_loaded_with(Opt::Purge) && !old.is_purged && !loader.loads_changes()
+        });
+        let overwrites = self.may_overwrite_directory(delivery);
+        let is_doubtful_replacement = loader.has(Opt::Replace)
+            && self.deliveries.iter().any(|old| {
+                let is_replaced = (old.name == delivery.name && old.number < delivery.number)
+                    || (overwrites && self.has_vanished_beside(old, delivery));
+                is_replaced
+                    && !matches!(old.state, State::New | State::Removed)
+                    && (!self.has_all_rows(old) || self.has_keys())
+            });
+        may_be_duplicate
+            || reuses_kept_name
+            || (overwrites && !loader.loads_changes())
+            || is_doubtful_replacement
     }
 }

@@ -4,15 +4,18 @@
 
 use stevedore_integration_tests::site::Row;
 
-use super::delivery::{Delivery, Dismissal, State};
+use super::delivery::{Delivery, Dismissal, Loader, State};
 use super::directories::are_siblings;
 use super::{Check, Oracle, Rule};
-use crate::model::operations::skips_deliveries;
 
 impl Oracle {
+    fn pipe_skips_deliveries(&self) -> bool {
+        self.pipe().is_some_and(|options| Loader { route: None, options: options.clone() }.skips_deliveries())
+    }
+
     /// With the pipe's files right before and after the statement.
     pub fn see_dismissal(&mut self, before: &[Row], after: &[Row]) -> Check {
-        let has_deliveries = self.pipe().is_some_and(skips_deliveries);
+        let has_deliveries = self.pipe_skips_deliveries();
         let is_given_up = |report: &&Row| matches!(report["state"].as_str(), "failed" | "skipped");
         if let Some(report) = before.iter().filter(is_given_up).find(|report| after.contains(report)) {
             return Rule::WrongDismissal.broken(format!("'{}' was not dismissed", report["file"]));
@@ -41,6 +44,6 @@ impl Oracle {
     pub(super) fn has_dismissed_sibling(&self, file: &Delivery, reports: &[Row]) -> bool {
         let is_cause =
             |report: &Row| are_siblings(&report["file"], &file.name) && report["state"] == "dismissed";
-        self.pipe().is_some_and(skips_deliveries) && reports.iter().any(is_cause)
+        self.pipe_skips_deliveries() && reports.iter().any(is_cause)
     }
 }

@@ -79,7 +79,7 @@ impl Oracle {
         if let Outcome::Failed(error) = outcome {
             // A failed statement explains no change.
             self.step.intents.remove(index);
-            if self.step.setting == Setting::Calm && !self.may_refuse(intent) {
+            if self.step.setting == Setting::Calm && !self.may_refuse(intent, error) {
                 return Rule::UnexpectedError.broken(format!("{:?}: {error}", intent.op));
             }
             return Ok(());
@@ -91,6 +91,9 @@ impl Oracle {
                 .broken(format!("{:?} removed several deliveries, some of them purged", intent.op));
         }
         self.track_nulls(&intent.op, is_done);
+        if intent.op == Op::Consume && is_done && self.step.setting == Setting::Calm {
+            self.may_have_stream_removals = false;
+        }
         if is_done && intent.op == Op::ReplaceKeyedBadly {
             return Rule::WrongKeyedTable.broken("a build that must fail has succeeded");
         }
@@ -100,7 +103,7 @@ impl Oracle {
     }
 
     /// Whether an operation has a reason to fail although nothing disturbs it.
-    fn may_refuse(&self, intent: &Intent) -> bool {
+    fn may_refuse(&self, intent: &Intent, error: &str) -> bool {
         match &intent.op {
             Op::Load(route, options) => {
                 let loader = Loader { route: Some(*route), options: options.clone() };
@@ -109,6 +112,9 @@ impl Oracle {
             }
             Op::SetNotNull { .. } => self.may_have_nulls(),
             Op::ReplaceKeyedBadly => true,
+            Op::NumberColumn => {
+                error.contains("has unconsumed updates or deletes") && self.may_have_stream_removals
+            }
             Op::Reload(_) => intent.reloader.as_ref().is_some_and(|reloader| self.may_fail_reload(reloader)),
             Op::SwapWith => self.may_refuse_swap(),
             Op::AdoptOnTable(_) => self.may_refuse_adoption(),
@@ -134,7 +140,7 @@ impl Oracle {
         }
         match &intent.op {
             Op::Withdraw(name) => self.withdraw(name),
-            Op::Mark(directory) => self.marked.push(directory.clone()),
+            Op::Mark(directory) => drop(self.marked.insert(directory.clone(), self.deliveries.len())),
             Op::CreatePipe(options) => {
                 (self.catalog.pipe, self.catalog.is_paused) = (Some(options.clone()), false)
             }

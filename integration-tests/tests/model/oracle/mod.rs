@@ -150,8 +150,8 @@ pub struct Oracle {
     deliveries: Vec<Delivery>,
     /// The table as last seen, by token.
     rows: BTreeMap<String, Row>,
-    /// The directories that have a marker file.
-    marked: Vec<String>,
+    /// The directories that have a marker file, with the number of deliveries before it was last written.
+    marked: BTreeMap<String, usize>,
     catalog: Catalog,
     backup: Catalog,
     step: Step,
@@ -167,6 +167,8 @@ pub struct Oracle {
     has_unread_files: bool,
     is_just_rebuilt: bool,
     has_stream: bool,
+    /// Rows were updated or removed since the stream was last consumed.
+    may_have_stream_removals: bool,
     evolves: bool,
     nulls: Nulls,
     is_pipe_stopped: bool,

@@ -15,6 +15,8 @@ pub fn reloader_of(pipe: &Options, reloading: Reloading) -> Loader {
     options.retain(|option| {
         !matches!(option, Marker | SkipDelivery | SkipChanged | Replace | Append | FailChanged | Purge)
     });
+    // It takes only the versions that were loaded.
+    options.push(SkipChanged);
     if reloading == Reloading::Pattern {
         options.push(Pattern);
     }

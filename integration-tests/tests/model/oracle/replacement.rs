@@ -10,6 +10,8 @@ use crate::model::operations::{Keying, Op};
 #[derive(Default)]
 pub struct KeyedHistory {
     has_tables: bool,
+    /// One of them has a key, with which a correction is compared.
+    has_keys: bool,
     /// A second replacement brings the first definition back.
     is_replaced: bool,
     is_definition_unknown: bool,
@@ -25,11 +27,18 @@ impl Oracle {
 
     pub(super) fn track_keyed_definition(&mut self, op: &Op, is_done: bool) {
         match op {
-            Op::Key(_) => self.keyed.has_tables = true,
+            Op::Key(keying) => {
+                self.keyed.has_tables = true;
+                self.keyed.has_keys |= !keying.key.is_empty() && !keying.with_ties;
+            }
             Op::ReplaceKeyed if is_done => self.keyed.is_replaced = !self.keyed.is_replaced,
             Op::ReplaceKeyed => self.keyed.is_definition_unknown = true,
             _ => {}
         }
+    }
+
+    pub(super) fn has_keys(&self) -> bool {
+        self.keyed.has_keys
     }
 
     pub fn is_keyed_replaced(&self) -> bool {

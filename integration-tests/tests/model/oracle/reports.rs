@@ -50,6 +50,7 @@ impl Oracle {
                 "dismissed" => file.dismissal != Dismissal::Never,
                 "waiting" => {
                     self.must_wait(pipe, file)
+                        || self.may_await_new_marker(pipe, file)
                         || waits_for_sibling(pipe, file, files)
                         || self.has_unfinished_sibling(pipe, file)
                         || self.has_dismissed_sibling(file, files)
@@ -81,11 +82,12 @@ impl Oracle {
     }
 
     pub(super) fn is_intact(&self, file: &Delivery) -> bool {
-        let has_rows = file
-            .load
-            .as_ref()
-            .is_some_and(|load| load.tokens.iter().all(|token| self.rows.contains_key(token)));
-        has_rows && file.content.is_complete()
+        self.has_all_rows(file) && file.content.is_complete()
+    }
+
+    /// Whether no row of its load has been removed.
+    pub(super) fn has_all_rows(&self, file: &Delivery) -> bool {
+        file.load.as_ref().is_some_and(|load| load.tokens.iter().all(|token| self.rows.contains_key(token)))
     }
 
     pub fn check_verify(&self, report: &[Row]) -> Check {

@@ -60,6 +60,14 @@ impl Oracle {
                 return Rule::RowsDoubled.broken(format!("the table has two copies of {row:?}"));
             }
         }
+        let is_changed = |old: &Row| {
+            self.rows
+                .get(&old["token"])
+                .is_none_or(|row| ["v", "n", "note", "job"].iter().any(|column| row[*column] != old[*column]))
+        };
+        // A row may also come and go between two readings.
+        self.may_have_stream_removals |=
+            self.step.setting != Setting::Calm || before.values().any(is_changed);
         let mut removed: Vec<&Row> =
             before.values().filter(|row| !self.rows.contains_key(&row["token"])).collect();
         if removed.len() == before.len() {
@@ -79,6 +87,8 @@ impl Oracle {
             }
         }
         self.check_whole_directories(&loaded)?;
+        let superseded = self.see_overwritten_directories(&loaded);
+        removed.retain(|row| !superseded.contains(&delivery_of(id_of(row))));
         removed.iter().try_for_each(|row| self.check_removal(row, &loaded))?;
         for intent in self.step.intents.extract_if(.., |intent| intent.is_done) {
             if let Some(row) = intent.tokens.iter().find_map(|token| self.rows.get(token))
@@ -122,9 +132,10 @@ impl Oracle {
     fn could_load(&self, loader: &Loader, delivery: &Delivery, ids: &[u32]) -> bool {
         let is_change = self.step.setting == Setting::Calm
             && delivery.state == State::New
-            && self
-                .predecessor(delivery)
-                .is_some_and(|old| old.state == State::Loaded && !old.possibly_loaded_with(Opt::Purge));
+            && self.predecessor(delivery).is_some_and(|old| {
+                let is_kept = old.content.has_errors() && loader.stops_at_any_warning();
+                old.state == State::Loaded && (is_kept || !old.possibly_loaded_with(Opt::Purge))
+            });
         loader.selects(delivery)
             && !loader.refuses_header(delivery)
             && !self.must_wait(loader, delivery)
@@ -147,7 +158,10 @@ impl Oracle {
         }
         loaders.retain(|loader| match delivery.state {
             State::New | State::Undecided => true,
-            State::Forgotten => loader.route.is_some(),
+            // Only the latest of several lost histories is compared.
+            State::Forgotten => {
+                loader.route.is_some() && (!loader.stops_at_any_warning() || self.lost_histories > 1)
+            }
             State::Loaded | State::Removed => false,
         });
         if loaders.is_empty() {
@@ -188,6 +202,11 @@ impl Oracle {
     /// Updates the earlier versions of a file that has just been loaded.
     fn see_replacement(&mut self, number: usize, removed: &[&Row]) -> Check {
         let (earlier, [new, ..]) = self.deliveries.split_at_mut(number) else { unreachable!() };
+        let must_keep_deletes = self.step.setting == Setting::Calm
+            && !self.has_unknown_sources
+            && self.lost_histories == 0
+            && !self.is_sealed
+            && new.load.iter().flat_map(|load| &load.loaders).all(Loader::stops_at_any_warning);
         for old in
             earlier.iter_mut().filter(|old| old.name == new.name && new.possibly_loaded_with(Opt::Replace))
         {
@@ -196,12 +215,41 @@ impl Oracle {
             let is_sure = new.surely_loaded_with(Opt::Replace);
             if !load.tokens.iter().any(|token| self.rows.contains_key(token)) {
                 let has_lost_rows = removed.iter().any(|row| load.tokens.contains(&row["token"]));
+                let has_deleted_rows =
+                    !load.tokens.iter().all(|token| removed.iter().any(|row| row["token"] == *token));
+                if is_sure && has_deleted_rows && must_keep_deletes {
+                    return Rule::WrongLoad.broken(format!("{new} may have undone a DELETE in {old}"));
+                }
                 old.state = if is_sure || has_lost_rows { State::Removed } else { State::Undecided };
             } else if is_sure {
                 return Rule::RowsNotRemoved.broken(format!("{new} did not replace {old}"));
             }
         }
         Ok(())
+    }
+
+    /// Returns the vanished files whose rows ON_CHANGE = REPLACE has removed for the `loaded` files of their directory.
+    fn see_overwritten_directories(&mut self, loaded: &[usize]) -> Vec<usize> {
+        let mut superseded = Vec::new();
+        for new in loaded.iter().map(|number| &self.deliveries[*number]) {
+            if !new.possibly_loaded_with(Opt::Replace) || !self.may_overwrite_directory(new) {
+                continue;
+            }
+            for old in self.deliveries.iter().filter(|old| self.has_vanished_beside(old, new)) {
+                let has_rows = self.rows.values().any(|row| delivery_of(id_of(row)) == old.number);
+                if old.load.is_some() && !has_rows && !old.is_surely_purged() {
+                    superseded.push(old.number);
+                }
+            }
+        }
+        for number in &superseded {
+            let old = &mut self.deliveries[*number];
+            old.may_be_removed = true;
+            if old.state == State::Loaded {
+                old.state = State::Undecided;
+            }
+        }
+        superseded
     }
 
     fn check_removal(&self, row: &Row, loaded: &[usize]) -> Check {

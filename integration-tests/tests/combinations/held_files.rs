@@ -1,14 +1,8 @@
-//! Strict tables under a pipe.
+//! Files that a pipe holds, through restarts, restores and corrections.
 
 use stevedore_integration_tests::site::Site;
 
 use super::{NONE, assert_contains};
-
-async fn strict_site() -> Site {
-    let site = Site::start().await;
-    site.run("ALTER TABLE t SET STRICT = TRUE").await;
-    site
-}
 
 async fn reason(site: &Site) -> String {
     site.run("SELECT reason FROM system.pipe_files").await[0]["reason"].clone()
@@ -16,7 +10,7 @@ async fn reason(site: &Site) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_file_among_many_is_kept_and_loads_when_the_table_changes() {
-    let site = strict_site().await;
+    let site = Site::start().await;
     for id in 10..40 {
         let field = if id == 25 { "w" } else { "v" };
         site.put(&format!("{id}.json"), format!("{{\"id\": {id}, \"{field}\": \"x\"}}\n"));
@@ -36,7 +30,7 @@ async fn a_held_file_among_many_is_kept_and_loads_when_the_table_changes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_file_stays_held_through_a_restart() {
-    let site = strict_site().await;
+    let site = Site::start().await;
     site.put("a.csv", "id,w\n1,x\n");
     site.pipe("").await;
     let record = "SELECT state, received_on, reason FROM system.pipe_files";
@@ -52,7 +46,7 @@ async fn a_held_file_stays_held_through_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_was_corrected_and_purged_after_the_backup_is_not_held_after_a_restore() {
-    let site = strict_site().await;
+    let site = Site::start().await;
     site.put("a.csv", "id,w\n1,x\n");
     site.pipe("PURGE = TRUE").await;
     assert_eq!(site.pipe_files().await, ["a.csv: failed"]);
@@ -68,7 +62,7 @@ async fn a_file_that_was_corrected_and_purged_after_the_backup_is_not_held_after
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_correction_that_undoes_a_delete_is_held_alone() {
-    let site = strict_site().await;
+    let site = Site::start().await;
     site.put("a.csv", "id,v\n1,x\n2,x\n");
     site.pipe("ON_CHANGE = REPLACE").await;
     site.run("DELETE FROM t WHERE id = 2").await;
@@ -88,7 +82,7 @@ async fn a_correction_that_undoes_a_delete_is_held_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_problem_of_a_changed_file_names_the_choices_instead_of_a_retry() {
-    let site = strict_site().await;
+    let site = Site::start().await;
     site.put("a.csv", "id,v\n1,x\n");
     site.pipe("").await;
     site.put("a.csv", "id,v\n1,x\n2,x\n");
@@ -107,7 +101,7 @@ async fn the_problem_of_a_changed_file_names_the_choices_instead_of_a_retry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rerun_is_held_until_on_change_replaces_its_delivery() {
-    let site = strict_site().await;
+    let site = Site::start().await;
     let write_delivery = |run: &str, ids: [u32; 2]| {
         for id in ids {
             site.put(&format!("day/{run}-{id}.csv"), format!("id,v\n{id},x\n"));
