@@ -30,6 +30,7 @@ use stevedore_state::command::Envelope;
 use stevedore_state::level::feature_level;
 use stevedore_state::view::ReadView;
 use stevedore_types::feature_level::RELEASED_LEVEL;
+use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::secret::Secret;
 
@@ -487,6 +488,7 @@ async fn record_loads_in_transaction(cluster: &Cluster, client: &Client) {
         let load = Load {
             sources,
             table: table.to_owned(),
+            format: Some(FormatKind::Ndjson),
             create: true,
             on_change,
             transaction,
