@@ -30,6 +30,11 @@ EVOLUTION = {
     "not_strict": ("EDITION = 2 STRICT = FALSE", True, True),
     "not_evolving": ("EDITION = 2 ENABLE_SCHEMA_EVOLUTION = FALSE", False, False),
 }
+# The bodies of tasks that are more than a COPY, by the table that they load.
+INDIRECT_TASKS = {
+    "script_prices": "EXECUTE IMMEDIATE $$ BEGIN {copy}; END $$",
+    "called_prices": "CALL PROCEDURE load_prices()",
+}
 BITS = b"\x01\x0a"
 # The name of each change table, the type of its BIT column, its version, and what it stores for BITS.
 BIT_TABLES = [
@@ -122,13 +127,18 @@ def fill(site):
     site.put("by_name", "1.csv", "amount,id\n10,1\n")
     site.sql(copy("by_name", CSV))
 
-    for table in ("piped_prices", "task_prices"):
-        load_format = "LOAD_FORMAT = 'TYPE = CSV DECIMAL_SEPARATOR = '','' THOUSANDS_SEPARATOR = ''.'''"
-        site.sql(f"CREATE TABLE {table} (id INT, price DECIMAL(10, 3)) {load_format}")
+    notation = "FIELD_DELIMITER = '';'' DECIMAL_SEPARATOR = '','' THOUSANDS_SEPARATOR = ''.''"
+    for table in ("piped_prices", "task_prices", *INDIRECT_TASKS):
+        site.sql(f"CREATE TABLE {table} (id INT, price DECIMAL(10, 3)) LOAD_FORMAT = 'TYPE = CSV {notation}'")
     site.create_pipe("piped_prices", SEMICOLONS)
     site.deliver("piped_prices", 1, "1;1.250\n")
     site.sql(f"CREATE TASK task_prices AS {copy('task_prices', SEMICOLONS)}")
     site.run_task("task_prices", 1, "1;1.250\n")
+    site.sql(f"""CREATE PROCEDURE load_prices() RETURNS VARCHAR LANGUAGE SQL
+                 AS $$ BEGIN {copy("called_prices", SEMICOLONS)}; RETURN 'loaded'; END $$""")
+    for table, body in INDIRECT_TASKS.items():
+        site.sql(f"CREATE TASK {table} AS {body.format(copy=copy(table, SEMICOLONS))}")
+        site.run_task(table, 1, "1;1.250\n")
 
     site.sql("CREATE TABLE source (id INT)")
     site.sql("CREATE TASK rebuild AS CREATE OR REPLACE TABLE rebuilt STRICT = FALSE AS SELECT id FROM source")
@@ -201,7 +211,17 @@ def test_a_strict_table_still_loads_by_name(site):
 
 def test_a_stored_pipe_reads_the_same_values(site):
     site.deliver("piped_prices", 2, "2;1.250\n")
-    assert site.rows("piped_prices", "price") == [(Decimal("1.25"),)] * 2
+    site.sql("ALTER PIPE piped_prices SET COMMENT = 'other options can change'")
+    site.sql("ALTER PIPE piped_prices MODIFY COPY ON_CHANGE = REPLACE")
+    site.deliver("piped_prices", 3, "3;1.250\n")
+    assert site.rows("piped_prices", "price") == [(Decimal("1.25"),)] * 3
+
+
+@pytest.mark.parametrize("table", INDIRECT_TASKS)
+def test_the_script_of_a_stored_task_reads_the_same_values(site, table):
+    site.sql(f"ALTER TASK {table} SET COMMENT = 'other options can change'")
+    site.run_task(table, 2, "2;1.250\n")
+    assert site.rows(table, "price") == [(Decimal("1.25"),)] * 2
 
 
 def test_a_stored_task_reads_the_same_values_and_a_new_copy_follows_the_table(site):
