@@ -86,6 +86,9 @@ impl Holder {
 
 pub struct StoredCopy {
     pub copy: Box<CopyInto>,
+    /// When its text was stored.
+    pub stored_on_ms: UnixMillis,
+    /// The time whose rules decide how it reads its files.
     pub defined_on_ms: UnixMillis,
     holder: Holder,
     /// `None` if the user cannot see the pipe or task.
@@ -101,7 +104,13 @@ pub fn stored_copies(seen: &dyn ReadView, table: &Table, name: &ObjectRef) -> Re
             && let Ok(Statement::CopyIntoTable(copy)) = stevedore_parser::parse(&pipe.definition.statement)
         {
             let name = seen_pipes.iter().find(|seen| seen.id == pipe.id).map(|seen| seen.name.clone());
-            found.push(StoredCopy { copy, defined_on_ms: pipe.created_on_ms, holder: Holder::Pipe, name });
+            found.push(StoredCopy {
+                copy,
+                stored_on_ms: pipe.created_on_ms,
+                defined_on_ms: pipe.defined_on_ms(),
+                holder: Holder::Pipe,
+                name,
+            });
         }
     }
     let seen_tasks = tasks::tasks(seen)?;
@@ -114,6 +123,7 @@ pub fn stored_copies(seen: &dyn ReadView, table: &Table, name: &ObjectRef) -> Re
                 let name = seen_tasks.iter().find(|seen| seen.id == task.id).map(|seen| seen.name.clone());
                 found.push(StoredCopy {
                     copy,
+                    stored_on_ms: task.created_on_ms,
                     defined_on_ms: task.created_on_ms,
                     holder: Holder::Task,
                     name,

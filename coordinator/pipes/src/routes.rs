@@ -114,6 +114,7 @@ mod tests {
             scope,
             version: 1,
             created_on_ms: 0,
+            first_created_on_ms: None,
         }
     }
 

@@ -65,12 +65,16 @@ impl Redefinition {
 pub(crate) fn run(writes: &mut WriteSet<'_>, redefinition: &Redefinition) -> Outcome<CommandResult> {
     match redefinition.clone() {
         Redefinition::Pipe(pipe) => {
-            let Pipe { id, name, user, definition, scope, version, created_on_ms: _ } = *pipe;
-            require(pipes::pipe(writes.view(), &name)?.filter(|old| (old.id, old.version) == (id, version)))?;
+            let Pipe { id, name, user, definition, scope, version, .. } = *pipe;
+            let old = require(
+                pipes::pipe(writes.view(), &name)?.filter(|old| (old.id, old.version) == (id, version)),
+            )?;
             let definition = Box::new(definition);
             let replace =
                 PipeCommand::Create { name, user, definition, scope, if_not_exists: false, or_replace: true };
-            return pipes::run(writes, &replace);
+            let result = pipes::run(writes, &replace)?;
+            pipes::keep_rules_of(writes, &old)?;
+            return Ok(result);
         }
         Redefinition::Role { name, comment } => {
             let role = require(accounts::role(writes.view(), &name)?)?;

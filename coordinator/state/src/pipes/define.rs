@@ -11,6 +11,7 @@ use crate::event::Event;
 use crate::keys::{read, read_all};
 use crate::level::feature_level;
 use crate::result::CommandResult;
+use crate::rules_upgrade::{self, RulesUpgrade};
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{event_sources, tasks, worker_groups};
@@ -107,6 +108,7 @@ pub(super) fn create(
         scope: scope.clone(),
         version,
         created_on_ms: writes.now_ms,
+        first_created_on_ms: None,
     };
     put(writes, &pipe)?;
     accounts::own(writes, Object::Pipe(id))?;
@@ -124,6 +126,18 @@ pub(super) fn create(
     }
     changes.finish()?;
     Ok(CommandResult::Created { id: id.0, created: true })
+}
+
+/// Called after a redefinition has replaced `old`. A pipe from before 0.8.0 must go on reading the same values.
+pub(crate) fn keep_rules_of(writes: &mut WriteSet<'_>, old: &Pipe) -> Result<()> {
+    let defined_on_ms = old.defined_on_ms();
+    if writes.level()? >= rules_upgrade::LEVEL
+        && RulesUpgrade::read(writes.view())?.follows(defined_on_ms)
+        && let Some(new) = pipe(writes.view(), &old.name)?
+    {
+        put(writes, &Pipe { first_created_on_ms: Some(defined_on_ms), ..new })?;
+    }
+    Ok(())
 }
 
 pub(super) fn alter(

@@ -44,6 +44,7 @@ pub use self::days::{DayTotals, KEPT_DAYS, day_totals};
 #[doc(hidden)]
 pub use self::define::definitions_revision;
 pub use self::define::dropped_pipes;
+pub(crate) use self::define::keep_rules_of;
 #[doc(hidden)]
 pub use self::dismissal::{DISMISSAL_LEVEL, Dismissal, dismissed_files, is_dismissed};
 #[doc(hidden)]
@@ -92,6 +93,16 @@ pub struct Pipe {
     pub version: u64,
     /// When it was created or last replaced.
     pub created_on_ms: UnixMillis,
+    /// Its creation time, if that precedes the upgrade to 0.8.0 and it has been altered since. Feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_created_on_ms: Option<UnixMillis>,
+}
+
+impl Pipe {
+    /// The time whose rules decide how the pipe reads its files.
+    pub fn defined_on_ms(&self) -> UnixMillis {
+        self.first_created_on_ms.unwrap_or(self.created_on_ms)
+    }
 }
 
 /// What CREATE PIPE and ALTER PIPE specify. `None` selects an option's default.

@@ -146,7 +146,13 @@ fn leaves_point_open(format: &FileFormat) -> bool {
 
 /// Called after the last fault of a file. A column of whole numbers does not widen for fractions that may all be thousands.
 pub fn doubt_fractions(profile: &mut Profile) {
-    for misfits in profile.misfits.iter_mut().filter(|misfits| !misfits.has_certain_fraction) {
+    // A row shows only its first bad value, so another column may hide the fraction that settles it. The next round will tell.
+    let is_doubtful =
+        |misfits: &Misfits| misfits.doubtful_fraction.is_some() && !misfits.has_certain_fraction;
+    if !profile.misfits.iter().all(is_doubtful) {
+        profile.misfits.retain(|misfits| !is_doubtful(misfits));
+    }
+    for misfits in profile.misfits.iter_mut().filter(|misfits| is_doubtful(misfits)) {
         if let Some(value) = misfits.doubtful_fraction.take() {
             misfits.add_text(&value);
             misfits.add_notation(&Settings(vec![Setting::DECIMAL_COMMA]));

@@ -196,11 +196,11 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let first_record = declared.unwrap_or_else(|| first_record.collect());
     values::number_and_date_options(&mut format, &first_record, below, &mut reasons, &mut notes);
     let is_empty = |record: &&Record<'_>| record.cells.len() > 1 && record.filled() == 0;
-    if let Some(empty) = below.iter().find(is_empty) {
+    if let Some(empty) = below.iter().find(is_empty).filter(|_| format.parse_header) {
         let line = above.line_of(empty);
         notes.push(Note::new(
             Code::FORMAT_GUESS,
-            format!("line {line} contains only delimiters and is loaded as a row of NULLs"),
+            format!("line {line} contains only delimiters, so a load skips it"),
         ));
     }
     if texts_begin_with_spaces(&format, text, below) {

@@ -121,7 +121,7 @@ pub(super) async fn check_column_edit(
             continue;
         };
         let positions = Positions::of_copy(&stored.copy, &format);
-        if let Some(shift) = positions.find_shift(&metadata, &new_columns, stored.defined_on_ms) {
+        if let Some(shift) = positions.find_shift(&metadata, &new_columns, stored.stored_on_ms) {
             return Err(stored.shift_error(&shift, &table));
         }
     }

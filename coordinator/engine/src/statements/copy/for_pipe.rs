@@ -250,7 +250,7 @@ pub(super) fn owners_handle(replica: &Replica, pipe: &Pipe) -> Result<StatementH
         accounts::user(view, &pipe.user)?.is_some_and(|user| user.took_name_after(pipe.created_on_ms));
     let user = if is_replaced { format!("{} (dropped)", pipe.user) } else { pipe.user.clone() };
     let handle = handle_for(&legacy::pipe_definition(view, pipe)?, user, Identity::of_owner(owner));
-    Ok(StatementHandle { defined_on_ms: Some(pipe.created_on_ms), ..handle })
+    Ok(StatementHandle { defined_on_ms: Some(pipe.defined_on_ms()), ..handle })
 }
 
 pub(super) fn stage_of_copy(replica: &Replica, copy: &CopyInto) -> Result<Option<Stage>> {
