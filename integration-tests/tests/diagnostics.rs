@@ -32,7 +32,7 @@ async fn errors_and_notes_of_a_job_keep_their_fields() {
     let error = client.query("COPY INTO t FROM @s").await.unwrap_err();
     let found = error.diagnostic().unwrap().clone();
     assert!(found.option.as_ref().unwrap().starts_with("THOUSANDS_SEPARATOR"), "{found:?}");
-    assert!(error.message().contains("THOUSANDS_SEPARATOR"), "{error}");
+    assert!(error.to_string().contains("THOUSANDS_SEPARATOR"), "{error}");
     let expected = Diagnostic::from(Code::INVALID_VALUE)
         .with_file(LONG_NAME)
         .with_line(2)

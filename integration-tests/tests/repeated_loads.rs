@@ -83,7 +83,11 @@ async fn an_unknown_endpoint_stops_the_copy_and_can_be_declared_an_alias() {
     let alias = format!("ENDPOINT_ALIASES = '{}'", old.endpoint());
     let error = client.query(&from_new).await.unwrap_err().to_string();
     assert!(error.contains("possible_duplicate") && error.contains("ENDPOINT_ALIASES"), "{error}");
-    let again = copy(&client, &format!("{from_new} ON_WARNING = ABORT EXCEPT (possible_duplicate)")).await;
+    let again = copy(
+        &client,
+        &format!("{from_new} ON_WARNING = ABORT EXCEPT (possible_duplicate, duplicate_content)"),
+    )
+    .await;
     assert_eq!(again.rows_loaded, 1);
     assert_note(&again, &["same path, size and ETag", &alias, "'1.csv'"]);
 

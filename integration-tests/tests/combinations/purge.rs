@@ -143,7 +143,7 @@ async fn a_recurring_delivery_is_held_after_a_bad_row_until_on_change_appends() 
         assert_eq!(site.has_file("export.csv"), is_kept, "{content}");
     }
     // It could be a correction of the file that PURGE has kept.
-    assert_contains(&site.run("SELECT reason FROM system.pipe_files").await[0]["reason"], "reused_name");
+    assert_contains(&site.run("SELECT reason FROM system.pipe_files").await[0]["reason"], "has changed");
     assert_eq!(site.ids().await, [1, 2]);
 
     site.pipe(&format!("{options} ON_CHANGE = APPEND")).await;

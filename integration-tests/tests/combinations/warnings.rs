@@ -51,7 +51,7 @@ async fn completed_file_is_no_new_delivery() {
     let before = site.ids().await;
     assert_contains(site.try_run(copy).await.unwrap_err(), "has changed since it was loaded");
     let copy = format!("{copy} ON_CHANGE = SKIP");
-    assert_contains(codes(&site, &copy).await.concat(), "skipped_change");
+    assert_contains(codes(&site, &copy).await.concat(), "changed_file");
     assert_eq!(site.ids().await, before);
 
     site.deliver("a.csv", [8, 9]);
