@@ -20,6 +20,12 @@ def test_sparse_first_rows_are_loaded(loads: Loads, flags: list[str]) -> None:
     assert [row[0] for row in loads.rows()] == [1, 2, 3, 4, 5]
 
 
+def test_a_line_of_only_delimiters_below_a_header_is_skipped_with_a_note(loads: Loads) -> None:
+    loads.write({"a.csv": "id,n\n1,2\n,\n3,4\n"})
+    assert "line 3 contains only delimiters, so a load skips it" in loads.loaded()
+    assert loads.rows() == [(1, 2), (3, 4)]
+
+
 def test_short_first_rows_fail_or_load_with_the_flag_of_the_note(loads: Loads) -> None:
     loads.write({"a.csv": "1,cog\n" + "2,rim,5,x\n" * 9})
     result = loads.load()

@@ -144,7 +144,7 @@ def test_a_header_pattern_skips_preambles_of_any_length(loads: Loads, kind: str)
     loads.create("id INT, part VARCHAR")
     assert loads.copied(f"TYPE = {kind} {option}") == rows
     write(3, [["no", "part"], [3, "rim"]])
-    assert "no line matches HEADER_PATTERN" in loads.copy_error(f"TYPE = {kind} {option}")
+    assert "other lines above its header; it lacks 'id'" in loads.copy_error(f"TYPE = {kind} {option}")
 
 
 def test_members_with_few_shared_columns_are_refused(loads: Loads) -> None:

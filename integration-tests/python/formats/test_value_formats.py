@@ -121,7 +121,10 @@ def test_options_apply_to_casts_of_fields(loads: Loads, kind: str, select: str) 
     loads.write({"a": "d|n|a\n01052024|$1,234.50|{01052024}\n" if kind == CSV else json.dumps(record)})
     loads.create(f"d DATE, n {MONEY}, a ARRAY(DATE)")
     copy = f"COPY INTO t FROM (SELECT {select} FROM {loads.location} WHERE metadata$filename <> '') FILE_FORMAT = "
-    assert "use DATE_FORMAT = 'DDMMYYYY' or DATE_FORMAT = 'MMDDYYYY'" in loads.error(f"{copy} ({kind})")
+    # Plain columns of a CSV file get a question instead of the two formats.
+    is_plain = select == "d, n, a"
+    cause = "has '01052024' in 'd'" if is_plain else "use DATE_FORMAT = 'DDMMYYYY' or DATE_FORMAT = 'MMDDYYYY'"
+    assert cause in loads.error(f"{copy} ({kind})")
     options = f"{kind} DATE_FORMAT = '%d%m%Y' THOUSANDS_SEPARATOR = ',' CURRENCY_SYMBOL = '$'"
     loads.sql(f"{copy} ({options})")
     rows = loads.copied(options, "FORCE = TRUE")

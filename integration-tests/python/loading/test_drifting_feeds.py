@@ -53,9 +53,7 @@ def test_a_renamed_key_is_never_invented(feed):
     feed.put("1.csv", "order_id,amount\n1,5\n2,6\n")
     feed.load("--key", "order_id")
     feed.put("2.csv", "Order ID,amount\n1,50\n2,60\n")
-    assert "MODIFY COLUMN order_id ALIASES ('Order ID')" in feed.load(succeeds=False)
-    feed.sql("ALTER TABLE {t}_changes MODIFY COLUMN order_id ALIASES ('Order ID')")
-    feed.load()
+    assert "'order_id' now also loads the renamed field 'Order ID'" in feed.load()
     assert feed.sql("SELECT * FROM {t} ORDER BY 1") == [(1, 50), (2, 60)]
 
 
@@ -92,7 +90,8 @@ def test_files_with_one_shared_column_ask_for_a_header(feed):
     feed.put("1.csv", "code,name,area\nAB,Mill,North\nCD,Dock,South\n")
     feed.put("2.csv", "code,title,zone,staff\nAB,Mill,North,4\nCD,Dock,South,9\n")
     assert "--header" in feed.load(succeeds=False)
-    feed.load("--header")
+    assert "mostly differ" in feed.load("--header", succeeds=False)
+    feed.load("--header", "--on-warning", "abort except (files_differ)")
     assert feed.sql("SELECT count(code) FROM {t}") == [(4,)]
 
 

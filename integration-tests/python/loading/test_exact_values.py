@@ -153,10 +153,12 @@ def test_a_new_field_of_a_struct_is_added_or_stops_its_file(connection, files, l
     assert "place.z" in refuse(files / "c.ndjson")
 
 
-def test_integers_that_a_double_rounds_are_noted(files, load):
+def test_integers_that_a_double_would_round_stop_the_load(connection, files, load, refuse):
     parquet.write_table(pa.table({"n": [2**53 + 1]}), files / "a.parquet")
     parquet.write_table(pa.table({"n": [0.5]}), files / "b.parquet")
-    assert "rounded to DOUBLE in: n" in load(files / "")
+    assert "DOUBLE would change it" in refuse(files / "")
+    load(files / "", "--types", "n=DECIMAL(38, 1)")
+    assert run(connection, "SELECT sum(n) AS n FROM t") == [{"n": 2**53 + decimal.Decimal("1.5")}]
 
 
 def test_lossless_rejects_times_that_a_timestamp_would_change(connection, files, database):

@@ -35,9 +35,10 @@ def orders(loads):
 
 @pytest.mark.parametrize("select", SELECTS)
 def test_a_bad_element_rejects_only_its_row(orders, select):
-    assert "line 4: item 2: invalid value" in orders.error(copy(orders, select))
+    assert "'x' in 'n' (INT) on line 4" in orders.error(copy(orders, select))
     found = orders.sql(copy(orders, select, "VALIDATION_MODE = RETURN_ERRORS"))
     assert [row[1:4] for row in found] == [(4, 3, "n"), (4, 3, "n"), (5, 4, None)]
+    assert found[0][-1].startswith("item 2: invalid value")
     assert orders.sql(copy(orders, select, "VALIDATION_MODE = RETURN_2_ROWS")) == GOOD[:2]
     assert orders.sql(copy(orders, select, "ON_ERROR = CONTINUE REJECTS = r"))[0][1:3] == (5, 3)
     assert orders.sql(copy(orders, select)) == []
@@ -55,7 +56,7 @@ def test_a_bad_item_gets_no_advice_on_the_format(loads):
 
 
 def test_on_error_counts_rows(orders):
-    assert "line 4: item 4: NULL" in orders.error(copy(orders, FLATTEN, "ON_ERROR = ABORT_2"))
+    assert "no value for 'n' (line 4)" in orders.error(copy(orders, FLATTEN, "ON_ERROR = ABORT_2"))
     for mode, rows in {
         "SKIP_FILE": 0,
         "SKIP_FILE_3": 0,

@@ -17,7 +17,6 @@ OBJECTS = ['{"id":1,"part":"axle","price":2.5}', '{"id":2,"part":"cog","price":n
 MISTAKES = {
     "control character": (CSV.replace(",", "\x01"), r"TYPE = CSV FIELD_DELIMITER = '\u{1}'"),
     "tab": (CSV.replace(",", "\t"), "TYPE = CSV"),
-    "header": (HEADER + CSV, "TYPE = CSV"),
     "title": ("Parts list\n" + HEADER + CSV, "TYPE = CSV PARSE_HEADER = TRUE"),
     "three options": ("id;part;price\n1;axle;2,5\n2;cog;\n", "TYPE = CSV"),
     "comments": ("# export\n# of May\n" + CSV, "TYPE = CSV"),

@@ -27,6 +27,11 @@ def hinted_flags(message: str) -> list[str]:
     return [word.replace("\\$", "$") for flag in FLAG.findall(message) for word in shlex.split(flag)]
 
 
+def first_answer(error: str) -> str:
+    """An error without the second and later answers to its question."""
+    return error.split(". (2) ")[0]
+
+
 class Loads:
     """Writes files into one folder, and loads them into the table t."""
 
@@ -92,8 +97,12 @@ class Loads:
         return self.error(self.copy(f"FILE_FORMAT = ({file_format}) {options}"))
 
     def follow_copy_hint(self, file_format: str, options: str = "") -> str:
-        """Runs a COPY that fails, and again with the options that its error names. Returns the error."""
+        """Runs a COPY that fails, and again with the statement or options of its error. Returns the error."""
         error = self.copy_error(file_format, options)
+        if statement := re.search(r"likeliest answer, run (ALTER TABLE .*?) \(\w+; \w+\)", error):
+            self.sql(statement[1])
+            self.copied(file_format, options)
+            return error
         hinted = hinted_options(error)
         assert hinted, error
         # A hint with a TYPE is a whole format.
@@ -107,10 +116,11 @@ class Loads:
     def follow_load_hint(self, *flags: str, path: str = "") -> str:
         """Runs a load that fails, and again with the statement or flags of its error. Returns the error."""
         error = self.failed(*flags, path=path)
-        if statement := re.search(r"ALTER TABLE .*?(?=\. \(2\)|$)", error, re.MULTILINE):
+        answer = first_answer(error)
+        if statement := re.search(r"ALTER TABLE .*", answer):
             self.sql(statement[0])
             self.loaded(*flags, path=path)
         else:
-            assert hinted_flags(error), error
-            self.loaded(*flags, *hinted_flags(error), path=path)
+            assert hinted_flags(answer), error
+            self.loaded(*flags, *hinted_flags(answer), path=path)
         return error

@@ -72,10 +72,13 @@ def _values(chosen: random.Random, rows: int, awkward: list[str]) -> list[Value]
 
 
 def random_columns(chosen: random.Random, awkward: list[str] = AWKWARD) -> tuple[Column, ...]:
-    """Two to eight columns of the same two to forty rows."""
+    """Two to eight columns of the same rows, up to forty."""
     rows = chosen.choice([2, 3, 5, 12, 40])
     names = chosen.sample(NAMES, chosen.randint(2, 8))
-    return tuple(Column(name, tuple(_values(chosen, rows, awkward))) for name in names)
+    columns = [_values(chosen, rows, awkward) for _ in names]
+    # Below a header, a load skips lines of only delimiters.
+    kept = [row for row in range(rows) if any(values[row] is not None for values in columns)]
+    return tuple(Column(name, tuple(values[row] for row in kept)) for name, values in zip(names, columns, strict=True))
 
 
 def _rows(columns: tuple[Column, ...], cell: Callable[[Value], object]) -> list[list[object]]:
