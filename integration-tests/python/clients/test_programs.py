@@ -55,7 +55,8 @@ def test_load_and_verify_of_a_stage_print_json(server, connection, database, fil
     assert as_json(server, "verify", table, f"{stage}/b")["statuses"] == {"ok": 1}
     write(files / "wide.csv", "id,v,more\n4,d,x\n")
     wide = ["load", f"{stage}/wide.csv", "--into", table]
-    assert as_json(server, *wide)["error"]["code"] == "unmatched_fields"
+    held = as_json(server, *wide)["error"]
+    assert held["code"] == "warning_abort" and "unmatched_fields" in held["message"]
     dropped = as_json(server, *wide, "--format-options", "ERROR_ON_UNKNOWN_FIELD = FALSE")
     assert dropped["rows"] == 1 and "unmatched_fields" in [warning["code"] for warning in dropped["warnings"]]
     assert as_json(server, "load", "@typo", "--into", table)["error"]["code"] == "missing_stage"

@@ -105,7 +105,7 @@ def test_pages_may_be_empty_and_lack_keys(module, mine, load):
 @pytest.mark.parametrize("option", ["", "ENABLE_SCHEMA_EVOLUTION = TRUE"])
 def test_a_required_key_is_not_optional(module, mine, load, option):
     mine.sql(f"CREATE TABLE t (id BIGINT NOT NULL, note VARCHAR) {option}")
-    with pytest.raises(module.StevedoreError, match="'id'"):
+    with pytest.raises(module.StevedoreError, match="NULL is not allowed.*id BIGINT NOT NULL"):
         load([{"note": "x"}])
 
 

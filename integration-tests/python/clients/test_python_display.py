@@ -74,7 +74,7 @@ def test_a_large_result_says_what_it_omits(module):
 
 def test_a_report_shows_counts_errors_and_skipped_files(load, tmp_path):
     path = tmp_path / "a.csv"
-    path.write_text("id,v\n1,a\ntwo,b\n")
+    path.write_text("id,v\n1,10\ntwo,20\n")
     plan = load(path, dry_run=True)
     assert repr(plan).startswith("CREATE TABLE") and html_rows(plan) == []
 

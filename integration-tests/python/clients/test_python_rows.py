@@ -91,8 +91,8 @@ def test_a_value_that_would_change_fails_the_load(module, mine, load, values, me
         ([NOON.date(), NOON], [NOON.replace(hour=0), NOON]),
         ([NOON, NOON.replace(tzinfo=None)], [NOON, NOON]),
         ([{"a": [1]}, None, {"a": [[]]}], ["[1]", None, "[[]]"]),
-        ([{1: 2}], [2]),
-        ([{}], ["{}"]),
+        ([{1: 2}], ['{"1":2}']),
+        ([{}, {"a": 1}], [None, 1]),
         ([2**60 + 1, 0.5], [2**60 + 1, 0.5]),
     ],
 )
@@ -177,7 +177,7 @@ def test_messages_name_arguments_and_keep_values(module, mine, load, tmp_path):
     file = tmp_path / "a --force.csv"
     for row, expected in [
         ("x --force,2026-01-31", "a --force.csv', line 3: invalid value 'x --force'"),
-        ("2,31/01/2026", "use format_options='DATE_ORDER = DMY' to read it"),
+        ("2,31/01/2026", "add format_options='DATE_ORDER = DMY'"),
     ]:
         file.write_text(f"id,day\n1,2026-01-31\n{row}\n")
         with pytest.raises(module.StevedoreError, match=expected):

@@ -208,7 +208,7 @@ def test_a_file_that_is_short_by_its_footer_fails_its_delivery(feed):
 def test_a_failed_delivery_adds_no_column(feed):
     feed.sql(f"ALTER TABLE {feed.table} SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)")
     feed.sql(f"INSERT INTO {feed.table} VALUES (0)")
-    deliver(feed, "mon", a="id,unwanted\n1,x", b="<html>\nunavailable")
+    deliver(feed, "mon", a="id,wanted,unwanted\n1,x,z", b="<html>\nunavailable")
     deliver(feed, "tue", a="id,wanted\n2,y")
     copy(feed, f"{MARKED} FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)")
     assert feed.sql(f"SELECT * FROM {feed.table} WHERE id > 0") == [{"id": 2, "wanted": "y"}]
