@@ -257,6 +257,9 @@ class DelimitedWriter(TextWriter):
             "RECORD_DELIMITER": quoted(self.record_end), "FIELD_DELIMITER": quoted(self.delimiter),
             "NULL_DISPLAY": quoted(self.null), "SKIP_HEADER": self.skip, "EMPTY_FIELD_AS": self.empty,
         }
+        # The skipped lines are random, and differ between the files.
+        if self.skip:
+            self.options["PARSE_HEADER"] = "false"
         if self.trim:
             self.options["TRIM_SPACE"] = "true"
         if self.ragged:
@@ -418,7 +421,7 @@ class NdjsonWriter(TextWriter):
         self.missing = random.choice(["ERROR", "NULL", "FIELD_DEFAULT"])
         self.null = random.choice(["NULL", "FIELD_DEFAULT"])
         self.null_if = random.choice([[], [], ["NULL", "N/A"], [""]])
-        self.options |= {"MISSING_FIELD_AS": self.missing, "NULL_FIELD_AS": self.null}
+        self.options |= {"MISSING_FIELD_AS": self.missing, "NULL_FIELD_AS": self.null, "ERROR_ON_UNKNOWN_FIELD": "false"}
         if self.null_if:
             self.options["NULL_IF"] = "(" + ", ".join(quoted(text) for text in self.null_if) + ")"
         self.shuffle = random.random() < 0.2
@@ -508,6 +511,8 @@ class ColumnarWriter:
         # Other columns than the table's, in another order, their names in another case.
         random = self.random
         extra = [] if random.random() < 0.5 else [TableColumn("not in the table", self.any_column())]
+        if extra:
+            self.options["ERROR_ON_UNKNOWN_FIELD"] = "false"
         stored = columns + extra
         random.shuffle(stored)
         upper = random.random() < 0.2

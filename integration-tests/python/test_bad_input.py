@@ -7,6 +7,7 @@
     STEVEDORE_BAD_INPUT_ONLY    the name of one file, or its beginning
 
 Each file is loaded beside a good one, with ON_ERROR = CONTINUE and with ABORT, previewed, and asked for its schema.
+The loads accept warnings, so that the rows which a damaged file still yields are checked too.
 Without LARGE or ONLY, most files get only the load with CONTINUE and one of the other statements, in turn, and
 each damaged compressed stream is tried with one text format.
 """
@@ -132,7 +133,7 @@ def load_beside_a_good_file(server, statement, bad, beside, turn):
 
     before = forget_peak(server)
     assert before < BUDGET + KEPT, f"{before // MIB} MiB of memory between files"
-    files = f"FILES = ('{bad.path.name}', '{beside.name}') FILE_FORMAT = {bad.format}"
+    files = f"FILES = ('{bad.path.name}', '{beside.name}') FILE_FORMAT = {bad.format} ON_WARNING = CONTINUE"
     new_table = f"CREATE OR REPLACE TABLE t ({bad_files.COLUMNS})"
     run(statement, new_table)
     if with_abort:

@@ -98,6 +98,8 @@ def run_case(server, connection, database, stage, folder, kind, number):
     bad = any(row is None for file in files for row in file.rows)
     on_error = "CONTINUE" if bad else chosen.choice(["ABORT", "CONTINUE"])
     copy = f"COPY INTO {table} FROM {source} FILE_FORMAT = {options_sql(kind, writer.options)} ON_ERROR = {on_error}"
+    if any(column.not_null and not column.has_default for column in columns[1:]):
+        copy += " IMPLICIT_DEFAULTS = TRUE"
     try:
         report = run(connection, copy)
         told = {os.path.basename(row["File"]): row for row in report}

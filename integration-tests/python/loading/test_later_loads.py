@@ -30,6 +30,10 @@ def test_a_stated_type_never_rounds_and_may_name_a_late_field(loads: Loads) -> N
     assert loads.rows()[-1] == (2, Decimal("2.5"))
 
 
+def turn_off_evolution(loads: Loads) -> None:
+    loads.sql("ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = FALSE)")
+
+
 def first_day(loads: Loads, value: str, *flags: str) -> None:
     loads.write({"1.csv": f"id;v\n1;{value}\n"})
     loads.loaded(*flags)
@@ -101,6 +105,7 @@ def test_a_contradicting_file_among_ambiguous_ones_is_named(loads: Loads) -> Non
 )
 def test_the_statement_of_the_error_widens_a_column(loads: Loads, first: str, second: str, widened: str) -> None:
     first_day(loads, first)
+    turn_off_evolution(loads)
     loads.write({"2.csv": f"id;v\n2;{second}\n"})
     loads.follow_load_hint()
     assert loads.types()["v"] == widened
@@ -119,6 +124,7 @@ def test_one_statement_widens_several_columns_for_a_late_row_of_an_upload(loads:
     row = '{"id":1,"Net Price":10,"tax":1}\n'
     loads.write({"1.ndjson": row})
     loads.loaded()
+    turn_off_evolution(loads)
     loads.write({"2.ndjson": row * 1500 + '{"id":2,"Net Price":2.5,"tax":0.5}\n'})
     assert 'MODIFY COLUMN "Net Price" DECIMAL(38, 4), tax DECIMAL(38, 4)\n' in loads.follow_load_hint()
     assert loads.rows() == [(1, 10, 1)] * 1501 + [(2, 2.5, 0.5)]
