@@ -164,3 +164,9 @@ def test_queries_and_matching_tables_get_the_plain_fields_of_a_log(loads: Loads)
     assert loads.rows() == [fields]
     loads.write({"a.log": EXPORTS["cloudfront"][0]})
     assert loads.sql(f"SELECT c3 FROM {loads.location} WHERE c1 = 2") == [("-",)]
+
+
+def test_the_remedy_of_a_first_load_needs_no_table(loads: Loads) -> None:
+    loads.write({"a.csv": "id,v\n765629939811020802,a\n7.02608E+17,b\n"})
+    loads.loaded(*hinted_flags(loads.failed())[:2])
+    assert loads.rows() == [("7.02608E+17", "b"), ("765629939811020802", "a")]

@@ -1,13 +1,16 @@
 //! Asks the server for the fix of a file that has failed a load.
 
 use std::io::Write;
+use std::sync::atomic::Ordering;
 
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::plan::{Files, Layout, Plan};
+use stevedore_types::diagnostic::{Code, Diagnostic};
 use stevedore_types::drift::LoadFix;
 use stevedore_types::{ErrorKind, Result};
 
 use super::{Work, stored_notes};
+use crate::load::remedies::client_text;
 use crate::load::upload::Ready;
 use crate::load::{print_diagnosed, remedies};
 
@@ -43,6 +46,19 @@ impl Work<'_> {
             };
             // If the search fails, the load still has its own error.
             let Ok((Some(outcome), files)) = self.unless_interrupted(search).await else { break };
+            // The failed load drops the table that it has created, so no statement can change it.
+            if self.created.load(Ordering::Relaxed)
+                && outcome.needs_table()
+                && let Some(Diagnostic { code, column: Some(column), .. }) = error.diagnostic()
+                && *code == Code::INVALID_VALUE
+            {
+                let hint = client_text!(
+                    "to keep such values as written, use `--types '{}=VARCHAR'`; to set their rows aside, use \
+                     `ON_ERROR = CONTINUE with REJECTS`",
+                    column
+                );
+                return ended.map_err(|error| error.hint(hint));
+            }
             let LoadFix::Applied { change, warnings } = outcome else {
                 return ended
                     .map_err(|error| outcome.advise(error, |hint| hint.render(remedies::spell).into()));

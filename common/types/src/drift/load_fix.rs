@@ -60,6 +60,14 @@ impl LoadFix {
         error.suggest(render(hint))
     }
 
+    /// Whether some answer alters the table, and none can do with another format instead.
+    pub fn needs_table(&self) -> bool {
+        let Self::Held { table, fix } = self else { return false };
+        let mut choices = fix.choices().into_iter().flatten().chain([fix.changes.as_slice()]);
+        choices.clone().all(|changes| format_options(changes).is_none())
+            && choices.any(|changes| !table_statements(table, changes).is_empty())
+    }
+
     /// What the user can do. `None` if no change loads the file.
     pub fn hint(&self) -> Option<Remedy> {
         let Self::Held { table, fix } = self else { return None };

@@ -416,6 +416,8 @@ impl BlockSplitter {
 
     /// Returns the end of the records in a file's final text. Trailing empty lines after multi-field records are not records.
     fn end_of_records(&self, text: &[u8]) -> usize {
+        // Editors and Git end a file with a line feed, also if its records end with carriage returns.
+        let text = text.strip_suffix(b"\n").filter(|_| self.dialect.line_end() == b"\r").unwrap_or(text);
         if !self.dialect.has_blank_records {
             return text.len();
         }

@@ -151,8 +151,11 @@ fn differs_in_kind(top: &Record<'_>, below: &[Record<'_>]) -> bool {
         let cells = below.iter().filter_map(|row| row.cells.get(column).copied());
         let cells = cells.filter(|cell| !matches!(cell.class(), Class::Empty | Class::Missing));
         let kind = kind_of(*cell);
-        if cells.clone().any(|other| kind_of(other) == kind) || cells.clone().count() < MIN_ROWS {
+        if cells.clone().any(|other| kind_of(other) == kind) {
             return false;
+        }
+        if cells.clone().count() < MIN_ROWS {
+            continue;
         }
         above_text += usize::from(cells.clone().all(|other| other.class() == Class::Text));
         values.push(cell.text());

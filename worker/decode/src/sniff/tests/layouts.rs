@@ -69,6 +69,7 @@ fn what_is_not_certain_is_only_proposed() {
         (";57;290\nid;maths;art\n1;2;3\n2;4;1\n3;5;5\n", "SKIP_HEADER = 1"),
         ("site,depth,mass\n,m,kg\nOslo,1,2\nRome,3,4\nUlm,5,6\n", "SKIP_HEADER = 1"),
         ("item,1,2,3\nbolt,7,1,9\nnut,2,2,5\npin,8,3,1\n", "PARSE_HEADER = TRUE"),
+        ("site,1/21/20,1/22/20,1/23/20\nOslo,7,9,\nRome,1,1,\nUlm,1,4,\n", "PARSE_HEADER = TRUE"),
         ("name,m,n\nAda,1,5\nBob,2,6\nPrices without tax,,\n", "FOOTER_PATTERN"),
     ] {
         let found = proposals(text);
