@@ -114,7 +114,7 @@ def test_a_file_of_a_pipe_is_listed_once_in_each_state(console: Console, feed: L
         wait_for(lambda: [load for load in api.get("loads", pipe=feed.name)["loads"] if load["files_total"] == 2])
         assert statuses(api, table=feed.table, limit=1) == [("bad.csv", "loading"), ("good.csv", "loading")]
         feed.alter("SET PIPE_EXECUTION_PAUSED = TRUE")
-    feed.wait_for_files({"bad.csv": "retrying"})
+    feed.wait(lambda: feed.files().keys() == {"bad.csv"} and "oops" in (feed.files()["bad.csv"]["reason"] or ""))
     bad, good = find(api, table=feed.table)
     assert (bad["status"], good["status"], good["pipe"]) == ("pending", "loaded", feed.name)
     assert (bad["file_state"], good["file_state"]) == ("pending", "loaded")

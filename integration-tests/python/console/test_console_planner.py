@@ -62,7 +62,10 @@ def test_all_clients_propose_the_same(console, local, table):
     load(console, local / table, {}, table)
     (job,) = console.sql(f"SELECT statement FROM system.jobs WHERE statement LIKE 'COPY INTO _{table}%'")
     assert from_first_list(plan["create_table"]) == from_first_list(proposal["setup"][0]) == from_first_list(create)
-    assert from_first_list(plan["copy_into"]) == from_first_list(proposal["load"]) == from_first_list(job["statement"])
+    # Only the CLI's statement never runs for later files, so it may accept those that lack a column.
+    own_options = " ON_WARNING = ABORT EXCEPT (missing_columns) ON_CHANGE = ERROR"
+    assert from_first_list(plan["copy_into"]) == from_first_list(proposal["load"])
+    assert from_first_list(plan["copy_into"] + own_options) == from_first_list(job["statement"])
     assert plan["notes"].splitlines() == proposal["notes"]
 
 
@@ -102,7 +105,7 @@ def test_a_proposed_pipe_is_the_one_that_init_writes(console, tmp_path, feed):
     for arguments in (["init", f"@{stage}/", "--into", feed, "--kind", "append", "--output", "."], ["apply", "."]):
         subprocess.run([binary(), *arguments, "--addr", console.server.address], cwd=tmp_path, check=True)
     assert proposed == take_definitions(f"default_{feed}")
-    assert clause in proposed and "ENABLE_SCHEMA_EVOLUTION = TRUE" in proposed.upper()
+    assert clause in proposed and "enable_schema_evolution = 'true'" in proposed
 
 
 def test_a_proposed_pipe_follows_the_choices_of_the_form(console):
@@ -143,19 +146,22 @@ def test_an_invalid_argument_is_refused(console, argument):
     assert console.api.error("POST", "statements", sql=query)["kind"] == "invalid_input"
 
 
-def test_the_cli_warns_of_swapped_fields(console, tmp_path):
-    ran = load(console, tmp_path, {"a.csv": "1,Ada\n2,Bob\n", "b.csv": "Cyd,3\nDan,4\n"}, "swapped")
-    assert "have numbers in different fields" in ran.stderr
+def test_the_cli_refuses_swapped_fields(console, tmp_path):
+    ran = load(console, tmp_path, {"a.csv": "1,Ada\n2,Bob\n", "b.csv": "Cyd,3\nDan,4\n"}, "swapped", status=1)
+    assert "have numbers in different fields" in ran.stderr and "--header=no" in ran.stderr
 
 
 @pytest.mark.parametrize(
-    ("name", "text"),
-    [("a.csv", "id,v\n" + "1,2\n" * 300_000 + "1,2.5\n"), ("a.ndjson", '{"id":1}\n' * 130_000 + '{"v":2.5}\n')],
+    ("name", "text", "remedy"),
+    [
+        ("a.csv", "id,v\n" + "1,2\n" * 300_000 + "1,2.5\n", "was recreated"),
+        ("a.ndjson", '{"id":1}\n' * 130_000 + '{"v":2.5}\n', "added 'v'"),
+    ],
     ids=["type", "field"],
 )
-def test_the_cli_plans_again_if_its_sample_was_too_small(console, tmp_path, name, text):
+def test_the_cli_adapts_the_table_if_its_sample_was_too_small(console, tmp_path, name, text, remedy):
     table = name.replace(".", "_")
-    assert "was recreated" in load(console, tmp_path, {name: text}, table).stderr
+    assert remedy in load(console, tmp_path, {name: text}, table).stderr
     assert console.sql(f"SELECT max(v) AS v FROM {table}") == [{"v": 2.5}]
 
 
@@ -171,7 +177,8 @@ def test_an_upload_and_its_local_original_do_not_both_load(console, local, tmp_p
     assert warning not in load_upload("b.csv", "id,name\n4,x\n")
     assert warning not in load_upload("c.csv", "id,name\n5,x\n")
     assert warning in load(console, folder, {"c.csv": "id,name\n5,x\n"}, table, status=1).stderr
-    assert "changed" in load(console, folder, {"c.csv": "id,name\n66,x\n"}, table, status=1).stderr
+    (folder / "c.csv").unlink()
+    assert "changed" in load(console, folder, {"b.csv": "id,name\n66,x\n"}, table, status=1).stderr
     assert console.ids(table) == [1, 2, 3, 4, 5]
 
 

@@ -108,7 +108,7 @@ SAME_AS_CLI: dict[str, dict[str, str | bytes]] = {
     "late type": {"a.csv": "id,amount\n" + "1,2\n" * 1500 + "2,2.5\n"},
     "no header": {"day=2024-01-31/a.tsv": "1\t007\n2\t008\n"},
     "wrapped JSON": {"a.json": '{"count": 2, "items": [{"id": 1}, {"id": 2, "tags": [1]}]}'},
-    "Parquet": {"a.parquet": parquet(id=[1]), "b.parquet": parquet(name=["x"], id=[2])},
+    "Parquet": {"a.parquet": parquet(id=[1], name=["w"]), "b.parquet": parquet(name=["x"], id=[2])},
 }
 
 
@@ -121,6 +121,15 @@ def test_a_proposal_loads_what_the_cli_loads(console, case):
     assert result.returncode == 0, result.stderr
     assert console.sql(f"DESC {stage}") == console.sql(f"DESC {stage}_cli")
     assert rows(console, stage) == rows(console, f"{stage}_cli")
+
+
+def test_a_proposal_for_files_with_different_columns_loads_once_a_column_is_optional(console):
+    stage = console.stage({"a.parquet": parquet(id=[1]), "b.parquet": parquet(name=["x"], id=[2])})
+    with fails("missing_columns.*MODIFY COLUMN name NULL DEFAULT NULL"):
+        load(console, stage)
+    console.sql(f"ALTER TABLE {stage} MODIFY COLUMN name NULL DEFAULT NULL")
+    load(console, stage)
+    assert rows(console, stage) == [(1, None), (2, "x")]
 
 
 @pytest.mark.parametrize("odd", [{"b.csv": "id;name\n3;Alan\n"}, {"b.csv": "3,Alan\n4,Tony\n"}, {"a.json": '{"x":1}'}])
