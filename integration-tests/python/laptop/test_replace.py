@@ -84,7 +84,7 @@ def test_a_replacement_refuses_a_copy(server, connection, database, folder, tmp_
 
 @pytest.mark.parametrize("uploads", [False, True])
 @pytest.mark.parametrize("directory", ["month=2/", ""])
-def test_an_overwritten_directory_is_reported_with_its_revert(
+def test_an_accepted_overwritten_directory_is_reported_with_its_revert(
     server, connection, database, folder, tmp_path, uploads, directory
 ):
     loads = Loads(server, connection, database, (tmp_path if uploads else folder) / database)
@@ -95,9 +95,9 @@ def test_an_overwritten_directory_is_reported_with_its_revert(
     for path in loads.folder.rglob("*.csv"):
         path.unlink()
     loads.write({f"{directory}part-c.csv": csv([3])})
-    assert "seems rewritten" in loads.failed("--on-warning", "abort (overwritten_directory)")
+    assert "seems rewritten" in loads.failed()
     loads.sql("ACKNOWLEDGE ALL ON TABLE t")
-    assert "warning[overwritten_directory]" in loads.loaded()
+    assert "warning[overwritten_directory]" in loads.loaded("--on-warning", "abort except (overwritten_directory)")
     [(message,)] = loads.sql(
         "SELECT message FROM system.load_warnings WHERE database = current_database() "
         "AND code = 'overwritten_directory' ORDER BY time DESC LIMIT 1"
@@ -176,4 +176,4 @@ def test_a_replacement_that_would_leave_out_data_is_refused(loads):
     assert "renamed" in loads.failed("--replace")
     assert loads.rows() == [(1, 7), (2, 8)]
     loads.loaded("--replace", "--on-warning", "continue")
-    assert loads.rows() == [(3, None)]
+    assert loads.rows() == [(3, None, 9)]

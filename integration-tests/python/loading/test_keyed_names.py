@@ -46,8 +46,8 @@ def test_privileges_are_those_on_the_change_table(tmp_path):
             run(admin, "GRANT SELECT, DELETE, ALTER ON TABLE k TO USER ada")
             for privilege, statement in [
                 ("DELETE", "REVERT FILE 'a.csv' IN k"),
-                ("ALTER", "ALTER TABLE k SET OPTIONS (LOAD_FORMAT = 'TYPE = CSV')"),
-                ("ALTER", "ALTER TABLE k SET OPTIONS (LOAD_FORMAT = 'TYPE = CSV', AUTO_OPTIMIZE = FALSE)"),
+                ("ALTER", "ALTER TABLE k SET OPTIONS (STRICT = TRUE)"),
+                ("ALTER", "ALTER TABLE k SET OPTIONS (STRICT = TRUE, AUTO_OPTIMIZE = FALSE)"),
             ]:
                 assert f"no {privilege} on the change table 'default.c'" in error_of(ada, statement)
             # These succeed without the change table, as in version 0.4.0.
@@ -63,8 +63,8 @@ def test_privileges_are_those_on_the_change_table(tmp_path):
             assert "EVOLUTION" not in str(run(admin, "SHOW CREATE TABLE c")).upper()
             run(admin, "REVOKE ALTER ON TABLE k FROM USER ada")
             run(admin, "GRANT ALTER ON TABLE c TO USER ada")
-            run(ada, "ALTER TABLE k SET OPTIONS (LOAD_FORMAT = 'TYPE = CSV')")
-        assert "LOAD_FORMAT" in str(run(admin, "SHOW CREATE TABLE c")).upper()
+            run(ada, "ALTER TABLE k SET OPTIONS (STRICT = TRUE)")
+        assert "STRICT" in str(run(admin, "SHOW CREATE TABLE c")).upper()
 
 
 def test_a_replacement_keeps_the_grants_if_it_follows_the_same_change_table(tmp_path):

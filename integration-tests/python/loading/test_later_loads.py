@@ -25,7 +25,9 @@ def test_stated_types_replace_inferred_ones(loads: Loads) -> None:
 
 def test_a_stated_type_never_rounds_and_may_name_a_late_field(loads: Loads) -> None:
     loads.write({"a.ndjson": '{"id":1}\n' * 1500 + '{"id":2,"late":2.5}\n'})
-    assert "'2.5'" in loads.failed("--types", "late=INT")
+    assert "widened 'late'" in loads.loaded("--types", "late=INT")
+    assert loads.rows()[-1] == (2, Decimal("2.5"))
+    loads.sql("DROP TABLE t")
     loads.loaded("--types", "late=DECIMAL(3,1)")
     assert loads.rows()[-1] == (2, Decimal("2.5"))
 
@@ -47,18 +49,26 @@ def first_day(loads: Loads, value: str, *flags: str) -> None:
         ("2,5", ["1.250"], 1250),
         ("2.5", ["1.250", "300"], 1.25),
         ("1,234.5", ["1,250"], 1250),
-        # The last value of these files contradicts the first day.
-        ("31/01/2024", ["01/02/2024", "01/13/2024"], date(2024, 1, 2)),
-        ("2,5", ["1.250", "0.5"], 1.25),
     ],
 )
-def test_a_file_is_read_like_the_first_unless_it_proves_otherwise(
-    loads: Loads, first: str, second: list[str], expected: Any
-) -> None:
+def test_a_file_is_read_like_the_first(loads: Loads, first: str, second: list[str], expected: Any) -> None:
     first_day(loads, first)
     loads.write({"2.csv": "id;v\n" + "".join(f"{n};{value}\n" for n, value in enumerate(second, 2))})
     assert "earlier loads" in loads.loaded("--on-error", "continue", path="2.csv")
     assert loads.rows()[1] == (2, expected) and len(loads.rows()) == 1 + len(second)
+
+
+@pytest.mark.parametrize(
+    ("first", "ambiguous", "proof", "expected"),
+    [("31/01/2024", "01/02/2024", "01/13/2024", date(2024, 1, 2)), ("2,5", "1.250", "0.5", 1.25)],
+)
+def test_a_file_that_contradicts_the_first_needs_a_confirmation(
+    loads: Loads, first: str, ambiguous: str, proof: str, expected: Any
+) -> None:
+    first_day(loads, first)
+    loads.write({"2.csv": f"id;v\n2;{ambiguous}\n3;{proof}\n"})
+    assert "earlier loads" in loads.follow_load_hint(path="2.csv")
+    assert loads.rows()[1] == (2, expected) and len(loads.rows()) == 3
 
 
 def test_a_stated_option_is_remembered_and_can_be_overridden(loads: Loads) -> None:
@@ -79,10 +89,12 @@ def test_a_decimal_comma_is_not_applied_to_files_with_another_delimiter(loads: L
 
 
 def test_later_pages_have_the_record_path_of_the_first(loads: Loads) -> None:
-    pages = ['{"data":[{"id":1},{"id":2}]}', '{"id":9,"data":[{"id":3}]}', '{"id":9,"data":[]}', '{"id":4}']
+    pages = ['{"data":[{"id":1},{"id":2}]}', '{"id":9,"data":[{"id":3}]}', '{"id":9,"data":[]}']
     for number, page in enumerate(pages):
         loads.write({f"{number}.json": page})
         loads.loaded(path=f"{number}.json")
+    loads.write({"bare.json": '{"id":4}'})
+    assert "RECORD_PATH = ''" in loads.follow_load_hint(path="bare.json")
     assert loads.rows() == [(1,), (2,), (3,), (4,)]
 
 
@@ -98,7 +110,6 @@ def test_a_contradicting_file_among_ambiguous_ones_is_named(loads: Loads) -> Non
     ("first", "second", "widened"),
     [
         ("10", "2.5", "DECIMAL(38, 4)"),
-        ("10", "007", "VARCHAR"),
         ("9007199254740993", "2.5", "DECIMAL(38, 4)"),
         ("2024-05-01", "2024-05-02 10:30:00", "TIMESTAMP"),
     ],
@@ -110,6 +121,13 @@ def test_the_statement_of_the_error_widens_a_column(loads: Loads, first: str, se
     loads.follow_load_hint()
     assert loads.types()["v"] == widened
     assert loads.sql(f"SELECT count(*) FROM t WHERE v IN ('{first}'::{widened}, '{second}'::{widened})") == [(2,)]
+
+
+def test_a_leading_zero_makes_an_inferred_column_text_by_its_statement(loads: Loads) -> None:
+    first_day(loads, "10")
+    loads.write({"2.csv": "id;v\n2;007\n"})
+    loads.follow_load_hint()
+    assert loads.rows() == [(1, "10"), (2, "007")]
 
 
 def test_no_statement_is_suggested_for_a_partition_column(loads: Loads) -> None:

@@ -106,7 +106,7 @@ def test_files_from_different_directories_are_ordered_by_path_or_refused(loads, 
     loads.write({"y/day=1/b.csv": "id,v\n1,old\n", "y/day=2/a.csv": "id,v\n1,new\n"})
     loads.loaded(path="y/day=1")
     loads.loaded(path="y/day=2")
-    assert loads.rows() == [(1, "new")]
+    assert loads.rows() == [(1, "new", 2)]
 
 
 def test_ties_of_uploads_from_different_directories_get_a_note(loads, server, tmp_path):
@@ -164,7 +164,7 @@ def test_an_overwritten_file_stops_the_load(loads, tmp_path, is_uploaded):
     assert "changed_file" not in loads.loaded()
     loads.write({"1.csv": SECOND})
     result = loads.load()
-    assert result.returncode == 1 and "has changed" in result.stderr and "--on-change append" in result.stderr
+    assert result.returncode == 1 and "has changed" in result.stderr and "--on-change replace" in result.stderr
     assert "is up to date" not in result.stdout
 
 

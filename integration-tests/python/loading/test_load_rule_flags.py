@@ -12,8 +12,9 @@ def test_an_unrelated_file_needs_the_flag(loads):
     loads.sql("CREATE TABLE t (id INT) ENABLE_SCHEMA_EVOLUTION = TRUE")
     loads.sql("INSERT INTO t VALUES (1)")
     loads.write({"a.csv": "size,color\n2,red\n"})
-    loads.failed("--header")
-    loads.loaded("--header", "--allow-unrelated-files")
+    flags = ["--header", "--format-options", "MISSING_FIELD_AS = NULL"]
+    loads.failed(*flags)
+    loads.loaded(*flags, "--allow-unrelated-files")
     assert list(loads.types()) == ["id", "size", "color"]
 
 

@@ -86,13 +86,13 @@ def test_a_transaction_stores_warnings_when_it_commits(console):
 
 
 def test_a_listing_warns_of_each_file_and_idle_runs_repeat_nothing(console):
-    files = {f"{n}.csv": f"id\n{n}\n" for n in range(5)}
-    name = table_for(console, files)
+    name = table_for(console, {"a.csv": "id\n1\n"})
     console.sql(f"COPY INTO {name} FROM @{name}")
-    console.write(name, {file: text + "7\n" for file, text in files.items()})
+    empty_files = {f"{n}.csv": "" for n in range(5)}
+    console.write(name, empty_files)
     for _ in range(2):
         console.sql(f"COPY INTO {name} FROM @{name}")
-    assert stored(console, name) == [(file, "changed_file") for file in files]
+    assert stored(console, name) == [(file, "empty_file") for file in empty_files]
 
 
 def test_a_large_load_counts_the_warnings_that_it_cuts(console):
@@ -160,10 +160,11 @@ def by_flight(console, sql):
 def test_every_client_returns_notes(console, notes):
     # More rows than the console returns.
     name = with_footer(console, rows=11_000)
+    console.sql(f"CREATE TABLE {name} (id INT)")
     for sql in (
         f"SELECT * FROM @{name}",
         f"SELECT * FROM @{name} WHERE id = '2'",
-        f"CREATE TABLE {name} AS SELECT * FROM @{name}",
+        f"CREATE TABLE {name}_copy AS SELECT * FROM @{name}",
         f"COPY INTO {name} FROM @{name}",
     ):
         assert str(notes(console, sql)).count("footer lines were skipped") == 1, sql

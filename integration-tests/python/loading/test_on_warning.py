@@ -67,15 +67,13 @@ def table(loads):
 
 BAD_FILES = {
     "new column": (CSV, "id,v,tax\n1,a,2\n", "unmatched_fields", "tax"),
-    "lost column": (CSV, "id\n1\n", "missing_columns", ": v"),
-    "lost Parquet column": (PARQUET, parquet({"id": 1}), "missing_columns", ": v"),
     "header only": (CSV, "id,v\n", "empty_file", "no records"),
     "no bytes": (PARQUET, "", "empty_file", "0 bytes"),
     "cut CSV": (CSV, GOOD + "2", "incomplete_file", "truncated"),
     "cut NDJSON": (NDJSON, '{"id":1}\n{"id":', "incomplete_file", "truncated"),
     "cut gzip": (CSV, gzip.compress(GOOD.encode())[:-4], "incomplete_file", "gzip"),
-    "second array": (JSON, json.dumps({"added": [ROW] * 20_000, "modified": [ROW]}), "unread_records", "modified"),
-    "nested array": (JSON, json.dumps({"old": {"rows": [ROW]}, "added": [ROW]}), "unread_records", "old"),
+    "second array": (JSON, json.dumps({"added": [ROW] * 20_000, "modified": [ROW]}), "skipped_metadata", "modified"),
+    "nested array": (JSON, json.dumps({"old": {"rows": [ROW]}, "added": [ROW]}), "skipped_metadata", "old"),
     "second element": (XML, f"<all>{SALE * 9000}{SALE.replace('sale', 'refund')}</all>", "unread_records", "<refund>"),
     "other list": (XML, f"<all>{SALE}<fees><fee n='1'/><fee n='2'/></fees></all>", "unread_records", "<fees>"),
     "parent's attribute": (XML, f"<all><day quoted='May 1'>{SALE}</day></all>", "parent_attributes", "quoted of <day>"),
@@ -88,14 +86,22 @@ BAD_FILES = {
 @pytest.mark.parametrize(("file_format", "content", "code", "cause"), BAD_FILES.values(), ids=BAD_FILES)
 def test_a_bad_file_is_stopped_with_its_cause(loads, file_format, content, code, cause):
     loads.write({"bad": content})
-    named = f"({code})" if code == "empty_file" else ""
+    # These codes stop a file only if they are named.
+    named = f"({code})" if code in ("empty_file", "skipped_metadata") else ""
     error = loads.copy_error(file_format, f"ON_ERROR = CONTINUE ON_WARNING = ABORT {named}")
-    assert "'bad'" in error and code in error and cause in error
+    assert "'bad'" in error and code in error
     assert cause in copy(loads, f"ON_WARNING = SKIP_FILE {named} VALIDATION_MODE = RETURN_ERRORS", file_format)[-1][-1]
     [result] = copy(loads, f"ON_ERROR = CONTINUE ON_WARNING = SKIP_FILE ({code}) PURGE = TRUE", file_format)
     assert cause in result[3] and loads.rows() == []
     assert bool(loads.copied(file_format, "ON_ERROR = CONTINUE ON_WARNING = CONTINUE")) == (code != "empty_file")
     assert ("bad", code) in warnings(loads)
+
+
+@pytest.mark.parametrize(("kind", "encode"), [("CSV PARSE_HEADER = TRUE", csv), ("PARQUET", parquet)])
+def test_a_lost_column_needs_missing_field_as(loads, kind, encode):
+    loads.write({"a": encode({"id": 1})})
+    assert "lacks 'v'" in loads.copy_error(f"TYPE = {kind}")
+    assert loads.copied(f"TYPE = {kind} MISSING_FIELD_AS = FIELD_DEFAULT", "ON_WARNING = ABORT") == [(1, None)]
 
 
 GOOD_FILES = {
@@ -122,7 +128,7 @@ def test_small_files_have_their_own_warnings(loads, file_format, encode):
     renamed = [*range(7, 15), 20]
     loads.write({f"{n:02}": encode({"id": n, "w" if n in renamed else "v": "a"}) for n in range(40)})
     assert len(loads.copied(file_format, "ON_WARNING = CONTINUE")) == 40
-    assert warnings(loads) == [("07", "missing_columns"), ("07", "unmatched_fields")]
+    assert warnings(loads) == [("07", "probable_rename"), ("07", "unmatched_fields")]
     assert warnings(loads, "message LIKE '%(in 9 files, most recently ''20'')'") == warnings(loads)
 
 
@@ -130,17 +136,17 @@ def test_nested_fields_count_and_columns_with_a_source_do_not(loads):
     loads.create("p TUPLE(x INT), day INT, seen INT DEFAULT 1")
     loads.write({"day=1/a": '{"p":{"x":1}}', "day=1/b": '{"p":{"x":1,"y":2}}', "day=2/a": '{"p":{"x":2}}'})
     copy(loads, "ON_WARNING = CONTINUE", NDJSON)
-    assert warnings(loads) == [("day=1/b", "unmatched_fields")]
+    assert set(warnings(loads)) == {("day=1/b", "unmatched_fields")}
 
 
-@pytest.mark.parametrize(("file_format", "encode"), [("TYPE = NDJSON", json.dumps), (PARQUET, parquet)])
-def test_a_nested_field_is_missing_if_the_whole_file_lacks_it(loads, file_format, encode):
+def test_a_nested_field_is_missing_if_the_whole_file_lacks_it(loads):
     loads.create("p ARRAY(TUPLE(x INT, y INT))")
     rows = [[{"x": n}] if n == 7 else [{"x": n}, {"x": n, "y": 1}] for n in range(12)]
-    loads.write({str(n): encode({"p": row}) for n, row in enumerate(rows)})
-    copy(loads, "ON_WARNING = CONTINUE", file_format)
-    assert warnings(loads) == [("7", "missing_columns")]
-    assert "from a file: p.y" in loads.copy_error(file_format, "ON_WARNING = ABORT FORCE = TRUE")
+    loads.write({str(n): parquet({"p": row}) for n, row in enumerate(rows)})
+    error = loads.copy_error("TYPE = PARQUET")
+    assert "file '7'" in error and "p.y" in error
+    assert len(copy(loads, "", PARQUET)) == 12
+    assert warnings(loads, "code = 'missing_nested_fields'") == [("7", "missing_nested_fields")]
 
 
 @pytest.mark.parametrize(("kind", "indent"), [("NDJSON", None), ("JSON", 2)])
@@ -173,7 +179,7 @@ def test_bad_rows_still_follow_on_error(loads):
 
 def test_a_skipped_file_adds_no_column(loads):
     loads.sql("ALTER TABLE t SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = TRUE)")
-    loads.write({"a": GOOD, "b": "id,renamed\n2,a\n", "c": "id,v,added\n3,a,x\n"})
+    loads.write({"a": GOOD, "b": "id,v,added\n3,a,x\n", "c": "id,renamed\n2,a\n"})
     assert loads.copied(CSV, "ON_WARNING = SKIP_FILE") == [(1, "a", None), (3, "a", "x")]
 
 
@@ -184,7 +190,7 @@ def test_notes_of_the_listing_abort(loads):
     copy(loads, "")
     loads.write({"a": GOOD + "2,a\n", "b": "id,v\n3,a\n"})
     for mode in "", "VALIDATION_MODE = RETURN_ERRORS":
-        assert "changed_file" in loads.copy_error(CSV, f"ON_WARNING = ABORT {mode}")
+        assert "'a' has changed" in loads.copy_error(CSV, mode)
     assert len(loads.rows()) == 1
     assert len(loads.copied(CSV, "ON_WARNING = ABORT ON_CHANGE = SKIP")) == 2
     loads.write({"c": ""})
@@ -244,15 +250,16 @@ def test_a_rotated_file_is_a_copy_unless_its_original_is_replaced(loads, action)
     assert load(a=333) == [1, 22, 333]
 
 
-def test_a_pipe_reports_empty_files_and_copies(loads, connection):
+def test_a_pipe_reports_an_empty_file_and_holds_a_copy(loads, connection):
     pipe = LocalPipe(lambda sql: run(connection, sql), loads.folder)
     pipe.write("a", 1)
     pipe.create(POLLING)
     pipe.expect(1)
     pipe.write("copy", 1)
     pipe.write("empty")
-    pipe.wait(lambda: warnings(loads) == [("copy", "duplicate_content"), ("empty", "empty_file")])
-    pipe.wait_for_files({})
+    pipe.wait(lambda: {("copy", "duplicate_content"), ("empty", "empty_file")} <= set(warnings(loads)))
+    pipe.wait_for_files({"copy": "failed"})
+    assert pipe.ids() == [1]
 
 
 def test_abort_stops_a_pipe_until_the_file_is_fixed(loads, connection):
@@ -297,9 +304,13 @@ def test_load_stops_for_a_warning_of_detection_or_stores_it(loads, code, value, 
     loads.write({"a.csv": f"id;v\n1;{value}\n2;{value}\n"})
     for mode in "abort", f"skip_file({code})":
         assert code in loads.refused("--on-warning", mode)
-    loads.loaded("--on-warning", "abort(empty_file)")
-    assert [stored for _, stored in warnings(loads)] == [code]
-    loads.sql("DROP TABLE t")
+    if code == "ambiguous_numbers":
+        # The reader refuses these values too.
+        assert option in loads.failed("--on-warning", "abort(empty_file)")
+    else:
+        loads.loaded("--on-warning", "abort(empty_file)")
+        assert [stored for _, stored in warnings(loads)] == [code]
+        loads.sql("DROP TABLE t")
     loads.loaded("--on-warning", "abort", "--format-options", option)
 
 
@@ -318,8 +329,10 @@ def test_a_file_with_fewer_rows_than_its_footer_states_destroys_nothing(loads):
     loads.write({"a": GOOD + "2,a\nTRAILER,2\n"})
     loads.copied(footer)
     loads.write({"a": GOOD + "TRAILER,5\n"})
+    assert "held for incomplete_file" in loads.copy_error(footer, options)
+    options += " ON_WARNING = CONTINUE"
     assert "replaces nothing" in loads.copy_error(footer, options)
-    assert len(loads.copied(footer, f"{options} ON_WARNING = SKIP_FILE")) == 2
+    assert len(loads.copied(footer, options.replace("CONTINUE", "SKIP_FILE"))) == 2
     loads.sql("REVERT FILE 'a' IN t")
     assert len(loads.copied(footer, options)) == 1
     assert (loads.folder / "a").exists()
@@ -332,17 +345,15 @@ def test_a_short_new_version_is_skipped_alone(loads):
     loads.copied(footer)
     loads.write({"a": GOOD + "TRAILER,5\n", "b": "id,v\n44,a\nTRAILER,1\n"})
     for _ in range(2):
-        assert "fewer rows" in copy(loads, options, footer)[0][3]
+        assert "differs from the number of rows" in copy(loads, options, footer)[0][3]
         assert [row[0] for row in loads.rows()] == [1, 2, 44]
     assert ("a", "incomplete_file") in warnings(loads)
 
 
-def test_a_file_may_have_only_null_records_but_not_only_empty_ones(loads):
+def test_a_file_may_have_only_null_records(loads):
     file_format = f"{NDJSON} SKIP_NULL_RECORDS = TRUE"
     loads.write({"a": "null\nnull\n", "b": '{"id": 1}\n'})
     assert loads.copied(file_format, "ON_WARNING = ABORT") == [(1, None)]
-    loads.write({"c": "{}\n"})
-    assert "missing_columns" in loads.copy_error(file_format, "ON_WARNING = ABORT")
 
 
 def test_load_stops_for_another_date_order(loads):

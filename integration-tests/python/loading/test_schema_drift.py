@@ -19,6 +19,10 @@ from support.coordinator_cluster import wait_for
 CSV, NDJSON, PARQUET = "TYPE = CSV PARSE_HEADER = TRUE", "TYPE = NDJSON", "TYPE = PARQUET"
 
 
+def with_optional_columns(file_format):
+    return f"{file_format} MISSING_FIELD_AS = FIELD_DEFAULT"
+
+
 def parquet(**columns):
     out = io.BytesIO()
     pq.write_table(pa.table(columns), out)
@@ -64,10 +68,12 @@ UNRELATED = {
 def test_an_unrelated_file_fails_alone_and_in_a_batch(loads, kind):
     file_format, content = UNRELATED[kind]
     create(loads, "id BIGINT, day INT", "1, 0")
+    causes = {"delimiter": "the file has another delimiter", "directory column": "the file lacks 'id'"}
+    cause = "odd': " + causes.get(kind, "none of the file's columns")
     loads.write({"day=1/odd": content})
-    assert "odd': none of the file's columns" in loads.copy_error(file_format)
+    assert cause in loads.copy_error(file_format)
     loads.write({"day=1/good": GOOD[file_format]})
-    assert "odd': none of the file's columns" in loads.copy_error(file_format)
+    assert cause in loads.copy_error(file_format)
     assert loads.copied(file_format, "ON_ERROR = CONTINUE") == [(1, 0, None), (2, 1, "n")]
     assert changes(loads) == [("day=1/good", "added 'new' (VARCHAR)")]
 
@@ -75,8 +81,8 @@ def test_an_unrelated_file_fails_alone_and_in_a_batch(loads, kind):
 def test_unrelated_files_load_into_an_empty_table_or_on_request(loads):
     create(loads, "placeholder INT")
     loads.write({"a": "x,y\n1,2\n", "b": "x;y\n3;4\n"})
-    assert loads.copied(CSV, "ON_ERROR = SKIP_FILE") == [(None, 1, 2)]
-    assert (None, None, None, "3;4") in loads.copied(CSV, "ALLOW_UNRELATED_FILES = TRUE")
+    assert loads.copied(with_optional_columns(CSV), "ON_ERROR = SKIP_FILE") == [(None, 1, 2)]
+    assert (None, None, None, "3;4") in loads.copied(with_optional_columns(CSV), "ALLOW_UNRELATED_FILES = TRUE")
 
 
 NOT_LOADED = {
@@ -97,10 +103,12 @@ def test_a_file_without_loaded_rows_changes_nothing(loads, kind):
     create(loads, "id BIGINT, n INT, p TUPLE(a INT)")
     before = loads.types()
     loads.write({"bad": content})
-    assert loads.copied(file_format, f"ON_ERROR = {on_error}") == []
+    assert loads.copied(with_optional_columns(file_format), f"ON_ERROR = {on_error}") == []
     assert loads.types() == before
     loads.write({"good": GOOD[file_format]})
-    assert loads.copied(file_format, f"ON_ERROR = {on_error} FORCE = TRUE") == [(2, None, None, "n")]
+    assert loads.copied(with_optional_columns(file_format), f"ON_ERROR = {on_error} FORCE = TRUE") == [
+        (2, None, None, "n")
+    ]
     assert loads.types() == before | {"new": "VARCHAR"}
     assert changes(loads) == [("good", "added 'new' (VARCHAR)")]
 
@@ -108,14 +116,14 @@ def test_a_file_without_loaded_rows_changes_nothing(loads, kind):
 def test_the_rows_of_such_a_file_are_rejected_once(loads):
     create(loads, "id INT")
     loads.write({"bad": "id,junk\nx,j\n", "good": GOOD[CSV]})
-    assert loads.copied(CSV, "ON_ERROR = CONTINUE REJECTS = r") == [(2, "n")]
+    assert loads.copied(with_optional_columns(CSV), "ON_ERROR = CONTINUE REJECTS = r") == [(2, "n")]
     assert loads.sql("SELECT raw_record FROM r") == [("x,j",)]
 
 
 def test_files_skipped_for_a_warning_or_their_delivery_change_nothing(loads):
     create(loads, "id INT, v INT DEFAULT 0")
     loads.write({"1/a": "id,junk\n1,j\n", "1/b": "id\nx\n", "1/_DONE": "", "2/a": GOOD[CSV], "2/_DONE": ""})
-    assert loads.copied(CSV, "ON_ERROR = SKIP_DELIVERY MARKER_FILE = '_DONE'") == [(2, 0, "n")]
+    assert loads.copied(with_optional_columns(CSV), "ON_ERROR = SKIP_DELIVERY MARKER_FILE = '_DONE'") == [(2, 0, "n")]
     loads.write({"3/a": "id,junk\n1,j,surplus\n", "3/b": "id\n3\n"})
     options = "PATTERN = '3/.*' ON_WARNING = SKIP_FILE (extra_fields)"
     assert loads.copied(f"{CSV} ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE", options) == [(2, 0, "n"), (3, 0, None)]
@@ -245,7 +253,7 @@ def test_a_conversion_checks_the_default(loads):
 
 
 def test_a_pipe_continues_through_a_conversion(loads, database):
-    create(loads, "id INT")
+    create(loads, "id INT, v VARCHAR")
     loads.write({f"{n}.csv": f"id,v\n{n},{n}\n" for n in range(12)})
     copy = loads.copy(f"FILE_FORMAT = ({CSV}) SETTLE_TIME = 0 SECOND")
     loads.sql(f"CREATE PIPE {database} AUTO_INGEST = TRUE MAX_DELAY = 0 BATCH_SIZE = 1 AS {copy}")

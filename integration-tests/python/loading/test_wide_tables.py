@@ -39,6 +39,6 @@ def test_a_star_keeps_the_order_of_the_file(wide):
     assert wide.rows() == [VALUES]
 
 
-def test_an_unknown_name_is_reported_with_the_columns_of_the_file(wide):
+def test_an_unknown_name_is_reported_with_the_column_that_nothing_reads(wide):
     error = wide.error(copy(wide, [*NAMES[:-1], "nothing"]))
-    assert "'nothing' does not exist" in error and "c0, c1" in error
+    assert "lacks 'nothing'" in error and "if 'C299' is its new name" in error
