@@ -169,7 +169,9 @@ class Integer(Column):
         return random_integer(random, low, high)
 
     def text(self, random, value, options):
-        return random.choice([str(value)] * 8 + [f"{value}.0", f"{value}e0"] + ([f"+{value}", f"0{value}"] if value >= 0 else []))
+        # A longer number with an exponent is refused, because it has probably been rounded.
+        with_exponent = f"{value}e0" if abs(value) < 10**15 else str(value)
+        return random.choice([str(value)] * 8 + [f"{value}.0", with_exponent] + ([f"+{value}", f"0{value}"] if value >= 0 else []))
 
     def json(self, random, value, options):
         return random.choice([str(value)] * 6 + [f"{value}.0", f'"{value}"'])

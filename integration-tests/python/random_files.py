@@ -260,6 +260,9 @@ class DelimitedWriter(TextWriter):
         # The skipped lines are random, and differ between the files.
         if self.skip:
             self.options["PARSE_HEADER"] = "false"
+        # Between semicolons, 1.250 is ambiguous.
+        if self.delimiter == ";":
+            self.options["DECIMAL_SEPARATOR"] = "'.'"
         if self.trim:
             self.options["TRIM_SPACE"] = "true"
         if self.ragged:

@@ -88,11 +88,12 @@ def test_odd_names_stay_text(export: Export, loads: Loads, pattern: str) -> None
 
 
 @every_route
-def test_a_table_without_rows_is_created_when_it_has_some(export: Export, loads: Loads) -> None:
+def test_a_table_without_rows_is_created_only_from_a_header(export: Export, loads: Loads) -> None:
     loads.write({"header.csv": "id,v\n", "nothing.csv": "", "words.csv": "id,v\nx,y\n"})
-    assert export.loaded("{table}.csv")["warning_codes"].count("empty_file") == 2
-    assert export.ids() == {"words": ["x"]}
-    assert "2 of 3 tables failed" in export.load("{table}.csv", "--on-warning", "abort(empty_file)").stderr
+    assert "2 of 3 tables failed" in export.load("{table}.csv").stderr
+    assert "empty_file" in export.loaded("{table}.csv", "--header")["warning_codes"]
+    assert export.ids() == {"header": [], "words": ["x"]}
+    assert f"{export.database}.nothing;" in export.load("{table}.csv", "--on-warning", "abort(empty_file)").stderr
     loads.write({"header.csv": ONE, "nothing.csv": TWO})
     export.loaded("{table}.csv")
     assert export.ids() == {"header": [1], "nothing": [2], "words": ["x"]}

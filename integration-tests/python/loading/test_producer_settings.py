@@ -289,51 +289,50 @@ def create_as_in_0_5(feed, columns, file_format):
     feed.sql(without_delays(pipe))
 
 
-DMS_1 = "TYPE = CSV CHANGE_FORMAT = DMS PARSE_HEADER = true"
-DEBEZIUM_1 = "TYPE = JSON CHANGE_FORMAT = DEBEZIUM"
+DMS_FORMAT = "TYPE = CSV CHANGE_FORMAT = DMS PARSE_HEADER = true"
+DEBEZIUM_FORMAT = "TYPE = JSON CHANGE_FORMAT = DEBEZIUM"
 
 
 @pytest.mark.parametrize(
-    ("columns", "file_format", "files", "rows", "cause"),
+    ("columns", "file_format", "files", "held", "cause"),
     [
         pytest.param(
             "id BIGINT NOT NULL, value VARCHAR",
-            DMS_1,
+            DMS_FORMAT,
             {"LOAD00000001.csv": FULL_LOAD_WITH_TRANSFER_TIMES},
-            [(1, "Rome"), (2, "Bern")],
+            "LOAD00000001.csv",
             TIME_SETTING,
             id="transfer times",
         ),
         pytest.param(
             "id INT NOT NULL, city VARCHAR",
-            DEBEZIUM_1,
+            DEBEZIUM_FORMAT,
             {"1.json": MYSQL_SNAPSHOT, "2.json": COMPRESSED_TRANSACTION},
-            [(1, "Rome")],
+            "2.json",
             COMPRESSION_SETTING,
             id="shared position",
         ),
         pytest.param(
             "id INT NOT NULL, city VARCHAR, initial VARCHAR",
-            DEBEZIUM_1,
+            DEBEZIUM_FORMAT,
             {"1.json": SNAPSHOT_WITH_GENERATED_COLUMN, "2.json": CHANGE_WITHOUT_GENERATED_COLUMN},
-            [(1, "Rome", None), (2, "Lima", "L")],
+            "2.json",
             "'initial'",
             id="generated column",
         ),
-        pytest.param(
-            "id BIGINT NOT NULL, price VARCHAR, due_date BIGINT",
-            DEBEZIUM_1,
-            {"1.json": ENCODED_WITHOUT_SCHEMA},
-            [(1, "BBo=", 20514)],
-            "'price'",
-            id="no schemas",
-        ),
     ],
 )
-def test_an_earlier_script_keeps_loading_with_a_warning(feed, columns, file_format, files, rows, cause):
+def test_an_earlier_script_holds_unsafe_changes(feed, columns, file_format, files, held, cause):
     feed.put(files)
     create_as_in_0_5(feed, columns, file_format)
+    reasons = feed.load()
+    assert list(reasons) == [held] and cause in reasons[held]
+
+
+def test_an_earlier_script_loads_encoded_values_with_a_warning(feed):
+    feed.put({"1.json": ENCODED_WITHOUT_SCHEMA})
+    create_as_in_0_5(feed, "id BIGINT NOT NULL, price VARCHAR, due_date BIGINT", DEBEZIUM_FORMAT)
     assert feed.load() == {}
-    assert feed.rows("* EXCLUDE (_sequence, _deleted, _resync)") == rows
+    assert feed.rows("id, price, due_date") == [(1, "BBo=", 20514)]
     assert feed.warnings().keys() == {"doubtful_changes"}
-    assert cause in feed.warnings()["doubtful_changes"]
+    assert "'price'" in feed.warnings()["doubtful_changes"]
