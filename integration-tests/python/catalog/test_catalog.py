@@ -250,6 +250,7 @@ def test_a_new_column_never_takes_an_id_that_a_load_has_reserved(server, rest, c
             early.update_schema().union_by_name(pa.schema({"added": pa.int32()})).commit()
         run(loader, "ROLLBACK")
     early.refresh().update_schema().union_by_name(pa.schema({"added": pa.int32()})).commit()
+    (files / "a.ndjson").write_text('{"id": 2, "added": null, "loaded": "x"}\n')
     run(connection, f"COPY INTO t FROM @{files.stage} FILE_FORMAT = (TYPE = NDJSON)")
     assert [(field.field_id, field.name) for field in early.refresh().schema().fields][1] == (3, "added")
     assert run(connection, "SELECT * FROM t WHERE id = 2") == [{"id": 2, "added": None, "loaded": "x"}]

@@ -33,7 +33,7 @@ def good(day):
 
 UNUSUAL_DAYS = {
     2: Day("<html><body>503 Service Unavailable</body></html>\n<p>Try again</p>\n", (), FAILED, "503"),
-    3: Day("id;city;amount\n3;Köln;9.50\n", (), FAILED, "id;city;amount"),
+    3: Day("id;city;amount\n3;Köln;9.50\n", (), FAILED, "another delimiter"),
     4: Day("4,Köln,9.50\n104,Köln,9.50\n", (), FAILED, "(4, Köln, 9.50)"),
     5: Day("file,records\norders.csv,2\n", (), FAILED, "records"),
     6: Day("id,city,total\n6,Köln,9.50\n", (), FAILED, "amount"),
@@ -107,7 +107,7 @@ def test_a_month_of_deliveries(tmp_path, folder):
         metrics = server.http("/metrics")
         counts = {"rejected_rows": len(rejected), "skipped_files": len(failed)}
         for name, count in counts.items():
-            assert f'stevedore_{name}_total{{pipe="{feed.name}"}} {count}\n' in metrics
+            assert f'stevedore_{name}_total{{pipe="{feed.name}"}} {count}\n' in metrics, metrics
         assert f'stevedore_load_warnings_total{{pipe="{feed.name}",code="duplicate_content"}} 1\n' in metrics
 
         assert all(item.get("resolves") != FAILED for item in hook.details())

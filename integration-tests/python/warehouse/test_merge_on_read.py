@@ -144,7 +144,8 @@ def test_corrections_apply_delete_files(db: Database) -> None:
     assert db.rows("SELECT id, source$row FROM t") == [[2, 2], [3, 3], [5, 2], [6, 3]]
     assert [row[2:] for row in db.rows(f"VERIFY t {source}")] == [[3, 0, 2], [3, 0, 2]]
     (db.files / "a.csv").write_text("7,a\n8,a\n")
-    db.rows(copy)
+    assert "undone_delete" in error_of(db.connection, copy)
+    db.rows(f"{copy} ON_WARNING = ABORT EXCEPT (undone_delete)")
     db.rows("DELETE FROM t WHERE id IN (5, 7)")
     db.check([[6, "b"], [8, "a"]])
     db.rows("REVERT FILE 'b.csv' IN t")

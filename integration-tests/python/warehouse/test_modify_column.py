@@ -44,7 +44,7 @@ def test_rows_of_concurrent_writers_are_converted(leader, table):
     earlier = table.iceberg().current_snapshot().snapshot_id
     table.put("c.csv", 6.5)
     with before_commit(leader, table):
-        load = in_background(table.sql, COPY)
+        load = in_background(table.sql, f"{COPY} FILES = ('c.csv')")
         table.iceberg().append(pa.table({"id": [5], "v": [1]}))
     load()
     assert ids(table) == (pa.float64(), [1, 2, 3, 4, 5, 6.5])
