@@ -439,7 +439,7 @@ def test_a_load_skips_loaded_files_and_records_its_history(lake):
     loaded = column(lake.sql(f"SELECT snapshot_id FROM system.load_history WHERE {where} ORDER BY file_name"))
     assert list(map(int, loaded)) == [first.snapshot_id, table.current_snapshot().snapshot_id]
     warnings = lake.sql(f"SELECT code FROM system.load_warnings WHERE database = '{lake.database}'")
-    assert column(warnings) == ["changed_file"]
+    assert column(warnings) == ["skipped_change"]
     assert column(lake.sql(f"SELECT row_count FROM system.snapshots('{lake.t}')")) == [4, 3, 2]
     assert column(lake.sql(f"SELECT phase FROM system.jobs WHERE id = '{history[-1]['job_id']}'")) == ["committed"]
     assert len([key for key in table.properties if key.startswith("stevedore.commit.")]) == 1
@@ -627,11 +627,13 @@ def test_schema_evolution_follows_only_files_that_load(lake):
     lake.put("b.ndjson", '{"id": "x", "score": 2.5}')
     assert "b.ndjson" in lake.copy_error(ndjson)
     assert scan(table) == [{"id": 1, "name": "Ada", "theirs": None}]
-    lake.put("b.ndjson", '{"id": 2, "score": 2.5, "theirs": "t"}')
+    lake.put("b.ndjson", '{"id": 2, "name": null, "score": 2.5, "theirs": "t"}')
     assert lake.copy(ndjson) == ["b.ndjson"]
     assert scan(table)[1:] == [{"id": 2, "name": None, "theirs": "t", "score": 2.5}]
     lake.sql(f"ALTER TABLE {lake.t} ADD COLUMN place TUPLE(x INT)")
-    lake.put("c.ndjson", '{"id": 3, "place": {"x": 5000000000, "y": true}}')
+    lake.put(
+        "c.ndjson", '{"id": 3, "name": null, "score": null, "theirs": null, "place": {"x": 5000000000, "y": true}}'
+    )
     lake.put("d.ndjson", '{"id": "x", "place": {"z": 1}, "junk": 1}')
     lake.copy(f"{ndjson} ON_ERROR = SKIP_FILE")
     place = {"x": 5_000_000_000, "y": True}
@@ -795,10 +797,11 @@ def test_the_ledger_belongs_to_the_uuid(lake):
     lake.put("a.csv", 1)
     lake.copy()
     table.refresh().manage_snapshots().rollback_to_snapshot(before).commit()
-    assert lake.copy() == [] and lake.ids() == [0]
-    assert "rolled the load back" in lake.site.server.sql_shell("-e", f"COPY INTO {lake.t} FROM {lake.stage}").stderr
+    accepted = "ON_WARNING = ABORT EXCEPT (rolled_back)"
+    assert has(lake.copy_error(), "rolled the load back", accepted)
+    assert lake.copy(accepted) == [] and lake.ids() == [0]
     lake.client.rename_table((lake.namespace, "t"), (lake.namespace, "renamed"))
-    assert lake.copy(table=f"{lake.database}.renamed") == []
+    assert lake.copy(accepted, f"{lake.database}.renamed") == []
     lake.create()
     assert lake.copy() == ["a.csv"] and ids(lake.table()) == [1]
     lake.client.drop_table((lake.namespace, "t"))

@@ -90,6 +90,6 @@ def test_a_table_holds_a_renamed_field_until_it_has_an_alias(detached, proxy):
     lake.sql(f"ALTER TABLE {lake.t} MODIFY COLUMN id ALIASES ('key')")
     assert lake.copy() == ["a.csv"]
     lake.put("b.csv", "2,1.505")
-    assert "LOSSLESS" in lake.copy_error()
+    assert "invalid value '1.505'" in lake.copy_error()
     assert lake.copy("LOSSLESS = FALSE") == ["b.csv"]
     assert lake.ids() == [1, 2]

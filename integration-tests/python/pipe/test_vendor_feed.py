@@ -105,10 +105,13 @@ def test_a_month_of_deliveries(tmp_path, folder):
         assert len(skipped) == len({row["file"] for row in skipped})
         feed.wait(lambda: f'stevedore_schema_changes_total{{pipe="{feed.name}"}} 1\n' in server.http("/metrics"))
         metrics = server.http("/metrics")
-        counts = {"rejected_rows": len(rejected), "skipped_files": len(failed)}
+        # No load has read the changed file.
+        counts = {"rejected_rows": len(rejected), "skipped_files": len(failed) - 1}
         for name, count in counts.items():
-            assert f'stevedore_{name}_total{{pipe="{feed.name}"}} {count}\n' in metrics, metrics
-        assert f'stevedore_load_warnings_total{{pipe="{feed.name}",code="duplicate_content"}} 1\n' in metrics
+            assert f'stevedore_{name}_total{{pipe="{feed.name}"}} {count}\n' in metrics
+        # The copy is reported again after the table has changed.
+        duplicates = f'stevedore_load_warnings_total{{pipe="{feed.name}",code="duplicate_content"}} 2\n'
+        feed.wait(lambda: duplicates in server.http("/metrics"))
 
         assert all(item.get("resolves") != FAILED for item in hook.details())
         for name in failed:
