@@ -125,6 +125,7 @@ def test_the_statement_of_the_error_widens_a_column(loads: Loads, first: str, se
 
 def test_a_leading_zero_makes_an_inferred_column_text_by_its_statement(loads: Loads) -> None:
     first_day(loads, "10")
+    turn_off_evolution(loads)
     loads.write({"2.csv": "id;v\n2;007\n"})
     loads.follow_load_hint()
     assert loads.rows() == [(1, "10"), (2, "007")]

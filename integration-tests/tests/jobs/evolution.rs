@@ -27,8 +27,9 @@ async fn held_load(client: &Client, s3: &S3Server, folder: &str, records: &str) 
     job
 }
 
+/// Without MISSING_FIELD_AS, a file that lacks the other's new column and has one of its own is held as a rename.
 fn copy(folder: &str) -> String {
-    format!("COPY INTO t FROM @held/{folder}/ FILE_FORMAT = (TYPE = NDJSON)")
+    format!("COPY INTO t FROM @held/{folder}/ FILE_FORMAT = (TYPE = NDJSON MISSING_FIELD_AS = NULL)")
 }
 
 async fn columns(client: &Client) -> Vec<String> {

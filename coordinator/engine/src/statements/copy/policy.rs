@@ -17,7 +17,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::{ChangeVersion, FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
-use stevedore_types::options::table::{self, STRICT};
+use stevedore_types::options::table::{self, SCHEMA_EVOLUTION, STRICT};
 
 /// What a table contributes to its loads.
 #[derive(Debug, Default)]
@@ -76,8 +76,9 @@ impl Policy {
             !before_upgrade.ignores_remembered_format && remembered_format.as_deref().is_some_and(has_header);
         let is_strict = table::is_enabled(&table.options, STRICT);
         let evolves = takes_new_columns(&table.options);
-        // An external table remembers no format, so any that evolves may have inferred types.
-        let is_inferred = evolves
+        // An external table remembers no format, so any that evolves may have inferred types. They stay if evolution is turned off.
+        let has_evolved = evolves || table.options.contains_key(SCHEMA_EVOLUTION);
+        let is_inferred = has_evolved
             && !was_lenient
             && (table.is_external() || remembered_format.as_deref().is_some_and(has_type));
         Ok(Self {
