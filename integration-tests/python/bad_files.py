@@ -237,7 +237,7 @@ def odd_text(kind, scale):
         comma = b"," if kind == "csv" else b"\t"
         yield "columns-100000", b"".join(lines) + comma.join(b"%d" % n for n in range(wide)) + b"\n", "error"
         yield "columns-100000-each", (comma.join(b"%d" % n for n in range(wide)) + b"\n") * 20, "error"
-        yield "header-only", comma.join([b"id", b"name", b"amount", b"note"]) + b"\n", "error"
+        yield "header-only", comma.join([b"id", b"name", b"amount", b"note"]) + b"\n", "empty"
         yield "bad-utf8", comma.join([b"1", b"\xff\xfe", b"1", b"x"]) + b"\n", "error"
         yield "long-number", comma.join([b"1" * 100_000, b"x", b"1e" + b"9" * 100_000, b"x"]) + b"\n", "error"
         yield "delimiters-only", comma * 3_000_000 + b"\n", "error"
@@ -553,7 +553,7 @@ def lying_avro(mebibytes):
         text = f'{{"type":"record","name":"Row","fields":[{{"name":"id","type":{schema}}}]}}'
         yield f"deep-{depth}", avro_file(text.encode(), [(1, len(one), one)]), "error"
     itself = {"type": "record", "name": "Row", "fields": [{"name": "id", "type": ["null", "Row"]}]}
-    yield "record-of-itself", avro_file(itself, [(1, 1, zigzag(0))]), "error"
+    yield "record-of-itself", avro_file(itself, [(1, 2, zigzag(1) + zigzag(0))]), "error"
     yield "schema-is-no-json", avro_file(b"{", []), "error"
     yield "schema-is-a-long", avro_file("long", [(1, 1, zigzag(1))]), "error"
     yield "codec-unknown", avro_file(AVRO_ROW, [(1, len(one), one)], codec=b"rar"), "error"

@@ -154,8 +154,7 @@ def test_an_output_file_has_the_format_of_its_name_or_is_refused(project):
     assert not (project.path / "a.xlsx").exists() and project.sql("SHOW TABLES") == []
 
 
-def test_create_table_as_mentions_a_generated_name(project):
+def test_create_table_as_names_a_nested_field_after_its_key(project):
     project.sql("CREATE TABLE docs (customer VARIANT)")
-    note = project.run("sql", "-e", "CREATE TABLE emails AS SELECT customer.email FROM docs").stderr
-    project.sql(note[note.index("ALTER TABLE") :])
-    assert [name for (name, *_) in project.sql("DESCRIBE emails")] == ["new_name"]
+    project.sql("CREATE TABLE emails AS SELECT customer.email FROM docs")
+    assert [name for (name, *_) in project.sql("DESCRIBE emails")] == ["email"]
