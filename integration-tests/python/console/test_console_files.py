@@ -107,10 +107,6 @@ def test_a_forced_load_that_fails_does_not_hold_a_loaded_version(console: Consol
 
 def test_a_file_of_a_pipe_is_listed_once_in_each_state(console: Console, feed: LocalPipe) -> None:
     api = console.api
-    # A table remembers the time zone of its first load, and that change would queue the bad file again.
-    feed.write("first.csv", 0)
-    feed.sql(feed.copy_statement("PURGE = TRUE"))
-    feed.sql(f"TRUNCATE TABLE {feed.table}")
     feed.write("bad.csv", "oops")
     feed.write("good.csv", 1)
     with console.pause("lease"):
@@ -118,11 +114,12 @@ def test_a_file_of_a_pipe_is_listed_once_in_each_state(console: Console, feed: L
         wait_for(lambda: [load for load in api.get("loads", pipe=feed.name)["loads"] if load["files_total"] == 2])
         assert statuses(api, table=feed.table, limit=1) == [("bad.csv", "loading"), ("good.csv", "loading")]
         feed.alter("SET PIPE_EXECUTION_PAUSED = TRUE")
-    feed.wait_for_files({"bad.csv": "retrying"})
+    # The pipe has changed since the batch began, so it queues the file for another load.
+    feed.wait_for_files({"bad.csv": "pending"})
     bad, good = find(api, table=feed.table)
     assert (bad["status"], good["status"], good["pipe"]) == ("pending", "loaded", feed.name)
     assert (bad["file_state"], good["file_state"]) == ("pending", "loaded")
-    assert "oops" in bad["reason"] and bad["load"] == good["load"]
+    assert "oops" in bad["reason"] and bad["load"] is None and good["load"]
     assert find(api, pipe=feed.name) == [bad]
 
     [monitored] = find(console.user(f"MONITOR ON PIPE {feed.name}"))
