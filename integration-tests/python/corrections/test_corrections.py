@@ -12,7 +12,7 @@ import pytest
 
 from stevedore_server import Server, run
 from support.coordinator_cluster import fails, wait_for
-from support.delivery_table import COPY, PRELOADED, REPLACE, REPLACED, REVERT, REVERTED, VERIFY, DeliveryTable
+from support.delivery_table import COPY_NEW, PRELOADED, REPLACE, REPLACED, REVERT, REVERTED, VERIFY, DeliveryTable
 
 FILES = 1_000
 ROWS_PER_FILE = int(os.environ.get("STEVEDORE_REVERT_ROWS", "10000")) // FILES
@@ -54,9 +54,10 @@ def test_reverting_one_of_a_thousand_files_opens_only_its_data_files(table):
 
 @pytest.mark.parametrize("is_compacted", [False, True])
 def test_rows_that_another_engine_rewrote_have_no_source(table, is_compacted):
+    table.allow_external_rewrites()
     table.preload().iceberg().delete("id IN (2, 4)")
     table.put("c.csv", 6)
-    table.sql(COPY)
+    table.sql(COPY_NEW)
     if is_compacted:
         table.sql("OPTIMIZE TABLE {t} COMPACT")
         assert len(data_files(table)) == 1
@@ -99,12 +100,12 @@ def notes_of(server, table):
 def test_loads_report_files_that_another_engine_rolled_back(table, notes_of):
     snapshot = table.preload().iceberg().current_snapshot().snapshot_id
     table.put("c.csv", 6)
-    assert "rolled" not in notes_of(COPY)
+    assert "rolled" not in notes_of(COPY_NEW)
     table.iceberg().manage_snapshots().rollback_to_snapshot(snapshot).commit()
-    notes = notes_of(COPY)
+    notes = notes_of(COPY_NEW)
     assert "rolled the load back" in notes and "'c.csv'" in notes
     table.sql("REVERT FILE 'c.csv' IN {t} FORGET")
-    assert "rolled" not in notes_of(COPY)
+    assert "rolled" not in notes_of(COPY_NEW)
     assert table.contents()[0] == [1, 2, 3, 4, 6]
 
 

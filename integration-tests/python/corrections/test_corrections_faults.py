@@ -8,7 +8,7 @@ import pytest
 
 from stevedore_server import run
 from support.coordinator_cluster import Cluster, fails, in_background, wait_for
-from support.delivery_table import COPY, PRELOADED, REPLACE, REPLACED, REVERT, REVERTED, VERIFY, DeliveryTable
+from support.delivery_table import COPY, COPY_NEW, PRELOADED, REPLACE, REPLACED, REVERT, REVERTED, VERIFY, DeliveryTable
 
 both_statements = pytest.mark.parametrize(
     ("statement", "expected"), [(REPLACE, REPLACED), (REVERT, REVERTED)], ids=["replace", "revert"]
@@ -113,6 +113,7 @@ def test_deleted_rejects_do_not_return(leader, table, statement, expected):
 
 @pytest.mark.parametrize("statement", [REPLACE, REVERT], ids=["replace", "revert"])
 def test_a_rewrite_by_another_engine_fails_the_statement(leader, table, statement):
+    table.allow_external_rewrites()
     with planned(leader, table, statement) as result:
         table.iceberg().delete("id = 1")
     with fails("source is unknown"):
@@ -190,7 +191,7 @@ class TestRestore:
         tables.reverted.sql(REVERT)
         tables.overwritten.sql("INSERT OVERWRITE {t} SELECT * FROM {t}")
         tables.failed.put("c.csv", "bad")
-        tables.failed.sql(COPY)
+        tables.failed.sql(COPY_NEW)
         tables.failed.lose_and_restore(cluster)
         return tables
 
@@ -209,7 +210,7 @@ class TestRestore:
         assert tables.truncated.sql(VERIFY)[0] == ("a.csv", "rows_differ", 1, 1, 0)
 
     def test_the_rejects_of_a_failed_file_are_not_repeated(self, tables):
-        tables.failed.sql(COPY)
+        tables.failed.sql(COPY_NEW)
         assert tables.failed.contents() == ([1, 2, 3, 4], ["bad", "old", "other"])
 
 

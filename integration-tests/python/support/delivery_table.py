@@ -13,6 +13,8 @@ from support.coordinator_cluster import Cluster
 
 COPY = "COPY INTO {t} FROM @{t} ON_ERROR = CONTINUE REJECTS = {t}_rejects"
 REPLACE = f"{COPY} ON_CHANGE = REPLACE"
+# The preloaded a.csv has changed, which would fail a plain COPY.
+COPY_NEW = f"{COPY} ON_CHANGE = SKIP"
 REVERT = "REVERT FILE 'a.csv' IN {t}"
 VERIFY = "VERIFY {t} FROM @{t}"
 
@@ -51,6 +53,9 @@ class DeliveryTable:
     def iceberg(self) -> Table:
         catalog = load_catalog("stevedore", uri=f"http://127.0.0.1:{self.http_port}/iceberg")
         return catalog.load_table(("default", self.name))
+
+    def allow_external_rewrites(self) -> None:
+        self.sql("ALTER TABLE {t} SET ALLOW_EXTERNAL_REWRITES = TRUE")
 
     def jobs(self) -> list[dict[str, Any]]:
         """Oldest first."""
