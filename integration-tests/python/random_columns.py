@@ -169,12 +169,12 @@ class Integer(Column):
         return random_integer(random, low, high)
 
     def text(self, random, value, options):
-        # A longer number with an exponent is refused, because it has probably been rounded.
-        with_exponent = f"{value}e0" if abs(value) < 10**15 else str(value)
-        return random.choice([str(value)] * 8 + [f"{value}.0", with_exponent] + ([f"+{value}", f"0{value}"] if value >= 0 else []))
+        # A longer number with a point or an exponent is refused, because it has probably been rounded.
+        as_float = [f"{value}.0", f"{value}e0"] if abs(value) < 10**15 else [str(value)] * 2
+        return random.choice([str(value)] * 8 + as_float + ([f"+{value}", f"0{value}"] if value >= 0 else []))
 
     def json(self, random, value, options):
-        return random.choice([str(value)] * 6 + [f"{value}.0", f'"{value}"'])
+        return random.choice([str(value)] * 6 + [f"{value}.0" if abs(value) < 10**15 else str(value), f'"{value}"'])
 
     def wanted(self, value):
         if not self.range[0] <= value <= self.range[1]:

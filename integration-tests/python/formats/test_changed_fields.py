@@ -71,7 +71,7 @@ def test_codes_in_directories_keep_their_zeros(loads):
     loads.loaded()
     assert loads.rows() == [(1, 2, 1, "0123")]
     loads.create("id INT, v INT, month INT, account INT")
-    assert "'0123' in 'account'" in loads.copy_error("TYPE = CSV", "LOSSLESS = TRUE")
+    assert "account=0123" in loads.copy_error("TYPE = CSV", "LOSSLESS = TRUE")
     loads.loaded()
     assert loads.rows() == [(1, 2, 1, 123)]
 

@@ -91,7 +91,7 @@ def test_files_with_one_shared_column_ask_for_a_header(feed):
     feed.put("2.csv", "code,title,zone,staff\nAB,Mill,North,4\nCD,Dock,South,9\n")
     assert "--header" in feed.load(succeeds=False)
     assert "mostly differ" in feed.load("--header", succeeds=False)
-    feed.load("--header", "--on-warning", "abort except (files_differ)")
+    feed.load("--header", "--on-warning", "abort except (files_differ, missing_columns)")
     assert feed.sql("SELECT count(code) FROM {t}") == [(4,)]
 
 

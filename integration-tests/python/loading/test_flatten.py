@@ -38,9 +38,9 @@ def test_a_bad_element_rejects_only_its_row(orders, select):
     assert "'x' in 'n' (INT) on line 4" in orders.error(copy(orders, select))
     found = orders.sql(copy(orders, select, "VALIDATION_MODE = RETURN_ERRORS"))
     assert [row[1:4] for row in found] == [(4, 3, "n"), (4, 3, "n"), (5, 4, None)]
-    assert found[0][-1].startswith("item 2: invalid value")
     assert orders.sql(copy(orders, select, "VALIDATION_MODE = RETURN_2_ROWS")) == GOOD[:2]
     assert orders.sql(copy(orders, select, "ON_ERROR = CONTINUE REJECTS = r"))[0][1:3] == (5, 3)
+    assert orders.sql("SELECT min(message) FROM r WHERE line = 4")[0][0].startswith("item 2: invalid value")
     assert orders.sql(copy(orders, select)) == []
     assert orders.sql("SELECT source$row, n FROM t") == orders.sql("SELECT * FROM t") == GOOD
     record = ORDERS.splitlines()[3]

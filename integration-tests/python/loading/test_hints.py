@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from support.load_fixture import Loads
+from support.load_fixture import Loads, hinted_flags
 
 COLUMNS = "id INT, part VARCHAR, price DOUBLE"
 ROWS = [(1, "axle", 2.5), (2, "cog", None)]
@@ -60,7 +60,6 @@ def test_the_hint_for_a_manifest_among_the_parts(loads: Loads, kind: str, conten
         ("DOUBLE", "1", "$1,200.50", 1200.5),
         ("DATE", "2024-05-01", "31/12/2024", date(2024, 12, 31)),
         ("DATE", "2024-05-01", "0000-00-00", None),
-        ("INT", "1", "3|extra", 3),
     ],
 )
 def test_the_flags_for_a_value_beyond_the_sample(
@@ -70,6 +69,14 @@ def test_the_flags_for_a_value_beyond_the_sample(
     loads.write({"a.txt": "id|v\n" + f"1|{usual}\n" * 1100 + f"2|{late}\n"})
     loads.follow_load_hint()
     assert loads.rows()[-1] == (2, expected)
+
+
+@pytest.mark.parametrize(("answer", "last_row"), [(0, (1, 1)), (1, (2, 3))], ids=["reject", "cut"])
+def test_both_answers_for_a_long_row_beyond_the_sample(loads: Loads, answer: int, last_row: tuple[int, int]) -> None:
+    loads.create("id INT, v INT")
+    loads.write({"a.txt": "id|v\n" + "1|1\n" * 1100 + "2|3|extra\n"})
+    loads.loaded(*hinted_flags(loads.failed().split(". (2) ")[answer]))
+    assert loads.rows()[-1] == last_row
 
 
 def test_the_flags_for_a_wrong_format(loads: Loads) -> None:

@@ -110,6 +110,7 @@ def test_a_contradicting_file_among_ambiguous_ones_is_named(loads: Loads) -> Non
     ("first", "second", "widened"),
     [
         ("10", "2.5", "DECIMAL(38, 4)"),
+        ("10", "007", "VARCHAR"),
         ("9007199254740993", "2.5", "DECIMAL(38, 4)"),
         ("2024-05-01", "2024-05-02 10:30:00", "TIMESTAMP"),
     ],

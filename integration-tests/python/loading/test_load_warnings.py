@@ -86,13 +86,15 @@ def test_a_transaction_stores_warnings_when_it_commits(console):
 
 
 def test_a_listing_warns_of_each_file_and_idle_runs_repeat_nothing(console):
-    name = table_for(console, {"a.csv": "id\n1\n"})
+    files = {f"{n}.csv": f"id\n{n}\n" for n in range(5)}
+    name = table_for(console, files)
     console.sql(f"COPY INTO {name} FROM @{name}")
-    empty_files = {f"{n}.csv": "" for n in range(5)}
-    console.write(name, empty_files)
+    copies = {f"copy of {file}": text for file, text in files.items()}
+    console.write(name, copies)
     for _ in range(2):
-        console.sql(f"COPY INTO {name} FROM @{name}")
-    assert stored(console, name) == [(file, "empty_file") for file in empty_files]
+        console.sql(f"COPY INTO {name} FROM @{name} ON_WARNING = SKIP_FILE")
+    duplicates = [row for row in stored(console, name) if row[1] == "duplicate_content"]
+    assert duplicates == [(file, "duplicate_content") for file in copies]
 
 
 def test_a_large_load_counts_the_warnings_that_it_cuts(console):

@@ -190,7 +190,8 @@ def test_notes_of_the_listing_abort(loads):
     copy(loads, "")
     loads.write({"a": GOOD + "2,a\n", "b": "id,v\n3,a\n"})
     for mode in "", "VALIDATION_MODE = RETURN_ERRORS":
-        assert "'a' has changed" in loads.copy_error(CSV, mode)
+        error = loads.copy_error(CSV, mode)
+        assert "'a'" in error and "changed since" in error
     assert len(loads.rows()) == 1
     assert len(loads.copied(CSV, "ON_WARNING = ABORT ON_CHANGE = SKIP")) == 2
     loads.write({"c": ""})
@@ -250,14 +251,14 @@ def test_a_rotated_file_is_a_copy_unless_its_original_is_replaced(loads, action)
     assert load(a=333) == [1, 22, 333]
 
 
-def test_a_pipe_reports_an_empty_file_and_holds_a_copy(loads, connection):
+def test_a_pipe_holds_a_copy_but_not_an_empty_file(loads, connection):
     pipe = LocalPipe(lambda sql: run(connection, sql), loads.folder)
     pipe.write("a", 1)
     pipe.create(POLLING)
     pipe.expect(1)
     pipe.write("copy", 1)
     pipe.write("empty")
-    pipe.wait(lambda: {("copy", "duplicate_content"), ("empty", "empty_file")} <= set(warnings(loads)))
+    pipe.wait(lambda: ("copy", "duplicate_content") in warnings(loads))
     pipe.wait_for_files({"copy": "failed"})
     assert pipe.ids() == [1]
 

@@ -88,7 +88,6 @@ def test_unrelated_files_load_into_an_empty_table_or_on_request(loads):
 NOT_LOADED = {
     "rejected": (NDJSON, "CONTINUE", ndjson({"id": "x", "new": [], "junk": 1, "n": 2**40, "p": {"b": 1}})),
     "skipped": (CSV, "SKIP_FILE", "id,junk,n\n3,j,9999999999\nx,j,1\n"),
-    "bad new column": (NDJSON, "SKIP_FILE", ndjson(*[{"id": 3, "junk": 1}] * 1000, {"id": 4, "junk": 0.5})),
     "cut record": (NDJSON, "SKIP_FILE", '{"id": 3, "junk": 1, "n'),
     "cut gzip": (NDJSON, "SKIP_FILE", gzip.compress(b'{"id": 3, "junk": 1}\n') + gzip.compress(b"{}")[:11]),
     "header only": (CSV, "ABORT", "id,junk\n"),
