@@ -12,6 +12,7 @@ import polars as pl
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from adbc_driver_manager import ProgrammingError
 from pyiceberg.catalog import load_catalog
 from pyiceberg.exceptions import BadRequestError, CommitFailedException
 from pyiceberg.table import StaticTable
@@ -120,11 +121,11 @@ class Database:
     def table(self, name="t"):
         return self.catalog.load_table((self.name, name))
 
-    def copy(self, *ids, table="t"):
+    def copy(self, *ids, table="t", options=""):
         """Adds a file with these rows, if any, and loads the directory. Returns the number of rows loaded."""
         if ids:
             pq.write_table(frame(*ids), self.files / f"{next(numbers)}.parquet")
-        options = "FILE_FORMAT = (TYPE = PARQUET MISSING_FIELD_AS = FIELD_DEFAULT)"
+        options = f"FILE_FORMAT = (TYPE = PARQUET MISSING_FIELD_AS = FIELD_DEFAULT) {options}"
         loaded = run(self.connection, f"COPY INTO {table} FROM 'fs://{self.files}/' {options}")
         return sum(row["Rows_loaded"] for row in loaded)
 
@@ -320,6 +321,9 @@ def test_create_append_rename_and_drop(db, kind, engine):
 @sql_engines
 def test_row_changes_alternate_with_those_of_stevedore(db, kind, engine):
     create_table(db, 1, 2, 3, 4)
+    if kind == "spark":
+        # By default, only Spark rewrites data files to change rows.
+        allow_rewrites(db)
     loaded = db.snapshot()
     engine.rows("DELETE FROM t WHERE id = 1")
     deleted = db.snapshot()
@@ -625,10 +629,13 @@ def test_rollback_and_truncate_keep_the_load_history(db, engine):
     first = db.snapshot()
     db.copy(2)
     engine.rows(f"CALL system.rollback_to_snapshot('{db.name}.t', {first})")
-    assert db.copy() == 0
+    with pytest.raises(ProgrammingError, match="held for rolled_back"):
+        db.copy()
+    accepted = "ON_WARNING = ABORT EXCEPT (rolled_back)"
+    assert db.copy(options=accepted) == 0
     db.check(cities(1))
     engine.rows("TRUNCATE TABLE t")
-    assert db.copy(3) == 1
+    assert db.copy(3, options=accepted) == 1
     db.check(cities(3))
 
 
