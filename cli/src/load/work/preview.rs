@@ -22,15 +22,22 @@ pub(super) async fn store_first_rows(client: &Client, plan: &Plan, files: &Files
     if rows > MAX_ROWS || (rows > 0 && is_short) {
         return Ok(false);
     }
-    match first_rows(client, plan, files, rows).await {
-        Ok(Some(batches)) if batches.is_empty() => Ok(true),
-        Ok(Some(batches)) => client.append(&plan.table, batches).await.map(|()| true),
-        Ok(None) => Ok(false),
-        Err(error) => {
-            tracing::debug!(%error, "loading the files of a preview, because they cannot be validated");
-            Ok(false)
-        }
+    // With schema evolution, validation would accept a value that needs a wider column.
+    set_evolution(client, plan, false).await?;
+    let first = first_rows(client, plan, files, rows).await.unwrap_or_else(|error| {
+        tracing::debug!(%error, "loading the files of a preview, because they cannot be validated");
+        None
+    });
+    match first {
+        Some(batches) if batches.is_empty() => Ok(true),
+        Some(batches) => client.append(&plan.table, batches).await.map(|()| true),
+        None => set_evolution(client, plan, true).await.map(|()| false),
     }
+}
+
+async fn set_evolution(client: &Client, plan: &Plan, is_on: bool) -> Result<()> {
+    let sql = format!("ALTER TABLE {} SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = {is_on})", plan.table);
+    client.query(&sql).await.map(drop)
 }
 
 /// `None` if a load would report something.
