@@ -341,8 +341,8 @@ def test_random_history(spark, catalogs, connection, peer, files, case):
         table.spark_name = f"own.default.{name}"
     else:
         table.create(f"own.default.{name}", version=2)
-    # A concurrent compaction would fail Spark's row changes.
-    table.in_stevedore("ALTER TABLE $t SET OPTIONS (AUTO_OPTIMIZE = FALSE)")
+    # Spark's row changes rewrite loaded rows, and a concurrent compaction would fail them.
+    table.in_stevedore("ALTER TABLE $t SET OPTIONS (ALLOW_EXTERNAL_REWRITES = TRUE AUTO_OPTIMIZE = FALSE)")
     table.change_in_spark(3)
     for route, prefix in [(peer, "peer.default."), (connection, "")]:
         table.use(route, prefix + name)
