@@ -220,7 +220,7 @@ class Target:
     def assert_files_exist(self):
         assert [path for path in self.named_files() if not path.exists()] == []
 
-    def check(self, missing=(), removed=(), redeliver=True):
+    def check(self, missing=(), removed=(), redeliver=True, options=""):
         """The table has each file's rows once, except for those that are `missing` or that another engine `removed`.
 
         No commit that was sent can still change the table, and the next COPY loads the missing files and a new one.
@@ -232,7 +232,7 @@ class Target:
                 assert status in (400, 404, 409) or is_probe(request)
         self.assert_rows(set(self.files) - {*missing, *removed})
         new_file = self.add_file()
-        assert self.copy() == sorted([*missing, new_file])
+        assert self.copy(options) == sorted([*missing, new_file])
         self.assert_rows(set(self.files) - set(removed))
         self.assert_files_exist()
 
@@ -452,9 +452,12 @@ def test_a_file_stays_loaded_when_its_unconfirmed_commit_is_rolled_back(target):
     target.lose(is_attempt, True, then=lambda: target.table().manage_snapshots().rollback_to_snapshot(parent).commit())
     load = target.start_load()
     load.assert_committed()
-    target.check(removed=[load.file])
+    with fails("held for rolled_back"):
+        target.copy()
+    accepted = "ON_WARNING = ABORT EXCEPT (rolled_back)"
+    target.check(removed=[load.file], options=accepted)
     assert target.copy(f"FILES = ('{load.file}.csv') FORCE = TRUE") == [load.file]
-    target.check()
+    target.check(options=accepted)
 
 
 def add_column(target):
