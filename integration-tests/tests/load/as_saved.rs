@@ -1,10 +1,14 @@
 //! Text files as people, spreadsheets and programs save them. With no format options, they must load as the table that a person
 //! would expect.
 
+use stevedore::load::Header;
 use stevedore_integration_tests::files;
 use stevedore_integration_tests::instance::TestInstance;
 
 use super::{assert_tidy, load, loaded, rows};
+
+/// Nothing proves that their first line is a header, so the user must confirm it.
+const ONLY_TEXT: [&str; 3] = ["utf16.csv", "all text.csv", "names alone.csv"];
 
 /// A file name, its bytes, and the expected table: columns with their types, then the rows.
 type Case = (&'static str, Vec<u8>, &'static [&'static str]);
@@ -133,7 +137,13 @@ async fn difference(instance: &TestInstance, place: usize, (name, bytes, expecte
     let path = instance.files().join(format!("{place}/{name}"));
     files::write(&path, bytes);
     let table = format!("t{place}");
-    if let Err(error) = loaded(&client, &load(&path.display().to_string(), &table)).await {
+    let mut load = load(&path.display().to_string(), &table);
+    if ONLY_TEXT.contains(&name) {
+        let error = loaded(&client, &load).await.map(drop).expect_err(name);
+        assert!(error.to_string().contains("header_guess"), "{error}");
+        load.header = Header::Yes;
+    }
+    if let Err(error) = loaded(&client, &load).await {
         return Some(format!("{name}: {error}"));
     }
     let columns =

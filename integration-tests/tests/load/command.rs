@@ -105,7 +105,7 @@ async fn names_are_names_before_they_are_globs() {
         }
         let ids = format!("SELECT id FROM {table} ORDER BY id");
         assert_eq!(rows(&client, &ids).await, ["0", "1", "2", "3"]);
-        load(&instance, folder, &["sales[{]?[}].csv", "--into", "glob"]).await.said();
+        load(&instance, folder, &["sales[{]?[}].csv", "--into", &format!("glob{number}")]).await.said();
         let error = load(&instance, folder, &["orders [2025].csv", "--into", "u"]).await.failed();
         assert!(error.contains("glob 'orders [2025].csv'"), "{error}");
         let error = load(&instance, folder, &["nothing.csv", "--into", "u"]).await.failed();

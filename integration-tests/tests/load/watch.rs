@@ -145,7 +145,8 @@ async fn files_wait_to_settle_and_for_their_marker_and_keep_their_partitions() {
     // The server may not follow this link, so its target is uploaded, without the rest of the batch.
     let outside = tempfile::tempdir().unwrap();
     deliver(outside.path(), "a.csv", "4 5 6");
-    std::os::unix::fs::symlink(outside.path().join("a.csv"), folder.join("day=2/link.csv")).unwrap();
+    files::write(&folder.join("day=4/READY"), "");
+    std::os::unix::fs::symlink(outside.path().join("a.csv"), folder.join("day=4/link.csv")).unwrap();
     files::write(&folder.join("day=2/READY"), "");
     watcher.prints("loaded 2 rows").await;
     assert_eq!(

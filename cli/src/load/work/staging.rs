@@ -162,7 +162,8 @@ impl Work<'_> {
             |name: &String| name.rsplit_once('/').is_some_and(|(folder, _)| folder.contains('='));
         match &local.target.choice {
             Choice::Named(names) if self.settled.len() > 1 && names.iter().any(is_partitioned) => {
-                Err(Error::conflict("the server cannot read some of the files in place"))
+                Err(Error::conflict("the server cannot read some of the files in place")
+                    .hint("replace links to other directories by their files"))
             }
             _ => Ok(()),
         }

@@ -306,7 +306,8 @@ impl Engine {
     /// A feed that has always been padded keeps its spaces, or its new keys would differ from the stored ones.
     async fn removes_padding(&self, plan: &CopyPlan, metadata: &TableMetadata) -> Result<bool> {
         let format = &plan.format;
-        let is_open = format.kind.is_delimited() && format.parse_header && !format.is_explicit("TRIM_SPACE");
+        let may_have_header = format.parse_header || !format.is_explicit("PARSE_HEADER");
+        let is_open = format.kind.is_delimited() && may_have_header && !format.is_explicit("TRIM_SPACE");
         if !is_open {
             return Ok(false);
         }
