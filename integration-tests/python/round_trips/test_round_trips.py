@@ -115,8 +115,8 @@ def test_loaded_files_are_listed_in_concurrent_ranges(lake):
         lake.put(f"t/{number:06}.csv", b"%d\n" % number)
     lake.sql("CREATE TABLE t (id BIGINT)")
     # One statement for all files would exceed the client's timeout in a debug build.
-    for _ in range(4):
-        assert lake.sql("COPY INTO t FROM @s/t/ MAX_FILES = 25000 RETURN_FAILED_ONLY = TRUE") == []
+    for _ in range(8):
+        assert lake.sql("COPY INTO t FROM @s/t/ MAX_FILES = 12500 RETURN_FAILED_ONLY = TRUE") == []
     lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=110, trips=10)
     assert lake.count("t") == 100_000
 
