@@ -128,7 +128,7 @@ pub(super) fn create(
     Ok(CommandResult::Created { id: id.0, created: true })
 }
 
-/// Called after a redefinition has replaced `old`. A pipe from before 0.8.0 must go on reading the same values.
+/// Called after a redefinition has replaced `old`. A pipe from before 0.8.0 must continue to read the same values.
 pub(crate) fn keep_rules_of(writes: &mut WriteSet<'_>, old: &Pipe) -> Result<()> {
     let defined_on_ms = old.defined_on_ms();
     if writes.level()? >= rules_upgrade::LEVEL
