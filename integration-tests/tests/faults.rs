@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 /// Most tests make a slice of each file.
 const FILES: usize = 60;
-/// More than a batch of deletions, and than two samples for new columns.
+/// More than a batch of deletions.
 const MORE_FILES: usize = 200;
 const ROWS: usize = 100;
 const COPY: &str = "COPY INTO t FROM @s/in/";
@@ -396,8 +396,6 @@ async fn the_leader_is_killed_while_it_plans_slices_and_its_successor_plans_othe
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
-    /// The number of files sampled for new columns.
-    const SAMPLED: usize = 64;
     let (mut cluster, s3) = cluster_with_files().await;
     for file in 0..MORE_FILES {
         let record = |row| format!("{{\"file\":{file},\"row\":{row},\"brought\":\"{file}-{row}\"}}\n");
@@ -408,18 +406,17 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
     let create = "CREATE TABLE e (file INT, row INT) ENABLE_SCHEMA_EVOLUTION = true";
     run(&cluster.client(leader).await, create).await;
 
-    // While a worker samples the files for the leader.
-    s3.hold(Operation::Read, "/bucket/nd/", SAMPLED / 2);
+    // While a worker inspects the files for the leader, after the first slices have met the new field.
+    s3.hold(Operation::Read, "/bucket/nd/", MORE_FILES / 2);
     let copy = "COPY INTO e FROM @s/nd/ FILE_FORMAT = (TYPE = NDJSON)";
     let job = submit(&cluster, (leader + 1) % 3, copy).await;
     s3.wait_until_held(1).await;
-    find_until(&cluster, "claiming", |job| job.phase() == JobPhase::Claiming).await;
     cluster.kill_coordinator(leader);
     let (successor, _) = cluster.leader().await;
     assert_ne!(successor, leader);
 
     // While slices write the column.
-    s3.hold(Operation::Read, "/bucket/nd/", SAMPLED + MORE_FILES / 4);
+    s3.hold(Operation::Read, "/bucket/nd/", MORE_FILES + MORE_FILES / 4);
     find_until(&cluster, "running", |job| job.phase() == JobPhase::Running).await;
     s3.wait_until_held(2).await;
     let worker = cluster.busy_worker().await;

@@ -22,6 +22,7 @@ use stevedore_integration_tests::{files, show, wait};
 use stevedore_proto::v1;
 use stevedore_proto::v1::worker_service_client::WorkerServiceClient;
 use stevedore_proto::v1::{JobPhase, coordinator_message, worker_message};
+use stevedore_types::feature_level::KNOWN_LEVEL;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -239,7 +240,7 @@ impl Played {
             cores: 1,
             memory_budget: 1 << 30,
             slots: 1,
-            group: String::new(),
+            feature_level: KNOWN_LEVEL,
             ..Default::default()
         };
         let message = Some(worker_message::Message::Register(register));

@@ -182,7 +182,7 @@ impl Manifests {
                 .is_none()
                 .then(|| Note::new(Code::MANIFEST, "no manifest was found; name it in the path or in FILES")),
             self.relocated.noted(
-                Code::MANIFEST,
+                Code::RELOCATED_EXPORT,
                 "with URLs of another store, which were looked up next to the manifest",
                 &name_of,
             ),

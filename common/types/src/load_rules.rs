@@ -63,6 +63,9 @@ pub struct LoadRules {
     pub is_lossless_by_default: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_column_list: bool,
+    /// The table would evolve if its files were known to have a header. The first such file that needs a column tells it so.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_header: bool,
     /// A changed file that was modified before this time is skipped instead of held, as it was before the upgrade to 0.8.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skips_changes_before_ms: Option<i64>,

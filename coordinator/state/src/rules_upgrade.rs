@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TableId;
 use stevedore_types::options::table::{self, EDITION, EVOLUTION_REWRITE_LIMIT, SCHEMA_EVOLUTION, STRICT};
 
 use crate::catalog::{self, Table, external};
@@ -32,9 +33,14 @@ impl RulesUpgrade {
         created_on_ms <= self.time_ms
     }
 
+    /// Whether an earlier release may have loaded into a table. An external one has id 0 until its first load.
+    pub fn follows_table(self, table: &Table) -> bool {
+        self.follows(if table.id == TableId(0) { UnixMillis::MAX } else { table.created_on_ms })
+    }
+
     /// Whether earlier loads into a table skipped changed files, and COPY ignored its LOAD_FORMAT.
     pub fn was_lenient(self, table: &Table) -> bool {
-        self.follows(table.created_on_ms) && !table::is_enabled(&table.options, STRICT)
+        self.follows_table(table) && !table::is_enabled(&table.options, STRICT)
     }
 
     /// A table's options, also while the migration is still to come.
@@ -76,6 +82,15 @@ mod tests {
     fn options(text: &str) -> BTreeMap<String, String> {
         let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
         pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    #[test]
+    fn an_external_table_is_old_only_if_it_was_loaded_before_the_upgrade() {
+        let upgrade = RulesUpgrade { time_ms: 100 };
+        let is_old = |id, created_on_ms| {
+            upgrade.was_lenient(&Table::external(TableId(id), uuid::Uuid::nil(), created_on_ms))
+        };
+        assert_eq!([is_old(0, 0), is_old(1, 50), is_old(1, 150)], [false, true, false]);
     }
 
     #[test]

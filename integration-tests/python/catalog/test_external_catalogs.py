@@ -624,8 +624,9 @@ def test_schema_evolution_follows_only_files_that_load(lake):
     lake.put("a.ndjson", '{"id": 1, "name": "Ada"}')
     assert lake.copy(ndjson) == ["a.ndjson"]
     table.refresh().update_schema().add_column("theirs", StringType()).commit()
-    lake.put("b.ndjson", '{"id": "x", "score": 2.5}')
-    assert "b.ndjson" in lake.copy_error(ndjson)
+    lake.put("b.ndjson", '{"id": "x", "name": null, "score": 2.5, "theirs": "t"}')
+    error = lake.copy_error(ndjson)
+    assert "b.ndjson" in error and "'x'" in error
     assert scan(table) == [{"id": 1, "name": "Ada", "theirs": None}]
     lake.put("b.ndjson", '{"id": 2, "name": null, "score": 2.5, "theirs": "t"}')
     assert lake.copy(ndjson) == ["b.ndjson"]

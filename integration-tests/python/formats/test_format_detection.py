@@ -20,10 +20,13 @@ def test_sparse_first_rows_are_loaded(loads: Loads, flags: list[str]) -> None:
     assert [row[0] for row in loads.rows()] == [1, 2, 3, 4, 5]
 
 
-def test_a_line_of_only_delimiters_below_a_header_is_skipped_with_a_note(loads: Loads) -> None:
-    loads.write({"a.csv": "id,n\n1,2\n,\n3,4\n"})
-    assert "line 3 contains only delimiters, so a load skips it" in loads.loaded()
+@pytest.mark.parametrize("header", ["id,n\n", ""])
+def test_a_line_of_only_delimiters_is_skipped_with_a_note(loads: Loads, header: str) -> None:
+    loads.write({"a.csv": f"{header}1,2\n,\n3,4\n"})
+    assert "lines of only delimiters were skipped" in loads.loaded()
     assert loads.rows() == [(1, 2), (3, 4)]
+    loads.loaded("--force", "--format-options", "EMPTY_FIELD_AS = FIELD_DEFAULT")
+    assert loads.rows().count((None, None)) == 1
 
 
 def test_short_first_rows_fail_or_load_with_the_flag_of_the_note(loads: Loads) -> None:

@@ -72,8 +72,8 @@ BAD_FILES = {
     "cut CSV": (CSV, GOOD + "2", "incomplete_file", "truncated"),
     "cut NDJSON": (NDJSON, '{"id":1}\n{"id":', "incomplete_file", "truncated"),
     "cut gzip": (CSV, gzip.compress(GOOD.encode())[:-4], "incomplete_file", "gzip"),
-    "second array": (JSON, json.dumps({"added": [ROW] * 20_000, "modified": [ROW]}), "skipped_metadata", "modified"),
-    "nested array": (JSON, json.dumps({"old": {"rows": [ROW]}, "added": [ROW]}), "skipped_metadata", "old"),
+    "second array": (JSON, json.dumps({"added": [ROW] * 20_000, "modified": [ROW]}), "unread_records", "modified"),
+    "nested array": (JSON, json.dumps({"old": {"rows": [ROW]}, "added": [ROW]}), "unread_records", "old"),
     "second element": (XML, f"<all>{SALE * 9000}{SALE.replace('sale', 'refund')}</all>", "unread_records", "<refund>"),
     "other list": (XML, f"<all>{SALE}<fees><fee n='1'/><fee n='2'/></fees></all>", "unread_records", "<fees>"),
     "parent's attribute": (XML, f"<all><day quoted='May 1'>{SALE}</day></all>", "parent_attributes", "quoted of <day>"),
@@ -86,8 +86,8 @@ BAD_FILES = {
 @pytest.mark.parametrize(("file_format", "content", "code", "cause"), BAD_FILES.values(), ids=BAD_FILES)
 def test_a_bad_file_is_stopped_with_its_cause(loads, file_format, content, code, cause):
     loads.write({"bad": content})
-    # These codes stop a file only if they are named.
-    named = f"({code})" if code in ("empty_file", "skipped_metadata") else ""
+    # These stop a file only if their code is named.
+    named = f"({code})" if code == "empty_file" or file_format == JSON else ""
     error = loads.copy_error(file_format, f"ON_ERROR = CONTINUE ON_WARNING = ABORT {named}")
     assert "'bad'" in error and code in error
     assert cause in copy(loads, f"ON_WARNING = SKIP_FILE {named} VALIDATION_MODE = RETURN_ERRORS", file_format)[-1][-1]

@@ -92,6 +92,8 @@ impl Model {
         } else {
             // After a load in place, it must find nothing new.
             self.site.run(&format!("COPY INTO t FROM @s/{route:?}/ {SKIPPING}")).await;
+            // Until a load has failed for a new key, the table does not know that its files have a header.
+            self.site.run(&format!("COPY INTO t FROM @s/{route:?}/ PATTERN = '.*region=north.*'")).await;
         }
     }
 

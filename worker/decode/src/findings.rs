@@ -33,6 +33,7 @@ pub(crate) enum Finding {
     CommentLikeRow,
     Footer,
     RuleOrHeader,
+    EmptyRow,
     RowsInQuotes,
     ExtraFields,
     Metadata,
@@ -65,6 +66,10 @@ impl Finding {
             ),
             Self::Footer => (Code::SKIPPED_LINES, "footer lines were skipped"),
             Self::RuleOrHeader => (Code::SKIPPED_LINES, "rules or repeated headers were skipped, such as"),
+            Self::EmptyRow => (
+                Code::SKIPPED_LINES,
+                "lines of only delimiters were skipped (EMPTY_FIELD_AS = FIELD_DEFAULT loads them as rows), such as",
+            ),
             Self::RowsInQuotes => (
                 Code::JOINED_ROWS,
                 "quotes joined lines that each look like a row (QUOTE = NONE separates them)",
@@ -181,8 +186,10 @@ impl Found {
             );
             self.add_note(&Note::new(Code::UNMATCHED_FIELDS, text));
         }
-        // In a load, what RECORD_PATH skips counts as skipped on purpose.
+        self.has_unread_parts |= self.names.contains_key(&Finding::OtherArrays);
+        // Like a SHEET, a RECORD_PATH leaves out the other records on purpose.
         if spec.contract.is_of_load()
+            && !spec.contract.rules.on_warning.codes.contains(&Code::UNREAD_RECORDS)
             && let Some(mut arrays) = self.names.remove(&Finding::OtherArrays)
         {
             self.names.entry(Finding::Metadata).or_default().append(&mut arrays);
@@ -206,7 +213,7 @@ pub type FileKey = (u32, u64);
 #[derive(Debug, Clone, Default)]
 pub struct FileFindings {
     pub notes: Vec<Note>,
-    /// It has archive members or sheets with data that were not selected.
+    /// It has archive members, sheets or arrays with data that were not selected.
     pub has_unread_parts: bool,
 }
 

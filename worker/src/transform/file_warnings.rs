@@ -31,7 +31,7 @@ impl Transform {
         }
         let selection = Arc::make_mut(&mut spec.selection);
         selection.read_keys = read;
-        if request.evolves {
+        if request.evolves || spec.contract.rules.awaits_header {
             selection.unread_keys = unread;
         }
         self

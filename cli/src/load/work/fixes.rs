@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::plan::{Files, Layout, Plan};
-use stevedore_types::diagnostic::{Code, Diagnostic};
+use stevedore_types::diagnostic::{Code, Diagnostic, Remedy};
 use stevedore_types::drift::LoadFix;
+
 use stevedore_types::{ErrorKind, Result};
 
 use super::{Work, stored_notes};
@@ -47,8 +48,8 @@ impl Work<'_> {
             // If the search fails, the load still has its own error.
             let Ok((Some(outcome), files)) = self.unless_interrupted(search).await else { break };
             // The failed load drops the table that it has created, so no statement can change it.
-            if self.created.load(Ordering::Relaxed)
-                && outcome.needs_table()
+            let lacks_table = self.created.load(Ordering::Relaxed) && outcome.needs_table();
+            if lacks_table
                 && let Some(Diagnostic { code, column: Some(column), .. }) = error.diagnostic()
                 && *code == Code::INVALID_VALUE
             {
@@ -60,8 +61,13 @@ impl Work<'_> {
                 return ended.map_err(|error| error.hint(hint));
             }
             let LoadFix::Applied { change, warnings } = outcome else {
-                return ended
-                    .map_err(|error| outcome.advise(error, |hint| hint.render(remedies::spell).into()));
+                let first = if lacks_table {
+                    "; before that, create the table by loading the other files"
+                } else {
+                    ""
+                };
+                let advice = |hint: Remedy| format!("{}{first}", hint.render(remedies::spell)).into();
+                return ended.map_err(|error| outcome.advise(error, advice));
             };
             for note in [change].into_iter().chain(warnings) {
                 print_diagnosed(note.diagnostic.code.clone(), &note.text);

@@ -123,6 +123,7 @@ codes! {
     LOST_REJECTS = "lost_rejects", Warning, "The rejects table was dropped or altered while an external catalog committed the load.";
     REJECTS_LIMIT = "rejects_limit", Warning, "Rejected rows exceeded REJECTS_LIMIT.";
     RELOADED_FILE = "reloaded_file", LoadInformation, "Loaded files were loaded again.";
+    RELOCATED_EXPORT = "relocated_export", LoadInformation, "A manifest names another store, so its files were found next to it.";
     REUSED_NAME = "reused_name", LoadWarning, "Several files were loaded under one name.";
     OVERWRITTEN_FILE = "overwritten_file", Warning, "A file was overwritten before a pipe loaded it.";
     ABANDONED_FILE = "abandoned_file", Warning, "A change to a pipe's location or table left files behind.";
@@ -152,7 +153,7 @@ codes! {
     UNSELECTED_FILES = "unselected_files", LoadInformation, "A directory has files that the load did not select.";
     UNSELECTED_PARTS = "unselected_parts", LoadInformation, "A file has sheets or members that the load did not select.";
     ACCEPTED_ERRORS = "accepted_errors", LoadInformation, "Bad values were loaded as NULL, or bad rows rejected, as ACCEPT FILES says.";
-    SKIPPED_LINES = "skipped_lines", LoadInformation, "Footers, rules or repeated headers were skipped, as the format says.";
+    SKIPPED_LINES = "skipped_lines", LoadInformation, "Footers, rules, repeated headers or lines of only delimiters were skipped.";
     SKIPPED_METADATA = "skipped_metadata", LoadInformation, "Side files, or values in the envelope of records, were skipped.";
     WHOLE_RECORDS = "whole_records", LoadInformation, "A VARIANT column got whole records.";
     EPOCH_UNIT = "epoch_unit", Information, "The unit of epoch numbers was inferred.";

@@ -289,6 +289,13 @@ fn notation_answers(
         let with_markers = cases.iter().filter(|(_, found)| !found.markers.is_empty());
         changes.extend(with_markers.map(|(column, found)| set_null_if(column, &found.markers, situation)));
         let mut answer = Answer::new(format!("read this and all later files with {options}"), changes);
+        if options.0 == [Setting::DECIMAL_POINT] && !situation.evolves {
+            for (column, found) in cases {
+                let Some(wider) = wider_type(&column.ty, found) else { continue };
+                answer.text += &format!(", and widen '{}' to {wider}", column.name);
+                answer.changes.push(set_type(column, wider));
+            }
+        }
         if may_change_scale(&answer) {
             answer.text += ", so that 9% loads as 9, not as 0.09";
         }

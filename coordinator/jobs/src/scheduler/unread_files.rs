@@ -65,6 +65,6 @@ pub(super) fn split_off_unread(
 pub(super) fn purge_note(kept: &[FileStatus]) -> Option<Note> {
     let mut files = FileTally::default();
     kept.iter().for_each(|file| files.add(&file.name));
-    let what = "not purged because some members or sheets were not loaded, or rows are missing (REMOVE deletes files)";
+    let what = "not purged because some members, sheets or arrays were not loaded, or rows are missing (REMOVE deletes files)";
     files.noted(Code::UNSELECTED_PARTS, what, str::to_owned)
 }

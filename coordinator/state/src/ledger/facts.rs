@@ -23,7 +23,7 @@ use crate::write_set::{Outcome, WriteSet, refuse};
 pub enum Unread {
     /// The rest, after an error.
     Rest,
-    /// Archive members or sheets that the statement did not select.
+    /// Archive members, sheets or arrays that the statement did not select.
     Parts,
     /// Rows that its footer counts, but that it does not have.
     MissingRows,

@@ -105,6 +105,8 @@ pub(crate) struct Tokens {
     pub(crate) comment_like_row: Option<Range<usize>>,
     /// The range of the last rule or repeated header.
     pub(crate) skipped: Option<Range<usize>>,
+    /// A line of only delimiters that was skipped.
+    pub(crate) empty_row: Option<Range<usize>>,
     /// Whether a record had more fields than were read.
     pub(crate) has_unread_fields: bool,
     /// Whether a record has fewer fields than are read.
@@ -125,6 +127,7 @@ impl Tokens {
             some_escapes: false,
             comment_like_row: None,
             skipped: None,
+            empty_row: None,
             has_unread_fields: false,
             has_short_rows: false,
         }
@@ -462,6 +465,7 @@ impl<'a> Tokeniser<'a> {
         let (dialect, text) = (self.dialect, &self.bytes[record.clone()]);
         let text = dialect.without_line_end(text);
         if self.is_empty_row(text) {
+            tokens.empty_row = Some(record);
             return true;
         }
         let repeats = || self.header.is_some_and(|header| header.is_repeated_by(text));

@@ -1,13 +1,12 @@
 //! Detects the options of CSV, TSV and fixed-width text in dependency order: line endings, known writers, delimiter and quotes,
 //! comments, title, footer, header, values.
 
-use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::remedy;
 
 use super::content::Text;
 use super::other_dialects::{Finding, Reading};
-use super::records::{self, Record};
+use super::records;
 use super::separators::{self, Separation};
 use super::{
     Confidence, Detection, FoundHeader, MAX_RECORDS, SniffResult, cells, escapes, evidence, first_line,
@@ -195,14 +194,6 @@ fn detect_options(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let first_record = table.iter().take(1).flat_map(|top| &top.cells).map(|cell| cell.text().into_owned());
     let first_record = declared.unwrap_or_else(|| first_record.collect());
     values::number_and_date_options(&mut format, &first_record, below, &mut reasons, &mut notes);
-    let is_empty = |record: &&Record<'_>| record.cells.len() > 1 && record.filled() == 0;
-    if let Some(empty) = below.iter().find(is_empty).filter(|_| format.parse_header) {
-        let line = above.line_of(empty);
-        notes.push(Note::new(
-            Code::FORMAT_GUESS,
-            format!("line {line} contains only delimiters, so a load skips it"),
-        ));
-    }
     if texts_begin_with_spaces(&format, text, below) {
         notes.push(guess(remedy!("text values start with a space; use `TRIM_SPACE = TRUE` to remove it")));
     }

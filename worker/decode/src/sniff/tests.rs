@@ -95,7 +95,6 @@ fn what_may_be_read_in_two_ways_is_noted() {
         notes(&format!("{numbers}Other,\n")).contains("field 1 is read as text because of the value 'Other'")
     );
     assert!(notes("id, name\n1, Ada\n2, Bob\n").contains("TRIM_SPACE = TRUE"));
-    assert!(notes(&format!("{numbers},\n")).contains("line 6 contains only delimiters"));
     assert!(looked("a.csv", numbers).notes.is_empty());
 }
 

@@ -111,6 +111,9 @@ impl CsvDecoder {
         if let Some(comment) = tokens.comment_like_row.take() {
             findings.add_line(Finding::CommentLikeRow, &bytes[comment]);
         }
+        if let Some(line) = tokens.empty_row.take() {
+            findings.add_line(Finding::EmptyRow, &bytes[line]);
+        }
         if let Some(line) = tokens.skipped.take() {
             findings.add_line(Finding::RuleOrHeader, &bytes[line]);
         }

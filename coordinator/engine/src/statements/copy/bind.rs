@@ -37,7 +37,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
 use super::empty_files::bind_empty_file_column;
-use super::evolution::{evolution_plan, has_open_select};
+use super::evolution::{awaits_header, evolution_plan, has_open_select};
 use super::load_options::{apply_store_defaults, manifest_scope, selection_options};
 use super::policy::Policy;
 use super::rescue::bind_rescued_column;
@@ -207,7 +207,10 @@ impl Engine {
         let evolution = problems.check("options", evolution).flatten();
         let mut plan =
             CopyPlan { evolution, ..copy_plan(handle, copy, source, format, transform, &columns, &options) };
-        PlanOptions { purge_to, ..PlanOptions::default() }.add_to(&mut plan.settings);
+        PlanOptions::update(&mut plan.settings, |options| {
+            options.purge_to = purge_to;
+            options.load_rules.awaits_header = awaits_header(&table, copy, &plan.format);
+        })?;
         if plan.lossless && legacy::is_legacy_table(&*self.replica.local(), table.id)? {
             PlanOptions { has_padded_directories: true, ..PlanOptions::default() }.add_to(&mut plan.settings);
         }
@@ -297,24 +300,36 @@ impl Engine {
     ) -> Result<()> {
         let metadata = self.tables.metadata_of(table).await?;
         set_field_options(plan, &metadata, schema)?;
-        if self.removes_padding(plan, &metadata).await? {
+        if self.removes_padding(plan, table, &metadata).await {
             PlanOptions::update(&mut plan.settings, |options| options.load_rules.removes_padding = true)?;
         }
         Ok(())
     }
 
     /// A feed that has always been padded keeps its spaces, or its new keys would differ from the stored ones.
-    async fn removes_padding(&self, plan: &CopyPlan, metadata: &TableMetadata) -> Result<bool> {
+    async fn removes_padding(
+        &self,
+        plan: &CopyPlan,
+        table: &ResolvedTable,
+        metadata: &TableMetadata,
+    ) -> bool {
         let format = &plan.format;
         let may_have_header = format.parse_header || !format.is_explicit("PARSE_HEADER");
         let is_open = format.kind.is_delimited() && may_have_header && !format.is_explicit("TRIM_SPACE");
-        if !is_open {
-            return Ok(false);
+        if !is_open || metadata.current_snapshot().is_none() {
+            return false;
         }
-        Ok(self.committer.has_unpadded_strings(metadata).await.unwrap_or_else(|error| {
+        let is_unpadded = async {
+            let committer = match &table.external {
+                Some(external) => &external.committer(&self.stores, &self.committer).await?,
+                None => &self.committer,
+            };
+            committer.has_unpadded_strings(metadata).await
+        };
+        is_unpadded.await.unwrap_or_else(|error| {
             tracing::info!(%error, "it is unknown whether a table's strings are padded");
             false
-        }))
+        })
     }
 
     /// The columns that a COPY of these files would add or widen, with field ids that the table does not use.

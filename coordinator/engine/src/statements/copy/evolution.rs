@@ -1,9 +1,10 @@
 //! Schema evolution for statements: whether a COPY adds columns, and which ones, before it runs.
 
+use stevedore_detect::remembered::has_header;
 use stevedore_jobs::planner::plan::EvolutionPlan;
 use stevedore_parser::ast::{CopyInto, CopyOptions, CopySource, TransformItem};
 use stevedore_state::catalog::Table;
-use stevedore_tables::committer::options::takes_new_columns;
+use stevedore_tables::committer::options::{LOAD_FORMAT, takes_new_columns};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::TableSchema;
@@ -32,6 +33,14 @@ pub(super) fn has_open_select(copy: &CopyInto, schema: &TableSchema, options: &C
         && transform.columns.iter().all(is_known)
 }
 
+/// Whether only the lack of a stated header keeps a COPY from adding columns.
+pub(super) fn awaits_header(table: &Table, copy: &CopyInto, format: &FileFormat) -> bool {
+    takes_new_columns(&table.options)
+        && format.is_positional()
+        && copy.columns.is_none()
+        && !table.options.get(LOAD_FORMAT).is_some_and(|remembered| has_header(remembered))
+}
+
 /// How a COPY finds the columns to add; `None` if it does not change the table's schema.
 ///
 /// # Errors
@@ -42,7 +51,6 @@ pub(crate) fn evolution_plan(
     format: &FileFormat,
     has_open_select: bool,
 ) -> Result<Option<EvolutionPlan>> {
-    let by_place = format.kind.is_delimited() && !format.parse_header;
     let obstacle = if matches!(copy.source, CopySource::Transform(_)) && !has_open_select {
         Some((
             "a transform already determines which columns are loaded".to_owned(),
@@ -50,7 +58,7 @@ pub(crate) fn evolution_plan(
         ))
     } else if copy.columns.is_some() {
         Some(("the statement has a column list".to_owned(), "omit the column list to load all columns"))
-    } else if by_place {
+    } else if format.is_positional() {
         Some((
             format!("the columns of {} files have no names", format.kind),
             "PARSE_HEADER = TRUE in the file format reads them from the first line",

@@ -67,7 +67,7 @@ impl Policy {
         let upgrade = RulesUpgrade::read(view)?;
         let was_lenient = upgrade.was_lenient(table);
         let before_upgrade = BeforeUpgrade {
-            has_old_change_notations: upgrade.follows(table.created_on_ms),
+            has_old_change_notations: upgrade.follows_table(table),
             ignores_remembered_format: was_lenient && defined_on_ms.is_some_and(|ms| upgrade.follows(ms)),
             skips_changes_before_ms: was_lenient.then_some(upgrade.time_ms),
         };
@@ -266,7 +266,7 @@ fn accepted_warnings(
     if stated.fills_missing_fields {
         codes.push(Code::MISSING_SELECTED_FIELDS);
         // Otherwise the new field stops the file anyway, and a rename is the better explanation.
-        if evolves || drops_unknown_fields {
+        if evolves || drops_unknown_fields || options.rescued_data_column.is_some() {
             codes.push(Code::PROBABLE_RENAME);
         }
     }

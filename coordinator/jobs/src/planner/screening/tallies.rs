@@ -54,7 +54,7 @@ impl Tallies {
         };
         let changed = Diagnostic::from(changed).with_option("ON_CHANGE = REPLACE");
         let reload = remedy!(
-            "skipped, although the earlier load did not read all members or sheets (`FORCE = TRUE ON_CHANGE = REPLACE` loads \
+            "skipped, although the earlier load did not read all members, sheets or arrays (`FORCE = TRUE ON_CHANGE = REPLACE` loads \
              another selection in its place)"
         );
         let unread =

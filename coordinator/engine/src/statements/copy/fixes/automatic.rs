@@ -2,7 +2,7 @@
 
 use stevedore_detect::remembered;
 
-use stevedore_tables::committer::options::{LOAD_FORMAT, takes_new_columns};
+use stevedore_tables::committer::options::LOAD_FORMAT;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::{Change, LoadFix, table_statements};
 use stevedore_types::quote::{identifier, literal};
@@ -39,18 +39,14 @@ pub(super) async fn apply(rehearsal: &Rehearsal<'_>, changes: &[Change]) -> Resu
 /// has only recognized, a table that evolves expects one from then on. Returns `None` if that does not apply.
 pub(super) async fn remember_header(rehearsal: &Rehearsal<'_>) -> Result<Option<LoadFix>> {
     let Rehearsal { engine, handle, copy, bound, .. } = *rehearsal;
-    let load_format = bound.table.options.get(LOAD_FORMAT).map_or("", String::as_str);
-    if !takes_new_columns(&bound.table.options)
-        || !bound.plan.format.is_positional()
-        || copy.columns.is_some()
-        || remembered::has_header(load_format)
-    {
+    if !bound.plan.rules()?.awaits_header {
         return Ok(None);
     }
     let profile = rehearsal.profile(&[], false).await?;
     if profile.fits() || !profile.has_recognized_header {
         return Ok(None);
     }
+    let load_format = bound.table.options.get(LOAD_FORMAT).map_or("", String::as_str);
     let sql = format!(
         "ALTER TABLE {} SET OPTIONS (LOAD_FORMAT = {})",
         table_in_sql(handle, copy),
