@@ -396,7 +396,7 @@ async fn the_leader_is_killed_while_it_plans_slices_and_its_successor_plans_othe
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
-    let (mut cluster, s3) = cluster_with_files().await;
+    let (mut cluster, s3) = cluster_with_files_and_warehouse_in_s3(1).await;
     for file in 0..MORE_FILES {
         let record = |row| format!("{{\"file\":{file},\"row\":{row},\"brought\":\"{file}-{row}\"}}\n");
         let records: String = (0..ROWS).map(record).collect();
@@ -416,7 +416,7 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
     assert_ne!(successor, leader);
 
     // While slices write the column.
-    s3.hold(Operation::Read, "/bucket/nd/", MORE_FILES + MORE_FILES / 4);
+    s3.hold(Operation::Write, ".parquet", MORE_FILES / 4);
     find_until(&cluster, "running", |job| job.phase() == JobPhase::Running).await;
     s3.wait_until_held(2).await;
     let worker = cluster.busy_worker().await;
