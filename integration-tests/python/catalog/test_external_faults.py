@@ -456,7 +456,7 @@ def test_a_file_stays_loaded_when_its_unconfirmed_commit_is_rolled_back(target):
         target.copy()
     accepted = "ON_WARNING = ABORT EXCEPT (rolled_back)"
     target.check(removed=[load.file], options=accepted)
-    assert target.copy(f"FILES = ('{load.file}.csv') FORCE = TRUE {accepted}") == [load.file]
+    assert target.copy(f"FILES = ('{load.file}.csv') FORCE = TRUE") == [load.file]
     target.check()
 
 
