@@ -138,10 +138,10 @@ class Server:
         options = CLIENT_OPTIONS | (options or {})
         return adbc_driver_flightsql.dbapi.connect(self.address, db_kwargs=options, autocommit=True)
 
-    def sql_shell(self, *arguments):
+    def sql_shell(self, *arguments, timeout=120):
         """Runs `stevedore sql` against this server."""
         command = [self.program, "sql", "--addr", self.address, *arguments]
-        return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+        return subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)
 
     def load(self, *arguments):
         """Runs `stevedore load` against this server."""

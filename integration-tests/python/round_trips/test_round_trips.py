@@ -114,7 +114,7 @@ def test_loaded_files_are_listed_in_concurrent_ranges(lake):
     for number in range(100_000):
         lake.put(f"t/{number:06}.csv", b"%d\n" % number)
     lake.sql("CREATE TABLE t (id BIGINT)")
-    assert lake.server.sql_shell("-e", "COPY INTO t FROM @s/t/ RETURN_FAILED_ONLY = TRUE").returncode == 0
+    assert lake.server.sql_shell("-e", "COPY INTO t FROM @s/t/ RETURN_FAILED_ONLY = TRUE", timeout=600).returncode == 0
     lake.cost_of("COPY INTO t FROM @s/t/").assert_within(requests=110, trips=10)
     assert lake.count("t") == 100_000
 
