@@ -553,6 +553,9 @@ impl<'a> Screening<'a> {
 
     /// The warning for a file that is to be loaded, although a query may have given the table its rows.
     fn screen_copied(&mut self, file: &FileEntry, verdict: &Verdict) -> Result<Option<Note>> {
+        if self.rule.force {
+            return Ok(None);
+        }
         let state = self.replica.local();
         if let Some(replaced) = &self.replaced
             && !self.copied.is_decided(&file.path)

@@ -116,7 +116,9 @@ impl<'a> Selector<'a> {
     }
 
     async fn note_rollbacks(&mut self) {
-        let (Some(reader), true) = (&self.load.reader, self.has_ready_files) else { return };
+        // FORCE skips no file, so it also loads those whose rows are gone.
+        let may_skip = self.has_ready_files && !self.load.rule.force;
+        let (Some(reader), true) = (&self.load.reader, may_skip) else { return };
         let view = self.load.replica.local();
         let table = self.load.table.id;
         let metadata = reader.metadata.clone();

@@ -249,9 +249,6 @@ fn accepted_warnings(
     if !options.lossless() {
         codes.extend([Code::LOST_PRECISION, Code::FIELDS_BY_POSITION]);
     }
-    if options.force() {
-        codes.extend([Code::POSSIBLE_DUPLICATE, Code::ROLLED_BACK]);
-    }
     if options.implicit_defaults == Some(true) {
         codes.push(Code::INVENTED_VALUES);
     }
@@ -307,7 +304,6 @@ mod tests {
             (true, "MARKER_FILE = 'm'", "ON_ERROR = SKIP_FILE", "skip_file, SKIP_FILE, error"),
             (false, "MARKER_FILE = 'm' MAX_FILES = 1", "", "skip_delivery, SKIP_FILE, error"),
             (false, "FORCE = TRUE", "ON_WARNING = CONTINUE", "abort, CONTINUE, none"),
-            (false, "FORCE = TRUE", "", "abort, ABORT EXCEPT (possible_duplicate, rolled_back), none"),
             (
                 false,
                 "",
