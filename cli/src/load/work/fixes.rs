@@ -7,7 +7,6 @@ use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_sql::load::plan::{Files, Layout, Plan};
 use stevedore_types::diagnostic::{Code, Diagnostic, Remedy};
 use stevedore_types::drift::LoadFix;
-
 use stevedore_types::{ErrorKind, Result};
 
 use super::{Work, stored_notes};

@@ -1,7 +1,6 @@
 //! Applies a fix that has no question, as schema evolution.
 
 use stevedore_detect::remembered;
-
 use stevedore_tables::committer::options::LOAD_FORMAT;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::drift::{Change, LoadFix, table_statements};
