@@ -357,7 +357,8 @@ def test_both_write_position_deletes_for_one_data_file(db, engine):
 def test_delete_files_stop_only_the_standard_stream(db, kind, engine):
     create_table(db, 1, 2)
     if kind == "spark":
-        engine.rows("ALTER TABLE t SET TBLPROPERTIES ('write.delete.mode' = 'merge-on-read')")
+        for change in ("delete", "update"):
+            engine.rows(f"ALTER TABLE t SET TBLPROPERTIES ('write.{change}.mode' = 'merge-on-read')")
     create_streams(db)
     db.copy(3, 9)
     engine.rows("DELETE FROM t WHERE id IN (1, 9)")
