@@ -66,10 +66,7 @@ impl Finding {
             ),
             Self::Footer => (Code::SKIPPED_LINES, "footer lines were skipped"),
             Self::RuleOrHeader => (Code::SKIPPED_LINES, "rules or repeated headers were skipped, such as"),
-            Self::EmptyRow => (
-                Code::SKIPPED_LINES,
-                "lines of only delimiters were skipped (EMPTY_FIELD_AS = FIELD_DEFAULT loads them as rows), such as",
-            ),
+            Self::EmptyRow => (Code::SKIPPED_LINES, "lines of only delimiters were skipped, such as"),
             Self::RowsInQuotes => (
                 Code::JOINED_ROWS,
                 "quotes joined lines that each look like a row (QUOTE = NONE separates them)",
