@@ -33,7 +33,7 @@ TABLES = {
     "contracts": {"signed": ("DATE", "DATE '1969-12-20' + n"), "ends": ("DATE", "DATE '9999-12-31'")},
     "customers": {
         "Full Name": ("VARCHAR(40) NOT NULL", "E'Zoë \"\\n' || n"),
-        "zip": ("TEXT DEFAULT 'none'", "lpad(nullif(n % 5, 0)::TEXT, 5, '0')"),
+        "zip": ("TEXT", "lpad(nullif(n % 5, 0)::TEXT, 5, '0')"),
     },
     "devices": {"serial": ("UUID", "md5(n::TEXT)::UUID"), "address": ("INET", "INET '127.0.0.1' + n")},
     "documents": {
@@ -156,9 +156,8 @@ def replica_rows(loads, table):
 
 
 def after_avro_converter(customer):
-    """Avro has no spaces in names. And as with the S3 sinks, the file has the column's DEFAULT for a NULL."""
-    row = {name.replace(" ", "_"): value for name, value in customer.items()}
-    return row | {"zip": row["zip"] or "none"}
+    """Avro has no spaces in names."""
+    return {name.replace(" ", "_"): value for name, value in customer.items()}
 
 
 class Pipeline:
@@ -299,6 +298,23 @@ def test_postgres_partitions_in_one_topic(pipeline, filters):
             change("INSERT INTO sales VALUES (2, -2);")
             change("TRUNCATE sales; INSERT INTO sales VALUES (300, 3);")
         pipeline.verify("sales")
+
+
+def test_a_default_in_place_of_null_is_held(pipeline):
+    with postgres() as port:
+        psql(port, "CREATE TABLE places (id INT PRIMARY KEY, zip TEXT DEFAULT 'none');")
+        psql(port, "INSERT INTO places VALUES (1, '01234'), (2, NULL);")
+        with pipeline.capture(postgres_connector(port)):
+            pipeline.wait_for_snapshots(1)
+            pipeline.init_and_apply()
+            pipeline.expect("places", postgres_rows(port, "places"), formats=["json"])
+        for file_format in FORMATS[1:]:
+            loads = pipeline.replicas[file_format]
+            pipe = f"{loads.table.split('.')[0]}_places"
+            loads.sql(f"ALTER PIPE {pipe} REFRESH")
+            held = f"SELECT 1 FROM system.pipe_files WHERE pipe = '{pipe}' AND reason LIKE 'held for unsafe_changes%'"
+            wait_until(lambda loads=loads, held=held: loads.sql(held))
+            assert replica_rows(loads, "places") == []
 
 
 def test_postgres_generated_column_is_held(pipeline):
