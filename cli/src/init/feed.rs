@@ -88,6 +88,9 @@ pub(super) async fn design(
     if sample.has_open_end && kind != Kind::Changes {
         feed.add_rule("ON_WARNING = SKIP_FILE", "A value after the last delimiter of a line holds its file.");
     }
+    if sample.has_chosen_records && kind != Kind::Changes {
+        feed.skip_other_arrays();
+    }
     feed.wait_for_markers(&source.markers, &table.files.selection.directory, &paths);
     // A replicated table gets files only when it changes.
     let scheduled_paths = if sample.producer.is_none() { paths.as_slice() } else { &[] };

@@ -46,6 +46,8 @@ pub(super) struct Sample {
     pub(super) notes: Vec<String>,
     /// See [`Plan::has_open_end`].
     pub(super) has_open_end: bool,
+    /// See [`Plan::has_chosen_records`].
+    pub(super) has_chosen_records: bool,
     /// See [`Plan::target_columns`].
     pub(super) target_columns: Vec<String>,
     /// The names of the fields, if neither the files nor inference give them.
@@ -164,6 +166,7 @@ impl Sample {
         let mut sample = Self {
             field_names: if takes_column_names { fields } else { stated.columns },
             has_open_end: plan.has_open_end,
+            has_chosen_records: plan.has_chosen_records,
             target_columns: plan.target_columns,
             files,
             format: plan.format,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use stevedore_types::diagnostic::{Code, Note, Remedy};
+use stevedore_types::flattening::SEPARATOR;
 use stevedore_types::remedy;
 
 use crate::binding::{Edges, Need, Sighting, Unbound};
@@ -24,6 +25,7 @@ pub(crate) enum Finding {
     UnmatchedField,
     MissingColumn,
     OtherArrays,
+    SimilarArrays,
     OtherElements,
     ParentValues,
     CutNanoseconds,
@@ -48,6 +50,10 @@ impl Finding {
             }
             Self::MissingColumn => (Code::MISSING_COLUMNS, "columns of the table are missing from a file"),
             Self::OtherArrays => (Code::UNREAD_RECORDS, "records outside RECORD_PATH were not read"),
+            Self::SimilarArrays => (
+                Code::SIMILAR_RECORDS,
+                "arrays outside RECORD_PATH have the table's fields, but were not read",
+            ),
             Self::OtherElements => (Code::UNREAD_RECORDS, "records other than ROW_TAG were not read"),
             Self::ParentValues => {
                 (Code::PARENT_ATTRIBUTES, "values of the elements around the rows were not read")
@@ -113,6 +119,8 @@ struct Found {
     fields: BTreeMap<String, Presence>,
     /// Whether any record has one of the paths that are selected from `$1`; `None` before the first record.
     has_paths: Option<bool>,
+    /// The arrays of objects outside RECORD_PATH, with the fields of their first object.
+    arrays: BTreeMap<String, Vec<String>>,
     has_rescued_fields: bool,
     has_unread_parts: bool,
 }
@@ -183,13 +191,23 @@ impl Found {
             );
             self.add_note(&Note::new(Code::UNMATCHED_FIELDS, text));
         }
-        self.has_unread_parts |= self.names.contains_key(&Finding::OtherArrays);
-        // Like a SHEET, a RECORD_PATH leaves out the other records on purpose.
-        if spec.contract.is_of_load()
-            && !spec.contract.rules.on_warning.codes.contains(&Code::UNREAD_RECORDS)
-            && let Some(mut arrays) = self.names.remove(&Finding::OtherArrays)
+        self.conclude_arrays(spec);
+    }
+
+    /// Other arrays, such as the links of a page, are no loss to a table unless their objects look like its rows.
+    fn conclude_arrays(&mut self, spec: &DecodeSpec) {
+        self.has_unread_parts |= !self.arrays.is_empty();
+        if !spec.contract.is_of_load() || spec.contract.rules.on_warning.codes.contains(&Code::UNREAD_RECORDS)
         {
-            self.names.entry(Finding::Metadata).or_default().append(&mut arrays);
+            return;
+        }
+        self.names.remove(&Finding::OtherArrays);
+        for (name, fields) in std::mem::take(&mut self.arrays) {
+            let known = fields.iter().filter(|field| spec.has_column_for(field)).count();
+            self.add(
+                if 2 * known > fields.len() { Finding::SimilarArrays } else { Finding::Metadata },
+                &name,
+            );
         }
     }
 
@@ -263,6 +281,11 @@ impl Findings {
     /// Reports a file whose records are loaded whole into one column.
     pub fn add_whole_records(&self, file: &str) {
         self.add(Finding::WholeRecords, file);
+    }
+
+    pub(crate) fn add_array(&self, name: &str, fields: Vec<String>) {
+        self.add(Finding::OtherArrays, name);
+        lock(&self.found).arrays.insert(cut(name).into_owned(), fields);
     }
 
     pub(crate) fn add_rescued_fields(&self) {
@@ -426,6 +449,15 @@ impl DecodeSpec {
             Code::INCOMPLETE_FILE,
             "a file ends within a record, so it may be truncated",
         ));
+    }
+
+    /// Whether a column has the name of a field, or of one of its flattened members.
+    fn has_column_for(&self, field: &str) -> bool {
+        let field = field.to_lowercase();
+        self.columns.iter().any(|column| {
+            let name = column.name.to_lowercase();
+            name.strip_prefix(&field).is_some_and(|rest| rest.is_empty() || rest.starts_with(SEPARATOR))
+        })
     }
 
     /// Whether a file is allowed to lack the n-th column, but not expected to.

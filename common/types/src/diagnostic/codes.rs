@@ -137,9 +137,11 @@ codes! {
     FIELDS_BY_POSITION = "fields_by_position", LoadWarning,
         "The fields of a TUPLE were loaded by position, because no name matched.";
     UNREAD_RECORDS = "unread_records", LoadWarning, lasting(4), "Records outside RECORD_PATH or ROW_TAG were not loaded.";
+    SIMILAR_RECORDS = "similar_records", LoadWarning, "An array outside RECORD_PATH has records with the table's fields.";
     PARENT_ATTRIBUTES = "parent_attributes", LoadWarning, lasting(4),
         "Values of parent elements, or of directories in an archive, were not loaded.";
     SKIPPED_ROWS = "skipped_rows", LoadWarning, "SKIP_HEADER, COMMENT_PREFIX or SKIP_FOOTER skipped lines that look like rows.";
+    EMPTY_ROWS = "empty_rows", LoadWarning, "Lines of only delimiters were skipped, although they may be rows of NULLs.";
     JOINED_ROWS = "joined_rows", LoadWarning, "Quotes joined tab-separated lines that look like rows.";
     LOST_PRECISION = "lost_precision", LoadWarning, lasting(5), "Nanoseconds or large integers were rounded.";
     ROUNDED_FLOATS = "rounded_floats", Former, lasting(4), "A FLOAT column has too few digits for a field.";

@@ -293,6 +293,9 @@ fn notation_answers(
             for (column, found) in cases {
                 let Some(wider) = wider_type(&column.ty, found) else { continue };
                 answer.text += &format!(", and widen '{}' to {wider}", column.name);
+                if !extends_to(&column.ty, &wider) {
+                    answer.text += REWRITE;
+                }
                 answer.changes.push(set_type(column, wider));
             }
         }

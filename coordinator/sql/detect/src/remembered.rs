@@ -93,6 +93,11 @@ pub fn has_missing_field_rule(load_format: &str) -> bool {
     stored_options(load_format).is_ok_and(|options| options.has_option(MISSING_FIELDS))
 }
 
+/// The RECORD_PATH of a LOAD_FORMAT. A malformed one has none.
+pub fn record_path(load_format: &str) -> Option<String> {
+    stored_options(load_format).ok()?.get("RECORD_PATH").map(|path| unquoted(path).to_owned())
+}
+
 /// Whether a LOAD_FORMAT states PARSE_HEADER = TRUE, or locates a header. A malformed one does not.
 pub fn has_header(load_format: &str) -> bool {
     let Ok(options) = stored_options(load_format) else { return false };

@@ -76,7 +76,7 @@ def random_columns(chosen: random.Random, awkward: list[str] = AWKWARD) -> tuple
     rows = chosen.choice([2, 3, 5, 12, 40])
     names = chosen.sample(NAMES, chosen.randint(2, 8))
     columns = [_values(chosen, rows, awkward) for _ in names]
-    # Below a header, a load skips lines of only delimiters.
+    # Below a header, a load skips lines of only delimiters, or asks whether they are rows.
     kept = [row for row in range(rows) if any(values[row] is not None for values in columns)]
     return tuple(Column(name, tuple(values[row] for row in kept)) for name, values in zip(names, columns, strict=True))
 

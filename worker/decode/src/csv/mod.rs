@@ -7,6 +7,7 @@
 
 pub(crate) mod cells;
 pub(crate) mod dialect;
+pub(crate) mod empty_rows;
 pub(crate) mod first_lines;
 mod fixed_width;
 pub mod header;

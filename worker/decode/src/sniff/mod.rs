@@ -35,7 +35,7 @@ mod stray_quotes;
 mod table_top;
 mod title;
 mod values;
-mod wrapper;
+pub(crate) mod wrapper;
 mod xml;
 
 use content::{Content, Text};

@@ -133,7 +133,7 @@ pub(super) fn first_value(text: &str) -> &str {
     skip_value_of::<true>(text.as_bytes(), 0, usize::MAX).map_or(text, |(end, _)| &text[..end])
 }
 
-pub(super) fn members(object: &str) -> impl Iterator<Item = Member<'_>> {
+pub(crate) fn members(object: &str) -> impl Iterator<Item = Member<'_>> {
     let (bytes, mut at) = (object.as_bytes(), 0);
     std::iter::from_fn(move || {
         let after = |at, token| {

@@ -1,5 +1,6 @@
 //! Decodes blocks of CSV, TSV and fixed-width records into batches. A bad field rejects only its row.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use stevedore_types::diagnostic::{Code, Note};
@@ -14,6 +15,7 @@ use crate::changes::delimited::ChangeValues;
 use crate::columns::{Builder, Marks};
 use crate::csv::cells::{CsvCells, FieldRules};
 use crate::csv::dialect::Dialect;
+use crate::csv::empty_rows::may_be_null_rows;
 use crate::csv::header::{Header, Layout};
 use crate::csv::hints::RecordHints;
 use crate::csv::padding::{padding_note, unpadding_dialect};
@@ -111,9 +113,6 @@ impl CsvDecoder {
         if let Some(comment) = tokens.comment_like_row.take() {
             findings.add_line(Finding::CommentLikeRow, &bytes[comment]);
         }
-        if let Some(line) = tokens.empty_row.take() {
-            findings.add_line(Finding::EmptyRow, &bytes[line]);
-        }
         if let Some(line) = tokens.skipped.take() {
             findings.add_line(Finding::RuleOrHeader, &bytes[line]);
         }
@@ -143,6 +142,19 @@ impl CsvDecoder {
             if let Some(line) = starts.find_map(|start| dialect.first_of_joined_rows(&bytes[start..])) {
                 findings.add_line(Finding::RowsInQuotes, line);
             }
+        }
+    }
+
+    fn report_empty_row(&self, dialect: &Dialect, bytes: &[u8], line: Range<usize>) {
+        let Some(findings) = &self.plan.spec.findings else { return };
+        if may_be_null_rows(dialect, bytes) {
+            let text = remedy!(
+                "lines of only delimiters may be rows of NULLs, because no field always has a value; to load them as rows, \
+                 set `EMPTY_FIELD_AS = FIELD_DEFAULT`"
+            );
+            findings.add_note(Note::suggesting(Code::EMPTY_ROWS, text));
+        } else {
+            findings.add_line(Finding::EmptyRow, &bytes[line]);
         }
     }
 
@@ -261,9 +273,14 @@ impl BlockDecoder for CsvDecoder {
             fields: layout.expected.map(|expected| expected.fields),
         });
         let mut change_values = ChangeValues::default();
+        let mut has_empty_rows = false;
         loop {
             tokeniser.fill(&mut tokens, rows_at_once.min(batches.remaining_rows()));
             self.report(dialect, &mut tokens, bytes, &layout, tokeniser.line());
+            if let Some(line) = tokens.empty_row.take().filter(|_| !has_empty_rows) {
+                has_empty_rows = true;
+                self.report_empty_row(dialect, bytes, line);
+            }
             if tokens.rows() == 0 {
                 break;
             }

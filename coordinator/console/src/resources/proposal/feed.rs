@@ -50,6 +50,9 @@ pub(super) async fn design(
             "A file with a bad row is held, despite the option of the stage.",
         );
     }
+    if plan.has_chosen_records {
+        feed.skip_other_arrays();
+    }
     feed.wait_for_markers(&Markers::among(all_paths.iter().map(String::as_str)), root, &paths);
     feed.alert_when_idle(None, &paths);
     feed.rename_reserved_columns()?;

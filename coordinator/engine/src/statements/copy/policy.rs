@@ -3,7 +3,7 @@
 //! A table only supplies defaults: what the statement or the stage states wins.
 
 use stevedore_detect::remembered::{
-    complete_format, has_header, has_missing_field_rule, has_type, inherit_flattening,
+    complete_format, has_header, has_missing_field_rule, has_type, inherit_flattening, record_path,
 };
 use stevedore_parser::ast::{CopyInto, CopyOptions, OnError};
 use stevedore_state::catalog::Table;
@@ -53,6 +53,8 @@ struct BeforeUpgrade {
 pub(super) struct StatedFormat {
     has_parse_header: bool,
     fills_missing_fields: bool,
+    /// `load` and the pipes of `init` repeat the table's RECORD_PATH, which may have been detected.
+    has_own_record_path: bool,
 }
 
 impl Policy {
@@ -141,7 +143,10 @@ impl Policy {
     pub(super) fn stated_format(&self, declared: Option<&FileFormat>) -> StatedFormat {
         let Some(format) = declared else { return StatedFormat::default() };
         let repeats_table = format.kind.is_json() && self.states_omitted_fields;
+        let path_of_table = self.remembered_format.as_deref().and_then(record_path);
         StatedFormat {
+            has_own_record_path: !format.record_path.is_empty()
+                && path_of_table.as_ref() != Some(&format.record_path),
             has_parse_header: format.is_explicit("PARSE_HEADER"),
             fills_missing_fields: format.missing_field_as != MissingFieldAs::Error && !repeats_table,
         }
@@ -269,6 +274,9 @@ fn accepted_warnings(
         if evolves || drops_unknown_fields || options.rescued_data_column.is_some() {
             codes.push(Code::PROBABLE_RENAME);
         }
+    }
+    if stated.has_own_record_path {
+        codes.push(Code::SIMILAR_RECORDS);
     }
     if stated.has_parse_header && format.is_positional() {
         codes.push(Code::LAYOUT_GUESS);

@@ -93,6 +93,13 @@ impl Feed {
         self.pipe_comments.push(comment.to_owned());
     }
 
+    pub fn skip_other_arrays(&mut self) {
+        self.add_rule(
+            "ON_WARNING = SKIP_FILE EXCEPT (similar_records)",
+            "Only the array at RECORD_PATH loads, even if others have the same fields.",
+        );
+    }
+
     /// As the first column, it keeps its place in the SELECT when columns are added.
     pub fn add_computed_column(&mut self, name: &str, ty: SqlType, expression: String) -> Result<()> {
         self.add_column(name, ty)?;

@@ -202,6 +202,8 @@ impl<'a> Planner<'a> {
             Some(of_stage) => WarningRule { rule: of_stage.clone(), is_default: false },
             None => WarningRule { rule: target.on_warning(request), is_default: true },
         };
+        let has_chosen_records =
+            target::stated_formats(self, format.kind).any(|stated| stated.has_option("RECORD_PATH"));
         let first = sample.iter().find(|file| file.field_count > 0 && format.kind.is_delimited());
         let mut plan = Plan {
             field_count: first.map_or(0, |file| file.field_count),
@@ -230,6 +232,7 @@ impl<'a> Planner<'a> {
             has_safe_defaults: true,
             // A reviewed statement may also run for later files.
             has_open_end: open_end.is_some(),
+            has_chosen_records: has_chosen_records,
             unites_columns: known.is_none() && !self.is_reviewed() && open_end.is_none(),
             notes,
         };

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use stevedore_parser::ast::CopyOptions;
 use stevedore_parser::quote::literal;
-use stevedore_types::diagnostic::Note;
+use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::drift::SampleProfile;
-use stevedore_types::load_rules::OnWarning;
+use stevedore_types::load_rules::{OnWarning, WarningAction};
 use stevedore_types::schema::Column;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::sql_type::SqlType;
@@ -85,6 +85,9 @@ pub struct Plan {
     /// Whether a new table gets the columns of all its first files, so that a missing one is only a warning.
     #[serde(default)]
     pub(super) unites_columns: bool,
+    /// Whether the user has stated RECORD_PATH, and so leaves out the other arrays on purpose.
+    #[serde(default)]
+    pub has_chosen_records: bool,
     /// Whether the format allows more fields only because a delimiter ends each line. A value after it must stop its file.
     #[serde(default)]
     pub has_open_end: bool,
@@ -199,13 +202,18 @@ impl Plan {
         let has_default_rule =
             self.on_warning.as_ref().is_some_and(|own| own.is_default && own.rule.except.is_empty());
         let skips_files = row_options.iter().any(|option| option.to_uppercase().contains("SKIP_FILE"));
-        let action = if skips_files { "SKIP_FILE" } else { "ABORT" };
-        if self.has_open_end && has_default_rule {
-            row_options.push(format!("ON_WARNING = {action}"));
-        }
-        if self.unites_columns && has_default_rule {
-            let of_rows = if self.format.allows_ragged_rows() { ", extra_fields, short_rows" } else { "" };
-            row_options.push(format!("ON_WARNING = {action} EXCEPT (missing_columns{of_rows})"));
+        let action = if skips_files { WarningAction::SkipFile } else { WarningAction::Abort };
+        let accepted = [
+            (Code::MISSING_COLUMNS, self.unites_columns),
+            (Code::EXTRA_FIELDS, self.unites_columns && self.format.allows_ragged_rows()),
+            (Code::SHORT_ROWS, self.unites_columns && self.format.allows_ragged_rows()),
+            (Code::SIMILAR_RECORDS, self.has_chosen_records),
+        ];
+        let except: Vec<Code> =
+            accepted.into_iter().filter_map(|(code, is_so)| is_so.then_some(code)).collect();
+        if has_default_rule && (self.has_open_end || !except.is_empty()) {
+            row_options
+                .push(format!("ON_WARNING = {}", OnWarning { action, except, ..OnWarning::default() }));
         }
         if self.has_safe_defaults {
             return (format.shown(), row_options);

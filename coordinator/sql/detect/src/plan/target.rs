@@ -17,6 +17,12 @@ pub(super) struct Target {
     remembered: Option<FormatOptions>,
 }
 
+/// The options of the user and those of the stage.
+pub(super) fn stated_formats(planner: &Planner<'_>, kind: FormatKind) -> impl Iterator<Item = FormatOptions> {
+    let texts = [&planner.request.format_options, &planner.settings.file_format];
+    texts.map(|text| FormatOptions::parse(text, Some(kind)).ok()?).into_iter().flatten()
+}
+
 impl Target {
     /// `table` is `None` for a new one.
     pub(super) fn new(table: Option<&TableDescription>) -> Result<Self> {
@@ -69,12 +75,10 @@ impl Target {
 
     /// Whether the user or the table's first files have decided that there is no header.
     fn is_positional(&self, planner: &Planner<'_>, kind: FormatKind) -> bool {
-        let stated = [&planner.request.format_options, &planner.settings.file_format];
-        let stated = stated.into_iter().filter_map(|text| FormatOptions::parse(text, Some(kind)).ok()?);
         self.is_new
             || planner.request.header == Header::No
             || !planner.request.columns.is_empty()
-            || stated
+            || stated_formats(planner, kind)
                 .chain(self.remembered.clone())
                 .any(|known| known.has_option("PARSE_HEADER") && !known.has_header())
     }
