@@ -19,9 +19,10 @@ use stevedore_server::http_port::Metrics;
 use stevedore_server::tls::ServerTls;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::ids::NodeId;
+use stevedore_types::quote::shell_word;
 use stevedore_types::secret::Secret;
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, local_file};
 use stevedore_worker::read::ReadLimits;
 use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio::task::JoinHandle;
@@ -184,7 +185,11 @@ impl Instance {
                 "the tables of '{}' are in '{known}'",
                 config.data_dir.display()
             ))
-            .hint(format!("add --warehouse {known}, or delete '{}' if they have moved", record.display())));
+            .hint(format!(
+                "add --warehouse {}, or delete '{}' if they have moved",
+                shell_word(&known),
+                record.display()
+            )));
         }
         let shutdown = CancellationToken::new();
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
@@ -247,7 +252,7 @@ impl Instance {
         .await?;
         coordinator.ready(READY_WITHIN).await?;
         if let Some(url) = warehouse.filter(|url| Path::new(url) != config.data_dir.join("warehouse")) {
-            std::fs::write(record, url)?;
+            local_file::write(&record, url)?;
         }
         if let Some(warning) = coordinator.shared_warehouse_warning()? {
             print_message(&format!("warning: {warning}"));

@@ -1,5 +1,6 @@
 //! Finds the local files that match a path, directory or glob.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fs::DirEntry;
 use std::os::unix::fs::MetadataExt;
@@ -117,7 +118,7 @@ pub(crate) fn find_where(
         Some(pattern) => pattern,
         None => ".*",
     };
-    let pattern = Regex::new(&format!("^{}(?:{rest})$", regex::escape(&source.path)))
+    let pattern = Regex::new(&format!("(?s)^{}(?:{rest})$", regex::escape(&source.path)))
         .map_err(|e| Error::invalid(format!("'{}' is not a valid glob: {e}", source.url)))?;
     let deep = rest.contains('/') || rest.contains(".*");
     let mut found = Vec::new();
@@ -134,20 +135,19 @@ pub(crate) fn find_where(
         let entries = std::fs::read_dir(&at).and_then(Iterator::collect);
         for entry in entries.or_else(|error| on_error(about(&at)(error)).map(|()| Vec::<DirEntry>::new()))? {
             let path = entry.path();
-            let Some(below) = path.strip_prefix(folder).ok().and_then(Path::to_str) else {
-                // Never fatal, because the source may not match the name.
-                let _ = on_error(Error::invalid(format!("'{}': the name is not UTF-8", path.display())));
-                continue;
-            };
+            let below = path.strip_prefix(folder).unwrap_or(&path).to_string_lossy();
             // Skip links to directories, which could form a cycle, and dangling links.
             let wanted = match entry.file_type() {
                 Ok(kind) if kind.is_dir() => deep,
                 Ok(kind) => {
-                    (kind.is_file() || kind.is_symlink() && path.is_file()) && pattern.is_match(below)
+                    (kind.is_file() || kind.is_symlink() && path.is_file()) && pattern.is_match(&below)
                 }
-                Err(_) => false,
-            } && may(below)?;
-            if wanted {
+                Err(error) => on_error(about(&path)(error)).map(|()| false)?,
+            } && may(&below)?;
+            if wanted && matches!(below, Cow::Owned(_)) && !path.is_dir() {
+                let error = Error::invalid(format!("the name of '{}' is not UTF-8", path.display()));
+                on_error(error.hint("rename the file, or select the others with a glob"))?;
+            } else if wanted {
                 waiting.insert(path);
             }
         }

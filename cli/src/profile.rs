@@ -1,10 +1,11 @@
 //! Profiles: the logins that `stevedore login` saves. Each is a file that only its owner can read.
 
-use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::io::{ErrorKind, Read};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use stevedore_types::local_file::{NewFile, create_private_directory};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 
@@ -104,13 +105,9 @@ impl Profiles {
     fn write(&self, path: &Path, profile: &Profile) -> Result<()> {
         let text =
             toml::to_string(profile).map_err(|_| Error::internal("the profile cannot be written as TOML"))?;
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
-        // Only its owner can read a temporary file.
-        let mut file = tempfile::NamedTempFile::new_in(&self.0)?;
-        file.write_all(text.as_bytes())?;
-        file.as_file().sync_all()?;
-        file.persist(path).map_err(|error| error.error)?;
-        Ok(())
+        create_private_directory(&self.0)
+            .map_err(|e| Error::from(e).context(format!("creating '{}'", self.0.display())))?;
+        NewFile::create_private(path)?.finish_with(text)
     }
 
     /// Deletes a profile.

@@ -396,6 +396,9 @@ impl Coordinator {
         let closing = CancellationToken::new();
         let cluster_tls = config.cluster_tls.as_ref();
         let secured = cluster_tls.map(ClusterTls::server).transpose()?;
+        let only = |role| {
+            only(role, cluster_tls).with_token(options.cluster_token.clone()).insecure(config.insecure)
+        };
         let cluster_server = Server::builder()
             .layer(tls_interceptor(secured.as_ref()))
             .add_service(InterceptedService::new(
@@ -409,7 +412,7 @@ impl Coordinator {
                     closing.clone(),
                 ))
                 .max_decoding_message_size(MAX_MESSAGE_BYTES),
-                only(tls::Role::Coordinator, cluster_tls).with_token(options.cluster_token.clone()),
+                only(tls::Role::Coordinator),
             ))
             .add_service(InterceptedService::new(
                 WorkerServiceServer::new(
@@ -426,13 +429,11 @@ impl Coordinator {
                 )
                 .max_encoding_message_size(MAX_MESSAGE_BYTES)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES),
-                only(tls::Role::Worker, cluster_tls).with_token(options.cluster_token.clone()),
+                only(tls::Role::Worker),
             ))
             .add_service(InterceptedService::new(
                 ConnectionLeaseServiceServer::from_arc(leases),
-                only(tls::Role::Worker, cluster_tls)
-                    .or_coordinators()
-                    .with_token(options.cluster_token.clone()),
+                only(tls::Role::Worker).or_coordinators(),
             ))
             .serve_with_incoming_shutdown(
                 Incoming::new(cluster_listener, secured.as_ref())?,
@@ -456,7 +457,12 @@ impl Coordinator {
             .register_encoded_file_descriptor_set(stevedore_proto::DESCRIPTOR_SET)
             .build_v1()
             .map_err(|e| Error::internal(format!("gRPC reflection: {e}")))?;
-        let authenticator = Authenticator { sign_in, audit: audit.clone(), replica: replica.clone() };
+        let authenticator = Authenticator {
+            sign_in,
+            audit: audit.clone(),
+            replica: replica.clone(),
+            is_insecure: config.insecure,
+        };
         let admin = Admin::new(
             replica.clone(),
             workers,

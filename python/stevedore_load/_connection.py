@@ -26,7 +26,8 @@ from ._file_queries import FileCursor, hold_files
 from ._flags import reword_usage_error
 from ._frames import Frame, is_frame
 from ._guesses import explain_guesses, hint_for_frame
-from ._pandas_options import NullMarkers, resolve_format
+from ._pandas_options import NullMarkers, header_answer, resolve_format
+from ._parameters import mixed_parameters, parameter_rows, refuse_changes
 from ._progress import show_progress
 from ._records import Records
 from ._report import Loaded, issue_warnings, report_of
@@ -92,12 +93,14 @@ class Connection(AdbcDelegate):
     def executemany(self, statement: str, parameters: Iterable[Sequence[object]] | Frame) -> Result:
         """Runs a statement for each row of `parameters`. The result has a `rowcount`, but no rows.
 
-        An INSERT of all the rows is one commit.
+        An INSERT of all the rows is one commit. The values of a parameter must have one type, or be numbers.
         """
-        rows = parameters if is_frame(parameters) else _parameter_rows(parameters)
+        rows = parameters if is_frame(parameters) else parameter_rows(parameters)
         if isinstance(rows, list) and not rows:
             return Result(pa.table({}), rowcount=0)
         with _errors(), self.cursor() as cursor:
+            if isinstance(rows, list) and (mixed := mixed_parameters(rows)):
+                refuse_changes(mixed, cursor.adbc_prepare(statement))
             cursor.executemany(statement, rows)
             return Result(pa.table({}), self._last_notes(), rowcount=cursor.rowcount)
 
@@ -232,13 +235,13 @@ class Connection(AdbcDelegate):
             flatten: Loads the members of JSON and XML objects, and of dicts, as columns such as `user__login`.
                 A new table does so by default.
             sep: The field delimiter of CSV files, as in pandas, but not a regular expression.
-            na_values: Strings that load as NULL in all columns, quoted or not. A number matches only as `str` writes
-                it. For a format other than CSV, also pass `format`.
+            na_values: Strings that load as NULL in all columns, quoted or not. An integer such as -999 also matches
+                `-999.0`, with up to six decimals. For a format other than CSV, also pass `format`.
             encoding: The encoding of text files, by Python's name or a WHATWG label, such as `"latin-1"`.
             names: The names of the fields of files without a header. With `tables`, a dict has those of single tables.
         """
         source = classify(files)
-        layout_flags = [f"--header={table}{'yes' if has else 'no'}" for table, has in _by_table(header)]
+        layout_flags = [f"--header={table}{header_answer(has)}" for table, has in _by_table(header)]
         layout_flags += [f"--columns={table}{_columns(fields)}" for table, fields in _by_table(names)]
         if isinstance(format_options, Mapping):
             layout_flags += [f"--format-options={table}: {own}" for table, own in format_options.items()]
@@ -464,15 +467,6 @@ def _password(environment: dict[str, str]) -> str:
         raise StevedoreError("invalid_input", f"cannot read STEVEDORE_PASSWORD_FILE: {error}") from error
 
 
-def _parameter_rows(parameters: Any) -> list[Sequence[object]]:  # noqa: ANN401
-    """ADBC 1.13 takes an empty iterator for a call without parameters, and raises KeyError for a longer row."""
-    rows = list(parameters)
-    for number, row in enumerate(rows, start=1):
-        if len(row) != len(rows[0]):
-            raise ValueError(f"row {number} of the parameters has {len(row)} values, but row 1 has {len(rows[0])}")
-    return rows
-
-
 def _by_table(value: _T | Mapping[str, _T] | None) -> list[tuple[str, _T]]:
     """Each value, after the prefix with which a flag names its table."""
     if isinstance(value, Mapping):
@@ -481,7 +475,11 @@ def _by_table(value: _T | Mapping[str, _T] | None) -> list[tuple[str, _T]]:
 
 
 def _columns(names: str | Sequence[str] | None) -> str | None:
-    return names if names is None or isinstance(names, str) else ",".join(names)
+    if names is None or isinstance(names, str):
+        return names
+    if split := next((name for name in names if "," in name or "=" in name), None):
+        raise ValueError(f"the name {split!r} cannot have a comma or '=' here; choose another, and rename the column")
+    return ",".join(names)
 
 
 @contextmanager

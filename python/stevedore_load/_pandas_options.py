@@ -1,7 +1,9 @@
 """Translates arguments of `pandas.read_csv` into a file format."""
 
 import codecs
+import re
 from collections.abc import Iterable, Mapping, Sequence
+from decimal import Decimal
 from typing import TypeAlias
 
 from ._sql_text import string_literal
@@ -9,6 +11,8 @@ from ._sql_text import string_literal
 NullMarkers: TypeAlias = str | float | Iterable[str | float]
 
 _WORKBOOK_SUFFIXES = (".xlsx", ".xlsm")
+_PLAIN_NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?")
+_MAX_PLACES = 6
 _REGEX_SYMBOLS = frozenset(r"\^$.|?*+()[]{}")
 # Python's codecs whose names are not WHATWG labels.
 _ENCODING_LABELS = {
@@ -57,6 +61,16 @@ def resolve_format(
     return format, " ".join(options) if options else None
 
 
+def header_answer(header: object) -> str:
+    """pandas takes the number of the header's line, so that 0 means the opposite of False."""
+    if not isinstance(header, bool):
+        raise TypeError(
+            f"header is {header!r}, but must be True or False; for pandas' header=0, pass True, "
+            "and for header=N, also format_options='SKIP_HEADER = N'"
+        )
+    return "yes" if header else "no"
+
+
 def _may_be_csv(paths: Sequence[str], format: str | None) -> bool:
     """Other formats reject an option of CSV, but a workbook would load without any of the options."""
     if format is not None:
@@ -80,9 +94,16 @@ def _delimiter(sep: str) -> str:
 def _null_markers(na_values: NullMarkers) -> list[str]:
     if isinstance(na_values, Mapping):
         raise TypeError("na_values applies to all columns: pass a list, not a dict")
-    if isinstance(na_values, str) or not isinstance(na_values, Iterable):
-        return [str(na_values)]
-    return [str(marker) for marker in na_values]
+    markers = [na_values] if isinstance(na_values, str) or not isinstance(na_values, Iterable) else na_values
+    return list(dict.fromkeys(spelling for marker in markers for spelling in _spellings(str(marker))))
+
+
+def _spellings(marker: str) -> list[str]:
+    """pandas matches a number by its value."""
+    if not _PLAIN_NUMBER.fullmatch(marker):
+        return [marker]
+    padded = (f"{Decimal(marker):.{places}f}" for places in range(_MAX_PLACES + 1))
+    return [marker, *(text for text in padded if Decimal(text) == Decimal(marker))]
 
 
 def _encoding_label(encoding: str) -> str:

@@ -42,7 +42,7 @@ def program() -> Path:
 
 def address_of(data_dir: Path) -> str:
     """Returns the address of the directory's server. If none is running, starts one that stops with this process."""
-    data_dir.mkdir(parents=True, exist_ok=True)
+    data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     address = data_dir / "server.address"
     deadline = time.monotonic() + _STARTS_WITHIN_SECONDS
     while time.monotonic() < deadline:

@@ -81,7 +81,7 @@ impl WorkerFlight {
             };
         let parameters = parameters.map_err(status_of)?.into_iter().zip(1..);
         let parameters = parameters.map(|(ty, n)| Field::new(format!("${n}"), ty, true));
-        Ok((Arc::clone(planned.schema()), Schema::new(parameters.collect::<Vec<_>>())))
+        Ok((planned.described_schema(), Schema::new(parameters.collect::<Vec<_>>())))
     }
 }
 

@@ -9,7 +9,7 @@ use stevedore_sql::Statement;
 use stevedore_sql::definition_text::{self, Edit, edited};
 use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::error::ResultExt;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, local_file};
 
 use super::script::{KEEP_DIRECTIVE, Step};
 use super::server_changes::{self, current_statement, is_stage, tracked_object};
@@ -106,7 +106,7 @@ impl ScriptUpdate {
     fn rewrite(&self, change: impl FnOnce(&str) -> Result<String>) -> Result<()> {
         let in_file = || format!("file '{}'", self.file);
         let text = change(&std::fs::read_to_string(&self.file).context(in_file)?).context(in_file)?;
-        std::fs::write(&self.file, text).context(in_file)
+        local_file::write(self.file.as_ref(), text)
     }
 }
 

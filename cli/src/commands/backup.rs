@@ -1,5 +1,6 @@
 //! `stevedore backup`: backs up the catalog and ledger of a running cluster to its warehouse or a local directory.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use chrono::DateTime;
@@ -7,8 +8,8 @@ use clap::{Args, Subcommand};
 use stevedore_proto::v1;
 use stevedore_proto::v1::create_backup_response::Part;
 use stevedore_status::error_of_status;
+use stevedore_types::local_file::NewFile;
 use stevedore_types::{Error, Result};
-use tokio::io::AsyncWriteExt;
 use tonic::Streaming;
 
 use super::server::AddressArgs;
@@ -82,21 +83,19 @@ async fn download(mut parts: Streaming<v1::CreateBackupResponse>, folder: &Path)
         return Err(Error::bad_data(format!("'{}' is not a valid backup name", begun.name)));
     }
     tokio::fs::create_dir_all(folder).await.map_err(failed)?;
-    let partial = folder.join(format!("{}.partial", begun.name));
-    let mut file = tokio::fs::File::create(&partial).await.map_err(failed)?;
+    let mut file = NewFile::create(&folder.join(&begun.name))?;
     let mut size = 0;
     let backup = loop {
         match next(&mut parts).await? {
             Some(Part::Data(data)) => {
-                file.write_all(&data).await.map_err(failed)?;
+                file.write_all(&data).map_err(failed)?;
                 size += data.len() as u64;
             }
             Some(Part::Backup(backup)) if backup.size == size => break backup,
             _ => return Err(cut_off()),
         }
     };
-    file.sync_all().await.map_err(failed)?;
-    tokio::fs::rename(&partial, folder.join(&backup.name)).await.map_err(failed)?;
+    file.finish()?;
     Ok(backup)
 }
 

@@ -1,7 +1,5 @@
 //! `stevedore certs`: creates a CA and certificates for users who have no CA.
 
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -13,6 +11,7 @@ use rcgen::{
 };
 use sha2::{Digest, Sha256};
 use stevedore_server::tls::{REVOKED_FILE, Role, fingerprint};
+use stevedore_types::local_file::{NewFile, write};
 use stevedore_types::{Error, Result};
 
 const CA_CERTIFICATE: &str = "ca.crt";
@@ -88,9 +87,9 @@ fn issue(args: &CertsArgs, processes: &[Process<'_>]) -> Result<()> {
         let (certificate, key) = process.certificate(&args.cluster_id, args.days, &issuer)?;
         issued.push(format!("{} {}", fingerprint(&key.subject_public_key_info()), process.name));
         write_list(&args.out.join(ISSUED_FILE), &issued)?;
-        write(&folder.join("tls.key"), &key.serialize_pem(), 0o600)?;
-        write(&folder.join("tls.crt"), &certificate, 0o644)?;
-        write(&folder.join(CA_CERTIFICATE), &ca, 0o644)?;
+        NewFile::create_private(&folder.join("tls.key"))?.finish_with(key.serialize_pem())?;
+        write(&folder.join("tls.crt"), &certificate)?;
+        write(&folder.join(CA_CERTIFICATE), &ca)?;
         println!("{}", folder.display());
     }
     Ok(())
@@ -147,7 +146,7 @@ fn read_list(path: &Path) -> Result<Vec<String>> {
 }
 
 fn write_list(path: &Path, lines: &[String]) -> Result<()> {
-    write(path, &format!("{}\n", lines.join("\n")), 0o644)
+    write(path, format!("{}\n", lines.join("\n")))
 }
 
 /// A process that gets a certificate.
@@ -208,8 +207,8 @@ fn authority(folder: &Path) -> Result<(Issuer<'static, KeyPair>, String)> {
     if !key_path.exists() {
         let key = KeyPair::generate().map_err(failed)?;
         let certificate = ca_params(&key).self_signed(&key).map_err(failed)?;
-        write(&key_path, &key.serialize_pem(), 0o600)?;
-        write(&certificate_path, &certificate.pem(), 0o644)?;
+        NewFile::create_private(&key_path)?.finish_with(key.serialize_pem())?;
+        write(&certificate_path, certificate.pem())?;
     }
     let read = |path: &Path| {
         std::fs::read_to_string(path).map_err(|e| Error::from(e).context(format!("'{}'", path.display())))
@@ -239,17 +238,4 @@ fn valid_for(params: &mut CertificateParams, days: u32) {
     let now = SystemTime::now();
     params.not_before = (now - SINCE).into();
     params.not_after = (now + Duration::from_secs(u64::from(days) * 24 * 3600)).into();
-}
-
-/// Writes a file, atomically replacing any existing one.
-fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
-    let new = path.with_extension("new");
-    let write = || {
-        let _ = std::fs::remove_file(&new);
-        let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        std::fs::rename(&new, path)
-    };
-    write().map_err(|e| Error::from(e).context(format!("'{}'", path.display())))
 }

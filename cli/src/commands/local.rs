@@ -1,7 +1,6 @@
 //! `stevedore local`: runs a coordinator and a worker in one process.
 
 use std::fs::File;
-use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,6 +9,7 @@ use clap::Args;
 use stevedore_coordinator::config::Scheduling;
 use stevedore_coordinator::node::StartOptions;
 use stevedore_types::Result;
+use stevedore_types::local_file::NewFile;
 
 use super::account::password_in;
 use super::audit::AuditArgs;
@@ -21,7 +21,6 @@ use super::vending::VendingArgs;
 use super::{address, asked_to_stop, metrics};
 use crate::config::{CoordinatorFile, IssuerFile, WorkerFile};
 use crate::instance::{Instance, InstanceConfig, instance_memory};
-use crate::local_files::about;
 
 /// The Python module waits 30 seconds for its server to exit.
 const LAST_REFRESH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -164,13 +163,8 @@ fn publish_address(data_dir: &Path, scheme: &str, mut address: SocketAddr) -> Re
             Ipv6Addr::LOCALHOST.into()
         });
     }
-    let (draft, path) = (data_dir.join("server.address.new"), data_dir.join("server.address"));
-    let publish = || {
-        let mut file = File::create(&draft)?;
-        write!(file, "{scheme}://{address}")?;
-        file.lock()?;
-        std::fs::rename(&draft, &path)?;
-        Ok(file)
-    };
-    publish().map_err(about(&path))
+    let file = NewFile::create(&data_dir.join("server.address"))?;
+    let lock = file.lock()?;
+    file.finish_with(format!("{scheme}://{address}"))?;
+    Ok(lock)
 }

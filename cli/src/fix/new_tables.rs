@@ -8,12 +8,13 @@ use stevedore_types::checksum::Checksum;
 use stevedore_types::drift::{Answer, Fix, Question};
 use stevedore_types::error::ResultExt;
 use stevedore_types::quote::identifier;
+use stevedore_types::quote::shell_word;
 use stevedore_types::{Error, Result};
 
 use super::{Prompt, Request};
 use crate::apply::{self, Step, print_line};
 use crate::client::Client;
-use crate::init::{self, Init, MissingTable, shell_word};
+use crate::init::{self, Init, MissingTable};
 use crate::json_output;
 use crate::load::{counted, print_note, rows_of};
 

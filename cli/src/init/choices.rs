@@ -1,6 +1,6 @@
 //! What only the user can decide about a table, and the proposals for it.
 
-use stevedore_sql::load::plan::shell_quoted;
+use stevedore_types::quote::shell_word;
 
 use super::flags::{FileOrder, Init, columns_for};
 
@@ -62,9 +62,4 @@ impl Proposal {
             Answer::FileOrder(order) => format!("--file-order {}", shell_word(order.text())),
         }
     }
-}
-
-pub(crate) fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "_-=,./:".contains(c));
-    if is_plain { text.to_owned() } else { shell_quoted(text) }
 }

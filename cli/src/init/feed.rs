@@ -4,6 +4,7 @@ use stevedore_sql::load::feed::{DatePattern, Feed, MARKER};
 use stevedore_sql::quote;
 use stevedore_types::drift::EMPTY_COLUMN;
 use stevedore_types::file_format::ChangeFormat;
+use stevedore_types::quote::shell_word;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -454,8 +455,10 @@ impl<'a> Designer<'a> {
         match keys::find_violation(self.client, &self.table.sample, key, paths, uniqueness).await {
             Ok(None) => {}
             Ok(Some(violation)) => {
-                return Err(Error::bad_data(violation)
-                    .hint(format!("correct the file, or add --key {}=COLUMNS", self.table.files.name)));
+                return Err(Error::bad_data(violation).hint(format!(
+                    "correct the file, or add --key {}=COLUMNS",
+                    shell_word(&self.table.files.name)
+                )));
             }
             // A query infers types from fewer records than the planner, so it can fail on files that load.
             Err(error) => {

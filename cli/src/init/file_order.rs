@@ -6,6 +6,7 @@ use std::collections::HashSet;
 
 use stevedore_sql::load::feed::{DatePattern, DatedPath};
 use stevedore_types::location::split_directory;
+use stevedore_types::quote::shell_word;
 use stevedore_types::{Error, Result};
 
 use super::choices::{Answer, Proposal};
@@ -42,7 +43,11 @@ impl FileOrder {
                     "the date in '{}' has several readings",
                     paths.first().unwrap_or(&"")
                 ))
-                .hint(format!("add --file-order {} or --file-order {}", first.text, second.text)));
+                .hint(format!(
+                    "add --file-order {} or --file-order {}",
+                    shell_word(&first.text),
+                    shell_word(&second.text)
+                )));
             }
         };
         let evidence = format!("{reason} ({})", order.apply(paths, kind)?.describe());
@@ -110,7 +115,9 @@ fn partition_column<'p>(file: &DatedPath<'p>) -> Option<&'p str> {
 fn check_names(paths: &[&str], kind: Kind) -> Result<()> {
     let patterns = DatePattern::detect(paths);
     let hint = match patterns.first() {
-        Some(pattern) => format!("state the form of the dates, as in --file-order {}", pattern.text),
+        Some(pattern) => {
+            format!("state the form of the dates, as in --file-order {}", shell_word(&pattern.text))
+        }
         None => "put a date in the paths, or order the rows by a column with --sequence-by".to_owned(),
     };
     if !patterns.is_empty() && !patterns.iter().any(DatePattern::sorts_as_text) {

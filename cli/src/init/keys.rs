@@ -1,6 +1,7 @@
 //! Proposes a key from the values in the files, and checks a stated one against them.
 
 use stevedore_sql::quote;
+use stevedore_types::quote::shell_word;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -61,7 +62,8 @@ pub(super) async fn propose(
         .collect();
     let no_key = || {
         Error::invalid(format!("no column of '{path}' looks like a key")).hint(format!(
-            "add --key {table}=COLUMNS; the columns are {}",
+            "add --key {}=COLUMNS; the columns are {}",
+            shell_word(table),
             Column::in_sql(&sample.columns.list)
         ))
     };

@@ -22,7 +22,6 @@ mod source;
 use std::collections::HashSet;
 use std::path::PathBuf;
 
-pub(crate) use choices::shell_word;
 use choices::{Choices, Decision, Proposal};
 use existing_table::ExistingTable;
 use feed::NewTable;

@@ -1,13 +1,12 @@
 //! The directory of scripts. Their names sort in the order in which `stevedore apply` must run them.
 
-use std::fs::File;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use stevedore_types::Result;
 use stevedore_types::error::ResultExt;
+use stevedore_types::quote::shell_word;
+use stevedore_types::{Result, local_file};
 
-use super::choices::shell_word;
 use super::names::Target;
 use super::render;
 use crate::apply::{WEBHOOK_VARIABLE, print_line};
@@ -52,10 +51,7 @@ impl Output {
             ));
             return Ok(());
         }
-        if existing.is_some() {
-            std::fs::remove_file(&path).context(|| format!("replacing '{}'", path.display()))?;
-        }
-        create(&path, &render::alert(target)?)
+        write(&path, &render::alert(target)?)
     }
 
     pub(super) fn print_summary(&self, written: usize, kept: usize) {
@@ -77,16 +73,14 @@ pub(super) fn read(path: &Path) -> Result<Option<String>> {
 
 /// Leaves an existing file as it is.
 pub(super) fn create(path: &Path, script: &str) -> Result<()> {
-    let writing = || format!("writing '{}'", path.display());
+    if path.exists() { Ok(()) } else { write(path, script) }
+}
+
+fn write(path: &Path, script: &str) -> Result<()> {
     if let Some(directory) = path.parent() {
-        std::fs::create_dir_all(directory).context(writing)?;
+        std::fs::create_dir_all(directory).context(|| format!("writing '{}'", path.display()))?;
     }
-    let mut file = match File::create_new(path) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
-        file => file.context(writing)?,
-    };
-    // The next run would keep a truncated script.
-    file.write_all(script.as_bytes()).inspect_err(|_| drop(std::fs::remove_file(path))).context(writing)?;
+    local_file::write(path, script)?;
     print_line(&format!("wrote {}", path.display()));
     Ok(())
 }

@@ -1,11 +1,13 @@
 //! Chooses the connection with which the server reads a URL.
 //!
 //! An AWS profile comes last: it is used only if the server cannot read the files without keys, anonymously or as its machine.
-//! So a profile that the bucket refuses breaks nothing, and personal keys are sent only where they are needed.
+//! So a profile that the bucket refuses breaks nothing, and personal keys are sent only where they are needed. A profile with
+//! an endpoint comes first, because AWS may have a public bucket of the same name.
 
 use stevedore_proto::v1;
 use stevedore_status::error_of_status;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::error::ResultExt;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -35,6 +37,10 @@ pub(crate) async fn choose_connection(
         return Ok(without_profile);
     }
     let Some(profile_name) = aws_profile::name(&process_variable) else { return Ok(without_profile) };
+    if !without_profile.has_endpoint() && blocking(|| Ok(aws_profile::has_endpoint())).await? {
+        let profile = blocking(Profile::fetch).await;
+        return Connection::of_profile(&profile.context(|| format!("the AWS profile '{profile_name}'"))?);
+    }
     let Err(first_error) = try_reading(scratch, &without_profile, url, wanted).await else {
         return Ok(without_profile);
     };

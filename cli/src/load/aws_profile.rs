@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
@@ -43,6 +43,14 @@ pub(super) fn name(environment: Environment<'_>) -> Option<String> {
         path.is_some_and(|path| Path::new(&path).is_file())
     });
     selected_name(environment).or_else(|| has_file.then(|| "default".to_owned()))
+}
+
+/// Whether the profile is for another service than AWS. Blocks, but asks for no keys.
+pub(super) fn has_endpoint() -> bool {
+    static HAS_ENDPOINT: LazyLock<bool> = LazyLock::new(|| {
+        configure(&["get", "endpoint_url"]).is_ok_and(|url| url.is_some_and(|url| !url.is_empty()))
+    });
+    *HAS_ENDPOINT
 }
 
 impl Profile {

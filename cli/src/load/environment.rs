@@ -203,6 +203,10 @@ impl Connection {
         Self { sql, options, source: KeySource::Stated }
     }
 
+    pub(super) fn has_endpoint(&self) -> bool {
+        self.options.iter().any(|option| option.name == "ENDPOINT_URL")
+    }
+
     pub(super) fn has_secret(&self) -> bool {
         self.options.iter().any(|option| option.is_secret)
     }

@@ -107,9 +107,9 @@ impl FileTables {
         let mut copied = 0;
         for file in files {
             let detail = previewed_rows(sql, &file).map_or(Detail::Hidden, Detail::Preview);
-            let FileReference { path, arguments, range } = file;
+            let FileReference { path, arguments, is_csv, range } = file;
             let is_string = !sql[range.clone()].ends_with(')');
-            let file = FormattedPath { path, format_options: format_options(&arguments)? };
+            let file = FormattedPath { path, format_options: format_options(&arguments, is_csv)? };
             let table = match self.tables.iter().find(|(known, _)| *known == file) {
                 Some((_, table)) => table.clone(),
                 None if is_string && self.is_table(&file.path).await? => continue,
@@ -225,12 +225,26 @@ fn with_url(sql: &str, FileReference { path, range, .. }: &FileReference, curren
     Ok([&sql[..range.start], &source, &sql[range.end..]].concat())
 }
 
-fn format_options(arguments: &[Argument]) -> Result<Option<String>> {
-    let mut options = Vec::new();
+/// DuckDB's value of an argument, as the value of its format option.
+fn option_value<'a>(name: &str, value: &'a str) -> &'a str {
+    match (name, value.to_lowercase().as_str()) {
+        ("header", "1") => "TRUE",
+        ("header", "0") => "FALSE",
+        ("quote", "''") => "NONE",
+        // A doubled quote needs no option.
+        ("escape", "'\"'") => "''",
+        ("encoding", "'latin-1'") => "'latin1'",
+        _ => value,
+    }
+}
+
+fn format_options(arguments: &[Argument], is_csv: bool) -> Result<Option<String>> {
+    // Detection would read a file with tabs as TSV, which has backslash escapes and no quotes.
+    let mut options = Vec::from_iter(is_csv.then(|| "TYPE = CSV".to_owned()));
     let mut unknown = Vec::new();
     for Argument { name, value } in arguments {
         match FORMAT_ARGUMENTS.iter().find(|(known, _)| known == name) {
-            Some((_, option)) => options.push(format!("{option} = {value}")),
+            Some((_, option)) => options.push(format!("{option} = {}", option_value(name, value))),
             None => unknown.push(name.as_str()),
         }
     }

@@ -17,7 +17,7 @@ use stevedore_types::{Error, ErrorKind, Result, remedy};
 use super::input::INPUT_PREFIX;
 use super::interrupt::Interrupt;
 use super::keyed_warnings::RefreshWarnings;
-use super::remedies::client_text;
+use super::remedies::{client_text, types_word};
 use super::upload::Sending;
 use super::{
     Column, Load, counted, older_servers, print_diagnosed, print_message, print_note, rows_of, table_name,
@@ -362,7 +362,10 @@ impl<'a> Keyed<'a> {
                 return Err(Error::invalid(format!(
                     "column '{name}' is {ty}, so it cannot be a key or sequence"
                 ))
-                .hint(client_text!("give it an exact type, such as `--types '{}=DECIMAL(38,9)'`", name)));
+                .hint(client_text!(
+                    "give it an exact type, such as `--types {}`",
+                    types_word([(name.as_str(), "DECIMAL(38,9)")])
+                )));
             }
             if column.ty == SqlType::String && self.flags.sequence_by.iter().any(|name| column.has_name(name))
             {

@@ -14,6 +14,7 @@ use futures::future::OptionFuture;
 use futures::{StreamExt, TryStreamExt};
 use stevedore_proto::v1;
 use stevedore_sql::load::plan::{Choice, Files, Layout, Plan};
+use stevedore_types::quote::spreadsheet_text;
 use stevedore_types::rejects::COLUMNS;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -145,5 +146,10 @@ fn completed(
     columns.extend(batch.columns().iter().skip(1).cloned());
     columns.push(Arc::new(StringArray::new_repeated(&job.job_id, batch.num_rows())));
     columns.push(Arc::new(time.with_data_type(SqlType::Timestamp.to_arrow())));
+    for column in &mut columns {
+        if let Some(texts) = column.as_string_opt::<i32>() {
+            *column = Arc::new(StringArray::from_iter(texts.iter().map(|text| text.map(spreadsheet_text))));
+        }
+    }
     Ok(filter_record_batch(&RecordBatch::try_new(Arc::clone(schema), columns)?, &is_wanted)?)
 }

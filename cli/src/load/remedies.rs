@@ -3,11 +3,11 @@
 
 use stevedore_coordinator::api::flight_sql::FixRequest;
 use stevedore_proto::v1;
-use stevedore_sql::load::plan::shell_quoted;
 use stevedore_types::Error;
 use stevedore_types::diagnostic::setting::{Setting, Settings};
 use stevedore_types::diagnostic::{Code, Remedies};
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::quote::shell_word;
 
 use super::Load;
 use crate::client::Client;
@@ -120,6 +120,15 @@ pub(super) fn with_code_hint(error: Error, load: &Load) -> Error {
     error.hint(hint)
 }
 
+/// The value of `--types` for these columns, as a word of a shell.
+pub(crate) fn types_word<'a>(types: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+    let pairs = types.into_iter().map(|(column, ty)| match column.contains('=') || column.starts_with('-') {
+        true => format!("\"{column}\"={ty}"),
+        false => format!("{column}={ty}"),
+    });
+    shell_word(&Vec::from_iter(pairs).join(","))
+}
+
 /// How the user enters the settings. `None` if that is how they are written, or if `load` has no flag for one of them.
 pub(crate) fn spell(settings: &[Setting]) -> Option<String> {
     Scope::AllTables.spell(settings)
@@ -132,10 +141,8 @@ fn as_flags(settings: &[Setting], scope: Scope<'_>) -> Option<String> {
     let words =
         flags_of(settings, scope)?.into_iter().map(|Setting { name, value }| match (&*name, &*value) {
             ("--header", "yes") | (_, "") => name.to_string(),
-            ("--header", _) => format!("{name}={value}"),
-            ("--format-options", _) => format!("{name} {}", shell_quoted(&value)),
-            ("--on-warning", _) => format!("{name} '{value}'"),
-            _ => format!("{name} {value}"),
+            ("--header", _) => format!("{name}={}", shell_word(&value)),
+            _ => format!("{name} {}", shell_word(&value)),
         });
     Some(Vec::from_iter(words).join(" "))
 }
@@ -231,7 +238,7 @@ mod tests {
     fn settings_become_flags_and_arguments() {
         for (settings, flags, arguments) in [
             ("PARSE_HEADER = FALSE", "--header=no", "header=False"),
-            ("SKIP_HEADER = 2", r#"--format-options "SKIP_HEADER = 2""#, "format_options='SKIP_HEADER = 2'"),
+            ("SKIP_HEADER = 2", "--format-options 'SKIP_HEADER = 2'", "format_options='SKIP_HEADER = 2'"),
             (r#"QUOTE = '"'"#, r#"--format-options "QUOTE = '\"'""#, r#"format_options='QUOTE = \'"\''"#),
             (
                 r"ESCAPE = '\\'",
@@ -240,7 +247,7 @@ mod tests {
             ),
             (
                 "TYPE = CSV NULL_IF = ('a)', '$') PARSE_HEADER = true QUOTE = NONE",
-                r#"--format csv --header --format-options "NULL_IF = ('a)', '\$') QUOTE = NONE""#,
+                r#"--format csv --header --format-options "NULL_IF = ('a)', '"'$'"') QUOTE = NONE""#,
                 r#"format='csv', header=True, format_options="NULL_IF = ('a)', '$') QUOTE = NONE""#,
             ),
             (
@@ -269,7 +276,7 @@ mod tests {
     fn a_remedy_for_one_of_several_tables_names_it() {
         let (remedy, scope) = (remedy!("`PARSE_HEADER = TRUE TYPE = TSV`"), Scope::among(2, "parts"));
         let flags = remedy.render(|settings| as_flags(settings, scope));
-        assert_eq!(flags, r#"--header=parts=yes --format-options "parts: TYPE = TSV""#);
+        assert_eq!(flags, "--header='parts=yes' --format-options 'parts: TYPE = TSV'");
         let arguments = remedy.render(|settings| as_arguments(settings, scope));
         assert_eq!(arguments, "header={'parts': True}, format_options={'parts': 'TYPE = TSV'}");
     }

@@ -35,8 +35,6 @@ pub(super) struct Report<'a> {
     pub(super) known: u64,
     /// Maps a file's name in the job to the name that the user knows.
     pub(super) shown: &'a (dyn Fn(&str) -> String + Sync),
-    /// Whether errors were tolerated (`abort_N`), in which case the rows of the report omit them.
-    pub(super) tolerated: bool,
     pub(super) took: Duration,
     /// Whether to print only the summary line, and the first bad row as a note.
     pub(super) is_brief: bool,
@@ -132,7 +130,7 @@ impl Report<'_> {
                 ));
             }
         } else if !files.is_empty() || options.format != Format::Table {
-            let batch = batch_of(&files, self.tolerated)?;
+            let batch = batch_of(&files)?;
             let (schema, rows) = (batch.schema(), futures::stream::iter([Ok(batch)]).boxed());
             shell::render(&schema, rows, options, out).await?;
         }
@@ -250,7 +248,7 @@ pub(crate) fn counted(count: u64, what: &str) -> String {
     format!("{} {}", indicatif::HumanCount(count), plural(count, what))
 }
 
-fn batch_of(files: &[v1::JobFile], tolerated: bool) -> Result<RecordBatch> {
+fn batch_of(files: &[v1::JobFile]) -> Result<RecordBatch> {
     let schema = Schema::new(vec![
         Field::new("File", DataType::Utf8, true),
         Field::new("Rows_loaded", DataType::Int64, true),
@@ -259,18 +257,17 @@ fn batch_of(files: &[v1::JobFile], tolerated: bool) -> Result<RecordBatch> {
         Field::new("First_error_line", DataType::Int64, true),
     ]);
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-    let errors = |file: &v1::JobFile| if tolerated { 0 } else { file.errors_seen };
-    let has_error = |file: &v1::JobFile| errors(file) > 0 && !file.first_error.is_empty();
+    let has_error = |file: &v1::JobFile| file.errors_seen > 0 && !file.first_error.is_empty();
     let first = |file| has_error(file).then_some(file.first_error.as_str());
     let line = |file: &v1::JobFile| {
-        (errors(file) > 0 && file.first_error_line > 0).then(|| number(file.first_error_line))
+        (file.errors_seen > 0 && file.first_error_line > 0).then(|| number(file.first_error_line))
     };
     Ok(RecordBatch::try_new(
         Arc::new(schema),
         vec![
             Arc::new(files.iter().map(|file| Some(file.path.as_str())).collect::<StringArray>()),
             Arc::new(files.iter().map(|file| Some(number(file.rows_loaded))).collect::<Int64Array>()),
-            Arc::new(files.iter().map(|file| Some(number(errors(file)))).collect::<Int64Array>()),
+            Arc::new(files.iter().map(|file| Some(number(file.errors_seen))).collect::<Int64Array>()),
             Arc::new(files.iter().map(first).collect::<StringArray>()),
             Arc::new(files.iter().map(line).collect::<Int64Array>()),
         ],
@@ -328,7 +325,6 @@ mod tests {
                 table: "t",
                 known: 0,
                 shown: &str::to_owned,
-                tolerated: false,
                 took: Duration::ZERO,
                 is_brief: false,
             };
@@ -350,7 +346,6 @@ mod tests {
                 table: "t",
                 known,
                 shown: &shown,
-                tolerated: false,
                 took,
                 is_brief: false,
             }

@@ -36,7 +36,7 @@ pub(crate) struct Exclusions(RegexSet);
 impl Exclusions {
     pub(crate) fn parse(globs: &[String]) -> Result<Self> {
         let pattern =
-            |glob: &String| Ok(format!("(?:^|/)(?:{})$", expression(glob.trim_start_matches("./"))?));
+            |glob: &String| Ok(format!("(?s)(?:^|/)(?:{})$", expression(glob.trim_start_matches("./"))?));
         let patterns = globs.iter().map(pattern).collect::<Result<Vec<_>>>()?;
         RegexSet::new(patterns)
             .map(Self)

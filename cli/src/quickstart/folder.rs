@@ -7,7 +7,7 @@ use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use stevedore_types::error::ResultExt;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, local_file};
 
 const MARKER: &str = ".stevedore-quickstart";
 const MARKER_TEXT: &str =
@@ -30,7 +30,7 @@ impl TourFolder {
     /// Invalid input if the directory has other contents; conflict if another tour is running in it; I/O errors.
     pub(super) fn prepare(data_dir: &Path) -> Result<Self> {
         let named = || format!("directory '{}'", data_dir.display());
-        fs::create_dir_all(data_dir).context(named)?;
+        stevedore_types::local_file::create_private_directory(data_dir).context(named)?;
         let root = data_dir.canonicalize().context(named)?;
         let marker_path = root.join(MARKER);
         if !marker_path.is_file() {
@@ -41,7 +41,7 @@ impl TourFolder {
                 ))
                 .hint("specify an empty or new directory with --data-dir"));
             }
-            fs::write(&marker_path, MARKER_TEXT).context(named)?;
+            local_file::write(&marker_path, MARKER_TEXT)?;
         }
         let marker = File::open(&marker_path).context(named)?;
         match marker.try_lock() {

@@ -2,8 +2,8 @@
 //!
 //! These functions block on file I/O. Rows are generated in batches to keep memory use low.
 
-use std::fs::{self, File};
-use std::io::{BufWriter, Write};
+use std::fs;
+use std::io::Write;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 use stevedore_types::error::ResultExt;
+use stevedore_types::local_file::NewFile;
 use stevedore_types::{Error, Result};
 
 use super::events::{self, FRAMES_PER_SESSION, Frame, time_text};
@@ -94,15 +95,15 @@ fn parquet(path: &Path, rows: Range<u64>, batch_of: fn(Range<u64>) -> Result<Rec
     let failed = |e: parquet::errors::ParquetError| Error::internal(e.to_string());
     let schema = batch_of(0..0)?.schema();
     let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
-    let mut writer = ArrowWriter::try_new(File::create(path)?, schema, Some(properties)).map_err(failed)?;
+    let mut writer =
+        ArrowWriter::try_new(NewFile::create(path)?, schema, Some(properties)).map_err(failed)?;
     let mut start = rows.start;
     while start < rows.end {
         let end = (start + BATCH).min(rows.end);
         writer.write(&batch_of(start..end)?).map_err(failed)?;
         start = end;
     }
-    writer.close().map_err(failed)?;
-    Ok(())
+    writer.into_inner().map_err(failed)?.finish()
 }
 
 fn strings<S: AsRef<str>>(values: impl Iterator<Item = S>) -> ArrayRef {
@@ -191,27 +192,27 @@ fn csv_line(frame: &Frame, frame_index: &str) -> String {
 }
 
 fn csv(path: &Path, rows: Range<u64>) -> Result<()> {
-    let mut out = BufWriter::new(File::create(path)?);
+    let mut out = NewFile::create(path)?;
     writeln!(out, "{CSV_HEADER}")?;
     for frame in rows.map(events::frame) {
         out.write_all(csv_line(&frame, &frame.frame_index.to_string()).as_bytes())?;
     }
-    Ok(out.flush()?)
+    out.finish()
 }
 
 /// One row has a word where a number belongs.
 fn broken_csv(path: &Path) -> Result<()> {
-    let mut out = BufWriter::new(File::create(path)?);
+    let mut out = NewFile::create(path)?;
     writeln!(out, "{CSV_HEADER}")?;
     for (line, frame) in (2..).zip((0..BAD_FILE_ROWS).map(events::frame)) {
         let index = if line == BAD_LINE { "three".to_owned() } else { frame.frame_index.to_string() };
         out.write_all(csv_line(&frame, &index).as_bytes())?;
     }
-    Ok(out.flush()?)
+    out.finish()
 }
 
 fn ndjson(path: &Path, rows: Range<u64>) -> Result<()> {
-    let mut out = BufWriter::new(File::create(path)?);
+    let mut out = NewFile::create(path)?;
     for frame in rows.map(events::frame) {
         writeln!(
             out,
@@ -224,7 +225,7 @@ fn ndjson(path: &Path, rows: Range<u64>) -> Result<()> {
             frame.risk.map_or("null".to_owned(), risk_text)
         )?;
     }
-    Ok(out.flush()?)
+    out.finish()
 }
 
 #[cfg(test)]

@@ -2,19 +2,9 @@
 
 use std::path::Path;
 
-use super::folder::TourFolder;
+use stevedore_types::quote::shell_word;
 
-/// Quotes a word for a shell, if necessary.
-pub(super) fn shell_word(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-=".contains(c);
-    if text.chars().all(is_plain) {
-        text.to_owned()
-    } else if text.contains('\'') && !text.contains(['"', '$', '`', '\\', '!']) {
-        format!("\"{text}\"")
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
-}
+use super::folder::TourFolder;
 
 /// Relative to the current directory, if the path is in it.
 pub(super) fn shortened(path: &Path) -> &Path {
@@ -41,16 +31,4 @@ Or keep loading them. Start a server, and run the other commands in a second ter
 A URL such as s3://acme/export/ works in place of a path. There are more samples in {files}.
 "
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn texts_become_words_of_a_shell() {
-        assert_eq!(shell_word("/tmp/qs-1/files"), "/tmp/qs-1/files");
-        assert_eq!(shell_word("/tmp/it's here"), "\"/tmp/it's here\"");
-        assert_eq!(shell_word("it's $HOME"), r"'it'\''s $HOME'");
-    }
 }

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use stevedore_types::drift::{Change, PipeFix};
 use stevedore_types::error::ResultExt;
-use stevedore_types::{Error, Result};
+use stevedore_types::quote::shell_word;
+use stevedore_types::{Error, Result, local_file};
 
-use super::report::shell_word;
 use crate::apply::{self, Variables, print_line};
 use crate::client::{Client, single_value};
 use crate::commands::parse_init;
@@ -123,8 +123,10 @@ impl<'a> Tour<'a> {
         print_line(&format!("{name} arrives:"));
         text.lines().for_each(|line| print_line(&format!("    {line}")));
         let path = self.export.join(name);
-        let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text));
-        written.context(|| format!("writing '{}'", path.display()))
+        path.parent()
+            .map_or(Ok(()), fs::create_dir_all)
+            .context(|| format!("writing '{}'", path.display()))?;
+        local_file::write(&path, text)
     }
 
     /// Spares the wait for the pipe's next listing.

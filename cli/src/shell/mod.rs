@@ -22,7 +22,6 @@ use std::io::{IsTerminal, Write};
 
 pub(crate) use interrupt::{EXIT_INTERRUPTED, ScriptState};
 pub(crate) use output::cells;
-pub use output::file::OutputFile;
 pub use output::screen::Screen;
 pub(crate) use output::target::Target;
 pub(crate) use output::terminal::Escaping;

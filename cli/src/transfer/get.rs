@@ -190,6 +190,8 @@ async fn fetch(
         tokio::fs::remove_file(&unfinished).await.map_err(&failed)?;
         return Err(Error::bad_data("the download is corrupt: checksum mismatch").retryable(true));
     }
+    // Only `flush` returns the error of the last write.
+    out.flush().await.map_err(&failed)?;
     out.sync_all().await.map_err(&failed)?;
     drop(out);
     // The checksum covered only this attempt's bytes. Those from an earlier attempt may be corrupt.

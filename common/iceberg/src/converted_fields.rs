@@ -39,6 +39,11 @@ pub fn lossy_property(id: i32) -> String {
     format!("stevedore.field.{id}.converted-lossy")
 }
 
+/// The table property that marks a column whose DEFAULT was written into the rows that the table had when it was added.
+pub fn filled_property(id: i32) -> String {
+    format!("stevedore.field.{id}.filled")
+}
+
 /// The id of the column that has taken over the values of a field, or else `id`.
 #[doc(hidden)]
 pub fn current_id(metadata: &TableMetadata, id: i32) -> i32 {

@@ -17,6 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::remote::Remote;
 use crate::tls::{Connection, HTTP_1, SecuredListener, ServerTls};
 
 /// The timeout for rejecting a plaintext request.
@@ -79,18 +80,9 @@ pub async fn serve(
     Ok(address)
 }
 
-/// The remote end of a request. Routes get it as `ConnectInfo`.
-#[derive(Debug, Clone, Copy)]
-pub struct Remote {
-    /// Behind a proxy, this is the proxy's address.
-    pub address: SocketAddr,
-    /// Whether the connection uses TLS.
-    pub is_secured: bool,
-}
-
 impl Connected<IncomingStream<'_, Port>> for Remote {
     fn connect_info(stream: IncomingStream<'_, Port>) -> Self {
-        Self { address: *stream.remote_addr(), is_secured: stream.io().is_secured() }
+        Self::new(*stream.remote_addr(), stream.io())
     }
 }
 

@@ -7,6 +7,7 @@ mod metric_descriptions;
 #[doc(hidden)]
 pub mod platform;
 pub mod process_metrics;
+pub mod remote;
 pub mod telemetry;
 #[doc(hidden)]
 pub mod timer;

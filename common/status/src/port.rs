@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use stevedore_server::remote::Remote;
 use stevedore_server::tls::{ClusterTls, Connection, HTTP_2, Role, SecuredListener, ServerTls};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
@@ -46,6 +47,7 @@ pub struct Caller(Connection);
 #[derive(Debug, Clone)]
 pub struct CallerInfo {
     tcp: TcpConnectInfo,
+    remote: Option<Remote>,
     is_secured: bool,
     memberships: Arc<[(String, Role)]>,
 }
@@ -56,6 +58,7 @@ impl Connected for Caller {
     fn connect_info(&self) -> CallerInfo {
         CallerInfo {
             tcp: TcpConnectInfo { local_addr: self.0.local_address(), remote_addr: self.0.remote_address() },
+            remote: self.0.remote_address().map(|address| Remote::new(address, &self.0)),
             is_secured: self.0.is_secured(),
             memberships: self.0.memberships().into(),
         }
@@ -121,6 +124,8 @@ impl Interceptor for TlsInterceptor {
         if let Some(caller) = caller {
             // `Request::remote_addr` reads this extension.
             request.extensions_mut().insert(caller.tcp);
+            let remote = caller.remote.ok_or_else(|| Status::unavailable("the connection has ended"))?;
+            request.extensions_mut().insert(remote);
         }
         Ok(request)
     }
@@ -132,6 +137,7 @@ pub fn only(role: Role, tls: Option<&ClusterTls>) -> Only {
         membership: tls.map(|tls| (tls.cluster().to_owned(), role)),
         token: None,
         admits_coordinators: false,
+        admits_other_accounts: false,
     }
 }
 
@@ -141,6 +147,7 @@ pub struct Only {
     membership: Option<(String, Role)>,
     token: Option<Secret<String>>,
     admits_coordinators: bool,
+    admits_other_accounts: bool,
 }
 
 impl Only {
@@ -149,6 +156,12 @@ impl Only {
     #[must_use]
     pub fn or_coordinators(self) -> Self {
         Self { admits_coordinators: true, ..self }
+    }
+
+    /// Whether a call without a certificate or token may come from any operating-system account.
+    #[must_use]
+    pub fn insecure(self, is_insecure: bool) -> Self {
+        Self { admits_other_accounts: is_insecure, ..self }
     }
 
     /// Also requires calls to present this token, if there is one.
@@ -165,6 +178,14 @@ impl Interceptor for Only {
                 Error::denied("this port serves only the worker in the same process")
                     .hint("for more workers, run `stevedore coordinator` instead of `stevedore local`"),
             ));
+        }
+        if !self.admits_other_accounts
+            && self.token.is_none()
+            && let Some(remote) = request.extensions().get::<Remote>().filter(|remote| !remote.is_secured)
+        {
+            let hint = "run all processes of the cluster as one account, give them certificates (stevedore certs), or \
+                        start the coordinator with --insecure";
+            remote.check_account().map_err(|error| status_of(error.hint(hint)))?;
         }
         let Some(membership) = &self.membership else { return Ok(request) };
         let (cluster, role) = membership;

@@ -10,7 +10,7 @@ use stevedore_types::file_identity::{FileEntry, FileVersion};
 use stevedore_types::location::split_directory;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-/// The locks of the paths that files are being moved to, in any store.
+/// The locks of the paths that files are being moved to, each after the name of its store.
 static LOCKS: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>> = Mutex::new(BTreeMap::new());
 
 #[derive(Debug, Clone)]
@@ -40,12 +40,13 @@ impl Destination {
     }
 
     /// Keeps two moves from finding the same name free. Not every store can refuse to replace a file.
-    pub(crate) async fn lock(&self) -> OwnedMutexGuard<()> {
+    pub(crate) async fn lock(&self, store: &str) -> OwnedMutexGuard<()> {
+        let name = format!("{store}/{}", self.path);
         let lock = {
             let mut locks = LOCKS.lock();
             locks.retain(|_, lock| lock.strong_count() > 0);
-            let lock = locks.get(&self.path).and_then(Weak::upgrade).unwrap_or_default();
-            locks.insert(self.path.clone(), Arc::downgrade(&lock));
+            let lock = locks.get(&name).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(name, Arc::downgrade(&lock));
             lock
         };
         lock.lock_owned().await

@@ -612,7 +612,7 @@ impl Store {
             return Err(Error::invalid(format!("cannot move '{to}' to itself")));
         }
         let destination = Destination::new(self.path_to_write(to)?, file);
-        let _lock = destination.lock().await;
+        let _lock = destination.lock(self.root().authority()).await;
         self.remove_if_unchanged(&self.path_to_write(&file.path)?, &file.version, Some(&destination)).await
     }
 

@@ -365,6 +365,23 @@ impl Error {
     pub fn is_lost_race(&self) -> bool {
         self.kind() == ErrorKind::Conflict && self.is_retryable()
     }
+
+    /// Whether the text may contain a value of a row or a literal of a statement.
+    pub fn may_quote_value(&self) -> bool {
+        use ErrorKind::{BadData, Internal, InvalidInput, Unsupported};
+        matches!(self.kind(), BadData | Internal | InvalidInput | Unsupported)
+    }
+
+    /// The text for the default log, which has no values. An internal error is logged in full, since it needs a report.
+    pub fn for_log(&self) -> String {
+        if !self.may_quote_value() || self.kind() == ErrorKind::Internal {
+            return self.to_string();
+        }
+        let code =
+            self.diagnostic().map(|diagnostic| diagnostic.code.as_str()).filter(|code| !code.is_empty());
+        let file = self.file().map(|file| format!(" in '{file}'")).unwrap_or_default();
+        format!("{}{file}", code.unwrap_or(self.kind().as_str()))
+    }
 }
 
 impl fmt::Display for Error {

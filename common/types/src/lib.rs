@@ -33,6 +33,7 @@ pub mod flattening;
 pub mod ids;
 #[doc(hidden)]
 pub mod load_rules;
+pub mod local_file;
 pub mod location;
 pub mod manifest;
 pub mod merged_type;

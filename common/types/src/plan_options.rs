@@ -22,6 +22,7 @@ const STARTED_ON_MS: &str = "__started_on_ms";
 const MIXED_VERSIONS: &str = "__mixed_versions";
 const LEGACY_ZONES: &str = "__legacy_zones";
 const PROFILE: &str = "__profile";
+const FIELD_TYPES: &str = "__field_types";
 const ONLY_NULLS: &str = "__only_nulls";
 const APPENDED_AFTER: &str = "__appended_after";
 const PURGE_TO: &str = "__purge_to";
@@ -51,6 +52,8 @@ pub struct PlanOptions {
     pub has_legacy_zones: bool,
     /// Makes the check of a COPY return the [profile](crate::drift::Profile) of its only file, and `infer_schema` that of its sample.
     pub wants_profile: bool,
+    /// In a query that is described: a result column that is a field of a text file has the type that a load would infer.
+    pub infers_field_types: bool,
     /// In a rewrite of columns: statistics show that they have no values, so no data file is rewritten.
     pub converts_only_nulls: bool,
     /// Limits the rebuild of a follower to the rows that its table has gained after this data sequence number.
@@ -93,6 +96,7 @@ impl PlanOptions {
             MIXED_VERSIONS => self.has_mixed_versions = true,
             LEGACY_ZONES => self.has_legacy_zones = true,
             PROFILE => self.wants_profile = true,
+            FIELD_TYPES => self.infers_field_types = true,
             ONLY_NULLS => self.converts_only_nulls = true,
             APPENDED_AFTER => self.appended_after = Some(value.parse()?),
             PURGE_TO => self.purge_to = Some(serde_json::from_str(value)?),
@@ -135,6 +139,7 @@ impl PlanOptions {
             (MIXED_VERSIONS, self.has_mixed_versions),
             (LEGACY_ZONES, self.has_legacy_zones),
             (PROFILE, self.wants_profile),
+            (FIELD_TYPES, self.infers_field_types),
             (ONLY_NULLS, self.converts_only_nulls),
         ] {
             if is_set {

@@ -1,4 +1,10 @@
-//! Quotes names and strings for SQL. Users run the statements in hints and notes, so a name must not be able to extend one.
+//! Quotes names and strings for SQL, shells, globs and spreadsheets. Users run the statements and commands in hints and notes, so a
+//! name must not be able to extend one.
+
+use std::borrow::Cow;
+
+/// The characters that can start a spreadsheet formula, including full-width forms.
+const FORMULA_STARTS: [char; 11] = ['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠'];
 
 /// Words that GRANT, ALTER, DROP, SHOW or USE would take for a keyword where a name may follow.
 const AMBIGUOUS: [&str; 11] =
@@ -42,6 +48,31 @@ pub fn case_hint(name: &str) -> Option<String> {
     let folded = name.to_lowercase();
     (folded != name)
         .then(|| format!("names in quotes and in a client's options are case-sensitive: try '{folded}'"))
+}
+
+/// Quotes `text` as one word of a shell, if necessary.
+pub fn shell_word(text: &str) -> String {
+    // No argument of a program can have a NUL, which is all that the library refuses.
+    shlex::try_quote(&text.replace('\0', "")).unwrap_or_default().into_owned()
+}
+
+/// A glob for this name, which is also safe as the value of a flag. A terminal cannot show control characters, so any matches them.
+pub fn glob(name: &str) -> String {
+    let escaped = name.char_indices().map(|(at, c)| match c {
+        '*' | '?' | '[' | '{' => format!("[{c}]"),
+        '-' if at == 0 => "[-]".to_owned(),
+        _ if c.is_control() => "?".to_owned(),
+        _ => c.to_string(),
+    });
+    escaped.collect()
+}
+
+/// A leading `'` makes a spreadsheet show a cell instead of running it.
+pub fn spreadsheet_text(text: &str) -> Cow<'_, str> {
+    match text.trim_start_matches(' ').starts_with(FORMULA_STARTS) {
+        true => Cow::Owned(format!("'{text}")),
+        false => Cow::Borrowed(text),
+    }
 }
 
 /// A name of several parts, such as `catalog.database.table`.

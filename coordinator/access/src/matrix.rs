@@ -429,6 +429,7 @@ impl World {
             comment: String::new(),
             settings: BTreeMap::new(),
             body: "SELECT 1".into(),
+            sealed: Default::default(),
         };
         world.run(Command::Task(TaskCommand::Create {
             name: "j".into(),

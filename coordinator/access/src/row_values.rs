@@ -12,7 +12,7 @@ use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::privilege::Privilege;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
 use crate::{Check, Need, Needs, On, needs_of_stored};
 
@@ -57,14 +57,9 @@ pub fn redacted(rights: &Rights, mut job: Job, mut spec: JobSpec) -> Result<(Job
     if !may_see(rights, &job, &spec)? {
         spec.statement = mask_row_values(&spec.statement);
         job.notes = Vec::from_iter(job.notes.first().map(|_| WITHHELD_NOTES.to_owned()));
-        job.error = job.error.map(|error| if may_quote_value(&error) { withheld(&error) } else { error });
+        job.error = job.error.map(|error| if error.may_quote_value() { withheld(&error) } else { error });
     }
     Ok((job, spec))
-}
-
-fn may_quote_value(error: &Error) -> bool {
-    use ErrorKind::{BadData, Internal, InvalidInput, Unsupported};
-    matches!(error.kind(), BadData | Internal | InvalidInput | Unsupported)
 }
 
 fn withheld(error: &Error) -> Error {
@@ -74,7 +69,7 @@ fn withheld(error: &Error) -> Error {
 /// The error of a task's run as the user may see it. USAGE on a task shows no rows, and any of its tables may be quoted.
 pub fn error_of_run(rights: &Rights, run: &Run) -> Result<Option<Error>> {
     let Some(error) = &run.error else { return Ok(None) };
-    let is_shown = !may_quote_value(error)
+    let is_shown = !error.may_quote_value()
         || rights.may(Privilege::Ownership, &Object::Task(run.task))?
         || rights.may(Privilege::Select, &Object::Everything)?
         || may_read_sources(rights, &run.definition)?;

@@ -3,7 +3,6 @@
 //! The layer wraps the whole server, so new services are covered automatically. Only health checks and reflection, which expose
 //! no data, are open to everyone.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -13,13 +12,13 @@ use http::{Extensions, Request, Response};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::{AuditLog, Entry, calling_from};
 use stevedore_cluster::security::sign_in::{Caller, SignIn, basic_text, known_user};
+use stevedore_server::remote::Remote;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::view::ReadView;
 use stevedore_status::status_of;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 use tonic::body::Body;
-use tonic::transport::server::TcpConnectInfo;
 use tower::{Layer, Service};
 
 /// Services that need no authentication.
@@ -36,21 +35,29 @@ pub struct Authenticator {
     pub audit: AuditLog,
     /// The state that holds the user accounts.
     pub replica: Replica,
+    /// Whether every operating-system account may use a loopback port while the cluster has no users.
+    pub is_insecure: bool,
 }
 
 impl Authenticator {
     /// Identifies the caller from the `authorization` header.
     ///
     /// # Errors
-    /// Unauthenticated; unavailable.
+    /// Unauthenticated; unavailable; permission denied for another operating-system account.
     pub(crate) async fn authenticate(
         &self,
         shown: Option<&str>,
-        from: Option<IpAddr>,
+        remote: &Remote,
         begins_session: bool,
     ) -> Result<Caller> {
+        let from = Some(remote.address.ip());
         let caller = self.sign_in.caller(shown, from).await;
         match (&caller, shown) {
+            (Ok(Caller::Anybody), _) if !self.is_insecure && remote.is_loopback() => {
+                let hint = "connect as such an account, let it run CREATE USER and then sign in, or start the server \
+                            with --insecure";
+                remote.check_account().map_err(|error| error.hint(hint))?;
+            }
             (Ok(Caller::User { name, session: None, .. }), _) => {
                 self.audit.signed_in(name, from, begins_session);
             }
@@ -90,10 +97,6 @@ impl<S> Layer<S> for AuthLayer {
     }
 }
 
-fn address(extensions: &Extensions) -> Option<IpAddr> {
-    extensions.get::<TcpConnectInfo>()?.remote_addr().map(|address| address.ip())
-}
-
 impl<S> Service<Request<Body>> for AuthService<S>
 where
     S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
@@ -118,9 +121,11 @@ where
             }
             let shown =
                 request.headers().get(AUTHORIZATION).map(|value| value.to_str().unwrap_or("?").to_owned());
-            let from = address(request.extensions());
+            let Some(remote) = request.extensions().get::<Remote>().cloned() else {
+                return Ok(status_of(Error::internal("a call has no connection")).into_http());
+            };
             let begins_session = request.uri().path() == HANDSHAKE;
-            let caller = match authenticator.authenticate(shown.as_deref(), from, begins_session).await {
+            let caller = match authenticator.authenticate(shown.as_deref(), &remote, begins_session).await {
                 Ok(caller) => caller,
                 Err(error) => return Ok(status_of(error).into_http()),
             };
@@ -129,7 +134,7 @@ where
                 _ => None,
             };
             request.extensions_mut().insert(caller);
-            let mut response = calling_from(from, inner.call(request)).await?;
+            let mut response = calling_from(Some(remote.address.ip()), inner.call(request)).await?;
             if let Some(token) = renewed.and_then(|token| format!("Bearer {token}").parse().ok()) {
                 response.headers_mut().entry(AUTHORIZATION).or_insert(token);
             }

@@ -12,7 +12,7 @@ use stevedore_cluster::security::sign_in::SignIn;
 use stevedore_engine::monitor::Monitor;
 use stevedore_engine::{Engine, Execution, StatementHandle, SubmittedJob};
 use stevedore_proto::v1;
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_state::accounts::{self, Object, Rights};
 use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::JobId;
@@ -78,7 +78,7 @@ impl Backend {
     /// # Errors
     /// Permission denied if `http_sql` does not allow it, or if it is open to DNS rebinding: any site can point its own name
     /// at this server and become its origin. Such a site has neither a user's cookie nor this server's certificate.
-    pub fn check_address(&self, headers: &HeaderMap, remote: Remote) -> Result<()> {
+    pub fn check_address(&self, headers: &HeaderMap, remote: &Remote) -> Result<()> {
         self.policy.check_address(headers)?;
         let host = host_name(headers);
         if is_private_host(&host)

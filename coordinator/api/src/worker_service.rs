@@ -352,7 +352,7 @@ impl WorkerSessions {
             }
             return self.driver.wake();
         }
-        tracing::info!(%attempt, %error, permanent = failed.permanent, "a slice failed");
+        tracing::info!(%attempt, error = %error.for_log(), permanent = failed.permanent, "a slice failed");
         let file = failed.file.as_ref().and_then(|file| file_report(file).ok());
         self.progress.forget(attempt);
         self.driver.fail_slice(attempt, error, failed.permanent, file).await;

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use stevedore_storage::{Warehouse, protect_credential_files, protect_local_path};
+use stevedore_types::local_file::create_private_directory;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
@@ -34,7 +35,7 @@ pub(crate) const REMOVED_STATE_PREFIX: &str = "raft-of-removed-";
 pub fn prepare(folder: &Path) -> Result<()> {
     let in_folder =
         |e: std::io::Error| Error::from(e).context(format!("data directory '{}'", folder.display()));
-    std::fs::create_dir_all(folder).map_err(in_folder)?;
+    create_private_directory(folder).map_err(in_folder)?;
     OWN_FILES.iter().for_each(|name| protect_local_path(&folder.join(name)));
     for entry in std::fs::read_dir(folder).map_err(in_folder)? {
         let entry = entry.map_err(in_folder)?;

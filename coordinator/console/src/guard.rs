@@ -12,7 +12,7 @@ use http::header::{ALLOW, AUTHORIZATION, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Method};
 use stevedore_coordinator::api::web::{Backend, header, reject};
 use stevedore_coordinator::security::audit::calling_from;
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::failure::Failure;
@@ -69,7 +69,7 @@ pub(crate) async fn protect(
     let (method, uri, headers) = (request.method().clone(), request.uri().clone(), request.headers());
     let is_api = uri.path().starts_with(api::PREFIX);
     let checked =
-        backend.check_address(headers, remote).and_then(|()| check_origin(&method, headers, is_api));
+        backend.check_address(headers, &remote).and_then(|()| check_origin(&method, headers, is_api));
     let mut response = match checked {
         Ok(()) => calling_from(Some(remote.address.ip()), next.run(request)).await,
         Err(error) => reject(request, Failure::from(error)).await,
@@ -97,7 +97,7 @@ pub(crate) async fn authenticate(
     next: Next,
 ) -> Response {
     let mut headers = request.headers().clone();
-    let cookie = SessionCookie::new(&headers, remote);
+    let cookie = SessionCookie::new(&headers, &remote);
     // The cookie comes first, because a proxy may have made the browser send credentials of its own.
     let bearer = SessionCookie::token(&headers).and_then(|token| format!("Bearer {token}").parse().ok());
     let has_cookie = bearer.is_some();

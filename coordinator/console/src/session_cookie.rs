@@ -3,7 +3,7 @@
 use http::HeaderMap;
 use http::uri::Authority;
 use stevedore_coordinator::api::web::{cookie, header, is_https};
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 
 pub(crate) struct SessionCookie {
     name: String,
@@ -19,7 +19,7 @@ fn name(headers: &HeaderMap) -> String {
 }
 
 impl SessionCookie {
-    pub(crate) fn new(headers: &HeaderMap, remote: Remote) -> Self {
+    pub(crate) fn new(headers: &HeaderMap, remote: &Remote) -> Self {
         Self { name: name(headers), is_secure: is_https(headers, remote) }
     }
 

@@ -214,6 +214,7 @@ impl Definition {
             comment,
             settings,
             body,
+            sealed: _,
         } = definition;
         self.warehouse(warehouse);
         self.option("SCHEDULE", when.as_ref().map(schedule));

@@ -123,6 +123,9 @@ impl Engine {
                 self.rename_table(handle, &table, if_exists, to).await
             }
             Statement::AlterTableAddColumn { table, if_exists, if_not_exists, column } => {
+                if on_heap(|| self.add_filled_column(handle, &table, if_exists, &column)).await? {
+                    return Ok(Execution::nothing().into());
+                }
                 self.add_column(handle, &table, if_exists, if_not_exists, TableEdit::AddColumns(vec![column]))
                     .await
             }

@@ -31,6 +31,7 @@ pub mod scripts;
 mod statement_results;
 mod statements;
 mod submit;
+mod task_secrets;
 mod transactions;
 
 use std::sync::Arc;
@@ -258,11 +259,16 @@ impl Engine {
             result = Err(error);
         }
         tracing::info!(
-            sql = %stevedore_parser::mask_for_record(&handle.sql),
+            sql = %stevedore_parser::mask_for_log(&handle.sql),
             user = handle.user,
             elapsed_ms = started.elapsed().as_millis() as u64,
-            error = result.as_ref().err().map(tracing::field::display),
+            error = result.as_ref().err().map(|error| tracing::field::display(error.for_log())),
             "statement"
+        );
+        tracing::debug!(
+            sql = %stevedore_parser::mask_for_record(&handle.sql),
+            error = result.as_ref().err().map(tracing::field::display),
+            "statement in full"
         );
         result
     }

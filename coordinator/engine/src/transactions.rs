@@ -16,7 +16,7 @@ use stevedore_bind::session::settings::idle_limit_ms;
 use stevedore_cluster::replica::Replica;
 use stevedore_jobs::scheduler::transaction_commits::{commit, rolled_back};
 use stevedore_jobs::scheduler::transactions::propose;
-use stevedore_parser::ast::{Statement, TransactionControl};
+use stevedore_parser::ast::{CreateMode, Statement, TransactionControl};
 use stevedore_state::accounts::Identity;
 use stevedore_state::command::Command;
 use stevedore_state::result::TransactionOutcome;
@@ -71,16 +71,26 @@ async fn note_immediate(
     handle: &StatementHandle,
     statement: &Statement,
 ) -> Result<()> {
-    let truncated = match statement {
-        Statement::Revert(_) | Statement::RevertDeliveries(..) | Statement::ReplaceFiles(_) => None,
-        Statement::ReloadFiles(reload) if !reload.dry_run => None,
-        Statement::TruncateTable { table } => {
-            let (database, name) = qualified(handle, table);
-            let table = catalog::table(&*replica.local(), &database, &name)?;
-            table.filter(|table| table.snapshot_id.is_some()).map(|table| (table.id, table.epoch))
+    let view = replica.local();
+    let named = |table| {
+        let (database, name) = qualified(handle, table);
+        catalog::table(&*view, &database, &name).map(Vec::from_iter)
+    };
+    let emptied = match statement {
+        Statement::Revert(_) | Statement::RevertDeliveries(..) | Statement::ReplaceFiles(_) => Vec::new(),
+        Statement::ReloadFiles(reload) if !reload.dry_run => Vec::new(),
+        Statement::TruncateTable { table } | Statement::DropTable { table, .. } => named(table)?,
+        Statement::CreateTable(create) if create.mode == CreateMode::OrReplace => named(&create.table)?,
+        Statement::DropDatabase { name, .. }
+        | Statement::CreateDatabase { name, mode: CreateMode::OrReplace } => {
+            let database = catalog::database(&*view, name)?;
+            database.map(|database| catalog::tables(&*view, database.id)).transpose()?.unwrap_or_default()
         }
         _ => return Ok(()),
     };
+    drop(view);
+    let truncated =
+        emptied.iter().find(|table| table.snapshot_id.is_some()).map(|table| (table.id, table.epoch));
     note_outside(replica, transaction, JobId(handle.id), truncated).await
 }
 
@@ -98,6 +108,11 @@ fn check_undone(view: &dyn ReadView, id: TransactionId) -> Result<()> {
             return Err(
                 incomplete("TRUNCATE", &table).hint("in a transaction, use DELETE or INSERT OVERWRITE")
             );
+        }
+        Some(OutsideWrite::Removal { table }) => {
+            return Err(incomplete("DROP or OR REPLACE", &table).hint(
+                "UNDROP TABLE restores its rows once the name is free, unless its database was dropped too",
+            ));
         }
         Some(OutsideWrite::Job(job)) => job,
     };

@@ -31,7 +31,7 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(
         if !is_transient(&error) || tries >= MAX_TRIES {
             return Err(error);
         }
-        tracing::warn!(%job, %error, tries, "a request to a worker failed, trying again");
+        tracing::warn!(%job, error = %error.for_log(), tries, "a request to a worker failed, trying again");
         if !jobs::job(&*context.replica.local(), job)?.is_some_and(|job| job.phase.is_loading()) {
             return Ok(None);
         }

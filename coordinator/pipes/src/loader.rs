@@ -458,7 +458,7 @@ impl Loader {
             return Ok(());
         }
         match &stall {
-            Some(stall) => tracing::warn!(pipe = self.pipe.name, error = stall.error, "a pipe is stalled"),
+            Some(stall) => tracing::warn!(pipe = self.pipe.name, cause = ?stall.cause, "a pipe is stalled"),
             None => tracing::info!(pipe = self.pipe.name, "a pipe is no longer stalled"),
         }
         self.propose(PipeChange::SetStall(stall)).await

@@ -181,6 +181,7 @@ mod tests {
             comment: String::new(),
             settings: BTreeMap::new(),
             body: "SELECT 1".into(),
+            sealed: Default::default(),
         };
         Task {
             id: TaskId(1),

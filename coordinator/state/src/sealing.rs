@@ -66,6 +66,8 @@ pub enum SecretLocation {
     /// The WEBHOOK_SECRET of a notification integration. Feature level 4.
     #[doc(hidden)]
     WebhookSecret { integration: String },
+    /// The SQL of a task that has a signed URL. Feature level 7.
+    Task { name: String, part: String },
 }
 
 impl SecretLocation {
@@ -93,6 +95,7 @@ impl SecretLocation {
         match self {
             Self::Connection { name, key } => format!("{}/{key}", connection_owner(name)),
             Self::Stage { name, key } => format!("{}/{key}", stage_owner(name)),
+            Self::Task { name, part } => format!("{}/{part}", task_owner(name)),
             Self::Catalog { name, key } => format!("{}/{key}", external_catalogs::secret_owner(name)),
             Self::WebhookUrl { integration } => format!("notification/{integration}/url"),
             Self::WebhookHeader { integration } => format!("notification/{integration}/authorization_header"),
@@ -106,6 +109,7 @@ impl SecretLocation {
         match self {
             Self::Connection { name, key: _ } => format!("connection '{name}'"),
             Self::Stage { name, key: _ } => format!("stage '{name}'"),
+            Self::Task { name, part: _ } => format!("task '{name}'"),
             Self::Catalog { name, key: _ } => format!("catalog '{name}'"),
             Self::WebhookUrl { integration }
             | Self::WebhookHeader { integration }
@@ -125,6 +129,11 @@ pub fn connection_owner(name: &str) -> String {
 /// Like [`connection_owner`], for a stage.
 pub fn stage_owner(name: &str) -> String {
     format!("stage/{name}")
+}
+
+/// Like [`connection_owner`], for a task.
+pub fn task_owner(name: &str) -> String {
+    format!("task/{name}")
 }
 
 /// A step of sealing key rotation.
@@ -184,6 +193,11 @@ pub fn secrets(view: &dyn ReadView) -> Result<Vec<(SecretLocation, Sealed)>> {
     for catalog in external_catalogs::catalogs(view)? {
         for (key, sealed) in catalog.secrets {
             found.push((SecretLocation::Catalog { name: catalog.name.clone(), key }, sealed));
+        }
+    }
+    for task in tasks::tasks(view)? {
+        for (part, sealed) in task.definition.sealed {
+            found.push((SecretLocation::Task { name: task.name.clone(), part }, sealed));
         }
     }
     for integration in tasks::integrations(view)? {
@@ -284,6 +298,13 @@ fn reseal(writes: &mut WriteSet<'_>, place: &SecretLocation, nonce: &str, sealed
                 && takes(secrets.get_mut(key))
             {
                 writes.put(keys::stage(name), &stage)?;
+            }
+        }
+        SecretLocation::Task { name, part } => {
+            if let Some(mut task) = tasks::task(writes.view(), name)?
+                && takes(task.definition.sealed.get_mut(part))
+            {
+                writes.put(keys::task(name), &task)?;
             }
         }
         SecretLocation::EventToken { integration } => {

@@ -64,7 +64,7 @@ workerDefaults:
   resources:              # a worker uses its CPU request and 60% of its memory limit
     requests: {cpu: "1", memory: 4Gi}
     limits: {memory: 4Gi}
-  scratch: 20Gi           # disk space for spill files
+  scratch: 10Gi           # disk space for spill files, which each worker requests; GKE Autopilot allows no more
   stopSeconds: 300        # time for a stopping worker to finish its work
   autoscaling: {}         # requires KEDA: {min: 0, max: 10, slots: 2}; slots is the number of concurrent slices per worker
   config: {}              # additional worker keys; see docs/operator/configuration.md

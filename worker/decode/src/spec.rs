@@ -103,6 +103,8 @@ pub struct CastOptions {
     pub is_of_load: bool,
     /// Whether `lossless` accepts a number that is written like a code, such as `0630` or `+49`.
     pub accepts_codes: bool,
+    /// Outside UTC, a timestamp is printed with its offset, because a local time can occur twice.
+    pub prints_offsets: bool,
 }
 
 impl CastOptions {
@@ -126,6 +128,7 @@ impl Default for CastOptions {
             padded_directory_digits: 3,
             is_of_load: false,
             accepts_codes: false,
+            prints_offsets: false,
         }
     }
 }

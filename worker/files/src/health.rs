@@ -13,6 +13,7 @@ use std::time::Duration;
 use arrow::error::ArrowError;
 use parking_lot::Mutex;
 use stevedore_server::{container, platform};
+use stevedore_types::local_file::create_private_directory;
 use stevedore_types::{Error, Result};
 
 use crate::range_cache::{CachedRanges, RangeCache};
@@ -130,7 +131,7 @@ impl WorkFolder {
 
 /// Locks the directory. Returns `None` if another process holds the lock.
 fn take(folder: &Path) -> Result<Option<File>, IoError> {
-    std::fs::create_dir_all(folder)?;
+    create_private_directory(folder)?;
     let lock = File::create(folder.join("lock"))?;
     match lock.try_lock() {
         Ok(()) => {}
@@ -161,7 +162,7 @@ fn look(folder: &Path) -> WorkerHealth {
 
 /// Recreates the directory first, because a cleaner of old files may have removed it.
 fn try_to_write(folder: &Path) -> Result<(), IoError> {
-    std::fs::create_dir_all(folder)?;
+    create_private_directory(folder)?;
     tempfile::tempfile_in(folder)?.write_all(&[0; 4096])
 }
 

@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use arrow::array::RecordBatch;
-use arrow::datatypes::{DataType, SchemaRef};
+use arrow::datatypes::{DataType, Schema, SchemaRef};
 use chrono::{DateTime, Utc};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -53,6 +53,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::FlattenPlanner;
 use crate::parameter_types;
+use crate::planning::coercion::text::inferred_type;
 use crate::planning::coercion::time::with_series_tables;
 use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, float_variables, settle_round};
 use crate::planning::column_lists::ColumnLists;
@@ -212,6 +213,15 @@ impl PlannedQuery {
     #[doc(hidden)]
     pub fn facts(&self) -> &QueryFacts {
         &self.facts
+    }
+
+    /// The schema of the result, with the types that [`PlanOptions::infers_field_types`] asks for.
+    pub fn described_schema(&self) -> SchemaRef {
+        let fields = self.schema.fields().iter().zip(self.plan.schema().fields()).map(|(field, planned)| {
+            inferred_type(planned)
+                .map_or_else(|| Arc::clone(field), |ty| Arc::new(ty.to_field(field.name(), true)))
+        });
+        Arc::new(Schema::new(Vec::from_iter(fields)))
     }
 
     /// The schema of the result.

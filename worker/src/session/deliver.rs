@@ -178,7 +178,7 @@ async fn send_chunk(
 }
 
 fn failed(slice: &SliceRef, failure: SliceFailure) -> SliceFailed {
-    tracing::info!(?slice, error = %failure.error, permanent = failure.permanent, "a slice failed");
+    tracing::info!(?slice, error = %failure.error.for_log(), permanent = failure.permanent, "a slice failed");
     SliceFailed {
         slice: Some(slice.clone()),
         error: Some(error_info(&failure.error)),

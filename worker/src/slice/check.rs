@@ -77,6 +77,9 @@ impl SliceRunner {
             CopyCheckKind::CheckErrors => Ok(Arc::clone(&ERRORS)),
             CopyCheckKind::CheckColumns => Ok(Arc::clone(&COLUMNS)),
             CopyCheckKind::CheckFileColumns => Ok(Arc::clone(&FILE_COLUMNS)),
+            CopyCheckKind::CheckUnwantedFiles => {
+                Ok(Arc::new(Schema::new(vec![Field::new("file", DataType::Utf8, false)])))
+            }
             CopyCheckKind::CheckRows => {
                 let target = check.target.as_ref().ok_or_else(|| missing("the target table"))?;
                 Ok(natural_schema(&parse_target(target)?.table.to_arrow()))
@@ -136,6 +139,15 @@ impl SliceRunner {
                         None => stream::empty().boxed(),
                     },
                 }
+            }
+            CopyCheckKind::CheckUnwantedFiles => {
+                let mut names = Vec::new();
+                if let Prepared::Input(input) = self.prepared(source, target, &table, settings, None).await? {
+                    names.extend(input.unwanted_files().map(|file| name(source, file)));
+                }
+                let batch =
+                    RecordBatch::try_new(Arc::clone(&schema), vec![Arc::new(StringArray::from(names))])?;
+                stream::iter([Ok(batch)]).boxed()
             }
             _ => stream::iter([self.columns_of(check, source, target, &table, settings).await]).boxed(),
         };

@@ -249,6 +249,15 @@ impl Input {
             files.map(|(file, wanted)| FileTask { size: size(file, wanted), ..file.clone() }).collect();
     }
 
+    /// The positions of the files whose paths the WHERE clause excludes.
+    pub(super) fn unwanted_files(&self) -> impl Iterator<Item = usize> {
+        let wanted = self.transform.wanted_files(&self.names);
+        (0..self.names.len()).filter(move |file| {
+            wanted.as_ref().is_some_and(|wanted| !wanted[*file])
+                || self.transform.excludes_path(&self.names[*file])
+        })
+    }
+
     /// The size of a file in bytes of uncompressed text, as estimated.
     pub(super) fn work_of(&self, file: usize) -> u64 {
         let format = &self.transform.spec().format;
@@ -538,6 +547,9 @@ impl SliceRunner {
             }
         }
         input.add_notes(&mut end.files, &states);
+        if source.takes_all {
+            input.unwanted_files().for_each(|file| end.files[file].has_unread_parts = true);
+        }
         input.report_layout(&mut end.files);
         if let Some(transforms) = &input.transforms {
             transforms.evolving.check(&scan.files, &end.files)?;

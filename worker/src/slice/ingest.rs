@@ -74,7 +74,7 @@ impl SliceRunner {
                         "the ingested data",
                     )?;
                     let checks = self.checks_of(target, table).await?;
-                    insert.insert(Arc::new(compiled.with_checks(checks))).clone()
+                    insert.insert(Arc::new(compiled.like_load().with_checks(checks))).clone()
                 }
             };
             for piece in pieces(batch) {

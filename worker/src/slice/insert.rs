@@ -193,6 +193,12 @@ impl Insert {
         self
     }
 
+    /// Rejects the values that a load of files would not round either.
+    pub(super) fn like_load(mut self) -> Self {
+        self.cast = CastOptions { lossless: true, is_of_load: true, accepts_codes: true, ..self.cast };
+        self
+    }
+
     /// Exempts the columns that ALTER TABLE converts with USING from [`Self::lossless`].
     pub(super) fn with_lossy_fields(self, target: &TableTarget) -> Self {
         let ids = self.columns.iter().map(|(column, _)| column.id);
@@ -252,7 +258,7 @@ impl Insert {
                 let field = self.result.field(*position);
                 let cast = cast_column(format, values, field, &column.ty, &options, &context)?;
                 if let Some((row, fault)) = cast.rejects.into_iter().next() {
-                    if !self.cast.lossless {
+                    if !self.cast.lossless || self.cast.is_of_load {
                         return Err(bad_row(row, fault.to_string()));
                     }
                     let value = values.slice(row, 1);

@@ -127,7 +127,7 @@ async fn plan(
     let field = |(name, column): &(String, SourceColumn)| {
         let field = column.sql_type().to_field(name, true);
         let is_text = request.format.kind.is_delimited() && matches!(column, SourceColumn::Decoded(_));
-        if is_text { of_text_file(field) } else { field }
+        if is_text { of_text_file(field, None) } else { field }
     };
     let fields: Vec<Field> = sources.iter().map(field).collect();
     let hidden = sources

@@ -44,7 +44,7 @@ pub(super) async fn run(
 ) -> Result<Vec<UnloadedFile>> {
     let mut lane = Lane {
         waiting: PartitionBuffer::new(target.encoders.clone(), target.spill_folder.clone()),
-        max_open: if target.has_stable_names() { MAX_OPEN } else { 1 },
+        max_open: 1,
         target,
         number,
         open: HashMap::new(),
@@ -55,9 +55,6 @@ pub(super) async fn run(
     while let Some(partitions) = input.recv().await {
         for (path, rows) in partitions {
             if lane.open.contains_key(&path) || (!lane.waiting.has(&path) && lane.try_reserve_file()) {
-                lane.write(&path, &rows).await?;
-            } else if lane.target.has_stable_names() {
-                lane.close_largest_file().await?;
                 lane.write(&path, &rows).await?;
             } else {
                 lane.waiting.push(path, rows);
@@ -92,14 +89,6 @@ impl Lane {
         if let Some(closing) = self.closing.take() {
             let file = closing.await.map_err(|e| Error::internal(format!("closing a file failed: {e}")))?;
             self.done.push(file?);
-        }
-        Ok(())
-    }
-
-    async fn close_largest_file(&mut self) -> Result<()> {
-        let largest = self.open.iter().max_by_key(|(_, file)| file.bytes()).map(|(path, _)| path.clone());
-        if let Some(file) = largest.and_then(|path| self.open.remove(&path)) {
-            self.close(file).await?;
         }
         Ok(())
     }

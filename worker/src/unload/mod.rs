@@ -31,7 +31,7 @@ use stevedore_proto::v1::UnloadSource;
 use stevedore_storage::{ListOptions, Store, UNFINISHED};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::ids::AttemptKey;
-use stevedore_types::unloaded_file::UnloadedFile;
+use stevedore_types::unloaded_file::{UnloadedFile, generated_name};
 use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -75,21 +75,13 @@ struct UnloadTarget {
 }
 
 impl UnloadTarget {
-    /// Whether a later unload may overwrite the files. The same rows must then get the same names, whatever memory is free and
-    /// whichever version runs: lanes take whole batches in turn, may always open the maximum number of files, and never spill.
-    fn has_stable_names(&self) -> bool {
-        self.query_id.is_empty()
-    }
-
     /// The name of the n-th file of a lane.
     fn name(&self, partition: &str, lane: usize, n: usize) -> String {
         if !self.raw_name.is_empty() {
             return self.raw_name.clone();
         }
-        let id = if self.query_id.is_empty() { String::new() } else { format!("{}_", self.query_id) };
         let folder = if partition.is_empty() { String::new() } else { format!("{partition}/") };
-        let lane = self.first_lane + lane;
-        format!("{folder}data_{id}{lane:04}_{n:08}.{}", extension(&self.format))
+        folder + &generated_name(&self.query_id, self.first_lane + lane, n, &extension(&self.format))
     }
 
     fn hidden(&self, lane: usize, n: usize) -> String {
@@ -210,13 +202,9 @@ async fn distribute_batches(
         unloaded.input_bytes += bytes;
         progress(rows, bytes);
         let mut shares = vec![LaneRows::new(); most];
-        if target.has_stable_names() {
-            shares[routes.assign("", bytes)] = partitions;
-        } else {
-            for (path, batch) in partitions {
-                let lane = routes.assign(&path, bytes * batch.num_rows() as u64 / rows);
-                shares[lane].push((path, batch));
-            }
+        for (path, batch) in partitions {
+            let lane = routes.assign(&path, bytes * batch.num_rows() as u64 / rows);
+            shares[lane].push((path, batch));
         }
         for (lane, share) in lanes.iter().zip(shares) {
             if !share.is_empty() && lane.send(share).await.is_err() {

@@ -11,6 +11,7 @@ use stevedore_types::{Error, Result};
 use super::settings::rows_if_readable;
 use crate::client::Client;
 use crate::init::sample::{CHANGE_FIELDS, Sample};
+use crate::load::remedies::types_word;
 
 const SAMPLED_ROWS: usize = 1_000;
 /// From 1980 to 2040.
@@ -57,7 +58,7 @@ pub(in crate::init) async fn check(
     let rows = rows_if_readable(client, &sql).await?;
     let mut has_binary_decimals = false;
     let mut findings = Vec::new();
-    let mut flags = Vec::new();
+    let mut types = Vec::new();
     for (index, column) in columns.iter().enumerate() {
         let name = &column.name;
         let values: Vec<&str> = rows
@@ -72,7 +73,7 @@ pub(in crate::init) async fn check(
         } else {
             let (meaning, ty) = encoded.describe();
             findings.push(format!("{:.40} in '{name}' looks like {meaning}", values[0]));
-            flags.push(format!("{name}={ty}"));
+            types.push((name.as_str(), ty));
         }
     }
     if findings.is_empty() {
@@ -80,8 +81,8 @@ pub(in crate::init) async fn check(
     }
     Err(Error::bad_data(format!("the events have no schemas, and {}", findings.join(", "))).hint(format!(
         "let the sink write Avro or Parquet, which keep the types; or declare the source's types, with the exact scale of a \
-         decimal, as in --types '{}' (with decimal.handling.mode=string, any scale is safe)",
-        flags.join(",")
+         decimal, as in --types {} (with decimal.handling.mode=string, any scale is safe)",
+        types_word(types)
     )))
 }
 

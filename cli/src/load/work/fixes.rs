@@ -53,9 +53,9 @@ impl Work<'_> {
                 && *code == Code::INVALID_VALUE
             {
                 let hint = client_text!(
-                    "to keep such values as written, use `--types '{}=VARCHAR'`; to set their rows aside, use \
+                    "to keep such values as written, use `--types {}`; to set their rows aside, use \
                      `ON_ERROR = CONTINUE with REJECTS`",
-                    column
+                    remedies::types_word([(column.as_str(), "VARCHAR")])
                 );
                 return ended.map_err(|error| error.hint(hint));
             }

@@ -735,11 +735,6 @@ impl<'a> Work<'a> {
             table: &self.load.table,
             known: ready.known,
             shown: &shown,
-            tolerated: self
-                .load
-                .on_error
-                .as_ref()
-                .is_some_and(|mode| mode.to_ascii_lowercase().starts_with("abort_")),
             took: self.started.elapsed(),
             is_brief: self.is_brief(),
         };

@@ -4,9 +4,10 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use stevedore_proto::v1;
-use stevedore_sql::load::plan::{Choice, Files, shell_quoted};
+use stevedore_sql::load::plan::{Choice, Files};
 use stevedore_status::error_of_status;
 use stevedore_types::diagnostic::Code;
+use stevedore_types::quote::{glob, shell_word};
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::Work;
@@ -195,7 +196,7 @@ impl Work<'_> {
             ))
             .hint(client_text!(
                 "skip the second with `--exclude {}`, or specify the format with `--format`",
-                shell_quoted(other_name)
+                shell_word(&glob(other_name))
             ))),
             None => Ok(()),
         }

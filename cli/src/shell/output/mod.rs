@@ -6,7 +6,6 @@
 
 mod cells;
 mod delimited;
-pub(super) mod file;
 mod grid;
 mod json;
 mod layout;

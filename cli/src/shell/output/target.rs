@@ -6,10 +6,10 @@ use std::path::Path;
 use clap::ValueEnum;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use stevedore_types::local_file::NewFile;
 use stevedore_types::{Error, Result};
 
 use super::Format;
-use super::file::OutputFile;
 
 /// Extensions that promise a format which the shell cannot write. Any other unknown one, such as `txt`, gets a drawn table.
 const UNWRITABLE: &[&str] = &[
@@ -42,7 +42,7 @@ impl Target {
     }
 
     pub(crate) fn create(self, path: &Path) -> Result<TargetFile> {
-        let file = OutputFile::create(path)?;
+        let file = NewFile::create(path)?;
         Ok(match self.is_gzip {
             true => TargetFile::Gzip(Box::new(GzEncoder::new(file, Compression::default()))),
             false => TargetFile::Plain(file),
@@ -50,10 +50,10 @@ impl Target {
     }
 }
 
-/// Like [`OutputFile`], it appears only when it is finished.
+/// Like [`NewFile`], it appears only when it is finished.
 pub(crate) enum TargetFile {
-    Plain(OutputFile),
-    Gzip(Box<GzEncoder<OutputFile>>),
+    Plain(NewFile),
+    Gzip(Box<GzEncoder<NewFile>>),
 }
 
 impl TargetFile {
@@ -65,12 +65,10 @@ impl TargetFile {
     }
 
     pub(crate) fn finish(self) -> Result<()> {
-        let mut file = match self {
-            Self::Plain(file) => file,
-            Self::Gzip(encoder) => encoder.finish()?,
-        };
-        file.flush()?;
-        file.finish()
+        match self {
+            Self::Plain(file) => file.finish(),
+            Self::Gzip(encoder) => encoder.finish()?.finish(),
+        }
     }
 }
 

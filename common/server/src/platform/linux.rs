@@ -1,5 +1,7 @@
 //! Reads `/proc`.
 
+use std::net::SocketAddr;
+
 use super::ProcessUsage;
 use crate::container::number_behind;
 
@@ -42,6 +44,20 @@ pub fn process_usage() -> ProcessUsage {
         open_files: std::fs::read_dir("/proc/self/fd").map(|files| files.count() as u64).ok(),
         max_open_files: max_open_files(&read("self/limits")),
     }
+}
+
+/// The account that has a socket open from one address of this machine to another.
+pub fn socket_owner(from: SocketAddr, to: SocketAddr) -> Option<u32> {
+    // Java reaches an IPv4 address through an IPv6 socket.
+    let ends = |from: SocketAddr, to: SocketAddr| [from, to].map(|end| (end.ip().to_canonical(), end.port()));
+    let mut sockets =
+        [procfs::net::tcp, procfs::net::tcp6].into_iter().flat_map(|list| list().unwrap_or_default());
+    // A closed socket has no inode, and is listed as one of root.
+    sockets
+        .find(|socket| {
+            socket.inode != 0 && ends(socket.local_address, socket.remote_address) == ends(from, to)
+        })
+        .map(|socket| socket.uid)
 }
 
 /// User and system time, from `/proc/self/stat`.

@@ -4,7 +4,10 @@
 
 use std::ffi::CStr;
 use std::mem::MaybeUninit;
+use std::net::SocketAddr;
 use std::ptr::null_mut;
+
+use listeners::{Protocol, SocketState};
 
 use super::ProcessUsage;
 
@@ -53,6 +56,24 @@ pub fn private_memory() -> Option<u64> {
         })
     };
     usage.map(|usage| usage.ri_phys_footprint)
+}
+
+/// The account that has a socket open from an address of this machine. Only root sees the sockets of other accounts.
+pub fn socket_owner(from: SocketAddr, _to: SocketAddr) -> Option<u32> {
+    const SIZE: libc::c_int = size_of::<libc::proc_bsdinfo>() as libc::c_int;
+    let socket = listeners::get_all().ok()?.into_iter().find(|socket| {
+        (socket.protocol, socket.state) == (Protocol::TCP, SocketState::Established)
+            && socket.socket.port() == from.port()
+            && socket.socket.ip().to_canonical() == from.ip().to_canonical()
+    })?;
+    let pid = socket.process.pid.try_into().ok()?;
+    // SAFETY: the flavor selects this struct, which has only integers.
+    let process = unsafe {
+        filled::<libc::proc_bsdinfo>(|out| {
+            libc::proc_pidinfo(pid, libc::PROC_PIDTBSDINFO, 0, out.cast(), SIZE) == SIZE
+        })
+    };
+    process.map(|process| process.pbi_uid)
 }
 
 pub fn process_usage() -> ProcessUsage {

@@ -1,11 +1,11 @@
 //! Requests that `object_store` does not offer: deleting a single object, copying with preconditions, aborting abandoned uploads,
-//! and reading the clock.
+//! and reading the clock and the headers of an object.
 //!
 //! The library deletes only through the bulk APIs, which several S3-compatible stores lack.
 
 use chrono::{DateTime, Utc};
 use http::header::{CONTENT_LENGTH, DATE};
-use http::{Method, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
 use object_store::client::{HttpClient, HttpError, HttpRequest, HttpRequestBody};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::escape::unescape;
@@ -51,6 +51,12 @@ impl BucketClient {
         self.send_delete(path, "").await
     }
 
+    /// `None` if the object is missing.
+    pub(super) async fn head(&self, path: &str) -> Result<Option<HeaderMap>> {
+        let reply = self.send(Method::HEAD, &format!("/{}", utf8_percent_encode(path, &PATH)), path).await?;
+        (reply.status != StatusCode::NOT_FOUND).then(|| Ok(self.succeeded(reply, path)?.headers)).transpose()
+    }
+
     /// Sends one DELETE, with a precondition header if there is one.
     pub(super) async fn delete_once(&self, path: &str, condition: Option<&Header>) -> Result<Deletion> {
         let target = format!("/{}", utf8_percent_encode(path, &PATH));
@@ -84,10 +90,10 @@ impl BucketClient {
         from: &str,
         version: &FileVersion,
         to: &str,
-        encryption: &[Header],
+        attributes: &[Header],
     ) -> Result<bool> {
         let mut headers = self.copy_headers(from, version).await?;
-        headers.extend_from_slice(encryption);
+        headers.extend_from_slice(attributes);
         let target = format!("/{}", utf8_percent_encode(to, &PATH));
         let send =
             || async { Ok(self.execute(self.request(&Method::PUT, &target, to, &headers).await?).await) };

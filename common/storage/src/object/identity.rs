@@ -61,7 +61,7 @@ pub(crate) fn configured_endpoint(store_kind: StoreKind) -> Option<String> {
 /// Whether a store is at its cloud provider, and not at a compatible service.
 pub(crate) fn is_at_provider(spec: &StorageSpec) -> bool {
     let domains: &[&str] = match spec.root.kind() {
-        StoreKind::S3 => &[".amazonaws.com", ".amazonaws.com.cn"],
+        StoreKind::S3 => &[".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu"],
         StoreKind::Azblob => {
             &[".blob.core.windows.net", ".blob.core.chinacloudapi.cn", ".blob.core.usgovcloudapi.net"]
         }

@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use api::Api;
 pub(crate) use assume_role::AssumedRole;
 use async_trait::async_trait;
 pub(crate) use azblob::azblob;
@@ -159,7 +160,7 @@ impl ObjectBackend {
                 .e_tag
                 .as_deref()
                 .map(|etag| etag.trim_matches('"').to_owned())
-                .filter(|etag| !etag.is_empty()),
+                .filter(|etag| !is_placeholder(etag, meta.size)),
             version: meta.version.clone(),
             last_modified_ms: meta.last_modified.timestamp_millis(),
         }
@@ -189,6 +190,14 @@ impl ObjectBackend {
     fn condition(&self, etag: &str) -> String {
         if self.pages.is_some() { format!("\"{etag}\"") } else { etag.to_owned() }
     }
+}
+
+/// A gateway to a file system may give one ETag to all the files that were not uploaded through it: zeros, or the MD5 of no bytes.
+fn is_placeholder(etag: &str, size: u64) -> bool {
+    let hash = etag.split_once('-').map_or(etag, |(hash, _)| hash);
+    etag.is_empty()
+        || hash.len() >= 32 && hash.bytes().all(|byte| byte == hash.as_bytes()[0])
+        || size > 0 && hash == "d41d8cd98f00b204e9800998ecf8427e"
 }
 
 /// The retry policy for transient failures. Retries for a busy store are handled in [`super::egress`].
@@ -289,8 +298,9 @@ impl Backend for ObjectBackend {
 
     async fn rename(&self, from: &str, to: &str) -> Result<()> {
         self.copy(from, to).await?;
-        if self.copies_later {
-            self.wait_for_copy(from, to, Backend::head(self, from).await?.version.size).await?;
+        if self.copies_later && self.find_complete(to).await?.is_none() {
+            return Err(Error::storage(format!("{} failed to copy '{from}' to '{to}'", self.label.place))
+                .retryable(true));
         }
         self.delete(from).await
     }
@@ -338,6 +348,7 @@ impl Backend for ObjectBackend {
                     .hint("remove ENDPOINT_URL from the connection"));
             }
         };
+        let expires = self.limit_to_credentials(expires).await?;
         let method = if upload { reqwest::Method::PUT } else { reqwest::Method::GET };
         let url = self.label.ok(signer.signed_url(method, &self.path(path)?, expires).await, path)?;
         let headers = upload_headers.filter(|_| upload).unwrap_or_default().to_vec();
@@ -346,6 +357,25 @@ impl Backend for ObjectBackend {
 }
 
 impl ObjectBackend {
+    /// A signed URL ends with the machine's temporary credentials. These rarely have a whole hour left, so a lifetime up to that,
+    /// which is the default, is shortened instead of refused.
+    async fn limit_to_credentials(&self, wanted: Duration) -> Result<Duration> {
+        let Some(Api::S3 { credentials: Some(provider), .. }) =
+            self.bucket.as_ref().map(|bucket| &bucket.api)
+        else {
+            return Ok(wanted);
+        };
+        match token_client::time_left(&self.label.ok(provider.get_credential().await, "")?.key_id) {
+            Some(left) if wanted > left.max(Duration::from_hours(1)) => Err(Error::invalid(format!(
+                "the machine's credentials end in {} seconds, and so would a URL for {}",
+                left.as_secs(),
+                wanted.as_secs()
+            ))
+            .hint("set a shorter EXPIRE, or use a connection with its own keys")),
+            left => Ok(left.map_or(wanted, |left| left.min(wanted))),
+        }
+    }
+
     /// Copies the current version of a file, replacing any file with the new name.
     async fn copy(&self, from: &str, to: &str) -> Result<()> {
         match self.store.copy(&self.path(from)?, &self.path(to)?).await {
@@ -379,21 +409,30 @@ impl ObjectBackend {
         }
     }
 
-    /// Waits for an asynchronous copy. Until it completes, the target is empty and the source must not be deleted.
-    async fn wait_for_copy(&self, from: &str, to: &str, size: u64) -> Result<()> {
+    /// Like [`Self::find`], but waits while the file is the target of an asynchronous copy, and deletes it if that has failed.
+    /// Neither its size nor its bytes show how far the copy is.
+    async fn find_complete(&self, path: &str) -> Result<Option<FileEntry>> {
+        let Some(bucket) = self.bucket.as_ref().filter(|_| self.copies_later) else {
+            return self.find(path).await;
+        };
         let (began, mut attempt) = (Instant::now(), 1);
-        while Backend::head(self, to).await?.version.size != size {
-            if began.elapsed() > COPY_TIMEOUT {
-                return Err(Error::unavailable(format!(
-                    "{} did not finish copying '{from}' to '{to}' within {} minutes",
-                    self.label.place,
-                    COPY_TIMEOUT.as_secs() / 60
-                )));
+        while let Some(headers) = bucket.head(self.path(path)?.as_ref()).await? {
+            match headers.get("x-ms-copy-status").map(|status| status.as_bytes()) {
+                None | Some(b"success") => return self.find(path).await,
+                Some(b"pending") if began.elapsed() < COPY_TIMEOUT => {
+                    tokio::time::sleep(backoff(attempt)).await
+                }
+                Some(b"pending") => {
+                    let (place, minutes) = (&self.label.place, COPY_TIMEOUT.as_secs() / 60);
+                    return Err(Error::unavailable(format!(
+                        "{place} did not finish copying to '{path}' within {minutes} minutes"
+                    )));
+                }
+                Some(_) => return self.delete(path).await.map(|()| None),
             }
-            tokio::time::sleep(backoff(attempt)).await;
             attempt += 1;
         }
-        Ok(())
+        Ok(None)
     }
 }
 

@@ -74,10 +74,11 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         region,
         endpoint: endpoint.as_ref(),
         place: if in_host { BucketAddressing::Host } else { BucketAddressing::Path },
-        client: &RegionFollower::wrap(client, region, credentials.clone()),
+        client: &client,
         options: &options,
     };
-    let mut store = bucket.store(credentials, label, None)?;
+    let client = &RegionFollower::wrap(client.clone(), bucket.url(), region, credentials.clone());
+    let mut store = Bucket { client, ..bucket }.store(credentials, label, None)?;
     store.copy_headers = options.copy_headers();
     match &mut store.signing {
         signing if options.customer_key.is_some() => *signing = Signing::CustomerKey,
@@ -202,7 +203,7 @@ pub(super) fn configured_sts_endpoint() -> Result<Option<Url>> {
 
 /// Returns the AWS STS endpoint, or the store's own endpoint for S3-compatible stores, which serve both APIs there.
 pub(super) fn sts_endpoint(endpoint: Option<&Url>, region: &str) -> Result<Url> {
-    let aws = |url: &&Url| url.host_str().unwrap_or_default().contains(".amazonaws.com");
+    let aws = |url: &&Url| url.host_str().unwrap_or_default().contains(".amazonaws.");
     match endpoint.filter(|url| !aws(url)) {
         Some(url) => Ok(url.clone()),
         None => {
@@ -225,7 +226,11 @@ pub(super) fn aws_host(region: &str) -> String {
 }
 
 fn aws_domain(region: &str) -> &'static str {
-    if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" }
+    match region.split('-').next() {
+        Some("cn") => "amazonaws.com.cn",
+        Some("eusc") => "amazonaws.eu",
+        _ => "amazonaws.com",
+    }
 }
 
 /// Builds the store for an Alibaba Cloud OSS bucket, using its S3-compatible endpoint.

@@ -7,28 +7,46 @@ use std::sync::OnceLock;
 use async_trait::async_trait;
 use http::{HeaderMap, StatusCode, Uri};
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
-use object_store::client::{HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
+use object_store::client::{
+    HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
+};
 use stevedore_types::Error;
+use tokio::sync::OnceCell;
 
 use super::s3::{aws_host, check_region};
 
 #[derive(Debug)]
 pub(super) struct RegionFollower {
     inner: HttpClient,
+    bucket_url: String,
     configured: String,
     /// `None` for anonymous access.
     credentials: Option<AwsCredentialProvider>,
     /// Set once another region has accepted a request.
     found: OnceLock<String>,
+    /// What the bucket has said when it was asked for its region.
+    stated: OnceCell<Option<String>>,
 }
 
 impl RegionFollower {
     pub(super) fn wrap(
         inner: HttpClient,
+        bucket_url: String,
         region: &str,
         credentials: Option<AwsCredentialProvider>,
     ) -> HttpClient {
-        HttpClient::new(Self { inner, configured: region.to_owned(), credentials, found: OnceLock::new() })
+        let (found, stated) = Default::default();
+        HttpClient::new(Self { inner, bucket_url, configured: region.to_owned(), credentials, found, stated })
+    }
+
+    /// The refusal of a region that an account must opt in to does not name it, but the answer to a HEAD of the bucket does.
+    async fn stated_region(&self) -> Option<String> {
+        let ask = || async {
+            let request =
+                http::Request::head(&self.bucket_url).body(HttpRequestBody::empty()).map_err(drop)?;
+            Ok::<_, ()>(reported_region(self.inner.execute(request).await.map_err(drop)?.headers()))
+        };
+        self.stated.get_or_try_init(ask).await.ok()?.clone()
     }
 
     async fn send_to(&self, region: &str, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
@@ -55,10 +73,14 @@ impl HttpService for RegionFollower {
             return self.send_to(region, request).await;
         }
         let first = self.inner.execute(request.clone()).await?;
+        if !may_be_misdirected(first.status()) {
+            return Ok(first);
+        }
         let region = match reported_region(first.headers()) {
-            Some(region) if region != self.configured && may_be_misdirected(first.status()) => region,
-            _ => return Ok(first),
+            None => self.stated_region().await,
+            region => region,
         };
+        let Some(region) = region.filter(|region| *region != self.configured) else { return Ok(first) };
         let second = self.send_to(&region, request).await?;
         if !may_be_misdirected(second.status()) {
             self.found.get_or_init(|| region);

@@ -37,6 +37,17 @@ pub fn folder_values(path: &str) -> Vec<HivePartitionValue> {
     values
 }
 
+/// Appends the value of a directory, so that [`folder_values`] and other engines read it back.
+pub fn push_escaped(value: &str, out: &mut String) {
+    let looks_null = value == NULL || value.eq_ignore_ascii_case("NULL");
+    for (at, c) in value.char_indices() {
+        match c.is_ascii_control() || "%/\\=?".contains(c) || looks_null && at == 0 {
+            true => out.push_str(&format!("%{:02X}", u32::from(c))),
+            false => out.push(c),
+        }
+    }
+}
+
 fn unescaped(text: &str) -> Cow<'_, str> {
     if text.contains('%') { Cow::Owned(percent_decoded(text)) } else { Cow::Borrowed(text) }
 }

@@ -15,7 +15,7 @@ use stevedore_state::{catalog, keyed};
 use stevedore_storage::{Warehouse, canonical_uri};
 use stevedore_types::{Error, Result};
 
-use super::{blocking, current_state, files, is_alone};
+use super::{blocking, current_state, is_alone};
 
 const LAST_START_FILE: &str = "last-start";
 const ORIGIN_FILE: &str = "warehouse-origin";
@@ -174,5 +174,5 @@ async fn abort_external_refreshes(replica: &Replica) -> Result<()> {
 async fn write_place(record: PathBuf, place: &Place) -> Result<()> {
     let json =
         serde_json::to_vec(place).map_err(|error| Error::internal(format!("encoding a path: {error}")))?;
-    blocking(move || files::replace(&record, &json)).await
+    blocking(move || stevedore_types::local_file::write(&record, &json)).await
 }

@@ -1,14 +1,13 @@
 //! Rewrites the files of a moved warehouse that contain locations. Everything here blocks.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fs::File;
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use stevedore_iceberg::relocation::{self, Relocation};
 use stevedore_jobs::maintenance::descriptions;
 use stevedore_storage::canonical_uri;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, local_file};
 
 use super::position_deletes;
 
@@ -127,7 +126,7 @@ fn edit<E: std::fmt::Display>(
         Ok(Some(bytes)) => {
             // This comes first, because a start that follows an interruption finds nothing left to change in the file.
             delete_checksums(path)?;
-            replace(path, &bytes)?;
+            local_file::write(path, &bytes)?;
         }
         Ok(None) => {}
         Err(error) => {
@@ -145,19 +144,6 @@ fn delete_checksums(path: &Path) -> Result<()> {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(in_file(error, &checksums)),
         _ => Ok(()),
     }
-}
-
-/// Replaces a file atomically and durably. The rename also leaves the original of a hard link as it is.
-pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<()> {
-    let write = || {
-        let partial = path.with_file_name(".relocating");
-        let mut file = File::create(&partial)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        std::fs::rename(&partial, path)?;
-        File::open(path.with_file_name("."))?.sync_all()
-    };
-    write().map_err(|error| in_file(error, path))
 }
 
 fn in_file(error: std::io::Error, path: &Path) -> Error {

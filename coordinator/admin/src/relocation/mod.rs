@@ -164,7 +164,7 @@ async fn read_roots(path: &Path) -> Result<BTreeSet<String>> {
 async fn write_roots(path: &Path, roots: &BTreeSet<String>) -> Result<()> {
     let text: String = roots.iter().flat_map(|root| [root, "\n"]).collect();
     let path = path.to_owned();
-    blocking(move || files::replace(&path, text.as_bytes())).await
+    blocking(move || stevedore_types::local_file::write(&path, text)).await
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {

@@ -153,7 +153,7 @@ pub async fn restore_and_report(
         )
         .hint("set `join` instead of `peers` and `node_id`: the other coordinators then join the first"));
     }
-    std::fs::create_dir_all(&config.data_dir)?;
+    stevedore_types::local_file::create_private_directory(&config.data_dir)?;
     let raft_dir = config.data_dir.join("raft");
     if raft_dir.exists() {
         return Err(Error::already_exists(format!("'{}' already contains a store", raft_dir.display()))

@@ -1,10 +1,9 @@
 //! Loads a coordinator's sealing keys from its configuration, or from a key file that it generated.
 
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use stevedore_cluster::config::CoordinatorConfig;
+use stevedore_types::local_file::NewFile;
 use stevedore_types::secret::SealingKey;
 use stevedore_types::{Error, Result};
 
@@ -42,7 +41,7 @@ pub fn existing_keys(config: &CoordinatorConfig) -> Result<Option<Vec<SealingKey
 /// Writes the configured keys to the data directory, so that a coordinator can start there without configured keys.
 pub fn store_keys(config: &CoordinatorConfig) -> Result<()> {
     let (Some(text), path) = (&config.sealing_key, key_file(config)) else { return Ok(()) };
-    replace_private(&path, text.trim_end()).map_err(|e| of_file(&path, e))
+    NewFile::create_private(&path)?.finish_with(text.trim_end())
 }
 
 /// The file in which a coordinator stores its generated keys: one per line, newest first.
@@ -67,22 +66,8 @@ pub(super) fn add_key(path: &Path) -> Result<SealingKey> {
     let text = SealingKey::generate_text();
     let older = read(path)?.unwrap_or_default();
     let all = format!("{}\n{}", text.expose(), older.trim_end());
-    replace_private(path, all.trim_end()).map_err(|e| of_file(path, e))?;
+    NewFile::create_private(path)?.finish_with(all.trim_end())?;
     SealingKey::from_text(text.expose())
-}
-
-/// Atomically and durably writes a file that only its owner can read.
-fn replace_private(path: &Path, text: &str) -> std::io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file =
-        std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&new, path)?;
-    match path.parent() {
-        Some(folder) => std::fs::File::open(folder)?.sync_all(),
-        None => Ok(()),
-    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use stevedore_cluster::security::sign_in::is_session_token;
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 

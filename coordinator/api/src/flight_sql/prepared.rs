@@ -28,13 +28,8 @@ use uuid::Uuid;
 use super::driver::Driver;
 use super::new_sessions::ASSIGNED_SESSION;
 use super::{FlightSql, named_transaction};
-use crate::connection_options::text_header;
 use crate::session_store::{DriverTransaction, SessionKey};
 
-/// The header that selects which parameters are announced with a type: `all` or `basic`.
-const PARAMETER_TYPES: &str = "x-stevedore-parameter-types";
-/// With `all`, JDBC would reject `setString` for parameters that released versions announce as strings.
-const DEFAULT_PARAMETER_TYPES: &str = "basic";
 const MAX_BOUND: usize = 10_000;
 /// The maximum number of parameter rows that one call may bind.
 const MAX_PARAMETER_ROWS: usize = 100_000;
@@ -137,20 +132,11 @@ impl FlightSql {
     }
 }
 
-/// The handle with which to describe a statement that is being prepared.
-pub(super) fn for_description(
-    mut handle: StatementHandle,
-    metadata: &MetadataMap,
-) -> Result<StatementHandle> {
-    match text_header(metadata, PARAMETER_TYPES)?.as_deref().unwrap_or(DEFAULT_PARAMETER_TYPES) {
-        "all" => {
-            PlanOptions { parameter_targets: Some(Vec::new()), ..PlanOptions::default() }
-                .add_to(&mut handle.settings);
-            Ok(handle)
-        }
-        "basic" => Ok(handle),
-        other => Err(Error::invalid(format!("header {PARAMETER_TYPES}: '{other}' is not all or basic"))),
-    }
+/// The handle with which to describe a statement that is being prepared. JDBC binds only the types that are announced.
+pub(super) fn for_description(mut handle: StatementHandle) -> StatementHandle {
+    PlanOptions { parameter_targets: Some(Vec::new()), ..PlanOptions::default() }
+        .add_to(&mut handle.settings);
+    handle
 }
 
 /// The parameter rows of a `DoPut`.

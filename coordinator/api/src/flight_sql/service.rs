@@ -491,7 +491,7 @@ impl FlightSqlService for FlightSql {
         request: Request<Action>,
     ) -> Result<ActionCreatePreparedStatementResult> {
         let handle = self.prepare(query, request.metadata(), &caller_of(request.extensions())).await?;
-        let described = ok_or_status(for_description(handle.clone(), request.metadata()))?;
+        let described = for_description(handle.clone());
         let driver = Driver::from_headers(request.metadata());
         // JDBC would run a query without announced columns as an update, and cannot bind other types than the announced ones.
         let may_defer = driver != Driver::Jdbc;

@@ -4,7 +4,7 @@ use http::HeaderMap;
 use stevedore_cluster::security::audit::calling_from;
 use stevedore_cluster::security::sign_in::{Caller, basic_text};
 use stevedore_engine::DEFAULT_USER;
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_state::accounts;
 use stevedore_types::{Error, Result};
 
@@ -37,8 +37,7 @@ impl Call {
         begins_session: bool,
     ) -> Result<Self> {
         let authorization = header(&headers, "authorization");
-        let caller =
-            authenticator.authenticate(authorization, Some(remote.address.ip()), begins_session).await?;
+        let caller = authenticator.authenticate(authorization, &remote, begins_session).await?;
         let user = match caller.user() {
             Some(user) => user.to_owned(),
             None => own_name(credential(&headers))?,
@@ -58,7 +57,7 @@ impl Call {
 
     /// The URL of `path` on this port, as this client reaches it.
     pub fn url_of(&self, path: &str) -> Option<String> {
-        let is_secured = is_https(&self.headers, self.remote);
+        let is_secured = is_https(&self.headers, &self.remote);
         Some(format!("{}://{}{path}", if is_secured { "https" } else { "http" }, self.header("host")?))
     }
 
@@ -83,7 +82,7 @@ pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 /// Whether the client uses TLS, with this port or with a proxy.
-pub fn is_https(headers: &HeaderMap, remote: Remote) -> bool {
+pub fn is_https(headers: &HeaderMap, remote: &Remote) -> bool {
     remote.is_secured || header(headers, "x-forwarded-proto") == Some("https")
 }
 

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use http::HeaderMap;
 use http::uri::Authority;
 use stevedore_cluster::security::audit::calling_from;
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_types::{Error, Result};
 
 use super::{HttpError, header, reject};

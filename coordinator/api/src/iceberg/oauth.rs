@@ -11,7 +11,7 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderMap, StatusCode, Uri};
 use serde_json::{Value, json};
 use stevedore_cluster::security::sign_in::Caller;
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::{App, AppState};
@@ -48,8 +48,7 @@ pub(super) async fn token(
                 ));
             }
         };
-        let caller =
-            app.authenticator.authenticate(authorization.as_deref(), Some(remote.address.ip()), true);
+        let caller = app.authenticator.authenticate(authorization.as_deref(), &remote, true);
         issue(&app, caller.await?).await
     };
     match issued.await {
@@ -57,6 +56,7 @@ pub(super) async fn token(
         Err(error) => {
             let (status, code) = match error.kind() {
                 ErrorKind::Unauthenticated => (StatusCode::UNAUTHORIZED, "invalid_client"),
+                ErrorKind::PermissionDenied => (StatusCode::BAD_REQUEST, "unauthorized_client"),
                 ErrorKind::Unsupported => (StatusCode::BAD_REQUEST, "unsupported_grant_type"),
                 ErrorKind::InvalidInput => (StatusCode::BAD_REQUEST, "invalid_request"),
                 _ => (StatusCode::SERVICE_UNAVAILABLE, "temporarily_unavailable"),

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use stevedore_engine::rest_catalog::TableName;
 use stevedore_engine::{NO_SESSION, StatementHandle};
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_types::ids::derived_id;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;

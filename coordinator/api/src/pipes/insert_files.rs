@@ -6,7 +6,7 @@ use axum::extract::{ConnectInfo, Path, Request, State};
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_types::{Error, Result};
 use tokio::task::spawn_blocking;
 

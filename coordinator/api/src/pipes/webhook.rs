@@ -8,7 +8,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use stevedore_cluster::security::sign_in::basic_text;
 use stevedore_pipes::events::parse;
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_state::event_sources::{Channel, EventSource, MessageOutcome, SourceStatus, event_source};
 use stevedore_state::sealing::SecretLocation;
 use stevedore_types::{Error, Result};

@@ -50,6 +50,7 @@ async fn define_task(replica: &Replica, name: &str, body: &str) {
         comment: String::new(),
         settings: BTreeMap::new(),
         body: body.into(),
+        sealed: Default::default(),
     };
     let create = TaskCommand::Create {
         name: name.into(),

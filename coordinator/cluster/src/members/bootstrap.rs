@@ -1,7 +1,6 @@
 //! Startup of a coordinator without configured node ids. It rejoins its previous cluster, joins the cluster that its
 //! warehouse names, or bootstraps a new one. The coordinator that bootstraps a cluster is its founder.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use stevedore_status::Dialer;
 use stevedore_storage::Store;
 use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::ids::NodeId;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result, local_file};
 use uuid::Uuid;
 
 use super::cluster_marker::ClusterMarker;
@@ -94,10 +93,7 @@ fn founder(data_dir: &Path) -> Result<String> {
         Err(error) => return Err(Error::from(error).context(format!("'{}'", path.display()))),
     }
     let name = Uuid::new_v4().simple().to_string();
-    let mut file = std::fs::File::create(&path)?;
-    file.write_all(name.as_bytes())?;
-    file.sync_all()?;
-    std::fs::File::open(data_dir)?.sync_all()?;
+    local_file::write(&path, &name)?;
     Ok(name)
 }
 

@@ -14,7 +14,7 @@ use maud::html;
 use serde::Deserialize;
 use stevedore_coordinator::api::web::Backend;
 use stevedore_coordinator::security::sign_in::Caller;
-use stevedore_server::http_port::Remote;
+use stevedore_server::remote::Remote;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::Routes;
@@ -61,7 +61,7 @@ async fn sign_in(
     mut headers: HeaderMap,
     Form(Credentials { user, password }): Form<Credentials>,
 ) -> Result<Response, Failure> {
-    let cookie = SessionCookie::new(&headers, remote);
+    let cookie = SessionCookie::new(&headers, &remote);
     let basic = format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
     headers
         .insert(AUTHORIZATION, basic.parse().map_err(|_| Error::internal("base64 is not a valid header"))?);
@@ -88,7 +88,7 @@ pub(super) async fn sign_out(
         None => Ok(()),
     };
     // The browser forgets the token even if the cluster cannot revoke it.
-    let cookie = SessionCookie::new(&headers, remote).clear();
+    let cookie = SessionCookie::new(&headers, &remote).clear();
     ([(SET_COOKIE, cookie)], closed.map(|()| url(&["sign-in"]).redirect()).map_err(Failure::from))
         .into_response()
 }

@@ -60,6 +60,7 @@ pub(crate) async fn submit(
         comment: String::new(),
         settings: handle.settings.clone(),
         body: handle.sql.clone(),
+        sealed: Default::default(),
     };
     let command = TaskCommand::Submit { run: job.0, by, definition: Box::new(definition) };
     let result = engine.replica.propose(Command::Task(command)).await?;

@@ -2,18 +2,22 @@
 
 use async_trait::async_trait;
 use futures::{FutureExt, TryStreamExt};
+use iceberg::spec::TableMetadata;
 use stevedore_bind::execution::Execution;
 use stevedore_bind::session::handle::StatementHandle;
-use stevedore_jobs::constraints::{AlterConstraints, RunOnWorker, compile_request};
+use stevedore_jobs::constraints::{AlterConstraints, CheckedChange, RunOnWorker, compile_request};
 use stevedore_jobs::keyed::guards::check_alter;
 use stevedore_parser::ast::{ConstraintChange, CreateTable, ObjectRef};
 use stevedore_proto::v1::QuerySpec;
-use stevedore_tables::committer::{NewTable, constraints};
+use stevedore_state::catalog::Table;
+use stevedore_tables::committer::redefine::TableEdits;
+use stevedore_tables::committer::{Committer, NewTable, PendingCommit, constraints};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::schema::checks::LEVEL;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
 
+use super::add_column::needs_rewrite;
 use super::modify_columns::authorize_null_check;
 use crate::core::Engine;
 use crate::statement_results::key_of;
@@ -31,7 +35,8 @@ impl Engine {
             self.wait_for_column_rewrite(handle, table).await?;
         }
         self.replica.require_level(LEVEL, "a CHECK constraint")?;
-        if let Some(table) = self.table_to_alter(handle, table, if_exists).await? {
+        let name = table;
+        if let Some(table) = self.table_to_alter(handle, name, if_exists).await? {
             stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
             if let Some(field_options) = change.field_options().filter(|_| table.external.is_some()) {
                 refuse_provisional(field_options)?;
@@ -52,6 +57,23 @@ impl Engine {
             let (context, worker) = (&self.context(), &Relay(self, handle));
             let alter =
                 AlterConstraints { context, statement: key_of(handle), table: &table, change, worker };
+            if let ConstraintChange::AddColumn { column, checks, field_options, .. } = change
+                && needs_rewrite(&*self.tables.metadata_of(&table).await?, std::slice::from_ref(column))
+            {
+                // The table must not be rewritten if the rest is going to fail.
+                if !self.job_exists(handle).await? {
+                    alter.dry_run(table.external.as_ref()).boxed().await?;
+                }
+                if self.add_filled_column(handle, name, if_exists, column).boxed().await? {
+                    let (checks, field_options) = (checks.clone(), field_options.clone());
+                    let change = &Attributes(TableEdits { checks, field_options, ..TableEdits::default() });
+                    let rest = AlterConstraints { change, ..alter }.run(None).boxed().await;
+                    rest.map_err(|error| {
+                        error.context("the column is added, but not its constraints and options")
+                    })?;
+                    return Ok(Execution::nothing());
+                }
+            }
             alter.run(table.external.as_ref()).boxed().await?;
         }
         Ok(Execution::nothing())
@@ -84,6 +106,25 @@ impl Engine {
             Relay(self, handle).run(compile_request(&metadata, &create.table.name)?).await?;
         }
         Ok(())
+    }
+}
+
+/// The constraints and options of a column that a rewrite has added.
+struct Attributes(TableEdits);
+
+#[async_trait]
+impl CheckedChange for Attributes {
+    fn adds_checks(&self) -> bool {
+        !self.0.checks.is_empty()
+    }
+
+    async fn plan(
+        &self,
+        committer: &Committer,
+        table: &Table,
+        base: &TableMetadata,
+    ) -> Result<Option<PendingCommit>> {
+        committer.plan_edits(base, &table.name, self.0.clone(), table.last_field_id).await.map(Some)
     }
 }
 

@@ -22,6 +22,7 @@ use stevedore_tables::committer::{Created, check_column_name, constraints, layou
 use stevedore_tables::staging::table_location;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::JobId;
+use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::special_names::readable_names;
@@ -249,7 +250,10 @@ impl Engine {
         if external.is_none() {
             existing_database(&*view, &database)?;
         }
-        let (schema, relations, spec) = self.query_schema(handle, query).await?;
+        let mut describing = handle.clone();
+        PlanOptions { infers_field_types: create.columns.is_empty(), ..PlanOptions::default() }
+            .add_to(&mut describing.settings);
+        let (schema, relations, spec) = self.query_schema(&describing, query).await?;
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let replaced = if or_replace { catalog::table(&*view, &database, &name)? } else { None };
         let target = replaced.as_ref().map(|table| Target { table, change: RowChange::Overwrite });

@@ -1,6 +1,7 @@
 //! The implementation of each statement, one file per kind. A statement is bound to the objects that it names, and becomes a
 //! job or a command.
 
+mod add_column;
 pub(crate) mod adopt;
 pub(crate) mod alter_table;
 mod catalog;

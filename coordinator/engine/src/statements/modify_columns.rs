@@ -31,6 +31,7 @@ use stevedore_types::schema::{Column, ColumnChange, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result, quote};
 
+use super::add_column::{FILLING, check_rewrite, needs_rewrite};
 use super::alter_table::TableEdit;
 use super::conversion_hints;
 use super::conversion_streams::check_streams;
@@ -47,6 +48,8 @@ const FORMAT_LEVEL: u32 = 4;
 pub(super) struct RewriteRequest<'a> {
     pub(super) name: &'a ObjectRef,
     pub(super) changes: &'a [ColumnChange],
+    /// The columns that the statement adds. They are part of the rewrite if the existing rows need a default.
+    pub(super) added: &'a [Column],
     /// The columns with USING, whose values may change as in CAST.
     pub(super) lossy_columns: &'a [String],
     /// The LOAD_FORMAT that the statement gives the table.
@@ -70,7 +73,8 @@ impl Engine {
         changes: Vec<ColumnChange>,
         lossy_columns: &[String],
     ) -> Result<Execution> {
-        let request = RewriteRequest { name, changes: &changes, lossy_columns, new_load_format: None };
+        let request =
+            RewriteRequest { name, changes: &changes, added: &[], lossy_columns, new_load_format: None };
         if !self.job_exists(handle).await? {
             self.wait_for_column_rewrite(handle, name).await?;
             let Some(table) = self.table_to_alter(handle, name, if_exists).await? else {
@@ -164,10 +168,14 @@ pub(super) async fn plan_rewrite(
 ) -> Result<Option<ColumnRewritePlan>> {
     let changes = request.changes;
     let columns = converted_columns(metadata, changes)?;
-    if columns.is_empty() {
+    let added = if needs_rewrite(metadata, request.added) { request.added.to_vec() } else { Vec::new() };
+    if columns.is_empty() && added.is_empty() {
         return Ok(None);
     }
     keyed::check_writable(&*engine.replica.local(), table.id)?;
+    if !added.is_empty() {
+        check_rewrite(engine, table, metadata)?;
+    }
     if table.external.is_some() {
         return Err(Error::not_supported(format!("{REWRITE}, in an external catalog"))
             .hint("add a column and fill it, or load a table of Stevedore's own, which an external table follows FROM CHANGES"));
@@ -178,13 +186,15 @@ pub(super) async fn plan_rewrite(
     }
     let mut needs = Needs::default();
     // An error shows the value that does not fit.
-    needs.relation(Privilege::Select, request.name);
+    if !columns.is_empty() {
+        needs.relation(Privilege::Select, request.name);
+    }
     needs.warehouse(handle.group()?.as_str());
     engine
         .access
         .require(handle, &needs, &mut Entry::default())
         .await
-        .map_err(|error| error.context(REWRITE))?;
+        .map_err(|error| error.context(if columns.is_empty() { FILLING } else { REWRITE }))?;
 
     let mut options = PlanOptions { lossy_columns: request.lossy_columns.to_vec(), ..PlanOptions::default() };
     let schema = TableSchema::from_metadata(metadata)?;
@@ -208,6 +218,7 @@ pub(super) async fn plan_rewrite(
     let plan = ColumnRewritePlan {
         table: table.id,
         changes: changes.to_vec(),
+        added,
         base_snapshot: metadata.current_snapshot_id(),
         parts: engine.parts_of(metadata, None),
         settings,

@@ -165,7 +165,10 @@ fn unset(definition: &mut TaskDefinition, name: &str) -> Result<()> {
     match name {
         "warehouse" => definition.warehouse = WorkerGroup::default(),
         "schedule" => definition.schedule = None,
-        "when" => definition.condition = None,
+        "when" => {
+            definition.condition = None;
+            definition.sealed.remove(tasks::CONDITION);
+        }
         "comment" => definition.comment.clear(),
         "suspend_task_after_num_failures" => definition.suspend_after = None,
         "error_integration" => definition.error_integration = None,
@@ -198,10 +201,12 @@ pub(super) fn altered(
         AlterTaskAction::ModifyBody(body) => {
             check_body(body)?;
             definition.body.clone_from(body);
+            definition.sealed.remove(tasks::BODY);
         }
         AlterTaskAction::ModifyCondition(condition) => {
             check_no_secret(condition)?;
             definition.condition = Some(condition.clone());
+            definition.sealed.remove(tasks::CONDITION);
         }
         AlterTaskAction::AddAfter(names) => {
             for name in tasks_named(view, names)? {
@@ -311,8 +316,10 @@ impl Engine {
             comment: String::new(),
             settings: BTreeMap::new(),
             body: create.body.clone(),
+            sealed: BTreeMap::new(),
         };
         apply_options(&*view, &mut definition, &create.options)?;
+        let definition = self.seal_task(&create.name, definition)?;
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let (name, owner) = (create.name.clone(), handle.user.clone());
         let command = TaskCommand::Create { name, owner, definition, if_not_exists, or_replace };
@@ -353,6 +360,7 @@ impl Engine {
             }
             let is_rewritten =
                 matches!(alter.action, AlterTaskAction::ModifyBody(_) | AlterTaskAction::ModifyCondition(_));
+            let definition = if is_rewritten { self.seal_task(&task.name, definition)? } else { definition };
             alter_command(view, handle, &task, (definition, started), is_rewritten, self.replica.now_ms())
                 .map(Some)
         })
@@ -381,6 +389,7 @@ mod tests {
             comment: String::new(),
             settings: BTreeMap::new(),
             body: "SELECT 1".into(),
+            sealed: Default::default(),
         };
         Task {
             id: TaskId(1),

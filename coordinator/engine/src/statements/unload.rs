@@ -3,13 +3,11 @@
 //! This module binds the statement and reads its result from the job's record. Workers write the files under hidden names, and
 //! the leader gives them their final names in the job's committing phase (`jobs::scheduler::unload`).
 
-use std::collections::BTreeSet;
-
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use iceberg::spec::TableMetadata;
 use stevedore_bind::columns::statements::{UNLOADED, UNLOADED_FILES};
 use stevedore_bind::execution::Execution;
-use stevedore_bind::formats::resolve_format;
+use stevedore_bind::formats::declared_format;
 use stevedore_bind::results::Value;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::plan::{JobPlan, RelationPlan, RelationTarget, UnloadPlan};
@@ -19,22 +17,16 @@ use stevedore_parser::ast::{LocationRef, Unload};
 use stevedore_state::jobs::{JobKind, JobSpec};
 use stevedore_storage::ListOptions;
 use stevedore_tables::stores::{LocationPlan, ResolvedSource};
-use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_types::ids::JobId;
-use stevedore_types::location::directory_of;
 use stevedore_types::store_kind::StoreKind;
-use stevedore_types::unloaded_file::UnloadedFile;
+use stevedore_types::unloaded_file::has_generated_name;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::core::Engine;
 use crate::jobs::query_job;
 use crate::query::query_plan;
 use crate::query::streams::consumed;
-
-/// The start of every file name that an unload generates.
-const FILE_PREFIX: &str = "data_";
-const CONCURRENT_LISTINGS: usize = 16;
 
 impl Engine {
     pub(crate) async fn copy_into_location(
@@ -48,15 +40,6 @@ impl Engine {
         }
         let job = self.job_result(JobId(handle.id)).await?;
         let files = unloaded_files(&*self.replica.local(), &job)?;
-        // The unload has succeeded, even if its location cannot be listed.
-        if unload.overwrite
-            && !unload.use_raw_path
-            && let Ok(Some(note)) = self.earlier_files_note(handle, unload, &files).await
-        {
-            // A task has no client that would receive the note.
-            tracing::warn!(job = %job.id, "{}", note.text);
-            self.workers.put_notes(handle.id, &handle.user, vec![note]);
-        }
         if unload.detailed_output {
             let mut rows: Vec<(String, Vec<Value>)> = files
                 .into_iter()
@@ -71,48 +54,11 @@ impl Engine {
         Ok(Execution::rows(UNLOADED, &[row])?.with_affected(job.rows as i64))
     }
 
-    /// Warns about files of earlier unloads that OVERWRITE left beside the `written` ones. Other partitions are meant to stay.
-    async fn earlier_files_note(
-        &self,
-        handle: &StatementHandle,
-        unload: &Unload,
-        written: &[UnloadedFile],
-    ) -> Result<Option<Note>> {
-        let place = {
-            let view = self.replica.local();
-            let (mut target, _) = self.stores.plan(&*view, &handle.user, &unload.location, None, None)?;
-            as_folder(&mut target.path, &mut target.place, &unload.location);
-            self.stores.resolve(&*view, &target)?
-        };
-        let written: BTreeSet<String> =
-            written.iter().map(|file| format!("{}{}", place.prefix, file.name)).collect();
-        let mut directories: BTreeSet<String> =
-            written.iter().map(|path| directory_of(path).to_owned()).collect();
-        if !unload.partitioned {
-            directories.insert(place.prefix.clone());
-        }
-        let listings: Vec<_> = directories
-            .iter()
-            .map(|directory| place.store.list(&format!("{directory}{FILE_PREFIX}"), ListOptions::default()))
-            .collect();
-        let mut listed = futures::stream::iter(listings).flatten_unordered(CONCURRENT_LISTINGS).boxed();
-        while let Some(file) = listed.try_next().await? {
-            if directories.contains(directory_of(&file.path)) && !written.contains(&file.path) {
-                let text = format!(
-                    "OVERWRITE did not replace all earlier files, such as '{}', so readers may see old or duplicate \
-                     rows: REMOVE the files before you unload",
-                    place.name_of(&file.path)
-                );
-                return Ok(Some(Note::new(Code::POSSIBLE_DUPLICATE, text)));
-            }
-        }
-        Ok(None)
-    }
-
     pub(crate) async fn bind_unload(&self, handle: &StatementHandle, unload: &Unload) -> Result<JobSpec> {
         let view = self.replica.read().await?;
         let (mut target, stage) = self.stores.plan(&*view, &handle.user, &unload.location, None, None)?;
-        let format = resolve_format(&*view, unload.file_format.as_ref(), stage.as_ref())?;
+        let declared = declared_format(&*view, unload.file_format.as_ref(), stage.as_ref())?;
+        let format = format_for_name(declared, if unload.use_raw_path { unload.location.path() } else { "" });
         check_format(&format)?;
         if !unload.use_raw_path {
             as_folder(&mut target.path, &mut target.place, &unload.location);
@@ -170,6 +116,7 @@ impl Engine {
             partitioned: unload.partitioned,
             include_query_id: unload.include_query_id,
             raw_path: unload.use_raw_path,
+            overwrite: unload.overwrite,
             parts,
         }));
         let plan = self.store_plan(JobId(handle.id), plan).await?;
@@ -199,6 +146,17 @@ fn as_folder(path: &mut String, place: &mut LocationPlan, location: &LocationRef
         }
         _ => slashed(path),
     }
+}
+
+/// The name of a single file decides what the format leaves open, so that `report.csv.gz` is what it says.
+fn format_for_name(declared: Option<Box<FileFormat>>, name: &str) -> FileFormat {
+    let of_name = || FileFormat::defaults(FormatKind::of_path(name).unwrap_or(FormatKind::Parquet));
+    let mut format = declared.map_or_else(of_name, |format| *format);
+    let compression = Compression::of_path(name);
+    if format.kind.is_text() && format.compression == Compression::Auto && compression != Compression::None {
+        format.compression = compression;
+    }
+    format
 }
 
 fn check_format(format: &FileFormat) -> Result<()> {
@@ -252,7 +210,7 @@ async fn check_free(unload: &Unload, place: &ResolvedSource) -> Result<()> {
         let mut found = None;
         while let Some(file) = files.next().await {
             let path = file?.path;
-            if path.rsplit('/').next().is_some_and(|name| name.starts_with(FILE_PREFIX)) {
+            if has_generated_name(&path) {
                 found = Some(path);
                 break;
             }

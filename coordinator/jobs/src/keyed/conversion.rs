@@ -48,6 +48,7 @@ pub(super) fn plan(
     let plan = ColumnRewritePlan {
         table,
         changes: conversions.into_iter().map(|(_, change)| change).collect(),
+        added: Vec::new(),
         base_snapshot: metadata.current_snapshot_id(),
         parts: TableSize::at(metadata, None).parts(context.scheduling.slice_bytes),
         settings,

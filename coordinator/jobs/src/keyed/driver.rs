@@ -94,7 +94,7 @@ async fn refresh_if_due(
         Err(error) if is_postponed(&error) => replica.timer().sleep(POSTPONEMENT).await,
         Err(error) => {
             let name = keyed::full_name(&*replica.local(), table).unwrap_or_default();
-            tracing::warn!(table = name, %error, "a keyed table was not refreshed");
+            tracing::warn!(table = name, error = %error.for_log(), "a keyed table was not refreshed");
             hold.observe(Backlog::read(&*replica.local(), &keyed)?, replica.now_ms());
             // The failure may not have been recorded.
             replica.timer().sleep(MIN_RETRY).await;

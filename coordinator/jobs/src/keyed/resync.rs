@@ -144,7 +144,7 @@ impl<'a> Resync<'a> {
             Ok(count) => format!("{count} keys"),
             // The number is not worth the refresh.
             Err(error) => {
-                tracing::warn!(%error, "the keys that a full load removes were not counted");
+                tracing::warn!(error = %error.for_log(), "the keys that a full load removes were not counted");
                 "any keys".to_owned()
             }
         };

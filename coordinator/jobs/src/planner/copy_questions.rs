@@ -24,6 +24,8 @@ pub enum CopyQuestion {
     Columns,
     /// The rows that it would reject, as a rejects table would receive them.
     Rejects,
+    /// The files whose paths its WHERE excludes.
+    UnwantedFiles,
 }
 
 /// Builds a read-only worker request about the files of a COPY. `columns` are the new columns that the COPY would add.
@@ -44,6 +46,7 @@ pub fn copy_check(
     let (kind, rows) = match question {
         CopyQuestion::Errors | CopyQuestion::Rejects => (v1::CopyCheckKind::CheckErrors, 0),
         CopyQuestion::Rows(max) => (v1::CopyCheckKind::CheckRows, max.unwrap_or(0)),
+        CopyQuestion::UnwantedFiles => (v1::CopyCheckKind::CheckUnwantedFiles, 0),
         CopyQuestion::Columns => (v1::CopyCheckKind::CheckColumns, 0),
     };
     let rejects = (question == CopyQuestion::Rejects).then(v1::Rejects::default);

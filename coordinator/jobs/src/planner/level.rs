@@ -27,6 +27,7 @@ fn of_options(plan: &JobPlan) -> u32 {
             of_query(query).max(u32::from(!rewritten.is_empty()))
         }
         JobPlan::Ingest(_) => 0,
+        JobPlan::ColumnRewrite(plan) if !plan.added.is_empty() => 7,
         JobPlan::Revert(_) | JobPlan::ColumnRewrite(_) => 2,
         JobPlan::Keyed(_, keyed) if keyed.follows_all_rows() || keyed.new_columns.is_some() => 5,
         JobPlan::Keyed(_, keyed) if keyed.unchanged_value.is_some() => 4,

@@ -265,6 +265,9 @@ pub struct UnloadPlan {
     pub include_query_id: bool,
     /// USE_RAW_PATH: the target is the path of the file.
     pub raw_path: bool,
+    /// OVERWRITE: the files of earlier unloads are deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overwrite: bool,
     /// The number of slices, each of which unloads its share of the table's data files. Always 1 unless a whole table is
     /// unloaded.
     pub parts: u32,
@@ -303,11 +306,14 @@ impl MutationPlan {
     }
 }
 
-/// The plan of an ALTER TABLE MODIFY COLUMN that rewrites the table. Each slice reads the version that is current when it starts.
+/// The plan of an ALTER TABLE that rewrites the table. Each slice reads the version that is current when it starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColumnRewritePlan {
     pub table: TableId,
     pub changes: Vec<ColumnChange>,
+    /// New columns, whose defaults the existing rows get. Feature level 7.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub added: Vec<Column>,
     /// The snapshot when the statement began.
     pub base_snapshot: Option<i64>,
     /// The number of slices, each of which rewrites its share of the data files.
@@ -317,9 +323,20 @@ pub struct ColumnRewritePlan {
 }
 
 impl ColumnRewritePlan {
-    /// `columns` are the converted columns of that schema, with their new field ids.
+    /// The columns that need new field ids: the converted ones, and then the added ones.
+    pub(crate) fn new_fields(&self, metadata: &TableMetadata) -> Result<Vec<Column>> {
+        Ok([converted_columns(metadata, &self.changes)?, self.added.clone()].concat())
+    }
+
+    /// `columns` are the [`Self::new_fields`] of that schema, with their ids.
     #[doc(hidden)]
-    pub fn conversion(&self, schema_id: i32, columns: Vec<Column>) -> Result<Conversion> {
+    pub fn conversion(&self, schema_id: i32, mut columns: Vec<Column>) -> Result<Conversion> {
+        let reserved = columns.split_off(columns.len().saturating_sub(self.added.len()));
+        let added = self
+            .added
+            .iter()
+            .zip(reserved)
+            .map(|(column, Column { id, .. })| Column { id, ..column.clone() });
         let timezone = self.settings.get("timezone").map_or("UTC", String::as_str).to_owned();
         let PlanOptions { text_format, lossy_columns, converts_only_nulls, .. } =
             PlanOptions::from_settings(&self.settings)?;
@@ -327,6 +344,7 @@ impl ColumnRewritePlan {
             changes: self.changes.clone(),
             schema_id,
             columns,
+            added: added.collect(),
             timezone,
             text_format,
             lossy_columns,
@@ -338,6 +356,7 @@ impl ColumnRewritePlan {
     #[doc(hidden)]
     pub async fn skip_empty_columns(&mut self, context: &Context, metadata: &TableMetadataRef) -> Result<()> {
         if context.replica.level()? >= drift::LEVEL
+            && self.added.is_empty()
             && !adds_not_null(metadata, &self.changes)?
             && context.committer.has_only_nulls(metadata, &self.changes).await?
         {
@@ -351,7 +370,7 @@ impl ColumnRewritePlan {
     #[doc(hidden)]
     pub fn preview(&self, metadata: &TableMetadata) -> Result<TableMetadata> {
         check_no_branches(metadata)?;
-        let mut columns = converted_columns(metadata, &self.changes)?;
+        let mut columns = self.new_fields(metadata)?;
         assign_ids(&mut columns, metadata.last_column_id());
         self.conversion(metadata.current_schema_id(), columns)?.preview(metadata)
     }

@@ -179,6 +179,11 @@ async fn column_rewrite_slice(
         destination.target(&job.table_name, (conversion.schema_id, job.spec_id), &[], &[])?;
     target.iceberg_schema = serde_json::to_string(&schema).map_err(json)?;
     target.properties.extend(properties);
+    if let Some(first) = conversion.added.first() {
+        // As in an INSERT, the other columns get their defaults.
+        let ids = schema.as_struct().fields().iter().map(|field| field.id);
+        target.field_ids = ids.take_while(|id| *id != first.id).collect();
+    }
     let scan = v1::TableScan {
         metadata_location: table.metadata_location,
         warehouse: target.warehouse.clone(),

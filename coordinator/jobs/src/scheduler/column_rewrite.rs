@@ -5,13 +5,12 @@
 
 use stevedore_state::command::WantedColumn;
 use stevedore_state::jobs::{self, JobKind};
-use stevedore_tables::committer::converted_columns;
 use stevedore_tables::context::Context;
 use stevedore_types::ids::{JobId, TableId};
-use stevedore_types::schema::ColumnChange;
 use stevedore_types::{Error, Result};
 
 use super::columns;
+use crate::planner::plan::{ColumnRewritePlan, JobPlan};
 
 /// How often the slices may run again.
 const MAX_ROUNDS: u32 = 3;
@@ -32,11 +31,11 @@ pub(super) async fn wait_for_writers(context: &Context, job: JobId, table: Table
     Ok(())
 }
 
-/// Reserves new field ids for the converted columns.
-pub(super) async fn reserve(context: &Context, job: JobId, changes: &[ColumnChange]) -> Result<()> {
+/// Reserves new field ids for the converted and added columns.
+pub(super) async fn reserve(context: &Context, job: JobId, plan: &ColumnRewritePlan) -> Result<()> {
     loop {
         let metadata = columns::metadata_of(context, job).await?;
-        let converted = converted_columns(&metadata, changes)?.into_iter();
+        let converted = plan.new_fields(&metadata)?.into_iter();
         let wanted = converted
             .map(|column| WantedColumn { name: column.name, ty: column.ty, exists: false })
             .collect();
@@ -50,12 +49,7 @@ pub(super) async fn reserve(context: &Context, job: JobId, changes: &[ColumnChan
 ///
 /// # Errors
 /// `conflict` after too many rounds; rejected commands.
-pub(super) async fn restart(
-    context: &Context,
-    job: JobId,
-    changes: &[ColumnChange],
-    conflict: &Error,
-) -> Result<()> {
+pub(super) async fn restart(context: &Context, job: JobId, conflict: &Error) -> Result<()> {
     if jobs::job_columns(&*context.replica.local(), job)?.is_none_or(|columns| columns.rounds >= MAX_ROUNDS) {
         return Err(conflict
             .clone()
@@ -63,6 +57,9 @@ pub(super) async fn restart(
             .hint("pause the table's other writers, and run the statement again"));
     }
     tracing::info!(%job, %conflict, "rewriting the columns again");
-    reserve(context, job, changes).await?;
+    let JobPlan::ColumnRewrite(plan) = JobPlan::of(context, &context.spec(job)?).await? else {
+        return Err(Error::internal("a rewrite of columns has no plan"));
+    };
+    reserve(context, job, &plan).await?;
     columns::reopen(context, job).await
 }

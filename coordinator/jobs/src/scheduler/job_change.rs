@@ -187,10 +187,10 @@ impl JobChange {
         {
             return Ok(None);
         }
-        if let (WriteMode::Convert(.., conversion), Err(error)) = (&self.mode, &pending)
+        if let (WriteMode::Convert(..), Err(error)) = (&self.mode, &pending)
             && error.is_lost_race()
         {
-            column_rewrite::restart(context, job, &conversion.changes, error).await?;
+            column_rewrite::restart(context, job, error).await?;
             return Ok(None);
         }
         match pending {

@@ -552,7 +552,7 @@ impl Driver {
     }
 
     async fn abort(&self, id: JobId, error: Error) {
-        tracing::warn!(job = %id, %error, "aborting a job");
+        tracing::warn!(job = %id, error = %error.for_log(), "aborting a job");
         let end = Command::EndJob { job: id, end: JobEnding::Aborted(error) };
         if let Err(error) = self.context.replica.propose(end).await {
             tracing::warn!(job = %id, %error, "a job was not aborted yet");
@@ -586,7 +586,7 @@ impl Driver {
             let max = if phase == JobPhase::Claiming { MAX_TRIES_OF_LISTING } else { MAX_TRIES };
             // A committed job is never aborted: the last purge attempt skips files that cannot be deleted.
             if phase == JobPhase::Purging || (transient && tries < max) {
-                tracing::warn!(job = %id, %error, tries, "a job's step failed, trying again");
+                tracing::warn!(job = %id, error = %error.for_log(), tries, "a job's step failed, trying again");
                 self.context.replica.timer().sleep(BACKOFF.exponential(tries)).await;
                 continue;
             }

@@ -69,7 +69,7 @@ pub(super) async fn claim_with(
                 JobPlan::Mutation(mutation) | JobPlan::Keyed(mutation, _) => mutation.slices(),
                 JobPlan::ColumnRewrite(rewrite) => {
                     column_rewrite::wait_for_writers(context, job, rewrite.table).await?;
-                    column_rewrite::reserve(context, job, &rewrite.changes).await?;
+                    column_rewrite::reserve(context, job, rewrite).await?;
                     rewrite.parts
                 }
                 JobPlan::Revert(_) | JobPlan::RevertDeliveries(..) => 0,

@@ -3,7 +3,9 @@
 //! Accepted slices write their files under hidden names. This module renames them to the names that users see, then proposes
 //! the command that ends the job. Renaming can be repeated from the start: a file whose hidden name is gone has already been
 //! renamed. Once a job has ended, whatever its outcome, files that remain under hidden names are deleted. If only some files
-//! could be renamed, those are deleted too.
+//! could be renamed, those are deleted too, unless they may have replaced others.
+
+use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt};
 use stevedore_state::command::{Command, JobCommit};
@@ -13,7 +15,8 @@ use stevedore_state::view::ReadView;
 use stevedore_storage::{ListOptions, UNFINISHED};
 use stevedore_tables::context::Context;
 use stevedore_tables::stores::{ResolvedSource, Stores};
-use stevedore_types::unloaded_file::UnloadedFile;
+use stevedore_types::location::directory_of;
+use stevedore_types::unloaded_file::{NAME_PREFIX, UnloadedFile, has_generated_name};
 use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::planner::plan::UnloadPlan;
@@ -42,6 +45,7 @@ pub(super) async fn commit(context: &Context, job: &Job, plan: &UnloadPlan) -> R
         (folder_of(&context.stores, &*view, plan)?, unloaded_files(&*view, job)?)
     };
     let (store, folder) = (&source.store, &folder);
+    let written = files.iter().map(|file| format!("{folder}{}", file.name)).collect();
     futures::stream::iter(files)
         .map(|file| async move {
             let (hidden, name) = (format!("{folder}{}", file.hidden), format!("{folder}{}", file.name));
@@ -59,10 +63,41 @@ pub(super) async fn commit(context: &Context, job: &Job, plan: &UnloadPlan) -> R
         .buffer_unordered(CONCURRENCY)
         .try_collect::<()>()
         .await?;
+    if plan.overwrite {
+        let deleted = delete_earlier_files(&source, plan, &written).await;
+        deleted.map_err(|error| error.context("OVERWRITE cannot delete the files of an earlier unload"))?;
+    }
     let commit = JobCommit { job: job.id, tables: Vec::new(), new_table: None };
     context.replica.propose_for::<CommitOutcome>(Command::CommitJob(commit)).await?;
     tracing::info!(job = %job.id, rows = job.rows, "unloaded");
     Ok(())
+}
+
+/// Leaves the `written` files as the only ones of an unload in their directories. Other partitions stay.
+async fn delete_earlier_files(
+    target: &ResolvedSource,
+    plan: &UnloadPlan,
+    written: &BTreeSet<String>,
+) -> Result<()> {
+    let store = &target.store;
+    if plan.raw_path {
+        return if written.is_empty() { store.delete(&target.prefix).await } else { Ok(()) };
+    }
+    let mut directories: BTreeSet<&str> = written.iter().map(|path| directory_of(path)).collect();
+    if !plan.partitioned {
+        directories.insert(&target.prefix);
+    }
+    let list = |directory: &&str| store.list(&format!("{directory}{NAME_PREFIX}"), ListOptions::default());
+    let listings = Vec::from_iter(directories.iter().map(list));
+    let is_earlier = |path: &String| {
+        has_generated_name(path) && directories.contains(directory_of(path)) && !written.contains(path)
+    };
+    futures::stream::iter(listings)
+        .flatten_unordered(CONCURRENCY)
+        .boxed()
+        .try_filter(|file| std::future::ready(is_earlier(&file.path)))
+        .try_for_each_concurrent(CONCURRENCY, |file| async move { store.delete(&file.path).await })
+        .await
 }
 
 /// Deletes the files that an ended job left under hidden names, and the already renamed files of an aborted job. Returns
@@ -76,11 +111,12 @@ pub(super) async fn sweep(stores: &Stores, view: &dyn ReadView, job: &Job, plan:
     };
     let store = &source.store;
     // Names that contain the job's id cannot belong to anything else.
-    let published = if job.phase == JobPhase::Aborted && plan.include_query_id && !plan.raw_path {
-        unloaded_files(view, job)?
-    } else {
-        Vec::new()
-    };
+    let published =
+        if job.phase == JobPhase::Aborted && plan.include_query_id && !plan.raw_path && !plan.overwrite {
+            unloaded_files(view, job)?
+        } else {
+            Vec::new()
+        };
     let published = published.into_iter().map(|file| Ok(format!("{folder}{}", file.name)));
     store
         .list(&format!("{folder}{UNFINISHED}unload-{}-", job.id), ListOptions::default())

@@ -13,7 +13,7 @@ use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::location::directory_of;
 use stevedore_types::{Error, Result};
 
-use super::{Load, Purpose, Selector, ties};
+use super::{Load, Purpose, Selector, ties, unwanted_files};
 use crate::loads::reload::ReloadPlan;
 use crate::planner::deliveries::Deliveries;
 use crate::planner::ledger_paths::complete_listing_plan;
@@ -75,6 +75,7 @@ pub(super) struct Listing<'a> {
     /// Taken from `candidates`, and not judged yet.
     ahead: VecDeque<Candidate>,
     has_ended: bool,
+    omits_unwanted: bool,
     pub(super) listed: usize,
 }
 
@@ -107,6 +108,8 @@ impl<'a> Listing<'a> {
             }
         };
         Ok(Self {
+            // A delivery is taken whole.
+            omits_unwanted: deliveries.is_none() && unwanted_files::matter_to(load)?,
             selector,
             screening,
             deliveries,
@@ -136,9 +139,12 @@ impl<'a> Listing<'a> {
     }
 
     async fn next_candidate(&mut self) -> Result<Option<Candidate>> {
-        if self.ahead.is_empty() {
+        let load = self.selector.load;
+        while self.ahead.is_empty() && !self.has_ended {
             let look_ahead = self.screening.look_ahead();
-            while !self.has_ended && self.ahead.len() < look_ahead.max(1) {
+            let count =
+                if self.omits_unwanted { unwanted_files::FILES_PER_REQUEST } else { look_ahead.max(1) };
+            while !self.has_ended && self.ahead.len() < count {
                 match self.candidates.next().await? {
                     Some(file) => {
                         let manifest =
@@ -148,12 +154,21 @@ impl<'a> Listing<'a> {
                     None => self.has_ended = true,
                 }
             }
+            if self.omits_unwanted && !self.ahead.is_empty() {
+                let names = unwanted_files::among(load, &self.files_ahead()).await?;
+                self.ahead.retain(|candidate| !names.contains(load.source.name_of(&candidate.file.path)));
+                self.listed += names.len();
+            }
             if look_ahead > 0 {
-                let files: Vec<_> = self.ahead.iter().map(|candidate| candidate.file.clone()).collect();
+                let files = self.files_ahead();
                 self.screening.read_ahead(&files).await?;
             }
         }
         Ok(self.ahead.pop_front())
+    }
+
+    fn files_ahead(&self) -> Vec<FileEntry> {
+        self.ahead.iter().map(|candidate| candidate.file.clone()).collect()
     }
 
     fn count_file(&mut self) -> Result<()> {

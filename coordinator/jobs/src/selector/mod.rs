@@ -20,6 +20,7 @@ mod reruns;
 pub mod snapshots;
 mod symlinks;
 mod ties;
+mod unwanted_files;
 pub mod validation;
 
 use std::collections::{BTreeMap, HashSet};

@@ -58,7 +58,7 @@ impl Loader {
                 }
                 Ok(LoadFix::Unknown) => {}
                 Err(error) => {
-                    tracing::info!(pipe = self.pipe.name, %error, "no fix was found for a failed file")
+                    tracing::info!(pipe = self.pipe.name, error = %error.for_log(), "no fix was found for a failed file")
                 }
             }
         }

@@ -23,6 +23,8 @@ pub struct FileReference {
     pub path: String,
     /// The further arguments of a function such as `read_csv`.
     pub arguments: Vec<Argument>,
+    /// Whether the function is for CSV, whatever the name of the file.
+    pub is_csv: bool,
     /// The bytes of the statement, with the quotes or the call.
     pub range: Range<usize>,
 }
@@ -203,7 +205,8 @@ fn read_call(sql: &str, tokens: &[Token]) -> Option<FileReference> {
         rest = following;
     }
     let close = rest.first().filter(|token| token.is_sym(")"))?;
-    Some(FileReference { path, arguments, range: function.start..close.end })
+    let is_csv = is_word(Some(function), &["read_csv", "read_csv_auto"]);
+    Some(FileReference { path, arguments, is_csv, range: function.start..close.end })
 }
 
 fn end_of_argument(tokens: &[Token]) -> Option<usize> {
@@ -238,6 +241,7 @@ fn local_file(token: &Token) -> Option<FileReference> {
     let path = text.strip_prefix("file://").unwrap_or(text);
     let is_local = !path.is_empty() && !path.contains("://") && !path.starts_with('@');
     is_local.then(|| FileReference {
+        is_csv: false,
         path: path.to_owned(),
         arguments: Vec::new(),
         range: token.start..token.end,

@@ -50,7 +50,10 @@ use catalog_names::Resolver;
 pub use compat::ScanFilter;
 #[doc(hidden)]
 pub use mask::mask_row_values;
-pub use mask::{has_secret, mask_for_job, mask_for_record, mask_secrets, mask_signatures};
+pub use mask::{
+    has_secret, mask_for_job, mask_for_log, mask_for_record, mask_secrets, mask_signatures,
+    without_signatures,
+};
 #[doc(hidden)]
 pub use query::location_use::{RowBounds, row_bounds, subqueries_reading};
 #[doc(hidden)]

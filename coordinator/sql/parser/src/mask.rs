@@ -42,25 +42,38 @@ pub fn mask_for_job(sql: &str) -> String {
     mask(sql, Purpose::Job)
 }
 
-/// Masks a statement for logs and the audit log. Also hides all comments and the strings in SET VARIABLE.
+/// Masks a statement for the debug log and the audit log. Also hides all comments and the strings in SET VARIABLE.
 pub fn mask_for_record(sql: &str) -> String {
     mask(sql, Purpose::Record)
 }
 
-/// Masks only URL signatures. For the text of a task, which is displayed as written.
-pub fn mask_signatures(sql: &str) -> String {
-    mask_nested_signatures(sql, 0)
+/// Masks a statement for the default log, which has no literals.
+pub fn mask_for_log(sql: &str) -> String {
+    let sql = mask_for_record(sql);
+    let (tokens, readable) =
+        tokenize(&sql).map_or_else(|failed| (failed.tokens, failed.offset), |tokens| (tokens, sql.len()));
+    mask_literals(sql.get(..readable).unwrap_or(""), &tokens)
 }
 
-fn mask_nested_signatures(sql: &str, depth: usize) -> String {
+/// Masks only URL signatures. For the text of a task, which is displayed as written.
+pub fn mask_signatures(sql: &str) -> String {
+    rewrite_urls(sql, signatures::masked, 0)
+}
+
+/// Replaces URL signatures with placeholders.
+pub fn without_signatures(sql: &str) -> String {
+    rewrite_urls(sql, |url| signatures::extract(url).0, 0)
+}
+
+fn rewrite_urls(sql: &str, rewrite: fn(&str) -> String, depth: usize) -> String {
     let (mut masked, mut copied) = (String::with_capacity(sql.len()), 0);
     let tokens = tokenize(sql).unwrap_or_else(|failed| failed.tokens);
     for (index, token) in tokens.iter().enumerate() {
         let (Tok::Str(url) | Tok::Uri(url)) = &token.tok else { continue };
         let shown = if depth < MAX_SCRIPT_DEPTH && is_script(&tokens, index, true) {
-            mask_nested_signatures(url, depth + 1)
+            rewrite_urls(url, rewrite, depth + 1)
         } else {
-            signatures::masked(url)
+            rewrite(url)
         };
         if shown != *url {
             masked.extend([sql.get(copied..token.start).unwrap_or(""), &text_literal(&shown)]);
@@ -88,14 +101,18 @@ pub fn mask_row_values(sql: &str) -> String {
     let Some(first) = [writes, replaces, creates, calls, reads].into_iter().flatten().min() else {
         return sql.to_owned();
     };
+    mask_literals(sql.get(..readable).unwrap_or(""), &tokens[first..])
+}
+
+fn mask_literals(sql: &str, tokens: &[Token]) -> String {
     let (mut masked, mut copied) = (String::with_capacity(sql.len()), 0);
-    for token in &tokens[first..] {
+    for token in tokens {
         if let Tok::Str(_) | Tok::Hex(_) | Tok::Number(_) = token.tok {
             masked.extend([sql.get(copied..token.start).unwrap_or(""), MASK]);
             copied = token.end;
         }
     }
-    masked + sql.get(copied..readable).unwrap_or("")
+    masked + sql.get(copied..).unwrap_or("")
 }
 
 /// Whether a string is the script of EXECUTE IMMEDIATE or CREATE PROCEDURE.

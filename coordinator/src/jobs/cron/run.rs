@@ -158,6 +158,7 @@ impl<'a> Attempt<'a> {
         let view = self.engine.replica().read().await.map_err(without_query)?;
         let run = tasks::task_run(&*view, self.number).map_err(without_query)?;
         let Some(mut run) = run.filter(|run| !run.state.is_ended()) else { return Ok(()) };
+        run.definition = self.engine.open_task(&run.name, run.definition).map_err(without_query)?;
         run.definition = legacy::task_definition(&*view, run.task, &run.definition).map_err(without_query)?;
         let owner = accounts::owner(&*view, &Object::Task(run.task)).map_err(without_query)?;
         let mut session = session_of(&run, owner);

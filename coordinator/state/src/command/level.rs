@@ -492,8 +492,10 @@ fn of_task(definition: &TaskDefinition) -> u32 {
         comment: _,
         settings: _,
         body: _,
+        sealed,
     } = definition;
     match schedule {
+        _ if !sealed.is_empty() => crate::rules_upgrade::LEVEL,
         // Older leaders do not support the year field.
         Some(Schedule::Cron { expression, timezone: _ }) => {
             unless(expression.split_whitespace().count() <= 6, NEW_IN_1)
@@ -544,6 +546,7 @@ fn of_member_command(command: &MemberCommand) -> u32 {
 
 fn of_sealing_command(command: &SealingCommand) -> u32 {
     match command {
+        SealingCommand::Reseal { place: SecretLocation::Task { .. }, .. } => crate::rules_upgrade::LEVEL,
         SealingCommand::Reseal { place: SecretLocation::WebhookSecret { .. }, .. } => crate::problems::LEVEL,
         SealingCommand::Reseal {
             place: SecretLocation::Catalog { .. } | SecretLocation::EventToken { .. },

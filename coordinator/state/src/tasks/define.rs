@@ -15,7 +15,7 @@ use crate::catalog::quoted_name;
 use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
-use crate::{event_sources, keys, worker_groups};
+use crate::{event_sources, keys, sealing, worker_groups};
 
 pub(crate) fn put_task(writes: &mut WriteSet<'_>, task: &Task) -> Outcome<()> {
     writes.put(keys::task(&task.name), task)?;
@@ -126,6 +126,7 @@ fn check(writes: &WriteSet<'_>, name: &str, definition: &TaskDefinition) -> Outc
         )));
     }
     worker_groups::check(writes, &definition.warehouse)?;
+    sealing::check(writes, definition.sealed.values())?;
     if let Some(integration_name) = &definition.error_integration
         && integration(writes.view(), integration_name)?.is_none()
     {

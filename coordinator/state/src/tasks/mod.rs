@@ -85,7 +85,14 @@ pub struct TaskDefinition {
     pub settings: BTreeMap<String, String>,
     /// The text after AS, as written.
     pub body: String,
+    /// If the [`BODY`] or the [`CONDITION`] has a signed URL, its text has a placeholder, and this has the original.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sealed: BTreeMap<String, Sealed>,
 }
+
+/// The keys of [`TaskDefinition::sealed`].
+pub const BODY: &str = "body";
+pub const CONDITION: &str = "condition";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {

@@ -19,6 +19,7 @@ pub(super) fn definition(schedule: Option<Schedule>, after: &[&str]) -> TaskDefi
         comment: String::new(),
         settings: BTreeMap::new(),
         body: "SELECT 1".into(),
+        sealed: Default::default(),
     }
 }
 

@@ -19,13 +19,19 @@ const TRIM_BATCH_SIZE: usize = 8;
 #[doc(hidden)]
 pub enum OutsideWrite {
     Job(JobId),
-    Truncation { table: String },
+    Truncation {
+        table: String,
+    },
+    /// The table was dropped or replaced.
+    Removal {
+        table: String,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
 struct Noted {
     job: JobId,
-    /// The table of a TRUNCATE, and its epoch before.
+    /// The table that a statement empties, drops or replaces, and its epoch before.
     truncated: Option<(TableId, u64)>,
     noted_ms: UnixMillis,
 }
@@ -76,10 +82,14 @@ pub fn outside_write(view: &dyn ReadView, id: TransactionId) -> Result<Option<Ou
         job.phase.is_loading() || (job.phase.is_committed() && job.rows + job.rows_deleted > 0)
     };
     for Noted { job, truncated, .. } in keys::read_all(view, &keys::outside_jobs(id))? {
-        if let Some((table, epoch)) = truncated
-            && let Some(table) = catalog::table_by_id(view, table)?.filter(|table| table.epoch != epoch)
+        if let Some((id, epoch)) = truncated
+            && let Some(table) = catalog::table_by_id(view, id)?
+            && table.epoch != epoch
         {
-            return Ok(Some(OutsideWrite::Truncation { table: table.name }));
+            return Ok(Some(match table.dropped_on_ms {
+                Some(_) => OutsideWrite::Removal { table: table.name },
+                None => OutsideWrite::Truncation { table: table.name },
+            }));
         }
         if jobs::job(view, job)?.is_some_and(writes) {
             return Ok(Some(OutsideWrite::Job(job)));

@@ -1,13 +1,16 @@
-//! Plans ALTER TABLE MODIFY COLUMN for type changes that Iceberg cannot make in place.
+//! Plans ALTER TABLE MODIFY COLUMN for type changes that Iceberg cannot make in place, and ADD COLUMN with a DEFAULT.
 //!
-//! Each such column gets a new field id, and all data files are replaced in the same commit. To other engines, that is a dropped
+//! Each converted column gets a new field id, and all data files are replaced in the same commit. To other engines, that is a dropped
 //! column, an added one and a compaction. Earlier snapshots keep their schema. Columns without values need no new files.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use iceberg::spec::{MAIN_BRANCH, NestedField, PrimitiveType, Schema, TableMetadata, TableMetadataRef, Type};
-use stevedore_iceberg::converted_fields::{Predecessor, format_property, lossy_property, predecessors};
+use stevedore_iceberg::converted_fields::{
+    Predecessor, filled_property, format_property, lossy_property, predecessors,
+};
+use stevedore_iceberg::name_mapping::after_adding;
 use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::field_options::null_if_property;
 use stevedore_types::schema::{
@@ -17,7 +20,7 @@ use stevedore_types::schema::{
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::alter::with_changes;
+use super::alter::{plan_new_columns, with_changes};
 use super::column_uses::{check_not_identifier, check_not_in_layout, with_type};
 use super::follow::is_following;
 use super::pending::{apply_updates, schema_updates};
@@ -41,6 +44,8 @@ pub struct Conversion {
     pub schema_id: i32,
     /// The [`converted_columns`], with their new field ids.
     pub columns: Vec<Column>,
+    /// New columns, with their field ids. The existing rows get their defaults.
+    pub added: Vec<Column>,
     pub timezone: String,
     /// The file format in which strings are read, as JSON.
     pub text_format: Option<String>,
@@ -113,6 +118,16 @@ impl Conversion {
             old_fields.iter().zip(&fields).map(|(old, new)| (old.id, new.id)).collect();
         properties.extend(checks::renumbered(metadata.properties(), |id| new_ids.get(&id).copied()));
         let identifiers = schema.identifier_field_ids().map(|id| new_ids.get(&id).copied().unwrap_or(id));
+        plan_new_columns(metadata, &self.added, 0)?;
+        for column in &self.added {
+            fields.push(new_iceberg_field(column, column.id, &mut column.id.clone()));
+            properties.insert(type_property(column.id), column.ty.to_string());
+            properties.extend(column.default.clone().map(|default| (default_property(column.id), default)));
+            properties.insert(filled_property(column.id), "true".to_owned());
+        }
+        if !self.added.is_empty() {
+            properties.extend(after_adding(metadata.properties(), &fields[old_fields.len()..])?);
+        }
         let converted = Schema::builder()
             .with_schema_id(schema.schema_id())
             .with_fields(fields)
@@ -188,7 +203,8 @@ pub fn check_no_branches(metadata: &TableMetadata) -> Result<()> {
     }
 }
 
-/// Rejects files that were written with a field that has since been replaced, because readers would miss its values.
+/// Rejects files that were written with a field that has since been replaced, because readers would miss its values, and files that
+/// lack a column which all rows have been given.
 pub(super) fn check_not_converted(written: &Schema, metadata: &TableMetadata) -> Result<()> {
     let is_written = |id| written.field_by_id(id).is_some();
     for field in metadata.current_schema().as_struct().fields() {
@@ -200,6 +216,11 @@ pub(super) fn check_not_converted(written: &Schema, metadata: &TableMetadata) ->
                 field.name
             ))
             .hint("run the statement again"));
+        }
+        if !is_written(field.id) && metadata.properties().contains_key(&filled_property(field.id)) {
+            let text =
+                format!("column '{}' was added with a DEFAULT while the rows were written", field.name);
+            return Err(Error::conflict(text).hint("run the statement again"));
         }
     }
     Ok(())

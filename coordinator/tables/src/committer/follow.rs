@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use iceberg::spec::{NestedField, NestedFieldRef, Schema, TableMetadata};
 use serde::{Deserialize, Serialize};
-use stevedore_iceberg::converted_fields::predecessors;
+use stevedore_iceberg::converted_fields::{filled_property, predecessors};
 use stevedore_iceberg::name_mapping::after_adding;
 use stevedore_state::keyed::KeyedDefinition;
 use stevedore_types::schema::evolution::{extends_to, field_position};
@@ -54,7 +54,8 @@ impl Sources {
 
     /// Whether rows that were applied under this schema are still right. A dropped or converted field may have decided a tie,
     /// except under WITH TIES and in a follower.
-    fn is_extended_by(&self, new: &Schema, definition: &KeyedDefinition) -> bool {
+    fn is_extended_by(&self, changes: &TableMetadata, definition: &KeyedDefinition) -> bool {
+        let new = changes.current_schema();
         let keeps_ties = definition.with_ties || definition.follows_all_rows();
         let ignores_values = keeps_ties && definition.fields().all(|id| self.names.contains_key(&id));
         let is_kept = |(id, name): (&i32, &String)| {
@@ -64,7 +65,9 @@ impl Sources {
                 || (ignores_values && !is_nested)
         };
         let was_null = |id: i32| {
-            id > self.last_id && new.field_by_id(id).is_some_and(|field| field.initial_default.is_none())
+            id > self.last_id
+                && !changes.properties().contains_key(&filled_property(id))
+                && new.field_by_id(id).is_some_and(|field| field.initial_default.is_none())
         };
         self.names.iter().all(is_kept)
             && new.field_id_to_name_map().keys().all(|id| self.names.contains_key(id) || was_null(*id))
@@ -151,7 +154,7 @@ impl Following {
         set.extend(after_adding(keyed.properties(), &wanted)?);
         remove.retain(|key| !set.contains_key(key));
         let schema = schema_of(wanted, identifier_ids)?;
-        let is_extended = old.is_some_and(|old| old.is_extended_by(changes.current_schema(), definition));
+        let is_extended = old.is_some_and(|old| old.is_extended_by(changes, definition));
         let needs_rebuild = has_lost_values || !is_extended;
         Ok(Some(Self { schema, set, remove, needs_rebuild, has_lost_values }))
     }

@@ -13,7 +13,7 @@ use super::alter::{plan_new_columns, rebuilt, with_changes};
 use super::pending::{apply_updates, schema_updates};
 use super::{Committer, PendingCommit, constraints};
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct TableEdits {
     /// They are removed first, so other edits can set them again.
     pub removed_properties: Vec<String>,

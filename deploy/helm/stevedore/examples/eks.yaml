@@ -6,7 +6,7 @@ warehouse:
 serviceAccountAnnotations:
   eks.amazonaws.com/role-arn: arn:aws:iam::111122223333:role/stevedore
 coordinators:
-  storage: {class: gp3}
+  storage: {class: gp3}                 # EKS does not create this class; see docs/operator/kubernetes.md
   config:
     allow_ambient_credentials: true     # lets stages use this identity; see docs/operator/security.md
 

@@ -63,7 +63,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          resources: {{- toYaml ($values.resources | default dict) | nindent 12 }}
+          {{- /* Without the request, a node may evict a worker that spills. */}}
+          {{- $scratch := dict "requests" (dict "ephemeral-storage" $values.scratch) }}
+          resources: {{- toYaml (mergeOverwrite $scratch (deepCopy ($values.resources | default dict))) | nindent 12 }}
           volumeMounts:
             - {name: scratch, mountPath: /var/lib/stevedore}
             - {name: config, mountPath: /etc/stevedore, readOnly: true}

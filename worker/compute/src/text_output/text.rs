@@ -15,6 +15,7 @@ use stevedore_decode::cast::{CastContext, natural_type};
 use stevedore_decode::spec::CastOptions;
 use stevedore_decode::variant::JsonWriter;
 use stevedore_types::file_format::{BinaryFormat, FileFormat, FormatKind};
+use stevedore_types::quote::spreadsheet_text;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
@@ -34,9 +35,6 @@ pub struct TextEncoder {
     at_start: bool,
     line: Vec<u8>,
 }
-
-/// The characters that can start a spreadsheet formula, including full-width forms.
-const FORMULA_STARTS: [char; 11] = ['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠'];
 
 /// The byte order mark.
 const BOM: &[u8] = "\u{feff}".as_bytes();
@@ -59,7 +57,7 @@ impl TextEncoder {
             format: format.clone(),
             schema: schema.clone(),
             types: schema.fields().iter().map(ty).collect::<Result<_>>()?,
-            cast: cast.clone(),
+            cast: CastOptions { prints_offsets: true, ..cast.clone() },
             compressor: Compressor::new(format.compression)?,
             delimited: Delimited::new(format, schema.fields().len()),
             at_start: true,
@@ -269,12 +267,8 @@ impl TextEncoder {
         }
     }
 
-    /// With ESCAPE_FORMULAS, a `'` makes spreadsheets show the text instead of running it.
     fn without_formula<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        match self.format.escape_formulas && text.trim_start_matches(' ').starts_with(FORMULA_STARTS) {
-            true => Cow::Owned(format!("'{text}")),
-            false => Cow::Borrowed(text),
-        }
+        if self.format.escape_formulas { spreadsheet_text(text) } else { Cow::Borrowed(text) }
     }
 
     fn binary(&self, bytes: &[u8]) -> String {

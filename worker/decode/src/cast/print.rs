@@ -65,6 +65,21 @@ pub(super) fn timestamps(array: &ArrayRef, zone: Zone) -> Printed {
     })
 }
 
+pub(super) fn timestamps_with_offsets(array: &ArrayRef, zone: Zone) -> Printed {
+    let instants = array.as_primitive::<TimestampMicrosecondType>();
+    let format = |row: usize, out: &mut String| {
+        let micros = instants.value(row);
+        let seconds = (utc_to_local(micros, zone) - micros) / MILLION as i64;
+        // Few readers accept the seconds in an offset of the 19th century.
+        let (zone, minutes) = if seconds % 60 == 0 { (zone, seconds / 60) } else { (Zone::Utc, 0) };
+        temporal::push_timestamp(micros, zone, out);
+        temporal::push_digits::<2>(if minutes < 0 { "-" } else { "+" }, minutes.abs() / 60, out);
+        temporal::push_digits::<2>(":", minutes.abs() % 60, out);
+        Ok(())
+    };
+    print(instants, TIMESTAMP_BYTES + "+00:00".len(), |_, _| None, format)
+}
+
 fn or_by_arrow<T: ArrowPrimitiveType>(
     array: &ArrayRef,
     write: impl Fn(T::Native, &mut Field) -> Option<usize>,

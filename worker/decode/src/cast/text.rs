@@ -16,6 +16,7 @@ use super::{Env, Reject, arrow_error, as_strings, nulls_with, print, variant};
 use crate::Padded;
 use crate::errors::cut;
 use crate::parse::binary::parse_binary;
+use crate::parse::datetime::Zone;
 use crate::parse::hints::ColumnHints;
 use crate::parse::notation::Notation;
 use crate::parse::parse_boolean;
@@ -239,6 +240,11 @@ pub(super) fn to_text(
 ) -> Result<ArrayRef> {
     match from {
         SqlType::String => Ok(array.clone()),
+        SqlType::Timestamp | SqlType::TimestampTz
+            if env.options.prints_offsets && !matches!(env.zone, Zone::Utc) =>
+        {
+            print::timestamps_with_offsets(array, env.zone).map_err(arrow_error)
+        }
         SqlType::Timestamp | SqlType::TimestampTz => print::timestamps(array, env.zone).map_err(arrow_error),
         SqlType::Date => print::dates(array).map_err(arrow_error),
         SqlType::Binary => binary_to_text(array.as_binary::<i32>(), rejects),

@@ -107,9 +107,9 @@ pub(crate) fn change_leaves(
     })
 }
 
-fn changed(array: &ArrayRef, data_type: &DataType, change: LeafChange<'_>) -> Result<Option<ArrayData>> {
-    let children: Vec<&DataType> = match data_type {
-        DataType::Null => return Ok(None),
+/// `None` for a leaf.
+pub(crate) fn child_types(data_type: &DataType) -> Option<Vec<&DataType>> {
+    Some(match data_type {
         DataType::List(item)
         | DataType::LargeList(item)
         | DataType::ListView(item)
@@ -118,7 +118,16 @@ fn changed(array: &ArrayRef, data_type: &DataType, change: LeafChange<'_>) -> Re
         | DataType::Map(item, _) => vec![item.data_type()],
         DataType::Struct(fields) => fields.iter().map(|field| field.data_type()).collect(),
         DataType::Union(fields, _) => fields.iter().map(|(_, field)| field.data_type()).collect(),
-        leaf => return Ok(change(array, leaf).map(|array| array.to_data())),
+        _ => return None,
+    })
+}
+
+fn changed(array: &ArrayRef, data_type: &DataType, change: LeafChange<'_>) -> Result<Option<ArrayData>> {
+    if data_type.is_null() {
+        return Ok(None);
+    }
+    let Some(children) = child_types(data_type) else {
+        return Ok(change(array, data_type).map(|array| array.to_data()));
     };
     let data = array.to_data();
     if data.child_data().len() != children.len() {

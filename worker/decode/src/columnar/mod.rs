@@ -18,7 +18,9 @@ mod rows;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-pub(crate) use calendar::{Calendars, FIRST_GREGORIAN, change_leaves, gregorian_day, to_gregorian};
+pub(crate) use calendar::{
+    Calendars, FIRST_GREGORIAN, change_leaves, child_types, gregorian_day, to_gregorian,
+};
 pub(crate) use columns::map_fields;
 pub use columns::{FileColumn, columns_in_sql};
 pub(crate) use held::HeldRows;

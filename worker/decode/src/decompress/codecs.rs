@@ -106,6 +106,19 @@ impl Codec {
         Ok(())
     }
 
+    /// The remedy if `failure`, from [`Self::step`], is the library's refusal to use as much memory as the stream asks for.
+    pub(super) fn memory_remedy(&self, failure: &str) -> Option<&'static str> {
+        match self {
+            Self::Zstd(_) if failure.contains("too much memory") => {
+                Some("compress it with at most zstd --long=27")
+            }
+            Self::Xz(_) if failure == liblzma::stream::Error::MemLimit.to_string() => {
+                Some("compress it with at most xz -9")
+            }
+            _ => None,
+        }
+    }
+
     pub(super) fn step(&mut self, input: &[u8], output: &mut [u8]) -> Result<Step, String> {
         match self {
             Self::Flate { decoder, .. } => {

@@ -137,6 +137,8 @@ impl Framed {
                 let decoder = Box::new(lz4_flex::frame::FrameDecoder::new(VecDeque::from(unit.to_vec())));
                 self.framing = Framing::Lz4 { decoder, flags: unit[PREFIX] };
             }
+            // The format allows an uncompressed block without bytes, which the library refuses.
+            Framing::Lz4 { .. } if unit.starts_with(&[0, 0, 0, 0x80]) => {}
             Framing::Lz4 { decoder, .. } => {
                 decoder.get_mut().extend(unit);
                 // This decodes one block. Reading to the end would take the missing next one for a truncation.

@@ -185,6 +185,10 @@ impl Decompressor {
 
     fn damaged(&self, what: &str) -> Error {
         let name = self.name.as_str().to_ascii_lowercase();
+        if let Some(remedy) = self.codec.memory_remedy(what) {
+            return Error::bad_data(format!("the {name} stream needs a window of more than 128 MiB"))
+                .hint(remedy);
+        }
         let error = Error::bad_data(format!("{name} stream is damaged near byte {}: {what}", self.read));
         if self.written == 0 {
             error.hint("check that COMPRESSION matches the file").diagnosed(Code::CONTAINER_ERROR)

@@ -226,7 +226,7 @@ fn footer_range(info: &StripeMetadata) -> Range<u64> {
 }
 
 pub fn columns(metadata: &OrcMetadata) -> Result<Vec<FileColumn>> {
-    let root = metadata.file.root_data_type();
+    let root = metadata.types_with_decimals.as_ref().unwrap_or(metadata.file.root_data_type());
     guarded(
         || "the schema of the ORC file".into(),
         || {

@@ -12,9 +12,9 @@ const ROWS: u64 = 6;
 const WRITER: u64 = 9;
 const CALENDAR: u64 = 11;
 /// Field numbers in a type message.
-const PRECISION: u64 = 5;
+pub(super) const PRECISION: u64 = 5;
 const SCALE: u64 = 6;
-const DECIMAL: u64 = 14;
+pub(super) const DECIMAL: u64 = 14;
 /// The precision and scale for decimals that declare none. Each of their values has its own scale.
 pub(super) const OLD_PRECISION: u32 = 38;
 pub(super) const OLD_SCALE: u32 = 18;

@@ -21,6 +21,7 @@ mod lengths;
 mod message;
 mod postscript;
 mod ranges;
+mod short_decimals;
 mod stripe;
 mod tail;
 mod timezone;

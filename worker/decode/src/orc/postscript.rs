@@ -7,13 +7,16 @@ use orc_rust::compression::{Compression, Decompressor};
 use orc_rust::reader::metadata::read_metadata;
 use stevedore_types::error::Error;
 
-use super::message::{field, write_number};
+use super::message::{field, varint, write_number};
 use super::ranges::Fetched;
 use crate::columnar::guarded;
 
 const FOOTER_LENGTH: u64 = 1;
 const COMPRESSION: u64 = 2;
 const COMPRESSION_BLOCK: u64 = 3;
+const VERSION: u64 = 4;
+/// The minor version of the drafts of ORC 2.
+const DRAFT: u64 = 9999;
 /// The field number of the length of the stripe statistics.
 const METADATA_LENGTH: u64 = 5;
 const MAGIC_TEXT: u64 = 8000;
@@ -30,6 +33,8 @@ pub(super) struct Postscript {
     pub(super) compression_block: Option<u64>,
     /// Whether it ends with the ORC magic, which all but the earliest writers add.
     pub(super) has_magic: bool,
+    /// See [`super::short_decimals`].
+    pub(super) has_short_decimals: bool,
     compression: u64,
 }
 
@@ -44,6 +49,11 @@ impl Postscript {
                 COMPRESSION => postscript.compression = field.number_value(),
                 COMPRESSION_BLOCK => postscript.compression_block = Some(field.number_value()),
                 METADATA_LENGTH => postscript.metadata_length = field.number_value(),
+                VERSION => {
+                    let mut packed = field.bytes();
+                    let last = std::iter::from_fn(|| varint(&mut packed)).last();
+                    postscript.has_short_decimals = last.unwrap_or(field.number_value()) == DRAFT;
+                }
                 MAGIC_TEXT => postscript.has_magic |= field.bytes() == b"ORC",
                 _ => {}
             }

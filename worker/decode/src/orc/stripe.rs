@@ -12,12 +12,12 @@ use orc_rust::schema::DataType as OrcType;
 use orc_rust::stripe::Stripe;
 use stevedore_types::error::{Error, Result};
 
-use super::decimals;
 use super::file::{OrcFile, StripeTask, damaged, part};
 use super::footer::{OLD_PRECISION, OLD_SCALE};
 use super::lengths::{Lengths, sum_within};
 use super::ranges::Fetched;
 use super::timezone::WriterZone;
+use super::{decimals, short_decimals};
 use crate::columnar::{PartRows, change_leaves, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 
@@ -61,8 +61,11 @@ impl StripeDecoder {
                     let has_old_decimals = file.metadata.has_old_decimals;
                     let rows = rows_of_batch(&stripe, task.rows, &file.columns.spec, has_old_decimals)
                         .map_err(|error| damaged(&task, &error))?;
-                    NaiveStripeDecoder::new(stripe, file.raw.clone(), rows)
-                        .map_err(|error| damaged(&task, &error))
+                    let schema = match file.metadata.types_with_decimals {
+                        Some(_) => short_decimals::schema_with_integers(&file.raw),
+                        None => file.raw.clone(),
+                    };
+                    NaiveStripeDecoder::new(stripe, schema, rows).map_err(|error| damaged(&task, &error))
                 },
             )?;
             Some(reader)
@@ -83,10 +86,13 @@ impl StripeDecoder {
                     || reader.next().transpose().map_err(|error| damaged(task, &error)),
                 )?;
                 match batch {
-                    Some(batch)
+                    Some(mut batch)
                         if (1..=left).contains(&(batch.num_rows() as u64))
                             && batch.num_columns() == self.file.columns.read.len() =>
                     {
+                        if self.file.metadata.types_with_decimals.is_some() {
+                            batch = short_decimals::restore(&batch, &self.file.raw)?;
+                        }
                         match self.zone {
                             Some(zone) => self.in_zone(&batch, zone).map(Some),
                             None => Ok(Some(batch)),

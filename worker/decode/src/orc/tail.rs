@@ -8,10 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use orc_rust::compression::Compression;
 use orc_rust::reader::metadata::{FileMetadata, read_metadata};
+use orc_rust::schema::RootDataType;
 use stevedore_types::error::{Error, Result};
 
 use super::footer::Footer;
 use super::postscript::{Postscript, plain};
+use super::short_decimals;
 use super::types::NO_RECORDS;
 use crate::columnar::guarded;
 
@@ -31,6 +33,8 @@ const MAX_COMPRESSION_BLOCK: u64 = 1 << 23;
 #[derive(Debug, Clone)]
 pub struct OrcMetadata {
     pub(super) file: Arc<FileMetadata>,
+    /// The true types of the columns, if `file` has integers in place of [`short_decimals`].
+    pub(super) types_with_decimals: Option<RootDataType>,
     pub(super) file_size: u64,
     /// Whether some decimals have a separate scale for each value.
     pub(super) has_old_decimals: bool,
@@ -103,15 +107,28 @@ pub fn read_tail(file_size: u64, head: Option<&[u8]>, tail: &Bytes) -> Result<Ta
         NO_RECORDS => Error::not_supported(format!("this ORC file: {what}")),
         what => damaged(what),
     })?;
-    let mut reader = postscript.file_with(&footer.patched);
-    let file = guarded(
-        || "not an ORC file: the footer".into(),
-        || read_metadata(&mut reader).map_err(|error| damaged(&error.to_string())),
-    )?;
+    let read = |footer: &[u8]| {
+        guarded(
+            || "not an ORC file: the footer".into(),
+            || read_metadata(&mut postscript.file_with(footer)).map_err(|error| damaged(&error.to_string())),
+        )
+    };
+    let mut file = read(&footer.patched)?;
+    let types_with_decimals = postscript.has_short_decimals.then(|| file.root_data_type().clone());
+    if postscript.has_short_decimals {
+        file = read(&short_decimals::footer_with_integers(&footer.patched))?;
+    }
     check(&file, file_size)?;
     let Footer { has_old_decimals, is_hybrid, is_of_java, .. } = footer;
     let file = Arc::new(file);
-    Ok(Tail::Ready(OrcMetadata { file, file_size, has_old_decimals, is_hybrid, is_of_java }))
+    Ok(Tail::Ready(OrcMetadata {
+        file,
+        types_with_decimals,
+        file_size,
+        has_old_decimals,
+        is_hybrid,
+        is_of_java,
+    }))
 }
 
 /// Returns the file's codec.

@@ -57,6 +57,10 @@ pub(crate) struct Mentions {
     /// Whether USING or NATURAL can read columns that no expression names.
     pub(crate) joins_by_name: bool,
     pub(crate) source_columns: Vec<SourceColumn>,
+    /// Whether it may sort or compare values. Otherwise it does not matter which fields are numbers.
+    pub(crate) may_order: bool,
+    /// See [`PlanOptions::infers_field_types`].
+    pub(crate) needs_field_types: bool,
 }
 
 /// A relation, ready to be planned.

@@ -70,7 +70,7 @@ use crate::planning::spelling::planned_names;
 
 /// The maximum number of columns that `*` expands to. Planning time is quadratic in this number.
 const MAX_DISPLAYED: usize = 10_000;
-/// The number of rows that show which columns of a workbook hold numbers.
+/// The number of rows that show which columns of a file hold numbers.
 const SAMPLED_ROWS: usize = 1000;
 /// The assumed size of a decoded row. It is small, so that row counts are rarely underestimated.
 const ROW_BYTES: u64 = 16;
@@ -201,21 +201,25 @@ pub(crate) async fn with_format(
     Ok((scan, detected))
 }
 
-/// The columns of the first workbook that a load would infer as numeric, by position and by name.
+/// The columns of the first file that a load would infer as numeric, by position and by name.
 async fn number_cells(
     scan: &StageScan,
     format: &FileFormat,
+    mentions: &Mentions,
     reader: &dyn StageReader,
-) -> Result<Vec<ColumnSource>> {
-    if format.kind != FormatKind::Xlsx {
-        return Ok(Vec::new());
+) -> Vec<ColumnSource> {
+    let has_header = format.kind.is_delimited() && (format.parse_header || format.skip_header > 0);
+    if !mentions.may_order || !has_header && format.kind != FormatKind::Xlsx {
+        return Vec::new();
     }
     let files = scan.files.iter().filter(|file| file.size > 0).take(1).cloned().collect();
-    let columns = reader.describe(&StageScan { files, ..scan.clone() }, SAMPLED_ROWS).await?;
+    // The query reports what is wrong with the file.
+    let columns =
+        reader.describe(&StageScan { files, ..scan.clone() }, SAMPLED_ROWS).await.unwrap_or_default();
     let numbers = columns.into_iter().enumerate().filter(|(_, column)| column.ty.is_numeric());
-    Ok(numbers
+    numbers
         .flat_map(|(index, column)| [ColumnSource::Position(index), ColumnSource::Name(column.name)])
-        .collect())
+        .collect()
 }
 
 /// Whether this is a generated name for an unnamed column, such as `c1`.
@@ -246,7 +250,7 @@ pub struct StageTable {
     scan: StageScan,
     format: FileFormat,
     field_format: Option<FieldFormat>,
-    /// The columns of a workbook that hold numbers.
+    /// The columns that hold numbers.
     number_cells: Vec<ColumnSource>,
     header_notes: Vec<Note>,
     cast: CastOptions,
@@ -291,14 +295,23 @@ impl StageTable {
         let mut fields = Vec::new();
         let mut sources = Vec::new();
         let (mut expected, mut star_fields) = (None, None);
+        let inferred = match mentions.needs_field_types && format.kind.is_delimited() && format.parse_header {
+            true => reader.describe(&scan, usize::MAX).await?,
+            false => Vec::new(),
+        };
         let mut add = |name: String, ty: SqlType, source: StageColumnSource, hidden: bool| {
             if hidden {
                 columns.hidden.insert(name.clone());
             }
             columns.columns.push(name.clone());
             let field = ty.to_field(&name, true);
-            let is_text = format.kind.is_delimited() && matches!(source, StageColumnSource::Decoded(_));
-            fields.push(if is_text { of_text_file(field) } else { field });
+            fields.push(match &source {
+                StageColumnSource::Decoded(column) if format.kind.is_delimited() => {
+                    let typed = inferred.iter().find(|typed| typed.name == column.name);
+                    of_text_file(field, typed.map(|typed| &typed.ty))
+                }
+                _ => field,
+            });
             sources.push(source);
         };
         let decoded = |name: &str, ty: Option<SqlType>, source: ColumnSource| {
@@ -395,7 +408,7 @@ impl StageTable {
             } else {
                 FieldFormat::declared(&format)
             },
-            number_cells: number_cells(&scan, &format, reader.as_ref()).await?,
+            number_cells: number_cells(&scan, &format, mentions, reader.as_ref()).await,
             header_notes,
             scan,
             format,

@@ -526,7 +526,7 @@ impl Holder<'_> {
             if lost.is_empty() {
                 return Err(error.into());
             }
-            tracing::info!(portions = lost.len(), %error, "a helper's rows are lost; reading them again");
+            tracing::info!(portions = lost.len(), error = %error.for_log(), "a helper's rows are lost; reading them again");
             for portion in lost {
                 self.read_again(portion).await?;
             }

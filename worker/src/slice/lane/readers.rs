@@ -96,7 +96,7 @@ impl Lane<'_> {
                 None if assignment.is_repeat => continue,
                 None => assignment.started.elapsed() * PAUSE,
                 Some(Err(error)) => {
-                    tracing::warn!(helper = helper.address, %error, "a helper failed; its task will run again");
+                    tracing::warn!(helper = helper.address, error = %error.for_log(), "a helper failed; its task will run again");
                     self.queue.give_back(&assignment);
                     Duration::from_millis(self.spec.lease_ms)
                 }

@@ -148,7 +148,7 @@ pub(super) fn advice<Found: Default>(check: &'static str, found: Result<Found>) 
             | ErrorKind::NotFound
             | ErrorKind::PermissionDenied
             | ErrorKind::Unsupported => tracing::debug!(check, %error, "a check does not apply"),
-            _ => tracing::warn!(check, %error, "a check has failed, so its warnings are missing"),
+            _ => tracing::warn!(check, error = %error.for_log(), "a check has failed, so its warnings are missing"),
         }
         Found::default()
     })

@@ -5,8 +5,8 @@ use stevedore_bind::class::{Class, Joins};
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_bind::session::settings;
 use stevedore_parser::ast::{AlterTask, AlterTaskAction, Statement};
+use stevedore_parser::scripting;
 use stevedore_parser::task::{self, trigger_streams};
-use stevedore_parser::{mask_signatures, scripting};
 use stevedore_scripts::triggers::{ONLY_ON_REQUEST, armed_for, change_notes, has_trigger};
 use stevedore_state::Command;
 use stevedore_state::tasks::{self, Task, TaskCommand, TaskDefinition};
@@ -17,9 +17,6 @@ use stevedore_types::clock::UnixMillis;
 use super::streams;
 use crate::core::Engine;
 use crate::statements::tasks::{altered, next_tick};
-
-const OVERWRITES_BY_NAME: &str = "OVERWRITE replaces only files with the same names, and names can differ between \
-    runs: unless the task uses REMOVE first, readers may see old or duplicate rows";
 
 /// The same before and after the statement has run.
 pub(super) async fn notes(
@@ -94,11 +91,6 @@ fn of_statements(
     body: &str,
 ) -> Result<Vec<String>> {
     let mut notes = Vec::new();
-    if condition.into_iter().chain([body]).any(|text| mask_signatures(text) != text) {
-        notes.push(
-            "the signature of a URL in a task is stored unencrypted: put the URL in a stage".to_owned(),
-        );
-    }
     let condition = condition.map(|condition| task::parse(&task::condition_query(condition))).transpose()?;
     let statements =
         scripting::compile(body, &[])?.constant_statements.into_iter().map(|(_, statement)| statement);
@@ -106,12 +98,6 @@ fn of_statements(
         let mut found = streams::notes_for_task(view, session, &statement)?;
         for error in missing_objects(view, session, &statement) {
             found.push(format!("the task will fail while {}", error.message()));
-        }
-        if let Statement::Unload(unload) = &statement
-            && unload.overwrite
-            && !unload.single
-        {
-            found.push(OVERWRITES_BY_NAME.to_owned());
         }
         for note in found {
             if !notes.contains(&note) {

@@ -7,7 +7,7 @@ use stevedore_bind::execution::Execution;
 use stevedore_bind::results::{Value, batch_of, schema_of};
 use stevedore_cluster::replica::Replica;
 use stevedore_jobs::planner::plan::JobPlan;
-use stevedore_state::jobs::{self, ErrorMode, FileStatus, FileStatusKind, Job};
+use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job};
 use stevedore_types::ids::FileIndex;
 use stevedore_types::{Error, Result};
 
@@ -23,10 +23,8 @@ impl Engine {
         let spec = jobs::job_spec(&*self.replica.local(), job.id)?
             .ok_or_else(|| Error::not_found(format!("job {} is no longer in the job history", job.id)))?;
         let plan = JobPlan::load(&spec.plan, self.stores.warehouse().store()).await?;
-        let reported = ReportedFiles {
-            failed_only: matches!(&plan, JobPlan::Copy(plan) if plan.return_failed_only),
-            tolerated: spec.on_error.mode == ErrorMode::AbortN,
-        };
+        let reported =
+            ReportedFiles { failed_only: matches!(&plan, JobPlan::Copy(plan) if plan.return_failed_only) };
         let affected = job.rows as i64;
         let mut pages = pages_of_files(self.replica.clone(), job.clone());
         if job.files as usize <= MAX_SORTED {
@@ -56,8 +54,6 @@ impl Engine {
 #[derive(Clone, Copy)]
 struct ReportedFiles {
     failed_only: bool,
-    /// Whether to omit errors that were tolerated.
-    tolerated: bool,
 }
 
 impl ReportedFiles {
@@ -70,8 +66,7 @@ impl ReportedFiles {
         if !reported || (self.failed_only && file.errors == 0) {
             return None;
         }
-        let has_failed_whole = file.status == FileStatusKind::Failed && file.first_error_line == 0;
-        let errors = if self.tolerated && !has_failed_whole { 0 } else { file.errors };
+        let errors = file.errors;
         let first = (errors > 0 && !file.first_error.is_empty()).then_some(file.first_error);
         let line = (errors > 0 && file.first_error_line > 0).then_some(file.first_error_line);
         let row = vec![file.name.clone().into(), file.rows.into(), errors.into(), first.into(), line.into()];

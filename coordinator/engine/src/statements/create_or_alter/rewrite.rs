@@ -1,4 +1,4 @@
-//! The type changes of CREATE OR ALTER TABLE that rewrite the table. They are a job that commits before the other changes.
+//! The type changes and new columns of CREATE OR ALTER TABLE that rewrite the table. They are a job that commits before the other changes.
 
 use futures::FutureExt;
 use iceberg::spec::TableMetadata;
@@ -17,17 +17,17 @@ use crate::statements::modify_columns::{
 };
 
 impl CreateOrAlter<'_> {
-    /// Checks the `modified` columns and, unless this is a dry run, converts those that need it. `rest` is the commit of the
+    /// Checks the modified and added columns and, unless this is a dry run, converts those that need it. `rest` is the commit of the
     /// other changes. Returns whether it has converted any.
     pub(super) async fn convert_columns(
         &self,
         table: &ResolvedTable,
         create: &CreateTable,
-        modified: &[ColumnChange],
+        TableEdits { modified, added, .. }: &TableEdits,
         rest: &AlterConstraints<'_>,
         action: &Action,
     ) -> Result<bool> {
-        if modified.is_empty() {
+        if modified.is_empty() && added.is_empty() {
             return Ok(false);
         }
         let (engine, handle) = (self.engine, self.handle);
@@ -36,8 +36,13 @@ impl CreateOrAlter<'_> {
         let changes = conversions(&metadata, create, modified)?;
         let load_format = create.options.iter().find(|(name, _)| name == LOAD_FORMAT);
         let new_load_format = load_format.map(|(_, text)| text.as_str());
-        let request =
-            RewriteRequest { name: &create.table, changes: &changes, lossy_columns: &[], new_load_format };
+        let request = RewriteRequest {
+            name: &create.table,
+            changes: &changes,
+            added,
+            lossy_columns: &[],
+            new_load_format,
+        };
         let plan = plan_rewrite(engine, handle, &request, table, &metadata).await?;
         let Some(plan) = plan.filter(|_| !self.is_dry_run) else { return Ok(false) };
         // The table must not be rewritten if another change is going to fail.

@@ -167,15 +167,16 @@ impl CreateOrAlter<'_> {
         let (context, worker) = (&engine.context(), &Relay(engine, handle));
         let commit = AlterConstraints { context, statement: key_of(handle), table, change, worker };
         let action = Action::of(changes);
-        let has_converted =
-            self.convert_columns(table, create, &edits.modified, &commit, &action).boxed().await?;
+        let has_converted = self.convert_columns(table, create, &edits, &commit, &action).boxed().await?;
         if self.begin(&action).await? {
             engine.expect_workers(warehouse.as_deref()).await?;
             if names_columns(&layout) {
                 follow_before_layout(context, table.id).boxed().await?;
             }
             commit.run(external).boxed().await.map_err(|error| match has_converted {
-                true => error.context("the new column types are committed, but the other changes are not"),
+                true => {
+                    error.context("the rewrite of the columns is committed, but the other changes are not")
+                }
                 false => error,
             })?;
             if let Some(command) = set_options {

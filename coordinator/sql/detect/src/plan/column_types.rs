@@ -23,7 +23,8 @@ impl ColumnTypes {
         for list in lists {
             let mut rest = list.as_str();
             loop {
-                let (name, after) = rest.split_once('=').ok_or_else(|| {
+                let quoted = rest.trim_start().strip_prefix('"').and_then(|rest| rest.split_once("\"="));
+                let (name, after) = quoted.or_else(|| rest.split_once('=')).ok_or_else(|| {
                     Error::from_remedy(
                         ErrorKind::InvalidInput,
                         remedy!(

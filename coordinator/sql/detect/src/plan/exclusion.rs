@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use stevedore_types::diagnostic::Remedy;
+use stevedore_types::quote::{glob, shell_word};
 use stevedore_types::remedy;
 
 use super::files::{escaped, extension, file_type};
@@ -67,28 +68,19 @@ fn exclude_flags(odd: &[&FileReport], kept: &[&FileReport]) -> String {
         };
         let ending = name.rfind('.').map(|dot| &name[dot..]);
         // Similar files may not have been examined yet.
-        let glob = match ending.filter(|ending| !kept.iter().any(|file| file.base_name().ends_with(ending))) {
-            Some(ending) => {
-                left.retain(|file| !file.base_name().ends_with(ending));
-                format!("*{}", glob_of(ending))
-            }
-            None if !kept.iter().any(has_shape) => {
-                left.retain(|file| !has_shape(file));
-                glob_of(name).replace(is_wild, "?")
-            }
-            None => glob_of(if is_upload { name } else { &file.name }),
-        };
-        flags.push(format!("--exclude {}", shell_quoted(&glob)));
+        let pattern =
+            match ending.filter(|ending| !kept.iter().any(|file| file.base_name().ends_with(ending))) {
+                Some(ending) => {
+                    left.retain(|file| !file.base_name().ends_with(ending));
+                    format!("*{}", glob(ending))
+                }
+                None if !kept.iter().any(has_shape) => {
+                    left.retain(|file| !has_shape(file));
+                    glob(name).replace(is_wild, "?")
+                }
+                None => glob(if is_upload { name } else { &file.name }),
+            };
+        flags.push(format!("--exclude {}", shell_word(&pattern)));
     }
     flags.join(" ")
-}
-
-fn glob_of(name: &str) -> String {
-    name.chars().map(|c| if "*?[{".contains(c) { format!("[{c}]") } else { c.to_string() }).collect()
-}
-
-/// Uses double quotes, because SQL strings have single ones.
-pub fn shell_quoted(text: &str) -> String {
-    let text = text.replace(r"\\", r"\\\\").replace('"', "\\\"").replace('$', r"\$").replace('`', r"\`");
-    format!("\"{text}\"")
 }

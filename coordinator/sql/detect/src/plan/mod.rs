@@ -23,7 +23,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use change_files::{may_wrap_events, recognize_envelope, stored_envelope};
 pub use column_types::ColumnTypes;
-pub use exclusion::shell_quoted;
 pub use field_names::FieldNames;
 pub use files::{Choice, Files, MAX_NAMES, MAX_PATTERN, escaped, extension, is_manifest_name};
 use futures::future::BoxFuture;

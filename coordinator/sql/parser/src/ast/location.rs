@@ -32,6 +32,16 @@ pub enum LocationRef {
     },
 }
 
+impl LocationRef {
+    /// What follows the stage, or the bucket or host of the URL.
+    pub fn path(&self) -> &str {
+        match self {
+            Self::Stage { path, .. } | Self::UserStage { path } => path,
+            Self::Uri { url, .. } => url.splitn(4, '/').nth(3).unwrap_or_default(),
+        }
+    }
+}
+
 impl fmt::Display for LocationRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

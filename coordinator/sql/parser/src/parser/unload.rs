@@ -136,6 +136,7 @@ impl Parser<'_> {
             enable_header(file_format.as_mut())?;
         }
         let query = self.unloaded_query(&rows, partition.as_deref(), from)?;
+        let use_raw_path = use_raw_path.unwrap_or(single == Some(true) && has_extension(location.path()));
         let unload = Unload {
             location,
             query,
@@ -145,7 +146,7 @@ impl Parser<'_> {
             max_file_size: max_file_size.unwrap_or(DEFAULT_FILE_SIZE),
             overwrite: overwrite.unwrap_or(false),
             include_query_id: include_query_id.unwrap_or(true),
-            use_raw_path: use_raw_path.unwrap_or(false),
+            use_raw_path,
             detailed_output: detailed_output.unwrap_or(false),
         };
         check(&unload, max_file_size.is_some())?;
@@ -199,8 +200,17 @@ impl Parser<'_> {
         };
         let made = |e: Error| Error::new(e.kind(), e.message().to_owned()).context("PARTITION BY");
         let tokens = tokenize(&text).map_err(|e| made(e.error))?;
-        query::analyze_statement(&text, &tokens).map_err(|e| self.at_token(made(e), from))
+        let analyze = if partition.is_some() { query::analyze_partitioned } else { query::analyze_statement };
+        analyze(&text, &tokens).map_err(|e| self.at_token(made(e), from))
     }
+}
+
+/// True for `report.csv`, but not for `v1.2` or `report.csv/`.
+fn has_extension(path: &str) -> bool {
+    path.rsplit_once('.').is_some_and(|(_, extension)| {
+        extension.starts_with(|c: char| c.is_ascii_alphabetic())
+            && extension.chars().all(char::is_alphanumeric)
+    })
 }
 
 /// Snowflake's HEADER = TRUE. Formats without a header line always store the column names.
@@ -226,12 +236,6 @@ fn check(unload: &Unload, sized: bool) -> Result<()> {
         return wrong(
             "USE_RAW_PATH = true names one file, so it needs SINGLE = true",
             "add SINGLE = true, or remove USE_RAW_PATH",
-        );
-    }
-    if unload.overwrite && unload.include_query_id && !unload.use_raw_path {
-        return wrong(
-            "OVERWRITE = true has nothing to overwrite: file names that include the query id are always new",
-            "add INCLUDE_QUERY_ID = false, or USE_RAW_PATH = true",
         );
     }
     Ok(())

@@ -14,6 +14,7 @@ pub(crate) mod location_use;
 mod mutation;
 mod names;
 mod numbers;
+mod partition_path;
 mod prepare;
 mod repeatable;
 mod replace;
@@ -55,10 +56,20 @@ const MAX_NESTING: usize = 50;
 
 /// Analyses a SELECT, with its CTEs, set operations and ORDER BY, or VALUES.
 pub(crate) fn analyze_statement(text: &str, tokens: &[Token]) -> Result<AnalyzedQuery> {
+    analyze_with(text, tokens, |_| {})
+}
+
+/// Analyses the query of an unload, whose last column is the path of a row's partition.
+pub(crate) fn analyze_partitioned(text: &str, tokens: &[Token]) -> Result<AnalyzedQuery> {
+    analyze_with(text, tokens, partition_path::escape_values)
+}
+
+fn analyze_with(text: &str, tokens: &[Token], edit: fn(&mut Query)) -> Result<AnalyzedQuery> {
     let tokens = &*from_first::with_select(tokens);
     let prepared = prepare(text, tokens)?;
     let mut query = parse_query(text, tokens, &prepared)?;
     let is_row_by_row = is_row_by_row(&query);
+    edit(&mut query);
     names::number_repeats(&mut query);
     names::name_outputs(&mut query, &prepared.items);
     let (query, rewriter) = rewrite(query, prepared)?;

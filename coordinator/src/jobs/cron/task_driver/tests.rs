@@ -46,6 +46,7 @@ impl Cluster {
             comment: String::new(),
             settings: BTreeMap::new(),
             body: "SELECT 1".into(),
+            sealed: Default::default(),
         };
         self.propose(
             now,

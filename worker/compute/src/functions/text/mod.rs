@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, Float64Type};
 use glob::Pattern;
+use stevedore_types::location::hive_partitions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
@@ -85,6 +86,13 @@ pub(super) fn definitions() -> Vec<Definition> {
             let source = call.text(0)?;
             call.texts(|row, out| {
                 source.at(row).chars().for_each(|c| quote(c, out));
+                Ok(true)
+            })
+        }),
+        Definition::new("__directory_value", &[Text], text, |call| {
+            let source = call.text(0)?;
+            call.texts(|row, out| {
+                hive_partitions::push_escaped(source.at(row), out);
                 Ok(true)
             })
         }),

@@ -17,15 +17,21 @@ use stevedore_types::sql_type::SqlType;
 
 use super::{Context, Role};
 
-/// Marks the columns that hold fields of text files.
+/// Marks the columns that hold fields of text files. Its value is the type that a load would give them, if that was asked for.
 const OF_TEXT_FILE: &str = "stevedore.of_text_file";
 
 /// Marks a column of a CSV or TSV file, whose strings may represent numbers or dates.
-pub fn of_text_file(column: Field) -> Field {
+pub fn of_text_file(column: Field, inferred: Option<&SqlType>) -> Field {
     if *column.data_type() != DataType::Utf8 {
         return column;
     }
-    column.with_metadata([(OF_TEXT_FILE.to_owned(), String::new())].into())
+    column.with_metadata([(OF_TEXT_FILE.to_owned(), inferred.map_or_default(SqlType::to_string))].into())
+}
+
+/// The inferred type that [`of_text_file`] was given, if a result column is that very field.
+pub(crate) fn inferred_type(column: &Field) -> Option<SqlType> {
+    let text = column.metadata().get(OF_TEXT_FILE).filter(|_| *column.data_type() == DataType::Utf8)?;
+    SqlType::parse(text).ok()
 }
 
 /// How an operator uses its operands.

@@ -24,6 +24,7 @@ use stevedore_compute::expand::ElementColumn;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
 
 use self::conversions::Conversions;
+pub(crate) use self::number_cells::may_order;
 pub use self::origin::Origin;
 use self::origin::Scope;
 use self::text_order::TextOrder;

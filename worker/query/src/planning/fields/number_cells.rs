@@ -1,4 +1,4 @@
-//! Orders the numbers of a workbook by value, although their columns are VARCHAR.
+//! Orders the numbers of a workbook, or of a text file with a header, by value, although their columns are VARCHAR.
 //!
 //! Comparisons cast them. For sorting, each string gets a prefix that sorts like its number. Strings that are not numbers sort last, as
 //! in Excel. The prefix is removed from the results of `min`, `max`, `least` and `greatest`.
@@ -27,6 +27,12 @@ use super::origin::Origin;
 use crate::planning::rewriting::rewrite_expressions;
 
 const PREFIX_LENGTH: usize = 16;
+
+/// False only if SQL that a coordinator has rendered has nothing that [`order_by_value`] changes.
+pub(crate) fn may_order(sql: &str) -> bool {
+    let sql = sql.to_ascii_lowercase();
+    ["order by", "min", "max", "least", "greatest", "between", "<", ">"].iter().any(|part| sql.contains(part))
+}
 
 pub(super) fn order_by_value(mut plan: LogicalPlan, conversions: &Conversions<'_>) -> DfResult<LogicalPlan> {
     let mut inputs = conversions.scope.inputs.iter().flat_map(|(_, origins)| origins);

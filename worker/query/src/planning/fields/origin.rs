@@ -18,7 +18,7 @@ use super::edits;
 #[derive(Debug, Clone)]
 pub enum Origin {
     Field(FieldFormat),
-    /// A column of numbers in a workbook, which a query receives as strings.
+    /// A column of numbers in a workbook or under a header, which a query receives as strings.
     NumberCell(FieldFormat),
     /// The literals whose value can depend on the notation.
     Literals(BTreeSet<String>),

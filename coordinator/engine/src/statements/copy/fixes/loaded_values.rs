@@ -33,7 +33,7 @@ pub(super) async fn sample_loaded_values(
         return BTreeMap::new();
     }
     sample_newest_rows(rehearsal).await.unwrap_or_else(|error| {
-        tracing::info!(%error, "the values of the newest loaded files are unknown");
+        tracing::info!(error = %error.for_log(), "the values of the newest loaded files are unknown");
         BTreeMap::new()
     })
 }

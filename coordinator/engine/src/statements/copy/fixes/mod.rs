@@ -100,7 +100,7 @@ impl Engine {
         let outcome =
             tokio::time::timeout(COPY_TIMEOUT, search.boxed()).await.unwrap_or_else(|_| timed_out());
         outcome.unwrap_or_else(|error| {
-            tracing::info!(file = name, %error, "no fix was found for a failed file");
+            tracing::info!(file = name, error = %error.for_log(), "no fix was found for a failed file");
             LoadFix::Unknown
         })
     }
@@ -160,7 +160,9 @@ impl Engine {
         if fix.questions.is_empty() && may_apply {
             match automatic::apply(&rehearsal, &fix.changes).boxed().await {
                 Ok(applied) => return Ok(applied),
-                Err(error) => tracing::warn!(table, %error, "schema evolution could not change a table"),
+                Err(error) => {
+                    tracing::warn!(table, error = %error.for_log(), "schema evolution could not change a table")
+                }
             }
         }
         Ok(LoadFix::Held { table, fix })

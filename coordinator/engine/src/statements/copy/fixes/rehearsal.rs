@@ -220,8 +220,14 @@ impl<'a> Rehearsal<'a> {
         } else {
             let settings = self.handle.settings.clone();
             let base_snapshot = metadata.current_snapshot_id();
-            let plan =
-                ColumnRewritePlan { table: table.id, changes: retyped, base_snapshot, parts: 1, settings };
+            let plan = ColumnRewritePlan {
+                table: table.id,
+                changes: retyped,
+                added: Vec::new(),
+                base_snapshot,
+                parts: 1,
+                settings,
+            };
             metadata = plan.preview(&metadata)?;
             check_followers(&self.engine.context(), table.id, &self.metadata, &metadata).await?;
         }

@@ -39,7 +39,7 @@ pub(super) async fn find_unused_columns(rehearsal: &Rehearsal<'_>, names: &Unmat
         return UnusedColumns::default();
     }
     unused_in_newest_files(rehearsal, &names.optional).await.unwrap_or_else(|error| {
-        tracing::info!(%error, "the fields of the newest loaded files are unknown");
+        tracing::info!(error = %error.for_log(), "the fields of the newest loaded files are unknown");
         UnusedColumns::default()
     })
 }

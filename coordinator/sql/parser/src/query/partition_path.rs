@@ -1,0 +1,58 @@
+//! Escapes the values in the PARTITION BY of an unload. In `'dept=' || dept`, a `/` of the value must not start a directory.
+
+use sqlparser::ast::{
+    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SelectItem, SetExpr, Value,
+};
+
+use super::rewrite::{call, string};
+
+/// The path is the last column of the query.
+pub(super) fn escape_values(query: &mut Query) {
+    let SetExpr::Select(select) = query.body.as_mut() else { return };
+    let Some(SelectItem::ExprWithAlias { expr: path, .. }) = select.projection.last_mut() else { return };
+    escape_parts(path, &mut false);
+}
+
+/// `is_in_value` says whether the constants so far end after the `=` of a directory.
+fn escape_parts(part: &mut Expr, is_in_value: &mut bool) {
+    match part {
+        Expr::Nested(inner) => escape_parts(inner, is_in_value),
+        Expr::BinaryOp { left, op: BinaryOperator::StringConcat, right } => {
+            escape_parts(left, is_in_value);
+            escape_parts(right, is_in_value);
+        }
+        Expr::Value(constant) => {
+            if let Value::SingleQuotedString(text) = &constant.value
+                && let Some(last) = text.chars().rfind(|c| matches!(c, '/' | '='))
+            {
+                *is_in_value = last == '=';
+            }
+        }
+        Expr::Function(function) if function.name.to_string().eq_ignore_ascii_case("concat") => {
+            arguments(&mut function.args).for_each(|argument| escape_parts(argument, is_in_value));
+        }
+        value if *is_in_value => {
+            let right = Box::new(Expr::Nested(Box::new(std::mem::replace(value, string("")))));
+            let text = Expr::BinaryOp { left: Box::new(string("")), op: BinaryOperator::StringConcat, right };
+            *value = call("__directory_value", vec![text]);
+        }
+        // These choose among whole paths.
+        Expr::Function(function) => {
+            arguments(&mut function.args).for_each(|argument| escape_parts(argument, &mut false));
+        }
+        Expr::Case { conditions, else_result, .. } => {
+            let results =
+                conditions.iter_mut().map(|when| &mut when.result).chain(else_result.as_deref_mut());
+            results.for_each(|result| escape_parts(result, &mut false));
+        }
+        _ => {}
+    }
+}
+
+fn arguments(list: &mut FunctionArguments) -> impl Iterator<Item = &mut Expr> {
+    let arguments = if let FunctionArguments::List(list) = list { list.args.as_mut_slice() } else { &mut [] };
+    arguments.iter_mut().filter_map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
+    })
+}
