@@ -189,7 +189,7 @@ pub struct CoordinatorFile {
     /// Single sign-on.
     pub issuer: IssuerFile,
     pub tls: TlsFile,
-    /// Allow listening on non-loopback addresses without TLS.
+    /// Allow listening on non-loopback addresses without TLS, and admit other accounts of this machine.
     pub insecure: Option<bool>,
     /// Whether Flight SQL responses list all coordinators as locations to fetch rows from.
     pub flight_locations: Option<bool>,

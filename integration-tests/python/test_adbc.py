@@ -400,6 +400,15 @@ def test_a_table_without_rows_is_created(connection, database):
     assert run(connection, "DESC TABLE t")[0]["Type"] == "INT"
 
 
+def test_ingestion_rounds_no_value(connection, database):
+    run(connection, "CREATE TABLE t (n BIGINT)")
+    with connection.cursor() as cursor:
+        cursor.adbc_ingest("t", pa.table({"n": [1.0]}), mode="append")
+        with pytest.raises(Exception, match="2.5"):
+            cursor.adbc_ingest("t", pa.table({"n": [3.0, 2.5]}), mode="append")
+    assert run(connection, "SELECT n FROM t") == [{"n": 1}]
+
+
 def test_large_batches_are_ingested(server, database):
     rows = 2_000_000
     table = pa.table({"id": pa.array(range(rows), pa.int64()), "text": pa.array(["0123456789"] * rows)})

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from stevedore_server import run
+from stevedore_server import Server, run
 from support.mocks.cloud_mocks import error, serving
 
 CONTENT = b"id,name\n1,a\n2,b\n"
@@ -86,6 +86,19 @@ def test_a_public_bucket_needs_no_profile(user):
     user.sign_in(LASTING)
     user.load()
     assert not (user.home / "asked").exists()
+
+
+def test_the_endpoint_of_a_profile_comes_before_a_public_bucket_of_that_name(user, tmp_path):
+    get_endpoint = f'[ "$3" = endpoint_url ] && echo {user.endpoint} && exit'
+    export = f"""[ "$2" = export-credentials ] && echo '{json.dumps(LASTING)}'"""
+    user.install_aws("")
+    (user.home / "aws").write_text(f"#!/bin/sh\n{get_endpoint}\n{export}\n")
+    with serving(lambda _: error(403, "AccessDenied")) as aws:
+        proxy = [f"--proxy={aws.url}", "--no-proxy=127.0.0.1"]
+        with Server(tmp_path / "data", allow_private_network=True, arguments=proxy) as server:
+            user.server, user.endpoint, user.table = server, "", "t"
+            user.load()
+    assert not aws.requests
 
 
 def test_the_reason_why_a_profile_is_not_used_is_shown(user):

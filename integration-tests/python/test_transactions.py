@@ -162,6 +162,21 @@ def test_a_rollback_does_not_seem_to_undo_a_truncation(server, connection, table
             mine.rollback()
 
 
+@pytest.mark.parametrize("statement", ["DROP TABLE {}", "CREATE OR REPLACE TABLE {} (other INT)"])
+def test_a_rollback_does_not_seem_to_restore_a_table(server, connection, table, statement):
+    with manual(server) as mine:
+        run(mine, statement.format("ledger_without_rows").replace("DROP TABLE", "DROP TABLE IF EXISTS"))
+        mine.rollback()
+        ingest(connection, table)
+        run(mine, statement.format(table))
+        with pytest.raises(adbc_driver_manager.Error, match="UNDROP TABLE"):
+            mine.rollback()
+    if "REPLACE" in statement:
+        run(connection, f"RENAME TABLE {table} TO successor")
+    run(connection, f"UNDROP TABLE {table}")
+    assert rows(connection, f"SELECT count(*) FROM {table}") == [(2,)]
+
+
 def test_the_autocommit_header_makes_bulk_ingestion_transactional(server, connection, table):
     counts = f"SELECT (SELECT count(*) FROM {table}) AS a, (SELECT count(*) FROM ingested) AS b"
     with adbc_driver_flightsql.dbapi.connect(server.address, db_kwargs=CLIENT_OPTIONS | AUTOCOMMIT_OFF) as mine:

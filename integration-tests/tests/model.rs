@@ -7,6 +7,7 @@
 //! To add an operation or option, declare it in [`operations`], draw it in [`generator`], translate it in [`statements`], and
 //! state its effect in [`oracle`].
 
+mod added_columns;
 mod content;
 mod date_orders;
 mod dialects;

@@ -110,6 +110,8 @@ impl Worker {
         let mut resources = WorkerResources::new(cores, memory / 4)?;
         resources.settings.limits = config.limits;
         let stages = Arc::new(StageFiles::new(stores.clone(), resources.clone()));
+        // A worker starts without a usable disk, and its health reports that.
+        let _ = stevedore_types::local_file::create_private_directory(&config.data_dir);
         let folder = WorkFolder::new(config.data_dir.join("spill"));
         folder.take().await;
         protect_local_path(folder.path());

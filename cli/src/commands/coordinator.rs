@@ -103,7 +103,7 @@ pub(super) struct CoordinatorArgs {
     audit: AuditArgs,
     #[command(flatten)]
     tls: ClusterTlsArgs,
-    /// Allow listening on non-loopback addresses without TLS, and bootstrapping a cluster there without a user.
+    /// Allow listening on non-loopback addresses without TLS or users, and admit other accounts of this machine.
     #[arg(long, env = "STEVEDORE_INSECURE")]
     insecure: bool,
     /// On shutdown, report not ready but keep serving for this many seconds, so that traffic can drain [default: 0, or 5 on

@@ -75,7 +75,7 @@ pub(super) struct LocalArgs {
     audit: AuditArgs,
     #[command(flatten)]
     tls: TlsArgs,
-    /// Allow listening on non-loopback addresses without TLS or users.
+    /// Allow listening on non-loopback addresses without TLS or users, and admit other accounts of this machine.
     #[arg(long, env = "STEVEDORE_INSECURE")]
     insecure: bool,
     /// Memory for loads and queries, such as 2GB [default: half the container limit; otherwise a quarter of the memory, at most

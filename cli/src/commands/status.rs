@@ -74,6 +74,11 @@ impl Report {
         let filter = ProblemFilter { warning_hours: Some(warning_hours), all_objects: true };
         // Neither can be read without a leader, but the rest of the status is still useful.
         let (jobs, problems) = tokio::join!(service.list_jobs(request), client.problems(&filter));
+        if let Err(status) = &jobs
+            && status.code() == tonic::Code::PermissionDenied
+        {
+            return Err(error_of_status(status));
+        }
         Ok(Self { cluster, jobs: jobs.map(|jobs| jobs.into_inner().jobs).unwrap_or_default(), problems })
     }
 

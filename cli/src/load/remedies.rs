@@ -276,7 +276,7 @@ mod tests {
     fn a_remedy_for_one_of_several_tables_names_it() {
         let (remedy, scope) = (remedy!("`PARSE_HEADER = TRUE TYPE = TSV`"), Scope::among(2, "parts"));
         let flags = remedy.render(|settings| as_flags(settings, scope));
-        assert_eq!(flags, "--header='parts=yes' --format-options 'parts: TYPE = TSV'");
+        assert_eq!(flags, "--header=parts=yes --format-options 'parts: TYPE = TSV'");
         let arguments = remedy.render(|settings| as_arguments(settings, scope));
         assert_eq!(arguments, "header={'parts': True}, format_options={'parts': 'TYPE = TSV'}");
     }

@@ -238,7 +238,7 @@ mod tests {
     const SMALL: Sizes = Sizes { sessions: 5, frames: 5_000, payloads: 300, embeddings: 300 };
 
     fn rows(path: &Path) -> i64 {
-        let file = File::open(path).unwrap();
+        let file = fs::File::open(path).unwrap();
         ParquetRecordBatchReaderBuilder::try_new(file).unwrap().metadata().file_metadata().num_rows()
     }
 

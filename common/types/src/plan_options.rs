@@ -217,6 +217,7 @@ mod tests {
             has_mixed_versions: true,
             has_legacy_zones: true,
             wants_profile: false,
+            infers_field_types: false,
             converts_only_nulls: false,
             appended_after: None,
             purge_to: None,

@@ -52,6 +52,10 @@ pub fn case_hint(name: &str) -> Option<String> {
 
 /// Quotes `text` as one word of a shell, if necessary.
 pub fn shell_word(text: &str) -> String {
+    // The library also quotes `key=value`, which is special only in place of a command.
+    if text.split('=').all(|part| shlex::try_quote(part).is_ok_and(|word| word == part)) {
+        return text.to_owned();
+    }
     // No argument of a program can have a NUL, which is all that the library refuses.
     shlex::try_quote(&text.replace('\0', "")).unwrap_or_default().into_owned()
 }

@@ -9,7 +9,6 @@ from adbc_driver_flightsql import dbapi
 from stevedore_server import Server, run
 from support.flight_sql_client import FlightSqlClient, pack
 
-TYPES_HEADER = "x-stevedore-parameter-types"
 SQL_TRANSACTIONS_SUPPORTED = 563
 JUNE = datetime(2026, 6, 1, 12)
 MARCH = datetime(2026, 3, 1)
@@ -18,7 +17,7 @@ MARCH = datetime(2026, 3, 1)
 @pytest.fixture
 def jdbc(server: Server, connection: dbapi.Connection, database: str) -> FlightSqlClient:
     run(connection, "CREATE TABLE t (id INT, seen TIMESTAMP, name VARCHAR)")
-    return FlightSqlClient(server.address, {"database": database, TYPES_HEADER: "all"})
+    return FlightSqlClient(server.address, {"database": database})
 
 
 def test_jdbc_values_arrive_unchanged(jdbc: FlightSqlClient) -> None:
@@ -66,15 +65,6 @@ def test_a_call_announces_the_types_of_its_procedure(jdbc: FlightSqlClient) -> N
     )
     [(month,)] = jdbc.execute("CALL PROCEDURE f(?, ?)", 1, JUNE)
     assert int(month) == 7
-
-
-def test_by_default_programs_can_bind_strings_where_they_always_could(
-    server: Server, jdbc: FlightSqlClient, database: str
-) -> None:
-    jdbc.execute("INSERT INTO t (id) VALUES (1), (2), (3)")
-    client = FlightSqlClient(server.address, {"database": database})
-    client.execute("DELETE FROM t WHERE id = ?", "1")
-    assert client.execute("SELECT id FROM t ORDER BY id LIMIT ? OFFSET ?", 1, 1) == [(3,)]
 
 
 @pytest.mark.usefixtures("jdbc")

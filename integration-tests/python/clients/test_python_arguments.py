@@ -1,5 +1,7 @@
 """The arguments of pandas that the Python module's `load` takes, and its errors for wrong arguments."""
 
+from datetime import date, datetime, timezone
+
 import pandas
 import pytest
 
@@ -10,6 +12,7 @@ import pytest
         ("a.csv", "id;a,b,c\n1;x,y,z\n2;u,v,w\n", {"sep": ";"}),
         ("a.tsv", 'id\tpath\n1\t"a\tb"\n2\tC:\\new\n', {"sep": "\t"}),
         ("a.csv", 'id,v\n1,"-999"\n2,-999\n3,5\n', {"na_values": -999}),
+        ("a.csv", "id,v\n1,-999.0\n2,-999\n3,4.5e0\n", {"na_values": -999}),
         ("a.csv", "id,v\n1,didn't\n2,a\\b\n3,x\n", {"na_values": ["didn't", "a\\b"]}),
         ("a.csv", "id,v\n1,none\n2,n\n", {"na_values": "none"}),
         ("a.csv", "id,v\n1,é\n", {"encoding": "latin-1"}),
@@ -45,12 +48,36 @@ def test_format_and_format_options_take_precedence(module, mine, server, databas
     [
         ("a.csv", {"sep": r"\s+"}, "cannot be a regular expression"),
         ("a.csv", {"na_values": {"v": ["x"]}}, "applies to all columns"),
+        ("a.csv", {"header": 0}, "for pandas' header=0, pass True"),
+        ("a.csv", {"names": ["Amount, net"]}, "cannot have a comma"),
         ([{"id": 1}], {"na_values": "x"}, "are for files"),
     ],
 )
 def test_a_form_with_another_meaning_in_pandas_is_refused(load, source, arguments, message):
     with pytest.raises((TypeError, ValueError), match=message):
         load(source, **arguments)
+
+
+@pytest.mark.parametrize(
+    ("type", "values"),
+    [
+        ("TIMESTAMP", [date(2026, 1, 1), datetime(2026, 1, 2, 12, 30)]),
+        ("TIMESTAMP", [datetime(2026, 1, 2, 12), datetime(2026, 1, 2, 12, tzinfo=timezone.utc)]),
+        ("VARCHAR", [1, 2.5]),
+        ("VARIANT", [{"a": 1}, {"b": 2}]),
+    ],
+)
+def test_executemany_refuses_values_that_one_type_would_change(mine, type, values):
+    mine.sql(f"CREATE TABLE t (v {type})")
+    with pytest.raises(TypeError, match="parameter 1 has both"):
+        mine.executemany("INSERT INTO t VALUES (?)", [[value] for value in values])
+    assert mine.sql("FROM t").fetchall() == []
+
+
+def test_executemany_takes_integers_beside_fractions(mine):
+    mine.sql("CREATE TABLE t (v DOUBLE)")
+    mine.executemany("INSERT INTO t VALUES (?)", [[1], [2.5], [None]])
+    assert mine.sql("FROM t ORDER BY v NULLS LAST").fetchall() == [(1,), (2.5,), (None,)]
 
 
 def test_all_unknown_arguments_are_reported_at_once(module, load):

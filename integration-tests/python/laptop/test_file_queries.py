@@ -2,6 +2,7 @@
 
 import gzip
 
+import duckdb
 import pandas
 import pytest
 
@@ -41,6 +42,14 @@ def test_copy_to_writes_a_table_or_a_query_and_keeps_the_file_if_it_fails(projec
     assert gzip.decompress((project.path / "ids.csv.gz").read_bytes()) == b"id\n1\n2\n"
     assert "needs a table or a query" in project.error("sql", "COPY (DELETE FROM t) TO 'ids.csv'")
     assert project.sql("SELECT count(*) FROM t") == [(2,)]
+
+
+def test_read_csv_reads_as_duckdb_does(project):
+    project.write("a.tsv", 'id\tv\n1\tC:\\temp\\new\n2\t"a b"\n')
+    project.write("b.csv", b'id,v\n1,"caf\xe9\n')
+    for call in ("'a.tsv', delim = '\\t'", "'b.csv', header = 1, quote = '', encoding = 'latin-1'"):
+        query = f"FROM read_csv({call}) ORDER BY id"
+        assert project.sql(query) == duckdb.sql(query.replace("('", f"('{project.path}/")).fetchall()
 
 
 def test_read_json_and_read_parquet_take_a_path(project):

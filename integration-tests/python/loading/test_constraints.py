@@ -162,7 +162,7 @@ def test_a_new_constraint_covers_existing_rows_and_open_transactions(loads, serv
     loads.sql("INSERT INTO t VALUES (1), (-1)")
     add = "ALTER TABLE t ADD CONSTRAINT positive CHECK (n > 0)"
     assert VIOLATED in loads.error(add)
-    assert "m = NULL" in loads.error("ALTER TABLE t ADD COLUMN m INT DEFAULT 1 CHECK (m IS NOT NULL)")
+    assert "m = NULL" in loads.error("ALTER TABLE t ADD COLUMN m INT CHECK (m IS NOT NULL)")
     loads.sql("DELETE FROM t WHERE n < 0")
     with server.connect() as other:
         run(other, "BEGIN")

@@ -362,7 +362,8 @@ def test_groups_take_from_the_defaults_what_they_do_not_say(chart):
     assert spec["replicas"] == 0
     assert spec["template"]["spec"]["terminationGracePeriodSeconds"] == 90
     resources = spec["template"]["spec"]["containers"][0]["resources"]
-    assert resources == {"limits": {"memory": "8Gi"}, "requests": {"cpu": "1", "memory": "4Gi"}}
+    requests = {"cpu": "1", "memory": "4Gi", "ephemeral-storage": "10Gi"}
+    assert resources == {"limits": {"memory": "8Gi"}, "requests": requests}
 
 
 def test_alerts_and_dashboards_are_those_of_the_repository(chart):

@@ -290,6 +290,16 @@ def test_roles_are_assumed_on_top_of_the_identity(cloud):
     assert f"{OTHER_ROLE}2" in refusal and "sts:AssumeRole" in refusal, refusal
 
 
+@machines("irsa", "pod identity")
+def test_a_presigned_url_states_no_more_than_the_lifetime_of_the_identity(cloud):
+    cloud.tokens.seconds = 1200
+    connection = cloud.connect()
+    run(connection, f"CREATE STAGE s {cloud.location(url='URL = {}')}")
+    [signed] = run(connection, "PRESIGN @s/a.csv")
+    assert 0 < int(signed["url"].partition("X-Amz-Expires=")[2].partition("&")[0]) <= 1200
+    assert "set a shorter EXPIRE" in error_of(connection, "PRESIGN @s/a.csv EXPIRE = 86400")
+
+
 @machines("irsa", "pod identity", "aks")
 def test_an_expired_or_missing_token_is_named_and_loses_nothing(cloud):
     cloud.tokens.seconds = 60

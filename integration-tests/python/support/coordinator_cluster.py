@@ -73,7 +73,7 @@ class Process:
 
 class Coordinator(Process):
     def __init__(self, folder: Path, cluster_port: int, options: list[str]) -> None:
-        port, self.http_port = free_port(), free_port()
+        port, self.http_port, self.cluster_port = free_port(), free_port(), cluster_port
         self.address = f"grpc://127.0.0.1:{port}"
         listen = [f"--listen=127.0.0.1:{port}", f"--cluster-listen=127.0.0.1:{cluster_port}"]
         listen.append(f"--http=127.0.0.1:{self.http_port}")

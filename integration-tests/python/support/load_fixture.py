@@ -12,7 +12,7 @@ from stevedore_server import Server, error_of, run
 
 STRING = r"'(?:[^'\\]|\\.|'')*'"
 OPTION = re.compile(rf"\b([A-Z][A-Z_]+) = ({STRING}|\((?:{STRING}|[^')])*\)|\w+)")
-SHELL_WORD = r"""(?:"(?:[^"\\]|\\.)*"|'[^']*'|[\w=]+)"""
+SHELL_WORD = r"""(?:"(?:[^"\\]|\\.)*"|'[^']*'|[\w=/-]|\.(?=\w))+"""
 FLAG = re.compile(rf"--(?:format-options|format|types|exclude|on-\w+) {SHELL_WORD}|--force|--header(?:=\w+)?")
 COPY_OPTIONS = {"PATTERN", "FILES", "MANIFEST", "ON_ERROR", "LOSSLESS", "COLUMN_MATCH_MODE"}
 
@@ -24,7 +24,7 @@ def hinted_options(message: str) -> dict[str, str]:
 
 def hinted_flags(message: str) -> list[str]:
     """The flags in a message, as a shell would pass them."""
-    return [word.replace("\\$", "$") for flag in FLAG.findall(message) for word in shlex.split(flag)]
+    return [word for flag in FLAG.findall(message) for word in shlex.split(flag)]
 
 
 def first_answer(error: str) -> str:

@@ -38,8 +38,8 @@ impl SliceRunner {
         table.columns.retain(|column| target.field_ids.contains(&column.id) || is_used(column.id));
         let not_null = table.columns.iter().filter(|column| !column.nullable).map(|column| column.id);
         let required: Vec<i32> = not_null.filter(|id| target.field_ids.contains(id)).collect();
-        // A column that is being added is NULL in the existing rows.
-        table.columns.iter_mut().for_each(|column| (column.default, column.nullable) = (None, true));
+        // A column that is being added has its default in the existing rows, or else NULL.
+        table.columns.iter_mut().for_each(|column| column.nullable = true);
         let checks = self.compile_checks(new, &table).await?;
         if !spec.sql.is_empty() {
             let nulls = self.validate_rows(spec, target, &table, &checks).await?;

@@ -1,5 +1,7 @@
 //! Makes the files of a load readable for the server: through a temporary stage if it can see them, otherwise by upload.
 
+use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
@@ -188,9 +190,13 @@ impl Work<'_> {
         if self.load.format.is_some() || self.load.format_options.as_ref().is_some_and(says_type) {
             return Ok(());
         }
-        let mut formats = files.iter().filter_map(|file| Some((format_of(&file.shown)?, &file.shown)));
-        let Some((first, name)) = formats.next() else { return Ok(()) };
-        match formats.find(|(format, _)| *format != first) {
+        let formats = files.iter().filter_map(|file| Some((format_of(&file.shown)?, &file.shown)));
+        let mut counts = HashMap::<_, usize>::new();
+        formats.clone().for_each(|(format, _)| *counts.entry(format).or_default() += 1);
+        let Some((first, name)) = formats.clone().min_by_key(|(format, _)| Reverse(counts[format])) else {
+            return Ok(());
+        };
+        match formats.clone().find(|(format, _)| *format != first) {
             Some((other, other_name)) => Err(Error::invalid(format!(
                 "'{name}' is {first} and '{other_name}' is {other}: the extensions indicate different formats"
             ))

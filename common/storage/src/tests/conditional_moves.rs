@@ -37,6 +37,10 @@ async fn moved(scheme: &str, copy: CopyHandler) -> (Option<bool>, String) {
                 .header(header::ETAG, format!("\"{:0>32}\"", hex::encode(content)))
                 .header("x-goog-generation", hex::encode(content))
                 .header(header::CONTENT_LENGTH, content.len());
+            if method == Method::GET {
+                let range = format!("bytes 0-{}/{}", content.len() - 1, content.len());
+                (response, body) = (response.status(206).header(header::CONTENT_RANGE, range), *content);
+            }
         } else {
             response = response.status(404);
         }

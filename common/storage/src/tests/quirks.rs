@@ -261,7 +261,7 @@ async fn a_source_stays_until_its_copy_is_whole() {
             let mut asked = log.lock().unwrap();
             asked.push(format!("{method} {}", path.rsplit('/').next().unwrap()));
             let looks = asked.iter().filter(|line| *line == "HEAD b.csv").count();
-            let size = if path.ends_with("b.csv") && looks < 3 { 0 } else { 4 };
+            let copy_status = if looks < 3 { "pending" } else { "success" };
             let status = match method.as_str() {
                 "PUT" | "DELETE" => 202,
                 "POST" => 501,
@@ -271,7 +271,8 @@ async fn a_source_stays_until_its_copy_is_whole() {
                 .status(status)
                 .header(header::ETAG, "\"1\"")
                 .header(header::LAST_MODIFIED, "Wed, 01 May 2024 10:00:00 GMT")
-                .header(header::CONTENT_LENGTH, if method == "HEAD" { size } else { 0 })
+                .header(header::CONTENT_LENGTH, if method == "HEAD" { 4 } else { 0 })
+                .header("x-ms-copy-status", copy_status)
                 .body(Body::empty())
                 .unwrap()
         }
@@ -285,7 +286,7 @@ async fn a_source_stays_until_its_copy_is_whole() {
     let _ = Store::build(&spec).unwrap().rename("a.csv", "b.csv").await;
     let asked = asked.lock().unwrap();
     let copied = asked.iter().position(|line| line == "PUT b.csv").unwrap();
-    assert_eq!(asked[copied + 1..][..4], ["HEAD a.csv", "HEAD b.csv", "HEAD b.csv", "HEAD b.csv"]);
+    assert_eq!(asked[copied + 1..][..4], ["HEAD b.csv"; 4]);
     assert!(asked.len() > copied + 5, "the source was not deleted: {asked:?}");
 }
 

@@ -22,10 +22,15 @@ fn has_default(column: &Column) -> bool {
 }
 
 pub(super) fn needs_rewrite(metadata: &TableMetadata, added: &[Column]) -> bool {
-    let rows = metadata
-        .current_snapshot()
-        .map(|snapshot| snapshot.summary().additional_properties.get("total-records"));
-    added.iter().any(has_default) && rows.is_some_and(|rows| rows.is_none_or(|rows| rows != "0"))
+    let Some(snapshot) = metadata.current_snapshot() else { return false };
+    let has_rows =
+        snapshot.summary().additional_properties.get("total-records").is_none_or(|rows| rows != "0");
+    added.iter().any(|column| has_default(column) && (has_rows || !column.nullable))
+}
+
+/// The column as it can be checked before the rewrite, which is what makes a NOT NULL true.
+pub(super) fn before_rewrite(column: &Column) -> Column {
+    Column { nullable: column.nullable || has_default(column), ..column.clone() }
 }
 
 pub(super) fn check_rewrite(engine: &Engine, table: &ResolvedTable, metadata: &TableMetadata) -> Result<()> {

@@ -17,7 +17,7 @@ use stevedore_types::schema::checks::LEVEL;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
 
-use super::add_column::needs_rewrite;
+use super::add_column::{before_rewrite, needs_rewrite};
 use super::modify_columns::authorize_null_check;
 use crate::core::Engine;
 use crate::statement_results::key_of;
@@ -57,12 +57,21 @@ impl Engine {
             let (context, worker) = (&self.context(), &Relay(self, handle));
             let alter =
                 AlterConstraints { context, statement: key_of(handle), table: &table, change, worker };
-            if let ConstraintChange::AddColumn { column, checks, field_options, .. } = change
+            if let ConstraintChange::AddColumn { column, if_not_exists, checks, field_options } = change
                 && needs_rewrite(&*self.tables.metadata_of(&table).await?, std::slice::from_ref(column))
             {
                 // The table must not be rewritten if the rest is going to fail.
                 if !self.job_exists(handle).await? {
-                    alter.dry_run(table.external.as_ref()).boxed().await?;
+                    let change = &ConstraintChange::AddColumn {
+                        column: before_rewrite(column),
+                        if_not_exists: *if_not_exists,
+                        checks: checks.clone(),
+                        field_options: field_options.clone(),
+                    };
+                    AlterConstraints { change, statement: key_of(handle), ..alter }
+                        .dry_run(table.external.as_ref())
+                        .boxed()
+                        .await?;
                 }
                 if self.add_filled_column(handle, name, if_exists, column).boxed().await? {
                     let (checks, field_options) = (checks.clone(), field_options.clone());

@@ -118,7 +118,11 @@ impl Conversion {
             old_fields.iter().zip(&fields).map(|(old, new)| (old.id, new.id)).collect();
         properties.extend(checks::renumbered(metadata.properties(), |id| new_ids.get(&id).copied()));
         let identifiers = schema.identifier_field_ids().map(|id| new_ids.get(&id).copied().unwrap_or(id));
-        plan_new_columns(metadata, &self.added, 0)?;
+        let as_nullable = |column: &Column| Column {
+            nullable: column.nullable || column.default.is_some(),
+            ..column.clone()
+        };
+        plan_new_columns(metadata, &Vec::from_iter(self.added.iter().map(as_nullable)), 0)?;
         for column in &self.added {
             fields.push(new_iceberg_field(column, column.id, &mut column.id.clone()));
             properties.insert(type_property(column.id), column.ty.to_string());

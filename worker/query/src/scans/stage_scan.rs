@@ -53,6 +53,7 @@ use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::location::hive_partitions::HivePartitionValue;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::TypePolicy;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
@@ -296,9 +297,10 @@ impl StageTable {
         let mut sources = Vec::new();
         let (mut expected, mut star_fields) = (None, None);
         let inferred = match mentions.needs_field_types && format.kind.is_delimited() && format.parse_header {
-            true => reader.describe(&scan, usize::MAX).await?,
+            true => reader.profile(&scan, usize::MAX).await?.fields,
             false => Vec::new(),
         };
+        let policy = TypePolicy::new(&inferred);
         let mut add = |name: String, ty: SqlType, source: StageColumnSource, hidden: bool| {
             if hidden {
                 columns.hidden.insert(name.clone());
@@ -307,8 +309,12 @@ impl StageTable {
             let field = ty.to_field(&name, true);
             fields.push(match &source {
                 StageColumnSource::Decoded(column) if format.kind.is_delimited() => {
-                    let typed = inferred.iter().find(|typed| typed.name == column.name);
-                    of_text_file(field, typed.map(|typed| &typed.ty))
+                    let profile = inferred.iter().find(|profile| profile.name == column.name);
+                    // A cast cannot read a word such as `NA` as NULL.
+                    let typed = profile
+                        .map(|profile| policy.new_column(profile))
+                        .filter(|typed| typed.null_markers.is_empty());
+                    of_text_file(field, typed.as_ref().map(|typed| &typed.ty))
                 }
                 _ => field,
             });

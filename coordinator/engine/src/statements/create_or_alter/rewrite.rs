@@ -12,6 +12,7 @@ use stevedore_types::Result;
 use stevedore_types::schema::ColumnChange;
 
 use super::{Action, CreateOrAlter};
+use crate::statements::add_column::{before_rewrite, needs_rewrite};
 use crate::statements::modify_columns::{
     RewriteRequest, authorize_null_check, finish_rewrite, plan_rewrite, start_rewrite,
 };
@@ -78,6 +79,9 @@ pub(super) fn without_conversions(metadata: &TableMetadata, mut edits: TableEdit
         let folded = column.name.to_lowercase();
         edits.modified.retain(|change| change.name != column.name);
         edits.checks.retain(|check| check.columns.iter().all(|used| used.name != folded));
+    }
+    if needs_rewrite(metadata, &edits.added) {
+        edits.added = edits.added.iter().map(before_rewrite).collect();
     }
     Ok(edits)
 }

@@ -231,7 +231,7 @@ impl<'a> Planner<'a> {
             has_safe_defaults: true,
             // A reviewed statement may also run for later files.
             has_open_end: open_end.is_some(),
-            has_chosen_records: has_chosen_records,
+            has_chosen_records,
             unites_columns: known.is_none() && !self.is_reviewed() && open_end.is_none(),
             notes,
         };
