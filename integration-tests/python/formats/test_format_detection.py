@@ -33,7 +33,7 @@ def test_short_first_rows_fail_or_load_with_the_flag_of_the_note(loads: Loads) -
     loads.write({"a.csv": "1,cog\n" + "2,rim,5,x\n" * 9})
     result = loads.load()
     option = "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE"
-    assert result.returncode == 1 and "line 1" in result.stderr and f'--format-options "{option}"' in result.stderr
+    assert result.returncode == 1 and "line 1" in result.stderr and f"--format-options '{option}'" in result.stderr
     loads.loaded("--format-options", option)
     assert len(loads.rows()) == 10
 

@@ -10,6 +10,7 @@ import openpyxl
 import pytest
 
 from support.init_fixture import Project, start_project
+from support.load_fixture import SHELL_WORD, hinted_flags
 
 pytestmark = pytest.mark.own_server
 
@@ -27,7 +28,7 @@ def project(tmp_path: Path) -> Iterator[Project]:
 def proposed_flags(output: str, table: str) -> list[str]:
     """The first flag that the question about a table offers."""
     line = next(line for line in output.splitlines() if line.startswith(f"error: table {table}:"))
-    return shlex.split(re.findall(r'--header=\S+|--format-options "(?:[^"\\]|\\.)*"', line)[0])
+    return shlex.split(re.findall(rf"--header={SHELL_WORD}|--format-options {SHELL_WORD}", line)[0])
 
 
 def workbook(number_format: str = "General", **sheets: list[list[object]]) -> bytes:
@@ -59,7 +60,7 @@ def test_a_question_shows_the_rows_and_its_answer_applies_to_one_table(project):
 def test_load_asks_and_a_table_remembers_the_answer(project):
     project.write({"first.txt": QUOTED_PARTS, "later.txt": "4|^Elm^|^washer^\n"})
     first, later = ("load", "export/first.txt", "--into"), ("load", "export/later.txt", "--into")
-    assert "QUOTE = '^'" in project.stevedore(*first, "parts", status=1)
+    assert "QUOTE = '^'" in hinted_flags(project.stevedore(*first, "parts", status=1))
     project.stevedore(*first, "parts", "--format-options", "QUOTE = '^'")
     project.stevedore(*later, "parts")
     project.expect("SELECT c2 FROM parts", ("Alder",), ("Birch",), ("Cedar",), ("Elm",))

@@ -19,7 +19,7 @@ async fn values_and_file_names_that_look_like_options_stay() {
     );
 
     // A job's error and the first error of a file take different ways to the client.
-    let remedy = r#"--format-options "DATE_ORDER = DMY""#;
+    let remedy = "--format-options 'DATE_ORDER = DMY'";
     files::write(&path, "id,day\n1,2026-01-31\n2,31/01/2026\n");
     let error = loaded(&client, &command).await.unwrap_err().to_string();
     assert!(error.contains("TYPE = CSV.csv'") && error.contains(remedy), "{error}");

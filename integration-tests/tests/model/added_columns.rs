@@ -88,7 +88,7 @@ impl Model {
             Step::LoadPage => self.load_page(random.random_range(2024..=2026)).await,
             Step::Revert => {
                 if let Some(id) = self.piped.pop() {
-                    self.site.run(&format!("ALTER TABLE t REVERT FILE '@s/piped/{id}.csv'")).await;
+                    self.site.run(&format!("REVERT FILE 'piped/{id}.csv' IN t")).await;
                 }
             }
             Step::Restart => self.site.restart().await,
