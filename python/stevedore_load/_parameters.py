@@ -5,15 +5,16 @@ ADBC gives each parameter one Arrow type, which pyarrow infers from all rows. A 
 
 import datetime
 import numbers
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
+from typing import Any
 
 import pyarrow as pa
 
 _NUMBERS = frozenset({"int", "float", "Decimal"})
 
 
-def parameter_rows(parameters: Iterable[Sequence[object]]) -> list[Sequence[object]]:
+def parameter_rows(parameters: Any) -> list[Sequence[object]]:  # noqa: ANN401
     """ADBC 1.13 takes an empty iterator for a call without parameters, and raises KeyError for a longer row."""
     rows = list(parameters)
     for number, row in enumerate(rows, start=1):

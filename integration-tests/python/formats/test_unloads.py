@@ -9,8 +9,6 @@ import duckdb
 import pyarrow as pa
 import pytest
 
-from stevedore_server import run
-
 SCHEMA = pa.schema(
     {
         "id": pa.int64(),

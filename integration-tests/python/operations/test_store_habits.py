@@ -22,9 +22,8 @@ def store(request, loads):
     with serving(store := CopyingStore()) as mock:
         loads.create("id INT")
         connection = CONNECTIONS[scheme].format(mock.url)
-        loads.sql(
-            f"CREATE OR REPLACE STAGE store URL = '{scheme}://b/' CONNECTION = ({connection}) FILE_FORMAT = (TYPE = CSV)"
-        )
+        location = f"URL = '{scheme}://b/' CONNECTION = ({connection})"
+        loads.sql(f"CREATE OR REPLACE STAGE store {location} FILE_FORMAT = (TYPE = CSV)")
         yield store
 
 

@@ -1,4 +1,4 @@
-"""Reaches a loopback port as another operating-system account, through a relay that runs as `nobody`. Needs root or sudo."""
+"""Reaches a loopback port as another operating-system account, through a relay that runs as `nobody`."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""A bucket or container in memory, with the habits of real ones: KMS keys, placeholder ETags and asynchronous copies."""
+"""A bucket in memory, with the habits of real ones: KMS keys, placeholder ETags and asynchronous copies."""
 
 import hashlib
 import re
