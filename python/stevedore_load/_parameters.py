@@ -5,18 +5,22 @@ ADBC gives each parameter one Arrow type, which pyarrow infers from all rows. A 
 
 import datetime
 import numbers
+import sys
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
+from itertools import chain
 from typing import Any
 
 import pyarrow as pa
 
-_NUMBERS = frozenset({"int", "float", "Decimal"})
+_NUMBERS = ({"int", "float"}, {"int", "Decimal"})
 
 
 def parameter_rows(parameters: Any) -> list[Sequence[object]]:  # noqa: ANN401
     """ADBC 1.13 takes an empty iterator for a call without parameters, and raises KeyError for a longer row."""
     rows = list(parameters)
+    if (pandas := sys.modules.get("pandas")) and {type(pandas.NA), type(pandas.NaT)} & {*map(type, chain(*rows))}:
+        rows = [[None if value is pandas.NA or value is pandas.NaT else value for value in row] for row in rows]
     for number, row in enumerate(rows, start=1):
         if len(row) != len(rows[0]):
             raise ValueError(f"row {number} of the parameters has {len(row)} values, but row 1 has {len(rows[0])}")
@@ -32,12 +36,12 @@ def mixed_parameters(rows: list[Sequence[object]]) -> dict[int, set[str]]:
 def refuse_changes(mixed: dict[int, set[str]], targets: pa.Schema | None) -> None:
     """Numbers of several kinds only change where they are stored as text: 1 beside 2.5 would be '1.0'."""
     for position, kinds in mixed.items():
-        are_numbers = all(kind.split()[0] in _NUMBERS for kind in kinds)
+        are_numbers = any({kind.split()[0] for kind in kinds} <= family for family in _NUMBERS)
         if not are_numbers or (targets and position < len(targets) and _has_text(targets.field(position).type)):
             first, second, *_ = sorted(kinds)
             raise TypeError(
                 f"parameter {position + 1} has both {first} and {second} values, but executemany gives it one type; "
-                "convert them to one type, or call execute for each row"
+                "convert them to one type, with None for a missing value, or pass a data frame"
             )
 
 

@@ -111,7 +111,7 @@ fn check_undone(view: &dyn ReadView, id: TransactionId) -> Result<()> {
         }
         Some(OutsideWrite::Removal { table }) => {
             return Err(incomplete("DROP or OR REPLACE", &table).hint(
-                "UNDROP TABLE restores its rows once the name is free, unless its database was dropped too",
+                "in a new connection, UNDROP TABLE restores its rows once the name is free, unless its database was dropped too",
             ));
         }
         Some(OutsideWrite::Job(job)) => job,

@@ -1,6 +1,7 @@
 """The arguments of pandas that the Python module's `load` takes, and its errors for wrong arguments."""
 
 from datetime import date, datetime, timezone
+from decimal import Decimal
 
 import pandas
 import pytest
@@ -64,6 +65,7 @@ def test_a_form_with_another_meaning_in_pandas_is_refused(load, source, argument
         ("TIMESTAMP", [date(2026, 1, 1), datetime(2026, 1, 2, 12, 30)]),
         ("TIMESTAMP", [datetime(2026, 1, 2, 12), datetime(2026, 1, 2, 12, tzinfo=timezone.utc)]),
         ("VARCHAR", [1, 2.5]),
+        ("DOUBLE", [Decimal("1.10"), 2.5]),
         ("VARIANT", [{"a": 1}, {"b": 2}]),
     ],
 )
@@ -76,7 +78,7 @@ def test_executemany_refuses_values_that_one_type_would_change(mine, type, value
 
 def test_executemany_takes_integers_beside_fractions(mine):
     mine.sql("CREATE TABLE t (v DOUBLE)")
-    mine.executemany("INSERT INTO t VALUES (?)", [[1], [2.5], [None]])
+    mine.executemany("INSERT INTO t VALUES (?)", [[1], [2.5], [pandas.NA]])
     assert mine.sql("FROM t ORDER BY v NULLS LAST").fetchall() == [(1,), (2.5,), (None,)]
 
 

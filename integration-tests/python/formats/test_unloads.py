@@ -44,7 +44,7 @@ def random_rows(random, count, texts):
             "amount": value(Decimal(random.randint(-(10**11), 10**11)).scaleb(-2)),
             "day": value(date(1970, 1, 1) + timedelta(random.randint(-30_000, 30_000))),
             "seen": value(random.choice(INSTANTS) + timedelta(microseconds=random.randrange(7_200_000_000))),
-            "dept": random.choice(DEPTS),
+            "dept": value(random.choice(DEPTS)),
         }
         for id in random.sample(range(1 << 40), count)
     ]

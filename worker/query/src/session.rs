@@ -53,10 +53,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::FlattenPlanner;
 use crate::parameter_types;
-use crate::planning::coercion::text::inferred_type;
 use crate::planning::coercion::time::with_series_tables;
 use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, float_variables, settle_round};
 use crate::planning::column_lists::ColumnLists;
+use crate::planning::fields::result_types;
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
 use crate::planning::{
@@ -217,8 +217,8 @@ impl PlannedQuery {
 
     /// The schema of the result, with the types that [`PlanOptions::infers_field_types`] asks for.
     pub fn described_schema(&self) -> SchemaRef {
-        let fields = self.schema.fields().iter().zip(self.plan.schema().fields()).map(|(field, planned)| {
-            inferred_type(planned)
+        let fields = self.schema.fields().iter().enumerate().map(|(index, field)| {
+            result_types::of_column(&self.plan, index)
                 .map_or_else(|| Arc::clone(field), |ty| Arc::new(ty.to_field(field.name(), true)))
         });
         Arc::new(Schema::new(Vec::from_iter(fields)))

@@ -9,7 +9,7 @@ use super::percent_decoded;
 use crate::sql_type::SqlType;
 
 /// The value that represents NULL.
-const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
+pub const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// The contents of a `name=value` directory name.
 #[derive(Debug, Clone, PartialEq, Eq)]

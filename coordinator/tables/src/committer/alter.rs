@@ -86,7 +86,8 @@ pub(super) fn plan_new_columns(
             return Err(Error::invalid(format!(
                 "column '{}' cannot be added as NOT NULL: existing rows have no value for it",
                 column.name
-            )));
+            ))
+            .hint("give it a DEFAULT"));
         }
         check_partition_names(metadata, None, &column.name)?;
         last_id += 1;

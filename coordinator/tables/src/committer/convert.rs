@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use iceberg::spec::{MAIN_BRANCH, NestedField, PrimitiveType, Schema, TableMetadata, TableMetadataRef, Type};
 use stevedore_iceberg::converted_fields::{
-    Predecessor, filled_property, format_property, lossy_property, predecessors,
+    Predecessor, filled_property, format_property, lossy_property, predecessors, was_nullable_property,
 };
 use stevedore_iceberg::name_mapping::after_adding;
 use stevedore_iceberg::partitioning::stored_specs;
@@ -128,6 +128,8 @@ impl Conversion {
             properties.insert(type_property(column.id), column.ty.to_string());
             properties.extend(column.default.clone().map(|default| (default_property(column.id), default)));
             properties.insert(filled_property(column.id), "true".to_owned());
+            // Streams read the replaced files.
+            properties.insert(was_nullable_property(column.id), "true".to_owned());
         }
         if !self.added.is_empty() {
             properties.extend(after_adding(metadata.properties(), &fields[old_fields.len()..])?);

@@ -8,6 +8,7 @@ mod conversions;
 mod edits;
 mod number_cells;
 mod origin;
+pub(crate) mod result_types;
 mod text_order;
 
 use std::sync::Arc;

@@ -27,6 +27,17 @@ use super::origin::Origin;
 use crate::planning::rewriting::rewrite_expressions;
 
 const PREFIX_LENGTH: usize = 16;
+const KEY: &str = "__number_key";
+
+/// The operand of a call that adds or removes the prefix, or else the expression itself.
+pub(super) fn without_key(expr: &Expr) -> &Expr {
+    let Expr::ScalarFunction(call) = expr else { return expr };
+    match (call.name(), &call.args[..]) {
+        (KEY, [cell]) => cell,
+        ("substr", [key, start]) if *start == lit(PREFIX_LENGTH as i64 + 1) => key,
+        _ => expr,
+    }
+}
 
 /// False only if SQL that a coordinator has rendered has nothing that [`order_by_value`] changes.
 pub(crate) fn may_order(sql: &str) -> bool {
@@ -135,8 +146,7 @@ impl Cells<'_> {
         for cell in cells {
             let format = self.0.scope.origin(cell).format();
             let body = Arc::new(move |arguments: &[ColumnarValue]| with_prefix(arguments, format.as_ref()));
-            let function =
-                create_udf("__number_key", vec![DataType::Utf8], DataType::Utf8, Volatility::Immutable, body);
+            let function = create_udf(KEY, vec![DataType::Utf8], DataType::Utf8, Volatility::Immutable, body);
             *cell = function.call(vec![take(cell)]);
         }
     }
