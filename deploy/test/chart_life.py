@@ -40,7 +40,8 @@ CREATE STAGE IF NOT EXISTS incoming URL = 's3://files/' CONNECTION = (ENDPOINT_U
 """
 # What their claims have in common, as docs/operator/kubernetes.md says it.
 COORDINATORS = "app.kubernetes.io/instance=stevedore,app.kubernetes.io/component=coordinator"
-SMALL = {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"memory": "768Mi"}}
+# The node reports no ephemeral storage.
+SMALL = {"requests": {"cpu": "50m", "memory": "64Mi", "ephemeral-storage": "0"}, "limits": {"memory": "768Mi"}}
 VALUES = {
     "image": {"repository": "localhost/stevedore", "tag": "0"},
     "warehouse": {"url": "s3://tables/stevedore/", "secret": "store", "options": {"endpoint_url": STORE}},
