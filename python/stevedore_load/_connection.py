@@ -93,7 +93,7 @@ class Connection(AdbcDelegate):
     def executemany(self, statement: str, parameters: Iterable[Sequence[object]] | Frame) -> Result:
         """Runs a statement for each row of `parameters`. The result has a `rowcount`, but no rows.
 
-        An INSERT of all the rows is one commit. The values of a parameter must have one type, apart from integers among numbers.
+        An INSERT of all the rows is one commit. A parameter has one type, but integers may be among numbers.
         """
         rows = parameters if is_frame(parameters) else parameter_rows(parameters)
         if isinstance(rows, list) and not rows:
