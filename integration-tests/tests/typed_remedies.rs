@@ -32,6 +32,7 @@ const EXCEPTIONS: &[&str] = &[
     "(stevedore init",
     "cat PARTS | stevedore load",
     "gpg --decrypt",
+    "zstd --long",
     "part of a delivery could replace",
     "set ON_ERROR = SKIP_DELIVERY",
     "so the pipes cannot use them",

@@ -34,7 +34,7 @@ def test_fix_adds_a_new_table_and_refuses_one_without_the_key(project):
     wait_for(lambda: "2 files" in str(project.sql(UNSELECTED)))
 
     fixes = {fix["table"]: fix for fix in questions(project)}
-    assert 'stevedore init "@shop_export/"' in answer(project, fixes["notes"], 1, status=1)
+    assert "stevedore init @shop_export/" in answer(project, fixes["notes"], 1, status=1)
     answer(project, fixes["refunds"], 1)
     project.expect("SELECT id, reason FROM shop.refunds", (7, "late"))
     assert sorted(project.scripts()) == ["orders", "refunds"]
