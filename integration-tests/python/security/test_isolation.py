@@ -271,7 +271,8 @@ def test_the_files_of_the_server_are_not_in_a_stage_above_them(shop, ada):
 
 def test_secrets_and_control_characters_reach_neither_the_log_nor_the_terminal(shop, ada, monkeypatch):
     ada.data("SET VARIABLE k = 'hush'")
-    ada.data("SELECT 'https://example.com/a?signature=hush', '\x1b[2J\nINFO forged' /* SECRET_ACCESS_KEY = 'hush' */")
+    name = '"\x1b[2J\nINFO forged"'
+    ada.data(f"SELECT 'https://example.com/a?signature=hush' AS {name} /* SECRET_ACCESS_KEY = 'hush' */")
     log = shop.log_text()
     assert "INFO forged" in log and "\nINFO forged" not in log and "\x1b" not in log and "hush" not in log
     monkeypatch.setenv("STEVEDORE_PASSWORD", PASSWORD)
