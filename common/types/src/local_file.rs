@@ -91,6 +91,12 @@ pub fn write(path: &Path, bytes: impl AsRef<[u8]>) -> Result<()> {
     NewFile::create(path)?.finish_with(bytes)
 }
 
+/// The file that a [`NewFile`] becomes, if `path` is the name that it has while it is written.
+pub fn finished_path(path: &Path) -> Option<PathBuf> {
+    let (name, _random) = path.file_name()?.to_str()?.strip_prefix('.')?.rsplit_once('.')?;
+    Some(path.with_file_name(name))
+}
+
 /// Creates a directory that only its owner can enter, and its missing parents. One that has files keeps its mode.
 pub fn create_private_directory(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;

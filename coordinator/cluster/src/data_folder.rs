@@ -10,11 +10,10 @@ use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result};
 
 /// The files that the coordinator, a co-located worker and the Python module store there.
-const OWN_FILES: [&str; 16] = [
+const OWN_FILES: [&str; 15] = [
     "raft",
     "audit",
     "sealing.key",
-    "sealing.new",
     "unused-files",
     "backup.partial",
     "worker",

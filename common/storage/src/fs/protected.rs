@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
+use stevedore_types::local_file::finished_path;
+
 use crate::object::identity::variable;
 
 /// Linux follows no more in one path.
@@ -119,6 +121,7 @@ pub(super) fn reaches(root: &Path, real: &Path) -> bool {
     }
     let mut between = real.ancestors().take_while(|path| *path != root);
     !between.any(|path| protected.targets.contains(path))
+        && finished_path(real).is_none_or(|path| !protected.targets.contains(&path))
 }
 
 /// Makes no system call unless an allowed directory contains the server's files, and links lead to them.

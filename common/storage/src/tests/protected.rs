@@ -2,6 +2,8 @@
 
 use std::os::unix::fs::symlink;
 
+use stevedore_types::local_file::NewFile;
+
 use super::*;
 
 async fn assert_hidden(root: &Path, name: &str) {
@@ -44,6 +46,17 @@ async fn a_protected_file_is_neither_listed_nor_read_nor_replaced_nor_deleted() 
     let rows = store.head(&under(dir.path(), "rows.csv")).await.unwrap();
     assert_eq!(store.read_small(vec![(rows.path.clone(), rows.version)]).await.remove(0).unwrap(), "1");
     store.delete(&rows.path).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_key_is_protected_while_it_is_written() {
+    let dir = tempfile::tempdir().unwrap();
+    protect_local_path(&dir.path().join("sealing.key"));
+    let _unfinished = NewFile::create_private(&dir.path().join("sealing.key")).unwrap();
+    let name =
+        std::fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap().file_name().into_string().unwrap();
+    write(dir.path(), &name, "secret");
+    assert_hidden(dir.path(), &name).await;
 }
 
 #[tokio::test]
