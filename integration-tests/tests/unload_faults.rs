@@ -9,7 +9,7 @@ use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::objectstore::{Operation, S3Error, S3Server};
 use stevedore_integration_tests::{files, show};
-use stevedore_proto::v1::JobPhase;
+use stevedore_proto::v1::{Job, JobPhase};
 use tokio::time::sleep;
 
 const FILES: usize = 20;
@@ -123,6 +123,28 @@ async fn the_leader_is_killed_while_files_get_their_names() {
     assert_eq!(found.await.job_id, job);
     cluster.kill_coordinator(leader);
     s3.release();
+    assert_unloaded_exactly_once(&cluster, &s3, &job).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn of_two_concurrent_unloads_with_overwrite_the_later_one_remains() {
+    let (mut cluster, s3) = cluster_with_rows().await;
+    let (leader, _) = cluster.leader().await;
+    let first = "COPY INTO @out FROM (SELECT * FROM t) FILE_FORMAT = (TYPE = TSV) MAX_FILE_SIZE = 65536 OVERWRITE = TRUE";
+    s3.hold(Operation::Write, "/x/data_", 3);
+    cluster.submit(leader, first, "first").await;
+    s3.wait_until_held(1).await;
+    let job = cluster.submit(leader, &format!("{UNLOAD} OVERWRITE = TRUE"), KEY).await;
+    let is_written =
+        |job: &Job| job.progress.as_ref().is_some_and(|progress| progress.rows == (FILES * ROWS) as u64);
+    cluster.find_job_until(KEY, TIMEOUT, "written", is_written).await;
+    cluster.kill_coordinator(leader);
+    s3.release();
+    assert_eq!(
+        cluster.find_job_until("first", TIMEOUT, "ended", has_ended).await.phase(),
+        JobPhase::Committed
+    );
     assert_unloaded_exactly_once(&cluster, &s3, &job).await;
 }
 

@@ -118,8 +118,18 @@ pub(super) async fn commit_with(
         pause_point("commit-column-rewrite").await;
         column_rewrite::wait_for_writers(context, id, table).await?;
     }
-    let brought = jobs::job_columns(&*context.replica.local(), id)?;
     let spec = context.spec(id)?;
+    if job.kind == JobKind::Unload {
+        let JobPlan::Unload(plan) = JobPlan::of(context, &spec).await? else {
+            return Err(Error::internal("an unload has no plan"));
+        };
+        if job.phase == JobPhase::Running {
+            unload::wait_for_earlier(context, job, &plan).await?;
+            table_commits::begin(context, id).await?;
+        }
+        return unload::commit(context, job, &plan).await;
+    }
+    let brought = jobs::job_columns(&*context.replica.local(), id)?;
     if !removal::prepare(context, job, &spec).await? {
         return Ok(());
     }
@@ -128,12 +138,6 @@ pub(super) async fn commit_with(
         matches!(job.kind, JobKind::Copy | JobKind::Insert | JobKind::Revert) && spec.transaction.is_none();
     if job.phase == JobPhase::Running && brought.is_none() && !is_direct {
         table_commits::begin(context, id).await?;
-    }
-    if job.kind == JobKind::Unload {
-        return match JobPlan::of(context, &spec).await? {
-            JobPlan::Unload(plan) => unload::commit(context, job, &plan).await,
-            _ => Err(Error::internal("an unload has no plan")),
-        };
     }
     rejected_files::record(context, job, &spec).await?;
     let change = JobChange::of(context, job, &spec, brought).await?;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt};
 use stevedore_state::command::{Command, JobCommit};
-use stevedore_state::jobs::{self, Job, JobPhase};
+use stevedore_state::jobs::{self, Job, JobKind, JobPhase};
 use stevedore_state::result::CommitOutcome;
 use stevedore_state::view::ReadView;
 use stevedore_storage::{ListOptions, UNFINISHED};
@@ -19,7 +19,7 @@ use stevedore_types::location::directory_of;
 use stevedore_types::unloaded_file::{NAME_PREFIX, UnloadedFile, has_generated_name};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::planner::plan::UnloadPlan;
+use crate::planner::plan::{JobPlan, UnloadPlan};
 
 /// Files renamed or deleted concurrently.
 const CONCURRENCY: usize = 16;
@@ -33,6 +33,33 @@ fn folder_of(stores: &Stores, view: &dyn ReadView, plan: &UnloadPlan) -> Result<
 /// The files of a job whose slices are accepted.
 pub fn unloaded_files(view: &dyn ReadView, job: &Job) -> Result<Vec<UnloadedFile>> {
     jobs::data_files(view, job)?.written.iter().map(|file| UnloadedFile::parse(file)).collect()
+}
+
+/// Waits for the earlier unloads into the same directories, if one of the two deletes files, or until `job` has ended.
+pub(super) async fn wait_for_earlier(context: &Context, job: &Job, plan: &UnloadPlan) -> Result<()> {
+    let replica = &context.replica;
+    let (target, folder) = folder_of(&context.stores, &*replica.local(), plan)?;
+    let live = jobs::live_jobs(&*replica.local())?;
+    for id in live {
+        let other = jobs::job(&*replica.local(), id)?;
+        if !other.is_some_and(|other| other.kind == JobKind::Unload && other.number < job.number) {
+            continue;
+        }
+        let JobPlan::Unload(other) = JobPlan::of(context, &context.spec(id)?).await? else { continue };
+        // An unload whose location is gone publishes nothing.
+        let Ok((other_target, other_folder)) = folder_of(&context.stores, &*replica.local(), &other) else {
+            continue;
+        };
+        let overlaps = target.identity == other_target.identity
+            && (folder.starts_with(&other_folder) || other_folder.starts_with(&folder));
+        if overlaps && (plan.overwrite || other.overwrite) {
+            tokio::select! {
+                ended = replica.wait_for_job(id) => ended?,
+                ended = replica.wait_for_job(job.id) => ended?,
+            };
+        }
+    }
+    Ok(())
 }
 
 /// Publishes the files, then ends the job.
