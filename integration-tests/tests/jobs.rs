@@ -562,22 +562,25 @@ async fn a_column_that_another_client_adds_during_a_copy_is_null_in_its_rows() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_column_that_the_rows_of_a_copy_cannot_do_without_fails_it_and_loses_nothing() {
-    let instance = instance_with_files(0, 0).await;
-    let client = instance.client().await;
-    let (s3, job) = held_copy(&instance, &client, "COPY INTO t (file, row, payload) FROM @held/in/").await;
-    // The table is empty, so a NOT NULL column can be added. The rows in flight have no value for it.
-    run(&instance.client().await, "ALTER TABLE t ADD COLUMN late INT NOT NULL DEFAULT 7").await;
-    s3.release();
-    let (ended, _) = watch(&client, &job).await;
-    assert_eq!(ended.phase(), JobPhase::Aborted);
-    let error = format!("{:?}", ended.error);
-    assert!(error.contains("column 'late' (NOT NULL) was added while the rows were written"), "{error}");
-    assert_eq!(run(&client, "SELECT count(*) FROM t").await, [["0"]]);
-    // The repeated statement is planned against the current schema.
-    assert_eq!(run(&client, "COPY INTO t (file, row, payload) FROM @held/in/").await.len(), 10);
-    assert_eq!(run(&client, "SELECT count(*), sum(late) FROM t").await, [["50", "350"]]);
-    assert!(run(&client, "COPY INTO t (file, row, payload) FROM @held/in/").await.is_empty());
-    instance.stop().await;
+    for column in ["late INT NOT NULL DEFAULT 7", "late INT DEFAULT 7"] {
+        let instance = instance_with_files(0, 0).await;
+        let client = instance.client().await;
+        let (s3, job) =
+            held_copy(&instance, &client, "COPY INTO t (file, row, payload) FROM @held/in/").await;
+        // The table is empty, so nothing is rewritten. The rows in flight have no value for the column.
+        run(&instance.client().await, &format!("ALTER TABLE t ADD COLUMN {column}")).await;
+        s3.release();
+        let (ended, _) = watch(&client, &job).await;
+        assert_eq!(ended.phase(), JobPhase::Aborted);
+        let error = format!("{:?}", ended.error);
+        assert!(error.contains("column 'late'") && error.contains("while the rows were written"), "{error}");
+        assert_eq!(run(&client, "SELECT count(*) FROM t").await, [["0"]]);
+        // The repeated statement is planned against the current schema.
+        assert_eq!(run(&client, "COPY INTO t (file, row, payload) FROM @held/in/").await.len(), 10);
+        assert_eq!(run(&client, "SELECT count(*), sum(late) FROM t").await, [["50", "350"]]);
+        assert!(run(&client, "COPY INTO t (file, row, payload) FROM @held/in/").await.is_empty());
+        instance.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

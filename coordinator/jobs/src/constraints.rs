@@ -18,6 +18,7 @@ use stevedore_state::redefine::TableAttributes;
 use stevedore_state::statements::StatementKey;
 use stevedore_tables::catalog::{Effects, TableChanges, TableVersion};
 use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
+use stevedore_tables::committer::new_defaults::check_no_rewrite;
 use stevedore_tables::committer::{Committer, PendingCommit};
 use stevedore_tables::context::Context;
 use stevedore_tables::external::ExternalTable;
@@ -87,7 +88,11 @@ impl CheckedChange for ConstraintChange {
         table: &Table,
         base: &TableMetadata,
     ) -> Result<Option<PendingCommit>> {
-        committer.plan_constraints(base, &table.name, self, table.last_field_id).await
+        let pending = committer.plan_constraints(base, &table.name, self, table.last_field_id).await?;
+        if let (Some(_), Self::AddColumn { column, .. }) = (&pending, self) {
+            check_no_rewrite(base, std::slice::from_ref(column))?;
+        }
+        Ok(pending)
     }
 }
 

@@ -5,6 +5,7 @@ use stevedore_bind::external::ResolvedTable;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_jobs::planner::table_size::TableSize;
 use stevedore_parser::ast::ObjectRef;
+use stevedore_tables::committer::new_defaults::has_default;
 use stevedore_types::ids::JobId;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
@@ -16,22 +17,6 @@ pub(super) const FILLING: &str = "adding a column with a DEFAULT to a table with
 const LEVEL: u32 = 7;
 /// Loads wait while the table is rewritten.
 const MAX_GIGABYTES: u64 = 10;
-
-fn has_default(column: &Column) -> bool {
-    column.default.as_ref().is_some_and(|default| !default.eq_ignore_ascii_case("NULL"))
-}
-
-pub(super) fn needs_rewrite(metadata: &TableMetadata, added: &[Column]) -> bool {
-    let Some(snapshot) = metadata.current_snapshot() else { return false };
-    let has_rows =
-        snapshot.summary().additional_properties.get("total-records").is_none_or(|rows| rows != "0");
-    added.iter().any(|column| has_default(column) && (has_rows || !column.nullable))
-}
-
-/// The column as it can be checked before the rewrite, which is what makes a NOT NULL true.
-pub(super) fn before_rewrite(column: &Column) -> Column {
-    Column { nullable: column.nullable || has_default(column), ..column.clone() }
-}
 
 pub(super) fn check_rewrite(engine: &Engine, table: &ResolvedTable, metadata: &TableMetadata) -> Result<()> {
     let obstacle = if table.external.is_some() {

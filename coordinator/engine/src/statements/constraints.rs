@@ -10,6 +10,7 @@ use stevedore_jobs::keyed::guards::check_alter;
 use stevedore_parser::ast::{ConstraintChange, CreateTable, ObjectRef};
 use stevedore_proto::v1::QuerySpec;
 use stevedore_state::catalog::Table;
+use stevedore_tables::committer::new_defaults::{before_rewrite, needs_rewrite};
 use stevedore_tables::committer::redefine::TableEdits;
 use stevedore_tables::committer::{Committer, NewTable, PendingCommit, constraints};
 use stevedore_types::schema::TableSchema;
@@ -17,7 +18,6 @@ use stevedore_types::schema::checks::LEVEL;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
 
-use super::add_column::{before_rewrite, needs_rewrite};
 use super::modify_columns::authorize_null_check;
 use crate::core::Engine;
 use crate::statement_results::key_of;
@@ -57,25 +57,27 @@ impl Engine {
             let (context, worker) = (&self.context(), &Relay(self, handle));
             let alter =
                 AlterConstraints { context, statement: key_of(handle), table: &table, change, worker };
-            if let ConstraintChange::AddColumn { column, if_not_exists, checks, field_options } = change
-                && needs_rewrite(&*self.tables.metadata_of(&table).await?, std::slice::from_ref(column))
+            if let ConstraintChange::AddColumn { column, checks, field_options, .. } = change
+                && let metadata = self.tables.metadata_of(&table).await?
+                && needs_rewrite(&metadata, std::slice::from_ref(column))
             {
+                let rest = || TableEdits {
+                    checks: checks.clone(),
+                    field_options: field_options.clone(),
+                    ..TableEdits::default()
+                };
                 // The table must not be rewritten if the rest is going to fail.
-                if !self.job_exists(handle).await? {
-                    let change = &ConstraintChange::AddColumn {
-                        column: before_rewrite(column),
-                        if_not_exists: *if_not_exists,
-                        checks: checks.clone(),
-                        field_options: field_options.clone(),
-                    };
+                if TableSchema::from_metadata(&metadata)?.column(&column.name).is_none()
+                    && !self.job_exists(handle).await?
+                {
+                    let change = &Attributes(TableEdits { added: vec![before_rewrite(column)], ..rest() });
                     AlterConstraints { change, statement: key_of(handle), ..alter }
                         .dry_run(table.external.as_ref())
                         .boxed()
                         .await?;
                 }
                 if self.add_filled_column(handle, name, if_exists, column).boxed().await? {
-                    let (checks, field_options) = (checks.clone(), field_options.clone());
-                    let change = &Attributes(TableEdits { checks, field_options, ..TableEdits::default() });
+                    let change = &Attributes(rest());
                     let rest = AlterConstraints { change, ..alter }.run(None).boxed().await;
                     rest.map_err(|error| {
                         error.context("the column is added, but not its constraints and options")
@@ -118,7 +120,7 @@ impl Engine {
     }
 }
 
-/// The constraints and options of a column that a rewrite has added.
+/// The constraints and options of a column that a rewrite adds.
 struct Attributes(TableEdits);
 
 #[async_trait]

@@ -19,6 +19,7 @@ use stevedore_parser::stored_default;
 use stevedore_state::jobs::{self, JobKind, JobSpec};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, keyed};
+use stevedore_tables::committer::new_defaults::needs_rewrite;
 use stevedore_tables::committer::options::LOAD_FORMAT;
 use stevedore_tables::committer::{adds_not_null, converted_columns};
 use stevedore_types::diagnostic::Code;
@@ -31,7 +32,7 @@ use stevedore_types::schema::{Column, ColumnChange, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result, quote};
 
-use super::add_column::{FILLING, check_rewrite, needs_rewrite};
+use super::add_column::{FILLING, check_rewrite};
 use super::alter_table::TableEdit;
 use super::conversion_hints;
 use super::conversion_streams::check_streams;

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use iceberg::TableUpdate;
 use iceberg::spec::{NestedField, NestedFieldRef, PartitionField, Schema, TableMetadata, Transform};
-use stevedore_iceberg::converted_fields::was_nullable_property;
+use stevedore_iceberg::converted_fields::{filled_property, was_nullable_property};
 use stevedore_iceberg::name_mapping::{after_adding, after_rename};
 use stevedore_iceberg::partitioning::stored_specs;
 use stevedore_types::schema::field_options::{is_provisional, provisional_property};
@@ -18,6 +18,7 @@ use stevedore_types::{Error, Result};
 
 use self::widening::{check_widening, widened};
 use super::column_uses::{check_not_identifier, check_unused, contains, moved_properties};
+use super::new_defaults::{check_no_rewrite, has_default};
 use super::pending::schema_updates;
 use super::{Committer, PendingCommit, check_writable, constraints};
 
@@ -97,6 +98,9 @@ pub(super) fn plan_new_columns(
         if let Some(default) = &column.default {
             properties.insert(default_property(id), default.clone());
         }
+        if has_default(column) {
+            properties.insert(filled_property(id), "true".to_owned());
+        }
     }
     let added = fields.get(current.as_struct().fields().len()..).unwrap_or_default();
     properties.extend(after_adding(metadata.properties(), added)?);
@@ -126,6 +130,7 @@ impl Committer {
         last_reserved_id: i32,
     ) -> Result<PendingCommit> {
         let (schema, properties) = plan_new_columns(metadata, columns, last_reserved_id)?;
+        check_no_rewrite(metadata, columns)?;
         self.change_schema(metadata, schema, properties, &[]).await
     }
 

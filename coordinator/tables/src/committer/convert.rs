@@ -23,6 +23,7 @@ use stevedore_types::{Error, Result};
 use super::alter::{plan_new_columns, with_changes};
 use super::column_uses::{check_not_identifier, check_not_in_layout, with_type};
 use super::follow::is_following;
+use super::new_defaults::before_rewrite;
 use super::pending::{apply_updates, schema_updates};
 use super::refs::refs_of;
 use super::{Append, Committer, PendingCommit, RewrittenRows, check_rewritable};
@@ -118,11 +119,7 @@ impl Conversion {
             old_fields.iter().zip(&fields).map(|(old, new)| (old.id, new.id)).collect();
         properties.extend(checks::renumbered(metadata.properties(), |id| new_ids.get(&id).copied()));
         let identifiers = schema.identifier_field_ids().map(|id| new_ids.get(&id).copied().unwrap_or(id));
-        let as_nullable = |column: &Column| Column {
-            nullable: column.nullable || column.default.is_some(),
-            ..column.clone()
-        };
-        plan_new_columns(metadata, &Vec::from_iter(self.added.iter().map(as_nullable)), 0)?;
+        plan_new_columns(metadata, &Vec::from_iter(self.added.iter().map(before_rewrite)), 0)?;
         for column in &self.added {
             fields.push(new_iceberg_field(column, column.id, &mut column.id.clone()));
             properties.insert(type_property(column.id), column.ty.to_string());

@@ -44,6 +44,7 @@ mod manifests;
 mod merges;
 mod metadata_log;
 mod missing_files;
+pub mod new_defaults;
 pub mod options;
 mod overwrite;
 mod padding;

@@ -6,20 +6,20 @@ use stevedore_bind::external::ResolvedTable;
 use stevedore_jobs::constraints::AlterConstraints;
 use stevedore_parser::ast::CreateTable;
 use stevedore_tables::committer::converted_columns;
+use stevedore_tables::committer::new_defaults::{before_rewrite, needs_rewrite};
 use stevedore_tables::committer::options::LOAD_FORMAT;
 use stevedore_tables::committer::redefine::TableEdits;
 use stevedore_types::Result;
 use stevedore_types::schema::ColumnChange;
 
 use super::{Action, CreateOrAlter};
-use crate::statements::add_column::{before_rewrite, needs_rewrite};
 use crate::statements::modify_columns::{
     RewriteRequest, authorize_null_check, finish_rewrite, plan_rewrite, start_rewrite,
 };
 
 impl CreateOrAlter<'_> {
-    /// Checks the modified and added columns and, unless this is a dry run, converts those that need it. `rest` is the commit of the
-    /// other changes. Returns whether it has converted any.
+    /// Checks the modified and added columns and, unless this is a dry run, converts those that need it. `rest` checks the other
+    /// changes. Returns whether it has converted any.
     pub(super) async fn convert_columns(
         &self,
         table: &ResolvedTable,

@@ -19,6 +19,7 @@ use stevedore_state::catalog::Table;
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::keyed::{self, KeyedCommand, KeyedOptions, KeyedTarget};
 use stevedore_state::redefine::{LAYOUT_LEVEL, TableAttributes};
+use stevedore_tables::committer::new_defaults::check_no_rewrite;
 use stevedore_tables::committer::{Committer, PendingCommit, constraints, layout};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::checks::Check;
@@ -162,12 +163,14 @@ impl CreateOrAlter<'_> {
         let with_commit = set_options.take_if(|_| external.is_none());
         let keyed = with_commit.map(|command| engine.proposer.on_behalf_of(handle, command)).transpose()?;
 
-        let change =
-            &Redefine { replica: &engine.replica, declared, checks: &edits.checks, keyed, keyed_layout };
+        let (replica, declared, checks) = (&engine.replica, &declared, &edits.checks[..]);
+        let change = &Redefine { replica, declared, checks, keyed, keyed_layout, precedes_rewrite: false };
         let (context, worker) = (&engine.context(), &Relay(engine, handle));
         let commit = AlterConstraints { context, statement: key_of(handle), table, change, worker };
+        let change = &Redefine { precedes_rewrite: true, ..change.clone() };
+        let check = AlterConstraints { context, statement: key_of(handle), table, change, worker };
         let action = Action::of(changes);
-        let has_converted = self.convert_columns(table, create, &edits, &commit, &action).boxed().await?;
+        let has_converted = self.convert_columns(table, create, &edits, &check, &action).boxed().await?;
         if self.begin(&action).await? {
             engine.expect_workers(warehouse.as_deref()).await?;
             if names_columns(&layout) {
@@ -183,19 +186,22 @@ impl CreateOrAlter<'_> {
                 engine.proposer.propose_once(handle, command).await?;
             }
         } else if action != Action::Unchanged {
-            commit.dry_run(external).boxed().await?;
+            check.dry_run(external).boxed().await?;
         }
         Ok(action)
     }
 }
 
+#[derive(Clone)]
 struct Redefine<'a> {
     replica: &'a Replica,
-    declared: Declared<'a>,
+    declared: &'a Declared<'a>,
     /// The new constraints, against which the rows are checked.
     checks: &'a [Check],
     keyed: Option<Command>,
     keyed_layout: Option<Vec<i32>>,
+    /// It only checks the changes that will be left after the rewrite.
+    precedes_rewrite: bool,
 }
 
 #[async_trait]
@@ -221,7 +227,10 @@ impl CheckedChange for Redefine<'_> {
             ));
             return Err(error.retryable(true).hint("run the statement again"));
         }
-        let edits = without_conversions(base, edits)?;
+        let edits = match self.precedes_rewrite {
+            true => without_conversions(base, edits)?,
+            false => check_no_rewrite(base, &edits.added).map(|()| edits)?,
+        };
         let pending = committer.plan_edits(base, &table.name, edits, table.last_field_id).await?;
         let pending = layout::with_layout(pending, base, &self.declared.layout_change(base)?)?;
         check_alter(&*self.replica.local(), table.id, base, &pending)?;
