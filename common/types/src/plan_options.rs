@@ -23,6 +23,7 @@ const MIXED_VERSIONS: &str = "__mixed_versions";
 const LEGACY_ZONES: &str = "__legacy_zones";
 const PROFILE: &str = "__profile";
 const FIELD_TYPES: &str = "__field_types";
+const INFERRED_TYPES: &str = "__inferred_types";
 const ONLY_NULLS: &str = "__only_nulls";
 const APPENDED_AFTER: &str = "__appended_after";
 const PURGE_TO: &str = "__purge_to";
@@ -54,6 +55,8 @@ pub struct PlanOptions {
     pub wants_profile: bool,
     /// In a query that is described: a result column that is a field of a text file has the type that a load would infer.
     pub infers_field_types: bool,
+    /// The query fills a table with those types, so a word such as `NA` that does not fit its column is NULL.
+    pub stores_inferred_types: bool,
     /// In a rewrite of columns: statistics show that they have no values, so no data file is rewritten.
     pub converts_only_nulls: bool,
     /// Limits the rebuild of a follower to the rows that its table has gained after this data sequence number.
@@ -97,6 +100,7 @@ impl PlanOptions {
             LEGACY_ZONES => self.has_legacy_zones = true,
             PROFILE => self.wants_profile = true,
             FIELD_TYPES => self.infers_field_types = true,
+            INFERRED_TYPES => self.stores_inferred_types = true,
             ONLY_NULLS => self.converts_only_nulls = true,
             APPENDED_AFTER => self.appended_after = Some(value.parse()?),
             PURGE_TO => self.purge_to = Some(serde_json::from_str(value)?),
@@ -140,6 +144,7 @@ impl PlanOptions {
             (LEGACY_ZONES, self.has_legacy_zones),
             (PROFILE, self.wants_profile),
             (FIELD_TYPES, self.infers_field_types),
+            (INFERRED_TYPES, self.stores_inferred_types),
             (ONLY_NULLS, self.converts_only_nulls),
         ] {
             if is_set {
@@ -218,6 +223,7 @@ mod tests {
             has_legacy_zones: true,
             wants_profile: false,
             infers_field_types: false,
+            stores_inferred_types: false,
             converts_only_nulls: false,
             appended_after: None,
             purge_to: None,

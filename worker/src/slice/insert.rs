@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::SchemaRef;
 use datafusion::sql::sqlparser::ast::Statement;
 use futures::TryStreamExt;
@@ -23,6 +23,7 @@ use stevedore_query::planning::values::cast_to_columns;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::type_policy::is_marker;
 use stevedore_types::{Error, Result};
 
 use super::conversion_error::RejectedValue;
@@ -110,6 +111,8 @@ pub(super) struct Insert {
     cast: CastOptions,
     /// The ids of the columns that [`Self::lossless`] does not apply to.
     lossy_fields: Vec<i32>,
+    /// See [`PlanOptions::stores_inferred_types`].
+    reads_markers: bool,
     checks: Checks,
     /// The name of the rows' source in error messages.
     rows_of: &'static str,
@@ -144,7 +147,8 @@ impl Insert {
         }
         let positions: HashMap<i32, usize> = targets.iter().copied().zip(0..).collect();
         let mut session = None;
-        let now = PlanOptions::from_settings(settings)?.statement_start();
+        let options = PlanOptions::from_settings(settings)?;
+        let now = options.statement_start();
         let mut columns = Vec::with_capacity(table.columns.len());
         for (index, column) in table.columns.iter().enumerate() {
             let source = match positions.get(&column.id).copied() {
@@ -174,6 +178,7 @@ impl Insert {
             schema: table.to_arrow(),
             cast,
             lossy_fields: Vec::new(),
+            reads_markers: options.stores_inferred_types,
             checks: Checks::default(),
             rows_of,
         })
@@ -257,7 +262,9 @@ impl Insert {
                 let format = self.formats.get(*position).and_then(Option::as_ref);
                 let field = self.result.field(*position);
                 let cast = cast_column(format, values, field, &column.ty, &options, &context)?;
-                if let Some((row, fault)) = cast.rejects.into_iter().next() {
+                let texts = values.as_string_opt::<i32>().filter(|_| self.reads_markers);
+                let is_missing = |row: usize| texts.is_some_and(|texts| is_marker(texts.value(row)));
+                if let Some((row, fault)) = cast.rejects.into_iter().find(|(row, _)| !is_missing(*row)) {
                     if !self.cast.lossless || self.cast.is_of_load {
                         return Err(bad_row(row, fault.to_string()));
                     }

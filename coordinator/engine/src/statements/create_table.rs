@@ -250,9 +250,10 @@ impl Engine {
         if external.is_none() {
             existing_database(&*view, &database)?;
         }
-        let mut describing = handle.clone();
-        PlanOptions { infers_field_types: create.columns.is_empty(), ..PlanOptions::default() }
-            .add_to(&mut describing.settings);
+        let (mut describing, mut filling, infers) =
+            (handle.clone(), handle.clone(), create.columns.is_empty());
+        PlanOptions { infers_field_types: infers, ..PlanOptions::default() }.add_to(&mut describing.settings);
+        PlanOptions { stores_inferred_types: infers, ..PlanOptions::default() }.add_to(&mut filling.settings);
         let (schema, relations, spec) = self.query_schema(&describing, query).await?;
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let replaced = if or_replace { catalog::table(&*view, &database, &name)? } else { None };
@@ -269,7 +270,7 @@ impl Engine {
             let table = ResolvedTable::external(&*view, table)?;
             let field_ids =
                 self.tables.schema_of(&table).await?.columns.iter().map(|column| column.id).collect();
-            let plan = query_plan(handle, query.sql.clone(), relations, field_ids, None);
+            let plan = query_plan(&filling, query.sql.clone(), relations, field_ids, None);
             return self.insert_job(handle, &database, table, plan).await;
         }
         let (created, options) = self.write_new_table(handle, create, &database, columns).await?;
@@ -285,7 +286,7 @@ impl Engine {
             or_replace,
         };
         let consumes = consumed(&relations);
-        let plan = query_plan(handle, query.sql.clone(), relations, field_ids, Some(new_table));
+        let plan = query_plan(&filling, query.sql.clone(), relations, field_ids, Some(new_table));
         let plan = self.store_plan(JobId(handle.id), JobPlan::Query(Box::new(plan))).await?;
         if or_replace && handle.asked_by.is_some() {
             // The table may have been created while the query was planned.

@@ -102,7 +102,7 @@ pub(crate) async fn analyze(
         joins_by_name: names::joins_by_name(&mut statement),
         star: names::has_star(&mut statement),
         source_columns: SourceColumn::mentioned_in(&spec.sql),
-        may_order: fields::may_order(&spec.sql),
+        may_compare: fields::may_compare(&spec.sql),
         needs_field_types: PlanOptions::from_settings(&spec.settings)?.infers_field_types,
     });
     let mut relations = Relations::new();

@@ -57,8 +57,8 @@ pub(crate) struct Mentions {
     /// Whether USING or NATURAL can read columns that no expression names.
     pub(crate) joins_by_name: bool,
     pub(crate) source_columns: Vec<SourceColumn>,
-    /// Whether it may sort or compare values. Otherwise it does not matter which fields are numbers.
-    pub(crate) may_order: bool,
+    /// Whether it may sort or compare values. Otherwise it does not matter which fields are numbers or times.
+    pub(crate) may_compare: bool,
     /// See [`PlanOptions::infers_field_types`].
     pub(crate) needs_field_types: bool,
 }

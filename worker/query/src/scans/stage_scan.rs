@@ -65,13 +65,13 @@ use super::scan::{PACKED, Scan, ScanResult, estimated_size, scan_of};
 use super::stage_notes::StageNotes;
 use super::{header_guesses, hive_partitions, titles};
 use crate::planning::coercion::text::of_text_file;
-use crate::planning::fields::Origin;
+use crate::planning::fields::{CellType, Origin};
 use crate::planning::names::RelationColumns;
 use crate::planning::spelling::planned_names;
 
 /// The maximum number of columns that `*` expands to. Planning time is quadratic in this number.
 const MAX_DISPLAYED: usize = 10_000;
-/// The number of rows that show which columns of a file hold numbers.
+/// The number of rows that show which columns of a file hold numbers or times.
 const SAMPLED_ROWS: usize = 1000;
 /// The assumed size of a decoded row. It is small, so that row counts are rarely underestimated.
 const ROW_BYTES: u64 = 16;
@@ -202,25 +202,28 @@ pub(crate) async fn with_format(
     Ok((scan, detected))
 }
 
-/// The columns of the first file that a load would infer as numeric, by position and by name.
-async fn number_cells(
+/// The columns of the first file that a load would infer as numbers or times, by position and by name.
+async fn typed_cells(
     scan: &StageScan,
     format: &FileFormat,
     mentions: &Mentions,
     reader: &dyn StageReader,
-) -> Vec<ColumnSource> {
-    let has_header = format.kind.is_delimited() && (format.parse_header || format.skip_header > 0);
-    if !mentions.may_order || !has_header && format.kind != FormatKind::Xlsx {
+) -> Vec<(ColumnSource, CellType)> {
+    if !mentions.may_compare || !format.kind.is_delimited() && format.kind != FormatKind::Xlsx {
         return Vec::new();
     }
     let files = scan.files.iter().filter(|file| file.size > 0).take(1).cloned().collect();
     // The query reports what is wrong with the file.
-    let columns =
-        reader.describe(&StageScan { files, ..scan.clone() }, SAMPLED_ROWS).await.unwrap_or_default();
-    let numbers = columns.into_iter().enumerate().filter(|(_, column)| column.ty.is_numeric());
-    numbers
-        .flat_map(|(index, column)| [ColumnSource::Position(index), ColumnSource::Name(column.name)])
-        .collect()
+    let fields =
+        reader.profile(&StageScan { files, ..scan.clone() }, SAMPLED_ROWS).await.unwrap_or_default().fields;
+    let policy = TypePolicy::new(&fields);
+    let mut cells = Vec::new();
+    for (index, field) in fields.into_iter().enumerate() {
+        if let Some(ty) = CellType::of(&policy.new_column(&field).ty) {
+            cells.extend([(ColumnSource::Position(index), ty), (ColumnSource::Name(field.name), ty)]);
+        }
+    }
+    cells
 }
 
 /// Whether this is a generated name for an unnamed column, such as `c1`.
@@ -251,8 +254,7 @@ pub struct StageTable {
     scan: StageScan,
     format: FileFormat,
     field_format: Option<FieldFormat>,
-    /// The columns that hold numbers.
-    number_cells: Vec<ColumnSource>,
+    typed_cells: Vec<(ColumnSource, CellType)>,
     header_notes: Vec<Note>,
     cast: CastOptions,
     /// The expected columns that each file is checked against.
@@ -310,11 +312,7 @@ impl StageTable {
             fields.push(match &source {
                 StageColumnSource::Decoded(column) if format.kind.is_delimited() => {
                     let profile = inferred.iter().find(|profile| profile.name == column.name);
-                    // A cast cannot read a word such as `NA` as NULL.
-                    let typed = profile
-                        .map(|profile| policy.new_column(profile))
-                        .filter(|typed| typed.null_markers.is_empty());
-                    of_text_file(field, typed.as_ref().map(|typed| &typed.ty))
+                    of_text_file(field, profile.map(|profile| policy.new_column(profile).ty).as_ref())
                 }
                 _ => field,
             });
@@ -414,7 +412,7 @@ impl StageTable {
             } else {
                 FieldFormat::declared(&format)
             },
-            number_cells: number_cells(&scan, &format, mentions, reader.as_ref()).await,
+            typed_cells: typed_cells(&scan, &format, mentions, reader.as_ref()).await,
             header_notes,
             scan,
             format,
@@ -433,10 +431,12 @@ impl StageTable {
     pub(crate) fn origin(&self, column: &str) -> Origin {
         let Some(format) = self.field_format.clone() else { return Origin::Other };
         match self.schema.index_of(column).map(|index| &self.sources[index]) {
-            Ok(StageColumnSource::Decoded(column)) if self.number_cells.contains(&column.source) => {
-                Origin::NumberCell(format)
+            Ok(StageColumnSource::Decoded(column)) => {
+                match self.typed_cells.iter().find(|(source, _)| *source == column.source) {
+                    Some((_, ty)) => Origin::Cell(format, *ty),
+                    None => Origin::Field(format),
+                }
             }
-            Ok(StageColumnSource::Decoded(_)) => Origin::Field(format),
             Ok(StageColumnSource::File(FileColumn::Folder(_))) => {
                 Origin::Field(format.after(Edit::Normalize))
             }

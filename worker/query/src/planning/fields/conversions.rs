@@ -61,6 +61,12 @@ impl Conversions<'_> {
         Ok(self.formatted(ScalarFunction::new_udf(cast, vec![value, lit(to.to_string())])).data)
     }
 
+    /// Casts a literal that may be in the notation of a file.
+    pub(super) fn cast_in(&self, value: Expr, format: &FieldFormat, to: &SqlType) -> DfResult<Expr> {
+        let (cast, arguments) = (self.state.udf(CAST)?, vec![value, lit(to.to_string())]);
+        Ok(with_format(&cast, arguments.len(), format.clone()).map_or(cast, Arc::new).call(arguments))
+    }
+
     fn formatted(&self, mut cast: ScalarFunction) -> Transformed<Expr> {
         let to = target_of(&cast).filter(|to| *to != SqlType::String);
         let Some((format, to)) = to.and_then(|to| Some((self.scope.origin(&cast.args[0]).format()?, to)))

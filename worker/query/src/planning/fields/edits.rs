@@ -8,6 +8,7 @@ use stevedore_compute::functions::numbers::rounding::{ROUND, TRUNCATE};
 use stevedore_compute::functions::numbers::{AS_DOUBLE, AS_WRITTEN};
 use stevedore_compute::functions::{MAP, NUMBER, VARIANT_COMPARED_TEXT, VARIANT_GET, VARIANT_TEXT};
 
+use super::typed_cells::KEY;
 use crate::planning::opaque::OPAQUE;
 
 /// A string that is assembled from a year, a month and a day has its own order.
@@ -35,8 +36,8 @@ pub(super) fn of_function<'a>(name: &str, arguments: &[&'a Expr]) -> Option<(Edi
                 arguments.get(if matches!(name, "array_to_string" | "string_agg") { 1 } else { 2 });
             (of_insertion(inserted.map_or(Some(""), |text| text_of(text))), all.take(1).collect())
         }
-        "__number_key" | "count" | "length" | "character_length" | "md5" | "to_date" | "to_timestamp"
-        | "to_string" | "to_char" => return None,
+        KEY | "count" | "length" | "character_length" | "md5" | "to_date" | "to_timestamp" | "to_string"
+        | "to_char" => return None,
         _ => match of_first_argument(name) {
             Some(edit) => (edit, all.take(1).collect()),
             None => (Edit::Unknown, all.collect()),

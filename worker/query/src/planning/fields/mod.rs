@@ -6,10 +6,10 @@
 
 mod conversions;
 mod edits;
-mod number_cells;
 mod origin;
 pub(crate) mod result_types;
 mod text_order;
+mod typed_cells;
 
 use std::sync::Arc;
 
@@ -25,10 +25,11 @@ use stevedore_compute::expand::ElementColumn;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
 
 use self::conversions::Conversions;
-pub(crate) use self::number_cells::may_order;
 pub use self::origin::Origin;
 use self::origin::Scope;
 use self::text_order::TextOrder;
+pub use self::typed_cells::CellType;
+pub(crate) use self::typed_cells::may_compare;
 use super::recursive_cte::is_work_table;
 use super::rewriting::rewrite_expressions;
 use crate::flatten::FlattenNode;
@@ -92,7 +93,7 @@ impl Pass<'_> {
             Some(notes) => TextOrder { scope: &scope, notes }.watch_plan(plan)?,
             None => plan,
         };
-        Ok((number_cells::order_by_value(plan, &conversions)?, origins))
+        Ok((typed_cells::order_by_value(plan, &conversions)?, origins))
     }
 
     /// The origin of each column of a node.

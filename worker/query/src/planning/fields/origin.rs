@@ -12,14 +12,14 @@ use stevedore_compute::functions::{VARIANT_GET, argument_cast};
 use stevedore_decode::cast::natural_type;
 use stevedore_types::sql_type::SqlType;
 
-use super::edits;
+use super::{CellType, edits};
 
 /// Where the values of a column or an expression come from.
 #[derive(Debug, Clone)]
 pub enum Origin {
     Field(FieldFormat),
-    /// A column of numbers in a workbook or under a header, which a query receives as strings.
-    NumberCell(FieldFormat),
+    /// A column of numbers or times in a workbook or a delimited file, which a query receives as strings.
+    Cell(FieldFormat, CellType),
     /// The literals whose value can depend on the notation.
     Literals(BTreeSet<String>),
     /// A table, a path or a computation.
@@ -29,7 +29,7 @@ pub enum Origin {
 impl Origin {
     pub(super) fn format(self) -> Option<FieldFormat> {
         match self {
-            Self::Field(format) | Self::NumberCell(format) => Some(format),
+            Self::Field(format) | Self::Cell(format, _) => Some(format),
             Self::Literals(_) | Self::Other => None,
         }
     }
@@ -46,8 +46,8 @@ impl Origin {
 
     pub(super) fn after(self, edit: Edit) -> Self {
         match self {
-            Self::NumberCell(format) if edit == Edit::Select => Self::NumberCell(format.after(edit)),
-            Self::Field(format) | Self::NumberCell(format) => Self::Field(format.after(edit)),
+            Self::Cell(format, ty) if edit == Edit::Select => Self::Cell(format.after(edit), ty),
+            Self::Field(format) | Self::Cell(format, _) => Self::Field(format.after(edit)),
             Self::Literals(_) if matches!(edit, Edit::Cut | Edit::Normalize | Edit::Unknown) => Self::Other,
             other => other,
         }
@@ -55,17 +55,17 @@ impl Origin {
 
     /// The origin of a value that can be any of these.
     pub(super) fn any(origins: impl Iterator<Item = Self>) -> Self {
-        use Origin::{Field, Literals, NumberCell, Other};
+        use Origin::{Cell, Field, Literals, Other};
         origins.fold(Literals(BTreeSet::new()), |a, b| match (a, b) {
             (Literals(mut a), Literals(b)) => {
                 a.extend(b);
                 Literals(a)
             }
-            (NumberCell(a), NumberCell(b)) => NumberCell(a.or(b)),
-            (NumberCell(a), Literals(b)) | (Literals(b), NumberCell(a)) => NumberCell(a.or_literals(b)),
+            (Cell(a, ty), Cell(b, other)) if ty == other => Cell(a.or(b), ty),
+            (Cell(a, ty), Literals(b)) | (Literals(b), Cell(a, ty)) => Cell(a.or_literals(b), ty),
             (Field(a), Literals(b)) | (Literals(b), Field(a)) => Field(a.or_literals(b)),
-            (Field(a) | NumberCell(a), Field(b) | NumberCell(b)) => Field(a.or(b)),
-            (Field(a) | NumberCell(a), Other) | (Other, Field(a) | NumberCell(a)) => Field(a.or_sql()),
+            (Field(a) | Cell(a, _), Field(b) | Cell(b, _)) => Field(a.or(b)),
+            (Field(a) | Cell(a, _), Other) | (Other, Field(a) | Cell(a, _)) => Field(a.or_sql()),
             (Other | Literals(_), Other | Literals(_)) => Other,
         })
     }

@@ -3,7 +3,7 @@
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use stevedore_types::sql_type::SqlType;
 
-use super::number_cells::without_key;
+use super::typed_cells::{CellType, without_key};
 use crate::planning::coercion::text::inferred_type;
 
 /// The type that a load would give that field.
@@ -37,5 +37,5 @@ fn of_expr(expr: &Expr, input: &LogicalPlan) -> Option<SqlType> {
     };
     // The extremes of other fields are those of their text.
     let is_extreme = matches!(name, "min" | "max");
-    of_expr(arguments.first()?, input).filter(|ty| is_extreme && ty.is_numeric())
+    of_expr(arguments.first()?, input).filter(|ty| is_extreme && CellType::of(ty).is_some())
 }
