@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from stevedore_server import binary, run
+from stevedore_server import Server, binary, run
 
 ROWS = "id,v\n" + "".join(f"{n},{n * 7}\n" for n in range(2000))
 
@@ -20,7 +20,8 @@ def command(server, tmp_path):
             signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
             resource.setrlimit(resource.RLIMIT_FSIZE, (room, room))
 
-        environment = os.environ | {"STEVEDORE_ADDR": server.address, "HOME": str(tmp_path)}
+        environment = os.environ | {"STEVEDORE_ADDR": server.address, "XDG_CONFIG_HOME": str(tmp_path / "config")}
+        environment["HOME"] = str(tmp_path)
         options = {"capture_output": True, "errors": "replace", "timeout": 120, "stdin": subprocess.DEVNULL}
         return subprocess.run([binary(), *arguments], cwd=tmp_path, env=environment, preexec_fn=fill_disk, **options)
 
@@ -58,6 +59,22 @@ def test_a_full_disk_fails_the_command_and_damages_no_file(command, connection, 
     # Rejected rows are appended.
     assert contents(tmp_path) == before or name == "rejects"
     assert command(*arguments).returncode == 0
+
+
+def test_a_full_disk_fails_a_login_and_damages_no_profile(command, tmp_path):
+    (password := tmp_path / "password").write_text("a long password")
+    with Server(tmp_path / "data", arguments=["--admin-password-file", password]) as server:
+        login = ["login", "--addr", server.address, "--user", "admin", "--password-file", password]
+        assert command(*login).returncode == 0
+        before = contents(tmp_path / "config")
+        failed = command(*login, room=40)
+    assert failed.returncode == 1 and "too large" in failed.stderr, failed.stderr
+    assert before and contents(tmp_path / "config") == before
+
+
+def test_a_full_disk_fails_the_quickstart(command):
+    failed = command("quickstart", room=10_000)
+    assert failed.returncode == 1 and "too large" in failed.stderr, failed.stderr
 
 
 def test_an_upload_skips_no_name(command, connection, database, tmp_path):
