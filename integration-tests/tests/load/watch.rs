@@ -78,7 +78,7 @@ async fn check_arrivals(instance: &TestInstance, folder: &Path) {
     files::write(&folder.join("manifest"), r#"{"entries": [{"url": "s3://exports/a.csv"}]}"#);
     watcher.prints("skipping the Redshift manifest 'manifest'").await;
     files::write(&folder.join(OsStr::from_bytes(b"a\xff.csv")), "99,Ada");
-    watcher.prints("the name is not UTF-8").await;
+    watcher.prints(".csv' is not UTF-8").await;
     deliver(folder, "a.csv", "1");
     watcher.prints("loaded 1 row").await;
 
