@@ -73,7 +73,8 @@ def test_create_or_alter_changes_an_external_table_at_once(detached, proxy):
     assert lake.sql(f"CREATE OR ALTER DATABASE {database}")[0]["action"] == "unchanged"
     lake.sql(f"CREATE OR ALTER TABLE {lake.t} (id INT) RECOMPRESS = TRUE")
     lake.sql(f"INSERT INTO {lake.t} VALUES (1)")
-    changed = f"CREATE OR ALTER TABLE {lake.t} (id BIGINT CHECK (id > {{}}), n INT DEFAULT 7) COMMENT = 'c'".format
+    changed = f"CREATE OR ALTER TABLE {lake.t} (id BIGINT CHECK (id > {{}}), n INT) COMMENT = 'c'".format
+    assert "add it without one" in lake.error(changed(0).replace("n INT", "n INT DEFAULT 7"))
     assert "id = 1" in lake.error(f"EXPLAIN {changed(1)}")
     assert "id = 1" in lake.error(changed(1))
     assert lake.table().schema().column_names == ["id"]
