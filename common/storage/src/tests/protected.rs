@@ -55,8 +55,10 @@ async fn a_key_is_protected_while_it_is_written() {
     let _unfinished = NewFile::create_private(&dir.path().join("sealing.key")).unwrap();
     let name =
         std::fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap().file_name().into_string().unwrap();
-    write(dir.path(), &name, "secret");
-    assert_hidden(dir.path(), &name).await;
+    let store = fs_store(dir.path());
+    assert_eq!(names(&store, &under(dir.path(), ""), ListOptions::default()).await.unwrap(), [""; 0]);
+    let error = store.head(&under(dir.path(), &name)).await.unwrap_err().to_string();
+    assert!(error.contains("outside the allowed directories"), "{error}");
 }
 
 #[tokio::test]
