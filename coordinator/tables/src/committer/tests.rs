@@ -722,8 +722,24 @@ async fn columns_change_and_files_of_the_old_ones_still_fit() {
     );
 
     let old = append(&created.metadata, "job", vec![data_file(&created.metadata, "a.parquet", 3, None)]);
-    let prepared = committer.append(&dropped.metadata_location, &old).await.unwrap();
+    let refused = committer.append(&dropped.metadata_location, &old).await.unwrap_err();
+    assert!(refused.to_string().contains("'added' was added with a DEFAULT"), "{refused}");
+    let dropped = committer.drop_column(&dropped.metadata_location, "added").await.unwrap();
+    let plain =
+        committer.add_columns(&dropped.metadata_location, &[column("plain", "INT")], 0).await.unwrap();
+    let prepared = committer.append(&plain.metadata_location, &old).await.unwrap();
     assert_eq!(warehouse.planned(&prepared.metadata_location).await, [file("a.parquet", 3)]);
+}
+
+#[tokio::test]
+async fn a_default_is_not_added_past_rows_that_have_just_arrived() {
+    let warehouse = Warehouse::new();
+    let (committer, created) = (&warehouse.committer, warehouse.create(vec![]).await);
+    let rows = append(&created.metadata, "job", vec![data_file(&created.metadata, "a.parquet", 1, None)]);
+    let loaded = committer.append(&created.metadata_location, &rows).await.unwrap();
+    let added = Column { default: Some("7".into()), ..column("added", "INT") };
+    let refused = committer.add_columns(&loaded.metadata_location, &[added], 0).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Conflict, "{refused}");
 }
 
 #[tokio::test]
