@@ -61,7 +61,7 @@ impl Origin {
                 a.extend(b);
                 Literals(a)
             }
-            (Cell(a, ty), Cell(b, other)) if ty == other => Cell(a.or(b), ty),
+            (Cell(a, ty), Cell(b, other)) if let Some(ty) = ty.or(other) => Cell(a.or(b), ty),
             (Cell(a, ty), Literals(b)) | (Literals(b), Cell(a, ty)) => Cell(a.or_literals(b), ty),
             (Field(a), Literals(b)) | (Literals(b), Field(a)) => Field(a.or_literals(b)),
             (Field(a) | Cell(a, _), Field(b) | Cell(b, _)) => Field(a.or(b)),

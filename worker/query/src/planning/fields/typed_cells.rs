@@ -33,6 +33,7 @@ pub(super) const KEY: &str = "__value_key";
 /// What a load would infer for the strings of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CellType {
+    Integer,
     Number,
     Time,
 }
@@ -41,12 +42,24 @@ impl CellType {
     pub(crate) fn of(ty: &SqlType) -> Option<Self> {
         match ty {
             SqlType::Date | SqlType::Timestamp | SqlType::TimestampTz => Some(Self::Time),
+            SqlType::Int64 | SqlType::UInt64 => Some(Self::Integer),
             _ => ty.is_numeric().then_some(Self::Number),
+        }
+    }
+
+    /// The type of a value that can be of either.
+    pub(super) fn or(self, other: Self) -> Option<Self> {
+        match (self, other) {
+            _ if self == other => Some(self),
+            (Self::Time, _) | (_, Self::Time) => None,
+            _ => Some(Self::Number),
         }
     }
 
     fn compared_as(self) -> SqlType {
         match self {
+            // A DOUBLE would round long ids. Rows beyond the sample may have a fraction.
+            Self::Integer => SqlType::Decimal(38, 18),
             Self::Number => SqlType::Float64,
             Self::Time => SqlType::Timestamp,
         }
@@ -55,15 +68,15 @@ impl CellType {
     /// Integers that sort like the values of the strings.
     fn ranks(self, texts: &ArrayRef, format: &FieldFormat) -> DfResult<Vec<Option<u64>>> {
         let field = SqlType::String.to_field("", true);
-        let values = format
-            .cast(texts, &field, &self.compared_as(), &CastOptions::default())
-            .map_err(to_datafusion)?
-            .values;
+        let to = if self == Self::Time { SqlType::Timestamp } else { SqlType::Float64 };
+        let values = format.cast(texts, &field, &to, &CastOptions::default()).map_err(to_datafusion)?.values;
         let of_number =
             |number: f64| if number < 0.0 { !number.to_bits() } else { number.to_bits() | 1 << 63 };
         let of_time = |micros: i64| micros.cast_unsigned() ^ 1 << 63;
         Ok(match self {
-            Self::Number => values.as_primitive::<Float64Type>().iter().map(|n| n.map(of_number)).collect(),
+            Self::Integer | Self::Number => {
+                values.as_primitive::<Float64Type>().iter().map(|n| n.map(of_number)).collect()
+            }
             Self::Time => {
                 values.as_primitive::<TimestampMicrosecondType>().iter().map(|t| t.map(of_time)).collect()
             }
@@ -136,16 +149,15 @@ impl Cells<'_> {
         let (quoted, cells): (Vec<_>, Vec<_>) =
             operands.into_iter().partition(|operand| text_of(operand).is_some());
         let (format, ty) = self.cell(cells.first()?)?;
+        let ty = cells.iter().try_fold(ty, |ty, cell| ty.or(self.cell(cell)?.1))?;
         let format = format.after(Edit::Normalize);
         let fits = |text: &str| {
             let ranks = ty.ranks(&(Arc::new(StringArray::from(vec![text])) as ArrayRef), &format);
             // As a time, a year would count as seconds.
             ranks.is_ok_and(|ranks| ranks[0].is_some())
-                && (ty == CellType::Number || text.parse::<f64>().is_err())
+                && (ty != CellType::Time || text.parse::<f64>().is_err())
         };
-        let are_alike = cells.iter().all(|cell| self.cell(cell).is_some_and(|(_, other)| other == ty))
-            && quoted.into_iter().filter_map(text_of).all(fits);
-        are_alike.then_some((format, ty))
+        quoted.into_iter().filter_map(text_of).all(fits).then_some((format, ty))
     }
 
     /// Like [`Self::common`], for a call that returns the smallest or the largest of its arguments.
