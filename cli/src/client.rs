@@ -22,11 +22,11 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use serde::de::DeserializeOwned;
-use stevedore_coordinator::api::flight_sql::{
+use stevedore_api::flight_sql::{
     DEFERRED, DESCRIBE_TABLE, FIXES, FixRequest, GET_PROBLEMS, GET_QUERY_PROGRESS,
 };
-use stevedore_coordinator::engine::monitor::{Problem, ProblemFilter};
-use stevedore_coordinator::tables::stores::Stores;
+use stevedore_detect::plan::TableDescription;
+use stevedore_problems::{Problem, ProblemFilter};
 use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::v1::diagnostic_service_client::DiagnosticServiceClient;
@@ -34,8 +34,8 @@ use stevedore_proto::v1::job_service_client::JobServiceClient;
 use stevedore_proto::v1::ledger_service_client::LedgerServiceClient;
 use stevedore_proto::v1::stage_service_client::StageServiceClient;
 use stevedore_server::tls::{Authorities, ClientTls, HTTP_2};
-use stevedore_sql::load::plan::TableDescription;
 use stevedore_status::{diagnosed_error_of, diagnostic_of, dial, error_of_status, is_broken};
+use stevedore_tables::stores::Stores;
 use stevedore_types::diagnostic::{Note, older_releases};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -44,7 +44,6 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-pub use crate::compat::in_client::*;
 use crate::load::older_servers;
 use crate::session::{Session, handshake};
 
@@ -79,7 +78,6 @@ pub struct ResultRows {
 }
 
 /// A job's error and notes, with their codes and fields.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct JobDiagnostics {
     pub error: Option<Error>,
@@ -159,7 +157,6 @@ fn notes_in(metadata: &[u8]) -> Option<Vec<String>> {
 
 impl Statement {
     /// The notes that followed the last row of a query.
-    #[doc(hidden)]
     pub fn late_notes(&self) -> &[String] {
         self.late_notes.get().map_or(&[], Vec::as_slice)
     }
@@ -394,7 +391,7 @@ impl Client {
 
     /// Adds a few rows to a table, which is given as a SQL name.
     pub(crate) async fn append(&self, table: &str, batches: Vec<RecordBatch>) -> Result<()> {
-        let name = stevedore_sql::parse_table_name(table)?;
+        let name = stevedore_parser::parse_table_name(table)?;
         let options = TableDefinitionOptions {
             if_not_exist: TableNotExistOption::Fail.into(),
             if_exists: TableExistsOption::Append.into(),
@@ -426,7 +423,6 @@ impl Client {
     }
 
     /// `None` if the coordinator is too old to know the request.
-    #[doc(hidden)]
     pub async fn fix_request<T: DeserializeOwned>(&self, request: &FixRequest) -> Result<Option<T>> {
         let action = Action::new(FIXES, serde_json::json!(request).to_string().into_bytes());
         let answer = async { self.flight().do_action(action).await?.into_inner().message().await };
@@ -485,7 +481,6 @@ impl Client {
     }
 
     /// Falls back to the job's texts if the server is older or does not respond.
-    #[doc(hidden)]
     pub async fn job_diagnostics(&self, job: &v1::Job) -> JobDiagnostics {
         let mut found = v1::JobDiagnostics::default();
         let request = v1::GetJobRequest { job_id: job.job_id.clone(), ..Default::default() };

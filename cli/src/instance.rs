@@ -7,23 +7,24 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use stevedore_coordinator::config::{
+use stevedore_cluster::config::{
     AuditConfig, CoordinatorConfig, IssuerConfig, Limits, Peer, Scheduling, Stopping,
 };
-use stevedore_coordinator::engine::Engine;
+use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::node::StartOptions;
-use stevedore_coordinator::tables::stores::Stores;
-use stevedore_coordinator::{Coordinator, refresh_pending};
+use stevedore_engine::Engine;
+use stevedore_files::read::ReadLimits;
+use stevedore_jobs::keyed::refresh_pending;
 use stevedore_server::container;
 use stevedore_server::http_port::Metrics;
 use stevedore_server::tls::ServerTls;
+use stevedore_tables::stores::Stores;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::ids::NodeId;
 use stevedore_types::quote::shell_word;
 use stevedore_types::secret::Secret;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result, local_file};
-use stevedore_worker::read::ReadLimits;
 use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -153,7 +154,6 @@ impl Instance {
     }
 
     /// [`Instance::start`] with a clock that a test controls.
-    #[doc(hidden)]
     pub async fn start_with_clock(
         config: InstanceConfig,
         clock: Arc<dyn Clock>,

@@ -5,14 +5,11 @@
 mod apply;
 pub mod client;
 pub mod commands;
-mod compat;
 pub mod config;
-#[doc(hidden)]
 pub mod events;
 mod fix;
 mod init;
 pub mod instance;
-#[doc(hidden)]
 pub mod json_output;
 pub mod load;
 mod local_files;

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use stevedore::commands::Cli;
+use stevedore_compute::execution::allocator::QueryAllocator;
 use stevedore_types::printable::printable;
-use stevedore_worker::query::QueryAllocator;
 
 #[global_allocator]
 static ALLOCATOR: QueryAllocator = QueryAllocator;

@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Request, Response, StatusCode};
 use parking_lot::RwLock;
-use stevedore_coordinator::api::sessions::INHERITED_SESSION;
+use stevedore_api::sessions::INHERITED_SESSION;
 use stevedore_status::status_of;
 use stevedore_types::{Error, ErrorKind};
 use tonic::body::Body;

@@ -8,11 +8,9 @@ use arrow_flight::flight_service_server::FlightServiceServer;
 use axum::Router;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use stevedore_admin::backup;
-use stevedore_admin::backup::Backups;
+use stevedore_admin::backup::{self, Backups};
 use stevedore_admin::password_reset::PasswordReset;
-use stevedore_admin::sealing;
-use stevedore_admin::sealing::Sealing;
+use stevedore_admin::sealing::{self, Sealing};
 use stevedore_api::admin_service::Admin;
 use stevedore_api::auth::{AuthLayer, Authenticator};
 use stevedore_api::flight_sql::{FlightSql, FlightSqlServer, Locations};
@@ -47,8 +45,7 @@ use stevedore_engine::{Engine, PipeBinder};
 use stevedore_jobs::maintenance;
 use stevedore_jobs::progress::{LiveProgress, ProgressBoard};
 use stevedore_jobs::scheduler::job_driver::Driver;
-use stevedore_jobs::scheduler::outages;
-use stevedore_jobs::scheduler::outages::Outages;
+use stevedore_jobs::scheduler::outages::{self, Outages};
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::internal::connection_lease_service_server::ConnectionLeaseServiceServer;
 use stevedore_proto::v1::admin_service_server::AdminServiceServer;
@@ -59,20 +56,17 @@ use stevedore_proto::v1::raft_service_server::RaftServiceServer;
 use stevedore_proto::v1::stage_service_server::StageServiceServer;
 use stevedore_proto::v1::worker_service_server::WorkerServiceServer;
 use stevedore_raft::{NodeConfig, RaftNode, Role, Start};
-use stevedore_server::http_port::Metrics;
-use stevedore_server::tls::ClusterTls;
-use stevedore_server::{http_port, tls};
+use stevedore_server::http_port::{self, Metrics};
+use stevedore_server::tls::{self, ClusterTls};
 use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_state::copied_directory::copied_directory;
 use stevedore_status::Dialer;
 use stevedore_status::port::{Incoming, only, tls_interceptor};
-use stevedore_storage::CredentialVendor;
-use stevedore_storage::StoragePolicy;
+use stevedore_storage::{CredentialVendor, StoragePolicy};
 use stevedore_tables::committer::Committer;
 use stevedore_tables::context::Context;
-use stevedore_tables::stores;
-use stevedore_tables::stores::Stores;
+use stevedore_tables::stores::{self, Stores};
 use stevedore_types::clock::Clock;
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -82,7 +76,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 
-use crate::jobs::cron::task_driver::CronDriver;
+use crate::cron::task_driver::CronDriver;
 use crate::process_clock::process_clock;
 
 /// How long shutdown waits for another node to take over leadership.
@@ -108,13 +102,10 @@ pub struct StartOptions {
     /// Builds further routes for the HTTP port, such as those of the web console.
     pub web_routes: Option<fn(Backend) -> Router>,
     /// The administrator whose password becomes [`CoordinatorConfig::admin_password`].
-    #[doc(hidden)]
     pub reset_password: Option<String>,
     /// Limits [`CoordinatorConfig::takes_over_warehouse`] to warehouses without tables and backups.
-    #[doc(hidden)]
     pub protects_used_warehouse: bool,
     /// The memory for parsed table metadata and manifests (128 MiB).
-    #[doc(hidden)]
     pub metadata_cache_bytes: Option<u64>,
 }
 
@@ -175,7 +166,6 @@ impl Coordinator {
     }
 
     /// [`Coordinator::start_with_options`] with a clock that a test controls.
-    #[doc(hidden)]
     pub fn start_with_clock(
         config: CoordinatorConfig,
         options: StartOptions,
@@ -188,7 +178,6 @@ impl Coordinator {
     }
 
     /// Set for a copied data directory that uses the warehouse of its original. Commands without a server show no problems.
-    #[doc(hidden)]
     pub fn shared_warehouse_warning(&self) -> Result<Option<String>> {
         let copy = copied_directory(&*self.replica.local())?.filter(|copy| copy.shares_warehouse);
         Ok(copy.map(|copy| format!("{}; {}", copy.describe(), copy.hint())))

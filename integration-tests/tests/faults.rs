@@ -365,7 +365,7 @@ async fn the_leader_is_killed_while_it_plans_slices_and_its_successor_plans_othe
         slice_bytes: 500,
         slice_bytes_step: 700,
         environment: vec![
-            ("RUST_LOG", "info,stevedore_coordinator::jobs::planner=debug".to_owned()),
+            ("RUST_LOG", "info,stevedore_jobs::planner=debug".to_owned()),
             ("STEVEDORE_TEST_PAUSE_DIR", pauses.path().display().to_string()),
         ],
         ..ClusterConfig::default()

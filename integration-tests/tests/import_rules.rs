@@ -81,7 +81,7 @@ fn crates_import_only_what_the_architecture_allows() {
 #[test]
 #[ignore = "slow"]
 fn the_state_machine_the_parser_and_the_decoders_build_without_servers_stores_and_iceberg() {
-    for name in ["types", "state", "raft", "sql", "decode", "encode"] {
+    for name in ["types", "state", "raft", "parser", "detect", "decode", "encode"] {
         let all = dependencies(&format!("stevedore-{name}"));
         assert!(all.contains("serde"), "{all:?}");
         for heavy in ["tonic", "iceberg", "axum", "reqwest", "rustls", "object_store", "datafusion"] {
@@ -181,11 +181,8 @@ fn check_layers(directory: &str) {
         let parts = inside.iter().map(|part| part.to_str().unwrap().to_owned());
         let module: Vec<String> = parts.filter(|part| part != "mod" && part != "lib").collect();
         let name = module.join("::");
-        // A parent module may import all its children, and `compat` re-exports released items from everywhere.
-        if name.is_empty()
-            || name == "compat"
-            || order.iter().any(|known| known.starts_with(&format!("{name}::")))
-        {
+        // A parent module may import all its children.
+        if name.is_empty() || order.iter().any(|known| known.starts_with(&format!("{name}::"))) {
             continue;
         }
         let own =

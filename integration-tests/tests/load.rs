@@ -11,8 +11,9 @@ mod verify;
 mod watch;
 
 use stevedore::client::Client;
-use stevedore::load::{Header, Load, run};
+use stevedore::load::{Load, run};
 use stevedore::shell::Options;
+use stevedore_detect::Header;
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_integration_tests::objectstore::{ACCESS_KEY, S3Server, SECRET_KEY};
 use stevedore_integration_tests::web::WebServer;

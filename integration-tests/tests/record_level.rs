@@ -18,7 +18,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use stevedore::client::Client;
 use stevedore::load::{self, Load};
-use stevedore_coordinator::api::flight_sql::FixRequest;
+use stevedore_api::flight_sql::FixRequest;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, TIMEOUT};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::objectstore::listen;

@@ -23,7 +23,7 @@ fn trial(name: String, script: &Path, store: Store) -> Trial {
     let script = script.to_owned();
     let test = Trial::test(name, move || {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
-        runtime.enable_all().thread_stack_size(stevedore_worker::THREAD_STACK_BYTES);
+        runtime.enable_all().thread_stack_size(stevedore_files::THREAD_STACK_BYTES);
         let failures = runtime.build()?.block_on(run_file(&script, store));
         if failures.is_empty() { Ok(()) } else { Err(failures.join("\n\n").into()) }
     });

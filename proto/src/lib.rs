@@ -1,19 +1,13 @@
 //! The gRPC contracts, generated at build time from `stevedore/v1/*.proto` without `protoc`.
 //! Only generated code lives here; conversions sit with the domain types they convert.
 
-mod compat;
-
 /// Package `stevedore.v1`.
 #[allow(missing_docs, clippy::all, clippy::unwrap_used, clippy::expect_used)]
 pub mod v1 {
     tonic::include_proto!("stevedore.v1");
-
-    #[allow(deprecated)]
-    pub use crate::compat::CommandEnvelope;
 }
 
 /// Package `stevedore.internal`, which only the processes of a cluster use.
-#[doc(hidden)]
 #[allow(missing_docs, clippy::all, clippy::unwrap_used, clippy::expect_used)]
 pub mod internal {
     tonic::include_proto!("stevedore.internal");

@@ -14,13 +14,13 @@ use iceberg::spec::{
     DataContentType, DataFile, DataFileBuilder, DataFileFormat, Datum, Operation, UnboundPartitionSpec,
 };
 use parquet::arrow::ArrowWriter;
+use stevedore_files::read::WorkerResources;
 use stevedore_proto::v1::{QuerySpec, Relation, StorageAccess, StreamScan, relation};
+use stevedore_query::scans::stage_files::StageFiles;
+use stevedore_query::{EngineConfig, QueryEngine};
 use stevedore_storage::{Stores, Warehouse};
 use stevedore_types::schema::{Column, FIELD_ID, TableSchema};
 use stevedore_types::sql_type::SqlType;
-use stevedore_worker::query::{EngineConfig, QueryEngine};
-use stevedore_worker::read::WorkerResources;
-use stevedore_worker::slice::StageFiles;
 
 #[allow(dead_code)]
 #[path = "../src/test_history.rs"]

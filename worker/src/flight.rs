@@ -29,7 +29,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use prost::Message;
 use stevedore_compute::execution::progress::ScanProgress;
 use stevedore_files::messages::TARGET_MESSAGE_BYTES;
-pub use stevedore_proto::MAX_MESSAGE_BYTES;
+use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::internal::QueryFacts;
 use stevedore_proto::v1::{Progress, PutCommand, QueryNotes, QuerySpec};
 use stevedore_query::QueryEngine;

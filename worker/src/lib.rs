@@ -4,7 +4,6 @@
 //! It returns reports with Iceberg data files, and rows. A worker never decides what is loaded: a report takes effect only once
 //! the replicated state has accepted it. Memory use is bounded by the configuration. This crate knows nothing of the catalog.
 
-mod compat;
 mod connection_leases;
 pub mod flight;
 pub mod flight_token;
@@ -24,21 +23,3 @@ pub mod transform;
 mod unload;
 pub mod worker;
 mod worker_metrics;
-
-pub use stevedore_files::spare_memory::set_up_allocator;
-pub use stevedore_files::{THREAD_STACK_BYTES, health, infer, read, storage_access, write};
-
-pub use crate::compat::in_root::*;
-
-/// Plans and runs queries.
-pub mod query {
-    pub use stevedore_compute::error::{from_datafusion, to_datafusion};
-    pub use stevedore_compute::execution::allocator::QueryAllocator;
-    pub use stevedore_compute::execution::progress::ScanProgress;
-    pub use stevedore_compute::functions;
-    pub use stevedore_query::{
-        EngineConfig, PlannedQuery, QueryEngine, ResultStream, function_names, scans, session,
-    };
-
-    pub use crate::compat::in_query::*;
-}

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_sql::ast::{ObjectKind as Kind, ProcedureStatement, Statement};
+use stevedore_parser::ast::{ObjectKind as Kind, ProcedureStatement, Statement};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 
@@ -103,7 +103,7 @@ fn call_problem(overloads: &BTreeSet<Object>, name: &str, count: usize) -> Optio
 }
 
 fn parameter_count(overload: &Object) -> Option<usize> {
-    match stevedore_sql::task::parse(&format!("DESC PROCEDURE p{}", overload.signature)) {
+    match stevedore_parser::task::parse(&format!("DESC PROCEDURE p{}", overload.signature)) {
         Ok(Statement::Procedure(ProcedureStatement::Describe(procedure))) => {
             procedure.types.map(|types| types.len())
         }

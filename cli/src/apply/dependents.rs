@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_sql::ast::{ObjectKind as Kind, PipeStatement, Statement};
+use stevedore_parser::ast::{ObjectKind as Kind, PipeStatement, Statement};
 use stevedore_types::quote;
 
 use super::inventory::Inventory;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_sql::ast::{ObjectKind as Kind, ProcedureStatement, Statement};
-use stevedore_sql::stored_text::mentions;
+use stevedore_parser::ast::{ObjectKind as Kind, ProcedureStatement, Statement};
+use stevedore_parser::stored_text::mentions;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 

@@ -1,6 +1,6 @@
 //! Finds the pipes, tasks, procedures, views and streams on the server that use an object, as far as the user may see them.
 
-use stevedore_sql::ast::{ObjectKind as Kind, ObjectRef};
+use stevedore_parser::ast::{ObjectKind as Kind, ObjectRef};
 use stevedore_types::{Error, Result, quote};
 
 use super::objects::{Definition, Object, References, body_statements};

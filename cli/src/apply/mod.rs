@@ -24,7 +24,7 @@ use script::Effect;
 pub(crate) use script::{KEEP_DIRECTIVE, Step, read};
 pub(crate) use script_updates::{ScriptUpdate, find_updates};
 use serde_json::json;
-use stevedore_sql::Statement;
+use stevedore_parser::Statement;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::printable::printable;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -234,7 +234,7 @@ fn subject(change: &Change<'_>) -> (&'static str, String) {
             ("task", task.name.to_string())
         }
         _ => {
-            let sql = stevedore_sql::mask_for_record(&change.step.sql);
+            let sql = stevedore_parser::mask_for_record(&change.step.sql);
             ("statement", sql.split_whitespace().collect::<Vec<_>>().join(" "))
         }
     }

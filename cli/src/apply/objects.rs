@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use stevedore_sql::ast::{
+use stevedore_parser::ast::{
     ConnectionRef, CopyInto, CopySource, FileFormatRef, GivenName, Granted, GrantedOn, Grantee, KeyedAction,
     KeyedOption, LocationRef, ObjectKind as Kind, ObjectRef, PipeOption, PipeStatement, ProcedureStatement,
     RelationRef, RelationTarget, Statement, StreamStart,
 };
-use stevedore_sql::scripting;
-use stevedore_sql::task::trigger_streams;
+use stevedore_parser::scripting;
+use stevedore_parser::task::trigger_streams;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -83,7 +83,7 @@ impl Object {
         let sql = values.next()?;
         let database =
             self.name.database.clone().or(values.next()).unwrap_or_else(|| DEFAULT_DATABASE.to_owned());
-        let statement = match stevedore_sql::task::parse(&sql).ok()? {
+        let statement = match stevedore_parser::task::parse(&sql).ok()? {
             Statement::WithSettings { statement, .. } => *statement,
             statement => statement,
         };
@@ -143,9 +143,10 @@ pub(super) fn all_body_statements(definition: &Statement) -> Vec<(String, Statem
         scripting::statements(&script).into_iter().zip(scripting::statements_with_value(&script, "NULL"));
     texts
         .filter_map(|(with_strings, with_nulls)| {
-            let statement = stevedore_sql::task::parse(&with_strings).ok()?;
+            let statement = stevedore_parser::task::parse(&with_strings).ok()?;
             // As the value of a variable, NULL fits every type, but not an option such as PATTERN.
-            let sql = if stevedore_sql::task::parse(&with_nulls).is_ok() { with_nulls } else { with_strings };
+            let sql =
+                if stevedore_parser::task::parse(&with_nulls).is_ok() { with_nulls } else { with_strings };
             Some((sql, statement))
         })
         .collect()

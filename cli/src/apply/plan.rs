@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use arrow::array::RecordBatch;
-use stevedore_sql::ast::{ObjectKind as Kind, Statement};
+use stevedore_parser::ast::{ObjectKind as Kind, Statement};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result, quote};
 use strum::IntoStaticStr;

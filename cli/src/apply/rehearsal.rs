@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_sql::ast::{CreateStage, FileFormatRef, ObjectKind as Kind, PipeStatement, Statement};
+use stevedore_parser::ast::{CreateStage, FileFormatRef, ObjectKind as Kind, PipeStatement, Statement};
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, ErrorKind, Result, quote};
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use stevedore_sql::ast::{
+use stevedore_parser::ast::{
     AlterTaskAction, CreateMode, ObjectKind as Kind, PipeStatement, ProcedureRef, ProcedureStatement,
     Statement,
 };
-use stevedore_sql::script::{split_script, split_script_with_positions, token_ranges};
+use stevedore_parser::script::{split_script, split_script_with_positions, token_ranges};
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
@@ -83,7 +83,7 @@ impl Step {
             }
             sql.insert_str(tokens.first()?.end, " OR ALTER");
         }
-        matches!(stevedore_sql::task::parse(&sql), Ok(Statement::CreateOrAlter { .. })).then_some(sql)
+        matches!(stevedore_parser::task::parse(&sql), Ok(Statement::CreateOrAlter { .. })).then_some(sql)
     }
 }
 
@@ -147,10 +147,10 @@ fn append_steps(file: &str, text: &str, variables: &Variables, steps: &mut Vec<S
             None => DEFAULT_DATABASE.to_owned(),
         };
         // The parser's errors quote parts of values that it does not know to be secret.
-        if stevedore_sql::mask_for_job(&marked).contains(SECRET_MARKER) {
+        if stevedore_parser::mask_for_job(&marked).contains(SECRET_MARKER) {
             return Err(here(visible_secret()));
         }
-        let statement = stevedore_sql::task::parse(&sql).map_err(here)?;
+        let statement = stevedore_parser::task::parse(&sql).map_err(here)?;
         let effect = effect_of(&statement, &database).map_err(here)?;
         let has_credentials = matches!(
             effect,

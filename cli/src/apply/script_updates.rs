@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
-use stevedore_coordinator::api::flight_sql::FixRequest;
-use stevedore_sql::Statement;
-use stevedore_sql::definition_text::{self, Edit, edited};
-use stevedore_sql::script::split_script_with_positions;
+use stevedore_api::flight_sql::FixRequest;
+use stevedore_parser::Statement;
+use stevedore_parser::definition_text::{self, Edit, edited};
+use stevedore_parser::script::split_script_with_positions;
 use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result, local_file};
 
@@ -140,7 +140,7 @@ fn with_edits(script: &str, edits: &BTreeMap<u32, Vec<Edit>>) -> Result<String> 
 
 #[cfg(test)]
 mod tests {
-    use stevedore_sql::definition_text::server_changes;
+    use stevedore_parser::definition_text::server_changes;
 
     use super::*;
 

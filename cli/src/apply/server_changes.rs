@@ -1,9 +1,11 @@
 //! Tells the edits of a script from the changes that were made to its tables, pipes and stages on the server. The server keeps
 //! the statement that was last applied, and a part that the script has not changed since then belongs to the server.
 
-use stevedore_coordinator::api::flight_sql::FixRequest;
-use stevedore_sql::ast::ObjectKind as Kind;
-use stevedore_sql::definition_text::{Edit, conflicting_changes, edited, server_changes, unmentioned_parts};
+use stevedore_api::flight_sql::FixRequest;
+use stevedore_parser::ast::ObjectKind as Kind;
+use stevedore_parser::definition_text::{
+    Edit, conflicting_changes, edited, server_changes, unmentioned_parts,
+};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{ErrorKind, Result};
 
@@ -106,7 +108,7 @@ pub(super) async fn merge(client: &Client, steps: &mut [Step]) -> Result<()> {
             continue;
         }
         let merged = edited(&step.sql, &step.server_changes.unopposed)?;
-        let statement = stevedore_sql::task::parse(&merged).map_err(|error| {
+        let statement = stevedore_parser::task::parse(&merged).map_err(|error| {
             let error = error.without_position().context("with the changes that were made on the server");
             step.locate(
                 error.hint("edit the script to match SHOW CREATE, or undo those changes with --restore"),

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use stevedore_sql::script::token_ranges;
+use stevedore_parser::script::token_ranges;
 use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, Result};
 
@@ -264,7 +264,7 @@ fn collect_tokens(text: &str, offset: usize, tokens: &mut Vec<(Range<usize>, Con
 mod tests {
     #![allow(clippy::unwrap_used)]
     use proptest::prelude::*;
-    use stevedore_sql::Statement;
+    use stevedore_parser::Statement;
 
     use super::*;
 
@@ -321,7 +321,7 @@ mod tests {
         fn a_literal_has_exactly_the_value(value in hostile_text()) {
             let text = "CREATE ROLE r /* ' */ COMMENT = '${v}''${v}'";
             let sql = expand(text, &value).unwrap();
-            let Statement::CreateRole { comment, .. } = stevedore_sql::parse(&sql).unwrap() else { panic!("{sql}") };
+            let Statement::CreateRole { comment, .. } = stevedore_parser::parse(&sql).unwrap() else { panic!("{sql}") };
             assert_eq!(comment, format!("{value}'{value}"));
             assert_eq!(sql.lines().count(), 1);
             let body = expand(&format!("AS $${text}$$"), &value).unwrap();
@@ -331,7 +331,7 @@ mod tests {
 
         #[test]
         fn an_escaped_literal_expands_to_itself(value in hostile_text()) {
-            let sql = stevedore_sql::quote::literal(&value);
+            let sql = stevedore_parser::quote::literal(&value);
             assert_eq!(expand(&escape_placeholders(&sql).unwrap(), "a").unwrap(), sql);
         }
 

@@ -1,7 +1,7 @@
 //! Audit log options.
 
 use clap::Args;
-use stevedore_coordinator::config::{AuditConfig, AuditTarget};
+use stevedore_cluster::config::{AuditConfig, AuditTarget};
 use stevedore_types::clock::DAY_MS;
 
 use crate::config::{AuditFile, CoordinatorFile};

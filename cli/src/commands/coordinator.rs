@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use stevedore_coordinator::Coordinator;
-use stevedore_coordinator::config::{
+use stevedore_cluster::config::{
     BackupSchedule, CoordinatorConfig, Joining, Limits, Peer, Scheduling, Stopping,
 };
+use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::node::StartOptions;
 use stevedore_server::tls::Role;
 use stevedore_types::ids::NodeId;
@@ -143,7 +143,7 @@ pub(super) async fn assemble_or(
         private_endpoints: common.private_endpoints,
     })?;
     if args.hide_pipe_names || common.hide_pipe_names {
-        stevedore_coordinator::hide_pipe_names_in_metrics();
+        stevedore_pipes::labels::hide_pipe_names_in_metrics();
     }
     let node_id = NodeId(args.node_id.or(file.node_id).unwrap_or(1));
     let listen = args.listen.or(file.listen).unwrap_or_else(|| "127.0.0.1:8900".to_owned());

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command, Error};
-use stevedore_sql::completion;
+use stevedore_parser::completion;
 
 /// The subcommand, flags that it lacks, and the hint.
 const HINTS: &[(&str, &[&str], &str)] = &[

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use stevedore_coordinator::config::IssuerConfig;
+use stevedore_cluster::config::IssuerConfig;
 use stevedore_storage::protect_local_path;
 use stevedore_types::{Error, Result};
 

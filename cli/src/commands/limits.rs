@@ -1,7 +1,7 @@
 //! Limits on the resources that one file may use on a worker.
 
 use clap::Args;
-use stevedore_worker::read::ReadLimits;
+use stevedore_files::read::ReadLimits;
 
 use crate::config::WorkerFile;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use stevedore_sql::load::plan::Shorthands;
+use stevedore_detect::plan::Shorthands;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
 use stevedore_types::load_rules::{OnWarning, WarningAction};

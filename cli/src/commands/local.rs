@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use stevedore_coordinator::config::Scheduling;
+use stevedore_cluster::config::Scheduling;
 use stevedore_coordinator::node::StartOptions;
 use stevedore_types::Result;
 use stevedore_types::local_file::NewFile;
@@ -101,7 +101,7 @@ fn catalog_lines(url: &str) -> String {
 pub(super) async fn run(args: LocalArgs) -> Result<()> {
     args.network.install(NetworkArgs::default())?;
     if args.hide_pipe_names {
-        stevedore_coordinator::hide_pipe_names_in_metrics();
+        stevedore_pipes::labels::hide_pipe_names_in_metrics();
     }
     let warehouse_options = args.warehouse_options.over(Default::default())?;
     let mut options = StartOptions::default();

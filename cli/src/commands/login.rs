@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use stevedore_sql::quote::literal;
+use stevedore_parser::quote::literal;
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};
 

@@ -154,7 +154,7 @@ impl Cli {
     pub fn run(self) -> Result<()> {
         telemetry::install_crypto_provider();
         if matches!(self.command, Command::Local(_) | Command::Worker(_)) {
-            stevedore_worker::set_up_allocator();
+            stevedore_files::spare_memory::set_up_allocator();
         }
         let runtime = runtime()?;
         let (service, default) = match &self.command {
@@ -218,7 +218,7 @@ impl Cli {
 
 fn runtime() -> Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
-        .thread_stack_size(stevedore_worker::THREAD_STACK_BYTES)
+        .thread_stack_size(stevedore_files::THREAD_STACK_BYTES)
         .enable_all()
         .build()
         .map_err(|e| Error::internal(format!("starting the runtime: {e}")))

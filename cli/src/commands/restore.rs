@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chrono::DateTime;
 use clap::Args;
-use stevedore_coordinator::cluster::restore::{
+use stevedore_admin::restore::{
     BackupSource, FullReport, Options, Outcome, Progress, Report, RestoredTable, restore_and_report,
     store_keys,
 };
@@ -125,7 +125,7 @@ fn describe_table(table: &RestoredTable) -> String {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_coordinator::cluster::restore::Replayed;
+    use stevedore_admin::restore::Replayed;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use console::{Term, measure_text_width, truncate_str};
 use indicatif::{HumanBytes, HumanDuration};
-use stevedore_coordinator::engine::monitor::{
+use stevedore_problems::{
     DEFAULT_WARNING_HOURS, ObjectType, Problem, ProblemFilter, ProblemKind, process_problems,
 };
 use stevedore_proto::v1::{self, ClusterStatusResponse, Job};

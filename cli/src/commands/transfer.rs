@@ -1,7 +1,7 @@
 //! `stevedore put` and `stevedore get`: transfer files between this machine and stages.
 
 use clap::Args;
-use stevedore_sql::quote::literal;
+use stevedore_parser::quote::literal;
 use stevedore_types::Result;
 
 use super::server::ServerArgs;
@@ -109,7 +109,7 @@ mod tests {
     fn what_the_shell_gave_is_literal() {
         let sql = format!("PUT {} {}", literal("fs:///a/it's \\d.csv"), literal("@s/p"));
         let statement = crate::transfer::of_statement(&sql).unwrap();
-        let stevedore_sql::ast::Statement::Put(put) = statement else { panic!() };
+        let stevedore_parser::ast::Statement::Put(put) = statement else { panic!() };
         assert_eq!((put.local.as_str(), put.location.to_string().as_str()), ("fs:///a/it's \\d.csv", "@s/p"));
     }
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use futures::{StreamExt, TryStreamExt};
 use indicatif::HumanCount;
 use serde_json::json;
-use stevedore_sql::quote::literal;
+use stevedore_parser::quote::literal;
 use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;

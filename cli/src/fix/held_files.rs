@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use stevedore_coordinator::api::flight_sql::FixRequest;
+use stevedore_api::flight_sql::FixRequest;
 use stevedore_types::drift::{Change, PipeFix};
 use stevedore_types::quote::{identifier, literal};
 use stevedore_types::{Error, ErrorKind, Result};

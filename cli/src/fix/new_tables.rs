@@ -3,12 +3,11 @@
 use std::path::Path;
 
 use serde_json::json;
-use stevedore_sql::Statement;
+use stevedore_parser::Statement;
 use stevedore_types::checksum::Checksum;
 use stevedore_types::drift::{Answer, Fix, Question};
 use stevedore_types::error::ResultExt;
-use stevedore_types::quote::identifier;
-use stevedore_types::quote::shell_word;
+use stevedore_types::quote::{identifier, shell_word};
 use stevedore_types::{Error, Result};
 
 use super::{Prompt, Request};
@@ -80,7 +79,7 @@ pub(super) async fn find(
 async fn ignore_pattern_of(client: &Client, stage: &str) -> Result<Option<String>> {
     let rows = client.query(&format!("SHOW CREATE STAGE {}", identifier(stage))).await;
     let definition = rows_of(&rows.map_err(Error::without_position)?)?.concat().pop().unwrap_or_default();
-    Ok(match stevedore_sql::parse(&definition) {
+    Ok(match stevedore_parser::parse(&definition) {
         Ok(Statement::CreateStage(create)) => create.copy_options.monitoring.ignore_pattern,
         _ => None,
     })

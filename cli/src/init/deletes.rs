@@ -1,6 +1,6 @@
 //! Recognizes the columns that mark a change as a delete, by their names and types.
 
-use stevedore_sql::quote;
+use stevedore_parser::quote;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 

@@ -1,8 +1,8 @@
 //! A table that the user has defined. Its script has only the pipe, because an inferred definition would remove its constraints.
 
-use stevedore_sql::load::Header;
-use stevedore_sql::load::feed::Feed;
-use stevedore_sql::load::plan::{Plan, TableDescription};
+use stevedore_detect::Header;
+use stevedore_detect::feed::Feed;
+use stevedore_detect::plan::{Plan, TableDescription};
 use stevedore_types::drift::EMPTY_COLUMN;
 use stevedore_types::schema::Column;
 use stevedore_types::wording::counted;

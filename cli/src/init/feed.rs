@@ -1,7 +1,7 @@
 //! Decides the columns, the keyed table and the load rules of one table from its kind, its sample and the user's choices.
 
-use stevedore_sql::load::feed::{DatePattern, Feed, MARKER};
-use stevedore_sql::quote;
+use stevedore_detect::feed::{DatePattern, Feed, MARKER};
+use stevedore_parser::quote;
 use stevedore_types::drift::EMPTY_COLUMN;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::quote::shell_word;

@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use stevedore_sql::load::feed::{DatePattern, DatedPath};
+use stevedore_detect::feed::{DatePattern, DatedPath};
 use stevedore_types::location::split_directory;
 use stevedore_types::quote::shell_word;
 use stevedore_types::{Error, Result};

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::ValueEnum;
-use stevedore_sql::load::Header;
-use stevedore_sql::load::feed::DatePattern;
+use stevedore_detect::Header;
+use stevedore_detect::feed::DatePattern;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 

@@ -1,6 +1,6 @@
 //! Proposes a key from the values in the files, and checks a stated one against them.
 
-use stevedore_sql::quote;
+use stevedore_parser::quote;
 use stevedore_types::quote::shell_word;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;

@@ -1,6 +1,6 @@
 //! The names of the generated objects. Stages, pipes and alerts are global, so their names include the database.
 
-use stevedore_sql::parse_table_name;
+use stevedore_parser::parse_table_name;
 use stevedore_types::quote::{identifier, qualified};
 use stevedore_types::{Error, Result};
 

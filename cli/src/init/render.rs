@@ -1,7 +1,7 @@
 //! The text of the scripts. A name or path from the files never ends a string or a comment, and never becomes a variable.
 
-use stevedore_sql::load::feed::{self, Feed, comment, pattern_clause};
-use stevedore_sql::load::plan::{Choice, Files};
+use stevedore_detect::feed::{self, Feed, comment, pattern_clause};
+use stevedore_detect::plan::{Choice, Files};
 use stevedore_types::quote::{self, literal};
 use stevedore_types::{Error, Result};
 

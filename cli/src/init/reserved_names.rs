@@ -1,7 +1,7 @@
 //! Makes the definition of a keyed table follow the columns that are renamed because Iceberg reserves their names.
 
-use stevedore_sql::load::feed::rename_reserved;
-use stevedore_sql::quote::identifier;
+use stevedore_detect::feed::rename_reserved;
+use stevedore_parser::quote::identifier;
 use stevedore_types::Result;
 use stevedore_types::schema::checks::Piece;
 use stevedore_types::schema::special_names::{is_reserved, replacement};

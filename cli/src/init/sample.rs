@@ -1,12 +1,12 @@
 //! What the files of one table show: the planner's format and columns, the producer, and the profile of their values.
 
-use stevedore_coordinator::api::flight_sql::FixRequest;
-use stevedore_sql::load::dialect::Settled;
-use stevedore_sql::load::feed::{Columns, Refinement, profiled_records};
-use stevedore_sql::load::plan::{Audience, ColumnTypes, FieldNames, Files, LoadRequest, Plan};
-use stevedore_sql::load::typing::settle_notes;
-use stevedore_sql::load::{FormatOptions, join_options};
-use stevedore_sql::quote::{self, literal};
+use stevedore_api::flight_sql::FixRequest;
+use stevedore_detect::dialect::Settled;
+use stevedore_detect::feed::{Columns, Refinement, profiled_records};
+use stevedore_detect::plan::{Audience, ColumnTypes, FieldNames, Files, LoadRequest, Plan};
+use stevedore_detect::typing::settle_notes;
+use stevedore_detect::{FormatOptions, join_options};
+use stevedore_parser::quote::{self, literal};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::{ChangeFormat, FormatKind};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use stevedore_sql::load::feed::Markers;
-use stevedore_sql::load::plan::{Choice, Files};
+use stevedore_detect::feed::Markers;
+use stevedore_detect::plan::{Choice, Files};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_selector::StagePattern;
 use stevedore_types::location::{is_hidden, is_temporary, split_directory};

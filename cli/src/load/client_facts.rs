@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use stevedore_coordinator::ClientFacts;
+use stevedore_jobs::selector::ClientFacts;
 use stevedore_types::Result;
 use stevedore_types::location::{directory_of, is_in_partition, job_marker_of};
 

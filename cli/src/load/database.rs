@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use stevedore_sql::quote;
+use stevedore_parser::quote;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use stevedore_sql::quote::literal;
+use stevedore_parser::quote::literal;
 use stevedore_types::error::ResultExt;
 use stevedore_types::location::azure::AzureUri;
 use stevedore_types::store_kind::StoreKind;

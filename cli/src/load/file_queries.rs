@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use stevedore_coordinator::api::flight_sql::CATALOG;
-use stevedore_coordinator::tables::stores::Stores;
-use stevedore_sql::file_references::{
+use stevedore_bind::columns::system::CATALOG;
+use stevedore_detect::plan::escaped;
+use stevedore_parser::file_references::{
     Argument, FileReference, copied_path, copy_to, file_references, previewed_rows,
 };
-use stevedore_sql::load::plan::escaped;
-use stevedore_sql::quote;
-use stevedore_sql::script::split_script_with_positions;
+use stevedore_parser::quote;
+use stevedore_parser::script::split_script_with_positions;
+use stevedore_tables::stores::Stores;
 use stevedore_types::load_rules::{OnWarning, WarningAction};
 use stevedore_types::scratch_names::PREFIX;
 use stevedore_types::{Error, Result};

@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use stevedore_coordinator::ClientFacts;
-use stevedore_coordinator::api::job_service::TRANSACTION;
+use stevedore_api::job_service::TRANSACTION;
+use stevedore_jobs::selector::ClientFacts;
 use stevedore_proto::v1::{self, JobPhase};
 use stevedore_status::error_of_status;
 use stevedore_types::{Error, ErrorKind, Result};

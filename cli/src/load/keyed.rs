@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use indicatif::HumanCount;
-use stevedore_sql::ast::{KeyedAction, ObjectRef};
-use stevedore_sql::load::plan::{Plan, TableDescription, TableKey, stored_envelope};
-use stevedore_sql::{Statement, quote};
+use stevedore_detect::plan::{Plan, TableDescription, TableKey, stored_envelope};
+use stevedore_parser::ast::{KeyedAction, ObjectRef};
+use stevedore_parser::{Statement, quote};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::schema::checks::Check;
 use stevedore_types::sql_type::SqlType;
@@ -87,7 +87,7 @@ impl KeyOptions {
     pub(crate) fn parsed_condition(&self) -> Result<Option<Check>> {
         let Some(text) = &self.delete_when else { return Ok(None) };
         let parsed =
-            stevedore_sql::parse(&format!("CREATE TABLE t FROM CHANGES c ON (k) DELETE WHEN {text}"))
+            stevedore_parser::parse(&format!("CREATE TABLE t FROM CHANGES c ON (k) DELETE WHEN {text}"))
                 .map_err(|error| error.without_position().context(client_text!("`--delete-when`")))?;
         let Statement::Keyed(statement) = parsed else { return Ok(None) };
         let KeyedAction::Create(create) = statement.action else { return Ok(None) };
@@ -146,7 +146,7 @@ impl<'a> Keyed<'a> {
         }
         let table = table_name(&load.table, load.database.as_deref())?;
         let flags = load.key.clone().unwrap_or_default();
-        let changes = short_name(&new_change_table(&stevedore_sql::parse_table_name(&table)?));
+        let changes = short_name(&new_change_table(&stevedore_parser::parse_table_name(&table)?));
         let mut keyed = Self {
             client,
             load,
@@ -222,7 +222,7 @@ impl<'a> Keyed<'a> {
             ));
         }
         self.flags.condition()?;
-        let statement = stevedore_sql::parse(&self.create_statement()).map_err(Error::without_position)?;
+        let statement = stevedore_parser::parse(&self.create_statement()).map_err(Error::without_position)?;
         TableKey::from_statement(statement)
             .ok_or_else(|| Error::internal("the statement creates no keyed table"))
     }
@@ -422,7 +422,7 @@ impl<'a> Keyed<'a> {
 
     /// Whether automatic refreshes work. They do not if it is the owner who lacks a privilege.
     async fn is_healthy(&self) -> Result<bool> {
-        let ObjectRef { database, name } = stevedore_sql::parse_table_name(&self.table)?;
+        let ObjectRef { database, name } = stevedore_parser::parse_table_name(&self.table)?;
         let healthy = vec![database.unwrap_or_else(|| "default".to_owned()), name];
         let sql = "SELECT database, name FROM system.keyed_tables WHERE error IS NULL";
         Ok(rows_of(&self.client.query(sql).await?)?.contains(&healthy))
@@ -499,7 +499,7 @@ impl<'a> Keyed<'a> {
 
 /// The CHANGE_FORMAT in a list of format options, in upper case.
 fn change_format_in(format_options: &str) -> Option<String> {
-    let options = stevedore_sql::load::options(format_options)?;
+    let options = stevedore_detect::options(format_options)?;
     let (_, value) = options.iter().rfind(|(name, _)| name == "CHANGE_FORMAT")?;
     Some(value.trim_matches('\'').to_ascii_uppercase()).filter(|value| value != "NONE")
 }

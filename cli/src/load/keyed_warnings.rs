@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-use stevedore_sql::ast::ObjectRef;
+use stevedore_parser::ast::ObjectRef;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::quote::literal;
@@ -30,7 +30,7 @@ impl RefreshWarnings {
 }
 
 async fn read_stored(client: &Client, table: &str) -> Result<BTreeSet<Vec<String>>> {
-    let ObjectRef { database, name } = stevedore_sql::parse_table_name(table)?;
+    let ObjectRef { database, name } = stevedore_parser::parse_table_name(table)?;
     let sql = format!(
         "SELECT job, coalesce(file, ''), message FROM system.load_warnings WHERE database = {} AND \"table\" = {} AND code = {}",
         literal(database.as_deref().unwrap_or("default")),

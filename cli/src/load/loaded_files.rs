@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use stevedore_parser::quote::literal;
 use stevedore_proto::v1::{self, LocalFileStatus};
-use stevedore_sql::quote::literal;
 use stevedore_status::error_of_status;
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER, upload_path, upload_prefix};
 use stevedore_types::{Error, ErrorKind, Result};

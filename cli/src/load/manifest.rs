@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::path::Path;
 
+use stevedore_detect::plan::{Choice, is_manifest_name};
 use stevedore_proto::v1;
 use stevedore_proto::v1::download_stage_file_response::Part;
-use stevedore_sql::load::plan::{Choice, is_manifest_name};
 use stevedore_status::error_of_status;
 use stevedore_storage::FileTally;
 use stevedore_storage::manifests::check_entry;

@@ -126,12 +126,12 @@ fn codes_text(codes: &[Code]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_sql::load::plan::Shorthands;
+    use stevedore_detect::plan::Shorthands;
     use stevedore_types::file_format::FormatKind;
     use stevedore_types::load_rules::WarningAction;
 
     use super::*;
-    use crate::load::Header;
+    use stevedore_detect::Header;
 
     fn plain() -> Load {
         Load { table: "t".to_owned(), ..Load::default() }

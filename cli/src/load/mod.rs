@@ -49,16 +49,15 @@ use std::path::{Path, PathBuf};
 
 use arrow::array::RecordBatch;
 use interrupt::Interrupt;
-#[doc(hidden)]
 pub use keyed::KeyOptions;
 use keyed::Keyed;
 use remedies::client_text;
 pub(crate) use report::{counted, json_fields};
 use scratch::Scratch;
-pub use stevedore_sql::load::Header;
-use stevedore_sql::load::Request;
-use stevedore_sql::load::plan::{Audience, ColumnTypes, Shorthands, TableDescription};
-use stevedore_sql::quote;
+use stevedore_detect::Header;
+use stevedore_detect::Request;
+use stevedore_detect::plan::{Audience, ColumnTypes, Shorthands, TableDescription};
+use stevedore_parser::quote;
 use stevedore_types::diagnostic::{Diagnostic, Note};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::file_identity::OnChange;
@@ -71,7 +70,6 @@ use upload::Uploads;
 use work::{Detail, Member, Work};
 
 use crate::client::Client;
-pub use crate::compat::in_load::*;
 use crate::json_output;
 use crate::shell::{self, Options, print_message};
 
@@ -114,33 +112,21 @@ pub struct Load {
     /// Globs for files to skip.
     pub exclude: Vec<String>,
     /// Digests that identify standard input in place of its SHA-256. The first is recorded, and all are looked up.
-    #[doc(hidden)]
     pub content_ids: Vec<[u8; 32]>,
-    #[doc(hidden)]
     pub on_warning: Option<OnWarning>,
-    #[doc(hidden)]
     pub rescued_data_column: Option<String>,
-    #[doc(hidden)]
     pub allow_unrelated_files: bool,
-    #[doc(hidden)]
     pub key: Option<KeyOptions>,
     /// The id of an open transaction of the same user, which the load joins if it can.
-    #[doc(hidden)]
     pub transaction: Option<String>,
-    #[doc(hidden)]
     pub shorthands: Shorthands,
-    #[doc(hidden)]
     pub evolve: bool,
     /// Whether the files replace all rows of the table.
-    #[doc(hidden)]
     pub replace: bool,
     /// Whether a keyed table must order `name` after the files that it has loaded.
-    #[doc(hidden)]
     pub sorts_last: bool,
-    #[doc(hidden)]
     pub flatten: bool,
     /// The names of the fields of files without a header.
-    #[doc(hidden)]
     pub columns: Vec<String>,
 }
 
@@ -248,7 +234,7 @@ pub(crate) fn table_name(table: &str, database: Option<&str>) -> Result<String> 
         false => table.split('.').map(lower).collect::<Vec<_>>().join("."),
     };
     let Some(database) = database else { return Ok(name) };
-    if stevedore_sql::parse_table_name(&name)?.database.is_some() {
+    if stevedore_parser::parse_table_name(&name)?.database.is_some() {
         return Err(Error::invalid(client_text!(
             "`--into` {} and `--database` {} both specify a database",
             table,
@@ -351,7 +337,7 @@ async fn find_target<'a>(
 
 /// Whether a SQL name has a catalog.
 fn is_external(table: &str) -> Result<bool> {
-    Ok(stevedore_sql::parse_table_name(table)?.database.is_some_and(|name| name.contains('.')))
+    Ok(stevedore_parser::parse_table_name(table)?.database.is_some_and(|name| name.contains('.')))
 }
 
 pub(crate) fn print_note(text: &str) {

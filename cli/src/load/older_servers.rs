@@ -1,7 +1,7 @@
 //! Reads the frozen texts of older releases: their tables, and the errors with which they refuse newer features.
 
-use stevedore_coordinator::ClientFacts;
-use stevedore_sql::load::plan::{TableDescription, table_from_rows};
+use stevedore_detect::plan::{TableDescription, table_from_rows};
+use stevedore_jobs::selector::ClientFacts;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, ErrorKind, Result};
 

@@ -1,7 +1,7 @@
 //! Asks the server to plan a load, and prints the plan's notes with flags in place of SQL options.
 
-use stevedore_sql::ast::CopyOptions;
-use stevedore_sql::load::plan::{Audience, Files, LoadRequest, Plan, Shorthands};
+use stevedore_detect::plan::{Audience, Files, LoadRequest, Plan, Shorthands};
+use stevedore_parser::ast::CopyOptions;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, ErrorKind, Result};
 

@@ -1,7 +1,7 @@
 //! Shows what detection has found with a question about it, so that the user can judge the guess.
 
 use console::{Alignment, measure_text_width, pad_str, truncate_str};
-use stevedore_sql::load::plan::{Files, Plan};
+use stevedore_detect::plan::{Files, Plan};
 use stevedore_types::Error;
 use stevedore_types::printable::printable;
 

@@ -1,7 +1,7 @@
 //! Renders remedies as flags that can be pasted into a shell or, if the Python module has started this process, as arguments of its
 //! `load`. Servers up to 0.6.0 send no remedies, so their advice keeps SQL's wording.
 
-use stevedore_coordinator::api::flight_sql::FixRequest;
+use stevedore_api::flight_sql::FixRequest;
 use stevedore_proto::v1;
 use stevedore_types::Error;
 use stevedore_types::diagnostic::setting::{Setting, Settings};

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use arrow_flight::sql::EndTransaction;
+use stevedore_parser::quote::literal;
 use stevedore_proto::v1;
-use stevedore_sql::quote::literal;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 

@@ -13,7 +13,7 @@ use arrow::array::{Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use futures::StreamExt;
 use serde_json::json;
-use stevedore_coordinator::engine::monitor::fate_from_wire;
+use stevedore_engine::monitor::fate_from_wire;
 use stevedore_proto::v1;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::Remedies;

@@ -6,8 +6,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use stevedore_sql::load::plan::Files;
-use stevedore_sql::quote::literal;
+use stevedore_detect::plan::Files;
+use stevedore_parser::quote::literal;
 use stevedore_types::error::ResultExt;
 use stevedore_types::scratch_names::{PREFIX, creation_time};
 use stevedore_types::{Error, Result};

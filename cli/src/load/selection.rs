@@ -3,7 +3,7 @@
 //! A PATTERN cannot exclude files, so the remaining ones are named individually.
 
 use regex::RegexSet;
-use stevedore_sql::load::plan::{Choice, Files, is_manifest_name};
+use stevedore_detect::plan::{Choice, Files, is_manifest_name};
 use stevedore_storage::FileTally;
 use stevedore_types::file_selector::{FileSelector, StagePattern};
 use stevedore_types::store_kind::StoreKind;

@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
+use stevedore_detect::plan::{Choice, Files, MAX_NAMES, MAX_PATTERN};
 use stevedore_proto::v1;
-use stevedore_sql::load::plan::{Choice, Files, MAX_NAMES, MAX_PATTERN};
 use stevedore_storage::FileTally;
 use stevedore_types::{Error, Result};
 

@@ -1,6 +1,6 @@
 //! The flags that state an option of a table that exists. The planner gives the options to a new one.
 
-use stevedore_sql::load::plan::{TableDescription, TableOption};
+use stevedore_detect::plan::{TableDescription, TableOption};
 use stevedore_types::options::table::SCHEMA_EVOLUTION;
 use stevedore_types::{Error, Result};
 

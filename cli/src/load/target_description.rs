@@ -1,7 +1,7 @@
 //! `--describe-target`: what the Python module must know about a table before it writes dicts for it. Changes nothing.
 
 use serde_json::json;
-use stevedore_sql::load::plan::{Audience, ColumnTypes, TableDescription};
+use stevedore_detect::plan::{Audience, ColumnTypes, TableDescription};
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
 

@@ -14,9 +14,9 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use futures::{StreamExt, TryStreamExt};
+use stevedore_detect::plan::{Choice, Files, MAX_NAMES, MAX_PATTERN};
+use stevedore_parser::quote::literal;
 use stevedore_proto::v1::{self, LocalFileStatus};
-use stevedore_sql::load::plan::{Choice, Files, MAX_NAMES, MAX_PATTERN};
-use stevedore_sql::quote::literal;
 use stevedore_status::error_of_status;
 use stevedore_storage::{FileTally, SKIPPED_PARTIAL, SKIPPED_REVERTED, skipped_changed};
 use stevedore_types::checksum::Checksum;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::ValueEnum;
-use stevedore_sql::quote;
-use stevedore_sql::script::{Completeness, completeness};
+use stevedore_parser::quote;
+use stevedore_parser::script::{Completeness, completeness};
 
 use super::{Format, syntax};
 

@@ -13,9 +13,9 @@ use rustyline::completion::{Completer, Pair};
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::validate::Validator;
-use stevedore_sql::ast::ObjectRef;
-use stevedore_sql::completion::{Names, expected, table_functions};
-use stevedore_sql::quote;
+use stevedore_parser::ast::ObjectRef;
+use stevedore_parser::completion::{Names, expected, table_functions};
+use stevedore_parser::quote;
 use stevedore_types::Result;
 use tokio::runtime::Handle;
 
@@ -205,7 +205,7 @@ impl Catalog {
     }
 
     fn functions(&self) -> &[String] {
-        self.functions.get_or_init(|| stevedore_worker::query::function_names().unwrap_or_default())
+        self.functions.get_or_init(|| stevedore_query::function_names().unwrap_or_default())
     }
 
     /// Returns one column of a statement's result as SQL names. Returns nothing if the statement fails or times out.

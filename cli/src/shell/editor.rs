@@ -10,8 +10,8 @@ use rustyline::config::{CompletionType, Config};
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
 use rustyline::{Editor, Helper};
-use stevedore_sql::mask_secrets;
-use stevedore_sql::script::{Completeness, completeness, open_mark};
+use stevedore_parser::mask_secrets;
+use stevedore_parser::script::{Completeness, completeness, open_mark};
 use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::ValueEnum;
-use stevedore_sql::file_references::{Argument, CopyTo, copy_to};
+use stevedore_parser::file_references::{Argument, CopyTo, copy_to};
 use stevedore_types::{Error, Result};
 
 use super::summary::footer;

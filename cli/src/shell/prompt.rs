@@ -8,9 +8,9 @@ use std::path::Path;
 use std::time::Instant;
 
 use console::Term;
+use stevedore_parser::quote;
+use stevedore_parser::script::split_script_with_positions;
 use stevedore_proto::v1;
-use stevedore_sql::quote;
-use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::commands::{self, Command};
@@ -167,7 +167,7 @@ impl Shell<'_> {
         let count = statements.len();
         for (place, sql) in statements {
             if let Err(error) = self.run_with_files(&sql).await {
-                failed(text, &stevedore_sql::script::error_in_script(error, place, count));
+                failed(text, &stevedore_parser::script::error_in_script(error, place, count));
                 break;
             }
             self.in_transaction = run::transaction_open_after(&sql, self.in_transaction);

@@ -7,9 +7,9 @@ use std::time::Instant;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Fields, Schema};
 use futures::{FutureExt, StreamExt};
+use stevedore_parser::ast::{Statement as Parsed, TransactionControl};
+use stevedore_parser::script::split_script_with_positions;
 use stevedore_proto::v1;
-use stevedore_sql::ast::{Statement as Parsed, TransactionControl};
-use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::diagnostic::{Diagnostic, Note};
 use stevedore_types::schema::special_names::readable_names;
 use stevedore_types::wording::counted;
@@ -178,7 +178,7 @@ fn with_readable_names(ResultRows { schema, batches }: ResultRows) -> ResultRows
 /// Runs PUT or GET and prints its rows.
 pub(super) async fn run_transfer(
     client: &Client,
-    statement: &stevedore_sql::ast::Statement,
+    statement: &stevedore_parser::ast::Statement,
     started: Instant,
     options: &Options,
     out: &mut (dyn Write + Send),
@@ -264,7 +264,7 @@ pub(crate) async fn run_interruptible(
         if let Err(error) = run_watched(client, &sql, options, state, open, &mut out).await {
             // Report the statement's error, even if the earlier output cannot be flushed.
             let _ = out.flush();
-            return Err(print_excerpt(text, stevedore_sql::script::error_in_script(error, place, count)));
+            return Err(print_excerpt(text, stevedore_parser::script::error_in_script(error, place, count)));
         }
         open = transaction_open_after(&sql, open);
     }
@@ -278,7 +278,7 @@ pub(crate) async fn run_interruptible(
 
 /// Whether a transaction is open after a statement that succeeded.
 pub(super) fn transaction_open_after(sql: &str, open: bool) -> bool {
-    match stevedore_sql::parse(sql) {
+    match stevedore_parser::parse(sql) {
         Ok(Parsed::Transaction(control)) => control == TransactionControl::Begin,
         _ => open,
     }

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use futures::TryStreamExt;
 use sha2::{Digest, Sha256};
+use stevedore_parser::ast::GetFiles;
 use stevedore_proto::v1;
 use stevedore_proto::v1::download_stage_file_response::Part;
-use stevedore_sql::ast::GetFiles;
 use stevedore_status::error_of_status;
 use stevedore_types::location::directory_of;
 use stevedore_types::{Error, Result};

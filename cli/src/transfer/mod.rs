@@ -22,8 +22,8 @@ pub(crate) use get::list;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 pub(crate) use put::{Upload, upload_file};
 use sha2::{Digest, Sha256};
+use stevedore_parser::ast::{LocationRef, Statement};
 use stevedore_proto::v1;
-use stevedore_sql::ast::{LocationRef, Statement};
 use stevedore_types::backoff::Backoff;
 use stevedore_types::{Error, Result};
 use strum::IntoStaticStr;
@@ -72,7 +72,7 @@ pub fn of_statement(sql: &str) -> Option<Statement> {
     if !word.eq_ignore_ascii_case("put") && !word.eq_ignore_ascii_case("get") {
         return None;
     }
-    stevedore_sql::parse(sql)
+    stevedore_parser::parse(sql)
         .ok()
         .filter(|statement| matches!(statement, Statement::Put(_) | Statement::Get(_)))
 }

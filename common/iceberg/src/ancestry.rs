@@ -133,7 +133,6 @@ impl<'a> Ancestry<'a> {
 
     /// Whether the table certainly has the same rows as at a snapshot, or as before its first one: since then, there were only
     /// compactions and empty commits.
-    #[doc(hidden)]
     pub fn has_rows_of(&self, snapshot: Option<i64>) -> bool {
         // Other engines may omit the counts.
         let is_empty =

@@ -28,13 +28,11 @@ impl Predecessor<'_> {
 }
 
 /// The table property with the file format in which the strings of the field's predecessor were read, as JSON.
-#[doc(hidden)]
 pub fn format_property(id: i32) -> String {
     format!("stevedore.field.{id}.converted-format")
 }
 
 /// The table property that marks a field whose conversion was allowed to change values as CAST does.
-#[doc(hidden)]
 pub fn lossy_property(id: i32) -> String {
     format!("stevedore.field.{id}.converted-lossy")
 }
@@ -45,7 +43,6 @@ pub fn filled_property(id: i32) -> String {
 }
 
 /// The id of the column that has taken over the values of a field, or else `id`.
-#[doc(hidden)]
 pub fn current_id(metadata: &TableMetadata, id: i32) -> i32 {
     let columns = metadata.current_schema().as_struct();
     if columns.field_by_id(id).is_some() {
@@ -56,13 +53,11 @@ pub fn current_id(metadata: &TableMetadata, id: i32) -> i32 {
 }
 
 /// The table property that marks a field which became NOT NULL after rows were written.
-#[doc(hidden)]
 pub fn was_nullable_property(id: i32) -> String {
     format!("stevedore.field.{id}.was-nullable")
 }
 
 /// Whether deleted rows can have NULL in the field, even if it is NOT NULL.
-#[doc(hidden)]
 pub fn was_nullable(properties: &HashMap<String, String>, id: i32) -> bool {
     let mut ids = predecessors(properties, id).map(|old| old.id).chain([id]);
     ids.any(|id| properties.contains_key(&was_nullable_property(id)))

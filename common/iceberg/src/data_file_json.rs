@@ -62,14 +62,12 @@ pub fn to_json(file: DataFile, spec_id: i32, partition_type: &StructType) -> Res
 }
 
 /// Adds the digests of the CHECK constraints that the file's writer has enforced.
-#[doc(hidden)]
 pub fn add_enforced_checks(json: &mut String, digests: &[u64]) {
     if let Some(end) = json.rfind('}').filter(|_| !digests.is_empty()) {
         json.insert_str(end, &format!(",\"checks\":{}", serde_json::json!(digests)));
     }
 }
 
-#[doc(hidden)]
 pub fn enforced_checks(json: &str) -> Vec<u64> {
     #[derive(Deserialize)]
     struct Enforced {

@@ -119,7 +119,6 @@ fn table_bytes(table: &TableMetadata) -> usize {
 
 /// The key of a file that untrusted metadata names. The configuration of a `FileIO` identifies the table that it is confined
 /// to, so one table can neither get nor replace the entries of another.
-#[doc(hidden)]
 pub fn key(io: &FileIO, location: &str) -> String {
     let config = io.config().props().values();
     config.flat_map(|value| [value.as_str(), " "]).chain([location]).collect()
@@ -178,7 +177,6 @@ impl MetadataCache {
     }
 
     /// Like [`Self::manifest`], with the schema and partition spec in the table's metadata instead of the manifest's header.
-    #[doc(hidden)]
     pub fn manifest_of<'a>(
         &'a self,
         io: &'a FileIO,
@@ -195,7 +193,6 @@ impl MetadataCache {
     }
 
     /// Caches the content of a manifest that was just written, if it is small.
-    #[doc(hidden)]
     pub fn keep_manifest(&self, io: &FileIO, location: &str, bytes: &[u8]) -> BoxFuture<'_, ()> {
         match bytes.len() {
             size @ ..=MAX_WRITTEN_BYTES => {
@@ -212,7 +209,6 @@ impl MetadataCache {
     }
 
     /// Like [`Self::keep_table`], for a caller that knows the size of the JSON.
-    #[doc(hidden)]
     pub fn keep_encoded_table(
         &self,
         location: String,
@@ -230,7 +226,6 @@ impl MetadataCache {
     }
 
     /// Like [`Self::keep_list`], for a `FileIO` that is confined to a table.
-    #[doc(hidden)]
     pub fn keep_list_of(&self, io: &FileIO, location: &str, list: Vec<ManifestFile>) -> BoxFuture<'_, ()> {
         self.keep_list(key(io, location), list)
     }

@@ -81,7 +81,6 @@ fn extended(mut known: Vec<MappedField>, fields: &[NestedFieldRef]) -> Vec<Mappe
 ///
 /// # Errors
 /// Invalid input if the name of a column belongs to an earlier one; else as [`names_by_id`].
-#[doc(hidden)]
 pub fn covering(
     properties: &HashMap<String, String>,
     columns: &[NestedFieldRef],

@@ -95,7 +95,6 @@ impl SegmentRegistry {
     }
 
     /// Like [`Self::insert`], for a file that may have an order name.
-    #[doc(hidden)]
     pub fn insert_ordered(&self, number: u32, segment: Segment, order_name: Option<&str>) -> Result<()> {
         match order_name {
             Some(name) => self.1.lock().insert(number, name.into()),
@@ -143,7 +142,6 @@ impl SegmentMap {
     }
 
     /// Like [`Self::segments`], each with its order name if it has one.
-    #[doc(hidden)]
     pub fn with_order_names(&self) -> impl Iterator<Item = (&Segment, Option<&str>)> {
         self.0.iter().map(|(number, segment)| (segment, self.1.get(number).map(|name| &**name)))
     }

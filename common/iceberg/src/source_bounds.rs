@@ -37,7 +37,6 @@ pub fn of(segments: &SegmentMap) -> Vec<(i32, Datum, Datum)> {
 }
 
 /// Like [`of`], as far as a metrics mode allows.
-#[doc(hidden)]
 pub fn with_mode(segments: &SegmentMap, mode: MetricsMode) -> Vec<(i32, Datum, Datum)> {
     let Some(length) = mode.bound_length().map(|length| length.min(NAME_BYTES)) else { return Vec::new() };
     let loads = segments.segments().map(|segment| (segment.job, segment.file));

@@ -55,7 +55,6 @@ impl TableFile {
     }
 
     /// The data file of a position delete file that has only one. Spark identifies it by equal lower and upper path bounds.
-    #[doc(hidden)]
     pub fn only_data_file(&self) -> Option<Cow<'_, str>> {
         let deletes = self.entry.data_file();
         let [lower, upper] = [deletes.lower_bounds(), deletes.upper_bounds()]
@@ -69,7 +68,6 @@ impl TableFile {
 
     /// Once a source column is dropped, Iceberg's Java library can write NULL for its partition values. That matches any value
     /// for position deletes, which name their data files anyway.
-    #[doc(hidden)]
     pub fn has_partition_of(&self, data: &Self, metadata: &TableMetadata) -> bool {
         let [own, other] = [self, data].map(|file| file.entry.data_file().partition().fields());
         let may_be_lost = |index: usize| {

@@ -67,7 +67,6 @@ pub(crate) async fn read_measured(
 /// Parses or encodes on a blocking thread, since that can take a long time.
 ///
 /// Only a few threads run at once. Hundreds would starve Raft's heartbeats, and the leader would lose its term.
-#[doc(hidden)]
 pub async fn off_the_runtime<T: Send + 'static>(
     parse: impl FnOnce() -> iceberg::Result<T> + Send + 'static,
 ) -> iceberg::Result<T> {
@@ -133,7 +132,6 @@ pub fn encode(metadata: &TableMetadata) -> iceberg::Result<(TableMetadata, Vec<u
 }
 
 /// The metadata for other engines. Serializing it directly could expose the substitute spec of [`partitioning`].
-#[doc(hidden)]
 pub fn to_json(metadata: &TableMetadata) -> serde_json::Result<Value> {
     let mut json = serde_json::to_value(metadata)?;
     json["partition-specs"] = serde_json::to_value(partitioning::stored_specs(metadata))?;
@@ -147,7 +145,6 @@ pub fn to_json(metadata: &TableMetadata) -> serde_json::Result<Value> {
 }
 
 /// Compresses the result of [`encode`].
-#[doc(hidden)]
 pub async fn gzip(bytes: Vec<u8>) -> iceberg::Result<Vec<u8>> {
     off_the_runtime(move || compression::read_bounded(GzEncoder::new(&*bytes, GZIP_LEVEL), usize::MAX)).await
 }

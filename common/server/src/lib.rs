@@ -2,13 +2,10 @@
 
 pub mod container;
 pub mod http_port;
-mod log_filter;
 mod metric_descriptions;
-#[doc(hidden)]
 pub mod platform;
 pub mod process_metrics;
 pub mod remote;
 pub mod telemetry;
-#[doc(hidden)]
 pub mod timer;
 pub mod tls;

@@ -28,8 +28,6 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
 
-use crate::log_filter::with_moved_targets;
-
 /// Formats the fields of a log line with control characters escaped, since they contain user input.
 struct EscapedFields;
 
@@ -93,11 +91,11 @@ impl Telemetry {
 /// Invalid input for a bad filter or endpoint; internal if telemetry is already initialized.
 pub fn init(config: &TelemetryConfig) -> Result<Telemetry> {
     let filter = match &config.filter {
-        Some(text) => EnvFilter::try_new(with_moved_targets(text))
+        Some(text) => EnvFilter::try_new(text)
             .map_err(|e| Error::invalid(format!("invalid log filter '{text}': {e}")))?,
         None => std::env::var(EnvFilter::DEFAULT_ENV)
             .ok()
-            .and_then(|text| EnvFilter::try_new(with_moved_targets(&text)).ok())
+            .and_then(|text| EnvFilter::try_new(text).ok())
             .unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER)),
     };
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);

@@ -3,7 +3,6 @@
 use stevedore_proto::v1::FileNote;
 use stevedore_types::diagnostic::Note;
 
-#[doc(hidden)]
 pub fn file_note(note: &Note) -> FileNote {
     FileNote { diagnostic: Some(crate::diagnostic_message(&note.diagnostic)), text: note.text.clone() }
 }

@@ -4,19 +4,15 @@
 //! Also has the cluster token that calls present ([`BearerToken`]), gRPC ports and channels with optional TLS ([`port`],
 //! [`dial()`]), and the display of a statement's [`progress`].
 
-mod compat;
-#[doc(hidden)]
 pub mod connection_lease;
 mod dial;
 mod file_note;
 pub mod port;
 pub mod progress;
-#[doc(hidden)]
 pub mod query_notes;
 mod token;
 
 pub use dial::{Dialer, dial};
-#[doc(hidden)]
 pub use file_note::file_note;
 use prost::Message;
 use stevedore_proto::v1::{self, ErrorInfo, RpcDetail, RpcStatus};
@@ -24,8 +20,6 @@ use stevedore_types::diagnostic::{Diagnostic, Note, Remedies, older_releases};
 use stevedore_types::{Error, ErrorKind};
 pub use token::{BearerToken, bearer_token, shows_token};
 use tonic::{Code, Status};
-
-pub use crate::compat::in_root::*;
 
 /// The type URL of the `Any` in the status details.
 const DETAIL_TYPE: &str = "type.googleapis.com/stevedore.v1.ErrorInfo";
@@ -35,36 +29,30 @@ const DIAGNOSTIC_TYPE: &str = "type.googleapis.com/stevedore.v1.Diagnostic";
 /// Each detail of this type is one of [`Remedies::encode`].
 const REMEDY_TYPE: &str = "type.googleapis.com/google.protobuf.StringValue";
 
-#[doc(hidden)]
 pub fn diagnostic_message(diagnostic: &Diagnostic) -> v1::Diagnostic {
     let Diagnostic { code, file, line, column, value, option, .. } = diagnostic.clone();
     v1::Diagnostic { code: code.as_str().to_owned(), file, line, column, value, option }
 }
 
-#[doc(hidden)]
 pub fn diagnostic_of(message: &v1::Diagnostic) -> Diagnostic {
     let v1::Diagnostic { code, file, line, column, value, option } = message.clone();
     Diagnostic { code: code.into(), file, line, column, value, option, ..Diagnostic::default() }
 }
 
-#[doc(hidden)]
 pub fn note_message(note: &Note) -> v1::Note {
     v1::Note { diagnostic: Some(diagnostic_message(&note.diagnostic)), text: note.text.clone() }
 }
 
-#[doc(hidden)]
 pub fn note_of(message: &v1::Note) -> Note {
     Note::new(message.diagnostic.as_ref().map(diagnostic_of).unwrap_or_default(), &message.text)
 }
 
 /// The message that accompanies [`error_info`]. It is empty if the error has no diagnostic.
-#[doc(hidden)]
 pub fn error_diagnostic(error: &Error) -> v1::Diagnostic {
     error.diagnostic().map(diagnostic_message).unwrap_or_default()
 }
 
 /// Combines the two messages of an error. Only older releases omit the second.
-#[doc(hidden)]
 pub fn diagnosed_error_of(info: &ErrorInfo, diagnostic: Option<&v1::Diagnostic>) -> Error {
     match diagnostic {
         None => older_releases::error(error_of(info)),

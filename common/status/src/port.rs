@@ -16,7 +16,6 @@ use tonic::service::{Interceptor, InterceptorLayer};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use tonic::{Request, Status};
 
-pub use crate::compat::in_port::*;
 use crate::{shows_token, status_of};
 
 /// The incoming connections of a port.
@@ -152,7 +151,6 @@ pub struct Only {
 
 impl Only {
     /// Also admits the cluster's coordinators.
-    #[doc(hidden)]
     #[must_use]
     pub fn or_coordinators(self) -> Self {
         Self { admits_coordinators: true, ..self }

@@ -160,7 +160,6 @@ impl DataFiles {
     }
 
     /// Makes the listing continue after a malformed manifest, and after an entry that is missing or has another size.
-    #[doc(hidden)]
     #[must_use]
     pub fn collecting_faults(mut self, may_be_missing: MayBeMissing) -> Self {
         if let Some(manifests) = &mut self.manifests {
@@ -169,13 +168,11 @@ impl DataFiles {
         self
     }
 
-    #[doc(hidden)]
     pub fn manifest_faults(&self) -> &[ManifestFault] {
         self.manifests.as_ref().map_or(&[], |manifests| &manifests.faults)
     }
 
     /// The path of the manifest that lists the last file.
-    #[doc(hidden)]
     pub fn manifest(&self) -> Option<&str> {
         self.manifests.as_ref().map(|manifests| manifests.current.as_str())
     }
@@ -185,7 +182,6 @@ impl DataFiles {
         Note::texts(self.typed_notes(name_of))
     }
 
-    #[doc(hidden)]
     pub fn typed_notes(&self, name_of: impl Fn(&str) -> String) -> Vec<Note> {
         let of_manifests = self.manifests.iter().flat_map(|manifests| manifests.notes(&name_of));
         of_manifests.chain(self.rule.notes(&name_of)).collect()
@@ -198,7 +194,6 @@ impl Store {
         self.list_data_with(prefix, options, ListPlan::default())
     }
 
-    #[doc(hidden)]
     pub fn list_data_with(&self, prefix: &str, options: ListOptions, plan: ListPlan) -> DataFiles {
         let store_kind = self.root().kind();
         let rule = Rule {

@@ -158,7 +158,6 @@ impl EgressPolicy {
     }
 
     /// Like [`EgressPolicy::check_target`], which cannot reach a private endpoint that is listed with a port.
-    #[doc(hidden)]
     pub async fn check_request(self, url: &url::Url) -> Result<()> {
         self.check_destination(url.host_str().unwrap_or_default(), url.port_or_known_default()).await
     }

@@ -20,7 +20,6 @@ pub const SKIPPED_REVERTED: &str =
     "skipped because this version was reverted (REVERT FILE … FORGET lets it load again)";
 
 /// [`SKIPPED_CHANGED`] with its setting.
-#[doc(hidden)]
 pub fn skipped_changed() -> Remedy {
     Remedy::from_constant(SKIPPED_CHANGED, "ON_CHANGE = REPLACE")
 }
@@ -55,13 +54,11 @@ impl FileTally {
     }
 
     /// The path of the first file.
-    #[doc(hidden)]
     pub fn first(&self) -> Option<&str> {
         self.first.first().map(String::as_str)
     }
 
     /// [`FileTally::note`] with a diagnostic, which gets the first file's full name.
-    #[doc(hidden)]
     pub fn noted(
         &self,
         diagnostic: impl Into<Diagnostic>,

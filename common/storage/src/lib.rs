@@ -12,7 +12,6 @@ mod cached;
 mod data_files;
 mod destination;
 mod directory;
-#[doc(hidden)]
 pub mod early_sync;
 pub mod egress;
 mod error_chain;
@@ -37,13 +36,11 @@ mod reply;
 mod response_document;
 mod retry;
 mod retry_after;
-#[doc(hidden)]
 pub mod service;
 mod sftp;
 mod single_object;
 mod source_reads;
 mod store_cache;
-#[doc(hidden)]
 pub mod table_scope;
 mod table_uri;
 #[cfg(test)]
@@ -72,23 +69,18 @@ use failure::StoreLabel;
 pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED, skipped_changed};
 use fs::FsBackend;
 pub use fs::protected::protect_local_path;
-#[doc(hidden)]
 pub use fs::protected::{enters_allowed_directory, protect_credential_files, protected_local_paths};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use http::HttpBackend;
 use hub::HubBackend;
-#[doc(hidden)]
 pub use iceberg::MAX_METADATA_BYTES;
 pub use iceberg::file_io;
-#[doc(hidden)]
 pub use immutable_file::ImmutableFile;
 use ipfs::IpfsBackend;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
-#[doc(hidden)]
 pub use list_plan::{KnownPaths, ListPlan, RequestCount};
 pub use markers::{Marker, MarkerFiles};
-#[doc(hidden)]
 pub use object::SSE_TYPE;
 pub use object::renewable;
 pub use object::request_signer::RequestSigner;
@@ -99,7 +91,6 @@ use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 pub use pinned::{PinnedFile, ReadAhead};
 pub use retry_after::parse_retry_after;
-#[doc(hidden)]
 pub use sftp::LeaseArbiter;
 use sftp::SftpBackend;
 use sha2::{Digest, Sha256};
@@ -111,9 +102,7 @@ use stevedore_types::secret::Secret;
 use stevedore_types::store_kind::StoreKind;
 pub use store_cache::Stores;
 use table_scope::{Access, TableScope};
-#[doc(hidden)]
 pub use table_uri::canonical as canonical_uri;
-#[doc(hidden)]
 pub use throttling::timeout_unless_throttled;
 use tokio::sync::Semaphore;
 pub use warehouse::Warehouse;
@@ -606,7 +595,6 @@ impl Store {
 
     /// Like [`Store::delete_if_unchanged`], but the file is kept at the path `to`, with a suffix if that is taken. A repeated
     /// call makes no second copy.
-    #[doc(hidden)]
     pub async fn move_if_unchanged(&self, file: &FileEntry, to: &str) -> Result<bool> {
         if file.path == to {
             return Err(Error::invalid(format!("cannot move '{to}' to itself")));

@@ -5,7 +5,7 @@ use futures::{StreamExt, TryStreamExt};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::error::{Error, ErrorKind, Result};
 use stevedore_types::file_identity::FileEntry;
-pub use stevedore_types::file_selector::StagePattern;
+use stevedore_types::file_selector::StagePattern;
 
 use super::{ListPlan, Store};
 

@@ -7,7 +7,6 @@ use async_trait::async_trait;
 use stevedore_types::error::Result;
 
 /// Paths that a location probably has. They affect only the speed of a listing, never its result.
-#[doc(hidden)]
 #[async_trait]
 pub trait KnownPaths: Send + Sync {
     /// The first paths that follow `path`, in order.
@@ -15,7 +14,6 @@ pub trait KnownPaths: Send + Sync {
 }
 
 /// The default lists everything, one page after another.
-#[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct ListPlan {
     /// Only paths that sort after this one are listed.
@@ -33,7 +31,6 @@ impl ListPlan {
 }
 
 /// The pages that were requested from an object store. Other stores do not charge for listings, and count none.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct RequestCount(Arc<AtomicU64>);
 

@@ -20,7 +20,6 @@ pub struct MarkerFiles {
 }
 
 /// The marker that covers a file.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Marker {
     pub directory: String,
@@ -48,7 +47,6 @@ impl MarkerFiles {
     }
 
     /// The highest directory whose marker [covers](Self::covers) the file.
-    #[doc(hidden)]
     pub async fn directory_of<'p>(&mut self, path: &'p str) -> Result<Option<&'p str>> {
         let path = without_query(&self.store, path);
         // Levels are counted, because a URL with globs is not a literal prefix of its files.
@@ -65,7 +63,6 @@ impl MarkerFiles {
         Ok(None)
     }
 
-    #[doc(hidden)]
     pub async fn marker_of(&mut self, path: &str) -> Result<Option<Marker>> {
         let Some(directory) = self.directory_of(path).await? else { return Ok(None) };
         let modified_ms = self.directories.get(directory).copied().flatten().unwrap_or_default();

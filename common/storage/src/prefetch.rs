@@ -87,7 +87,6 @@ impl RecentFiles {
 impl Store {
     /// Reads small files together, and returns a read-only view in which they need no further request. A file that has failed
     /// returns its error when it is opened.
-    #[doc(hidden)]
     pub async fn prefetch(&self, wanted: Vec<(String, FileVersion)>) -> Self {
         let identity = self.identity();
         let (mut files, mut missing, mut keys) = (HashMap::new(), Vec::new(), Vec::new());

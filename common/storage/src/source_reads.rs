@@ -34,7 +34,6 @@ const PROBE_CONCURRENCY: usize = 256;
 
 impl Store {
     /// A read-only view for one load. `skippable` lists the load's files, if it can do without those that are not delivered.
-    #[doc(hidden)]
     pub fn for_load(&self, skippable: Option<Vec<(String, FileVersion)>>) -> Self {
         let full = |(path, version): (String, _)| Some((self.full_path(&path).ok()?, version));
         // Gateways and hubs can be slow to begin every response, and an SFTP read may wait for a connection.

@@ -24,7 +24,6 @@ pub struct Stores {
 
 impl Stores {
     /// Enables SFTP stores. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn set_lease_arbiter(&self, arbiter: Arc<dyn LeaseArbiter>) {
         let _ = self.arbiter.set(arbiter);
     }

@@ -11,7 +11,6 @@ use stevedore_types::connection_options::credential_options;
 use stevedore_types::error::{Error, Result};
 use stevedore_types::location::Location;
 use stevedore_types::secret::Secret;
-use stevedore_types::storage_type::StorageType;
 use stevedore_types::store_kind::StoreKind;
 use uuid::Uuid;
 
@@ -73,11 +72,6 @@ impl Warehouse {
     ///
     /// # Errors
     /// Invalid input for an unknown scheme.
-    pub fn storage_type(root: &str) -> Result<StorageType> {
-        Self::store_kind(root).map(StorageType::from)
-    }
-
-    #[doc(hidden)]
     pub fn store_kind(root: &str) -> Result<StoreKind> {
         if AzureUri::has_scheme(root) {
             Ok(StoreKind::Azblob)

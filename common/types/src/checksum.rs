@@ -43,7 +43,6 @@ impl Checksum {
 }
 
 /// The checksum of a whole file, or of the part of it that a load has fetched.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileChecksum {
     /// Of the bytes in `ranges`, joined.

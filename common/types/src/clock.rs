@@ -19,25 +19,21 @@ pub trait Clock: fmt::Debug + Send + Sync {
 
     /// How far a test has advanced this clock beyond real time. Never decreases. Unlike a step of the wall clock, skipped time
     /// counts towards waits.
-    #[doc(hidden)]
     fn skipped(&self) -> Duration {
         Duration::ZERO
     }
 
     /// Completes when the skipped time exceeds the given value.
-    #[doc(hidden)]
     fn wait_for_skip(&self, _skipped: Duration) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(std::future::pending())
     }
 
     /// What this clock showed at a real time, such as a file's modification time.
-    #[doc(hidden)]
     fn to_clock_ms(&self, real_ms: UnixMillis) -> UnixMillis {
         real_ms
     }
 
     /// The real time at which this clock reaches `clock_ms`.
-    #[doc(hidden)]
     fn to_real_ms(&self, clock_ms: UnixMillis) -> UnixMillis {
         clock_ms
     }

@@ -86,7 +86,6 @@ const STRFTIME: Spellings = &[
     ("%%", &[Literal(b'%')]),
 ];
 
-#[doc(hidden)]
 pub const HINT: &str = "use YYYY, YY, MM, MON, DD, DDD, DY, HH24, HH12, AM, MI (minutes), SS, FF and TZH:TZM, with other letters \
      in double quotes, or %Y, %y, %m, %b, %d, %j, %a, %H, %I, %p, %M, %S, %f and %z";
 
@@ -120,7 +119,6 @@ impl DateTimePattern {
 }
 
 /// A piece of a pattern, as it is written.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Token<'a> {
     /// A spelling, in upper case unless it is strftime's, and what it stands for.
@@ -131,7 +129,6 @@ pub enum Token<'a> {
 }
 
 /// Splits a pattern into tokens. The error completes "the pattern …".
-#[doc(hidden)]
 pub fn tokenize(mut rest: &str) -> std::result::Result<Vec<Token<'_>>, String> {
     let is_strftime = rest.contains('%');
     let mut tokens = Vec::new();
@@ -156,7 +153,6 @@ pub fn tokenize(mut rest: &str) -> std::result::Result<Vec<Token<'_>>, String> {
     Ok(tokens)
 }
 
-#[doc(hidden)]
 pub fn unknown_element(at: &str) -> String {
     format!("has an unknown element at '{at}'")
 }

@@ -173,20 +173,17 @@ impl Error {
     }
 
     /// Sets a hint that names options.
-    #[doc(hidden)]
     #[must_use]
     pub fn suggest(self, remedy: Remedy) -> Self {
         self.with_remedy(&remedy).hint(remedy.text())
     }
 
     /// An error whose message names options.
-    #[doc(hidden)]
     pub fn from_remedy(kind: ErrorKind, message: Remedy) -> Self {
         Self::new(kind, message.text()).with_remedy(&message)
     }
 
     /// `remedy` is part of the message or the hint.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_remedy(mut self, remedy: &Remedy) -> Self {
         self.0.diagnostic.add_remedies(&Remedies::from(remedy));
@@ -194,7 +191,6 @@ impl Error {
     }
 
     /// Adds those of `remedies` that are part of the message or the hint.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_remedies(mut self, remedies: &Remedies) -> Self {
         let own = remedies.within(&self.to_string());
@@ -202,7 +198,6 @@ impl Error {
         self
     }
 
-    #[doc(hidden)]
     pub fn remedies(&self) -> Remedies {
         self.0.diagnostic.0.as_ref().map_or_else(Remedies::default, |found| found.remedies.clone())
     }
@@ -230,7 +225,6 @@ impl Error {
     }
 
     /// Sets the code and the fields by which programs recognize the error.
-    #[doc(hidden)]
     #[must_use]
     pub fn diagnosed(mut self, diagnostic: impl Into<Diagnostic>) -> Self {
         let mut diagnostic = diagnostic.into();
@@ -240,7 +234,6 @@ impl Error {
     }
 
     /// Takes the diagnostic of the error that a library has wrapped in `cause`, if there is one.
-    #[doc(hidden)]
     #[must_use]
     pub fn caused_by(self, cause: &(dyn std::error::Error + 'static)) -> Self {
         let mut causes = std::iter::successors(Some(cause), |cause| cause.source());
@@ -250,24 +243,20 @@ impl Error {
         }
     }
 
-    #[doc(hidden)]
     pub fn diagnostic(&self) -> Option<&Diagnostic> {
         self.0.diagnostic.diagnostic()
     }
 
-    #[doc(hidden)]
     pub fn has_code(&self, code: &Code) -> bool {
         self.diagnostic().is_some_and(|diagnostic| diagnostic.code == *code)
     }
 
     /// The source file that caused the error.
-    #[doc(hidden)]
     pub fn file(&self) -> Option<&str> {
         self.diagnostic()?.file.as_deref()
     }
 
     /// Attributes the error to a source file, without changing its text.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_file(self, name: &str) -> Self {
         let diagnostic = self.diagnostic().cloned().unwrap_or_else(|| Code::FILE_ERROR.into());
@@ -275,13 +264,11 @@ impl Error {
     }
 
     /// Attributes the error to a source file, and adds the context `file 'name'`.
-    #[doc(hidden)]
     #[must_use]
     pub fn in_file(self, name: &str) -> Self {
         self.with_file(name).context(format!("file '{name}'"))
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn without_position(mut self) -> Self {
         self.0.position = None;
@@ -289,7 +276,6 @@ impl Error {
     }
 
     /// Rewrites the message, including its context, and the hint.
-    #[doc(hidden)]
     #[must_use]
     pub fn reworded(self, rewrite: impl Fn(&str) -> String) -> Self {
         let (message, hint) = (rewrite(&self.message_with_context()), self.hint_text().map(&rewrite));
@@ -297,7 +283,6 @@ impl Error {
     }
 
     /// Renders the remedies in the message and the hint, as [`Remedy::render`] does, and then forgets them.
-    #[doc(hidden)]
     #[must_use]
     pub fn rendered(mut self, spell: impl Fn(&[Setting]) -> Option<String>) -> Self {
         let mut parts = [self.message_with_context(), self.hint_text().unwrap_or_default().to_owned()];
@@ -308,7 +293,6 @@ impl Error {
     }
 
     /// An error with only this text, and the same kind, diagnostic and retryability.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_text(&self, message: impl Into<String>) -> Self {
         let mut error = Self::new(self.kind(), message).retryable(self.is_retryable());

@@ -47,7 +47,6 @@ impl FileVersion {
     }
 
     /// The ETag, if it has the form of a hash: MD5, also of several parts, or SHA. Two files that share it have the same content.
-    #[doc(hidden)]
     pub fn etag_if_hash(&self) -> Option<&str> {
         self.etag.as_deref().filter(|etag| {
             let hash = etag.split_once('-').map_or(*etag, |(hash, _)| hash);

@@ -36,7 +36,6 @@ impl StagePattern {
     }
 
     /// The empty pattern selects only the file whose name is the prefix.
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.0.as_str() == "^(?:)$"
     }

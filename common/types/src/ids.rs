@@ -11,8 +11,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-#[allow(deprecated)]
-pub use crate::compat::FileTaskKey;
 use crate::error::{Error, Result};
 
 macro_rules! number_ids {

@@ -3,76 +3,55 @@
 //! Does no network I/O and imports no other crate of the workspace. The features `iceberg` and `object-store` add
 //! conversions from and to those libraries; the state machine, the SQL parser and the decoders build without them.
 
-#[doc(hidden)]
 pub mod backoff;
 pub mod case_variants;
 pub mod checksum;
 pub mod clock;
-mod compat;
-#[doc(hidden)]
 pub mod connection_lease;
 pub mod connection_options;
 pub mod datetime_pattern;
-#[doc(hidden)]
 pub mod diagnostic;
-#[doc(hidden)]
 pub mod drift;
 pub mod error;
-#[doc(hidden)]
 pub mod extra_slots;
 pub mod feature_level;
 pub mod field_layout;
-#[doc(hidden)]
 pub mod file_fate;
 pub mod file_format;
 pub mod file_identity;
-#[doc(hidden)]
 pub mod file_selector;
-#[doc(hidden)]
 pub mod flattening;
 pub mod ids;
-#[doc(hidden)]
 pub mod load_rules;
 pub mod local_file;
 pub mod location;
 pub mod manifest;
 pub mod merged_type;
 pub mod option_names;
-#[doc(hidden)]
 pub mod options;
 pub mod path_pattern;
-#[doc(hidden)]
 pub mod plan_options;
 pub mod printable;
 pub mod privilege;
 pub mod queue_kind;
-#[doc(hidden)]
 pub mod quote;
 pub mod rejects;
 pub mod row_action;
 pub mod scan_optimizations;
 pub mod schema;
-#[doc(hidden)]
 pub mod scratch_names;
 pub mod sealed_file;
 pub mod secret;
-#[doc(hidden)]
 pub mod sftp;
-#[doc(hidden)]
 pub mod spellings;
 pub mod splitting;
 pub mod sql_type;
-pub mod storage_type;
-#[doc(hidden)]
 pub mod store_kind;
-#[doc(hidden)]
 pub mod type_policy;
 pub mod unloaded_file;
 pub mod uploaded_file;
-#[doc(hidden)]
 pub mod wording;
 pub mod worker_group;
-#[doc(hidden)]
 pub mod zone_rules;
 
 pub use error::{Error, ErrorKind, Result};

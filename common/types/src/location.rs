@@ -9,7 +9,6 @@
 //! state which part is invalid.
 
 pub mod aliases;
-#[doc(hidden)]
 pub mod azure;
 mod glob;
 mod hidden;
@@ -30,7 +29,6 @@ use self::azure::AzureUri;
 use crate::error::{Error, Result};
 use crate::file_identity::StoreIdentity;
 use crate::sftp;
-use crate::storage_type::StorageType;
 use crate::store_kind::{Authority, StoreKind};
 
 /// The longest path accepted, in bytes (S3's limit for a key).
@@ -177,11 +175,6 @@ impl Location {
         }
     }
 
-    pub fn storage_type(&self) -> StorageType {
-        self.kind.into()
-    }
-
-    #[doc(hidden)]
     pub fn kind(&self) -> StoreKind {
         self.kind
     }
@@ -356,26 +349,22 @@ impl Location {
 }
 
 /// A path up to and including its last slash. Empty for a path without one.
-#[doc(hidden)]
 pub fn directory_of(path: &str) -> &str {
     split_directory(path).0
 }
 
 /// Whether a file is directly in a Hive partition directory, such as `month=2/`.
-#[doc(hidden)]
 pub fn is_in_partition(path: &str) -> bool {
     path.rsplit('/').nth(1).is_some_and(|directory| directory.contains('='))
 }
 
 /// For a file that is named like the output of a Spark or Hadoop job: the path of the marker that such a job writes.
-#[doc(hidden)]
 pub fn job_marker_of(path: &str) -> Option<String> {
     let (directory, name) = split_directory(path);
     name.starts_with("part-").then(|| format!("{directory}_SUCCESS"))
 }
 
 /// Splits a path after its last slash, into its directory and its name.
-#[doc(hidden)]
 pub fn split_directory(path: &str) -> (&str, &str) {
     path.split_at(path.rfind('/').map_or(0, |slash| slash + 1))
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::storage_type::StorageType;
+use crate::store_kind::StoreKind;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantArray)]
 #[serde(rename_all = "snake_case")]
@@ -24,11 +24,11 @@ impl QueueKind {
     }
 
     /// The type of the connection that provides the credentials.
-    pub fn storage_type(self) -> StorageType {
+    pub fn storage_type(self) -> StoreKind {
         match self {
-            Self::Sqs => StorageType::S3,
-            Self::AzureQueue => StorageType::Azblob,
-            Self::PubSub => StorageType::Gcs,
+            Self::Sqs => StoreKind::S3,
+            Self::AzureQueue => StoreKind::Azblob,
+            Self::PubSub => StoreKind::Gcs,
         }
     }
 }

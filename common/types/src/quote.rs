@@ -16,7 +16,6 @@ pub fn literal(text: &str) -> String {
 }
 
 /// Quotes `text` as a string literal in the SQL that workers run, which has no backslash escapes.
-#[doc(hidden)]
 pub fn worker_literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
@@ -43,7 +42,6 @@ pub fn identifier(text: &str) -> String {
 }
 
 /// The hint for a name that does not exist, if its case may be the reason.
-#[doc(hidden)]
 pub fn case_hint(name: &str) -> Option<String> {
     let folded = name.to_lowercase();
     (folded != name)

@@ -3,17 +3,12 @@
 //! Iceberg stores names, field ids, storage types and nullability. Table properties (`stevedore.field.<id>.type`, `.default`)
 //! store the exact SQL type and the default, so that nothing is lost across restarts or when other engines write the table.
 
-#[doc(hidden)]
 pub mod aliases;
-#[doc(hidden)]
 pub mod checks;
-#[doc(hidden)]
 pub mod evolution;
-#[doc(hidden)]
 pub mod field_options;
 #[cfg(feature = "iceberg")]
 mod iceberg;
-#[doc(hidden)]
 pub mod special_names;
 
 use std::sync::Arc;
@@ -73,7 +68,6 @@ fn nullable_by_default() -> bool {
     true
 }
 
-#[doc(hidden)]
 impl Column {
     /// A nullable column of a table that does not exist yet.
     pub fn new(name: impl Into<String>, ty: SqlType) -> Self {

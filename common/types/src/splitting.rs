@@ -68,7 +68,6 @@ impl SplitRule<'_> {
 }
 
 /// Whether the reader of a part numbers records from the start of the part, because the format has no index.
-#[doc(hidden)]
 pub fn counts_from_part(format: &FileFormat) -> bool {
     format.kind.traits().parts != Parts::Indexed
 }

@@ -7,7 +7,6 @@ use std::fmt;
 
 use strum::VariantArray;
 
-use crate::storage_type::{ConnectionKey, KeyValue, StorageTraits};
 use crate::{Error, Result};
 
 /// A kind of store, by protocol.
@@ -26,6 +25,52 @@ pub enum StoreKind {
     Sftp,
     /// For tests, so no URI or connection names it. Must remain the last variant.
     Memory,
+}
+
+/// The fixed properties of a kind of store.
+#[derive(Debug)]
+pub struct StorageTraits {
+    /// The name in URIs and in STORAGE_TYPE.
+    pub(crate) name: &'static str,
+    /// Alternative URI schemes.
+    pub(crate) other_schemes: &'static [&'static str],
+    /// Alternative STORAGE_TYPE values. `None` if connections of this type cannot be created.
+    pub(crate) other_types: Option<&'static [&'static str]>,
+    pub(crate) authority: Authority,
+    /// Whether file names are flat object keys, in which a slash is an ordinary character, as in `a//b`.
+    pub has_keys: bool,
+    pub is_read_only: bool,
+    /// Whether Iceberg readers support this type, so that it can store tables.
+    pub holds_tables: bool,
+    /// The options that its connections accept.
+    pub keys: &'static [ConnectionKey],
+    /// An option that every connection must set.
+    pub required: Option<&'static str>,
+    /// The options for the credential's id and its secret. They must be set together, unless the id is the required option.
+    pub credentials: Option<(&'static str, &'static str)>,
+}
+
+/// An option of a connection.
+#[derive(Debug)]
+pub struct ConnectionKey {
+    /// The canonical name, followed by its aliases.
+    pub names: &'static [&'static str],
+    /// Whether the value must never be shown.
+    pub secret: bool,
+    pub value: KeyValue,
+}
+
+/// The values that a connection option accepts.
+#[derive(Debug, Clone, Copy)]
+pub enum KeyValue {
+    /// Any string.
+    Text,
+    /// TRUE or FALSE.
+    Bool,
+    /// One of these words.
+    OneOf(&'static [&'static str]),
+    /// An HTTP or HTTPS URL, or a bare host.
+    HttpUrl,
 }
 
 /// Every kind that a URI can name, in the order in which messages list them.
@@ -299,16 +344,6 @@ impl fmt::Display for StoreKind {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::storage_type::StorageType;
-
-    #[test]
-    fn the_released_type_keeps_every_released_kind() {
-        for kind in NAMED.into_iter().filter(|kind| *kind <= StoreKind::Sftp) {
-            assert_eq!(StoreKind::from(StorageType::from(kind)), kind);
-        }
-        assert_eq!(StorageType::Memory.as_str(), "memory");
-        assert!(!StorageType::Memory.is_http());
-    }
 
     #[test]
     fn kinds_are_found_by_all_their_names() {

@@ -11,7 +11,6 @@ use sha2::{Digest, Sha256};
 pub const UPLOAD_FOLDER: &str = "stevedore-load/";
 
 /// Takes the place of the local path for standard input without a name.
-#[doc(hidden)]
 pub const UNNAMED_INPUT: &str = "-/stdin";
 
 /// The longest part of a file's name that is kept, in bytes.
@@ -39,7 +38,6 @@ pub fn upload_path(local_path: &str, sha256: &[u8]) -> String {
 }
 
 /// The end of the [`upload_path`].
-#[doc(hidden)]
 pub fn name_in_upload(local_path: &str) -> String {
     let name = local_path.rsplit('/').next().unwrap_or(local_path);
     let name: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();
@@ -57,14 +55,12 @@ pub fn split_upload_path(path: &str) -> Option<(&str, &str)> {
 }
 
 /// What the path of an upload keeps of the local path: the Hive partition directories and the file's name.
-#[doc(hidden)]
 pub fn local_part_of_upload(path: &str) -> Option<String> {
     let (prefix, name) = split_upload_path(path)?;
     Some(format!("{}{name}", &prefix[UPLOAD_FOLDER.len()..prefix.rfind('/')? + 1]))
 }
 
 /// The name by which a keyed table orders an upload.
-#[doc(hidden)]
 pub fn order_name_of_upload(path: &str) -> Option<String> {
     let local = local_part_of_upload(path)?;
     let Some((file, frame)) = local.split_once(FRAME_SEPARATOR) else { return Some(local) };
@@ -74,14 +70,12 @@ pub fn order_name_of_upload(path: &str) -> Option<String> {
 
 /// Joins the name of a loaded file and that of a data frame that directly follows it. `~` sorts after the characters of plain
 /// names.
-#[doc(hidden)]
 pub const FRAME_SEPARATOR: &str = "~frame-";
 
 /// Characters that the name of an upload cannot have, and what stands for them before [`FRAME_SEPARATOR`].
 const SUBSTITUTES: [(char, char); 3] = [('/', '\u{2215}'), ('%', '\u{2052}'), ('\\', '\u{2216}')];
 
 /// The character as it must be written before [`FRAME_SEPARATOR`].
-#[doc(hidden)]
 pub fn substitute_for(letter: char) -> char {
     SUBSTITUTES.iter().find(|(original, _)| *original == letter).map_or(letter, |(_, substitute)| *substitute)
 }
@@ -91,7 +85,6 @@ fn original_of(letter: char) -> char {
 }
 
 /// The hash of the content in the path of an upload.
-#[doc(hidden)]
 pub fn content_of_upload(path: &str) -> Option<&str> {
     let (prefix, _) = split_upload_path(path)?;
     path[prefix.len()..].split('.').next()

@@ -3,7 +3,6 @@
 //! sqlparser's own `visit` is monomorphized for each visitor type, over every node type. Here all visitors are erased to one
 //! type, which saves compile time and code size.
 
-#[doc(hidden)]
 pub mod value_facts;
 
 use std::ops::ControlFlow;

@@ -4,8 +4,6 @@
 //! exist, and IF EXISTS does nothing. For this, names are resolved in the state as the user sees it ([`Seen`]), which listings
 //! also read. Nothing is checked without accounts, or for administrators.
 
-#![doc(hidden)]
-
 pub mod catalogs;
 pub mod dependents;
 mod external;

@@ -251,7 +251,7 @@ fn number(statement: &Statement) -> usize {
         Statement::AlterTableLayout { .. }
         | Statement::AlterTableComment { .. }
         | Statement::AlterTableSetOptions { .. } => 20,
-        Statement::CreateConnection { .. } | Statement::CreateStoreConnection { .. } => 21,
+        Statement::CreateConnection { .. } => 21,
         Statement::DropConnection { .. } => 22,
         Statement::DescConnection { .. } => 23,
         Statement::ShowConnections { .. } => 24,

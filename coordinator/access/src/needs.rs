@@ -261,8 +261,7 @@ pub fn needs(statement: &Statement) -> Needs {
         }
         Statement::ConsumeStream { stream } => needs.relation(P::Select, stream),
 
-        Statement::CreateConnection { name, mode, options: _ }
-        | Statement::CreateStoreConnection { name, mode, options: _ } => {
+        Statement::CreateConnection { name, mode, options: _ } => {
             needs.on(P::CreateConnection, On::Everything);
             needs.replacing(*mode, P::Ownership, || On::Connection(name.clone()));
         }
@@ -744,8 +743,7 @@ impl Needs {
                         self.on(Privilege::AccessConnection, On::Connection(name.clone()));
                         false
                     }
-                    Some(ConnectionRef::Inline(options)) => StoreKind::of_uri(url)
-                        .is_ok_and(|kind| options.with_kind(kind).wants_machine_identity()),
+                    Some(ConnectionRef::Inline(options)) => options.wants_machine_identity(),
                     None => is_s3(url),
                 };
                 self.0.push(Need::Operators { url: url.clone(), wants_identity, privilege });

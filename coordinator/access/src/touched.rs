@@ -1,6 +1,8 @@
 //! The objects that a statement touches, for the audit log: those in its requirements, those that it creates, and those that
 //! have no privileges of their own.
 
+use stevedore_bind::names::qualified;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::{
     CatalogStatement, GivenName, Granted, Grantee, ObjectKind, PipeStatement, ProcedureStatement, Statement,
@@ -8,11 +10,9 @@ use stevedore_parser::ast::{
 use stevedore_state::catalog::views;
 use stevedore_state::streams;
 use stevedore_state::view::ReadView;
+use stevedore_types::location::azure::AzureUri;
 
 use super::needs::{Need, Needs, On};
-use stevedore_bind::names::qualified;
-use stevedore_bind::session::handle::StatementHandle;
-use stevedore_types::location::azure::AzureUri;
 
 /// Records the objects in `needs`. `seen` is the state as the caller sees it; `made` is the kind of object being created in a
 /// database.
@@ -116,9 +116,7 @@ pub(crate) fn touch_named(entry: &mut Entry, handle: &StatementHandle, statement
     }
     let (kind, name) = match statement {
         Statement::CreateDatabase { name, .. } => ("database", name),
-        Statement::CreateConnection { name, .. } | Statement::CreateStoreConnection { name, .. } => {
-            ("connection", name)
-        }
+        Statement::CreateConnection { name, .. } => ("connection", name),
         Statement::Catalog(statement) => match &**statement {
             CatalogStatement::Create { name, .. }
             | CatalogStatement::Drop { name, .. }

@@ -1,7 +1,5 @@
 //! Operations on the whole state of a cluster: backup, restore, relocation, and the rotation of sealing keys.
 
-#![doc(hidden)]
-
 pub mod backup;
 pub mod password_reset;
 pub mod relocation;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use stevedore_engine::WAREHOUSE;
+use stevedore_bind::session::settings::WAREHOUSE;
 use stevedore_state::accounts::ActiveRoles;
 use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;

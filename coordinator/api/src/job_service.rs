@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
+use stevedore_access::row_values;
+use stevedore_bind::session::handle::{DEFAULT_USER, NO_SESSION, StatementHandle};
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::sign_in::Caller;
 use stevedore_engine::client_writes::ClientWrites;
 use stevedore_engine::job_keys::{display_key, stored_key};
 use stevedore_engine::scripts::submitted;
-use stevedore_engine::{
-    DEFAULT_USER, Engine, NO_SESSION, StatementHandle, needs_worker, row_values, seen_job,
-};
+use stevedore_engine::{Engine, needs_worker, seen_job};
 use stevedore_jobs::progress::display_phase;
 use stevedore_proto::v1;
 use stevedore_proto::v1::diagnostic_service_server::DiagnosticService;
@@ -39,7 +39,6 @@ const MAX_FILE_PAGE: usize = 10_000;
 
 /// The header with the id of a transaction. `SubmitJob` runs a COPY in it if it can, and then responds with the header too.
 /// `WatchJob` shows a job as that transaction sees it: committed, once it is prepared.
-#[doc(hidden)]
 pub const TRANSACTION: &str = "x-stevedore-transaction";
 
 #[derive(Clone)]
@@ -56,7 +55,8 @@ impl Jobs {
         let view = &**rights.view();
         let (ref job, spec) = redacted(rights, job)?;
         let progress = self.engine.progress().totals(job).await;
-        let waits_for = if needs_worker(job) { self.engine.lacking(&job.group).await } else { String::new() };
+        let waits_for =
+            if needs_worker(job) { self.engine.listings.lacking(&job.group).await } else { String::new() };
         Ok(v1::Job {
             waits_for,
             job_id: job.id.to_string(),
@@ -128,12 +128,12 @@ impl Jobs {
     }
 
     async fn get(&self, request: v1::GetJobRequest, caller: &Caller) -> Result<v1::Job> {
-        let rights = self.engine.rights(&caller.who()).await?;
+        let rights = self.engine.access.rights(&caller.who()).await?;
         self.find(&rights, requested_job(&rights, &request)?).await
     }
 
     async fn diagnostics(&self, request: v1::GetJobRequest, caller: &Caller) -> Result<v1::JobDiagnostics> {
-        let rights = self.engine.rights(&caller.who()).await?;
+        let rights = self.engine.access.rights(&caller.who()).await?;
         let id = requested_job(&rights, &request)?;
         if let Some((_, run)) = submitted::seen(&rights, id)? {
             return Ok(v1::JobDiagnostics {
@@ -150,7 +150,7 @@ impl Jobs {
     }
 
     async fn list(&self, request: v1::ListJobsRequest, caller: &Caller) -> Result<v1::ListJobsResponse> {
-        let rights = self.engine.rights(&caller.who()).await?;
+        let rights = self.engine.access.rights(&caller.who()).await?;
         let view = &**rights.view();
         let limit = page_size(request.page_size, 100, 1_000);
         if request.only_live {
@@ -185,7 +185,7 @@ impl Jobs {
         request: v1::ListJobFilesRequest,
         caller: &Caller,
     ) -> Result<v1::ListJobFilesResponse> {
-        let rights = self.engine.rights(&caller.who()).await?;
+        let rights = self.engine.access.rights(&caller.who()).await?;
         let view = rights.view();
         let id: JobId = request.job_id.parse()?;
         let job = seen_job(&rights, id)?.ok_or_else(|| unknown(id))?;
@@ -378,7 +378,7 @@ impl JobService for Jobs {
         let transaction = transaction_of(request.metadata()).map_err(status_of)?;
         let id: JobId = request.into_inner().job_id.parse().map_err(status_of)?;
         // The first read is linearizable, so it finds a job that was just submitted elsewhere.
-        let rights = self.engine.rights(&who).await.map_err(status_of)?;
+        let rights = self.engine.access.rights(&who).await.map_err(status_of)?;
         self.find(&rights, id).await.map_err(status_of)?;
         drop(rights);
         let service = self.clone();
@@ -425,17 +425,17 @@ impl JobService for Jobs {
         let mut entry = self.engine.audit().begin(caller.user());
         entry.action("CANCEL");
         entry.job(id.to_string());
-        let rights = self.engine.rights(&who).await.map_err(status_of)?;
+        let rights = self.engine.access.rights(&who).await.map_err(status_of)?;
         if submitted::seen(&rights, id).map_err(status_of)?.is_some() {
             let cancel = TaskCommand::CancelSubmitted { run: id.0 };
             entry.end(self.engine.replica().propose(cancel.into()).await).map_err(status_of)?;
-        } else if self.engine.may_see_job(&who, id).await.map_err(status_of)? {
+        } else if self.engine.access.may_see_job(&who, id).await.map_err(status_of)? {
             entry.end(self.engine.cancel_job(id).await).map_err(status_of)?;
         } else {
             entry.hides();
             entry.failed(&unknown(id));
         }
-        let rights = self.engine.rights(&who).await.map_err(status_of)?;
+        let rights = self.engine.access.rights(&who).await.map_err(status_of)?;
         self.find(&rights, id).await.map(Response::new).map_err(status_of)
     }
 

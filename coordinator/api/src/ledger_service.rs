@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use stevedore_engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle};
+use stevedore_bind::session::handle::{DEFAULT_USER, NO_SESSION, StatementHandle};
+use stevedore_engine::Engine;
 use stevedore_proto::v1;
 use stevedore_proto::v1::ledger_service_server::LedgerService;
 use stevedore_status::status_of;

@@ -1,22 +1,16 @@
 //! The coordinator's services: a thin top layer that decodes requests, calls the lower layers and encodes responses. Lower
 //! layers never import from here.
 
-#![doc(hidden)]
-
 pub mod admin_service;
 pub mod auth;
-mod compat;
 mod connection_options;
 pub mod databend;
 pub mod flight_sql;
 pub(crate) mod http;
-#[doc(hidden)]
 pub mod iceberg;
 pub mod job_service;
-#[doc(hidden)]
 pub mod ledger_service;
 mod notes;
-#[doc(hidden)]
 pub mod pipes;
 pub mod probes;
 pub mod raft_service;
@@ -29,5 +23,3 @@ mod uploads;
 pub mod web;
 mod withheld;
 pub mod worker_service;
-
-pub use crate::compat::in_api::*;

@@ -1,6 +1,8 @@
 //! The notes of statements, for all protocols.
 
-use stevedore_engine::{Engine, StatementHandle, row_values, seen_job};
+use stevedore_access::row_values;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_engine::{Engine, seen_job};
 use stevedore_state::accounts::{Identity, Rights};
 use stevedore_state::command::Command;
 use stevedore_state::jobs;
@@ -71,7 +73,7 @@ pub(crate) async fn add_of_plan(
     id: JobId,
     mut notes: Vec<Note>,
 ) -> Result<()> {
-    let rights = engine.rights(who).await?;
+    let rights = engine.access.rights(who).await?;
     let found = seen_job(&rights, id)?.zip(jobs::job_spec(&**rights.view(), id)?);
     let (job, spec) = found.ok_or_else(|| Error::not_found(format!("job {id} not found")))?;
     let by = spec.asked_by.as_ref().map(|asked| &asked.by);

@@ -76,7 +76,6 @@ impl Readiness {
     }
 
     /// Records why the coordinator will never be ready.
-    #[doc(hidden)]
     pub fn fail(&self, error: &Error) {
         self.0.send_modify(|state| state.failure = Some(error.clone()));
     }

@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use stevedore_bind::execution::{SessionChange, change_values};
+use stevedore_bind::session::settings::is_default_setting;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::sign_in::Caller;
-use stevedore_engine::{Engine, SessionChange, change_values, is_default_setting};
+use stevedore_engine::Engine;
 use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::ActiveRoles;
 use stevedore_state::command::Command;

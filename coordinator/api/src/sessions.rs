@@ -11,10 +11,10 @@ use moka::future::Cache;
 use moka::policy::EvictionPolicy;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use stevedore_bind::execution::{SessionChange, change_values};
+use stevedore_bind::session::handle::{DEFAULT_USER, StatementHandle, TransactionRef};
+use stevedore_bind::session::settings::IDEMPOTENCY_KEY;
 use stevedore_cluster::security::sign_in::Caller;
-use stevedore_engine::{
-    DEFAULT_USER, IDEMPOTENCY_KEY, SessionChange, StatementHandle, TransactionRef, change_values,
-};
 use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::{ActiveRoles, Identity, Principal};
 use stevedore_types::clock::{Clock, UnixMillis};
@@ -22,7 +22,6 @@ use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
 use uuid::Uuid;
 
-#[doc(hidden)]
 pub use crate::connection_options::INHERITED_SESSION;
 use crate::session_store::{SessionKey, VersionedState};
 

@@ -91,6 +91,7 @@ impl StageFiles {
         let who = session.who();
         entry.touch("file", &format!("@{}/{}", at.stage, at.path));
         self.engine
+            .listings
             .place_in_stage((&session.user, &who), &at.stage, &at.path, pattern, privilege, entry)
             .await
     }

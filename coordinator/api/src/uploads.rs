@@ -84,6 +84,7 @@ impl Uploads {
             let who = call.caller.who();
             let target = self
                 .engine
+                .listings
                 .place_in_stage((&call.user, &who), stage, path, None, Privilege::Write, &mut entry)
                 .await?;
             if if_exists == IfExists::Fail {

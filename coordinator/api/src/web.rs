@@ -7,10 +7,12 @@ use axum::body::Body;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::HeaderMap;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::config::CoordinatorConfig;
 use stevedore_cluster::security::sign_in::SignIn;
 use stevedore_engine::monitor::Monitor;
-use stevedore_engine::{Engine, Execution, StatementHandle, SubmittedJob};
+use stevedore_engine::{Engine, SubmittedJob};
 use stevedore_proto::v1;
 use stevedore_server::remote::Remote;
 use stevedore_state::accounts::{self, Object, Rights};
@@ -42,7 +44,6 @@ pub struct Backend {
 }
 
 impl Backend {
-    #[doc(hidden)]
     pub fn new(
         engine: Arc<Engine>,
         authenticator: Authenticator,
@@ -64,7 +65,6 @@ impl Backend {
         &self.engine
     }
 
-    #[doc(hidden)]
     pub fn monitor(&self) -> &Monitor {
         &self.monitor
     }
@@ -110,13 +110,11 @@ impl Backend {
     }
 
     /// The notes of a statement whose rows have been read.
-    #[doc(hidden)]
     pub fn notes<'a>(&'a self, handle: &'a StatementHandle) -> BoxFuture<'a, Vec<String>> {
         notes::of_statement(&self.engine, handle).boxed()
     }
 
     /// Adds the notes of a plan to the warnings of the job that runs it.
-    #[doc(hidden)]
     pub async fn add_plan_notes(&self, call: &Call, job: JobId, notes: Vec<Note>) -> Result<()> {
         notes::add_of_plan(&self.engine, &call.caller.who(), job, notes).await
     }

@@ -17,11 +17,9 @@ use stevedore_cluster::security::flight_tokens::FlightTokens;
 use stevedore_cluster::workers::{WorkerHealth, WorkerInfo, Workers};
 use stevedore_jobs::progress::ProgressBoard;
 use stevedore_jobs::scheduler::job_driver::Driver;
-use stevedore_jobs::scheduler::removal;
-use stevedore_jobs::scheduler::unread_files;
-use stevedore_proto::v1;
+use stevedore_jobs::scheduler::{removal, unread_files};
 use stevedore_proto::v1::worker_service_server::WorkerService;
-use stevedore_proto::v1::{coordinator_message, worker_message};
+use stevedore_proto::v1::{self, coordinator_message, worker_message};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, FileOutcome, FileReport, SliceState, SliceTotals};
 use stevedore_state::ledger::{Checksums, LedgerChange, LoadStep};
@@ -69,7 +67,6 @@ impl WorkerSessions {
     }
 
     /// Hides the files of the workers that register.
-    #[doc(hidden)]
     pub fn with_member_files(self, files: Arc<MemberFiles>) -> Self {
         Self { member_files: Some(files), ..self }
     }

@@ -255,7 +255,6 @@ impl<'a> Class<'a> {
             | Statement::AlterTableComment { .. }
             | Statement::AlterTableSetOptions { .. }
             | Statement::CreateConnection { .. }
-            | Statement::CreateStoreConnection { .. }
             | Statement::AlterConnection(_)
             | Statement::DropConnection { .. }
             | Statement::CreateStage(_)

@@ -53,7 +53,6 @@ pub struct Execution {
 
 impl Execution {
     /// No rows.
-    #[doc(hidden)]
     pub fn nothing() -> Self {
         Self {
             schema: Arc::new(Schema::empty()),
@@ -64,7 +63,6 @@ impl Execution {
     }
 
     /// A result with rows that are already computed.
-    #[doc(hidden)]
     pub fn rows(columns: Columns, rows: &[Vec<Value>]) -> Result<Self> {
         let batch = batch_of(columns, rows)?;
         Ok(Self {
@@ -76,12 +74,10 @@ impl Execution {
     }
 
     /// A result with no rows and a session change.
-    #[doc(hidden)]
     pub fn changing(change: SessionChange) -> Self {
         Self { session_change: Some(change), ..Self::nothing() }
     }
 
-    #[doc(hidden)]
     pub fn with_affected(mut self, affected: i64) -> Self {
         self.affected = Some(affected);
         self
@@ -89,7 +85,6 @@ impl Execution {
 }
 
 /// An [`Execution`] whose rows may still be encoded.
-#[doc(hidden)]
 pub struct Reply {
     pub schema: SchemaRef,
     pub parts: ResultParts,

@@ -1,7 +1,5 @@
 //! What a statement means before it runs: its session and class, the objects that it names, and the columns of its result.
 
-#![doc(hidden)]
-
 pub mod audited;
 pub mod change_table;
 pub mod class;

@@ -136,7 +136,6 @@ pub fn view_of_name(
     views::named(state, &database, &name)
 }
 
-#[doc(hidden)]
 pub fn stream_of_name(
     view: &dyn ReadView,
     handle: &StatementHandle,

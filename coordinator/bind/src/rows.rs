@@ -61,7 +61,6 @@ impl RowBuffer {
 
 impl Execution {
     /// A result that is too large for one message. Batches are built as the client reads them.
-    #[doc(hidden)]
     pub fn streamed(columns: Columns, rows: impl Iterator<Item = Vec<Value>> + Send + 'static) -> Self {
         let batches = futures::stream::iter(rows).chunks(PAGE).map(move |rows| batch_of(columns, &rows));
         Self { schema: schema_of(columns), batches: batches.boxed(), affected: None, session_change: None }

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use stevedore_server::tls::{ClusterTls, ServerTls};
 use stevedore_state::members::{Description, Member};
-#[doc(hidden)]
-pub use stevedore_types::clock::DAY_MS;
+use stevedore_types::clock::DAY_MS;
 use stevedore_types::ids::NodeId;
 use stevedore_types::secret::Secret;
 use stevedore_types::splitting::MAX_WORK_FACTOR;
@@ -139,7 +138,6 @@ impl Default for Scheduling {
 
 impl Scheduling {
     /// How long a statement can be retried without running twice, in milliseconds.
-    #[doc(hidden)]
     pub fn retry_period_ms(&self) -> i64 {
         self.job_history_days.max(1) * DAY_MS
     }
@@ -155,7 +153,6 @@ impl Scheduling {
 
     /// The work that the holder of a lane takes at a time while it has no helper. Each portion starts a new read, but helpers
     /// can only take what follows it. A lone worker therefore takes a whole lane of any format.
-    #[doc(hidden)]
     pub fn solo_bytes(&self, workers: u32, cores: u32) -> u64 {
         match workers {
             0 | 1 => self.lane_bytes().unwrap_or_default().saturating_mul(2 * MAX_WORK_FACTOR),

@@ -3,8 +3,6 @@
 //! Every other layer reads the state and proposes commands through a [`replica::Replica`]. A proposal is applied, certainly not
 //! applied, or of unknown outcome. Nothing here knows of table files or runs a statement.
 
-#![doc(hidden)]
-
 pub mod background;
 pub mod config;
 pub mod connection_leases;

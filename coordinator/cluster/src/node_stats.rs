@@ -29,9 +29,7 @@ const LOW_DISK_BYTES: u64 = 10 << 30;
 pub struct NodeStats {
     pub queries: Arc<Queries>,
     pub disk: Arc<Disk>,
-    #[doc(hidden)]
     pub warehouse: Arc<WarehouseHealth>,
-    #[doc(hidden)]
     pub backups: Arc<Mutex<BackupStatus>>,
 }
 
@@ -45,14 +43,12 @@ pub struct BackupStatus {
 }
 
 impl NodeStats {
-    #[doc(hidden)]
     pub fn new(warehouse: Store, timer: Timer) -> Self {
         let warehouse = Arc::new(WarehouseHealth::new(warehouse, timer));
         Self { queries: Arc::default(), disk: Arc::default(), warehouse, backups: Arc::default() }
     }
 
     /// The problems that need an operator, separated by semicolons; empty if there are none.
-    #[doc(hidden)]
     pub fn health_problem(&self) -> String {
         let disk = Some(self.disk.health_problem()).filter(|trouble| !trouble.is_empty());
         let warehouse = self.warehouse.outage().map(|outage| {
@@ -109,13 +105,11 @@ impl Queries {
     }
 
     /// Records that an autoscaler has asked about a group.
-    #[doc(hidden)]
     pub fn note_autoscaler(&self, group: &WorkerGroup) {
         self.0.lock().entry(group.clone()).or_default().polled = Some(Instant::now());
     }
 
     /// The groups whose workers an autoscaler starts.
-    #[doc(hidden)]
     pub fn autoscaled(&self) -> BTreeSet<WorkerGroup> {
         let is_recent =
             |demand: &Demand| demand.polled.is_some_and(|polled| polled.elapsed() < AUTOSCALER_WINDOW);

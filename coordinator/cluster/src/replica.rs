@@ -150,7 +150,6 @@ impl Replica {
     }
 
     /// [`Replica::propose`] for a caller that has written files for the command and must know whether to keep them.
-    #[doc(hidden)]
     pub async fn submit(&self, command: Command) -> Proposal {
         let sequence = self.inner.sequence.fetch_add(1, Ordering::Relaxed);
         self.submit_as(self.inner.proposer.clone(), sequence, command).await
@@ -158,7 +157,6 @@ impl Replica {
 
     /// Proposes a statement's command. If the statement has run before, the outcome has its first result instead. `attempt`
     /// counts from 1 the commands that a statement proposes after lost races.
-    #[doc(hidden)]
     pub async fn submit_statement(
         &self,
         statement: StatementKey,
@@ -176,7 +174,6 @@ impl Replica {
     }
 
     /// [`Replica::propose`] for a command whose result has a known type.
-    #[doc(hidden)]
     pub async fn propose_for<T: TypedResult>(&self, command: Command) -> Result<T> {
         let name = command.name();
         T::of(self.propose(command).await?).map_err(|other| unexpected(name, &other))
@@ -209,7 +206,6 @@ impl Replica {
     }
 
     /// Requests to write a checkpoint to the warehouse and then reply. Only the first caller receives any.
-    #[doc(hidden)]
     pub fn checkpoint_requests(&self) -> mpsc::UnboundedReceiver<oneshot::Sender<()>> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let _ = self.inner.checkpoint_requests.set(sender);
@@ -217,7 +213,6 @@ impl Replica {
     }
 
     /// Requests a checkpoint, and waits a limited time for it.
-    #[doc(hidden)]
     pub async fn wait_for_checkpoint(&self) {
         let (request, written) = oneshot::channel();
         if self.inner.checkpoint_requests.get().is_some_and(|requests| requests.send(request).is_ok()) {
@@ -275,13 +270,11 @@ impl Replica {
     }
 
     /// Runs `work`, and records what is read from the views that it opens. Tasks that it spawns are not tracked.
-    #[doc(hidden)]
     pub async fn track<T>(&self, work: impl Future<Output = T>) -> (T, ReadSet) {
         self.inner.read_sets.track(work).await
     }
 
     /// Like [`Self::local`], with the log index of the view and a read set of its own.
-    #[doc(hidden)]
     pub fn watched_view(&self) -> (Arc<dyn ReadView>, u64, ReadSet) {
         let view = self.inner.handle.state_view();
         let log_index = view.applied();
@@ -290,7 +283,6 @@ impl Replica {
     }
 
     /// Reads the local state, and returns what signals that the result may have changed.
-    #[doc(hidden)]
     pub fn watch<T>(&self, read: impl FnOnce(&dyn ReadView) -> Result<T>) -> Result<(T, ReadSet)> {
         let (view, _, reads) = self.watched_view();
         Ok((read(&*view)?, reads))
@@ -363,18 +355,15 @@ impl Replica {
     }
 
     /// The time of day without the time that a test has skipped. For limits on running work, such as leases.
-    #[doc(hidden)]
     pub fn real_now_ms(&self) -> i64 {
         self.clock().to_real_ms(self.now_ms())
     }
 
-    #[doc(hidden)]
     pub fn clock(&self) -> &dyn Clock {
         self.inner.timer.clock()
     }
 
     /// For waits and deadlines that follow the clock.
-    #[doc(hidden)]
     pub fn timer(&self) -> &Timer {
         &self.inner.timer
     }

@@ -7,7 +7,6 @@
 //! query. An older worker never receives a request that it would misinterpret.
 
 mod recent_notes;
-#[doc(hidden)]
 pub mod result_parts;
 
 use std::collections::HashMap;
@@ -322,7 +321,6 @@ impl WorkerDirectory {
     ///
     /// # Errors
     /// Errors in the query; unavailable if no worker [reports facts](Self::has_only_workers_without_facts).
-    #[doc(hidden)]
     pub async fn query_facts(&self, group: &WorkerGroup, spec: &v1::QuerySpec) -> Result<QueryFacts> {
         let _under_way = self.queries.begin(group);
         let action = Action::new(QueryFacts::ACTION, spec.encode_to_vec());
@@ -341,7 +339,6 @@ impl WorkerDirectory {
     }
 
     /// Whether the group has workers, and all are too old for [`Self::query_facts`].
-    #[doc(hidden)]
     pub async fn has_only_workers_without_facts(&self, group: &WorkerGroup) -> bool {
         // The request for facts waits for a leader, and reports its absence.
         let Ok(listed) = self.listed().await else { return false };
@@ -363,20 +360,17 @@ impl WorkerDirectory {
     }
 
     /// Keeps the notes of a statement that has neither a job nor a query, for [`Self::take_notes`].
-    #[doc(hidden)]
     pub fn put_notes(&self, statement: Uuid, user: &str, notes: Vec<Note>) {
         self.notes.put(&(statement, user.to_owned()), notes);
     }
 
     /// The notes of a query whose last row has been read.
-    #[doc(hidden)]
     pub fn take_notes(&self, statement: Uuid, user: &str) -> Vec<Note> {
         self.notes.take(statement, user).unwrap_or_default()
     }
 
     /// Like [`WorkerDirectory::run`], but leaves the rows encoded, and records the progress and the notes that the worker
     /// reports.
-    #[doc(hidden)]
     pub async fn run_noting(
         &self,
         group: &WorkerGroup,

@@ -174,7 +174,6 @@ impl Workers {
     }
 
     /// Closes a session, so that its worker registers again immediately. The worker keeps its slices in the meantime.
-    #[doc(hidden)]
     pub fn disconnect(&self, id: &WorkerId, session: u64) {
         if let Some(worker) = self.inner.lock().workers.get_mut(id).filter(|w| w.session == session) {
             // The stream to the worker ends when its last sender is dropped.
@@ -298,7 +297,6 @@ impl Workers {
     }
 
     /// How other workers reach each of these, unless it has left.
-    #[doc(hidden)]
     pub fn peers(&self, ids: &[WorkerId]) -> Vec<v1::WorkerPeer> {
         let inner = self.inner.lock();
         let peer = |Worker { info, .. }: &Worker| v1::WorkerPeer {
@@ -317,7 +315,6 @@ impl Workers {
     }
 
     /// The slices that a worker runs, or that are being leased to it.
-    #[doc(hidden)]
     pub fn slices_of(&self, id: &WorkerId) -> Vec<SliceKey> {
         self.inner.lock().workers.get(id).into_iter().flat_map(Worker::slices).copied().collect()
     }
@@ -358,7 +355,6 @@ impl Workers {
     }
 
     /// Like [`Workers::holds`], for the worker that leased the attempt.
-    #[doc(hidden)]
     pub fn is_held_by(&self, attempt: AttemptKey, id: &WorkerId) -> bool {
         self.inner.lock().workers.get(id).is_some_and(|worker| worker.running.contains_key(&attempt))
     }

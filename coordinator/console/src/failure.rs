@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, Uri};
-use stevedore_coordinator::api::web::HttpError;
+use stevedore_api::web::HttpError;
 use stevedore_types::Error;
 
 #[derive(Debug, Clone)]

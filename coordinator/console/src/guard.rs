@@ -10,8 +10,8 @@ use axum::middleware::Next;
 use axum::response::Response;
 use http::header::{ALLOW, AUTHORIZATION, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Method};
-use stevedore_coordinator::api::web::{Backend, header, reject};
-use stevedore_coordinator::security::audit::calling_from;
+use stevedore_api::web::{Backend, header, reject};
+use stevedore_cluster::security::audit::calling_from;
 use stevedore_server::remote::Remote;
 use stevedore_types::{Error, ErrorKind, Result};
 

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use stevedore_coordinator::api::web::Backend;
+use stevedore_api::web::Backend;
 
 type Routes = Router<Arc<Backend>>;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use http::request::Parts;
 use serde::de::DeserializeOwned;
-use stevedore_coordinator::api::web::Backend;
+use stevedore_api::web::Backend;
 use stevedore_types::{Error, Result};
 use url::form_urlencoded::parse;
 

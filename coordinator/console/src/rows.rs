@@ -10,7 +10,7 @@ use futures::TryStreamExt;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use stevedore_coordinator::engine::Execution;
+use stevedore_bind::execution::Execution;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 

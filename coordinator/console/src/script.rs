@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures::{FutureExt, TryStreamExt};
-use stevedore_coordinator::api::sessions::ClientSession;
-use stevedore_coordinator::engine::SessionChange;
-use stevedore_coordinator::engine::monitor::Statement;
-use stevedore_sql::ast;
-use stevedore_sql::script::{error_in_script, split_script_with_positions};
+use stevedore_api::sessions::ClientSession;
+use stevedore_bind::execution::SessionChange;
+use stevedore_engine::monitor::Statement;
+use stevedore_parser::ast;
+use stevedore_parser::script::{error_in_script, split_script_with_positions};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -59,7 +59,7 @@ impl Script {
 
     /// Stops at the first error, whose position refers to the whole text.
     pub(crate) async fn run(&mut self, script: &Statement) -> Result<()> {
-        stevedore_sql::check_length(&script.sql)?;
+        stevedore_parser::check_length(&script.sql)?;
         let statements = split_script_with_positions(&script.sql)?;
         let count = statements.len();
         if count == 0 {
@@ -100,7 +100,7 @@ impl Script {
         let backend = &self.user.backend;
         let transaction = backend.engine().transaction_of_session(&session.id).await?;
         // The engine reports and audits a statement that does not parse.
-        self.last = stevedore_sql::parse_with(&sql, &session.variables).ok();
+        self.last = stevedore_parser::parse_with(&sql, &session.variables).ok();
         let mut current = session.clone();
         if current.take_key(&sql) {
             session.settings.clone_from(&current.settings);

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use http::uri::Authority;
-use stevedore_coordinator::api::web::{cookie, header, is_https};
+use stevedore_api::web::{cookie, header, is_https};
 use stevedore_server::remote::Remote;
 
 pub(crate) struct SessionCookie {

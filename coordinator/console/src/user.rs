@@ -7,15 +7,14 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use http::request::Parts;
 use serde::de::DeserializeOwned;
-use stevedore_coordinator::api::sessions::ClientSession;
-use stevedore_coordinator::api::web::{Backend, Call};
-use stevedore_coordinator::engine::monitor::Monitor;
-use stevedore_coordinator::engine::monitor::Statement;
-use stevedore_coordinator::engine::{
-    Engine, Execution, NO_SESSION, PlanningServer, StatementHandle, SubmittedJob,
-};
-use stevedore_coordinator::security::sign_in::{Caller, SessionToken};
-use stevedore_sql::ColumnValues;
+use stevedore_api::sessions::ClientSession;
+use stevedore_api::web::{Backend, Call};
+use stevedore_bind::execution::Execution;
+use stevedore_bind::session::handle::{NO_SESSION, StatementHandle};
+use stevedore_cluster::security::sign_in::{Caller, SessionToken};
+use stevedore_engine::monitor::{Monitor, Statement};
+use stevedore_engine::{Engine, PlanningServer, SubmittedJob};
+use stevedore_parser::ColumnValues;
 use stevedore_state::accounts::Identity;
 use stevedore_types::drift::LoadFix;
 use stevedore_types::ids::JobId;

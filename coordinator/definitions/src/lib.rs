@@ -4,8 +4,6 @@
 //! statement like CREATE, converts the command with [`in_place`], applies it to a [`preview`] of the state, and compares the
 //! [`Definition`] before and after. [`tables`] are compared with their metadata instead.
 
-#![doc(hidden)]
-
 mod definition;
 pub mod fixes;
 pub mod guards;

@@ -47,11 +47,11 @@ pub struct Engine {
     pub(crate) failed: Unrecorded,
     pub(crate) result_columns: Arc<ResultColumns>,
     pub(crate) audit: AuditLog,
-    pub(crate) access: Arc<Authorizer>,
+    pub access: Arc<Authorizer>,
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) tables: Arc<TableResolver>,
     pub(crate) history: Arc<History>,
-    pub(crate) listings: Arc<Listings>,
+    pub listings: Arc<Listings>,
     pub(crate) accounts: Arc<AccountStatements>,
     pub(crate) registrar: Arc<TableRegistrar>,
 }
@@ -77,7 +77,6 @@ impl Engine {
     }
 
     /// Like [`Self::new`], for a coordinator that monitors its disk, its warehouse and its backups.
-    #[doc(hidden)]
     pub fn with_node_stats(
         context: Context,
         progress: LiveProgress,
@@ -160,7 +159,6 @@ impl Engine {
     }
 
     /// The context for commits.
-    #[doc(hidden)]
     pub fn context(&self) -> Context {
         Context {
             replica: self.replica.clone(),

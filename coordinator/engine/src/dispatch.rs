@@ -199,10 +199,6 @@ impl Engine {
 
             // File locations and their contents.
             Statement::CreateConnection { name, mode, options } => {
-                let options = options.with_kind(options.storage_type);
-                self.proposer.command(handle, self.bind_connection(name, mode, options)?).await
-            }
-            Statement::CreateStoreConnection { name, mode, options } => {
                 self.proposer.command(handle, self.bind_connection(name, mode, options)?).await
             }
             Statement::AlterConnection(alter) => self.alter_connection(handle, alter).await,

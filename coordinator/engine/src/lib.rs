@@ -4,17 +4,12 @@
 //! [`StatementHandle`]s from the services and returns [`Execution`]s. Never decodes row data or runs a query itself. All
 //! changes go through proposals, each under a key derived from the handle, so running a handle twice applies its changes once.
 
-#![doc(hidden)]
-
 mod accounts;
-#[doc(hidden)]
 pub mod client_writes;
 mod core;
-mod delegates;
 mod dispatch;
 mod file_events;
 mod history;
-#[doc(hidden)]
 pub mod job_keys;
 mod jobs;
 mod listing;
@@ -22,11 +17,9 @@ pub mod monitor;
 mod parse;
 mod query;
 mod registration;
-#[doc(hidden)]
 pub mod rest_catalog;
 mod result_columns;
 mod retries;
-#[doc(hidden)]
 pub mod scripts;
 mod statement_results;
 mod statements;
@@ -41,10 +34,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use stevedore_bind::audited::{self, begin_entry};
 use stevedore_bind::class::{Class, ResultKind};
-#[doc(hidden)]
-pub use stevedore_bind::legacy;
 use stevedore_bind::name_errors::with_name_position;
-pub use stevedore_bind::results;
 use stevedore_bind::results::schema_of;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_parser::ast::Statement;
@@ -57,38 +47,18 @@ use uuid::Uuid;
 
 pub use self::core::Engine;
 pub use self::jobs::{JobProgress, SubmittedJob};
-#[doc(hidden)]
-pub use self::listing::jobs::needs_worker;
-#[doc(hidden)]
-pub use self::listing::jobs::seen_job;
+pub use self::listing::Listings;
+pub use self::listing::jobs::{needs_worker, seen_job};
 pub use self::listing::tables::{STREAM, TABLE, TableListing, VIEW};
-#[doc(hidden)]
 pub use self::query::load_plan::PlanningServer;
 use self::statements::checks::Checks;
-#[doc(hidden)]
 pub use self::statements::copy::for_pipe::PipeBinder;
-#[doc(hidden)]
 pub use self::statements::create_or_alter::applied::DefinitionRecord;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
 
-#[doc(hidden)]
-pub use stevedore_access::row_values;
-pub use stevedore_bind::columns::system::{CATALOG, SYSTEM_VIEW};
-#[doc(hidden)]
-pub use stevedore_bind::execution::Reply;
-pub use stevedore_bind::execution::{Execution, SessionChange, change_values};
-pub use stevedore_bind::session::handle::{
-    DEFAULT_USER, Description, NO_SESSION, StatementHandle, StatementKind, TransactionRef,
-};
-pub use stevedore_bind::session::identity::{DATABEND, DATABEND_VERSION, IDENTIFY_AS};
-#[doc(hidden)]
-pub use stevedore_bind::session::settings::DEFAULT_IDLE_SECONDS;
-#[doc(hidden)]
-pub use stevedore_bind::session::settings::IDEMPOTENCY_KEY;
-#[doc(hidden)]
-pub use stevedore_bind::session::settings::WAREHOUSE;
-#[doc(hidden)]
-pub use stevedore_bind::session::settings::is_default_setting;
+use stevedore_bind::execution::Execution;
+use stevedore_bind::execution::Reply;
+use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind};
 
 impl Engine {
     /// Returns the kind of a statement and the schema of its rows. Changes nothing.
@@ -100,7 +70,6 @@ impl Engine {
     }
 
     /// With `may_defer`, a statement that cannot be planned without the values of its parameters is described without columns.
-    #[doc(hidden)]
     pub async fn describe_with(&self, handle: &StatementHandle, may_defer: bool) -> Result<Description> {
         // Execution writes its own audit record; this one covers statements that fail earlier.
         let mut entry = begin_entry(&self.audit, handle).only_failure();
@@ -109,7 +78,6 @@ impl Engine {
     }
 
     /// The columns of a running statement, if it has any. Not available in a transaction, which an error here would fail.
-    #[doc(hidden)]
     pub async fn columns_ahead(
         &self,
         handle: &StatementHandle,
@@ -153,7 +121,6 @@ impl Engine {
     }
 
     /// Notes for the client about a statement that is allowed to run.
-    #[doc(hidden)]
     pub async fn notes(&self, handle: &StatementHandle, statement: &Statement) -> Vec<String> {
         statements::checks::standing_notes(self, handle, statement).boxed().await
     }
@@ -195,7 +162,6 @@ impl Engine {
     }
 
     /// Like [`Self::execute`], but leaves the rows of a query encoded.
-    #[doc(hidden)]
     pub async fn reply(&self, handle: &StatementHandle) -> Result<Reply> {
         let mut entry = begin_entry(&self.audit, handle);
         match self.execute_for(handle, &mut entry).await {

@@ -73,7 +73,6 @@ impl Engine {
     }
 
     /// Parses a handle's statement in its session's catalog. Also returns the external catalogs that it names.
-    #[doc(hidden)]
     pub fn parse(&self, handle: &StatementHandle) -> Result<(Statement, BTreeSet<String>)> {
         let catalog = external_catalogs::catalog_of_session(&*self.replica.local(), &handle.database)?;
         let facts = match catalog {
@@ -86,7 +85,6 @@ impl Engine {
     }
 
     /// Checks that a client binds exactly one value to each parameter. The execution reports an invalid statement.
-    #[doc(hidden)]
     pub fn check_bound_values(&self, handle: &StatementHandle, values: usize) -> Result<()> {
         let Ok((statement, _)) = self.parse(handle) else { return Ok(()) };
         let parameters = statement.parameters();

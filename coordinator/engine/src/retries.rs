@@ -7,10 +7,10 @@
 use stevedore_bind::class::Class;
 use stevedore_bind::execution::{Execution, Reply};
 use stevedore_bind::session::handle::{StatementHandle, age_ms};
-use stevedore_cluster::config::DAY_MS;
 use stevedore_parser::ast::{PipeStatement, Statement};
 use stevedore_state::result::CommandResult;
 use stevedore_state::{jobs, statements};
+use stevedore_types::clock::DAY_MS;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 

@@ -386,7 +386,6 @@ impl Engine {
     }
 
     /// Passes a statement's result through. An error fails its transaction.
-    #[doc(hidden)]
     pub async fn or_fail<T>(&self, handle: &StatementHandle, result: Result<T>) -> Result<T> {
         if let (Some(transaction), Err(error)) = (handle.transaction, &result) {
             fail(&self.replica, &self.failed, transaction.id, error).await;

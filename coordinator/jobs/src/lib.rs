@@ -4,9 +4,6 @@
 //! and the [`scheduler`] leases them to workers and commits their results. Each phase is
 //! recorded in the replicated state, so a new leader resumes a job where it stopped.
 
-#![doc(hidden)]
-
-mod compat;
 pub mod constraints;
 pub mod keyed;
 pub mod loads;

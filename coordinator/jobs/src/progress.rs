@@ -116,7 +116,6 @@ impl LiveProgress {
 }
 
 /// Exports the progress of long-running loads to Prometheus while this node is the leader. Never returns.
-#[doc(hidden)]
 pub async fn measure(live: LiveProgress, page: Metrics) {
     let mut rounds = tokio::time::interval(Duration::from_secs(1));
     rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -148,7 +147,6 @@ fn long_loads(replica: &Replica) -> Result<Vec<Job>> {
 
 /// The phase to show to users. An append-only job commits directly from Running, so it is shown as committing while it
 /// waits for its commit.
-#[doc(hidden)]
 pub fn display_phase(view: &dyn ReadView, job: &Job) -> Result<JobPhase> {
     let is_done = job.phase == JobPhase::Running && job.all_accepted();
     let waits = is_done && jobs::job_columns(view, job.id)?.is_none();
@@ -158,14 +156,12 @@ pub fn display_phase(view: &dyn ReadView, job: &Job) -> Result<JobPhase> {
 /// Shown in place of the phase if the outcome of a commit to an external catalog cannot be determined.
 pub(crate) const IN_DOUBT: &str = "in_doubt";
 
-#[doc(hidden)]
 pub fn phase_name(job: &Job, phase: JobPhase) -> &'static str {
     if job.doubt().is_some() { IN_DOUBT } else { phase.as_str() }
 }
 
 /// A job's progress and speed. Unknown values are `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Pace {
     /// The percentage of input bytes.
     pub percent: Option<u64>,

@@ -13,7 +13,6 @@ use stevedore_types::zone_rules::ZoneRules;
 use stevedore_types::{Error, Result};
 
 /// Begins the session name of a task run.
-#[doc(hidden)]
 pub const TASK_SESSION_PREFIX: &str = "task-";
 
 /// Due ticks are counted up to this limit.

@@ -31,7 +31,6 @@ pub async fn bind_now(replica: &Replica, binder: &dyn Binder, pipe: &mut Pipe) -
 }
 
 /// The note for a new pipe whose table got its rows in another way, as in a migration.
-#[doc(hidden)]
 pub fn note_for_unknown_rows(view: &dyn ReadView, bound: &BoundPipe) -> Result<Option<String>> {
     let has_unknown_rows = !pipes::is_empty_table(view, &bound.table)?
         && !pipes::is_filled_by_pipes(view, &bound.table)?

@@ -73,9 +73,7 @@ fn scope_access(rights: &Rights, stores: &Stores, pipe: &Pipe) -> Result<EventAc
             Some(ConnectionRef::Named { name, .. }) => {
                 return Access::Connection(name.clone()).is_held_by(rights).map(EventAccess::granted_if);
             }
-            Some(ConnectionRef::Inline(options)) => {
-                options.with_kind(StoreKind::of_uri(url)?).wants_machine_identity()
-            }
+            Some(ConnectionRef::Inline(options)) => options.wants_machine_identity(),
             None => pipe.scope.store.kind == StoreKind::S3.as_str(),
         };
         let may_read =

@@ -4,8 +4,6 @@
 //! Only the name of a file is taken from an event. The store reports its version, and the ledger decides whether it is loaded.
 //! Any step can be interrupted and repeated by another leader.
 
-#![doc(hidden)]
-
 pub mod adoption;
 mod baseline;
 mod batch_result;

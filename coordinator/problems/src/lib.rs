@@ -4,8 +4,6 @@
 //! so the list never lags behind its causes. The leader's `watcher` repeats the survey, records when problems open and close, and
 //! queues their announcements. It sends nothing itself, and a survey never changes anything.
 
-#![doc(hidden)]
-
 mod finding;
 mod inspector;
 mod list;

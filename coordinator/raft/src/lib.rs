@@ -19,7 +19,6 @@ mod handle;
 pub mod identity;
 mod liveness;
 pub mod log_store;
-#[doc(hidden)]
 pub mod memory_network;
 pub mod node;
 mod proposals;

@@ -564,12 +564,10 @@ pub fn contents(table: TableId, generation: u64) -> Key {
     ledger_annex(table, generation).u8(b'i')
 }
 /// Takes the place of [`contents`] from feature level 6 on. A file has an entry for each of its digests.
-#[doc(hidden)]
 pub fn digests(table: TableId, generation: u64) -> Key {
     ledger_annex(table, generation).u8(b'I')
 }
 /// The checksums that cover only some ranges of their files, by job and file index.
-#[doc(hidden)]
 pub fn partial_checksums(table: TableId, generation: u64) -> Key {
     ledger_annex(table, generation).u8(b'C')
 }

@@ -2,8 +2,6 @@
 //!
 //! Knows no rule by which the state changes. Fails only if the store is unreadable or a record is corrupt.
 
-#![doc(hidden)]
-
 pub mod keys;
 pub mod overlay;
 pub mod view;

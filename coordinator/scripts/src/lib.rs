@@ -5,8 +5,6 @@
 //! journal before that statement starts. This crate evaluates no expression and checks no privilege: its [`Host`]
 //! runs ordinary statements as the caller.
 
-#![doc(hidden)]
-
 mod calls;
 pub mod definition;
 mod frame;

@@ -392,12 +392,10 @@ pub enum Command {
     ForgetJobs {
         jobs: Vec<JobId>,
     },
-    #[doc(hidden)]
     LoadStep {
         job: JobId,
         step: crate::ledger::LoadStep,
     },
-    #[doc(hidden)]
     PipeStep {
         name: String,
         id: crate::pipes::PipeId,
@@ -423,16 +421,11 @@ pub enum Command {
         round: u32,
         step: RemovalStep,
     },
-    #[doc(hidden)]
     Keyed(KeyedCommand),
-    #[doc(hidden)]
     Procedure(ProcedureCommand),
     View(ViewCommand),
-    #[doc(hidden)]
     Redefine(crate::redefine::Redefinition),
-    #[doc(hidden)]
     Imports(ImportCommand),
-    #[doc(hidden)]
     Vacuum(VacuumCommand),
     /// Changes by other engines, through the Iceberg REST catalog.
     External(ExternalCommand),
@@ -445,13 +438,11 @@ pub enum Command {
     /// Multi-statement transactions.
     Transaction(TransactionCommand),
     /// Lets a transaction use a table that was created after it began, as the table is now.
-    #[doc(hidden)]
     AdmitTable {
         transaction: TransactionId,
         table: TableId,
     },
     /// Records that a transaction's client is about to run a job that commits on its own.
-    #[doc(hidden)]
     NoteOutsideJob {
         transaction: TransactionId,
         job: JobId,
@@ -460,22 +451,17 @@ pub enum Command {
         truncated: Option<(TableId, u64)>,
     },
     /// What clients have set in their sessions.
-    #[doc(hidden)]
     Session(SessionCommand),
     /// Open problems, and their announcements to webhooks.
-    #[doc(hidden)]
     Problem(ProblemCommand),
     /// The statement with which a script has last defined an object.
-    #[doc(hidden)]
     RecordDefinition {
         object: crate::applied_definitions::DefinedObject,
         sql: String,
     },
     /// Where the rows of rebuilt tables are from, and swaps.
-    #[doc(hidden)]
     Rebuild(RebuildCommand),
     /// Like [`ExternalCommand::Commit`]. The warnings are stored only if it commits.
-    #[doc(hidden)]
     CommitWithWarnings {
         created: Vec<NewTable>,
         changed: Vec<TableChange>,
@@ -496,40 +482,33 @@ pub enum Command {
         command: Box<Command>,
     },
     /// Wraps a command that defines an object, and records by whose privileges that object uses others.
-    #[doc(hidden)]
     Sponsored {
         changes: Vec<AccessChange>,
         command: Box<Command>,
     },
     /// Wraps a command that has notes or file reports, and adds their codes and fields.
-    #[doc(hidden)]
     Diagnosed {
         diagnostics: JobDiagnostics,
         command: Box<Command>,
     },
 
     /// Records that all workers support a feature level.
-    #[doc(hidden)]
     RaiseWorkerLevel {
         level: u32,
     },
     /// Records that an SFTP server has rejected the password with this id.
-    #[doc(hidden)]
     RecordRejectedPassword {
         id: String,
     },
     /// Replaces the former root of a local warehouse in every record. Both are absolute paths that end with a slash.
-    #[doc(hidden)]
     RelocateWarehouse {
         from: String,
         to: String,
     },
     /// `None` lets a copy act as its original did.
-    #[doc(hidden)]
     RecordCopiedDirectory {
         copy: Option<crate::copied_directory::CopiedDirectory>,
     },
-    #[doc(hidden)]
     ProtectPaths {
         paths: std::collections::BTreeSet<String>,
     },

@@ -200,7 +200,6 @@ pub fn add_table(view: &dyn ReadView, now_ms: UnixMillis, new: &NewTable) -> Res
 }
 
 /// Sets the imported paths of a table that was registered after the backup.
-#[doc(hidden)]
 pub fn set_imports(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -228,7 +227,6 @@ pub fn rename_table(
 }
 
 /// Exchanges the names of two tables that were swapped after the backup.
-#[doc(hidden)]
 pub fn exchange_names(view: &dyn ReadView, now_ms: UnixMillis, tables: [TableId; 2]) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
         let first = require(writes.view(), tables[0])?;
@@ -252,7 +250,6 @@ pub fn drop_table(view: &dyn ReadView, now_ms: UnixMillis, table: TableId) -> Re
 }
 
 /// Rules out the UNDROP of a table that was vacuumed after the backup. The next VACUUM deletes any files that are left.
-#[doc(hidden)]
 pub fn begin_vacuum(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -449,7 +446,6 @@ pub fn update_ledger(
 }
 
 /// Replays the other names of a job's files, which are in `store`.
-#[doc(hidden)]
 pub fn put_aliases(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -464,7 +460,6 @@ pub fn put_aliases(
     })
 }
 
-#[doc(hidden)]
 pub fn put_facts(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -475,7 +470,6 @@ pub fn put_facts(
     written(view, now_ms, |writes| Ok(TableLedger::of(&require(view, table)?).put_facts(writes, job, facts)?))
 }
 
-#[doc(hidden)]
 pub fn put_unread(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -488,7 +482,6 @@ pub fn put_unread(
     })
 }
 
-#[doc(hidden)]
 pub fn put_partial_checksum(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -501,7 +494,6 @@ pub fn put_partial_checksum(
     })
 }
 
-#[doc(hidden)]
 pub fn set_pipe_paused(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -511,12 +503,10 @@ pub fn set_pipe_paused(
     written(view, now_ms, |writes| pipes::restore::set_paused(writes, pipe.clone(), is_paused))
 }
 
-#[doc(hidden)]
 pub fn drop_pipe(view: &dyn ReadView, now_ms: UnixMillis, pipe: &Pipe) -> Result<WriteBatch> {
     written(view, now_ms, |writes| pipes::restore::remove(writes, pipe))
 }
 
-#[doc(hidden)]
 pub fn put_keyed(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -526,7 +516,6 @@ pub fn put_keyed(
     written(view, now_ms, |writes| keyed::restore(writes, table, offset))
 }
 
-#[doc(hidden)]
 pub fn put_base_folder(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -536,7 +525,6 @@ pub fn put_base_folder(
     written(view, now_ms, |writes| keyed::restore_base_folder(writes, change_table, base))
 }
 
-#[doc(hidden)]
 pub fn detach_keyed(view: &dyn ReadView, now_ms: UnixMillis, table: &KeyedTable) -> Result<WriteBatch> {
     written(view, now_ms, |writes| keyed::remove(writes, table))
 }

@@ -12,7 +12,6 @@ use stevedore_types::secret::Sealed;
 use stevedore_types::{Error, Result};
 
 use crate::catalog::{self, StageKind, StageSource};
-pub use crate::compat::in_sealing::*;
 use crate::event::Event;
 use crate::event_sources::{self, Channel};
 use crate::result::CommandResult;
@@ -64,7 +63,6 @@ pub enum SecretLocation {
     /// The token of a notification integration of type HTTP.
     EventToken { integration: String },
     /// The WEBHOOK_SECRET of a notification integration. Feature level 4.
-    #[doc(hidden)]
     WebhookSecret { integration: String },
     /// The SQL of a task that has a signed URL. Feature level 7.
     Task { name: String, part: String },
@@ -81,7 +79,6 @@ impl SecretLocation {
         Self::WebhookHeader { integration: integration.to_owned() }
     }
 
-    #[doc(hidden)]
     pub fn webhook_secret(integration: &str) -> Self {
         Self::WebhookSecret { integration: integration.to_owned() }
     }

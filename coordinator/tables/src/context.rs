@@ -45,7 +45,6 @@ impl Context {
         SpecContext { stores: &self.stores, committer: &self.committer, scheduling: &self.scheduling }
     }
 
-    #[doc(hidden)]
     pub fn spec(&self, job: JobId) -> Result<JobSpec> {
         jobs::job_spec(&*self.replica.local(), job)?
             .ok_or_else(|| Error::internal(format!("job {job} has no specification")))

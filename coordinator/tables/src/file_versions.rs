@@ -81,7 +81,6 @@ impl<'a> FileVersions<'a> {
 }
 
 /// The [`upload_prefix`] of a path of the local store.
-#[doc(hidden)]
 pub fn prefix_of_uploads(path: &str) -> String {
     let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
     upload_prefix(&format!("{}/{name}", resolved_folder(folder)))

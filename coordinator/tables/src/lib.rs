@@ -3,12 +3,9 @@
 //! Every change of a table goes through [`commit`]. This layer proposes commands and never writes the state itself. It deletes the
 //! files of a commit only if the commit was certainly not applied.
 
-#![doc(hidden)]
-
 pub mod catalog;
 pub mod commit;
 pub mod committer;
-mod compat;
 pub mod context;
 pub mod external;
 pub mod file_versions;

@@ -107,14 +107,12 @@ pub async fn saved_imports(warehouse: &Store, table: Uuid) -> Result<Vec<String>
 
 impl Stores {
     /// What a worker needs to reach the files of the table that has this metadata file, and no others.
-    #[doc(hidden)]
     pub fn table_access(&self, view: &dyn ReadView, metadata_location: &str) -> Result<v1::StorageAccess> {
         let scope = of_table(view, self.warehouse().store(), table_directory(metadata_location))?;
         Ok(access_of(&self.warehouse().spec().clone().confined(&scope)))
     }
 
     /// The warehouse, confined to the directory of the table that has this metadata file. For listing and deleting.
-    #[doc(hidden)]
     pub fn table_store(&self, metadata_location: &str) -> Store {
         let warehouse = self.warehouse().store();
         warehouse.confined(with_imports(warehouse, table_directory(metadata_location), &[]))

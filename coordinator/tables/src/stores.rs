@@ -32,6 +32,7 @@ use stevedore_types::feature_level::first_version;
 use stevedore_types::file_identity::{FileEntry, StoreIdentity};
 use stevedore_types::ids::StageId;
 use stevedore_types::location::aliases::ENDPOINT_ALIASES;
+use stevedore_types::location::azure::{self, AzureUri};
 use stevedore_types::location::signatures::Signatures;
 use stevedore_types::location::{Location, internal_identity, signatures};
 use stevedore_types::manifest::ManifestScope;
@@ -40,7 +41,6 @@ use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, Result, connection_options, sftp};
 
 use crate::rest_client::RestClients;
-use stevedore_types::location::azure::{self, AzureUri};
 
 /// The owner of the secrets that a statement has beside a URI.
 const STATEMENT_OWNER: &str = "statement";
@@ -206,7 +206,6 @@ impl ResolvedSource {
     }
 
     /// The rule of [`Self::name_of`], for the ledger.
-    #[doc(hidden)]
     pub fn naming(&self) -> FileNaming {
         FileNaming { folder: self.base.folder_path().to_owned(), is_url: self.base.kind().is_http() }
     }
@@ -228,7 +227,6 @@ impl ResolvedSource {
     }
 
     /// Lists the files of a COPY: the data files or, with MANIFEST, those that the manifests name.
-    #[doc(hidden)]
     pub fn files_to_load(&self, manifest: Option<ManifestScope>, plan: ListPlan) -> Result<DataFiles> {
         let scope = match manifest {
             None => return Ok(self.store.list_data_with(&self.prefix, self.list_options()?, plan)),
@@ -239,7 +237,6 @@ impl ResolvedSource {
         Ok(self.store.list_manifest_entries(&self.prefix, self.list_options()?, scope))
     }
 
-    #[doc(hidden)]
     pub fn list_options(&self) -> Result<ListOptions> {
         let pattern = self.pattern.as_deref().map(StagePattern::new).transpose()?;
         Ok(ListOptions { files: self.files.clone(), pattern })
@@ -251,7 +248,6 @@ impl ResolvedSource {
     }
 
     /// The note of a COPY whose listing has no data file.
-    #[doc(hidden)]
     pub async fn no_match_note(&self) -> String {
         let storage_type = self.store.root().kind();
         let hint = if !storage_type.is_http() && self.prefix.contains(['*', '?']) {
@@ -280,19 +276,16 @@ impl ResolvedSource {
     }
 
     /// Whether the files are in the cluster's own storage.
-    #[doc(hidden)]
     pub fn is_internal(&self) -> bool {
         self.identity.kind == internal_identity("").kind
     }
 
     /// The identities of the connection's ENDPOINT_ALIASES.
-    #[doc(hidden)]
     pub fn declared_aliases(&self) -> &[StoreIdentity] {
         &self.aliases
     }
 
     /// The endpoint of an identity that does not specify one.
-    #[doc(hidden)]
     pub fn default_endpoint(&self) -> &'static str {
         match self.store.root().kind() {
             StoreKind::Gcs => "https://storage.googleapis.com",
@@ -338,13 +331,11 @@ impl Stores {
     }
 
     /// Enables SFTP stores.
-    #[doc(hidden)]
     pub fn set_lease_arbiter(&self, arbiter: Arc<dyn LeaseArbiter>) {
         self.cache.set_lease_arbiter(arbiter);
     }
 
     /// Lets the program that embeds the coordinator allow more local directories. They replace those of the previous call.
-    #[doc(hidden)]
     pub fn set_further_fs_roots(&self, roots: Vec<PathBuf>) {
         *self.further_fs_roots.lock() = roots;
     }
@@ -392,7 +383,6 @@ impl Stores {
         self.policy.allow_ambient_credentials
     }
 
-    #[doc(hidden)]
     pub fn policy(&self) -> &StoragePolicy {
         &self.policy
     }
@@ -407,7 +397,6 @@ impl Stores {
     }
 
     /// The options of a stored connection, with its secrets decrypted.
-    #[doc(hidden)]
     pub fn open_connection(&self, connection: &catalog::Connection) -> Result<StoreOptions> {
         Ok(StoreOptions {
             kind: StoreKind::parse(&connection.storage_type)?,
@@ -416,7 +405,6 @@ impl Stores {
         })
     }
 
-    #[doc(hidden)]
     pub fn open_all(
         &self,
         owner: &str,
@@ -666,7 +654,6 @@ fn require_level(view: &dyn ReadView, level: u32, what: &str) -> Result<()> {
 
 /// Returns the URL to store, and the secrets extracted from it. Nothing is extracted while the cluster may have members
 /// that do not support this.
-#[doc(hidden)]
 pub fn extract_signatures(view: &dyn ReadView, url: &str) -> Result<(String, Signatures)> {
     let (public, signatures) = signatures::extract(url);
     let is_sealed = !signatures.is_empty() && feature_level(view)? >= signatures::LEVEL;
@@ -697,7 +684,6 @@ fn stage_location(stage: &Stage) -> LocationPlan {
     }
 }
 
-#[doc(hidden)]
 pub fn external_location(stage: &str, url: &str, source: &StageSource) -> LocationPlan {
     match source {
         StageSource::Named(connection) => {

@@ -15,7 +15,6 @@ use tokio::sync::oneshot;
 use crate::committer::Append;
 
 /// The maximum number of jobs that commit together.
-#[doc(hidden)]
 pub const MAX_GROUP_SIZE: usize = 128;
 /// A version costs the same for one job as for a hundred. After a group commit, the next group waits for more jobs for this
 /// multiple of the commit's duration, up to a limit that clients do not notice.
@@ -30,7 +29,6 @@ pub struct TableQueues(Mutex<HashMap<TableId, Arc<TableQueue>>>);
 
 /// The jobs and statements that are waiting to commit to a table.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct TableQueue {
     /// The commit lock, granted in request order.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
@@ -42,7 +40,6 @@ pub struct TableQueue {
 }
 
 /// A job with rows to add.
-#[doc(hidden)]
 pub struct QueuedAppend {
     pub job: JobId,
     pub spec: JobSpec,
@@ -52,7 +49,6 @@ pub struct QueuedAppend {
 }
 
 impl TableQueues {
-    #[doc(hidden)]
     pub fn of(&self, table: TableId) -> Arc<TableQueue> {
         let mut queues = self.0.lock();
         if queues.len() > MAX_IDLE {

@@ -1,7 +1,7 @@
 //! File format options: any names and values yield a result or an error, and a format round-trips through its text form.
 
 use arbitrary::Unstructured;
-use stevedore_sql::Statement;
+use stevedore_parser::Statement;
 use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
 
 use crate::knobs;
@@ -52,7 +52,7 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
     };
     let Some(format) = format else { return Ok(()) };
     let sql = format!("CREATE FILE FORMAT f {format}");
-    match stevedore_sql::parse(&sql) {
+    match stevedore_parser::parse(&sql) {
         Ok(Statement::CreateFileFormat { format: again, .. }) => assert_eq!(*again, format, "{sql}"),
         other => panic!("{sql}: {other:?}"),
     }

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use stevedore::client::Client;
-use stevedore_coordinator::config::Scheduling;
+use stevedore_cluster::config::Scheduling;
 use stevedore_coordinator::node::StartOptions;
 use stevedore_proto::v1;
 use stevedore_server::timer::TestClock;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use stevedore_coordinator::config::Scheduling;
+use stevedore_cluster::config::Scheduling;
 use stevedore_coordinator::node::StartOptions;
 use stevedore_integration_tests::objectstore::Operation;
 use stevedore_integration_tests::site::Site;

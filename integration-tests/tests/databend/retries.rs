@@ -7,7 +7,7 @@ use futures::TryStreamExt;
 use prost::Message;
 use serde_json::Value;
 use stevedore::client::Client;
-use stevedore_coordinator::engine::StatementHandle;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_integration_tests::{files, show, wait};

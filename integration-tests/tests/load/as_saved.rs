@@ -1,7 +1,7 @@
 //! Text files as people, spreadsheets and programs save them. With no format options, they must load as the table that a person
 //! would expect.
 
-use stevedore::load::Header;
+use stevedore_detect::Header;
 use stevedore_integration_tests::files;
 use stevedore_integration_tests::instance::TestInstance;
 

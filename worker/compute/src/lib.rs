@@ -2,8 +2,6 @@
 //!
 //! Release builds optimize this crate for speed. Code that runs once per statement belongs in `stevedore_query`.
 
-#![doc(hidden)]
-
 pub mod canonical;
 pub mod error;
 pub mod execution;

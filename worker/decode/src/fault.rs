@@ -386,7 +386,6 @@ impl DecodedBatch {
     }
 
     /// One for each of `errors`. Without [`DecodeSpec::keeps_faults`], each has only its message.
-    #[doc(hidden)]
     pub fn faults(&self) -> Vec<RowFault> {
         let json = self.batch.schema_ref().metadata().get(FAULTS_KEY);
         let kept: Option<PackedFaults> = json.and_then(|json| serde_json::from_str(json).ok());

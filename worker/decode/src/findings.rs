@@ -221,10 +221,8 @@ impl Found {
 }
 
 /// A file's number in its statement, and the offset at which the part that is read begins.
-#[doc(hidden)]
 pub type FileKey = (u32, u64);
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct FileFindings {
     pub notes: Vec<Note>,
@@ -265,7 +263,6 @@ impl Findings {
     }
 
     /// The text must not name the file, so that equal notes of several files become one.
-    #[doc(hidden)]
     pub fn add_note(&self, note: Note) {
         lock(&self.found).add_note(&note);
     }
@@ -339,13 +336,11 @@ impl Findings {
         Note::texts(self.typed_notes())
     }
 
-    #[doc(hidden)]
     pub fn typed_notes(&self) -> Vec<Note> {
         lock(&self.found).to_notes()
     }
 
     /// Complete once the file has ended.
-    #[doc(hidden)]
     pub fn of_file(&self, file: FileKey) -> FileFindings {
         lock(&self.files).get(&file).cloned().unwrap_or_default()
     }
@@ -371,7 +366,6 @@ impl Findings {
     }
 }
 
-#[doc(hidden)]
 impl DecodeSpec {
     /// The spec for a reader that decodes one file at a time, and calls [`Self::end_files`] after each.
     pub fn for_reader(self: &Arc<Self>) -> Arc<Self> {

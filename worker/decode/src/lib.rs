@@ -7,22 +7,18 @@
 pub mod arrow_ipc;
 pub mod avro;
 pub(crate) mod batches;
-#[doc(hidden)]
 pub mod binding;
 pub(crate) mod bits;
 pub mod blocks;
 pub mod cast;
 mod cells;
-#[doc(hidden)]
 pub mod changes;
 pub mod charset;
 pub(crate) mod columnar;
 mod columns;
-mod compat;
 pub(crate) mod csv;
 pub mod decompress;
 pub mod errors;
-#[doc(hidden)]
 pub mod fault;
 pub mod findings;
 pub mod json;
@@ -48,11 +44,7 @@ pub(crate) mod xml;
 pub use csv::header;
 pub use padded::Padded;
 
-pub use crate::compat::in_root::*;
-
-#[doc(hidden)]
 pub use batches::selected;
-#[doc(hidden)]
 pub use columnar::columns_in_sql;
 
 pub use self::csv::first_lines::{Accepted, ByPosition, Layouts};

@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 
 /// The positions of a file's columns by name.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct NameIndex<'a> {
     exact: HashMap<&'a str, Vec<usize>>,

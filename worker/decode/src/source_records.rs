@@ -63,7 +63,6 @@ impl SourceRecords {
     }
 
     /// Like [`Self::format`], for row numbers.
-    #[doc(hidden)]
     pub fn format_rows(&self, rows: &[u64], spec: &DecodeSpec) -> Result<LargeStringArray> {
         // Several rows of one record may be rejected.
         let by_record = rows.chunk_by(|a, b| a == b);

@@ -91,13 +91,10 @@ pub struct CastOptions {
     /// Whether schema evolution inferred the type. If so, `lossless` forbids rounding a fraction even for FLOAT.
     pub inferred: bool,
     /// NAN_DISPLAY, for strings that come from a file.
-    #[doc(hidden)]
     pub nan_display: Option<String>,
     /// Whether every rejected string gets a suggested format option, and not only the first ones of an array.
-    #[doc(hidden)]
     pub hints_all: bool,
     /// Up to this many digits, leading zeros in a partition directory are padding.
-    #[doc(hidden)]
     pub padded_directory_digits: usize,
     /// In a load, `lossless` accepts digits below a microsecond and binary noise, but no other rounding of a FLOAT.
     pub is_of_load: bool,
@@ -134,7 +131,6 @@ impl Default for CastOptions {
 }
 
 /// When a file must have one of its table's columns.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SharedColumn {
     UnlessEvolving,
@@ -168,16 +164,12 @@ pub struct DecodeSpec {
     /// Binary formats then read all columns of a file.
     pub keeps_records: bool,
     /// Whether batches also carry the fields of their row errors.
-    #[doc(hidden)]
     pub keeps_faults: bool,
     /// Whether only the first row error of a batch gets a message, because the caller reads their fields.
-    #[doc(hidden)]
     pub omits_messages: bool,
     /// Whether the last column gets the fields that the others do not take. See [`DecodeSpec::rescue_into`].
-    #[doc(hidden)]
     pub rescues: bool,
     /// If set, the whole row is returned as a struct of the values at these paths. See [`DecodeSpec::has_row_paths`].
-    #[doc(hidden)]
     pub row_paths: Option<Arc<PathSet>>,
     /// Set for a load whose format has no header.
     pub by_position: Option<Arc<ByPosition>>,
@@ -189,11 +181,8 @@ pub struct DecodeSpec {
     /// Whether the columns are all that the table accepts. If so, an unknown
     /// NDJSON or JSON field fails the file as invalid input.
     pub evolves: bool,
-    #[doc(hidden)]
     pub shared: SharedColumn,
-    #[doc(hidden)]
     pub contract: Arc<Contract>,
-    #[doc(hidden)]
     pub selection: Arc<Selection>,
     /// Columns whose value may come from the file's path. If missing, they are marked as defaulted regardless of
     /// MISSING_FIELD_AS.
@@ -270,7 +259,6 @@ impl DecodeSpec {
     }
 
     /// Whether a format supports `row_paths`.
-    #[doc(hidden)]
     pub fn has_row_paths(kind: FormatKind) -> bool {
         matches!(kind, FormatKind::Ndjson | FormatKind::Json)
     }
@@ -280,7 +268,6 @@ impl DecodeSpec {
     }
 
     /// Appends the RESCUED_DATA_COLUMN.
-    #[doc(hidden)]
     pub fn rescue_into(&mut self, name: &str) {
         self.rescues = true;
         self.columns.push(OutputColumn {
@@ -293,7 +280,6 @@ impl DecodeSpec {
     }
 
     /// All columns but the RESCUED_DATA_COLUMN.
-    #[doc(hidden)]
     pub fn matched_columns(&self) -> &[OutputColumn] {
         &self.columns[..self.columns.len().saturating_sub(self.rescues.into())]
     }
@@ -305,7 +291,6 @@ impl DecodeSpec {
     }
 
     /// Whether the only column is a VARIANT, which takes whole records if a file has no field for it.
-    #[doc(hidden)]
     pub fn may_take_whole_records(&self) -> bool {
         self.format.kind.is_json()
             && self.must_share()
@@ -332,7 +317,6 @@ impl DecodeSpec {
     }
 
     /// The indexes of the columns of which a file must have one. Empty if any file is accepted.
-    #[doc(hidden)]
     pub fn relating_columns(&self) -> Vec<usize> {
         let all = 0..self.matched_columns().len();
         match &self.shared {
@@ -348,7 +332,6 @@ impl DecodeSpec {
     }
 
     /// Whether a file must be rejected, given which of the columns it has.
-    #[doc(hidden)]
     pub fn is_unrelated(&self, has_column: impl FnMut(usize) -> bool) -> bool {
         let columns = self.relating_columns();
         !columns.is_empty() && !columns.into_iter().any(has_column)
@@ -532,7 +515,6 @@ pub struct Member {
 
 impl Member {
     /// The name of the sheet, if this is one.
-    #[doc(hidden)]
     pub fn sheet(&self) -> Option<&str> {
         crate::xlsx::workbook::sheet_of_label(&self.label)
     }

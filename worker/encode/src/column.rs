@@ -119,7 +119,6 @@ impl FileLayout {
     }
 
     /// Keeps longer strings whole in the statistics of the columns that have these leaves.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_long_bounds(mut self, leaves: impl Iterator<Item = usize>) -> Self {
         for leaf in leaves {
@@ -226,19 +225,16 @@ impl ColumnWriter {
     }
 
     /// From now on, large pages of text wait for [`Self::take_pending`], so that other threads can compress them.
-    #[doc(hidden)]
     pub fn defer_compression(&mut self) {
         self.pages().for_each(Pages::defer_compression);
     }
 
     /// Updates the sizes with the pending pages that have been compressed.
-    #[doc(hidden)]
     pub fn collect_compressed(&mut self) {
         self.pages().for_each(Pages::collect_compressed);
     }
 
     /// Returns the new pages that wait to be compressed.
-    #[doc(hidden)]
     pub fn take_pending(&mut self) -> Vec<PendingPage> {
         self.pages().flat_map(Pages::take_pending).collect()
     }

@@ -12,7 +12,6 @@ mod bit_packing;
 mod booleans;
 mod byte_arrays;
 mod column;
-mod compat;
 mod compress;
 mod consecutive;
 mod delta;
@@ -27,10 +26,7 @@ mod scatter;
 mod workspace;
 
 pub use column::{ColumnWriter, FileLayout, PageOptions, is_compatible, is_text_in_dictionary};
-#[allow(deprecated)]
-pub use compat::{Page, RawPages};
 pub use packer::Packer;
-#[doc(hidden)]
 pub use pages::PendingPage;
 pub use scatter::scatter;
 

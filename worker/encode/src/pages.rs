@@ -64,7 +64,6 @@ impl PageHeader {
 }
 
 /// A page that any thread may compress while its column continues. The column's writer compresses those that remain.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct PendingPage {
     header: PageHeader,

@@ -67,7 +67,6 @@ impl WorkFolder {
 
     /// Opens an owner's part of the disk cache, which grows to `max_bytes` or a quarter of the free space. `None` if the last check
     /// found no usable disk.
-    #[doc(hidden)]
     pub async fn cached_ranges(&self, owner: &str, max_bytes: u64) -> Option<CachedRanges> {
         let free_bytes = self.condition().disk_free?;
         self.ranges.open(&self.path, owner, max_bytes.min(free_bytes / 4)).await
@@ -186,7 +185,6 @@ fn resource_shortage(folder: &Path, disk: u64, memory: Option<u64>) -> Option<St
 }
 
 /// Converts a failure to write spilled rows into an error that names the directory.
-#[doc(hidden)]
 pub fn unwritable(folder: &Path, error: &IoError) -> Error {
     let folder = folder.display();
     match error.kind() {

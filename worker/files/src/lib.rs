@@ -2,9 +2,6 @@
 //!
 //! Memory use is bounded by a budget, beyond which rows spill to disk. This crate does not link a query engine.
 
-#![doc(hidden)]
-
-mod compat;
 pub mod health;
 pub mod infer;
 pub mod messages;

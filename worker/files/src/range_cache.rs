@@ -145,7 +145,6 @@ impl CacheFile {
 }
 
 /// The result of [`CachedRanges::parts`].
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct CachedParts {
     file: Arc<CacheFile>,
@@ -191,24 +190,20 @@ impl CachedRanges {
     }
 
     /// Whether this name was passed here before.
-    #[doc(hidden)]
     pub fn has_seen(&self, name: &str) -> bool {
         !self.with_owned(|owned| owned.seen.insert(name.to_owned()))
     }
 
-    #[doc(hidden)]
     pub fn has_room(&self, bytes: u64) -> bool {
         bytes == 0 || self.file.index.lock().end + bytes <= self.max_bytes
     }
 
-    #[doc(hidden)]
     pub fn parts(&self, name: &str) -> Option<CachedParts> {
         let offsets = self.with_owned(|owned| owned.parts.get(name).cloned())?;
         Some(CachedParts { file: Arc::clone(&self.file), offsets })
     }
 
     /// Stores nothing if the cache is full. Blocks.
-    #[doc(hidden)]
     pub fn insert_parts(&self, name: String, parts: Vec<Vec<u8>>) {
         if let Some(offsets) =
             self.file.append(&Vec::from_iter(parts.iter().map(Vec::as_slice)), self.max_bytes)

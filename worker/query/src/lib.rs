@@ -7,8 +7,6 @@
 //! Never runs DDL or DML, accesses an object that the spec does not name, or blocks the I/O threads. Errors in the statement
 //! (unknown column, bad cast) are reported as invalid input, and errors in files as bad data.
 
-#![doc(hidden)]
-
 // The tests of `stevedore_worker` include `test_support` too, so it refers to this crate by name.
 #[cfg(test)]
 extern crate self as stevedore_query;

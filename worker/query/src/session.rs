@@ -137,19 +137,16 @@ impl PlannedQuery {
     }
 
     /// Like [`Self::parameters`], but considers every use. `targets` has the types in which the last columns will be stored.
-    #[doc(hidden)]
     pub fn parameters_for(&self, targets: &[SqlType]) -> Result<Vec<DataType>> {
         parameter_types::infer(&self.plan, Some(targets)).map_err(|e| from_datafusion(&e))
     }
 
     /// Maps the origin numbers in numbered rows to file names, for the rows read so far.
-    #[doc(hidden)]
     pub fn origins(&self) -> Arc<Origins> {
         Arc::clone(&self.origins)
     }
 
     /// Sorts the query's rows by some keys, if there are any.
-    #[doc(hidden)]
     pub fn sorted_by(mut self, keys: impl FnOnce(&DFSchema) -> Result<Vec<SortExpr>>) -> Result<Self> {
         let expr = keys(self.plan.schema())?;
         if !expr.is_empty() {
@@ -159,7 +156,6 @@ impl PlannedQuery {
     }
 
     /// Prepares the last columns of the result for being stored in columns of these types.
-    #[doc(hidden)]
     pub fn stored_as(self, targets: &[SqlType]) -> Result<Self> {
         let schema = float_variables::with_result_type(self.schema, self.plan.schema(), &DataType::Float64);
         Ok(Self {
@@ -170,7 +166,6 @@ impl PlannedQuery {
     }
 
     /// Makes the query's scans report their progress.
-    #[doc(hidden)]
     pub fn counted_in(mut self, progress: &Arc<ScanProgress>) -> Self {
         self.state.config_mut().set_extension(Arc::clone(progress));
         if let Some(notes) = self.state.config().get_extension::<OrderNotes>() {
@@ -180,37 +175,31 @@ impl PlannedQuery {
     }
 
     /// Limits a query of one numbered table. The scope must not be empty.
-    #[doc(hidden)]
     pub fn limited_to(mut self, scope: ScanScope) -> Self {
         self.state.config_mut().set_extension(Arc::new(scope));
         self
     }
 
     /// Returns the query's scan, if the query only passes through columns of a table.
-    #[doc(hidden)]
     pub fn plain_scan(&self) -> Option<PlainScan> {
         PlainScan::of(&self.plan)
     }
 
     /// Returns the WHERE of a plain scan as a filter on some files of its table, if a decoder can evaluate all of it.
-    #[doc(hidden)]
     pub fn scan_filter(&self, scan: &PlainScan, files: Vec<TableFile>) -> Option<ScanFilter> {
         scan.filter(&self.state, files)
     }
 
     /// Redirects a plain scan to other files of its table.
-    #[doc(hidden)]
     pub fn reading(self, table: IcebergTable) -> Result<Self> {
         Ok(Self { plan: plain_scan::reading(self.plan, table)?, ..self })
     }
 
     /// For each result column that derives from the fields of files, the format in which to cast it.
-    #[doc(hidden)]
     pub fn field_formats(&self) -> &[Option<FieldFormat>] {
         &self.field_formats
     }
 
-    #[doc(hidden)]
     pub fn facts(&self) -> &QueryFacts {
         &self.facts
     }
@@ -293,13 +282,11 @@ impl QueryEngine {
     ///
     /// # Errors
     /// Returns an invalid-input error for an invalid setting.
-    #[doc(hidden)]
     pub fn session(&self, settings: &HashMap<String, String>) -> Result<SessionState> {
         (self.sessions)(settings)
     }
 
     /// Like [`Self::session`], for planning this SQL.
-    #[doc(hidden)]
     pub fn session_for(&self, sql: &str, settings: &HashMap<String, String>) -> Result<SessionState> {
         let mut settings = settings.clone();
         if sql.contains(LEGACY_AT_TIME_ZONE) {
@@ -309,36 +296,30 @@ impl QueryEngine {
     }
 
     /// Bytes of memory that queries hold.
-    #[doc(hidden)]
     pub fn memory_used(&self) -> u64 {
         self.memory.reserved() as u64
     }
 
-    #[doc(hidden)]
     pub fn memory_limit(&self) -> usize {
         self.memory_bytes
     }
 
     /// Forgets the cached footers and small files.
-    #[doc(hidden)]
     pub fn clear_tail_cache(&self) {
         self.sources.tails.cache.clear();
     }
 
     /// Counts as a query in [`Self::oldest_read`] until the result is dropped.
-    #[doc(hidden)]
     pub fn begin_read(&self) -> impl Send + use<> {
         self.readers.begin()
     }
 
     /// How long the oldest query has been reading tables.
-    #[doc(hidden)]
     pub fn oldest_read(&self) -> Duration {
         self.readers.oldest()
     }
 
     /// Returns an empty reservation in the query memory pool, for uses other than queries.
-    #[doc(hidden)]
     pub fn reservation(&self, what: &str) -> MemoryReservation {
         MemoryConsumer::new(what).register(&self.memory)
     }
@@ -352,7 +333,6 @@ impl QueryEngine {
     }
 
     /// Like [`QueryEngine::plan`], but changes the statement after it is parsed.
-    #[doc(hidden)]
     pub fn plan_edited<'a>(
         &'a self,
         spec: &'a QuerySpec,
@@ -362,7 +342,6 @@ impl QueryEngine {
     }
 
     /// Like [`QueryEngine::plan`], for a query of one table. Reuses what was already fetched through `opened`.
-    #[doc(hidden)]
     pub fn plan_on<'a>(
         &'a self,
         spec: &'a QuerySpec,
@@ -402,7 +381,6 @@ impl QueryEngine {
     }
 
     /// Runs a step that plans expressions on a planning thread. The step stops when the returned future is dropped.
-    #[doc(hidden)]
     pub async fn planning<T: Send + 'static>(&self, step: BoxFuture<'static, Result<T>>) -> Result<T> {
         let stop = StopOnDrop(self.guard.begin());
         self.cpu.current().plan(&stop.0, step).await
@@ -412,7 +390,6 @@ impl QueryEngine {
     ///
     /// # Errors
     /// Fails if the table's metadata cannot be read.
-    #[doc(hidden)]
     pub async fn table(&self, scan: &TableScan) -> Result<IcebergTable> {
         let (sources, scan) = (Arc::clone(&self.sources), scan.clone());
         let task = self.sources.io.spawn(async move { sources.table(&scan).await });
@@ -553,7 +530,6 @@ pub fn function_names() -> Result<Vec<String>> {
 }
 
 /// Coerces the types of an expression and folds its constants.
-#[doc(hidden)]
 pub fn simplified(state: &SessionState, expr: Expr, schema: &DFSchema, now: DateTime<Utc>) -> Result<Expr> {
     let context = SimplifyContext::default()
         .with_schema(Arc::new(schema.clone()))

@@ -18,9 +18,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use connect::{Connection, Coordinators};
-use deliver::{Link, deliver};
-use running::{Running, SliceId};
 use stevedore_files::health::WorkerHealth;
 use stevedore_files::storage_access::storage_spec;
 use stevedore_proto::v1::coordinator_message::Message as FromCoordinator;
@@ -35,9 +32,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
-pub use crate::compat::in_session::*;
 use crate::flight_token::FlightToken;
 use crate::slice::SliceExecutor;
+use connect::{Connection, Coordinators};
+use deliver::{Link, deliver};
+use running::{Running, SliceId};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The capacity of the outgoing message queue.

@@ -60,7 +60,6 @@ use stevedore_files::write::Encoders;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{FileReport, SliceRef, SliceSpec, SliceTotals, TableTarget, UnloadSource};
 use stevedore_query::QueryEngine;
-pub use stevedore_query::scans::stage_files::StageFiles;
 use stevedore_query::scans::stage_scan::StageReader;
 use stevedore_status::Dialer;
 use stevedore_storage::Stores;
@@ -89,7 +88,6 @@ pub struct SliceCounters {
     /// The scan progress of the query whose rows are inserted or unloaded.
     pub scanned: Arc<ScanProgress>,
     /// Public only so that a struct literal can end with `..Default::default()`.
-    #[doc(hidden)]
     pub lane: LaneLink,
 }
 

@@ -58,8 +58,6 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-pub use crate::compat::in_transform::*;
-
 /// The inputs for compiling a transform.
 #[derive(Debug, Clone, Copy)]
 pub struct TransformRequest<'a> {

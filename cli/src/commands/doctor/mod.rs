@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use clap::{Args, Subcommand};
-use stevedore_coordinator::config::CoordinatorConfig;
+use stevedore_cluster::config::CoordinatorConfig;
 use stevedore_coordinator::node::StartOptions;
 use stevedore_server::tls::{ClusterTls, Role, SecuredListener, ServerTls};
 use stevedore_status::Dialer;

@@ -2,11 +2,11 @@
 
 use chrono::Utc;
 use futures::StreamExt;
-use stevedore_coordinator::cluster::ClusterMarker;
-use stevedore_coordinator::config::CoordinatorConfig;
+use stevedore_cluster::ClusterMarker;
+use stevedore_cluster::config::CoordinatorConfig;
 use stevedore_coordinator::node::StartOptions;
-use stevedore_coordinator::tables::stores::connect_warehouse;
 use stevedore_storage::{CredentialVendor, ListOptions, Store};
+use stevedore_tables::stores::connect_warehouse;
 use stevedore_types::store_kind::StoreKind;
 use stevedore_types::{Error, ErrorKind, Result};
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use stevedore_sql::quote;
+use stevedore_parser::quote;
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};

@@ -3,8 +3,8 @@
 pub(super) mod encoded_values;
 pub(super) mod settings;
 
-use stevedore_sql::load::plan::{Files, may_wrap_events, recognize_envelope};
-use stevedore_sql::quote::literal;
+use stevedore_detect::plan::{Files, may_wrap_events, recognize_envelope};
+use stevedore_parser::quote::literal;
 use stevedore_types::file_format::{ChangeFormat, FullLoadFile};
 
 use super::choices::Choices;

@@ -1,6 +1,6 @@
 //! Checks the settings of a producer that its files show.
 
-use stevedore_sql::quote;
+use stevedore_parser::quote;
 use stevedore_types::file_format::ChangeFormat;
 use stevedore_types::{Error, Result};
 

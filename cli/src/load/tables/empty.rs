@@ -1,6 +1,6 @@
 //! Recognizes a new table whose files have no rows. Its columns would all be VARCHAR, also for later loads.
 
-use stevedore_sql::load::plan::{Files, Plan};
+use stevedore_detect::plan::{Files, Plan};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use stevedore_sql::load::plan::{Choice, Files, LoadRequest, Plan};
+use stevedore_detect::plan::{Choice, Files, LoadRequest, Plan};
 use stevedore_types::diagnostic::Note;
 use stevedore_types::load_rules::OnWarning;
 use stevedore_types::store_kind::StoreKind;

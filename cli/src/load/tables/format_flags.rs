@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::builder::{BoolishValueParser, TypedValueParser};
-use stevedore_sql::load::{Header, join_options};
+use stevedore_detect::{Header, join_options};
 use stevedore_types::{Error, Result};
 
 use super::grouping::normalize_name;

@@ -19,17 +19,10 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use export::{Export, ExportListing, ExportRoot, with_trailing_slash};
-use format_flags::FormatFlags;
-use grouping::{Grouping, TableFiles};
-use pattern::TablePattern;
-use side_by_side::TableLoad;
-use stevedore_sql::load::dialect::Settled;
-use stevedore_sql::parse_table_name;
+use stevedore_detect::dialect::Settled;
+use stevedore_parser::parse_table_name;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::{Error, Result};
-use survey::Survey;
-use target::{fill_template, table_template, template_database};
 use tokio::sync::Mutex;
 
 use super::changes::ChangeRule;
@@ -41,6 +34,13 @@ use super::{Load, Target, database, job, print_diagnosed, print_note, resolve_ta
 use crate::client::Client;
 use crate::load::remedies::{Scope, client_text};
 use crate::shell::{Options, print_message};
+use export::{Export, ExportListing, ExportRoot, with_trailing_slash};
+use format_flags::FormatFlags;
+use grouping::{Grouping, TableFiles};
+use pattern::TablePattern;
+use side_by_side::TableLoad;
+use survey::Survey;
+use target::{fill_template, table_template, template_database};
 
 #[derive(Debug, Clone)]
 pub(crate) struct TablesRequest {

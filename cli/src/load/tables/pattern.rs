@@ -1,7 +1,7 @@
 //! The glob of `--tables`, which finds a table's name in a path, and selects the files of one table.
 
 use regex::Regex;
-use stevedore_sql::load::plan::escaped;
+use stevedore_detect::plan::escaped;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};

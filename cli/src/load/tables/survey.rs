@@ -6,18 +6,18 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 use futures::{StreamExt, stream};
+use stevedore_detect::dialect::{ExportDialect, Notation, Settled, TableReports};
+use stevedore_detect::plan::extension;
+use stevedore_detect::remembered::complete_format;
+use stevedore_detect::{FIRST_FILES, FileReport, FormatOptions};
+use stevedore_files::infer::detect_all;
+use stevedore_files::read::WorkerResources;
+use stevedore_parser::quote::literal;
 use stevedore_proto::v1::FileTask;
-use stevedore_sql::load::dialect::{ExportDialect, Notation, Settled, TableReports};
-use stevedore_sql::load::plan::extension;
-use stevedore_sql::load::remembered::complete_format;
-use stevedore_sql::load::{FIRST_FILES, FileReport, FormatOptions};
-use stevedore_sql::quote::literal;
 use stevedore_storage::{StoragePolicy, StorageSpec, Store, Stores};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::location::Location;
 use stevedore_types::{Error, Result};
-use stevedore_worker::infer::detect_all;
-use stevedore_worker::read::WorkerResources;
 
 use super::export::{Export, ExportRoot};
 use super::format_flags::FormatFlags;

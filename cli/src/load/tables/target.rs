@@ -1,6 +1,6 @@
 //! The `--into` of a load with `--tables`: a database, or a table name that contains `{table}`.
 
-use stevedore_sql::{parse_table_name, quote};
+use stevedore_parser::{parse_table_name, quote};
 use stevedore_types::{Error, Result};
 
 use super::pattern::PLACEHOLDER;

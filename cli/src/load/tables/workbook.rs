@@ -6,13 +6,13 @@ use std::collections::HashMap;
 use std::io::Write;
 use std::path::PathBuf;
 
-use stevedore_sql::load::FormatOptions;
-use stevedore_sql::load::dialect::Settled;
-use stevedore_sql::quote::literal;
+use stevedore_detect::FormatOptions;
+use stevedore_detect::dialect::Settled;
+use stevedore_files::read::sheet_names;
+use stevedore_parser::quote::literal;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
-use stevedore_worker::read::sheet_names;
 
 use super::format_flags::{FormatFlags, StatedFormat};
 use super::grouping::{DEFAULT_MAX_TABLES, Grouping, ListedFile, TableFiles};

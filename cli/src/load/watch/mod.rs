@@ -12,14 +12,12 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use directory::{Directory, Scan};
+use stevedore_detect::FormatOptions;
+use stevedore_parser::quote::literal;
 use stevedore_proto::v1::{self, LocalFileStatus};
-use stevedore_sql::load::FormatOptions;
-use stevedore_sql::quote::literal;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind, Result};
-use tracker::Tracker;
 
 use super::changes::ChangeRule;
 use super::interrupt::Interrupt;
@@ -33,6 +31,8 @@ use super::{Load, blocking, counted, job, print_note, rejects_file, table_name};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::shell::{Options, print_message};
+use directory::{Directory, Scan};
+use tracker::Tracker;
 
 /// The maximum number of files in a load, which is also the limit of a ledger lookup.
 const BATCH_SIZE: usize = 1_000;
@@ -112,7 +112,7 @@ pub(crate) async fn run(
 pub(super) fn check_options(load: &Load) -> Result<()> {
     load.check()?;
     if let Some(mode) = &load.on_error {
-        stevedore_sql::parse(&format!("COPY INTO t FROM @s ON_ERROR = {}", literal(mode)))
+        stevedore_parser::parse(&format!("COPY INTO t FROM @s ON_ERROR = {}", literal(mode)))
             .map_err(|error| error.without_position().context("--on-error"))?;
     }
     let Some(text) = &load.format_options else { return Ok(()) };

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::sync::atomic::Ordering;
 
-use stevedore_coordinator::api::flight_sql::FixRequest;
-use stevedore_sql::load::plan::{Files, Layout, Plan};
+use stevedore_api::flight_sql::FixRequest;
+use stevedore_detect::plan::{Files, Layout, Plan};
 use stevedore_types::diagnostic::{Code, Diagnostic, Remedy};
 use stevedore_types::drift::LoadFix;
 use stevedore_types::{ErrorKind, Result};

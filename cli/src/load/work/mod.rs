@@ -14,11 +14,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use staging::{is_unseen, nothing_found};
+use stevedore_detect::dialect::{Settled, grade_doubt};
+use stevedore_detect::join_options;
+use stevedore_detect::plan::{Files, Layout, LoadRequest, Plan};
 use stevedore_proto::v1;
-use stevedore_sql::load::dialect::{Settled, grade_doubt};
-use stevedore_sql::load::join_options;
-use stevedore_sql::load::plan::{Files, Layout, LoadRequest, Plan};
 use stevedore_status::error_of_status;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
@@ -51,6 +50,7 @@ use crate::load::remedies::{Scope, client_text};
 use crate::local_files::LocalFile;
 use crate::shell::Options;
 use crate::source::FileSource;
+use staging::{is_unseen, nothing_found};
 
 /// Maximum number of attempts when another load keeps removing the uploaded files.
 const ATTEMPTS: u32 = 10;
@@ -456,7 +456,7 @@ impl<'a> Work<'a> {
     }
 
     async fn ensure_database(&self, out: &mut (dyn Write + Send)) -> Result<()> {
-        match stevedore_sql::parse_table_name(self.table)?.database {
+        match stevedore_parser::parse_table_name(self.table)?.database {
             Some(name) => database::ensure(self.client, self.load, &name, out).await,
             None => Ok(()),
         }

@@ -5,8 +5,8 @@
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
-use stevedore_sql::ast::CopyOptions;
-use stevedore_sql::load::plan::{Files, Layout, Plan};
+use stevedore_detect::plan::{Files, Layout, Plan};
+use stevedore_parser::ast::CopyOptions;
 use stevedore_types::Result;
 use stevedore_types::load_rules::OnWarning;
 

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
+use stevedore_detect::plan::{Choice, Files};
 use stevedore_proto::v1;
-use stevedore_sql::load::plan::{Choice, Files};
 use stevedore_status::error_of_status;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::quote::{glob, shell_word};

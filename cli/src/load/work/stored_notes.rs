@@ -1,7 +1,7 @@
 //! Sends the notes that a job does not know, those of format detection and of the upload, to `system.load_warnings`.
 
+use stevedore_detect::plan::Plan;
 use stevedore_proto::v1;
-use stevedore_sql::load::plan::Plan;
 use stevedore_status::{error_of_status, note_message};
 use stevedore_storage::{SKIPPED_REVERTED, skipped_changed};
 use stevedore_types::diagnostic::{Code, Note};

@@ -19,7 +19,6 @@ use stevedore_types::error::Result;
 
 use self::entries::EntryReader;
 use self::layout::Layout;
-#[doc(hidden)]
 pub use self::writer::ManifestWriter;
 use crate::avro::AvroFile;
 use crate::partitioning;
@@ -30,7 +29,6 @@ const SCHEMA: &str = "schema";
 const SPEC: &str = "partition-spec";
 
 /// How many of these manifests to read at a time.
-#[doc(hidden)]
 pub fn read_concurrency<'a>(files: impl IntoIterator<Item = &'a ManifestFile>) -> usize {
     /// As stored. Parsed manifests take many times as much.
     const BYTES_IN_FLIGHT: i64 = 2 << 20;

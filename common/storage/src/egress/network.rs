@@ -62,7 +62,6 @@ impl Network {
     }
 
     /// Exempts hosts, domains and CIDR ranges from the egress policy.
-    #[doc(hidden)]
     pub fn with_private_endpoints(mut self, entries: &[String]) -> Result<Self> {
         self.private_endpoints = PrivateEndpoints::parse(entries)?;
         Ok(self)

@@ -119,7 +119,6 @@ impl TableScope {
 
 impl StorageSpec {
     /// The spec of a store that is confined to a table.
-    #[doc(hidden)]
     #[must_use]
     pub fn confined(mut self, scope: &TableScope) -> Self {
         self.params.insert(PARAMETER.to_owned(), scope.encode());
@@ -139,7 +138,6 @@ impl StorageSpec {
 
 impl Store {
     /// The same store, with the same paths, but confined to a table.
-    #[doc(hidden)]
     #[must_use]
     pub fn confined(&self, scope: TableScope) -> Self {
         let scope = Arc::new(scope);

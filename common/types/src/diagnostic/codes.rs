@@ -255,7 +255,6 @@ impl Code {
     }
 
     /// Whether a row, a file or a statement has failed, whatever ON_WARNING says.
-    #[doc(hidden)]
     pub fn is_error(&self) -> bool {
         self.severity() == Severity::Error
     }

@@ -24,7 +24,6 @@ const PHRASES: [(&str, Setting); 1] =
 
 /// Builds a [`Remedy`] as `format!` builds a string, but only with `{}`. Backticks in the template enclose options or flags, and an
 /// argument may be another remedy: ``remedy!("line {} is skipped; use `SKIP_HEADER = {}` to read it", line, line - 1)``.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! remedy {
     ($template:literal $(, $argument:expr)* $(,)?) => {{

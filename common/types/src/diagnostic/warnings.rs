@@ -55,7 +55,6 @@ impl OnWarning {
     }
 
     /// Aborts at every note that arises while files are listed or read.
-    #[doc(hidden)]
     pub fn abort_at_any_note() -> Self {
         Self { action: WarningAction::Abort, codes: codes_for_on_warning(), ..Self::default() }
     }

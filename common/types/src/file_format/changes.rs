@@ -9,7 +9,6 @@ impl ChangeFormat {
     pub const SEQUENCE: &str = "_sequence";
     pub const DELETED: &str = "_deleted";
     /// The recommended name of the column for [`Self::DELETED`], which Iceberg reserves.
-    #[doc(hidden)]
     pub const IS_DELETED: &str = "_is_deleted";
     /// On one row of a full load, the sequence below which all changes are void.
     pub const RESYNC: &str = "_resync";
@@ -32,7 +31,6 @@ impl ChangeFormat {
 }
 
 /// What the name of a file says about its place in a full load of AWS DMS.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FullLoadFile {
     /// Of its table or segment.
@@ -54,7 +52,6 @@ impl FullLoadFile {
 
 impl FileFormat {
     /// Whether records have [`ChangeFormat::SOURCE_TABLE`].
-    #[doc(hidden)]
     pub fn has_source_table(&self) -> bool {
         self.change_format == Some(ChangeFormat::Debezium)
     }
@@ -65,7 +62,6 @@ impl FileFormat {
     }
 
     /// Whether CHANGE_FORMAT adds this field, and a table need not have it.
-    #[doc(hidden)]
     pub fn is_optional_change_field(&self, name: &str) -> bool {
         match name {
             ChangeFormat::RESYNC => self.change_format.is_some(),

@@ -78,13 +78,11 @@ impl FileFormat {
     }
 
     /// Whether RECORD_DELIMITER has several bytes, and is not `\r\n`.
-    #[doc(hidden)]
     pub fn has_long_record_delimiter(&self) -> bool {
         self.record_delimiter.len() > 1 && self.record_delimiter != "\r\n"
     }
 
     /// ESCAPE, unless it only says that quotes are doubled.
-    #[doc(hidden)]
     pub fn separate_escape(&self) -> Option<char> {
         self.escape.filter(|escape| *escape != self.quote || self.quoting_disabled)
     }

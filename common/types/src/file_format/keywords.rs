@@ -223,7 +223,6 @@ keyword_enums! {
         Replace = "REPLACE",
     }
     /// CHANGE_FORMAT: the producer of change files.
-    #[doc(hidden)]
     ChangeFormat {
         Debezium = "DEBEZIUM",
         /// AWS Database Migration Service.

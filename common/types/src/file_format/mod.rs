@@ -17,13 +17,11 @@ mod traits;
 mod values;
 
 pub use cell_range::CellRange;
-#[doc(hidden)]
 pub use changes::FullLoadFile;
 pub use keywords::{
     BinaryFormat, Compression, DateOrder, DecimalSeparator, EmptyFieldAs, EncodingErrorMode, EpochUnit,
     FormatKind, MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle,
 };
-#[doc(hidden)]
 pub use keywords::{ChangeFormat, ChangeVersion};
 use serde::{Deserialize, Serialize};
 pub use traits::{FormatTraits, Parts, Records};
@@ -147,38 +145,29 @@ pub struct FileFormat {
     #[serde(default, skip_serializing_if = "is_default")]
     pub currency_symbol: String,
     /// SKIP_NULL_RECORDS (NDJSON, JSON): records that are `null` are skipped.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub skip_null_records: bool,
     /// FIELD_COUNT (CSV, TSV, XLSX): the number of fields in every record. 0 if it is not declared.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub field_count: usize,
     /// ERROR_ON_AMBIGUOUS_NUMBER (CSV, TSV): a number like `1.250` is invalid unless DECIMAL_SEPARATOR is set.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub error_on_ambiguous_number: bool,
     /// HEADER_PATTERN: the first line with a match is the header, and the lines above it are skipped. May be empty.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub header_pattern: String,
     /// CHANGE_FORMAT: the envelope that records are unwrapped from.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub change_format: Option<ChangeFormat>,
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub change_version: Option<ChangeVersion>,
     /// CHANGE_TIME_FIELD: the TimestampColumnName of AWS DMS. If empty, it has the usual name.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub change_time_field: String,
     /// SHEET_PATTERN (XLSX): the worksheets to read, in place of SHEET. May be empty.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub sheet_pattern: String,
     /// FLATTEN_OBJECTS (NDJSON, JSON, XML): the members of nested objects are [fields](crate::flattening) too.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub flatten_objects: bool,
     /// The canonical names of the options that were set, in the statement's order. The other options have their defaults.
@@ -254,7 +243,6 @@ impl FileFormat {
         self.has_footer() || self.needs_earlier_lines()
     }
 
-    #[doc(hidden)]
     pub fn has_footer(&self) -> bool {
         self.skip_footer > 0 || !self.footer_pattern.is_empty()
     }

@@ -145,7 +145,6 @@ pub(super) fn find_row(name: &str) -> Option<&'static Row> {
 
 impl FileFormat {
     /// The options of all formats.
-    #[doc(hidden)]
     pub fn option_specs() -> impl Iterator<Item = &'static OptionSpec> {
         std::iter::once(&TYPE).chain(all_rows().map(|row| &row.spec))
     }

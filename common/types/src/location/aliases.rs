@@ -75,7 +75,6 @@ fn provider_service(kind: &str, host: &str) -> Option<String> {
 }
 
 /// Whether two stores differ at most in their endpoint, or in the revision of a repository.
-#[doc(hidden)]
 pub fn is_same_bucket(a: &StoreIdentity, b: &StoreIdentity) -> bool {
     // The container is a user name, which may be an email address.
     if a.kind == sftp::SCHEME {

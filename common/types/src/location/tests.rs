@@ -13,24 +13,24 @@ fn parse(uri: &str) -> Location {
 #[test]
 fn uris_parse_into_scheme_authority_and_path() {
     for (uri, scheme, authority, path) in [
-        ("s3://bucket/a/b/", StorageType::S3, "bucket", "a/b/"),
-        ("S3://bucket", StorageType::S3, "bucket", ""),
-        ("s3://b.u-c_k/k=v/x y.csv", StorageType::S3, "b.u-c_k", "k=v/x y.csv"),
-        ("azblob://container/a/", StorageType::Azblob, "container", "a/"),
-        ("gs://bucket/a/", StorageType::Gcs, "bucket", "a/"),
-        ("hf://org/name", StorageType::Hf, "org/name", ""),
-        ("hf://org/name/data/x.parquet", StorageType::Hf, "org/name", "data/x.parquet"),
-        ("ipfs://QmAbC/d/", StorageType::Ipfs, "QmAbC", "d/"),
-        ("fs:///data/in/", StorageType::Fs, "", "data/in/"),
-        ("fs:///", StorageType::Fs, "", ""),
-        ("https://Example.COM:443/d/x{a,b}[1-3].csv", StorageType::Https, "example.com", "d/x{a,b}[1-3].csv"),
-        ("http://[::1]:8080/x", StorageType::Http, "[::1]:8080", "x"),
-        ("http://2130706433/x", StorageType::Http, "127.0.0.1", "x"),
-        ("https://h/x.csv?sig=../%00", StorageType::Https, "h", "x.csv?sig=../%00"),
+        ("s3://bucket/a/b/", StoreKind::S3, "bucket", "a/b/"),
+        ("S3://bucket", StoreKind::S3, "bucket", ""),
+        ("s3://b.u-c_k/k=v/x y.csv", StoreKind::S3, "b.u-c_k", "k=v/x y.csv"),
+        ("azblob://container/a/", StoreKind::Azblob, "container", "a/"),
+        ("gs://bucket/a/", StoreKind::Gcs, "bucket", "a/"),
+        ("hf://org/name", StoreKind::Hf, "org/name", ""),
+        ("hf://org/name/data/x.parquet", StoreKind::Hf, "org/name", "data/x.parquet"),
+        ("ipfs://QmAbC/d/", StoreKind::Ipfs, "QmAbC", "d/"),
+        ("fs:///data/in/", StoreKind::Fs, "", "data/in/"),
+        ("fs:///", StoreKind::Fs, "", ""),
+        ("https://Example.COM:443/d/x{a,b}[1-3].csv", StoreKind::Https, "example.com", "d/x{a,b}[1-3].csv"),
+        ("http://[::1]:8080/x", StoreKind::Http, "[::1]:8080", "x"),
+        ("http://2130706433/x", StoreKind::Http, "127.0.0.1", "x"),
+        ("https://h/x.csv?sig=../%00", StoreKind::Https, "h", "x.csv?sig=../%00"),
     ] {
         let location = parse(uri);
         assert_eq!(
-            (location.storage_type(), location.authority(), location.path()),
+            (location.kind(), location.authority(), location.path()),
             (scheme, authority, path),
             "{uri}"
         );

@@ -6,7 +6,6 @@
 //! on the leader's schedule, and are retained by count and age.
 
 pub(crate) mod checkpoint;
-#[doc(hidden)]
 pub mod checkpoint_writer;
 pub mod file;
 pub mod folder;

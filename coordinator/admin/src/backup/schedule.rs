@@ -30,7 +30,6 @@ pub async fn keep(backups: Backups, schedule: BackupSchedule, shutdown: Cancella
 }
 
 /// Like [`keep`], but also updates `status`.
-#[doc(hidden)]
 pub async fn keep_and_report(
     backups: Backups,
     schedule: BackupSchedule,

@@ -130,7 +130,6 @@ pub async fn restore_with(
     Ok((report, warnings))
 }
 
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct FullReport {
     pub report: Report,
@@ -140,7 +139,6 @@ pub struct FullReport {
 }
 
 /// Like [`restore_with`], and reports every pipe.
-#[doc(hidden)]
 pub async fn restore_and_report(
     config: &CoordinatorConfig,
     source: &BackupSource,

@@ -10,10 +10,12 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::{Operation, TableMetadata};
+use stevedore_iceberg::ancestry::COMMIT_ID;
+use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_storage::{ListOptions, Store};
 use stevedore_tables::committer::sweep::file_name;
 use stevedore_tables::committer::{
-    COMMIT_ID, Committer, HINT, JOB_ID, JOB_IDS, METADATA_SUFFIX, TRANSACTION_ID, last_expiry_ms,
+    Committer, HINT, JOB_IDS, METADATA_SUFFIX, TRANSACTION_ID, last_expiry_ms,
 };
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::JobId;

@@ -4,8 +4,8 @@
 //! driver names.
 
 use futures::FutureExt;
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::sign_in::Caller;
-use stevedore_engine::StatementHandle;
 use stevedore_engine::client_writes::{AUTOCOMMIT, ClientWrites};
 use stevedore_status::status_of;
 use stevedore_types::Error;

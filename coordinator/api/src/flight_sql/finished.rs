@@ -11,7 +11,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use futures::StreamExt;
 use parking_lot::Mutex;
-use stevedore_engine::Execution;
+use stevedore_bind::execution::Execution;
 use stevedore_types::Result;
 use uuid::Uuid;
 

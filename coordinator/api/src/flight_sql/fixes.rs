@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use stevedore_bind::session::handle::StatementHandle;
 use stevedore_engine::monitor::Monitor;
-use stevedore_engine::{DefinitionRecord, Engine, StatementHandle};
+use stevedore_engine::{DefinitionRecord, Engine};
 use stevedore_types::Result;
 use stevedore_types::drift::LoadFix;
 
@@ -73,7 +74,10 @@ impl FixRequest {
                 json!(outcome)
             }
             Self::GetRemedies { job_id } => {
-                json!(crate::job_service::remedies(&engine.rights(&handle.who).await?, job_id.parse()?)?)
+                json!(crate::job_service::remedies(
+                    &engine.access.rights(&handle.who).await?,
+                    job_id.parse()?
+                )?)
             }
             Self::Profile { location, pattern, format, records_per_file } => {
                 json!(engine.profile_sample(&handle, location, pattern, &format, records_per_file).await?)

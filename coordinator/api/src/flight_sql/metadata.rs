@@ -12,13 +12,15 @@ use arrow_flight::sql::{
     CommandGetXdbcTypeInfo, Nullable, Searchable, SqlInfo, SqlSupportedTransaction,
     SqlTransactionIsolationLevel, XdbcDataType,
 };
-use stevedore_engine::{DEFAULT_IDLE_SECONDS, STREAM, SYSTEM_VIEW, TABLE, TableListing, VIEW};
+use stevedore_bind::columns::system::{CATALOG, SYSTEM_VIEW};
+use stevedore_bind::session::settings::DEFAULT_IDLE_SECONDS;
+use stevedore_engine::{STREAM, TABLE, TableListing, VIEW};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
 
+use super::abilities;
 use super::driver::Driver;
-use super::{CATALOG, abilities};
 
 /// The Arrow format version that the server reports to Flight SQL clients.
 const ARROW_VERSION: &str = "1.3";

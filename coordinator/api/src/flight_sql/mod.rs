@@ -32,15 +32,14 @@ use moka::future::Cache;
 use moka::policy::EvictionPolicy;
 use prost::Message;
 pub use service::{FlightSqlServer, Locations};
+use stevedore_bind::columns::statements::SCRIPT_RESULT;
+use stevedore_bind::execution::{Execution, Reply, SessionChange};
+use stevedore_bind::results::schema_of;
+use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind, TransactionRef};
+use stevedore_bind::session::settings::IDEMPOTENCY_KEY;
 use stevedore_cluster::security::sign_in::{Caller, SignIn};
 use stevedore_cluster::worker_directory::result_parts::ResultPart;
-pub use stevedore_engine::CATALOG;
-use stevedore_engine::results::schema_of;
-use stevedore_engine::scripts::SCRIPT_RESULT;
-use stevedore_engine::{
-    Description, Engine, Execution, IDEMPOTENCY_KEY, Reply, SessionChange, StatementHandle, StatementKind,
-    TransactionRef,
-};
+use stevedore_engine::Engine;
 use stevedore_parser::ast;
 use stevedore_state::accounts::{Identity, Principal};
 use stevedore_state::transactions;
@@ -292,18 +291,14 @@ pub const DEFERRED: &str = "x-stevedore-deferred";
 pub const GET_QUERY_PROGRESS: &str = "GetQueryProgress";
 
 /// The action behind `stevedore status`. Its request and its result are JSON.
-#[doc(hidden)]
 pub const GET_PROBLEMS: &str = "GetProblems";
 
-#[doc(hidden)]
 pub use self::fixes::FixRequest;
 
 /// The action behind `stevedore fix` and the fixes of `load` and `apply`. Its request is a [`FixRequest`] in JSON, as is its result.
-#[doc(hidden)]
 pub const FIXES: &str = "Fixes";
 
 /// The action that takes the SQL name of a table, and returns its `TableDescription` in JSON.
-#[doc(hidden)]
 pub const DESCRIBE_TABLE: &str = "DescribeTable";
 
 /// The schema to advertise when the statement is prepared, if it returns rows.

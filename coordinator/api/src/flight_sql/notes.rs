@@ -8,7 +8,8 @@ use arrow::datatypes::SchemaRef;
 use arrow_flight::FlightData;
 use arrow_flight::utils::batches_to_flight_data;
 use futures::StreamExt;
-use stevedore_engine::{Description, Reply, StatementHandle, StatementKind};
+use stevedore_bind::execution::Reply;
+use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind};
 use stevedore_parser::ast::{CreateMode, Statement};
 
 use super::{DoGetStream, FlightSql, encode};

@@ -25,12 +25,13 @@ use arrow_flight::{
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use prost::Message;
+use stevedore_bind::session::handle::{StatementHandle, StatementKind, TransactionRef};
 use stevedore_cluster::config::Peer;
 use stevedore_cluster::peers::Peers;
 use stevedore_cluster::security::sign_in::{Caller, basic_text};
 use stevedore_cluster::worker_directory::result_parts::ResultPart;
+use stevedore_engine::PlanningServer;
 use stevedore_engine::monitor::Monitor;
-use stevedore_engine::{PlanningServer, StatementHandle, StatementKind, TransactionRef};
 use stevedore_state::transactions::MAX_STATEMENTS;
 use stevedore_status::status_of;
 use stevedore_types::{Error, Result as StevedoreResult};
@@ -348,7 +349,7 @@ impl FlightSqlService for FlightSql {
         request: Request<Ticket>,
     ) -> Result<Response<DoGetStream>> {
         let who = caller_of(request.extensions()).who();
-        let databases = ok_or_status(self.engine.list_databases(&who).await)?;
+        let databases = ok_or_status(self.engine.listings.list_databases(&who).await)?;
         Ok(Response::new(one_batch(ok_or_status(metadata::schemas(query, &databases))?)))
     }
 
@@ -359,7 +360,7 @@ impl FlightSqlService for FlightSql {
     ) -> Result<Response<DoGetStream>> {
         let case = ok_or_status(TypeCase::of_call(request.metadata()))?;
         let who = caller_of(request.extensions()).who();
-        let tables = ok_or_status(self.engine.list_tables(&who, query.include_schema).await)?;
+        let tables = ok_or_status(self.engine.listings.list_tables(&who, query.include_schema).await)?;
         Ok(Response::new(one_batch(ok_or_status(metadata::tables(query, &tables, case))?)))
     }
 

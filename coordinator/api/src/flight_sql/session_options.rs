@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 
+use stevedore_bind::columns::system::CATALOG;
+use stevedore_bind::execution::SessionChange;
 use stevedore_cluster::security::sign_in::Caller;
-use stevedore_engine::{CATALOG, SessionChange};
 use stevedore_state::external_catalogs::catalog_of_session;
 use stevedore_types::{Error, ErrorKind, Result};
 use tonic::metadata::MetadataMap;

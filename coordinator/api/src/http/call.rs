@@ -1,9 +1,9 @@
 //! Authenticates HTTP requests.
 
 use http::HeaderMap;
+use stevedore_bind::session::handle::DEFAULT_USER;
 use stevedore_cluster::security::audit::calling_from;
 use stevedore_cluster::security::sign_in::{Caller, basic_text};
-use stevedore_engine::DEFAULT_USER;
 use stevedore_server::remote::Remote;
 use stevedore_state::accounts;
 use stevedore_types::{Error, Result};

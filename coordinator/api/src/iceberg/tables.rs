@@ -13,8 +13,9 @@ use iceberg::spec::{FormatVersion, Schema, SortOrder, UnboundPartitionSpec};
 use iceberg::{TableCreation, TableRequirement, TableUpdate};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use stevedore_engine::rest_catalog::{ExternalCommit, FileAccess, LoadedTable, TableName};
+use stevedore_engine::rest_catalog::{FileAccess, LoadedTable, TableName};
 use stevedore_storage::VendedCredentials;
+use stevedore_tables::committer::ExternalCommit;
 use stevedore_types::{Error, Result};
 
 use super::errors::{ApiError, ApiResult};

@@ -169,7 +169,6 @@ impl StatementHandle {
     }
 
     /// The values of `current_user()` and similar functions.
-    #[doc(hidden)]
     pub fn facts(&self) -> Session<'_> {
         identity::facts(&self.user, &self.database, self.settings.get(IDENTIFY_AS))
     }
@@ -207,7 +206,6 @@ impl StatementHandle {
     }
 
     /// Returns a state that includes everything committed before the statement arrived. Contacts the leader once per statement.
-    #[doc(hidden)]
     pub async fn state(&self, replica: &Replica) -> Result<Arc<dyn ReadView>> {
         // The statement may have begun its transaction since it caught up.
         if self.is_caught_up && self.transaction.is_none() {

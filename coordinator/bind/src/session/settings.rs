@@ -101,7 +101,6 @@ pub const SETTINGS: &[Setting] = &[
     },
 ];
 
-#[doc(hidden)]
 pub const TIMEZONE: &str = "timezone";
 /// The setting that selects the workers that statements run on.
 pub const WAREHOUSE: &str = "warehouse";

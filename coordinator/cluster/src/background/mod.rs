@@ -15,7 +15,6 @@ use stevedore_types::backoff::Backoff;
 use stevedore_types::clock::UnixMillis;
 
 pub use self::objects::{EndedJobs, for_each};
-#[doc(hidden)]
 pub use self::turns::{Turn, Turns};
 pub use crate::read_set::{ReadSet, untracked};
 use crate::replica::Replica;

@@ -44,7 +44,6 @@ async fn raise(replica: Replica, term: CancellationToken) {
 }
 
 /// Returns true if there is nothing left to do.
-#[doc(hidden)]
 pub async fn try_to_raise(replica: &Replica) -> Result<bool> {
     let current = replica.level()?;
     if current >= KNOWN_LEVEL {

@@ -61,7 +61,6 @@ pub async fn members(replica: &Replica) -> Vec<Member> {
 }
 
 /// Every coordinator with what it reports about itself. `own_stats` are those of this one.
-#[doc(hidden)]
 pub async fn coordinator_statuses(replica: &Replica, own_stats: &NodeStats) -> Vec<v1::CoordinatorStatus> {
     let (members, mut responses) = tokio::join!(members(replica), replica.peers().hello());
     let own = v1::HelloResponse {

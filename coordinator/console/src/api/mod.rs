@@ -9,7 +9,7 @@ use http::Uri;
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use schemars::JsonSchema;
 use serde::Serialize;
-use stevedore_coordinator::engine::monitor::ErrorDetails;
+use stevedore_engine::monitor::ErrorDetails;
 use stevedore_types::{Error, ErrorKind};
 
 use crate::Routes;

@@ -1,8 +1,8 @@
 //! Plots as SVG. Positions are percentages and labels are HTML, so a plot fits any width without a script.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::activity::{Activity, Period, Volume};
-use stevedore_coordinator::engine::monitor::load_details::PhaseTime;
+use stevedore_engine::monitor::activity::{Activity, Period, Volume};
+use stevedore_engine::monitor::load_details::PhaseTime;
 
 use super::format::{compact, count, duration, label};
 use crate::resources::pipe_days::PipeDay;

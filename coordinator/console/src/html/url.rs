@@ -9,7 +9,7 @@ use http::request::Parts;
 use http::{HeaderMap, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
-use stevedore_coordinator::api::web::header;
+use stevedore_api::web::header;
 use stevedore_types::Result;
 
 use crate::request::{decode, pairs};

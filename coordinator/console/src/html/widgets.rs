@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use maud::{Html, ToHtml, html};
-use stevedore_coordinator::engine::monitor::ErrorDetails;
+use stevedore_engine::monitor::ErrorDetails;
 use stevedore_types::Result;
 
 use super::format::{count, counted, label, qualified_name};

@@ -2,7 +2,7 @@
 
 use maud::{Html, html};
 use serde_json::json;
-use stevedore_sql::quote;
+use stevedore_parser::quote;
 
 use crate::html::widgets::code_card;
 use crate::resources::tables::TableName;

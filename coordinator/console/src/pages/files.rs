@@ -2,7 +2,7 @@
 
 use maud::{Html, html};
 use serde::Deserialize;
-use stevedore_coordinator::engine::monitor::files::{FileFilter, FileStatus, SourceFile};
+use stevedore_engine::monitor::files::{FileFilter, FileStatus, SourceFile};
 use stevedore_types::Result;
 use stevedore_types::file_fate::FileFate;
 

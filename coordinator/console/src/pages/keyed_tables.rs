@@ -1,7 +1,7 @@
 //! The status of keyed tables: in their list, on the overview and on the pages of tables.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::{ObjectType, Problem};
+use stevedore_problems::{ObjectType, Problem};
 
 use super::{PageResult, REFRESH_SECONDS};
 use crate::html::format::{count, qualified_name, seconds};

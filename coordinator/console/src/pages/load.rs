@@ -2,11 +2,11 @@
 
 use maud::{Html, html};
 use serde::Deserialize;
-use stevedore_coordinator::engine::monitor::Statement;
-use stevedore_coordinator::engine::monitor::load_details::{LoadDetails, RevertState};
-use stevedore_coordinator::engine::monitor::load_files::{LoadFileFilter, LoadFilePage, SkipReason};
-use stevedore_coordinator::engine::monitor::loads::LoadKind;
-use stevedore_sql::quote::{identifier, literal, table_name};
+use stevedore_engine::monitor::Statement;
+use stevedore_engine::monitor::load_details::{LoadDetails, RevertState};
+use stevedore_engine::monitor::load_files::{LoadFileFilter, LoadFilePage, SkipReason};
+use stevedore_engine::monitor::loads::LoadKind;
+use stevedore_parser::quote::{identifier, literal, table_name};
 use stevedore_types::drift::LoadFix;
 use stevedore_types::{Error, ErrorKind};
 

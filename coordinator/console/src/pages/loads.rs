@@ -2,7 +2,7 @@
 
 use chrono::NaiveDateTime;
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::loads::{Load, LoadKind, LoadPage, LoadPhase, LoadSearch};
+use stevedore_engine::monitor::loads::{Load, LoadKind, LoadPage, LoadPhase, LoadSearch};
 use stevedore_state::accounts::Object;
 use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
@@ -53,7 +53,8 @@ pub(super) async fn list(user: User, mut here: Url) -> PageResult {
 }
 
 pub(super) async fn visibility_note(user: &User) -> Result<Html> {
-    let sees_all = user.engine().rights(&user.who()).await?.may(Privilege::Super, &Object::Everything)?;
+    let sees_all =
+        user.engine().access.rights(&user.who()).await?.may(Privilege::Super, &Object::Everything)?;
     Ok(html! {
         @if !sees_all {
             p.muted { "Other users' loads are not listed. " a href="/files" { "The file search" } " covers all your tables." }

@@ -27,7 +27,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use http::{HeaderMap, StatusCode, Uri};
 use maud::html;
-use stevedore_coordinator::api::web::header;
+use stevedore_api::web::header;
 
 use crate::Routes;
 use crate::failure::Failure;

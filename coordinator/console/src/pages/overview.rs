@@ -3,11 +3,10 @@
 use std::cmp::Reverse;
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::activity::{Activity, ActivityFilter};
-use stevedore_coordinator::engine::monitor::load_files::LoadFileFilter;
-use stevedore_coordinator::engine::monitor::loads::Load;
-use stevedore_coordinator::engine::monitor::loads::{LoadFilter, LoadState};
-use stevedore_coordinator::engine::monitor::{ObjectType, Problem, Severity};
+use stevedore_engine::monitor::activity::{Activity, ActivityFilter};
+use stevedore_engine::monitor::load_files::LoadFileFilter;
+use stevedore_engine::monitor::loads::{Load, LoadFilter, LoadState};
+use stevedore_problems::{ObjectType, Problem, Severity};
 use stevedore_types::Result;
 
 use super::keyed_tables::list_card;

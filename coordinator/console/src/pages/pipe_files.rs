@@ -1,7 +1,7 @@
 //! The files that a pipe has not loaded, with the buttons that retry and dismiss them.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::files::{FileFilter, SourceFile};
+use stevedore_engine::monitor::files::{FileFilter, SourceFile};
 use stevedore_types::Result;
 use stevedore_types::file_fate::FileFate;
 

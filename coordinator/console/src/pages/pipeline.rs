@@ -1,7 +1,7 @@
 //! The drawing of the pipeline.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::data_flow::{ObjectKind, ObjectName};
+use stevedore_engine::monitor::data_flow::{ObjectKind, ObjectName};
 
 use super::{PageResult, REFRESH_SECONDS};
 use crate::html::format::{counted, qualified_name, seconds};

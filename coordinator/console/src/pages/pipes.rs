@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use http::HeaderMap;
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::data_flow::{ObjectKind, ObjectName};
-use stevedore_coordinator::engine::monitor::loads::LoadFilter;
-use stevedore_coordinator::engine::monitor::{ObjectType, Problem};
+use stevedore_engine::monitor::data_flow::{ObjectKind, ObjectName};
+use stevedore_engine::monitor::loads::LoadFilter;
+use stevedore_problems::{ObjectType, Problem};
 
 use super::loads::load_table;
 use super::pipeline::{display_name, object_link, pipeline_button};

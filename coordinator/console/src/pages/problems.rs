@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::{ObjectType, Problem};
+use stevedore_problems::{ObjectType, Problem};
 
 use super::{ActionResult, PageResult, REFRESH_SECONDS};
 use crate::html::format::{label, qualified_name};

@@ -1,7 +1,7 @@
 //! Reverts a file or a load, after showing what that removes.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::Statement;
+use stevedore_engine::monitor::Statement;
 use stevedore_types::Result;
 
 use super::{ActionResult, PageResult};

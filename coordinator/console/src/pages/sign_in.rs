@@ -12,8 +12,8 @@ use http::StatusCode;
 use http::header::{AUTHORIZATION, SET_COOKIE};
 use maud::html;
 use serde::Deserialize;
-use stevedore_coordinator::api::web::Backend;
-use stevedore_coordinator::security::sign_in::Caller;
+use stevedore_api::web::Backend;
+use stevedore_cluster::security::sign_in::Caller;
 use stevedore_server::remote::Remote;
 use stevedore_types::{Error, ErrorKind, Result};
 

@@ -5,8 +5,8 @@ use std::time::Instant;
 use axum::response::{IntoResponse, Response};
 use maud::{Html, html};
 use serde::Deserialize;
-use stevedore_coordinator::engine::monitor::Statement;
-use stevedore_sql::ast;
+use stevedore_engine::monitor::Statement;
+use stevedore_parser::ast;
 use stevedore_types::diagnostic::Note;
 use stevedore_types::{Error, Result};
 

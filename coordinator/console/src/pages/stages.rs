@@ -1,7 +1,7 @@
 //! The list of stages, and the directories of one.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::directory::{Directory, DirectoryFilter};
+use stevedore_engine::monitor::directory::{Directory, DirectoryFilter};
 use stevedore_types::location::directory_of;
 
 use super::{ActionResult, PageResult};

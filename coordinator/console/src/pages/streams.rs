@@ -1,7 +1,7 @@
 //! Streams and their lag.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::ObjectType;
+use stevedore_problems::ObjectType;
 
 use super::pipeline::pipeline_button;
 use super::problems::own_problems_card;

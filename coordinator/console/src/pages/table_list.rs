@@ -1,8 +1,8 @@
 //! The tables and views of the cluster, and the tables of external catalogs.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::VIEW;
-use stevedore_coordinator::engine::monitor::ObjectType;
+use stevedore_engine::VIEW;
+use stevedore_problems::ObjectType;
 use stevedore_types::Result;
 
 use super::PageResult;

@@ -1,10 +1,11 @@
 //! The tabs of a table or view.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::files::FileFilter;
-use stevedore_coordinator::engine::monitor::loads::LoadFilter;
-use stevedore_coordinator::engine::monitor::schemas::SchemaVersion;
-use stevedore_coordinator::engine::monitor::{ObjectType, Statement};
+use stevedore_engine::monitor::Statement;
+use stevedore_engine::monitor::files::FileFilter;
+use stevedore_engine::monitor::loads::LoadFilter;
+use stevedore_engine::monitor::schemas::SchemaVersion;
+use stevedore_problems::ObjectType;
 use stevedore_types::Result;
 
 use super::files::file_search;

@@ -2,8 +2,8 @@
 
 use http::HeaderMap;
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::ObjectType;
-use stevedore_sql::task::trigger_streams;
+use stevedore_parser::task::trigger_streams;
+use stevedore_problems::ObjectType;
 
 use super::pipeline::pipeline_button;
 use super::problems::own_problems_card;

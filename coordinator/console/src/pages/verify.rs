@@ -1,8 +1,8 @@
 //! A table's tab that compares it with a stage.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::loads::LoadFilter;
-use stevedore_sql::quote::split_quoted_stage;
+use stevedore_engine::monitor::loads::LoadFilter;
+use stevedore_parser::quote::split_quoted_stage;
 use stevedore_types::Result;
 
 use crate::html::format::counted;

@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use stevedore_coordinator::engine::monitor::process_problems;
+use stevedore_problems::process_problems;
 use stevedore_proto::v1;
 use stevedore_types::Result;
 

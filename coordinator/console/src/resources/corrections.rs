@@ -6,8 +6,8 @@ use futures::TryStreamExt;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use stevedore_coordinator::engine::monitor::Statement;
-use stevedore_sql::quote::{literal, stage_path};
+use stevedore_engine::monitor::Statement;
+use stevedore_parser::quote::{literal, stage_path};
 use stevedore_types::{Error, Result};
 
 use super::tables::TableName;

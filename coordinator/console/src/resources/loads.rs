@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use stevedore_coordinator::engine::monitor::load_details::LoadDetails;
+use stevedore_engine::monitor::load_details::LoadDetails;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 

@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::Serialize;
-use stevedore_coordinator::engine::monitor::time;
+use stevedore_engine::monitor::time;
 use stevedore_state::pipes::{DayTotals, KEPT_DAYS};
 use stevedore_types::Result;
 use stevedore_types::clock::{DAY_MS, UnixMillis};

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::Serialize;
-use stevedore_coordinator::engine::monitor::ObjectType;
-use stevedore_coordinator::engine::monitor::data_flow::{ObjectKind, ObjectName};
+use stevedore_engine::monitor::data_flow::{ObjectKind, ObjectName};
+use stevedore_problems::ObjectType;
 use stevedore_types::Result;
 
 use super::problems::{self, problem_state};

@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use stevedore_sql::quote::{identifier, literal};
+use stevedore_parser::quote::{identifier, literal};
 use stevedore_types::Result;
 
 use super::not_found;

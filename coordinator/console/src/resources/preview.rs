@@ -2,9 +2,9 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use stevedore_coordinator::engine::monitor::{ErrorDetails, Statement};
-use stevedore_sql::load::plan::{Depth, LoadRequest, Planner, infer_columns};
-use stevedore_sql::quote::literal;
+use stevedore_detect::plan::{Depth, LoadRequest, Planner, infer_columns};
+use stevedore_engine::monitor::{ErrorDetails, Statement};
+use stevedore_parser::quote::literal;
 use stevedore_types::Result;
 
 use super::stage_files::StageFiles;

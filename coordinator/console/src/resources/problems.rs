@@ -1,7 +1,7 @@
 //! The open problems, and the status that they give an object. The engine decides what is a problem.
 
 use serde::Deserialize;
-use stevedore_coordinator::engine::monitor::{ObjectType, Problem, ProblemFilter, Severity};
+use stevedore_problems::{ObjectType, Problem, ProblemFilter, Severity};
 use stevedore_types::{Error, Result};
 
 use crate::user::User;

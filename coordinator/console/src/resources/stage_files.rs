@@ -1,8 +1,8 @@
 //! The files in a stage that a path and a pattern select.
 
-use stevedore_coordinator::engine::monitor::selection::{SelectedFiles, StageSettings};
-use stevedore_sql::load::plan::{Choice, Files};
-use stevedore_sql::quote::stage_path;
+use stevedore_detect::plan::{Choice, Files};
+use stevedore_engine::monitor::selection::{SelectedFiles, StageSettings};
+use stevedore_parser::quote::stage_path;
 use stevedore_types::location::split_directory;
 use stevedore_types::{Error, Result};
 
@@ -22,7 +22,7 @@ impl StageFiles {
         let settings = monitor.stage_settings(user.name(), &who, stage).await?;
         let (_, name) = split_directory(path);
         if let Some(pattern) = pattern
-            && !stevedore_sql::pattern::compile(pattern)?.is_match(name)
+            && !stevedore_parser::pattern::compile(pattern)?.is_match(name)
             && !name.is_empty()
         {
             return Err(Error::invalid(format!("the pattern '{pattern}' does not match the file '{name}'"))

@@ -3,8 +3,8 @@
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use stevedore_coordinator::engine::VIEW;
-use stevedore_sql::quote::{database_name, identifier, literal, table_name};
+use stevedore_engine::VIEW;
+use stevedore_parser::quote::{database_name, identifier, literal, table_name};
 use stevedore_types::Result;
 
 use super::not_found;

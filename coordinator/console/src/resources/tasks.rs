@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use stevedore_sql::quote::identifier;
+use stevedore_parser::quote::identifier;
 use stevedore_state::jobs;
 use stevedore_types::Result;
 use stevedore_types::ids::JobId;
@@ -74,7 +74,7 @@ pub(crate) async fn runs(user: &User, task: &Task) -> Result<Vec<TaskRun>> {
 
 /// The `query_id`s that are jobs which the user can open.
 pub(crate) async fn job_ids(user: &User, runs: &[TaskRun]) -> Result<Vec<String>> {
-    let (rights, mut found) = (user.engine().rights(&user.who()).await?, Vec::new());
+    let (rights, mut found) = (user.engine().access.rights(&user.who()).await?, Vec::new());
     for text in runs.iter().filter_map(|run| run.query_id.as_ref()) {
         let id: JobId = text.parse()?;
         if jobs::job(&**rights.view(), id)?.is_some() && rights.may_see_job(id)? {

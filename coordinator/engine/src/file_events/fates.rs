@@ -11,7 +11,6 @@ use stevedore_types::file_fate::FileFate;
 use super::{Event, recorded};
 
 /// The state in which a committed job leaves a file, from the name of its status or skip reason on the wire.
-#[doc(hidden)]
 pub fn fate_from_wire(name: &str) -> Option<FileFate> {
     let name = serde_json::Value::from(name);
     match FileStatusKind::deserialize(&name) {

@@ -22,7 +22,7 @@ pub(crate) const MAX_SORTED: usize = 100_000;
 
 impl Listings {
     /// Resolves a location in a stage by its catalog name, and checks the user's privilege on it. `~` is the user's own stage.
-    pub(crate) async fn place_in_stage(
+    pub async fn place_in_stage(
         &self,
         (user, who): (&str, &Identity),
         stage: &str,

@@ -9,9 +9,10 @@ use stevedore_bind::names::require_integration;
 use stevedore_bind::results::Value;
 use stevedore_jobs::webhooks::options::shown;
 use stevedore_state::ReadView;
-use stevedore_state::event_sources::{Channel, EventSource, QueueKind, event_source, event_sources};
+use stevedore_state::event_sources::{Channel, EventSource, event_source, event_sources};
 use stevedore_state::tasks::{self, NotificationIntegration};
 use stevedore_types::Result;
+use stevedore_types::queue_kind::QueueKind;
 use stevedore_types::secret::MASK;
 
 use super::Listings;

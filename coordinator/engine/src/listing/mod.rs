@@ -48,7 +48,7 @@ mod views;
 pub(crate) mod warehouses;
 
 /// Lists the objects that a user may see.
-pub(crate) struct Listings {
+pub struct Listings {
     pub(crate) progress: LiveProgress,
     pub(crate) audit: AuditLog,
     pub(crate) context: Context,

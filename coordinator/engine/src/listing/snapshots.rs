@@ -6,8 +6,9 @@ use stevedore_bind::columns::system::SNAPSHOTS;
 use stevedore_bind::results::Value;
 use stevedore_bind::rows::{MAX_ROWS, RowBuffer};
 use stevedore_iceberg::position_deletes::{live_rows, removed_rows};
+use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_parser::ast::ObjectRef;
-use stevedore_tables::committer::{EXTERNAL_JOB_IDS, JOB_ID, JOB_IDS};
+use stevedore_tables::committer::{EXTERNAL_JOB_IDS, JOB_IDS};
 use stevedore_types::quote::literal;
 use stevedore_types::{Error, Result};
 

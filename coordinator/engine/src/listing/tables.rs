@@ -120,7 +120,7 @@ impl Listings {
     }
 
     /// The names of all databases that a user can see, including virtual ones.
-    pub(crate) async fn list_databases(&self, who: &Identity) -> Result<Vec<String>> {
+    pub async fn list_databases(&self, who: &Identity) -> Result<Vec<String>> {
         let view = self.access.seen(who).await?;
         let mut names: Vec<String> =
             catalog::databases(&*view)?.into_iter().map(|database| database.name).collect();
@@ -129,7 +129,7 @@ impl Listings {
     }
 
     /// All tables that a user can see, including virtual ones.
-    pub(crate) async fn list_tables(&self, who: &Identity, with_columns: bool) -> Result<Vec<TableListing>> {
+    pub async fn list_tables(&self, who: &Identity, with_columns: bool) -> Result<Vec<TableListing>> {
         let view = self.access.seen(who).await?;
         let mut listings = Vec::new();
         for database in catalog::databases(&*view)? {

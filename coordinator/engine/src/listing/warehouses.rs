@@ -94,12 +94,12 @@ impl Listings {
     }
 
     /// Whether a task's warehouse is one that no worker has joined yet.
-    pub(crate) async fn awaits_workers(&self, group: &WorkerGroup) -> Result<bool> {
+    pub async fn awaits_workers(&self, group: &WorkerGroup) -> Result<bool> {
         Ok(self.awaited(&*self.context.replica.local()).await?.remark(group).is_some())
     }
 
     /// Describes what a job is waiting for while its group has no worker. Empty if the group has one, or if that is unknown.
-    pub(crate) async fn lacking(&self, group: &WorkerGroup) -> String {
+    pub async fn lacking(&self, group: &WorkerGroup) -> String {
         match self.warehouses_with_workers().await {
             Some(groups) if !groups.contains(group) => format!("a worker of warehouse '{group}'"),
             _ => String::new(),

@@ -9,7 +9,7 @@ use stevedore_bind::results::batch_of;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ColumnValues;
 use stevedore_parser::ast::ObjectRef;
-use stevedore_problems::{ObjectType, ProblemObject};
+use stevedore_problems::{ObjectType, Problem, ProblemFilter, ProblemObject};
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::accounts::{Identity, Seen};
 use stevedore_state::{catalog, external_catalogs, keyed};
@@ -17,7 +17,7 @@ use stevedore_types::Result;
 use stevedore_types::drift::PipeFix;
 use tokio_util::sync::CancellationToken;
 
-use super::{Monitor, Problem, ProblemFilter};
+use super::Monitor;
 use crate::history::stream_summaries::SummaryDetail;
 use crate::listing::fixes::visible_fixes;
 use crate::listing::lookup::Lookup;
@@ -35,7 +35,6 @@ impl Monitor {
     }
 
     /// Like [`Self::system_table`], for the rows that have the `wanted` values.
-    #[doc(hidden)]
     pub fn system_rows<'a>(
         &'a self,
         who: &Identity,
@@ -50,7 +49,6 @@ impl Monitor {
     }
 
     /// `system.streams`, without reading the tables of consumed streams. Their offsets are NULL.
-    #[doc(hidden)]
     pub async fn stream_lags(&self, who: &Identity) -> Result<RecordBatch> {
         let view = self.access.seen(who).await?;
         let rows =
@@ -59,7 +57,6 @@ impl Monitor {
     }
 
     /// A part of `system.keyed_tables` that has this table, if it is keyed, and those that follow it.
-    #[doc(hidden)]
     pub async fn keyed_tables_around(
         &self,
         who: &Identity,
@@ -92,7 +89,6 @@ impl Monitor {
     }
 
     /// The external catalogs that a user may see.
-    #[doc(hidden)]
     pub async fn catalog_names(&self, who: &Identity) -> Result<Vec<String>> {
         let catalogs = external_catalogs::catalogs(&*self.access.seen(who).await?)?;
         Ok(catalogs.into_iter().map(|catalog| catalog.name).collect())
@@ -104,13 +100,11 @@ impl Monitor {
     }
 
     /// The fixes for the held files of the pipes that the user may monitor.
-    #[doc(hidden)]
     pub async fn fixes(&self, who: &Identity) -> Result<Vec<PipeFix>> {
         visible_fixes(&self.access.rights(who).await?)
     }
 
     /// A part of [`Self::problems`] that has all those of one object, and of the keyed tables that follow it.
-    #[doc(hidden)]
     pub async fn problems_around(
         &self,
         who: &Identity,

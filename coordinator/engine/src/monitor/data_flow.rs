@@ -159,7 +159,6 @@ impl FlowReader<'_> {
 }
 
 impl Monitor {
-    #[doc(hidden)]
     pub async fn data_flows(&self, who: &Identity) -> Result<Flows> {
         let rights = self.access.rights(who).await?;
         let parsed = self.parsed_needs.clone();

@@ -77,7 +77,6 @@ pub struct SourceFile {
     /// reverted and not loaded again, if the user may see its URL and has DELETE on the table, which must not be external.
     pub revert_name: Option<String>,
     /// The file's current state, as in `system.load_history`.
-    #[doc(hidden)]
     #[schemars(with = "String")]
     pub file_state: FileFate,
 }
@@ -98,7 +97,6 @@ impl Monitor {
     }
 
     /// Like [`Self::find_files`], but returns only the files that also have the state `fate`, if one is given.
-    #[doc(hidden)]
     pub async fn find_files_in_state(
         &self,
         who: &Identity,

@@ -65,11 +65,9 @@ pub struct LoadFile {
     /// Whether PURGE has deleted the file.
     pub purged: bool,
     /// Of the first error, unless an older release reported it.
-    #[doc(hidden)]
     #[serde(skip)]
     pub diagnostic: Option<Diagnostic>,
     /// The file's current state, as in `system.load_history`.
-    #[doc(hidden)]
     #[schemars(with = "String")]
     pub file_state: FileFate,
 }

@@ -62,7 +62,6 @@ impl LoadState {
 }
 
 // A superset of `LoadFilter`, which is released and cannot grow.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LoadSearch {
@@ -87,7 +86,6 @@ pub struct LoadSearch {
     pub limit: Option<usize>,
 }
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LoadOutcome {
@@ -136,7 +134,6 @@ pub struct Load {
     /// The table's current name, or its name at the time if it is dropped or hidden. Null for an unload.
     pub table: Option<String>,
     /// The stage or URL that a COPY reads, as in its statement.
-    #[doc(hidden)]
     pub source: Option<String>,
     /// The pipe of a batch, unless it is dropped or hidden.
     pub pipe: Option<String>,
@@ -401,7 +398,6 @@ impl Monitor {
         self.search_loads(who, search).await
     }
 
-    #[doc(hidden)]
     pub async fn search_loads(&self, who: &Identity, filter: LoadSearch) -> Result<LoadPage> {
         let rights = self.access.rights(who).await?;
         let (found, last) = blocking(move || LoadReader::new(&rights)?.search(&filter)).await??;

@@ -5,7 +5,6 @@
 
 pub mod activity;
 mod catalog;
-#[doc(hidden)]
 pub mod data_flow;
 pub mod directory;
 pub mod files;
@@ -18,7 +17,6 @@ mod parsed_needs;
 mod pipe_days;
 pub mod rejects;
 mod retry;
-#[doc(hidden)]
 pub mod schemas;
 pub mod selection;
 
@@ -32,15 +30,10 @@ use stevedore_access::Authorizer;
 use stevedore_bind::external::TableResolver;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::AuditLog;
-#[doc(hidden)]
-pub use stevedore_problems::{
-    DEFAULT_WARNING_HOURS, ObjectType, Problem, ProblemFilter, ProblemKind, Severity, process_problems,
-};
 use stevedore_tables::stores::Stores;
 use stevedore_types::Error;
 
 use crate::core::Engine;
-#[doc(hidden)]
 pub use crate::file_events::fates::fate_from_wire;
 use crate::listing::Listings;
 
@@ -96,7 +89,6 @@ impl From<&Error> for ErrorDetails {
 }
 
 /// The reports of one coordinator.
-#[doc(hidden)]
 pub struct Monitor {
     replica: Replica,
     stores: Arc<Stores>,

@@ -79,7 +79,6 @@ fn versions(metadata: &TableMetadata) -> Result<Vec<SchemaVersion>> {
 
 impl Monitor {
     /// Newest first. Needs SELECT, like the snapshots.
-    #[doc(hidden)]
     pub async fn schema_history(
         &self,
         who: &Identity,

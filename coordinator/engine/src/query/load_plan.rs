@@ -100,7 +100,6 @@ impl<'a> PlanningServer<'a> {
     }
 
     /// Is authorized and audited as DESC TABLE. `table` is a SQL name.
-    #[doc(hidden)]
     pub fn describe_table<'s>(&'s self, table: &'s str) -> BoxFuture<'s, Result<TableDescription>> {
         Box::pin(async move {
             let handle = self.statement(format!("DESC TABLE {table}"));

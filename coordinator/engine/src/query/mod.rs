@@ -19,12 +19,13 @@ use stevedore_bind::class::Explain;
 use stevedore_bind::execution::{Execution, Reply};
 use stevedore_bind::session::handle::{Description, StatementHandle, StatementKind};
 use stevedore_cluster::worker_directory::result_parts::ResultParts;
-use stevedore_jobs::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget};
+use stevedore_jobs::planner::plan::{QueryPlan, RelationPlan, RelationTarget};
 use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::AnalyzedQuery;
 use stevedore_proto::v1;
 use stevedore_server::timer::Timer;
 use stevedore_state::accounts::Rights;
+use stevedore_tables::new_table::NewTablePlan;
 use stevedore_tables::stores::{LocationPlan, SourcePlan};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -195,7 +196,6 @@ impl Engine {
     }
 
     /// The progress of a query running here. Nothing is reported for a query that is not, or that the caller may not see.
-    #[doc(hidden)]
     pub async fn query_progress(&self, handle: &StatementHandle) -> Result<v1::Progress> {
         let seen = self.seen_queries(&self.access.rights(&handle.who).await?)?;
         let query = seen.iter().find(|query| query.handle.id == handle.id);

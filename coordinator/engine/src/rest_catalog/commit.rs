@@ -16,12 +16,11 @@ use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::catalog::external::{COMMENT, CommitWarning, WARNINGS_LEVEL};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::TableChangeKind;
-use stevedore_state::statements::{self};
 use stevedore_state::view::ReadView;
-use stevedore_state::{keyed, streams, transactions};
+use stevedore_state::{keyed, statements, streams, transactions};
 use stevedore_tables::catalog::{Conflict, Effects, ExternalTable, TableChanges, TableVersion};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
-use stevedore_tables::committer::{ExternalPlan, Reservations, format_upgrade};
+use stevedore_tables::committer::{ExternalCommit, ExternalPlan, Reservations, format_upgrade};
 use stevedore_tables::context::Context;
 use stevedore_tables::staging::Staging;
 use stevedore_types::diagnostic::Code;
@@ -30,7 +29,7 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::checks;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::{Authorized, ExternalCommit, RestCatalog, TableName};
+use super::{Authorized, RestCatalog, TableName};
 use crate::statement_results::key_of;
 
 /// The replicated command must hold two locations for each table.

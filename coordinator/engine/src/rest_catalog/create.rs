@@ -10,12 +10,12 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::catalog::{self, external};
 use stevedore_state::view::ReadView;
-use stevedore_tables::committer::staged_metadata;
+use stevedore_tables::committer::{ExternalCommit, staged_metadata};
 use stevedore_tables::staging::{self, Reservation, Staging};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::{ExternalCommit, FileAccess, LoadedTable, RestCatalog, TableName, check_new_name, namespaces};
+use super::{FileAccess, LoadedTable, RestCatalog, TableName, check_new_name, namespaces};
 
 impl RestCatalog {
     /// Reserves a directory and stores the metadata of a new table, which a commit then adds to the catalog. Returns `None` if a

@@ -18,7 +18,6 @@ use stevedore_parser::ast::ObjectRef;
 use stevedore_state::accounts::{Rights, Seen};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::statements;
-pub use stevedore_tables::committer::ExternalCommit;
 use stevedore_tables::context::Context;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};

@@ -24,7 +24,6 @@ use self::host::EngineHost;
 use crate::core::Engine;
 use crate::listing::like::Like;
 use crate::query::new_query;
-pub use stevedore_bind::columns::statements::SCRIPT_RESULT;
 
 /// How often a client's script is continued after transient failures of one statement.
 const MAX_RETRIES: u32 = 8;

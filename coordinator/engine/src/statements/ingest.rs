@@ -24,13 +24,14 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::replica::Replica;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_cluster::worker_directory::no_worker;
-use stevedore_jobs::planner::plan::{IngestPlan, JobPlan, NewTablePlan};
+use stevedore_jobs::planner::plan::{IngestPlan, JobPlan};
 use stevedore_jobs::planner::spec;
 use stevedore_parser::ast::{CreateMode, CreateTable, ObjectRef};
 use stevedore_proto::v1;
 use stevedore_state::catalog;
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::jobs::{self, JobKind, JobSpec, SliceState};
+use stevedore_tables::new_table::NewTablePlan;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::privilege::Privilege;
@@ -135,7 +136,6 @@ impl Engine {
     }
 
     /// With `may_create`, a missing table is created immediately in any transaction.
-    #[doc(hidden)]
     pub async fn ingest_with(
         &self,
         handle: &StatementHandle,

@@ -283,7 +283,6 @@ impl Engine {
     }
 
     /// Queues files by name, and returns how many. `pipe` is the pipe's exact name, or else it is lower-cased.
-    #[doc(hidden)]
     pub async fn insert_pipe_files(&self, who: &Identity, pipe: &str, names: &[String]) -> Result<u64> {
         let mut entry = self.audit.begin(user_of(who));
         entry.action("INSERT FILES");

@@ -110,7 +110,6 @@ impl Engine {
     }
 
     /// Whether an external catalog exists and is visible to the user.
-    #[doc(hidden)]
     pub async fn has_external_catalog(&self, who: &Identity, name: &str) -> Result<bool> {
         Ok(external_catalogs::catalog(&*self.access.seen(who).await?, name)?.is_some())
     }

@@ -46,7 +46,7 @@ impl Engine {
                 self.stores.require_connection(view, name, kind)?;
                 Ok(StageSource::Named(name.clone()))
             }
-            Some(ConnectionRef::Inline(options)) => self.inline_source(stage, &options.with_kind(kind)),
+            Some(ConnectionRef::Inline(options)) => self.inline_source(stage, options),
             None => Ok(StageSource::Inline {
                 storage_type: kind.as_str().to_owned(),
                 params: BTreeMap::new(),

@@ -25,5 +25,4 @@ pub use build::BuildRequest;
 pub use catch_up::{refresh_or_fail, refresh_pending};
 pub use detach::{prepare_detach, stop_refreshes};
 pub use refresher::{refresh, verify};
-#[doc(hidden)]
 pub use unloaded_files::waits_for_held_files;

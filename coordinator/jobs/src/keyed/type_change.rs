@@ -69,7 +69,6 @@ pub async fn refresh_followers(context: &Context, table: TableId) -> Result<()> 
 
 /// Gives a keyed table the columns of its change table before it gets a layout, because the columns of a layout cannot be
 /// converted. Does nothing for other tables.
-#[doc(hidden)]
 pub async fn follow_before_layout(context: &Context, table: TableId) -> Result<()> {
     let view = context.replica.read().await?;
     let Some(keyed) = keyed::keyed_table(&*view, table)? else { return Ok(()) };

@@ -51,7 +51,6 @@ impl Backlog {
 }
 
 /// Whether held files would fail the refresh of a full load.
-#[doc(hidden)]
 pub fn waits_for_held_files(view: &dyn ReadView, keyed: &KeyedTable) -> Result<bool> {
     Ok(Backlog::read(view, keyed)?.has_held_files)
 }

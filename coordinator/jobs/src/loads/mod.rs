@@ -4,7 +4,6 @@
 
 pub mod addresses;
 pub(crate) mod corrections;
-#[doc(hidden)]
 pub mod earlier_formats;
 pub mod inventory;
 pub mod reload;

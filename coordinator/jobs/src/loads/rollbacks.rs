@@ -5,11 +5,12 @@ use std::collections::HashSet;
 
 use iceberg::spec::TableMetadata;
 use stevedore_iceberg::ancestry::Ancestry;
+use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_state::jobs::{self, JobSpec};
 use stevedore_state::ledger::{StoreLedger, latest_live};
 use stevedore_state::view::ReadView;
 use stevedore_storage::FileTally;
-use stevedore_tables::committer::{EXTERNAL_JOB_IDS, JOB_ID, JOB_IDS};
+use stevedore_tables::committer::{EXTERNAL_JOB_IDS, JOB_IDS};
 use stevedore_tables::file_versions::display_name;
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Note};

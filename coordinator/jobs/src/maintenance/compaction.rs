@@ -204,7 +204,6 @@ impl Candidates {
     }
 
     /// Removes the files that `rewrite` replaces.
-    #[doc(hidden)]
     pub fn exclude(&mut self, rewrite: &Rewrite) {
         self.files.retain(|file| !rewrite.bytes_by_location.contains_key(&file.location));
     }
@@ -215,14 +214,12 @@ impl Candidates {
     }
 
     /// All of the work, for reports. It may be too much for one job.
-    #[doc(hidden)]
     pub fn backlog(&self, mode: CompactionMode) -> Compaction {
         Compaction { bundles: bundles(self.files.clone(), self.target, mode) }
     }
 }
 
 /// The compaction of files that a table had at one time. It ends even if others keep adding files.
-#[doc(hidden)]
 pub struct Rewrite {
     bytes_by_location: HashMap<String, u64>,
 }

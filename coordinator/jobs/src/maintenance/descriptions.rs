@@ -12,7 +12,6 @@ use stevedore_storage::{ListOptions, Store};
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-#[doc(hidden)]
 pub const FOLDER: &str = "_stevedore/tables";
 /// Files read concurrently.
 const READS: usize = 16;

@@ -156,7 +156,6 @@ impl Operation for Expiry<'_> {
 }
 
 /// Schedules the files of expired snapshots for deletion. Data files wait longer, since other engines may be reading them.
-#[doc(hidden)]
 pub fn delete_later(context: &Context, files: ExpiredFiles) {
     let now_ms = context.replica.now_ms();
     context.committer.note_unused(now_ms, 0, files.metadata);
@@ -165,7 +164,6 @@ pub fn delete_later(context: &Context, files: ExpiredFiles) {
 
 /// Deletes the files that [`orphans`] found. If snapshots expired recently, their files may be among these and still be
 /// read, so all of them are scheduled for deletion instead.
-#[doc(hidden)]
 pub async fn delete_orphans(context: &Context, table: &Table, paths: &[String]) -> Result<()> {
     if paths.is_empty() {
         return Ok(());

@@ -17,8 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_cluster::background;
-use stevedore_cluster::watched;
+use stevedore_cluster::{background, watched};
 use stevedore_state::catalog::{self, Table};
 use stevedore_tables::committer::{Moment, UnusedJournal};
 use stevedore_tables::context::Context;
@@ -30,7 +29,6 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-#[doc(hidden)]
 pub use self::hints::write_last_hints;
 use self::table::MaintainedTable;
 
@@ -43,7 +41,6 @@ const CONCURRENCY: usize = 4;
 
 /// Deletes files that tables no longer need, once they have no readers. Each coordinator deletes the files that its own
 /// commits made unused, which it tracks in a journal.
-#[doc(hidden)]
 pub async fn delete_unused(context: Context, journal: PathBuf, shutdown: CancellationToken) -> Result<()> {
     let name = journal.display().to_string();
     let mut journal = UnusedJournal::open(journal, &context.committer).await;

@@ -12,7 +12,6 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use super::screening::Screened;
-pub use crate::compat::list_and_claim;
 
 /// Commands in flight per statement. The log syncs several of them at once.
 pub(crate) const PROPOSAL_CONCURRENCY: usize = 4;

@@ -62,7 +62,6 @@ pub fn copy_check(
 }
 
 /// Builds the request for the [profile](stevedore_types::drift::Profile) of a file. Its other arguments are those of [`copy_check`].
-#[doc(hidden)]
 pub fn file_profile(
     source: &ResolvedSource,
     metadata: &TableMetadata,

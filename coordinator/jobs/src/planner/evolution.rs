@@ -22,7 +22,6 @@ use stevedore_tables::file_versions::display_name;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::case_variants::number_case_variants;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
-use stevedore_types::drift;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
@@ -31,7 +30,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::{merged, merged_inferred, widen};
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, drift};
 
 use super::copy_questions;
 use super::plan::{CopyPlan, EvolutionPlan};
@@ -116,7 +115,6 @@ impl FileColumns {
     }
 
     /// The columns to add to a schema of the table, followed by those to widen, with their new types.
-    #[doc(hidden)]
     pub fn changes(&self, metadata: &TableMetadata, schema: &Schema) -> Result<Vec<Column>> {
         let table = TableSchema::from_iceberg(schema, metadata.properties())?;
         let compared = self.compared_schema.and_then(|id| metadata.schema_by_id(id));
@@ -142,7 +140,6 @@ impl FileColumns {
     }
 
     /// Whether a file has a field of this name, with or without values.
-    #[doc(hidden)]
     pub fn contains(&self, name: &str) -> bool {
         self.index_of(name).is_some()
     }
@@ -283,7 +280,6 @@ pub(crate) fn change_notes<'a>(
 }
 
 /// How files are inspected.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct Inspection {
     /// With a table, files that are unrelated to it are ignored, and wider types are found for its columns.
@@ -324,7 +320,6 @@ pub async fn columns_of_files(
 }
 
 /// Like [`columns_of_files`].
-#[doc(hidden)]
 pub async fn inspect_files(
     workers: &Arc<WorkerDirectory>,
     group: &WorkerGroup,

@@ -13,12 +13,12 @@ use stevedore_state::external_catalogs::ExternalName;
 use stevedore_state::jobs::{JobSpec, OnError, job_columns};
 use stevedore_state::view::ReadView;
 use stevedore_storage::Store;
-use stevedore_tables::committer::adds_not_null;
-use stevedore_tables::committer::{Conversion, assign_ids, check_no_branches, converted_columns};
+use stevedore_tables::committer::{
+    Conversion, adds_not_null, assign_ids, check_no_branches, converted_columns,
+};
 use stevedore_tables::context::Context;
-pub use stevedore_tables::new_table::NewTablePlan;
+use stevedore_tables::new_table::NewTablePlan;
 use stevedore_tables::stores::SourcePlan;
-use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, StreamId, TableId};
@@ -26,7 +26,7 @@ use stevedore_types::load_rules::LoadRules;
 use stevedore_types::location::directory_of;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, ColumnChange};
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, drift};
 use uuid::Uuid;
 
 use super::keyed::KeyedPlan;
@@ -69,7 +69,6 @@ pub struct CopyPlan {
 }
 
 impl CopyPlan {
-    #[doc(hidden)]
     pub fn rules(&self) -> Result<LoadRules> {
         Ok(PlanOptions::from_settings(&self.settings)?.load_rules)
     }
@@ -88,7 +87,6 @@ pub struct EvolutionPlan {
 
 impl EvolutionPlan {
     /// The limit for one file is far below the total, so that a worker of 0.7.0 reads several files at a time.
-    #[doc(hidden)]
     pub const ALL_RECORDS: Self =
         Self { sample_files: u32::MAX, sample_records_per_file: 1 << 40, sample_total_records: 1 << 52 };
 }
@@ -329,7 +327,6 @@ impl ColumnRewritePlan {
     }
 
     /// `columns` are the [`Self::new_fields`] of that schema, with their ids.
-    #[doc(hidden)]
     pub fn conversion(&self, schema_id: i32, mut columns: Vec<Column>) -> Result<Conversion> {
         let reserved = columns.split_off(columns.len().saturating_sub(self.added.len()));
         let added = self
@@ -353,7 +350,6 @@ impl ColumnRewritePlan {
     }
 
     /// Keeps the data files if the columns have no values.
-    #[doc(hidden)]
     pub async fn skip_empty_columns(&mut self, context: &Context, metadata: &TableMetadataRef) -> Result<()> {
         if context.replica.level()? >= drift::LEVEL
             && self.added.is_empty()
@@ -367,7 +363,6 @@ impl ColumnRewritePlan {
     }
 
     /// Checks the changes before a job is created, and returns the table's metadata with the new columns.
-    #[doc(hidden)]
     pub fn preview(&self, metadata: &TableMetadata) -> Result<TableMetadata> {
         check_no_branches(metadata)?;
         let mut columns = self.new_fields(metadata)?;
@@ -436,11 +431,9 @@ pub enum JobPlan {
     Ingest(Box<IngestPlan>),
     /// Feature level 2.
     Revert(Box<RevertPlan>),
-    #[doc(hidden)]
     RevertDeliveries(Box<RevertPlan>, Deliveries),
     /// Feature level 2.
     ColumnRewrite(Box<ColumnRewritePlan>),
-    #[doc(hidden)]
     Keyed(Box<MutationPlan>, Box<KeyedPlan>),
 }
 

@@ -17,11 +17,9 @@ pub(super) fn settled_until_ms(options: &LoadOptions, clock: &dyn Clock) -> Opti
     Some(clock.to_real_ms(clock.now_ms().saturating_sub_unsigned(settle_time_ms)))
 }
 
-#[doc(hidden)]
 pub const SPENT_MARKER: &str = "the MARKER_FILE belongs to an earlier delivery, and must be written again";
 
 /// Whether a new file has arrived after a marker that has already released other files.
-#[doc(hidden)]
 pub fn is_marker_spent(
     view: &dyn ReadView,
     verdicts: &Verdicts,

@@ -7,9 +7,6 @@
 use iceberg::spec::TableMetadata;
 use stevedore_cluster::workers::WorkerCapacity;
 
-#[allow(deprecated)]
-pub use crate::compat::for_load;
-
 /// A slice writes one file per partition, and uses several cores for them.
 const SLOTS_PER_PARTITIONED_SLICE: u32 = 4;
 

@@ -18,11 +18,10 @@ use stevedore_tables::committer::Evolution;
 use stevedore_tables::committer::options::{
     COMPATIBLE, RECOMPRESS, SERIALIZATION_POLICY, delete_files, target_file_bytes,
 };
-pub use stevedore_tables::context::SpecContext;
+use stevedore_tables::context::SpecContext;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::stores::access_of;
-use stevedore_types::diagnostic;
-use stevedore_types::diagnostic::Code;
+use stevedore_types::diagnostic::{self, Code};
 use stevedore_types::ids::{AttemptKey, JobId, TableId};
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::evolution::EvolutionScope;

@@ -12,7 +12,6 @@ pub fn can_split(format: &FileFormat, on_error: ErrorMode, file: &FileEntry) -> 
     can_split_under(SplitRule { format, skips_files: on_error.takes_whole_files(), transform: "" }, file)
 }
 
-#[doc(hidden)]
 pub fn split_rule(plan: &CopyPlan) -> SplitRule<'_> {
     let transform = plan.transform.as_ref().map_or("", |transform| &transform.sql);
     let skips_files = plan.on_error.mode.takes_whole_files()
@@ -20,7 +19,6 @@ pub fn split_rule(plan: &CopyPlan) -> SplitRule<'_> {
     SplitRule { format: &plan.format, skips_files, transform }
 }
 
-#[doc(hidden)]
 pub fn can_split_under(rule: SplitRule<'_>, file: &FileEntry) -> bool {
     !rule.skips_files && may_be_split(rule.format) && rule.obstacle(&file.path, &file.version).is_none()
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use stevedore_cluster::background::EndedJobs;
-use stevedore_cluster::config::DAY_MS;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::workers::Workers;
 use stevedore_state::catalog::external::table_directory;
@@ -22,6 +21,7 @@ use stevedore_state::worker_groups::KnownGroup;
 use stevedore_state::{catalog, external_catalogs, ledger, tasks, worker_groups};
 use stevedore_tables::committer::sweep;
 use stevedore_tables::context::Context;
+use stevedore_types::clock::DAY_MS;
 use stevedore_types::ids::JobId;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{ErrorKind, Result};

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use iceberg::spec::TableMetadataRef;
+use stevedore_iceberg::ancestry::INSERTED_ROWS;
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::jobs::{self, DataFiles, Job, JobColumns, JobKind, JobRemoval, JobSpec};
 use stevedore_state::view::ReadView;
 use stevedore_tables::committer::{
-    Append, Committer, Conversion, Evolution, INSERTED_ROWS, Loads, PendingCommit, RewrittenRows,
-    TRANSACTION_ID, sweep,
+    Append, Committer, Conversion, Evolution, Loads, PendingCommit, RewrittenRows, TRANSACTION_ID, sweep,
 };
 use stevedore_tables::context::Context;
 use stevedore_tables::loaded_files::loads_of;

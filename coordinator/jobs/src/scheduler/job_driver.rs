@@ -19,13 +19,11 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use stevedore_cluster::background::ReadSet;
 use stevedore_cluster::leadership::while_leading;
-use stevedore_cluster::message_levels;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::{Supervisor, propagate_panic};
 use stevedore_cluster::warehouse_health::WarehouseHealth;
-use stevedore_cluster::watched;
-use stevedore_cluster::worker_level;
 use stevedore_cluster::workers::Workers;
+use stevedore_cluster::{message_levels, watched, worker_level};
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::{CancelSlice, coordinator_message};
 use stevedore_state::command::{Command, JobEnding};
@@ -99,7 +97,6 @@ impl Driver {
         Self::with_outages(context, workers, Outages::new(health, Duration::ZERO))
     }
 
-    #[doc(hidden)]
     pub fn with_outages(context: Context, workers: Arc<Workers>, outages: Outages) -> Arc<Self> {
         Arc::new(Self {
             context,
@@ -126,7 +123,6 @@ impl Driver {
     }
 
     /// Spawns work that jobs depend on: if it panics, so does [`Driver::run`].
-    #[doc(hidden)]
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.supervisor.spawn(work);
     }
@@ -467,7 +463,6 @@ impl Driver {
     }
 
     /// Records the failure that a worker reports.
-    #[doc(hidden)]
     pub async fn fail_slice(
         &self,
         attempt: AttemptKey,

@@ -9,14 +9,12 @@
 //!
 //! All of them read views and propose commands. None of them writes to the state directly.
 
-#[doc(hidden)]
 pub mod archive;
 mod cleanup;
 mod column_rewrite;
 mod columns;
 pub mod decide;
 mod deliveries;
-#[doc(hidden)]
 pub mod external_commits;
 mod external_refresh;
 mod external_rejects;
@@ -24,22 +22,16 @@ mod external_upkeep;
 mod helpers;
 mod job_change;
 pub mod job_driver;
-#[doc(hidden)]
 pub mod outages;
 pub mod phases;
 mod policy;
 mod purge;
 mod rejected_files;
-#[doc(hidden)]
 pub mod removal;
 mod replaced_rows;
 pub mod table_commits;
-#[doc(hidden)]
 pub mod transaction_commits;
-#[doc(hidden)]
 pub mod transactions;
-#[doc(hidden)]
 pub mod unload;
-#[doc(hidden)]
 pub mod unread_files;
 mod waits;

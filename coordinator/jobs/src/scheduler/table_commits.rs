@@ -16,6 +16,7 @@ use stevedore_tables::catalog::{Conflict, Effects, TableChanges, TableVersion};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use stevedore_tables::committer::Append;
 use stevedore_tables::context::Context;
+use stevedore_tables::new_table::NewTablePlan;
 use stevedore_tables::table_queues::QueuedAppend;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, TableId};
@@ -25,7 +26,7 @@ use tokio::sync::oneshot;
 
 use super::job_change::{JobChange, WriteMode};
 use super::replaced_rows::{self, ReadSet};
-use crate::planner::plan::{JobPlan, NewTablePlan};
+use crate::planner::plan::JobPlan;
 use crate::planner::spec::written_table;
 
 /// How often a group that waits for more jobs checks its size.

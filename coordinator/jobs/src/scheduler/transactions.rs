@@ -4,7 +4,6 @@
 
 use std::collections::HashSet;
 
-use stevedore_cluster::config::DAY_MS;
 use stevedore_cluster::replica::Replica;
 use stevedore_state::command::Command;
 use stevedore_state::result::TransactionOutcome;
@@ -12,6 +11,7 @@ use stevedore_state::transactions;
 use stevedore_state::transactions::{ClientTransaction, TransactionCommand};
 use stevedore_state::view::ReadView;
 use stevedore_tables::context::Context;
+use stevedore_types::clock::DAY_MS;
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 

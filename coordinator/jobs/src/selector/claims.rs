@@ -43,10 +43,6 @@ const COPIES_PER_COMMAND: usize = 1_000;
 ///
 /// # Errors
 /// Listing errors, which name the location; rejected commands (the job was cancelled in the meantime).
-pub async fn list_and_claim(replica: &Replica, source: &ResolvedSource, job: JobId) -> Result<Claimed> {
-    claim_files(&Load::from_job(replica, job, source.clone(), None)?, job).await
-}
-
 pub(crate) async fn claim_files(load: &Load, job: JobId) -> Result<Claimed> {
     let started = Instant::now();
     let replica = &load.replica;

@@ -8,11 +8,12 @@ use stevedore_cluster::replica::Replica;
 use stevedore_cluster::supervisor::propagate_panic;
 use stevedore_state::accounts::sponsors::{self, Access, ReferenceKind};
 use stevedore_state::catalog::{Connection, require_connection};
-use stevedore_state::event_sources::{Channel, QueueKind, event_source};
+use stevedore_state::event_sources::{Channel, event_source};
 use stevedore_state::pipes::pipes;
 use stevedore_state::view::ReadView;
 use stevedore_storage::queue::Queue;
 use stevedore_tables::stores::Stores;
+use stevedore_types::queue_kind::QueueKind;
 use stevedore_types::{Error, Result};
 use tokio::task::{AbortHandle, JoinSet};
 

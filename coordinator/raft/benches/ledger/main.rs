@@ -24,7 +24,7 @@ use stevedore_raft::{
     Applied, NoTransport, NodeConfig, NodeCore, SnapshotFolder, Start, StateMachine, StateStore, Stores,
 };
 use stevedore_state::ledger::StoreLedger;
-use stevedore_state::{Command, Envelope, ReadView, read};
+use stevedore_state::{Command, Envelope, ReadView};
 use stevedore_types::Result;
 use stevedore_types::ids::NodeId;
 use workload::{TABLE, Workload};
@@ -38,7 +38,7 @@ struct Machine(Workload);
 impl StateMachine for Machine {
     fn apply(&mut self, view: &dyn ReadView, index: u64, command: &[u8]) -> Result<Applied> {
         let batch = if let Ok(first) = command.try_into().map(u64::from_be_bytes) {
-            let generation = read::table_by_id(view, TABLE)?.unwrap().ledger_generation;
+            let generation = stevedore_state::catalog::table_by_id(view, TABLE)?.unwrap().ledger_generation;
             self.0.synthetic_records(generation, first..first + ROUND)
         } else {
             let applied = stevedore_state::apply(view, index, &Envelope::decode(command)?)?;
@@ -103,8 +103,11 @@ impl Node {
     /// Looks up files in name order, as a listing does.
     fn look_up(&self, workload: Workload, files: u64) -> Result<()> {
         let view = self.0.state().view();
-        let ledger =
-            StoreLedger::open(&view, &read::table_by_id(&view, TABLE)?.unwrap(), &[workload::store()])?;
+        let ledger = StoreLedger::open(
+            &view,
+            &stevedore_state::catalog::table_by_id(&view, TABLE)?.unwrap(),
+            &[workload::store()],
+        )?;
         let mut paths: Vec<_> = (0..files).map(|file| workload.file(file).path).collect();
         paths.sort();
         timed(&format!("{files} lookups in order"), || {

@@ -46,7 +46,6 @@ impl MemoryLogStore {
     }
 
     /// Makes all later writes fail, as on a broken disk. `None` lets them succeed again.
-    #[doc(hidden)]
     pub fn fail_writes(&self, reason: Option<&str>) {
         self.content.lock().failing = reason.map(str::to_owned);
     }

@@ -21,7 +21,6 @@ use crate::table::TableDescription;
 use crate::{ambiguous, dialect, remembered, table_evidence};
 
 /// Number of files that the format is detected from.
-#[doc(hidden)]
 pub const FIRST_FILES: usize = 4;
 /// Number of files to check when COPY INTO itself rejects mismatched files. Reloading a large directory must not read every
 /// file.

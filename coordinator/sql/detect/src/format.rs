@@ -134,7 +134,6 @@ impl FormatOptions {
         options.any(|(name, value)| name == "PARSE_HEADER" && value.eq_ignore_ascii_case("true"))
     }
 
-    #[doc(hidden)]
     pub fn flattens_objects(&self) -> bool {
         self.get(flattening::OPTION)
             .is_some_and(|value| value.trim_matches('\'').eq_ignore_ascii_case("true"))

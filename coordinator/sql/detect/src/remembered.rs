@@ -110,7 +110,6 @@ pub fn has_header(load_format: &str) -> bool {
 ///
 /// # Errors
 /// Invalid input if LOAD_FORMAT is not valid.
-#[doc(hidden)]
 pub fn stored_format(load_format: &str) -> Result<FileFormat> {
     complete_format(None, &stored_options(load_format)?.shown())
 }
@@ -119,7 +118,6 @@ pub fn stored_format(load_format: &str) -> Result<FileFormat> {
 ///
 /// # Errors
 /// Invalid input if the result is not valid.
-#[doc(hidden)]
 pub fn extend_load_format(load_format: &str, added: &str) -> Result<String> {
     let options = stored_options(&join_options(load_format, added))?;
     options.clone().without(TIMEZONE).without(flattening::OPTION).check()?;
@@ -128,32 +126,27 @@ pub fn extend_load_format(load_format: &str, added: &str) -> Result<String> {
 }
 
 /// The time zone in a LOAD_FORMAT. A malformed one has none.
-#[doc(hidden)]
 pub fn timezone(load_format: &str) -> Option<String> {
     let Ok(options) = stored_options(load_format) else { return None };
     options.get(TIMEZONE).map(|zone| unquoted(zone).to_owned())
 }
 
-#[doc(hidden)]
 pub fn with_timezone(load_format: &str, zone: &str) -> String {
     join_options(load_format, &format!("{TIMEZONE} = '{zone}'")).trim().to_owned()
 }
 
 /// Whether a LOAD_FORMAT has FLATTEN_OBJECTS. `None` if it does not say, or is malformed.
-#[doc(hidden)]
 pub fn flattens_objects(load_format: &str) -> Option<bool> {
     let Ok(options) = stored_options(load_format) else { return None };
     options.has_option(flattening::OPTION).then(|| options.flattens_objects())
 }
 
-#[doc(hidden)]
 pub fn with_flattening(load_format: &str) -> String {
     join_options(load_format, &format!("{} = TRUE", flattening::OPTION)).trim().to_owned()
 }
 
 /// Sets FLATTEN_OBJECTS for a table that remembers it, if the format can have it and does not state it. It decides which
 /// columns get the values, so it applies to JSON and XML alike.
-#[doc(hidden)]
 pub fn inherit_flattening(format: &mut FileFormat, load_format: &str) {
     let is_open =
         format.kind.is_json() && format.change_format.is_none() && !format.is_explicit(flattening::OPTION);
@@ -165,7 +158,6 @@ pub fn inherit_flattening(format: &mut FileFormat, load_format: &str) {
 
 /// Repeats the time zone, FLATTEN_OBJECTS and CHANGE_VERSION of a table's `current` options in a `new` LOAD_FORMAT that does not
 /// state them, since scripts and earlier plans may not know them. An empty one clears them.
-#[doc(hidden)]
 pub fn keep(new: &mut BTreeMap<String, String>, current: &BTreeMap<String, String>) {
     let Some((format, current)) = new.get_mut(LOAD_FORMAT).zip(current.get(LOAD_FORMAT)) else { return };
     if format.trim().is_empty() {

@@ -107,7 +107,6 @@ impl FileReport {
     }
 
     /// Its name within an archive or a workbook of which several members were examined.
-    #[doc(hidden)]
     pub fn member(&self) -> Option<&str> {
         self.name.split_once("!/").map(|(_, path)| path)
     }

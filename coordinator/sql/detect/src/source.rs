@@ -11,7 +11,6 @@ use crate::report::FileReport;
 pub trait Messages {
     fn note(&self, text: &str);
 
-    #[doc(hidden)]
     fn warn(&self, note: Note) {
         self.note(&note.text);
     }
@@ -20,7 +19,6 @@ pub trait Messages {
     fn with_options(&self, text: &str) -> String;
 
     /// The flag that loads the files of several tables, if the interface has one.
-    #[doc(hidden)]
     fn tables_flag(&self) -> Option<&'static str> {
         None
     }
@@ -29,7 +27,6 @@ pub trait Messages {
     fn selection(&self, odd: &[&FileReport], kept: &[&FileReport]) -> String;
 
     /// [`Self::selection`] with its settings.
-    #[doc(hidden)]
     fn selection_remedy(&self, odd: &[&FileReport], kept: &[&FileReport]) -> Remedy {
         self.selection(odd, kept).into()
     }
@@ -59,11 +56,6 @@ pub trait Source: Messages + Sync {
         max_files: usize,
     ) -> impl Future<Output = Result<Vec<FileReport>>> + Send {
         self.sample(Some(format), max_files)
-    }
-
-    /// The result of SHOW CREATE TABLE for a SQL name. Only [`crate::Detector`] asks for it.
-    fn table_definition(&self, _table: &str) -> impl Future<Output = Result<String>> + Send {
-        async { Ok(String::new()) }
     }
 
     /// The error if there is no file.

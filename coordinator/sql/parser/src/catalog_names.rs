@@ -244,7 +244,6 @@ impl Resolver<'_> {
             | S::ShowWarehouses { .. }
             | S::ShowProblems { .. }
             | S::CreateConnection { .. }
-            | S::CreateStoreConnection { .. }
             | S::AlterConnection(_)
             | S::DropConnection { .. }
             | S::DescConnection { .. }

@@ -8,12 +8,8 @@ use std::collections::BTreeMap;
 use stevedore_types::location::Location;
 use stevedore_types::location::azure::AzureUri;
 use stevedore_types::secret::{MASK, Secret};
-pub use stevedore_types::storage_type::StorageType;
-use stevedore_types::storage_type::{ConnectionKey, KeyValue};
-use stevedore_types::store_kind::StoreKind;
+use stevedore_types::store_kind::{ConnectionKey, KeyValue, StoreKind};
 use stevedore_types::{Error, Result, connection_options, sftp};
-
-pub use crate::compat::ConnectionOptions;
 
 /// Finds an option by any of its names, in upper case. Also returns its canonical name.
 fn key_of(kind: StoreKind, name: &str) -> Result<(&'static ConnectionKey, String)> {
@@ -49,7 +45,6 @@ pub fn is_secret_option(name: &str) -> bool {
 
 /// A connection's kind of store and validated options.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct StoreOptions {
     pub kind: StoreKind,
     /// Options that may be displayed, by canonical lower-case key.
@@ -258,30 +253,12 @@ pub fn masked_params<'a>(
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
     use super::*;
-    use crate::ast::{CreateMode, Statement};
 
-    fn of(ty: StoreKind, pairs: &[(&str, &str)]) -> Result<ConnectionOptions> {
-        ConnectionOptions::from_pairs(
+    fn of(ty: StoreKind, pairs: &[(&str, &str)]) -> Result<StoreOptions> {
+        StoreOptions::from_pairs(
             ty,
             pairs.iter().map(|(k, v)| ((*k).to_owned(), Secret::new((*v).to_owned()))),
         )
-    }
-
-    #[test]
-    fn a_statement_keeps_a_kind_that_the_released_type_cannot_name() {
-        let create = |kind| {
-            let options = StoreOptions::of_keys(kind, []).unwrap();
-            Statement::create_connection("c".to_owned(), CreateMode::OrReplace, options)
-        };
-        assert!(matches!(
-            create(StoreKind::Memory),
-            Statement::CreateStoreConnection { options, .. } if options.kind == StoreKind::Memory
-        ));
-        // As in 0.6.0.
-        assert!(matches!(
-            create(StoreKind::Sftp),
-            Statement::CreateConnection { options, .. } if options.storage_type == StorageType::Memory
-        ));
     }
 
     #[test]

@@ -5,23 +5,16 @@
 //! points into the text and states what was expected. It holds no catalog state and does no I/O; the coordinator binds names to
 //! objects. Bad input never causes a panic, because length, nesting and operator chains are limited.
 
-#![doc(hidden)]
-
 pub mod ast;
-#[doc(hidden)]
 pub mod calls;
 mod catalog_names;
 pub mod catalog_options;
-mod compat;
 pub mod completion;
 pub mod connection;
-#[doc(hidden)]
 pub mod definition_text;
 mod edition_comment;
-#[doc(hidden)]
 pub mod file_references;
 mod keywords;
-#[doc(hidden)]
 pub mod legacy;
 mod lexer;
 mod mask;
@@ -32,7 +25,6 @@ mod query;
 pub mod quote;
 pub mod render;
 pub mod script;
-#[doc(hidden)]
 pub mod scripting;
 pub mod session;
 mod statement_text;
@@ -47,21 +39,15 @@ use std::collections::BTreeSet;
 
 pub use ast::Statement;
 use catalog_names::Resolver;
-pub use compat::ScanFilter;
-#[doc(hidden)]
 pub use mask::mask_row_values;
 pub use mask::{
     has_secret, mask_for_job, mask_for_log, mask_for_record, mask_secrets, mask_signatures,
     without_signatures,
 };
-#[doc(hidden)]
 pub use query::location_use::{RowBounds, row_bounds, subqueries_reading};
-#[doc(hidden)]
 pub use query::{ColumnValues, RelationFilter};
 use session::Session;
 use stevedore_types::Result;
-#[doc(hidden)]
-pub use stevedore_walk::value_facts::ValueFacts;
 use variables::Variables;
 
 /// The maximum length of a statement.

@@ -8,7 +8,6 @@ use stevedore_types::{Error, Result};
 
 use crate::MAX_STATEMENT_BYTES;
 use crate::ast::Statement;
-pub use crate::compat::in_script::*;
 use crate::lexer::{LexError, Tok, Token, tokenize};
 use crate::parser::parse_statement;
 use crate::session::Session;
@@ -75,14 +74,12 @@ pub fn open_mark(text: &str) -> Option<char> {
 }
 
 /// The byte range of each token. Only white space and comments are between them.
-#[doc(hidden)]
 pub fn token_ranges(text: &str) -> Result<Vec<std::ops::Range<usize>>> {
     let tokens = tokenize(text).map_err(|failed| failed.error)?;
     Ok(tokens.iter().map(|token| token.start..token.end).collect())
 }
 
 /// Whether a statement about a database calls it SCHEMA. The parsed statement does not show that.
-#[doc(hidden)]
 pub fn has_schema_keyword(text: &str) -> bool {
     let is_verb = |token: &Token| ["CREATE", "REPLACE", "DROP", "USE"].iter().any(|verb| token.is_word(verb));
     let is_name = |token: &Token| matches!(token.tok, Tok::Word(_) | Tok::Quoted(_));
@@ -172,7 +169,6 @@ pub fn position_of_name(text: &str, name: &str) -> Option<Position> {
 }
 
 /// The stage or URL that a recorded COPY reads. The text may be masked or truncated, so it is not parsed.
-#[doc(hidden)]
 pub fn copy_source(text: &str) -> Option<String> {
     let tokens = tokenize(text).unwrap_or_else(|failed| failed.tokens);
     tokens.windows(2).filter(|pair| pair[0].is_word("FROM")).find_map(|pair| match &pair[1].tok {

@@ -21,7 +21,6 @@ pub fn statements(script: &Script) -> Vec<String> {
 }
 
 /// The ordinary statements of a script, with the constant `value` in place of each variable.
-#[doc(hidden)]
 pub fn statements_with_value(script: &Script, value: &str) -> Vec<String> {
     let texts = script.instructions.iter().filter_map(|(_, instruction)| {
         let Instruction::Run { statement, .. } = instruction else { return None };
@@ -31,7 +30,6 @@ pub fn statements_with_value(script: &Script, value: &str) -> Vec<String> {
 }
 
 /// Like [`statements`], followed by a query for each expression, whose subqueries can read tables too.
-#[doc(hidden)]
 pub fn statements_and_expressions(script: &Script) -> Vec<String> {
     let expressions = script.instructions.iter().flat_map(|(_, instruction)| match instruction {
         Instruction::Assign { value, .. }

@@ -13,7 +13,6 @@ use crate::statement_text::with_stack;
 const CALLS: [(&str, &str); 3] = [("__cast", "CAST"), ("__try_cast", "TRY_CAST"), ("__variant_get", "")];
 
 /// What the default of a column depends on.
-#[doc(hidden)]
 pub fn facts(column: &Column) -> ValueFacts {
     column
         .default

@@ -24,13 +24,11 @@ pub fn parse(sql: &str) -> Result<Statement> {
 }
 
 /// Whether a body is more than a list of ordinary statements.
-#[doc(hidden)]
 pub fn is_procedural(body: &str) -> bool {
     crate::scripting::compile(body, &[]).is_ok_and(|script| script.is_procedural)
 }
 
 /// The streams whose status a WHEN condition tests.
-#[doc(hidden)]
 pub fn trigger_streams(condition: &str) -> Vec<ObjectRef> {
     let Ok(Statement::Query(query)) = parse(&condition_query(condition)) else { return Vec::new() };
     let streams = query.relations.iter().filter_map(|relation| match &relation.target {

@@ -15,7 +15,6 @@ mod object;
 mod read;
 mod rights;
 mod seen;
-#[doc(hidden)]
 pub mod sponsors;
 mod tokens;
 
@@ -34,8 +33,6 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
 pub use tokens::{AccessToken, MAX_LIFE_MS, NewToken, access_token, access_tokens};
-
-pub use crate::compat::in_accounts::*;
 
 /// The role that has all privileges.
 pub const ACCOUNT_ADMIN: &str = "account_admin";

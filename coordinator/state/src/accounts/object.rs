@@ -38,10 +38,8 @@ pub enum Object {
     /// Feature level 2.
     Pipe(PipeId),
     /// A webhook, by name. Feature level 3.
-    #[doc(hidden)]
     Integration(String),
     /// All overloads of a procedure, by name. Feature level 3.
-    #[doc(hidden)]
     Procedure(String),
 }
 
@@ -65,9 +63,7 @@ pub enum Kind {
     /// An external catalog.
     Catalog,
     Pipe,
-    #[doc(hidden)]
     Integration,
-    #[doc(hidden)]
     Procedure,
 }
 

@@ -275,7 +275,6 @@ impl Rights {
     }
 
     /// Whether the holder is this user, or has this role.
-    #[doc(hidden)]
     pub fn includes(&self, grantee: &Grantee) -> bool {
         match grantee {
             Grantee::Role(role) => self.has_role(role),
@@ -303,7 +302,6 @@ impl Rights {
     }
 
     /// Whether work that began at `began_ms` is the holder's own, or that of one of their roles.
-    #[doc(hidden)]
     pub fn is_own_work(&self, by: Option<&Grantee>, began_ms: UnixMillis) -> bool {
         self.holder.as_ref().is_none_or(|holder| {
             by.is_some_and(|by| {

@@ -22,11 +22,9 @@ use crate::{catalog, keyed, keys, streams};
 pub const COMMENT: &str = "comment";
 const MAX_PROPERTY_BYTES: usize = 16 * 1024;
 /// The feature level of [`crate::command::Command::CommitWithWarnings`].
-#[doc(hidden)]
 pub const WARNINGS_LEVEL: u32 = 4;
 
 /// A warning about what a commit does to one of its tables.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitWarning {
     pub table: TableId,

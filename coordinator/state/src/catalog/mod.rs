@@ -3,17 +3,13 @@
 //! Owns their records, the DDL commands on them, and read access. A table's record points to its current metadata file, and a
 //! commit swaps that pointer. Never stores a secret in plaintext.
 
-#[doc(hidden)]
 pub mod directories;
 pub mod external;
-#[doc(hidden)]
 pub mod imports;
 pub(crate) mod objects;
 mod read;
-#[doc(hidden)]
 pub mod rejected_passwords;
 pub(crate) mod tables;
-#[doc(hidden)]
 pub mod vacuum;
 pub mod views;
 

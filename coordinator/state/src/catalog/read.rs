@@ -44,7 +44,6 @@ pub fn table_by_id(view: &dyn ReadView, id: TableId) -> Result<Option<Table>> {
 }
 
 /// Whether a client has created the table to stand for local files in one statement.
-#[doc(hidden)]
 pub fn is_scratch_table(view: &dyn ReadView, id: TableId) -> Result<bool> {
     let mut databases: Vec<Database> = keys::read_all(view, &keys::database(scratch_names::PREFIX))?;
     databases.retain(|database| scratch_names::creation_time(&database.name).is_some());
@@ -107,7 +106,6 @@ pub fn table_by_uuid(view: &dyn ReadView, uuid: uuid::Uuid) -> Result<Option<Tab
 }
 
 /// Every table that the cluster's own catalog has ever had, oldest first.
-#[doc(hidden)]
 pub fn past_and_present_tables(view: &dyn ReadView) -> Result<Vec<Table>> {
     let mut tables: Vec<Table> = keys::read_all(view, &keys::tables())?;
     tables.retain(|table| !table.is_external());

@@ -8,7 +8,7 @@ mod status;
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
-pub use stevedore_types::queue_kind::QueueKind;
+use stevedore_types::queue_kind::QueueKind;
 use stevedore_types::secret::Sealed;
 
 pub use self::command::EventSourceCommand;

@@ -9,12 +9,11 @@
 //! Never shares an id that is already in the table's metadata, because its column may have been dropped or renamed. Never lets
 //! a slice run while others are still to be reopened.
 
-use stevedore_types::Error;
 use stevedore_types::diagnostic::Code;
-use stevedore_types::drift;
 use stevedore_types::ids::{JobId, SliceIndex, SliceKey, TableId};
 use stevedore_types::schema::Column;
 use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, drift};
 
 use crate::accounts::has_users;
 use crate::catalog::{self, Table, tables};
@@ -129,7 +128,6 @@ fn too_many(columns: usize) -> Error {
 }
 
 /// Fails for columns that a load cannot reserve. Their command might be too large to be proposed.
-#[doc(hidden)]
 pub fn check_new_columns(columns: &[Column]) -> Result<(), Error> {
     check_names(columns.iter().map(|column| &column.name))?;
     match serde_json::to_vec(columns) {

@@ -15,7 +15,6 @@ use crate::write_set::{Outcome, WriteSet};
 use crate::{jobs, keys};
 
 /// What [`Command::Diagnosed`] adds to the texts in its command.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobDiagnostics {
     pub job: JobId,
@@ -33,7 +32,6 @@ pub struct JobDiagnostics {
 
 impl Command {
     /// The command that `build` makes from the texts of a job's notes, with their diagnostics.
-    #[doc(hidden)]
     pub fn with_notes(job: JobId, mut notes: Vec<Note>, build: impl FnOnce(Vec<String>) -> Self) -> Self {
         let findings = Findings::of_notes(&notes);
         notes.truncate(MAX_NOTES);
@@ -47,13 +45,11 @@ impl Command {
     }
 
     /// Adds notes to a job in any phase.
-    #[doc(hidden)]
     pub fn add_notes(job: JobId, notes: Vec<Note>) -> Self {
         Self::with_notes(job, notes, |_| Self::Noop)
     }
 
     /// Adds notes that the client has already shown to a job's warnings.
-    #[doc(hidden)]
     pub fn add_warnings(job: JobId, notes: &[Note]) -> Self {
         let findings = Findings::of_notes(notes);
         Self::Noop.diagnosed(JobDiagnostics {
@@ -65,7 +61,6 @@ impl Command {
         })
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn diagnosed(self, diagnostics: JobDiagnostics) -> Self {
         if diagnostics.notes.is_empty()
@@ -140,12 +135,10 @@ fn record_errors(writes: &mut WriteSet<'_>, job: &Job, diagnostics: &JobDiagnost
 }
 
 /// [`Job::error`], with a diagnostic even if it was stored below feature level 3.
-#[doc(hidden)]
 pub fn job_error(job: &Job) -> Option<Error> {
     job.error.clone().map(older_releases::error)
 }
 
-#[doc(hidden)]
 pub fn job_notes(view: &dyn ReadView, job: &Job) -> Result<Vec<Note>> {
     let note = |text: &String| {
         let stored: Option<Diagnostic> = keys::read(view, &keys::job_note(job.id, text))?;
@@ -155,7 +148,6 @@ pub fn job_notes(view: &dyn ReadView, job: &Job) -> Result<Vec<Note>> {
 }
 
 /// Describes a file's first error, unless an older release reported it. The file's status has the name and the line.
-#[doc(hidden)]
 pub fn file_diagnostic(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<Option<Diagnostic>> {
     let parts: Vec<FilePart> = keys::read_all(view, &keys::file_parts(job, file))?;
     let has_error =
@@ -164,7 +156,6 @@ pub fn file_diagnostic(view: &dyn ReadView, job: JobId, file: FileIndex) -> Resu
 }
 
 /// Whether a file failed because of its store, and not because of its content.
-#[doc(hidden)]
 pub fn is_unreadable(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<bool> {
     let parts: Vec<FilePart> = keys::read_all(view, &keys::file_parts(job, file))?;
     Ok(parts.into_iter().filter_map(|part| part.diagnostic).any(|found| found.code.is_of_store()))

@@ -10,16 +10,13 @@
 pub(crate) mod claim;
 pub(crate) mod columns;
 pub(crate) mod commit;
-#[doc(hidden)]
 pub mod copy_guard;
 pub(crate) mod create;
 mod data_files;
-#[doc(hidden)]
 pub mod deliveries;
 pub(crate) mod diagnostics;
 pub(crate) mod end;
 mod error_index;
-#[doc(hidden)]
 pub mod external_rejects;
 pub(crate) mod file_runs;
 pub(crate) mod group_commit;
@@ -28,7 +25,6 @@ mod history_index;
 pub(crate) mod lease;
 pub(crate) mod load_options;
 pub(crate) mod notes;
-#[doc(hidden)]
 pub mod on_warning;
 pub(crate) mod plan;
 pub(crate) mod purge;
@@ -42,10 +38,8 @@ pub(crate) mod trim;
 use std::collections::BTreeMap;
 
 pub use claim::{ClaimRule, preview_claim};
-#[doc(hidden)]
 pub use columns::check_new_columns;
 pub use data_files::*;
-#[doc(hidden)]
 pub use diagnostics::{JobDiagnostics, file_diagnostic, is_unreadable, job_error, job_notes};
 pub use error_index::files_with_errors;
 pub use history::*;
@@ -69,7 +63,6 @@ pub use summary::{IndexedJob, JobSummary, indexed_jobs, indexed_live_jobs};
 pub use trim::{expired_jobs, has_details_to_trim};
 
 use crate::accounts::Requester;
-pub use crate::compat::in_jobs::*;
 use crate::result::CommitSummary;
 use crate::streams::StreamMove;
 

@@ -110,7 +110,6 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, step: &LoadStep) -> Outc
     Ok(CommandResult::Done)
 }
 
-#[doc(hidden)]
 impl TableLedger {
     pub fn facts(self, view: &dyn ReadView, job: JobId) -> Result<JobFacts> {
         Ok(keys::read(view, &keys::job_facts(self.table, self.generation, job))?.unwrap_or_default())

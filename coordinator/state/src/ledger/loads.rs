@@ -66,7 +66,6 @@ impl FileLoad {
         self.outcome == LoadOutcome::Loaded && self.is_reverted
     }
 
-    #[doc(hidden)]
     pub fn is_attempt_at(&self, version: &FileVersion, outcome: LoadOutcome) -> bool {
         self.outcome == outcome && self.by.version.same_content(version)
     }

@@ -10,10 +10,8 @@
 //! as they are, and mark the loads instead ([`TableLedger`]).
 
 mod adoption;
-#[doc(hidden)]
 pub mod aliases;
 pub(crate) mod command;
-#[doc(hidden)]
 pub mod contents;
 pub(crate) mod facts;
 mod file_links;
@@ -29,10 +27,8 @@ mod verdict;
 
 use std::collections::BTreeMap;
 
-#[doc(hidden)]
 pub use adoption::{AdoptedFile, Adoption, LoadHistory};
 pub use command::LedgerChange;
-#[doc(hidden)]
 pub use facts::{JobFacts, LoadStep, Unread};
 pub use loads::{Comparison, FileLoad, LoadId, LoadOutcome, Removal, VersionStatus, latest_live};
 pub(crate) use past_loads::PastLoad;
@@ -47,7 +43,6 @@ pub(crate) use store_ledger::OtherNames;
 use store_ledger::linked_stores;
 pub use store_ledger::{Rejection, StoreLedger, known_stores, store_identities};
 pub use table_ledger::{Checksums, FileNaming, LoadDetails, TableLedger};
-#[doc(hidden)]
 pub use verdict::{Verdict, Verdicts};
 
 use crate::jobs::{self, FileStatusKind, Job};

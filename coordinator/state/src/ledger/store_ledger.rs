@@ -192,7 +192,6 @@ impl StoreLedger {
     }
 
     /// The first loaded or claimed paths with a prefix that follow `after`, in order.
-    #[doc(hidden)]
     pub fn paths(
         &self,
         view: &dyn ReadView,
@@ -210,7 +209,6 @@ impl StoreLedger {
     }
 
     /// Whether a job has loaded the file at this path itself, and not a copy such as an upload.
-    #[doc(hidden)]
     pub fn has_read(&self, view: &dyn ReadView, path: &str, job: JobId) -> Result<bool> {
         for (store, path) in self.names(view, path)? {
             let entry = Self { stores: [store].into(), ..*self }.entry(view, &path)?;

@@ -197,7 +197,6 @@ impl TableLedger {
 }
 
 /// Feature level 6: the checksums of files of which a load has fetched only some ranges.
-#[doc(hidden)]
 impl TableLedger {
     pub(super) fn partial_checksum_key(self, load: LoadId) -> Key {
         keys::partial_checksums(self.table, self.generation).job(load.job).u32(load.file.0)

@@ -30,47 +30,34 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-#[doc(hidden)]
 pub use self::accepted_files::{acceptance, all_accepted, has_accepted_files};
 pub use self::alerts::{Alert, AlertKind, alerts};
-#[doc(hidden)]
 pub use self::baseline::baseline_pages;
 pub use self::baseline::{Baseline, baseline_hashes};
 pub use self::batch::{BatchFile, BatchTotals, batch_files};
 pub(crate) use self::command::run;
 pub use self::command::{PipeChange, PipeCommand};
-#[doc(hidden)]
 pub use self::days::{DayTotals, KEPT_DAYS, day_totals};
-#[doc(hidden)]
 pub use self::define::definitions_revision;
 pub use self::define::dropped_pipes;
 pub(crate) use self::define::keep_rules_of;
-#[doc(hidden)]
 pub use self::dismissal::{DISMISSAL_LEVEL, Dismissal, dismissed_files, is_dismissed};
-#[doc(hidden)]
 pub use self::files::{ALERT_AT_ATTEMPT, is_uploading};
 pub use self::files::{
     FileState, FileUpdate, MAX_BACKLOG, NewFile, Origin, PipeFile, file, files, files_in_state, oldest_wait,
 };
-#[doc(hidden)]
 pub use self::fixes::{FileFix, file_fix};
-#[doc(hidden)]
 pub use self::format_answers::{FORMAT_ANSWER_LEVEL, FormatAnswer, OptionChange, format_answers};
-#[doc(hidden)]
 pub use self::keys::pipes as definitions_prefix;
-#[doc(hidden)]
 pub use self::listing_pace::{LISTING_PACE_LEVEL, ListingMode, ListingPace, PollStart, Sweep, listing_pace};
-#[doc(hidden)]
 pub use self::progress::Rhythm;
 pub(crate) use self::progress::list_all_again;
 pub use self::progress::{Listing, Progress, Stall, StallCause, progress};
 pub(crate) use self::reload::after_commit;
-#[doc(hidden)]
 pub use self::reload::{
     EarlierTarget, earlier_targets, first_query, is_empty_table, is_filled_by_pipes, replaced_tables,
 };
 pub(crate) use self::step::run_step;
-#[doc(hidden)]
 pub use self::step::{PipeStep, strict_digest, warnings, was_empty};
 use crate::catalog::objects::missing;
 use crate::keys::{read, read_all};

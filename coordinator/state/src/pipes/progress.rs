@@ -48,25 +48,20 @@ pub struct Progress {
     pub(super) kept_jobs: u32,
     pub(super) kept_files: u32,
     /// The stall is that of `PipeStep::Stop`.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub would_reload: bool,
     /// See `PipeStep::AllowReload`.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_reload: bool,
     /// They count in no state.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "is_zero")]
     pub dismissed_files: u64,
     /// `None` until files have arrived twice. Feature level 5.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rhythm: Option<Rhythm>,
 }
 
 /// How often a pipe receives files. Those that arrive while it has others belong to the same delivery.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rhythm {
     /// When the delivery before the last one ended.
@@ -117,7 +112,6 @@ impl Progress {
     }
 
     /// The files that have a record, including dismissed ones.
-    #[doc(hidden)]
     pub fn records(&self) -> u64 {
         self.files.values().sum::<u64>() + self.dismissed_files
     }

@@ -1,6 +1,7 @@
 //! The steps in the work of a pipe that need feature level 3 or higher.
 
 use serde::{Deserialize, Serialize};
+use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Note;
 use stevedore_types::drift::Acceptance;
 use stevedore_types::file_identity::{FileEntry, FileVersion};
@@ -18,7 +19,6 @@ use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::warnings::{Findings, publish_of_pipe};
 use crate::write_set::{Outcome, WriteSet, refuse};
-use stevedore_types::clock::UnixMillis;
 
 /// A pipe keeps the last warning of this many codes.
 const MAX_WARNINGS: usize = 16;
@@ -57,7 +57,6 @@ pub enum PipeStep {
     Accept { files: Vec<FileEntry>, acceptance: Acceptance },
 }
 
-#[doc(hidden)]
 impl Pipe {
     pub fn step(&self, step: PipeStep) -> Command {
         Command::PipeStep { name: self.name.clone(), id: self.id, step }

@@ -64,7 +64,6 @@ pub(crate) fn hidden_column(name: &str, stream: &str) -> Error {
 }
 
 /// Refers to a stream in an error. It is named only if it exists in `seen`, the state as the user sees it.
-#[doc(hidden)]
 pub fn mention(seen: &dyn ReadView, database: &str, found: &Stream) -> Result<String> {
     Ok(match stream(seen, database, &found.name)? {
         Some(_) => format!("stream '{database}.{}'", found.name),

@@ -112,19 +112,14 @@ pub enum TaskCommand {
         run: TaskRun,
     },
     /// `CreateIntegration` or `AlterIntegration`, with the webhook's complete alert options.
-    #[doc(hidden)]
     WithAlertOptions { options: AlertOptions, command: Box<TaskCommand> },
     /// Closes a group to further alerts, before it is sent.
-    #[doc(hidden)]
     SealAlerts { sender: Sender, group: u64 },
     /// Removes a group that was delivered or is undeliverable.
-    #[doc(hidden)]
     EndAlerts { sender: Sender, group: u64 },
     /// Starts a run without a task, unless one has this id.
-    #[doc(hidden)]
     Submit { run: Uuid, by: Submitter, definition: Box<TaskDefinition> },
     /// Asks such a run to stop.
-    #[doc(hidden)]
     CancelSubmitted { run: Uuid },
 }
 
@@ -194,13 +189,11 @@ impl TaskCommand {
     }
 
     /// Needs feature level 3 or 4 only if the options change.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_alert_options(self, old: &AlertOptions, options: AlertOptions) -> Self {
         if options == *old { self } else { Self::WithAlertOptions { options, command: Box::new(self) } }
     }
 
-    #[doc(hidden)]
     pub fn without_alert_options(&self) -> &Self {
         if let Self::WithAlertOptions { command, .. } = self { command } else { self }
     }

@@ -12,14 +12,12 @@ pub(crate) mod integrations;
 mod interruptions;
 mod read;
 pub(crate) mod runs;
-#[doc(hidden)]
 pub mod submissions;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 pub use command::{RunEnd, TaskCommand, Tick};
-#[doc(hidden)]
 pub use interruptions::interrupted_on;
 pub use read::*;
 use serde::{Deserialize, Serialize};
@@ -124,7 +122,6 @@ pub struct Task {
 
 impl Task {
     /// Whether SUSPEND_TASK_AFTER_NUM_FAILURES has suspended it.
-    #[doc(hidden)]
     pub fn has_suspended_itself(&self) -> bool {
         let has_reached_limit =
             self.definition.suspend_after.is_some_and(|limit| self.failures >= limit.max(1));

@@ -48,7 +48,6 @@ pub fn task_runs(
 }
 
 /// The latest failed run of a task, unless it has expired or many runs have followed it.
-#[doc(hidden)]
 pub fn last_failed_run(view: &dyn ReadView, task: &Task) -> Result<Option<Run>> {
     /// Runs whose condition was false may have followed it.
     const MAX_RUNS: usize = 200;

@@ -165,7 +165,7 @@ fn what_is_created_has_an_owner_whose_task_keeps_him() {
     world.ok(owned(super::tasks::create("k", super::tasks::definition(None, &[]))));
     let error = world.refused(drop_role("etl")).to_string();
     assert!(error.contains("task 'k' is its own") && error.contains("GRANT OWNERSHIP ON TASK k"), "{error}");
-    let task = Object::Task(read::task(&world.state, "k").unwrap().unwrap().id);
+    let task = Object::Task(crate::tasks::task(&world.state, "k").unwrap().unwrap().id);
     world.ok(account(AccountCommand::GiveOwnership { object: task.clone(), to: to_role(ACCOUNT_ADMIN) }));
     world.ok(drop_role("etl"));
     assert_eq!(owner(&world.state, &table).unwrap(), None);

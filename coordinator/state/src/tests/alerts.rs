@@ -52,7 +52,7 @@ fn repeats_wait_for_the_interval_and_never_change_a_sealed_message() {
     assert_eq!(send(world), [(Kind::FailedRuns, 1, 1)]);
     world.now_ms += INTERVAL_MS;
     assert_eq!(send(world), [(Kind::FailedRuns, 70, 50)]);
-    assert_eq!(read::notifications(&world.state, 1).unwrap(), []);
+    assert_eq!(crate::tasks::notifications(&world.state, 1).unwrap(), []);
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn removed_files_are_a_part_of_the_report_that_counts() {
     let counts = report(attempt_key(job, 0, 2), 0, vec![loaded(0, 0, 2)], vec!["new".into()]);
     world.refused(removing(chunk(lost, 1, Vec::new(), Vec::new()), &["a"]));
     world.ok(removing(counts, &["c"]));
-    let files = read::data_files(&world.state, &world.job(job)).unwrap();
+    let files = crate::jobs::data_files(&world.state, &world.job(job)).unwrap();
     assert_eq!(files, DataFiles { written: vec!["new".into()], removed: vec!["c".into()] });
 }
 
@@ -85,7 +85,7 @@ fn removed_files_that_level_0_tells_among_the_data_files_are_known_too() {
     let attempt = world.lease(job, 0, "w1");
     let data_files = vec!["new".into(), "{\"removed\":\"c\"}".into()];
     world.ok(report(attempt, 0, vec![loaded(0, 0, 2)], data_files));
-    let files = read::data_files(&world.state, &world.job(job)).unwrap();
+    let files = crate::jobs::data_files(&world.state, &world.job(job)).unwrap();
     assert_eq!(files, DataFiles { written: vec!["new".into()], removed: vec!["c".into()] });
 }
 
@@ -95,11 +95,11 @@ fn a_lease_is_refused_while_another_worker_holds_one_and_the_same_answers_its_ho
     let attempt = world.lease(job, 0, "w1");
     world.refused(lease(job, 0, "w2", false));
     assert_eq!(world.lease(job, 0, "w1"), attempt);
-    assert_eq!(read::leased_slices(&world.state, job, None, 9).unwrap().len(), 1);
+    assert_eq!(crate::jobs::leased_slices(&world.state, job, None, 9).unwrap().len(), 1);
     let whole = world.whole_report(attempt);
     world.ok(whole);
     world.refused(lease(job, 0, "w2", true));
-    assert!(read::leased_slices(&world.state, job, None, 9).unwrap().is_empty());
+    assert!(crate::jobs::leased_slices(&world.state, job, None, 9).unwrap().is_empty());
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn a_slice_that_keeps_failing_is_cut_and_its_poisonous_file_ends_the_job() {
         }
     }
     world.refused(lease(job, 0, "w", true));
-    let pending = read::pending_slices(&world.state, job, None, 9).unwrap();
+    let pending = crate::jobs::pending_slices(&world.state, job, None, 9).unwrap();
     assert_eq!(pending, [SliceIndex(1), SliceIndex(2), SliceIndex(3)]);
     for slice in [1, 3] {
         let attempt = world.lease(job, slice, "w");

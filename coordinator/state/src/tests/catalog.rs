@@ -43,11 +43,11 @@ pub(super) fn create_stage(name: &str, connection: Option<&str>) -> Command {
 fn a_fresh_cluster_has_default_and_is_bootstrapped_once() {
     let mut world = World::new();
     let names: Vec<String> =
-        read::databases(&world.state).unwrap().into_iter().map(|database| database.name).collect();
+        crate::catalog::databases(&world.state).unwrap().into_iter().map(|database| database.name).collect();
     assert_eq!(names, ["default"]);
     world.ok(Command::Bootstrap { cluster_id: "test".into() });
     world.refused(Command::Bootstrap { cluster_id: "other".into() });
-    assert_eq!(read::cluster(&world.state).unwrap().unwrap().id, "test");
+    assert_eq!(crate::catalog::cluster(&world.state).unwrap().unwrap().id, "test");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn databases_are_created_replaced_and_dropped_with_their_tables() {
     table.database = "d".into();
     world.ok(Command::CreateTable(table));
     world.ok(create_database("d", false, true));
-    assert!(read::table(&world.state, "d", "t").unwrap().is_none());
+    assert!(crate::catalog::table(&world.state, "d", "t").unwrap().is_none());
     for name in ["system", "INFORMATION_SCHEMA"] {
         world.refused(create_database(name, false, false));
         world.refused(Command::DropDatabase { name: name.into(), if_exists: true });
@@ -96,17 +96,21 @@ fn tables_are_found_renamed_dropped_and_brought_back() {
         new_name: to.into(),
     };
     world.ok(rename("t", "u"));
-    assert_eq!(read::table(&world.state, "default", "u").unwrap().unwrap().id, table);
+    assert_eq!(crate::catalog::table(&world.state, "default", "u").unwrap().unwrap().id, table);
     world.ok(Command::DropTable { database: "default".into(), name: "u".into(), if_exists: false });
     other.name = "u".into();
     world.ok(Command::CreateTable(other));
     world.refused(Command::UndropTable { database: "default".into(), name: "u".into() });
     world.ok(rename("u", "v"));
     world.ok(Command::UndropTable { database: "default".into(), name: "u".into() });
-    assert_eq!(read::table(&world.state, "default", "u").unwrap().unwrap().id, table);
+    assert_eq!(crate::catalog::table(&world.state, "default", "u").unwrap().unwrap().id, table);
     let names: Vec<String> = {
-        let database = read::database(&world.state, "default").unwrap().unwrap();
-        read::tables(&world.state, database.id).unwrap().into_iter().map(|table| table.name).collect()
+        let database = crate::catalog::database(&world.state, "default").unwrap().unwrap();
+        crate::catalog::tables(&world.state, database.id)
+            .unwrap()
+            .into_iter()
+            .map(|table| table.name)
+            .collect()
     };
     assert_eq!(names, ["u", "v"]);
     let mut lost = new_table("x");
@@ -118,7 +122,7 @@ fn tables_are_found_renamed_dropped_and_brought_back() {
 fn an_alter_that_lost_the_race_is_told_where_the_table_is() {
     let mut world = World::new();
     let table = world.table("t");
-    let record = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     let options = BTreeMap::from([("enable_schema_evolution".to_owned(), "true".to_owned())]);
     let one = table_change(&record, "one", TableChangeKind::Options(options.clone()));
     let two = table_change(&record, "two", TableChangeKind::Alter { comment: Some("c".into()) });
@@ -129,7 +133,7 @@ fn an_alter_that_lost_the_race_is_told_where_the_table_is() {
         world.ok(Command::CommitTable(two)),
         CommandResult::TableCommit(TableCommitOutcome::Moved { current_location: "wh/t/v0+one".into() })
     );
-    let record = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     assert_eq!((record.options, record.comment.as_str()), (options, ""));
 }
 
@@ -137,7 +141,7 @@ fn an_alter_that_lost_the_race_is_told_where_the_table_is() {
 fn a_connection_is_altered_only_in_the_version_that_was_read() {
     let mut world = World::new();
     world.ok(create_connection("c", false));
-    let read = read::connection(&world.state, "c").unwrap().unwrap();
+    let read = crate::catalog::connection(&world.state, "c").unwrap().unwrap();
     let alter = || Command::AlterConnection {
         name: "c".into(),
         id: read.id,
@@ -146,7 +150,7 @@ fn a_connection_is_altered_only_in_the_version_that_was_read() {
         secrets: BTreeMap::new(),
     };
     world.ok(alter());
-    let after = read::connection(&world.state, "c").unwrap().unwrap();
+    let after = crate::catalog::connection(&world.state, "c").unwrap().unwrap();
     assert_eq!((after.id, after.params.len(), after.secrets.len()), (read.id, 1, 0));
     assert!(world.refused(alter()).to_string().contains("changed concurrently"));
     world.ok(Command::DropConnection { name: "c".into(), if_exists: false });
@@ -165,9 +169,9 @@ fn a_connection_that_stages_name_is_not_dropped_and_may_change() {
     let error = world.refused(Command::DropConnection { name: "c".into(), if_exists: false });
     assert!(error.to_string().contains("stages 's', 's2' use it"), "{error}");
     world.refused(create_connection("c", false));
-    let before = read::connection(&world.state, "c").unwrap().unwrap();
+    let before = crate::catalog::connection(&world.state, "c").unwrap().unwrap();
     world.ok(create_connection("c", true));
-    let after = read::connection(&world.state, "c").unwrap().unwrap();
+    let after = crate::catalog::connection(&world.state, "c").unwrap().unwrap();
     assert_eq!((after.id, after.version), (before.id, 2));
     for name in ["s", "s2"] {
         world.ok(Command::DropStage { name: name.into(), if_exists: false });
@@ -188,7 +192,7 @@ fn stages_are_altered_within_what_they_are() {
     };
     let csv = StageFormat::Named("CSV".into());
     world.ok(alter("outside", vec![StageChange::SetUrl("s3://b2/".into()), StageChange::SetFileFormat(csv)]));
-    let stage = read::stage(&world.state, "outside").unwrap().unwrap();
+    let stage = crate::catalog::stage(&world.state, "outside").unwrap().unwrap();
     assert!(matches!(stage.kind, StageKind::External { url, .. } if url == "s3://b2/"));
     world.refused(alter("inside", vec![StageChange::SetUrl("s3://b2/".into())]));
     world.refused(alter("outside", vec![StageChange::SetFileFormat(StageFormat::Named("none_such".into()))]));
@@ -210,7 +214,7 @@ fn file_formats_have_names_of_their_own() {
     world.ok(create("mine", false));
     world.refused(create("mine", false));
     world.ok(create("mine", true));
-    assert_eq!(read::file_formats(&world.state).unwrap().len(), 1);
+    assert_eq!(crate::catalog::file_formats(&world.state).unwrap().len(), 1);
     world.ok(Command::DropFileFormat { name: "mine".into(), if_exists: false });
     world.refused(Command::DropFileFormat { name: "mine".into(), if_exists: false });
 }

@@ -10,7 +10,7 @@ fn of_two_copies_over_the_same_files_each_file_goes_to_one_and_the_other_names_i
         world.claim(two, &["a", "b", "c"]),
         [ClaimOutcome::ClaimedBy(one), ClaimOutcome::ClaimedBy(one), claimed(0)]
     );
-    let (skipped, _) = read::skipped_files(&world.state, two, None, 10).unwrap();
+    let (skipped, _) = crate::jobs::skipped_files(&world.state, two, None, 10).unwrap();
     assert_eq!(skipped.len(), 1);
     assert_eq!((skipped[0].reason, skipped[0].by), (SkipReason::Claimed, Some(one)));
     assert_eq!(skipped[0].names, ["a", "b"]);
@@ -51,7 +51,7 @@ fn a_new_listing_by_a_new_leader_keeps_the_indexes_and_takes_the_new_versions() 
     let listing = vec![listed("0", 1), listed("b", 2), listed("c", 1)];
     let again = world.ok(Command::ClaimFiles { job, chunk: 0, files: listing });
     assert_eq!(again, CommandResult::Claims(vec![claimed(3), claimed(1), claimed(2)]));
-    assert_eq!(read::job_file(&world.state, job, FileIndex(1)).unwrap().unwrap().version, version(2));
+    assert_eq!(crate::jobs::job_file(&world.state, job, FileIndex(1)).unwrap().unwrap().version, version(2));
     assert_eq!(world.job(job).files, 4);
 }
 
@@ -77,7 +77,7 @@ fn a_loaded_file_with_other_content_is_skipped_as_changed() {
         world.claim_files(two, vec![listed("a", 2), listed("b", 1)]),
         [ClaimOutcome::Changed, claimed(0)]
     );
-    let (skipped, _) = read::skipped_files(&world.state, two, None, 10).unwrap();
+    let (skipped, _) = crate::jobs::skipped_files(&world.state, two, None, 10).unwrap();
     assert_eq!(
         (skipped[0].reason, skipped[0].names.as_slice()),
         (SkipReason::Changed, &["a".to_owned()][..])
@@ -184,7 +184,7 @@ fn names_of_loaded_files_are_recorded_up_to_a_limit_and_counted_beyond() {
     for names in all.chunks(300) {
         world.claim(two, &names.iter().map(String::as_str).collect::<Vec<_>>());
     }
-    let (skipped, _) = read::skipped_files(&world.state, two, None, 100).unwrap();
+    let (skipped, _) = crate::jobs::skipped_files(&world.state, two, None, 100).unwrap();
     let named: usize = skipped.iter().map(|group| group.names.len()).sum();
     assert_eq!(named as u64, MAX_SKIPPED_NAMES);
     assert_eq!(world.job(two).skipped[&SkipReason::AlreadyLoaded], 1200);
@@ -258,7 +258,7 @@ fn a_leader_that_plans_for_other_workers_goes_on_from_what_is_planned() {
     // The first leader splits 'b' into 4 parts, and is lost after planning two of them.
     world.ok(plan(0, &[slice(&[whole(0)]), slice(&[part(0, 4)]), slice(&[part(1, 4)])]));
     let planned = |world: &World| -> Vec<Option<(u32, u32)>> {
-        (0..4).map(|n| read::planned_parts(&world.state, job, FileIndex(n)).unwrap()).collect()
+        (0..4).map(|n| crate::jobs::planned_parts(&world.state, job, FileIndex(n)).unwrap()).collect()
     };
     assert_eq!(planned(&world), [Some((1, 1)), Some((2, 4)), None, None]);
     // Its in-flight command arrives before the plan of the next leader, which would split and group the files differently.
@@ -277,7 +277,7 @@ fn a_leader_that_plans_for_other_workers_goes_on_from_what_is_planned() {
     assert!(error.is_retryable(), "{error}");
     world.ok(Command::SealJob { job, files: 4, slices: 6, notes: Vec::new() });
     let placed: Vec<SliceFile> = (0..6)
-        .flat_map(|n| read::slice_files(&world.state, SliceKey { job, slice: SliceIndex(n) }).unwrap())
+        .flat_map(|n| crate::jobs::slice_files(&world.state, SliceKey { job, slice: SliceIndex(n) }).unwrap())
         .collect();
     let all = [whole(0), part(0, 4), part(1, 4), part(2, 4), part(3, 4), whole(2), whole(3)];
     assert_eq!(placed, all);
@@ -305,7 +305,7 @@ fn a_copy_that_finds_nothing_is_committed_by_its_seal() {
     let sealed = world.ok(Command::SealJob { job, files: 0, slices: 0, notes: Vec::new() });
     assert_eq!(sealed, CommandResult::Job { phase: JobPhase::Committed });
     assert_eq!(world.job(job).committed.unwrap().rows, 0);
-    assert!(read::live_jobs(&world.state).unwrap().is_empty());
+    assert!(crate::jobs::live_jobs(&world.state).unwrap().is_empty());
 }
 
 #[test]
@@ -318,8 +318,8 @@ fn an_idempotency_key_finds_the_job_of_the_first_call() {
     keyed(&mut spec);
     let again = world.ok(Command::CreateJob { job: job_id(2), spec });
     assert_eq!(again, CommandResult::JobCreated { job: one, existing: true });
-    assert!(read::job(&world.state, job_id(2)).unwrap().is_none());
-    assert_eq!(read::job_by_key(&world.state, "k").unwrap(), Some(one));
+    assert!(crate::jobs::job(&world.state, job_id(2)).unwrap().is_none());
+    assert_eq!(crate::jobs::job_by_key(&world.state, "k").unwrap(), Some(one));
     // Two different requests use one key: the second is refused.
     let mut other = copy_spec(table);
     keyed(&mut other);
@@ -346,7 +346,7 @@ fn a_preview_says_what_a_claim_would_and_changes_nothing() {
         listed("c", 1),
         listed("d", 1),
     ];
-    let record = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     for (number, rule) in [
         ClaimRule::default(),
         ClaimRule { force: true, max_files: None },
@@ -402,7 +402,7 @@ fn files_that_were_not_sent_are_counted_and_named_up_to_a_limit_and_never_twice(
         (once.skipped[&SkipReason::AlreadyLoaded], once.skipped[&SkipReason::OverMaxFiles]),
         (5_000, 3)
     );
-    let (skipped, _) = read::skipped_files(&world.state, job, None, 100).unwrap();
+    let (skipped, _) = crate::jobs::skipped_files(&world.state, job, None, 100).unwrap();
     assert_eq!(skipped.iter().map(|group| group.names.len()).collect::<Vec<_>>(), [1_000, 3]);
     // Refused: a gap in the chunks, a reason that only the ledger may determine, and more names than files.
     world.refused(Command::SkipFiles { job, chunk: 3, skipped: Vec::new() });

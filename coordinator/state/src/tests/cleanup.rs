@@ -83,7 +83,7 @@ fn settling_changes_no_answer_and_lets_the_job_be_trimmed() {
     let before: Vec<LedgerEntry> = ["a", "b", "c", "d"].map(|name| world.entry(table, name)).into();
     // A job that is not finalized cannot be trimmed, or its loads would be lost.
     assert_eq!(world.ok(trim(i64::MAX)), CommandResult::Progress { done: true });
-    assert_eq!(read::unsettled_jobs(&world.state, 9).unwrap(), [one, cancelled]);
+    assert_eq!(crate::jobs::unsettled_jobs(&world.state, 9).unwrap(), [one, cancelled]);
 
     assert_eq!(
         world.ok(Command::SettleLedger { job: one, limit: 2 }),
@@ -94,15 +94,15 @@ fn settling_changes_no_answer_and_lets_the_job_be_trimmed() {
         CommandResult::Progress { done: true }
     );
     world.ok(Command::SettleLedger { job: cancelled, limit: 2 });
-    assert!(read::unsettled_jobs(&world.state, 9).unwrap().is_empty());
+    assert!(crate::jobs::unsettled_jobs(&world.state, 9).unwrap().is_empty());
     assert_eq!(world.history(table, 2).len(), 3);
 
     world.ok(trim(0));
-    assert!(read::job(&world.state, one).unwrap().is_some());
+    assert!(crate::jobs::job(&world.state, one).unwrap().is_some());
     assert_eq!(world.ok(trim(i64::MAX)), CommandResult::Progress { done: true });
-    assert!(read::job(&world.state, one).unwrap().is_none());
-    assert!(read::job_by_key(&world.state, "k").unwrap().is_none());
-    assert!(read::jobs(&world.state, None, 10).unwrap().is_empty());
+    assert!(crate::jobs::job(&world.state, one).unwrap().is_none());
+    assert!(crate::jobs::job_by_key(&world.state, "k").unwrap().is_none());
+    assert!(crate::jobs::jobs(&world.state, None, 10).unwrap().is_empty());
     let left = world.state.pairs().filter(|(key, _)| matches!(key[0], b'J' | b'j')).count();
     assert_eq!(left, 0);
     let after: Vec<LedgerEntry> = ["a", "b", "c", "d"].map(|name| world.entry(table, name)).into();
@@ -184,10 +184,10 @@ fn what_truncate_left_behind_is_swept_and_the_rest_stays() {
     let two = world.copy(2, table);
     world.claim(two, &["a"]);
     world.load(two);
-    assert_eq!(read::sweepable_ledgers(&world.state, 9).unwrap(), [table]);
+    assert_eq!(crate::ledger::sweepable_ledgers(&world.state, 9).unwrap(), [table]);
     assert_eq!(world.ok(Command::SweepLedger { table, limit: 2 }), CommandResult::Progress { done: false });
     assert_eq!(world.ok(Command::SweepLedger { table, limit: 2 }), CommandResult::Progress { done: true });
-    assert!(read::sweepable_ledgers(&world.state, 9).unwrap().is_empty());
+    assert!(crate::ledger::sweepable_ledgers(&world.state, 9).unwrap().is_empty());
     world.ok(Command::SettleLedger { job: one, limit: 10 });
     assert_eq!(world.entry(table, "a").loaded_by.unwrap().job, two);
     assert_eq!(world.state.scan(b"Le", None, 10).unwrap().len(), 1);
@@ -209,9 +209,9 @@ fn history_and_jobs_are_read_in_pages_newest_first() {
         let names: Vec<String> = world.history(table, limit).iter().map(history_name).collect();
         assert_eq!(names, ["3-0", "3-1", "3-2", "2-0", "2-1", "2-2", "1-0", "1-1", "1-2"], "{limit}");
     }
-    let page = read::jobs(&world.state, None, 2).unwrap();
+    let page = crate::jobs::jobs(&world.state, None, 2).unwrap();
     assert_eq!(page.iter().map(|job| job.number).collect::<Vec<_>>(), [3, 2]);
-    let rest = read::jobs(&world.state, Some(2), 2).unwrap();
+    let rest = crate::jobs::jobs(&world.state, Some(2), 2).unwrap();
     assert_eq!(rest.iter().map(|job| job.number).collect::<Vec<_>>(), [1]);
 }
 

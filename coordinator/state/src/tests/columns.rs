@@ -17,7 +17,7 @@ impl World {
         let command = Command::ReserveColumns { job, schema_id: 0, last_column_id: 2, columns };
         match self.ok(command) {
             CommandResult::Columns(ColumnsOutcome::Reserved(record)) => {
-                assert_eq!(read::job_columns(&self.state, job).unwrap(), Some(record.clone()));
+                assert_eq!(crate::jobs::job_columns(&self.state, job).unwrap(), Some(record.clone()));
                 record.columns.into_iter().map(|column| (column.name, column.id)).collect()
             }
             other => panic!("{other:?}"),
@@ -35,7 +35,7 @@ impl World {
 
     /// Changes a table's schema, as ALTER TABLE does.
     fn alter(&mut self, table: TableId, schema_id: i32, ids: Option<FieldIds>) -> TableCommitOutcome {
-        let record = read::table_by_id(&self.state, table).unwrap().unwrap();
+        let record = crate::catalog::table_by_id(&self.state, table).unwrap().unwrap();
         let kind = TableChangeKind::Alter { comment: None };
         let change = TableChange {
             schema_id,
@@ -99,7 +99,7 @@ fn columns_are_compared_with_the_schema_that_the_table_has() {
         ],
     };
     assert_eq!(world.ok(reserve(0)), CommandResult::Columns(ColumnsOutcome::Moved));
-    assert_eq!(read::job_columns(&world.state, job).unwrap(), None);
+    assert_eq!(crate::jobs::job_columns(&world.state, job).unwrap(), None);
     let CommandResult::Columns(ColumnsOutcome::Reserved(record)) = world.ok(reserve(1)) else { panic!() };
     let ids: Vec<i32> = record.columns.iter().map(|column| column.id).collect();
     assert_eq!((record.schema_id, ids.as_slice()), (1, [0, 3].as_slice()));
@@ -137,7 +137,7 @@ fn a_load_that_brings_columns_commits_from_running() {
     let mut commit = world.commit_command(job);
     commit.tables[0].new_schema_id = Some(1);
     assert!(matches!(world.commit_with(commit), CommitOutcome::Committed(summary) if summary.rows == 6));
-    let record = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     assert_eq!((record.schema_id, record.num_rows, record.last_field_id), (1, 6, 3));
 }
 

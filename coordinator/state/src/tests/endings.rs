@@ -20,7 +20,7 @@ fn cancel_before_commit_wins() {
     assert!(
         matches!(world.commit_with(commit), CommitOutcome::Aborted(error) if error.kind() == ErrorKind::Cancelled)
     );
-    let record = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     assert_eq!((record.num_rows, record.metadata_location.as_str()), (0, "wh/t/v0"));
     let two = world.copy(2, table);
     assert_eq!(world.claim(two, &["a"]), [claimed(0)]);
@@ -37,7 +37,7 @@ fn commit_before_cancel_wins_and_a_commit_again_answers_success() {
     assert_eq!(world.end(job, JobEnding::Cancelled), JobPhase::Committed);
     assert_eq!(world.end(job, JobEnding::Aborted(Error::internal("late"))), JobPhase::Committed);
     assert_eq!(world.commit_with(commit), outcome);
-    assert_eq!(read::table_by_id(&world.state, table).unwrap().unwrap().num_rows, 2);
+    assert_eq!(crate::catalog::table_by_id(&world.state, table).unwrap().unwrap().num_rows, 2);
     assert_eq!(world.job(job).error, None);
 }
 
@@ -54,7 +54,7 @@ fn a_commit_that_lost_the_race_is_told_where_the_table_is_and_rebases() {
     assert_eq!(world.job(two).phase, JobPhase::Committing);
     let rebased = world.commit_command(two);
     assert!(matches!(world.commit_with(rebased), CommitOutcome::Committed(_)));
-    assert_eq!(read::table_by_id(&world.state, table).unwrap().unwrap().num_rows, 4);
+    assert_eq!(crate::catalog::table_by_id(&world.state, table).unwrap().unwrap().num_rows, 4);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn drop_during_a_load_aborts_it_and_undrop_finds_the_ledger() {
     let stale = world.commit_command(loading);
     world.ok(Command::DropTable { database: "default".into(), name: "t".into(), if_exists: false });
     assert_eq!(world.job(loading).phase, JobPhase::Aborted);
-    assert!(read::table(&world.state, "default", "t").unwrap().is_none());
+    assert!(crate::catalog::table(&world.state, "default", "t").unwrap().is_none());
     assert!(matches!(world.commit_with(stale.clone()), CommitOutcome::Aborted(_)));
 
     world.ok(Command::UndropTable { database: "default".into(), name: "t".into() });
@@ -113,7 +113,7 @@ fn replace_during_a_load_aborts_it_and_starts_an_empty_ledger() {
     replacement.or_replace = true;
     world.ok(Command::CreateTable(replacement));
     assert_eq!(world.job(loading).phase, JobPhase::Aborted);
-    let new = read::table(&world.state, "default", "t").unwrap().unwrap();
+    let new = crate::catalog::table(&world.state, "default", "t").unwrap().unwrap();
     assert_ne!(new.id, table);
     let after = world.copy(2, new.id);
     assert_eq!(world.claim(after, &["a"]), [claimed(0)]);
@@ -130,7 +130,7 @@ fn an_overwrite_aborts_the_other_loads_of_its_table() {
     assert!(matches!(world.commit_with(commit), CommitOutcome::Committed(_)));
     assert_eq!(world.job(other).phase, JobPhase::Aborted);
     assert_eq!(world.job(overwriting).phase, JobPhase::Committed);
-    assert_eq!(read::table_by_id(&world.state, table).unwrap().unwrap().epoch, 2);
+    assert_eq!(crate::catalog::table_by_id(&world.state, table).unwrap().unwrap().epoch, 2);
 }
 
 #[test]
@@ -140,16 +140,22 @@ fn a_commit_flips_several_tables_together_or_none() {
     let job = committing(&mut world, 1, table, "a");
     let mut commit = world.commit_command(job);
     let mut second = commit.tables[0].clone();
-    let record = read::table_by_id(&world.state, log).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, log).unwrap().unwrap();
     second.table = log;
     second.uuid = record.uuid;
     second.expected_location = "elsewhere".into();
     commit.tables.push(second);
     assert!(matches!(world.commit_with(commit.clone()), CommitOutcome::Moved { table, .. } if table == log));
-    assert_eq!(read::table_by_id(&world.state, table).unwrap().unwrap().metadata_location, "wh/t/v0");
+    assert_eq!(
+        crate::catalog::table_by_id(&world.state, table).unwrap().unwrap().metadata_location,
+        "wh/t/v0"
+    );
     commit.tables[1].expected_location = record.metadata_location;
     assert!(matches!(world.commit_with(commit), CommitOutcome::Committed(_)));
-    assert_ne!(read::table_by_id(&world.state, log).unwrap().unwrap().metadata_location, "wh/log/v0");
+    assert_ne!(
+        crate::catalog::table_by_id(&world.state, log).unwrap().unwrap().metadata_location,
+        "wh/log/v0"
+    );
 }
 
 #[test]
@@ -158,7 +164,7 @@ fn a_commit_aborts_when_any_of_its_tables_is_not_the_one_it_rests_on() {
     let (table, log) = (world.table("t"), world.table("log"));
     let job = committing(&mut world, 1, table, "a");
     let mut commit = world.commit_command(job);
-    let record = read::table_by_id(&world.state, log).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, log).unwrap().unwrap();
     let mut second = commit.tables[0].clone();
     (second.table, second.uuid, second.expected_location) = (log, record.uuid, record.metadata_location);
     commit.tables.push(second);
@@ -167,7 +173,10 @@ fn a_commit_aborts_when_any_of_its_tables_is_not_the_one_it_rests_on() {
     world.ok(Command::UndropTable { database: "default".into(), name: "log".into() });
     assert!(matches!(world.commit_with(commit), CommitOutcome::Aborted(_)));
     assert_eq!(world.job(job).phase, JobPhase::Aborted);
-    assert_eq!(read::table_by_id(&world.state, table).unwrap().unwrap().metadata_location, "wh/t/v0");
+    assert_eq!(
+        crate::catalog::table_by_id(&world.state, table).unwrap().unwrap().metadata_location,
+        "wh/t/v0"
+    );
 }
 
 #[test]
@@ -206,7 +215,7 @@ fn create_table_as_creates_its_table_with_the_rows_or_not_at_all() {
             assert_eq!(world.refused(Command::CommitJob(commit)).kind(), ErrorKind::AlreadyExists);
         } else {
             assert!(matches!(world.commit_with(commit), CommitOutcome::Committed(s) if s.table.is_some()));
-            assert_eq!(read::table(&world.state, "default", "made").unwrap().unwrap().num_rows, 3);
+            assert_eq!(crate::catalog::table(&world.state, "default", "made").unwrap().unwrap().num_rows, 3);
         }
     }
 }
@@ -233,9 +242,9 @@ fn purge(settle_first: bool) {
     if settle_first {
         world.ok(Command::SettleLedger { job, limit: 100 });
     }
-    assert_eq!(read::live_jobs(&world.state).unwrap(), [job]);
+    assert_eq!(crate::jobs::live_jobs(&world.state).unwrap(), [job]);
     let purgeable = |world: &World| {
-        let (files, _) = read::purgeable_files(&world.state, &world.job(job), None, 100).unwrap();
+        let (files, _) = crate::jobs::purgeable_files(&world.state, &world.job(job), None, 100).unwrap();
         files.into_iter().map(|file| file.name).collect::<Vec<_>>()
     };
     assert_eq!(purgeable(&world), ["a", "c", "d"]);

@@ -50,7 +50,7 @@ fn each_job_has_its_own_result_and_ledger_entries() {
     );
     assert_eq!(world.job(plain).committed.as_ref(), summaries.first());
     assert_eq!(world.job(purging).phase, JobPhase::Purging);
-    assert_eq!(read::stream(&world.state, "default", "s").unwrap().unwrap().offset, Some(3));
+    assert_eq!(crate::streams::stream(&world.state, "default", "s").unwrap().unwrap().offset, Some(3));
     for (job, file) in [(plain, "f1.csv"), (reader, "f2.csv"), (purging, "f3.csv")] {
         assert_eq!(world.entry(table, file).loaded_by.unwrap().job, job, "{file}");
     }
@@ -88,7 +88,8 @@ fn a_table_that_moved_is_built_on_and_one_that_was_truncated_ends_its_loads() {
     let stale = world.group_command(table, &jobs);
     let other = world.ready(3, table, |_| {});
     world.commit(other);
-    let current_location = read::table_by_id(&world.state, table).unwrap().unwrap().metadata_location;
+    let current_location =
+        crate::catalog::table_by_id(&world.state, table).unwrap().unwrap().metadata_location;
     assert_eq!(world.commit_group(stale.clone()), GroupCommitOutcome::Moved { current_location });
     world.truncate(table);
     assert_eq!(world.commit_group(stale), GroupCommitOutcome::Ended(jobs.to_vec()));

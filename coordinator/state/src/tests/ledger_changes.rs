@@ -84,7 +84,7 @@ fn a_rejection_holds_for_one_version_and_one_fingerprint() {
     world.claim(job, &["a"]);
     let record = LedgerChange::RecordRejections { fingerprint: "f".into(), files: vec![FileIndex(0)] };
     world.ok(change(job, record.clone()));
-    let record_of_table = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record_of_table = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     let ledger = StoreLedger::open(&world.state, &record_of_table, &[store()]).unwrap();
     let holds = |content, fingerprint| {
         ledger.was_rejected(&world.state, "dir/a", &version(content), fingerprint).unwrap()

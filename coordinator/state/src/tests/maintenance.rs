@@ -24,7 +24,7 @@ fn an_open_transaction_that_changed_rows_keeps_the_version_that_it_rests_on() {
     assert_eq!(id, txn_id(1));
     let change = world.ready(1, table, |spec| spec.transaction = Some(id));
     world.prepare(id, change, TableChangeShape::Overwritten);
-    let record = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     let upkeep = |record| Command::CommitTable(table_change(record, "upkeep", TableChangeKind::Maintenance));
     assert!(world.refused(upkeep(&record)).is_lost_race());
     let compaction = world.ready(2, table, |spec| spec.kind = JobKind::Compact);
@@ -32,6 +32,6 @@ fn an_open_transaction_that_changed_rows_keeps_the_version_that_it_rests_on() {
     let commit = world.commit_of(id);
     world.ok(Command::Transaction(commit));
     assert_eq!(world.transaction(id).ended_on_ms, Some(world.now_ms));
-    let record = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     world.ok(upkeep(&record));
 }

@@ -33,7 +33,7 @@ fn joined(id: u64, created: bool) -> CommandResult {
 impl World {
     /// The ids and names of the active members.
     fn members(&self) -> Vec<(u64, String)> {
-        let all = read::members(&self.state).unwrap();
+        let all = crate::members::members(&self.state).unwrap();
         let present = all.into_iter().filter(|member| member.removed_on_ms.is_none());
         present.map(|member| (member.id.0, member.description.name)).collect()
     }

@@ -72,7 +72,7 @@ use crate::command::*;
 use crate::jobs::*;
 use crate::ledger::LedgerEntry;
 use crate::result::*;
-use crate::{Event, MemoryState, read};
+use crate::{Event, MemoryState};
 
 /// A state that is driven command by command and keeps its log.
 struct World {
@@ -144,7 +144,7 @@ impl World {
 
     fn copy_with(&mut self, number: u128, table: TableId, change: impl FnOnce(&mut JobSpec)) -> JobId {
         let job = job_id(number);
-        let record = read::table_by_id(&self.state, table).unwrap().unwrap();
+        let record = crate::catalog::table_by_id(&self.state, table).unwrap().unwrap();
         let mut spec = copy_spec(table);
         spec.epoch = record.epoch;
         change(&mut spec);
@@ -187,7 +187,7 @@ impl World {
 
     /// Runs and accepts every pending slice, with two rows per file.
     fn accept_all(&mut self, job: JobId) {
-        for slice in read::pending_slices(&self.state, job, None, usize::MAX).unwrap() {
+        for slice in crate::jobs::pending_slices(&self.state, job, None, usize::MAX).unwrap() {
             let attempt = self.lease(job, slice.0, "w");
             let report = self.whole_report(attempt);
             self.ok(report);
@@ -196,7 +196,7 @@ impl World {
 
     /// A single-chunk report that loads everything into one data file.
     fn whole_report(&self, attempt: AttemptKey) -> Command {
-        let files = read::slice_files(&self.state, attempt.slice).unwrap();
+        let files = crate::jobs::slice_files(&self.state, attempt.slice).unwrap();
         let reports: Vec<FileReport> = files.iter().map(|file| loaded(file.file.0, file.part, 2)).collect();
         let json = format!("{{\"data-file-of\":\"{attempt}\"}}");
         report(attempt, 0, reports, vec![json])
@@ -236,7 +236,7 @@ impl World {
 
     /// Builds a table version that contains the rows of `jobs`.
     fn table_commit(&self, table: TableId, jobs: &[JobId]) -> TableCommit {
-        let table = read::table_by_id(&self.state, table).unwrap().unwrap();
+        let table = crate::catalog::table_by_id(&self.state, table).unwrap().unwrap();
         let rows: u64 = jobs.iter().map(|job| self.job(*job).rows).sum();
         let names: Vec<String> = jobs.iter().map(ToString::to_string).collect();
         TableCommit {
@@ -267,26 +267,26 @@ impl World {
     }
 
     fn truncate(&mut self, table: TableId) {
-        let record = read::table_by_id(&self.state, table).unwrap().unwrap();
+        let record = crate::catalog::table_by_id(&self.state, table).unwrap().unwrap();
         let change = table_change(&record, "truncated", TableChangeKind::Truncate);
         self.ok(Command::CommitTable(change));
     }
 
     fn job(&self, job: JobId) -> Job {
-        read::job(&self.state, job).unwrap().unwrap()
+        crate::jobs::job(&self.state, job).unwrap().unwrap()
     }
 
     fn entry(&self, table: TableId, name: &str) -> LedgerEntry {
-        let table = read::table_by_id(&self.state, table).unwrap().unwrap();
-        read::ledger_entry(&self.state, &table, &store(), &format!("dir/{name}")).unwrap()
+        let table = crate::catalog::table_by_id(&self.state, table).unwrap().unwrap();
+        crate::ledger::ledger_entry(&self.state, &table, &store(), &format!("dir/{name}")).unwrap()
     }
 
     /// The whole load history, read in pages.
     fn history(&self, table: TableId, limit: usize) -> Vec<HistoryEntry> {
-        let table = read::table_by_id(&self.state, table).unwrap().unwrap();
+        let table = crate::catalog::table_by_id(&self.state, table).unwrap().unwrap();
         let (mut entries, mut after) = (Vec::new(), None);
         loop {
-            let (page, next) = read::load_history(&self.state, &table, after, limit).unwrap();
+            let (page, next) = crate::jobs::load_history(&self.state, &table, after, limit).unwrap();
             entries.extend(page);
             match next {
                 Some(next) => after = Some(next),
@@ -296,11 +296,11 @@ impl World {
     }
 
     fn statuses(&self, job: JobId) -> Vec<FileStatus> {
-        read::file_statuses(&self.state, &self.job(job), None, usize::MAX).unwrap()
+        crate::jobs::file_statuses(&self.state, &self.job(job), None, usize::MAX).unwrap()
     }
 
     fn data_files(&self, job: JobId) -> Vec<String> {
-        read::data_files(&self.state, &self.job(job)).unwrap().written
+        crate::jobs::data_files(&self.state, &self.job(job)).unwrap().written
     }
 }
 

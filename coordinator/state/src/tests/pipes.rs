@@ -224,7 +224,7 @@ fn a_batch_starts_only_for_the_current_definition_of_a_running_pipe_without_a_ba
     assert_eq!(p.refused(outdated), ErrorKind::Conflict);
     p.apply(p.start_batch(job_id(1)));
     assert_eq!(p.refused(p.start_batch(job_id(2))), ErrorKind::Conflict);
-    assert_eq!(read::live_jobs(&p.world.state).unwrap(), [job_id(1)]);
+    assert_eq!(crate::jobs::live_jobs(&p.world.state).unwrap(), [job_id(1)]);
 }
 
 #[test]

@@ -115,7 +115,7 @@ impl Run {
     }
 
     fn found(&self, job: u8) -> Option<Job> {
-        read::job(&self.world.state, self.id(job)).unwrap()
+        crate::jobs::job(&self.world.state, self.id(job)).unwrap()
     }
 
     fn step(&mut self, step: &Step) {
@@ -125,7 +125,7 @@ impl Run {
                     self.ids[usize::from(job)] += 1;
                 }
                 let table = self.tables[usize::from(table)];
-                let record = read::table_by_id(&self.world.state, table).unwrap().unwrap();
+                let record = crate::catalog::table_by_id(&self.world.state, table).unwrap().unwrap();
                 let mut spec = copy_spec(table);
                 spec.epoch = record.epoch;
                 (spec.force, spec.purge, spec.max_files) = (force, purge, max_files);
@@ -163,7 +163,8 @@ impl Run {
             Step::Report { job, slice, attempt, left_out } => self.report(job, slice, attempt, left_out),
             Step::Fail { job, slice, permanent } => {
                 let index = SliceIndex(u32::from(slice));
-                let Some(current) = read::slice(&self.world.state, self.id(job), index).unwrap() else {
+                let Some(current) = crate::jobs::slice(&self.world.state, self.id(job), index).unwrap()
+                else {
                     return;
                 };
                 let attempt = attempt_key(self.id(job), u32::from(slice), current.attempt.0);
@@ -182,7 +183,7 @@ impl Run {
             Step::Reserve { job, ref columns } => self.reserve(job, columns),
             Step::AddColumn { table, stale } => {
                 let id = self.tables[usize::from(table)];
-                let record = read::table_by_id(&self.world.state, id).unwrap().unwrap();
+                let record = crate::catalog::table_by_id(&self.world.state, id).unwrap().unwrap();
                 let after = if stale { LAST_COLUMN } else { record.last_field_id.max(LAST_COLUMN) };
                 let suffix = format!("a{}", self.world.log.len());
                 let change = TableChange {
@@ -201,7 +202,7 @@ impl Run {
             }
             Step::Truncate { table } => {
                 let id = self.tables[usize::from(table)];
-                let record = read::table_by_id(&self.world.state, id).unwrap().unwrap();
+                let record = crate::catalog::table_by_id(&self.world.state, id).unwrap().unwrap();
                 let suffix = format!("t{}", self.world.log.len());
                 let change = table_change(&record, &suffix, TableChangeKind::Truncate);
                 if let CommandResult::TableCommit(_) = self.world.run(Command::CommitTable(change)) {
@@ -277,8 +278,8 @@ impl Run {
             }
             JobPhase::Claiming if record.chunks > 0 => self.step(&Step::Plan { job, per_slice: 2 }),
             JobPhase::Running => {
-                let pending = read::pending_slices(&self.world.state, record.id, None, 1).unwrap();
-                let leased = read::leased_slices(&self.world.state, record.id, None, 1).unwrap();
+                let pending = crate::jobs::pending_slices(&self.world.state, record.id, None, 1).unwrap();
+                let leased = crate::jobs::leased_slices(&self.world.state, record.id, None, 1).unwrap();
                 if let Some((slice, _)) = leased.first() {
                     self.report(job, u8::try_from(slice.0).unwrap(), 0, left_out);
                 } else if let Some(slice) = pending.first() {
@@ -304,11 +305,13 @@ impl Run {
         if self.found(job).is_none() {
             return;
         }
-        let Some(current) = read::slice(&self.world.state, id, SliceIndex(index)).unwrap() else { return };
+        let Some(current) = crate::jobs::slice(&self.world.state, id, SliceIndex(index)).unwrap() else {
+            return;
+        };
         // 0 means the current attempt. Any other value is an attempt number, possibly a zombie's.
         let number = if attempt == 0 { current.attempt.0 } else { u32::from(attempt) };
         let key = attempt_key(id, index, number);
-        let files = read::slice_files(&self.world.state, key.slice).unwrap();
+        let files = crate::jobs::slice_files(&self.world.state, key.slice).unwrap();
         let reports = files
             .iter()
             .enumerate()
@@ -376,7 +379,7 @@ impl Run {
         let job = self.world.job(id);
         let table = job.table.unwrap();
         *self.oracle.rows.entry(table).or_default() += job.rows;
-        let force = read::job_spec(&self.world.state, id).unwrap().unwrap().force;
+        let force = crate::jobs::job_spec(&self.world.state, id).unwrap().unwrap().force;
         let mut rows = 0;
         for status in self.world.statuses(id) {
             rows += status.rows;
@@ -399,7 +402,7 @@ impl Run {
 
     fn purge(&mut self, job: u8) {
         let Some(record) = self.found(job) else { return };
-        let (files, _) = read::purgeable_files(&self.world.state, &record, None, 1).unwrap();
+        let (files, _) = crate::jobs::purgeable_files(&self.world.state, &record, None, 1).unwrap();
         let Some(file) = files.first() else { return };
         let files = vec![(file.file, PurgeOutcome::Deleted)];
         if self.world.run(Command::RecordPurged { job: record.id, files, notes: Vec::new() })
@@ -418,18 +421,18 @@ impl Run {
         for ((table, generation, path), loads) in &self.oracle.loads {
             let unforced = loads.iter().filter(|(_, force, _)| !force).count();
             assert!(unforced <= 1, "{path} of table {table} was loaded by {loads:?}");
-            let record = read::table_by_id(&self.world.state, *table).unwrap().unwrap();
+            let record = crate::catalog::table_by_id(&self.world.state, *table).unwrap().unwrap();
             if record.ledger_generation == *generation
                 && let Some((job, ..)) = loads.last()
             {
-                let entry = read::ledger_entry(&self.world.state, &record, &store(), path).unwrap();
+                let entry = crate::ledger::ledger_entry(&self.world.state, &record, &store(), path).unwrap();
                 assert_eq!(entry.loaded_by.map(|loaded| loaded.job), Some(*job), "{path}");
             }
         }
         for table in &self.tables {
-            let record = read::table_by_id(&self.world.state, *table).unwrap().unwrap();
+            let record = crate::catalog::table_by_id(&self.world.state, *table).unwrap().unwrap();
             assert_eq!(record.num_rows, self.oracle.rows.get(table).copied().unwrap_or(0));
-            for job in read::live_jobs_of_table(&self.world.state, *table).unwrap() {
+            for job in crate::jobs::live_jobs_of_table(&self.world.state, *table).unwrap() {
                 assert!(self.world.job(job).phase.is_loading());
             }
         }
@@ -438,7 +441,7 @@ impl Run {
             let summary = (!job.phase.is_loading()).then(|| JobSummary::of(&self.world.state, &job).unwrap());
             assert_eq!((entry.number, entry.summary), (job.number, summary));
         }
-        for job in read::live_jobs(&self.world.state).unwrap() {
+        for job in crate::jobs::live_jobs(&self.world.state).unwrap() {
             assert!(!self.world.job(job).phase.is_ended());
         }
     }

@@ -107,7 +107,7 @@ fn loads_and_removals_outlive_their_jobs() {
         world.ok(Command::SettleLedger { job, limit: 10 });
     }
     world.ok(Command::TrimJobs { before_ms: i64::MAX, limit: 1_000 });
-    assert_eq!(read::jobs(&world.state, None, 10).unwrap(), []);
+    assert_eq!(crate::jobs::jobs(&world.state, None, 10).unwrap(), []);
     assert_eq!(loads(&world), expected);
 }
 

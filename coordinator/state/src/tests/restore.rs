@@ -29,11 +29,11 @@ fn a_load_that_was_running_is_as_if_it_had_never_been() {
     world.claim(running, &["running"]);
 
     world.restored(restore::begin(&world.state, 9, "restored"));
-    assert_eq!(read::cluster(&world.state).unwrap().unwrap().id, "restored");
-    assert!(read::live_jobs(&world.state).unwrap().is_empty());
-    assert!(read::job(&world.state, running).unwrap().is_none());
-    assert!(read::job_by_key(&world.state, "once").unwrap().is_none());
-    assert!(read::job(&world.state, done).unwrap().is_some());
+    assert_eq!(crate::catalog::cluster(&world.state).unwrap().unwrap().id, "restored");
+    assert!(crate::jobs::live_jobs(&world.state).unwrap().is_empty());
+    assert!(crate::jobs::job(&world.state, running).unwrap().is_none());
+    assert!(crate::jobs::job_by_key(&world.state, "once").unwrap().is_none());
+    assert!(crate::jobs::job(&world.state, done).unwrap().is_some());
     let next = world.copy(3, table);
     let outcomes = world.claim(next, &["done", "running"]);
     assert_eq!(outcomes, [ClaimOutcome::AlreadyLoaded, claimed(0)]);
@@ -71,7 +71,7 @@ fn tables_move_to_their_newest_versions_and_streams_to_where_they_were() {
         contents,
     };
     world.restored(restore::move_table(&world.state, 9, table, &version));
-    let record = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     assert_eq!((record.metadata_location.as_str(), record.schema_id, record.num_rows), ("newest", 3, 10));
 
     let stream = world.create_stream("s", table, None);
@@ -83,7 +83,7 @@ fn tables_move_to_their_newest_versions_and_streams_to_where_they_were() {
     assert_eq!(world.offset("s"), Some(77));
 
     world.restored(restore::drop_table(&world.state, 9, table));
-    assert!(read::table(&world.state, "default", "t").unwrap().is_none());
+    assert!(crate::catalog::table(&world.state, "default", "t").unwrap().is_none());
 }
 
 #[test]

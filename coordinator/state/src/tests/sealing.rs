@@ -35,11 +35,11 @@ fn retire(key: &str, older: &[&str]) -> Command {
 
 impl World {
     fn sealing_keys(&self) -> SealingKeys {
-        read::sealing_keys(&self.state).unwrap().unwrap()
+        crate::sealing::sealing_keys(&self.state).unwrap().unwrap()
     }
 
     fn keys_of_secrets(&self) -> Vec<String> {
-        read::secrets(&self.state).unwrap().into_iter().map(|(_, sealed)| sealed.key_id).collect()
+        crate::sealing::secrets(&self.state).unwrap().into_iter().map(|(_, sealed)| sealed.key_id).collect()
     }
 
     /// Re-encrypts the secrets in `seen`, as the leader does.
@@ -99,7 +99,7 @@ fn each_secret_comes_under_the_new_key_before_the_old_one_is_retired() {
     world.ok(retire("new", &["old"]));
     assert_eq!(world.sealing_keys(), begun);
 
-    let seen = read::secrets(&world.state).unwrap();
+    let seen = crate::sealing::secrets(&world.state).unwrap();
     let mut owners: Vec<String> = seen.iter().map(|(place, _)| place.owner()).collect();
     owners.sort();
     assert_eq!(
@@ -122,15 +122,15 @@ fn a_secret_that_changed_meanwhile_is_not_put_back() {
     let mut world = World::new();
     world.ok(secret("c", "old", "1"));
     world.ok(use_key("new"));
-    let seen = read::secrets(&world.state).unwrap();
+    let seen = crate::sealing::secrets(&world.state).unwrap();
     // A coordinator that has not seen the new key yet adds a secret. The next round finds it.
     world.ok(secret("c", "old", "2"));
     world.reseal("new", seen);
-    assert_eq!(read::secrets(&world.state).unwrap()[0].1, sealed("old", "2"));
+    assert_eq!(crate::sealing::secrets(&world.state).unwrap()[0].1, sealed("old", "2"));
     world.ok(retire("new", &["old"]));
     assert_eq!(world.sealing_keys().older, ["old"]);
     // Re-encrypting does not bring back a dropped secret.
-    let seen = read::secrets(&world.state).unwrap();
+    let seen = crate::sealing::secrets(&world.state).unwrap();
     world.ok(Command::DropConnection { name: "c".into(), if_exists: false });
     world.reseal("new", seen);
     assert_eq!(world.keys_of_secrets(), Vec::<String>::new());
@@ -174,6 +174,6 @@ fn the_token_of_an_event_source_is_encrypted_again() {
     }));
     world.ok(use_key("new"));
     assert_eq!(world.sealing_keys().older, ["old"]);
-    world.reseal("new", read::secrets(&world.state).unwrap());
+    world.reseal("new", crate::sealing::secrets(&world.state).unwrap());
     assert_eq!(world.keys_of_secrets(), ["new"]);
 }

@@ -14,7 +14,7 @@ fn run(statement: StatementKey, command: Command) -> Command {
 }
 
 fn has_table(world: &World) -> bool {
-    read::table(&world.state, "default", "t").unwrap().is_some()
+    crate::catalog::table(&world.state, "default", "t").unwrap().is_some()
 }
 
 fn apply_as(world: &mut World, proposer: String, command: Command) -> CommandResult {
@@ -42,7 +42,7 @@ fn a_refusal_is_a_result_and_a_lost_race_is_not() {
     let table = world.table("t");
     assert_eq!(world.ok(run(key(1, ""), drop_table())), CommandResult::Repeated(Box::new(refusal)));
 
-    let record = read::table_by_id(&world.state, table).unwrap().unwrap();
+    let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     let truncate = |expected_location: &str| {
         let change = TableChange {
             table,

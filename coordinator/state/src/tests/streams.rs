@@ -14,7 +14,7 @@ impl World {
     }
 
     fn stream(&self, name: &str) -> Option<Stream> {
-        read::stream(&self.state, "default", name).unwrap()
+        crate::streams::stream(&self.state, "default", name).unwrap()
     }
 
     pub(super) fn offset(&self, name: &str) -> Option<i64> {
@@ -114,7 +114,7 @@ fn a_stream_goes_with_its_database_and_outlives_its_table() {
     world.create_stream("kept", table, None);
     world.ok(Command::DropDatabase { name: "d".into(), if_exists: false });
     world.ok(database);
-    assert_eq!(read::stream(&world.state, "d", "s").unwrap(), None);
+    assert_eq!(crate::streams::stream(&world.state, "d", "s").unwrap(), None);
     world.ok(Command::DropTable { database: "default".into(), name: "t".into(), if_exists: false });
     assert_eq!(world.stream("kept").unwrap().table, table);
     assert_eq!(
@@ -167,7 +167,7 @@ fn of_two_readers_of_the_same_changes_one_commits() {
     let CommitOutcome::Aborted(error) = world.commit(second) else { panic!("both committed") };
     assert!(error.is_lost_race() && error.to_string().contains("'s' was consumed by another"), "{error}");
     assert_eq!(world.job(second).phase, JobPhase::Aborted);
-    assert_eq!(read::table_by_id(&world.state, two).unwrap().unwrap().num_rows, 0);
+    assert_eq!(crate::catalog::table_by_id(&world.state, two).unwrap().unwrap().num_rows, 0);
     assert_eq!((world.offset("s"), world.offset("other")), (Some(40), Some(3)));
 }
 

@@ -37,7 +37,7 @@ impl World {
     }
 
     fn resume(&mut self, name: &str, next_tick_ms: Option<i64>) {
-        let task = read::task(&self.state, name).unwrap().unwrap();
+        let task = crate::tasks::task(&self.state, name).unwrap().unwrap();
         self.ok(Command::Task(TaskCommand::Alter {
             name: name.into(),
             version: task.version,
@@ -48,12 +48,12 @@ impl World {
     }
 
     fn task(&self, name: &str) -> Task {
-        read::task(&self.state, name).unwrap().unwrap()
+        crate::tasks::task(&self.state, name).unwrap().unwrap()
     }
 
     /// The runs of a task, oldest first.
     fn runs(&self, name: &str) -> Vec<Run> {
-        let mut runs = read::task_runs(&self.state, Some(name), None, 1_000).unwrap();
+        let mut runs = crate::tasks::task_runs(&self.state, Some(name), None, 1_000).unwrap();
         runs.reverse();
         runs
     }
@@ -268,7 +268,7 @@ fn a_task_that_keeps_failing_is_suspended_and_told_of() {
     let task = world.task("t");
     assert_eq!((task.started, task.next_tick_ms, task.failures), (false, None, 2));
     assert!(task.last_suspended_on_ms.is_some());
-    let told = read::notifications(&world.state, 10).unwrap();
+    let told = crate::tasks::notifications(&world.state, 10).unwrap();
     assert_eq!(told.len(), 2);
     let in_use =
         world.refused(Command::Task(TaskCommand::DropIntegration { name: "hook".into(), if_exists: false }));
@@ -308,7 +308,7 @@ fn a_cancelled_run_alerts_if_it_timed_out_or_suspends_its_task() {
         world.resume("t", Some(5_000));
         let run = world.started(execute("t", 1));
         world.end_run(run, end);
-        assert_eq!(read::notifications(&world.state, 10).unwrap().len(), alerts, "{case}");
+        assert_eq!(crate::tasks::notifications(&world.state, 10).unwrap().len(), alerts, "{case}");
         assert_eq!(world.runs("t")[0].remark.is_some(), is_reported, "{case}");
     }
 }
@@ -357,7 +357,7 @@ proptest! {
             let named = |task: u8| format!("t{task}");
             let command = match step {
                 Step::Resume(task) | Step::Suspend(task) => {
-                    let Some(known) = read::task(&world.state, &named(task)).unwrap() else { continue };
+                    let Some(known) = crate::tasks::task(&world.state, &named(task)).unwrap() else { continue };
                     let started = matches!(step, Step::Resume(_));
                     let next_tick_ms = known.definition.schedule.as_ref().map(|_| 5_000 + i64::from(task));
                     Command::Task(TaskCommand::Alter {
@@ -366,12 +366,12 @@ proptest! {
                     })
                 }
                 Step::Tick { task, due } => {
-                    let Some(known) = read::task(&world.state, &named(task)).unwrap() else { continue };
+                    let Some(known) = crate::tasks::task(&world.state, &named(task)).unwrap() else { continue };
                     tick(&known, due, next_id)
                 }
                 Step::Execute(task) => execute(&named(task), next_id),
                 Step::End { pick, how } => {
-                    let live = read::live_task_runs(&world.state).unwrap();
+                    let live = crate::tasks::live_task_runs(&world.state).unwrap();
                     if live.is_empty() { continue }
                     let run = live[usize::from(pick) % live.len()];
                     let end = match how {
@@ -403,15 +403,15 @@ proptest! {
             world.run(command);
 
             // Each task has at most one live run, and the records agree on which.
-            let live = read::live_task_runs(&world.state).unwrap();
+            let live = crate::tasks::live_task_runs(&world.state).unwrap();
             let runs: Vec<Run> =
-                live.iter().map(|run| read::task_run(&world.state, *run).unwrap().unwrap()).collect();
+                live.iter().map(|run| crate::tasks::task_run(&world.state, *run).unwrap().unwrap()).collect();
             let mut names: Vec<&str> = runs.iter().map(|run| run.name.as_str()).collect();
             names.sort_unstable();
             let count = names.len();
             names.dedup();
-            if read::tasks(&world.state).unwrap().len() == 4 {
-                for task in read::tasks(&world.state).unwrap() {
+            if crate::tasks::tasks(&world.state).unwrap().len() == 4 {
+                for task in crate::tasks::tasks(&world.state).unwrap() {
                     if let Some(run) = task.live {
                         prop_assert!(live.contains(&run), "task {} waits for a run that ended", task.name);
                     }
@@ -428,7 +428,7 @@ proptest! {
                 &e.command, Command::Task(TaskCommand::Drop { .. })
             )), "two runs of a task at a time: {runs:?}");
             // No tick of a task started two runs.
-            let all = read::task_runs(&world.state, None, None, 1_000).unwrap();
+            let all = crate::tasks::task_runs(&world.state, None, None, 1_000).unwrap();
             let mut ids: Vec<Uuid> = all.iter().map(|run| run.id).collect();
             ids.sort_unstable();
             let count = ids.len();

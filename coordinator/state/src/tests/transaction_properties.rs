@@ -74,7 +74,9 @@ impl Run {
     }
 
     fn is_open(&self, id: TransactionId) -> bool {
-        read::transaction(&self.world.state, id).unwrap().is_some_and(|r| r.phase == TransactionPhase::Open)
+        crate::transactions::transaction(&self.world.state, id)
+            .unwrap()
+            .is_some_and(|r| r.phase == TransactionPhase::Open)
     }
 
     fn run_transaction(&mut self, command: TransactionCommand) -> Option<TransactionOutcome> {
@@ -172,7 +174,7 @@ impl Run {
         }
         let TransactionCommand::Commit { mut tables, .. } = self.world.commit_of(id) else { return };
         for target in &mut tables {
-            let own = read::transaction_tables(&self.world.state, id).unwrap();
+            let own = crate::transactions::transaction_tables(&self.world.state, id).unwrap();
             let own = own.into_iter().find(|own| own.table == target.table).unwrap();
             let added: u64 = self.answered[&id]
                 .iter()

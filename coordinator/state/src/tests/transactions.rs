@@ -36,7 +36,7 @@ impl World {
     }
 
     pub(super) fn transaction(&self, id: TransactionId) -> ClientTransaction {
-        read::transaction(&self.state, id).unwrap().unwrap()
+        crate::transactions::transaction(&self.state, id).unwrap().unwrap()
     }
 
     /// Runs a COPY of one file within a transaction, up to Committing.
@@ -51,8 +51,8 @@ impl World {
 
     /// The table as the transaction sees it.
     pub(super) fn seen(&self, id: TransactionId, table: TableId) -> crate::catalog::Table {
-        let record = read::table_by_id(&self.state, table).unwrap().unwrap();
-        read::version_in(&self.state, &self.transaction(id), record).unwrap()
+        let record = crate::catalog::table_by_id(&self.state, table).unwrap().unwrap();
+        crate::transactions::version_in(&self.state, &self.transaction(id), record).unwrap()
     }
 
     fn preparation(&self, id: TransactionId, job: JobId, shape: TableChangeShape) -> TransactionCommand {
@@ -80,9 +80,9 @@ impl World {
 
     /// Builds the commit against the current tables, whether or not that is valid.
     pub(super) fn commit_of(&self, id: TransactionId) -> TransactionCommand {
-        let own = read::transaction_tables(&self.state, id).unwrap();
+        let own = crate::transactions::transaction_tables(&self.state, id).unwrap();
         let tables = own.into_iter().map(|own| {
-            let table = read::table_by_id(&self.state, own.table).unwrap().unwrap();
+            let table = crate::catalog::table_by_id(&self.state, own.table).unwrap().unwrap();
             let moved = table.metadata_location != own.base_location;
             let rebased = format!("{}+{id}", table.metadata_location);
             TableCommit {
@@ -102,7 +102,7 @@ impl World {
     }
 
     pub(super) fn rows(&self, table: TableId) -> u64 {
-        read::table_by_id(&self.state, table).unwrap().unwrap().num_rows
+        crate::catalog::table_by_id(&self.state, table).unwrap().unwrap().num_rows
     }
 }
 
@@ -138,7 +138,7 @@ fn all_tables_flip_in_one_command_and_not_before() {
         assert!(!job.prepared, "it waits for nothing any more");
     }
     assert!(world.entry(t, "a").loaded_by.is_some() && world.entry(u, "a").loaded_by.is_some());
-    assert_eq!(read::transaction_of_session(&world.state, "s").unwrap(), None);
+    assert_eq!(crate::transactions::transaction_of_session(&world.state, "s").unwrap(), None);
     // Retry, as a client would after losing the response.
     assert_eq!(world.transact(commit), TransactionOutcome::Committed);
     assert_eq!(world.rows(t), 2);
@@ -187,7 +187,7 @@ impl World {
     }
 
     fn schema(&self, table: TableId) -> i32 {
-        read::table_by_id(&self.state, table).unwrap().unwrap().schema_id
+        crate::catalog::table_by_id(&self.state, table).unwrap().unwrap().schema_id
     }
 }
 
@@ -292,8 +292,8 @@ fn what_a_transaction_sees_is_of_its_beginning() {
     assert_eq!((world.seen(id, t).num_rows, world.seen(id, u).num_rows), (0, 0));
     assert_eq!(world.seen(id, t).metadata_location, "wh/t/v0");
     let later = world.table("later");
-    let record = read::table_by_id(&world.state, later).unwrap().unwrap();
-    let error = read::version_in(&world.state, &world.transaction(id), record).unwrap_err();
+    let record = crate::catalog::table_by_id(&world.state, later).unwrap().unwrap();
+    let error = crate::transactions::version_in(&world.state, &world.transaction(id), record).unwrap_err();
     assert!(error.to_string().contains("was created or replaced after the transaction began"), "{error}");
 
     // Its rows are prepared on the version that it sees, and committed onto the latest version.
@@ -344,7 +344,7 @@ fn a_truncated_table_fails_the_transaction_and_its_session_hears_of_it() {
     world.prepare(id, one, TableChangeShape::Appended);
     world.prepare(id, two, TableChangeShape::Appended);
     world.truncate(t);
-    let record = read::transaction_of_session(&world.state, "s").unwrap().unwrap();
+    let record = crate::transactions::transaction_of_session(&world.state, "s").unwrap().unwrap();
     assert_eq!((record.phase, record.told), (TransactionPhase::Failed, false));
     assert!(record.error.unwrap().to_string().contains("was truncated"));
     assert_eq!(world.job(two).phase, JobPhase::Aborted);
@@ -354,7 +354,7 @@ fn a_truncated_table_fails_the_transaction_and_its_session_hears_of_it() {
         world.refused(begin_command(2, Some("s"))).to_string().contains("current transaction is aborted")
     );
     world.transact(TransactionCommand::RollBack { id });
-    assert_eq!(read::transaction_of_session(&world.state, "s").unwrap(), None);
+    assert_eq!(crate::transactions::transaction_of_session(&world.state, "s").unwrap(), None);
     assert_eq!(world.begin(3, Some("s")), txn_id(3));
 }
 
@@ -373,7 +373,7 @@ fn an_overwrite_ends_the_loads_of_others_and_not_its_own() {
     assert_eq!(world.transact(commit), TransactionOutcome::Committed);
     assert_eq!(world.job(second).phase, JobPhase::Committed);
     assert_eq!(world.job(other).phase, JobPhase::Aborted);
-    assert_eq!(read::table_by_id(&world.state, table).unwrap().unwrap().epoch, 2);
+    assert_eq!(crate::catalog::table_by_id(&world.state, table).unwrap().unwrap().epoch, 2);
 }
 
 #[test]
@@ -420,7 +420,7 @@ fn a_silent_client_loses_its_transaction_once_nothing_of_it_runs() {
     let since = world.transaction(id).active_on_ms;
     assert!(matches!(world.transact(idle(since)), TransactionOutcome::RolledBack(_)));
     assert_eq!(world.job(job).phase, JobPhase::Aborted);
-    assert_eq!(read::transaction_of_session(&world.state, "s").unwrap().unwrap().id, id);
+    assert_eq!(crate::transactions::transaction_of_session(&world.state, "s").unwrap().unwrap().id, id);
 }
 
 #[test]
@@ -430,7 +430,7 @@ fn a_session_is_in_one_transaction_at_a_time() {
     assert_eq!(world.begin(2, Some("s")), id);
     assert_eq!(world.begin(1, Some("s")), id);
     assert_eq!(world.begin(3, Some("other")), txn_id(3));
-    assert_eq!(read::open_transactions(&world.state).unwrap().len(), 2);
+    assert_eq!(crate::transactions::open_transactions(&world.state).unwrap().len(), 2);
 }
 
 #[test]
@@ -465,7 +465,7 @@ fn one_that_changed_nothing_begins_anew_and_ended_ones_are_forgotten() {
     world.load(job);
     assert_eq!(world.seen(id, table).num_rows, 0);
     world.transact(TransactionCommand::Renew { id });
-    assert_eq!(read::transaction(&world.state, id).unwrap(), None);
+    assert_eq!(crate::transactions::transaction(&world.state, id).unwrap(), None);
     assert_eq!(world.begin(1, None), id);
     assert_eq!(world.seen(id, table).num_rows, 2);
 
@@ -479,16 +479,16 @@ fn one_that_changed_nothing_begins_anew_and_ended_ones_are_forgotten() {
     );
     let commit = world.commit_of(id);
     world.transact(commit);
-    assert_eq!(read::unswept_transactions(&world.state, 10).unwrap().len(), 1);
+    assert_eq!(crate::transactions::unswept_transactions(&world.state, 10).unwrap().len(), 1);
     world.ok(Command::Transaction(TransactionCommand::Swept { id }));
-    assert!(read::transaction_tables(&world.state, id).unwrap().is_empty());
+    assert!(crate::transactions::transaction_tables(&world.state, id).unwrap().is_empty());
     let ended = world.transaction(id).ended_on_ms.unwrap();
     assert!(!has_old_transactions(&world.state, ended).unwrap());
     assert!(has_old_transactions(&world.state, ended + 1).unwrap());
     world.ok(Command::Transaction(TransactionCommand::Trim { before_ms: ended, limit: 10 }));
-    assert!(read::transaction(&world.state, id).unwrap().is_some());
+    assert!(crate::transactions::transaction(&world.state, id).unwrap().is_some());
     world.ok(Command::Transaction(TransactionCommand::Trim { before_ms: ended + 1, limit: 10 }));
-    assert_eq!(read::transaction(&world.state, id).unwrap(), None);
+    assert_eq!(crate::transactions::transaction(&world.state, id).unwrap(), None);
 }
 
 #[test]

@@ -78,7 +78,7 @@ fn warnings_outlive_their_job_and_a_restore_until_they_are_old() {
     world.ok(Command::SettleLedger { job, limit: 10 });
     world.ok(Command::ForgetJobs { jobs: vec![job] });
     world.ok(Command::TrimJobs { before_ms: 0, limit: 100 });
-    assert_eq!(read::job(&world.state, job).unwrap(), None);
+    assert_eq!(crate::jobs::job(&world.state, job).unwrap(), None);
     let restored = crate::restore::begin(&world.state, world.now_ms, "new").unwrap();
     world.state.write(&restored);
     assert_eq!(stored(&world, table).len(), 2);

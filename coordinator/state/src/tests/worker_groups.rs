@@ -25,7 +25,7 @@ fn of_group(name: &str) -> TaskDefinition {
 
 impl World {
     fn groups(&self) -> Vec<String> {
-        let known = read::worker_groups(&self.state).unwrap();
+        let known = crate::worker_groups::worker_groups(&self.state).unwrap();
         known.into_iter().map(|known| known.group.to_string()).collect()
     }
 }
@@ -34,15 +34,15 @@ impl World {
 fn a_group_is_known_from_its_first_worker_on_and_default_always() {
     let mut world = World::new();
     world.ok(note("etl"));
-    let first = read::worker_group(&world.state, &group("etl")).unwrap().unwrap();
+    let first = crate::worker_groups::worker_group(&world.state, &group("etl")).unwrap().unwrap();
     world.ok(note("etl"));
-    let again = read::worker_group(&world.state, &group("etl")).unwrap().unwrap();
+    let again = crate::worker_groups::worker_group(&world.state, &group("etl")).unwrap().unwrap();
     assert_eq!(first.created_on_ms, again.created_on_ms);
     assert!(again.seen_ms > first.seen_ms);
     world.ok(note("default"));
     assert_eq!(world.groups(), ["etl"]);
-    read::require_worker_group(&world.state, &WorkerGroup::default()).unwrap();
-    let error = read::require_worker_group(&world.state, &group("elt")).unwrap_err();
+    crate::worker_groups::require_worker_group(&world.state, &WorkerGroup::default()).unwrap();
+    let error = crate::worker_groups::require_worker_group(&world.state, &group("elt")).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     let text = error.to_string();
     assert!(text.contains("warehouse 'elt' does not exist") && text.contains("default, etl"), "{text}");
@@ -60,7 +60,7 @@ fn jobs_and_tasks_take_groups_that_are_known() {
     world.ok(command);
     assert_eq!(world.job(job_id(1)).group, group("etl"));
     world.ok(create("k", of_group("etl")));
-    let task = read::task(&world.state, "k").unwrap().unwrap();
+    let task = crate::tasks::task(&world.state, "k").unwrap().unwrap();
     let alter = |warehouse: &str| {
         let (definition, started) = (of_group(warehouse), false);
         let (name, version, next_tick_ms) = (task.name.clone(), task.version, None);

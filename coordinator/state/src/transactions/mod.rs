@@ -16,7 +16,6 @@ mod read;
 
 pub use command::{JobPreparation, TransactionCommand};
 pub(crate) use end::{forget, lost_job};
-#[doc(hidden)]
 pub use outside::{OutsideWrite, outside_write};
 pub use read::*;
 use serde::{Deserialize, Serialize};
@@ -29,7 +28,6 @@ use uuid::Uuid;
 
 use crate::catalog::{self, Table};
 use crate::changes::TableContents;
-pub use crate::compat::in_transactions::*;
 use crate::jobs::JobSpec;
 use crate::keys;
 use crate::streams::StreamMove;

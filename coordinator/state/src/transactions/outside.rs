@@ -16,7 +16,6 @@ const RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 /// How many expired ones each new one deletes.
 const TRIM_BATCH_SIZE: usize = 8;
 
-#[doc(hidden)]
 pub enum OutsideWrite {
     Job(JobId),
     Truncation {
@@ -76,7 +75,6 @@ pub(crate) fn note_job(
 }
 
 /// Returns a statement beside the transaction that has changed rows, or still may.
-#[doc(hidden)]
 pub fn outside_write(view: &dyn ReadView, id: TransactionId) -> Result<Option<OutsideWrite>> {
     let writes = |job: jobs::Job| {
         job.phase.is_loading() || (job.phase.is_committed() && job.rows + job.rows_deleted > 0)

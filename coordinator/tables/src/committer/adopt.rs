@@ -27,7 +27,6 @@ impl Committer {
     ///
     /// # Errors
     /// Invalid input; unsupported; storage.
-    #[doc(hidden)]
     pub async fn read_existing(&self, warehouse: &Store, location: &str) -> Result<TableMetadata> {
         warehouse
             .path_of_uri(location)
@@ -60,7 +59,6 @@ impl Committer {
     ///
     /// # Errors
     /// Invalid input if the table's manifests are missing; storage.
-    #[doc(hidden)]
     pub async fn adopt_table(
         &self,
         warehouse: &Store,

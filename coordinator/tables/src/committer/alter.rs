@@ -122,7 +122,6 @@ impl Committer {
     ///
     /// # Errors
     /// Already exists if a name is taken; invalid input for a NOT NULL column in a table with rows; storage.
-    #[doc(hidden)]
     pub async fn plan_add_columns(
         &self,
         metadata: &TableMetadata,
@@ -138,7 +137,6 @@ impl Committer {
     ///
     /// # Errors
     /// Not found; invalid input for the last column and for one that the table's definition or its delete files need.
-    #[doc(hidden)]
     pub async fn plan_drop_column(&self, metadata: &TableMetadata, name: &str) -> Result<PendingCommit> {
         let mut fields = metadata.current_schema().as_struct().fields().to_vec();
         let index = position(&fields, name)?;
@@ -174,7 +172,6 @@ impl Committer {
     ///
     /// # Errors
     /// Not found; already exists; invalid input for the name of a partition field.
-    #[doc(hidden)]
     pub async fn plan_rename_column(
         &self,
         metadata: &TableMetadata,
@@ -200,7 +197,6 @@ impl Committer {
     ///
     /// # Errors
     /// Not found; invalid input for a type that cannot represent the existing values, or for NOT NULL if they may be NULL.
-    #[doc(hidden)]
     pub async fn plan_modify_columns(
         &self,
         metadata: &TableMetadata,
@@ -221,7 +217,6 @@ impl Committer {
     ///
     /// # Errors
     /// Invalid input for a property that Iceberg reserves; storage.
-    #[doc(hidden)]
     pub async fn plan_set_properties(
         &self,
         metadata: &TableMetadata,

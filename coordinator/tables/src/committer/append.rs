@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use iceberg::spec::{ManifestFile, NestedField, Operation, PrimitiveType, Schema, TableMetadataRef, Type};
 use iceberg::{TableRequirement, TableUpdate};
-use stevedore_iceberg::row_lineage::ROW_LINEAGE;
+use stevedore_iceberg::ancestry::{COMMIT_ID, INSERTED_ROWS};
+use stevedore_iceberg::row_lineage::{JOB_ID, ROW_LINEAGE};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::{Error, Result};
@@ -17,10 +18,7 @@ use super::evolve::Evolution;
 use super::load_record::{Loads, NewRecord};
 use super::pending::apply_updates;
 use super::snapshot::{Change, NewSnapshot, Totals};
-use super::{
-    COMMIT_ID, Committer, EXTERNAL_JOB_IDS, FENCE, INSERTED_ROWS, JOB_ID, JOB_IDS, PendingCommit,
-    check_writable, failed,
-};
+use super::{Committer, EXTERNAL_JOB_IDS, FENCE, JOB_IDS, PendingCommit, check_writable, failed};
 
 /// Rows to add.
 #[derive(Debug, Clone)]
@@ -60,7 +58,6 @@ impl Committer {
     ///
     /// # Errors
     /// Conflict if the files no longer fit the table's columns or partitioning; storage.
-    #[doc(hidden)]
     pub async fn plan_append(&self, metadata: &TableMetadataRef, append: &Append) -> Result<PendingCommit> {
         let (base, files) = self.prepare_base(metadata, append).await?;
         let mut snapshot = NewSnapshot::new(&base.metadata, append.now_ms);
@@ -73,7 +70,6 @@ impl Committer {
     ///
     /// # Errors
     /// Storage; the table's format version cannot be written.
-    #[doc(hidden)]
     pub async fn plan_group_append(
         &self,
         metadata: &TableMetadataRef,
@@ -112,7 +108,6 @@ impl Committer {
     }
 
     /// Plans an empty append, which makes every commit fail that is based on the current snapshot. `jobs` is for its summary.
-    #[doc(hidden)]
     pub async fn plan_fence(
         &self,
         metadata: &TableMetadataRef,

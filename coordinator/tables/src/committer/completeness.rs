@@ -14,7 +14,6 @@ const CONCURRENCY: usize = 32;
 impl Committer {
     /// Whether everything exists that the version at `location` adds to the one at `parent`. The files of a failed commit
     /// are deleted in no particular order, and its metadata file may outlive them.
-    #[doc(hidden)]
     pub async fn has_added_files(&self, location: &str, parent: &str) -> Result<bool> {
         let (metadata, parent) = (self.load(location).await?, self.load(parent).await?);
         let snapshot = metadata.current_snapshot();

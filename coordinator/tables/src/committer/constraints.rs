@@ -167,7 +167,6 @@ fn name_of(check: &Check, table: &str, others: &[Check]) -> Result<String> {
 
 impl Committer {
     /// Plans a change of the constraints of `table`, without looking at its rows. `None` if there is nothing to change.
-    #[doc(hidden)]
     pub async fn plan_constraints(
         &self,
         base: &TableMetadata,
@@ -220,7 +219,6 @@ impl Committer {
 
     /// Adds an empty snapshot to a change, so that an external catalog rejects the appends that were planned before it. No
     /// requirement covers properties.
-    #[doc(hidden)]
     pub async fn with_fence(
         &self,
         base: &TableMetadataRef,

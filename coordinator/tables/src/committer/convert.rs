@@ -235,7 +235,6 @@ impl Committer {
     ///
     /// # Errors
     /// A retryable conflict unless `removed` has each of the table's files once; as [`Conversion::apply`] and [`Self::plan_rewrite`].
-    #[doc(hidden)]
     pub async fn plan_conversion(
         &self,
         metadata: &TableMetadataRef,

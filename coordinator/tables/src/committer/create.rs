@@ -53,7 +53,6 @@ impl Committer {
     }
 
     /// Like [`Self::create_table`], with the columns of CLUSTER BY.
-    #[doc(hidden)]
     pub async fn create_clustered_table(&self, new: &NewTable, cluster_key: &[String]) -> Result<Created> {
         let metadata = with_cluster_key(new_metadata(new)?, cluster_key)?;
         let schema = TableSchema::from_metadata(&metadata)?;

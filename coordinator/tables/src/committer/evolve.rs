@@ -129,13 +129,11 @@ fn check_ids_are_new(current: &TableMetadata, schema: &Schema) -> Result<()> {
 }
 
 impl Evolution {
-    #[doc(hidden)]
     pub fn can_widen(metadata: &TableMetadata, column: &Column, ty: &SqlType) -> bool {
         check_widening(metadata, column, ty).is_ok()
     }
 
     /// The schema of files that are written with `base` and these columns, and the properties of the columns.
-    #[doc(hidden)]
     pub fn written_schema(
         &self,
         metadata: &TableMetadata,
@@ -181,7 +179,6 @@ impl Evolution {
     }
 
     /// Plans a version with the columns and without rows, for a catalog that cannot reserve field ids.
-    #[doc(hidden)]
     pub fn plan_alone(&self, metadata: &TableMetadata) -> Result<PendingCommit> {
         self.check_names(metadata)?;
         Ok(PendingCommit::new(

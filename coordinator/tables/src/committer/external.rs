@@ -16,9 +16,8 @@ use stevedore_iceberg::{encryption, partitioning, row_lineage};
 use stevedore_storage::Store;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::aliases;
 use stevedore_types::schema::field_options::NULL_IF_PREFIX;
-use stevedore_types::schema::{TableSchema, checks};
+use stevedore_types::schema::{TableSchema, aliases, checks};
 use stevedore_types::{Error, Result};
 
 use super::external_files::NewFiles;
@@ -375,7 +374,6 @@ impl Committer {
     ///
     /// # Errors
     /// Conflict; invalid input; unsupported; storage.
-    #[doc(hidden)]
     pub async fn plan_external(
         &self,
         warehouse: &Store,

@@ -57,7 +57,6 @@ impl Committer {
     }
 
     /// A committer for a store that is confined to a table. It shares this one's caches.
-    #[doc(hidden)]
     pub fn for_store(&self, store: &Store) -> Self {
         Self { files: Files::of_table(file_io(store)), ..self.clone() }
     }
@@ -71,7 +70,6 @@ impl Committer {
 
     /// The paths of the files that any snapshot has in the warehouse, but outside the table's directory. Skips what is missing
     /// or damaged.
-    #[doc(hidden)]
     pub async fn outside_files(
         &self,
         warehouse: &Store,

@@ -171,7 +171,6 @@ impl Following {
 
 impl Committer {
     /// Also removes what [`is_following`] tests. Returns `None` if the table has neither.
-    #[doc(hidden)]
     pub async fn plan_drop_identifiers(&self, table: &TableMetadata) -> Result<Option<PendingCommit>> {
         if table.current_schema().identifier_field_ids().count() == 0 && !is_following(table) {
             return Ok(None);

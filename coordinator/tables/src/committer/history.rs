@@ -84,7 +84,6 @@ impl Retention {
     }
 
     /// The time after which a stream [is nearly lost](Self::is_nearly_lost), unless it or its table changes.
-    #[doc(hidden)]
     pub fn nearly_lost_after_ms(&self, metadata: &TableMetadata, offset: Option<i64>) -> UnixMillis {
         let Some(from) = sequence_of(metadata, offset) else { return UnixMillis::MAX };
         let mut after_ms = UnixMillis::MAX;
@@ -144,7 +143,6 @@ impl Committer {
     ///
     /// # Errors
     /// Storage; the table's format version cannot be written.
-    #[doc(hidden)]
     pub async fn plan_expire(
         &self,
         metadata: &TableMetadata,

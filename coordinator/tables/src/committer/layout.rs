@@ -32,7 +32,6 @@ impl Committer {
     ///
     /// # Errors
     /// Invalid input for a column that is missing or has an unsuitable type; storage.
-    #[doc(hidden)]
     pub async fn plan_layout(
         &self,
         base: &TableMetadata,

@@ -66,7 +66,6 @@ impl Committer {
     }
 
     /// The data files that SET PARTITION BY has left in an earlier partitioning, or that are not sorted by the cluster key.
-    #[doc(hidden)]
     pub async fn misplaced_files(&self, metadata: &TableMetadataRef) -> Result<Vec<LiveFile>> {
         let is_clustered = !cluster_key(metadata).is_empty();
         let moves_files = is_repartitioned(metadata);
@@ -83,7 +82,6 @@ impl Committer {
     }
 
     /// Whether the statistics of all data files show that these columns are NULL in every row.
-    #[doc(hidden)]
     pub async fn has_only_nulls(
         &self,
         metadata: &TableMetadataRef,
@@ -98,7 +96,6 @@ impl Committer {
     }
 
     /// Whether all data files of the current snapshot pass a test.
-    #[doc(hidden)]
     pub async fn all_live_files_pass(
         &self,
         metadata: &TableMetadata,
@@ -110,7 +107,6 @@ impl Committer {
     }
 
     /// Whether all data files that a snapshot has added pass a test.
-    #[doc(hidden)]
     pub async fn all_added_files_pass(
         &self,
         metadata: &TableMetadata,

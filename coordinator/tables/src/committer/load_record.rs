@@ -77,16 +77,12 @@ pub enum Line {
         attempt: Option<i64>,
     },
     /// Other names of the job's files. Feature level 3.
-    #[doc(hidden)]
     Aliases(Aliases),
     /// Feature level 3.
-    #[doc(hidden)]
     Facts(JobFacts),
     /// A loaded file that the job did not read in full. Feature level 3.
-    #[doc(hidden)]
     Unread(FileIndex, Unread),
     /// Precedes the line of a loaded file of which the job fetched only some ranges. Feature level 6.
-    #[doc(hidden)]
     PartialChecksum(FileIndex, FileChecksum),
 }
 
@@ -245,24 +241,20 @@ fn new_name(level: u32, now_ms: UnixMillis) -> String {
 }
 
 /// The name and content of the newest record, if the metadata holds it instead of a file.
-#[doc(hidden)]
 pub fn inline(metadata: &TableMetadata) -> Result<Option<(String, Bytes)>> {
     InlineRecord::of(metadata).map(|record| Ok((record.name.clone(), record.to_file()?))).transpose()
 }
 
 /// The directory of a table's records.
-#[doc(hidden)]
 pub fn folder(metadata: &TableMetadata) -> String {
     format!("{}/{FOLDER}", metadata.location().trim_end_matches('/'))
 }
 
-#[doc(hidden)]
 pub fn location(metadata: &TableMetadata, name: &str) -> String {
     format!("{}/{name}", folder(metadata))
 }
 
 /// Decodes a record; `location` is for error messages.
-#[doc(hidden)]
 pub fn lines(location: String, bytes: Bytes) -> Result<impl Iterator<Item = Result<Line>>> {
     let damaged = move |e: &dyn Display| Error::bad_data(format!("{location} cannot be read: {e}"));
     let mut text = BufReader::new(zstd::Decoder::new(Cursor::new(bytes)).map_err(|e| damaged(&e))?);

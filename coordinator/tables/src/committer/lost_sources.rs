@@ -55,7 +55,6 @@ impl LostSources {
 
 impl Committer {
     /// Whether any data file of the current snapshot has loaded rows.
-    #[doc(hidden)]
     pub async fn has_row_sources(&self, metadata: &TableMetadata) -> Result<bool> {
         let manifests = self.live_manifests(metadata).await?;
         let mut loaded = self.load_manifests(metadata, with_content(&manifests, ManifestContentType::Data));

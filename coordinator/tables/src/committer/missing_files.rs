@@ -12,7 +12,6 @@ const CONCURRENCY: usize = 32;
 
 impl Committer {
     /// The data files of the current snapshot that do not exist.
-    #[doc(hidden)]
     pub async fn missing_files(&self, metadata: &TableMetadata) -> Result<Vec<String>> {
         let (manifests, mut files) = (self.live_manifests(metadata).await?, Vec::new());
         self.each_file(metadata, with_content(&manifests, ManifestContentType::Data), |file| {
@@ -29,7 +28,6 @@ impl Committer {
     }
 
     /// Plans a version without these data files, and does not read them.
-    #[doc(hidden)]
     pub async fn plan_drop_files(
         &self,
         metadata: &TableMetadataRef,

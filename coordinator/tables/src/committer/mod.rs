@@ -13,7 +13,6 @@ mod alter;
 mod append;
 mod column_uses;
 mod completeness;
-#[doc(hidden)]
 pub mod constraints;
 mod convert;
 mod create;
@@ -29,13 +28,10 @@ mod external_repair;
 mod external_requirements;
 mod files;
 mod follow;
-#[doc(hidden)]
 pub mod format_upgrade;
-#[doc(hidden)]
 pub mod gc;
 mod history;
 mod inline_record;
-#[doc(hidden)]
 pub mod layout;
 mod live_files;
 pub mod load_record;
@@ -50,89 +46,65 @@ mod overwrite;
 mod padding;
 mod pending;
 mod promotions;
-#[doc(hidden)]
 pub mod redefine;
 mod refs;
 mod removal;
 mod rewrite;
 mod same_entries;
-#[doc(hidden)]
 pub mod seals;
 mod snapshot;
 pub mod sweep;
 mod thinning;
-#[doc(hidden)]
 pub mod timeline;
 mod unused;
 
 use std::fmt;
 use std::sync::Arc;
 
-#[doc(hidden)]
 pub use alter::adds_not_null;
 pub use alter::check_column_name;
 pub use append::Append;
-#[doc(hidden)]
 pub use convert::Conversion;
-#[doc(hidden)]
 pub use convert::check_no_branches;
-#[doc(hidden)]
 pub use convert::converted_columns;
 pub(crate) use create::new_metadata;
 pub use create::{Created, NewTable, PartitionField};
-#[doc(hidden)]
 pub use evolve::assign_ids;
 pub use evolve::{Evolution, with_columns};
-#[doc(hidden)]
 pub use external::ExternalCommit;
-#[doc(hidden)]
 pub use external::ExternalPlan;
-#[doc(hidden)]
 pub use external::Reservations;
 pub(crate) use external::check_supported;
-#[doc(hidden)]
 pub use external_create::staged_metadata;
 use files::Files;
-#[doc(hidden)]
 pub use follow::{Following, Retyping, is_following};
 use futures::{StreamExt, stream};
-#[doc(hidden)]
 pub use history::last_expiry_ms;
 pub use history::{ExpiredFiles, Moment, Retention};
 use iceberg::MetadataLocation;
 use iceberg::compression::CompressionCodec;
 use iceberg::io::FileIO;
 use iceberg::spec::{FormatVersion, TableMetadata, TableMetadataBuildResult, TableMetadataRef};
-#[doc(hidden)]
 pub use inline_record::INLINE_RECORD;
 pub use live_files::LiveFile;
 pub use load_record::Loads;
 use merges::Merges;
-#[doc(hidden)]
 pub use pending::PendingCommit;
-#[doc(hidden)]
 pub use promotions::{leaves_misread_files, promoted_after};
-#[doc(hidden)]
 pub use refs::tag_if_thinned;
 pub use rewrite::RewrittenRows;
 pub use snapshot::Totals;
 use stevedore_cluster::replica::Replica;
-pub use stevedore_iceberg::ancestry::{COMMIT_ID, INSERTED_ROWS};
 use stevedore_iceberg::metadata_cache::MetadataCache;
-pub use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_iceberg::table_metadata;
 use stevedore_iceberg::table_metadata::History;
 use stevedore_state::catalog::external::table_directory;
 use stevedore_state::command::TableContents;
 use stevedore_storage::{MAX_METADATA_BYTES, Store, file_io};
 use stevedore_types::{Error, ErrorKind, Result};
-#[doc(hidden)]
 pub use thinning::record_gaps;
 use unused::Unused;
 pub use unused::UnusedJournal;
-
-#[allow(deprecated)]
-pub use crate::compat::{Together, find_commit};
 
 /// The summary key for the comma-separated job ids, if a snapshot has the rows of several jobs.
 pub const JOB_IDS: &str = "stevedore.job-ids";
@@ -141,11 +113,9 @@ pub const JOB_IDS: &str = "stevedore.job-ids";
 pub const TRANSACTION_ID: &str = "stevedore.transaction-id";
 
 /// Starts the table property with the commit marker, and the summary keys of commits to an external catalog.
-#[doc(hidden)]
 pub const EXTERNAL_PREFIX: &str = "stevedore.commit.";
 /// The summary key for the comma-separated job ids in an external catalog. That may be another cluster, which reserves
 /// [`JOB_ID`] for its own jobs.
-#[doc(hidden)]
 pub const EXTERNAL_JOB_IDS: &str = "stevedore.commit.jobs";
 /// The summary key that marks a fence, with the ids of the jobs that it was meant to stop.
 pub(crate) const FENCE: &str = "stevedore.commit.fence";
@@ -228,14 +198,12 @@ impl Committer {
     }
 
     /// A committer that follows the feature level and the clock of a cluster.
-    #[doc(hidden)]
     pub fn for_cluster(warehouse: &Store, replica: Replica) -> Self {
         let files = Files::of_warehouse(warehouse, replica.clone());
         Self { files, cluster: Some(Cluster(replica)), ..Self::new(file_io(warehouse)) }
     }
 
     /// Replaces the cache of parsed metadata with an empty one of roughly this size.
-    #[doc(hidden)]
     pub fn set_cache_bytes(&mut self, bytes: u64) {
         self.cache = Arc::new(MetadataCache::new(bytes));
     }
@@ -308,7 +276,6 @@ impl Committer {
     }
 
     /// Applies `pending` to the metadata at `location`, and writes the result as the next metadata file.
-    #[doc(hidden)]
     pub async fn write_version(&self, location: &str, pending: &PendingCommit) -> Result<Prepared> {
         let base = self.load(location).await?;
         let now_ms =
@@ -434,7 +401,6 @@ fn check_writable(metadata: &TableMetadata) -> Result<()> {
 }
 
 /// Rejects copying rows to new files in format version 3, which would have to preserve their row ids.
-#[doc(hidden)]
 pub fn check_rewritable(metadata: &TableMetadata) -> Result<()> {
     if metadata.format_version() != FormatVersion::V3 {
         return Ok(());
@@ -471,5 +437,7 @@ fn failed(what: &str, error: iceberg::Error) -> Error {
     converted.caused_by(&error).context(what)
 }
 
+#[cfg(test)]
+mod test_steps;
 #[cfg(test)]
 mod tests;

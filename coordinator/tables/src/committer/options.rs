@@ -28,17 +28,12 @@ pub const COMPATIBLE: &str = "compatible";
 /// Whether loads re-encode Parquet columns that would be much larger if they were copied.
 pub const RECOMPRESS: &str = "recompress";
 /// Whether metadata files are compressed. Feature level 3.
-#[doc(hidden)]
 pub const COMPRESS_METADATA: &str = "compress_metadata";
 /// How statements remove rows from data files. Feature level 3, like the following options.
-#[doc(hidden)]
 pub const WRITE_MODE: &str = "write_mode";
-#[doc(hidden)]
 pub const MERGE_ON_READ: &str = "merge_on_read";
-#[doc(hidden)]
 pub const COPY_ON_WRITE: &str = "copy_on_write";
 /// The options that override the write mode for DELETE, UPDATE and MERGE INTO, each with its Iceberg property.
-#[doc(hidden)]
 pub const STATEMENT_MODES: [(&str, &str); 3] = [
     ("delete_mode", "write.delete.mode"),
     ("update_mode", "write.update.mode"),
@@ -47,10 +42,8 @@ pub const STATEMENT_MODES: [(&str, &str); 3] = [
 /// Whether merge-on-read statements leave all rewriting of data files to compaction.
 const DEFER_REWRITES: &str = "defer_rewrites";
 /// Whether other engines may rewrite loaded rows, which drops their sources.
-#[doc(hidden)]
 pub const ALLOW_EXTERNAL_REWRITES: &str = "allow_external_rewrites";
 /// Whether other engines may upgrade the table to format version 3. Feature level 5.
-#[doc(hidden)]
 pub const ALLOW_FORMAT_UPGRADE: &str = "allow_format_upgrade";
 /// The file format options that the table remembers for later loads.
 pub const LOAD_FORMAT: &str = "load_format";
@@ -62,14 +55,12 @@ const DEFAULT_MAX_SNAPSHOTS: usize = 500;
 /// This many of the newest snapshots are kept, regardless of age.
 pub(super) const MIN_KEPT_SNAPSHOTS: usize = 100;
 
-#[doc(hidden)]
 pub fn as_properties(options: &BTreeMap<String, String>) -> HashMap<String, String> {
     let repeated = options.iter().map(|(name, value)| (format!("{OPTION_PREFIX}{name}"), value.clone()));
     repeated.chain(iceberg_properties(options)).collect()
 }
 
 /// The standard properties through which options take effect.
-#[doc(hidden)]
 pub fn iceberg_properties(options: &BTreeMap<String, String>) -> HashMap<String, String> {
     let codec = options.get(COMPRESS_METADATA).map(|value| if value == "true" { "gzip" } else { "none" });
     let codec = codec.map(|codec| ("write.metadata.compression-codec".to_owned(), codec.to_owned()));
@@ -80,7 +71,6 @@ pub fn iceberg_properties(options: &BTreeMap<String, String>) -> HashMap<String,
 }
 
 /// Repeats a table's statement modes among `new` options that would otherwise overwrite their properties.
-#[doc(hidden)]
 pub fn keep_statement_modes(new: &mut BTreeMap<String, String>, current: &BTreeMap<String, String>) {
     if new.contains_key(WRITE_MODE) {
         for (name, mode) in current.iter().filter(|(name, _)| is_mode(name)) {
@@ -94,13 +84,11 @@ fn is_mode(name: &str) -> bool {
 }
 
 /// The feature level that introduced an option.
-#[doc(hidden)]
 pub fn level(name: &str) -> u32 {
     find_option(table::OPTIONS, name).map_or(0, |spec| spec.level)
 }
 
 /// Whether a job writes delete files. The properties decide, because other engines set only those.
-#[doc(hidden)]
 pub fn delete_files(
     job: JobKind,
     properties: &HashMap<String, String>,
@@ -147,13 +135,11 @@ pub fn takes_new_columns(options: &BTreeMap<String, String>) -> bool {
 }
 
 /// Whether schema evolution may rewrite a table of this size.
-#[doc(hidden)]
 pub fn evolution_may_rewrite(options: &BTreeMap<String, String>, table_bytes: u64) -> bool {
     let limit = evolution_rewrite_limit(options);
     limit > 0 && table_bytes <= limit
 }
 
-#[doc(hidden)]
 pub fn evolution_rewrite_limit(options: &BTreeMap<String, String>) -> u64 {
     let limit = table::value(options, EVOLUTION_REWRITE_LIMIT);
     limit.and_then(|bytes| bytes.parse().ok()).unwrap_or_default()
@@ -164,7 +150,6 @@ pub(super) fn allows_external_rewrites(options: &BTreeMap<String, String>) -> bo
 }
 
 /// Whether an option affects only the loading of files, which a keyed table leaves to its change table.
-#[doc(hidden)]
 pub fn is_load_option(name: &str) -> bool {
     [EDITION, SCHEMA_EVOLUTION, EVOLUTION_REWRITE_LIMIT, STRICT, LOAD_FORMAT, RECOMPRESS].contains(&name)
 }

@@ -15,7 +15,6 @@ impl Committer {
     ///
     /// # Errors
     /// As [`Committer::plan_append`].
-    #[doc(hidden)]
     pub async fn plan_overwrite(
         &self,
         metadata: &TableMetadataRef,
@@ -45,7 +44,6 @@ impl Committer {
     ///
     /// # Errors
     /// As [`Committer::plan_append`].
-    #[doc(hidden)]
     pub async fn plan_truncate(
         &self,
         metadata: &TableMetadataRef,

@@ -8,7 +8,6 @@ use super::manifests::with_content;
 
 impl Committer {
     /// Whether the table has strings, and neither its oldest nor its newest data files show padding.
-    #[doc(hidden)]
     pub async fn has_unpadded_strings(&self, metadata: &TableMetadata) -> Result<bool> {
         let manifests = self.live_manifests(metadata).await?;
         let mut manifests = with_content(&manifests, ManifestContentType::Data);

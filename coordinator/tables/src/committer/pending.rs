@@ -37,7 +37,6 @@ impl PendingCommit {
     }
 
     /// Whether the updates assign field ids.
-    #[doc(hidden)]
     pub fn adds_fields(&self, base: &TableMetadata) -> bool {
         let is_new = |id| id > base.last_column_id();
         self.updates.iter().any(

@@ -50,7 +50,6 @@ pub fn promoted_after(metadata: &TableMetadata) -> Option<i64> {
 
 impl Committer {
     /// The size of each data file that needs a rewrite, by location.
-    #[doc(hidden)]
     pub async fn files_before_promotion(&self, metadata: &TableMetadata) -> Result<HashMap<String, u64>> {
         let mut files = HashMap::new();
         let Some(sequence) = promoted_after(metadata) else { return Ok(files) };

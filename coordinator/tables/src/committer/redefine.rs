@@ -27,7 +27,6 @@ pub struct TableEdits {
 
 impl Committer {
     /// Does not look at the table's rows.
-    #[doc(hidden)]
     pub async fn plan_edits(
         &self,
         base: &TableMetadata,

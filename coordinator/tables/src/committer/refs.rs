@@ -49,7 +49,6 @@ pub(super) fn refs_of(metadata: &TableMetadata) -> serde_json::Result<HashMap<St
 
 impl Retention {
     /// Removes from `snapshots` those that a ref retains. Serializes the metadata unless `snapshots` is empty.
-    #[doc(hidden)]
     pub fn unreferenced(
         &self,
         metadata: &TableMetadata,

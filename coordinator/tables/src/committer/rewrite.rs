@@ -52,7 +52,6 @@ impl Committer {
     ///
     /// # Errors
     /// Conflict if an affected file is gone, or has other delete files than in `base`; as [`Committer::plan_append`].
-    #[doc(hidden)]
     pub async fn plan_rewrite(
         &self,
         metadata: &TableMetadataRef,

@@ -8,13 +8,14 @@ use iceberg::spec::{
     DataContentType, DataFile, FormatVersion, ManifestContentType, ManifestFile, Operation, Snapshot, Struct,
     Summary, TableMetadata, TableMetadataBuilder,
 };
-use stevedore_iceberg::row_lineage::ROW_LINEAGE;
+use stevedore_iceberg::ancestry::COMMIT_ID;
+use stevedore_iceberg::row_lineage::{JOB_ID, ROW_LINEAGE};
 use stevedore_iceberg::{position_deletes, table_updates};
 use stevedore_types::Result;
 use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 use uuid::Uuid;
 
-use super::{Append, COMMIT_ID, Committer, JOB_ID, JOB_IDS};
+use super::{Append, Committer, JOB_IDS};
 
 /// What a table holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,7 +34,6 @@ pub struct Totals {
 
 impl Totals {
     /// The live rows. It is an estimate if other engines have written delete files.
-    #[doc(hidden)]
     pub fn rows(&self) -> u64 {
         position_deletes::live_rows(self.records, self.position_deletes)
     }

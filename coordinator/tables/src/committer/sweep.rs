@@ -32,13 +32,11 @@ pub async fn sweep_job(warehouse: &Store, table: &str, job: JobId, kept: &HashSe
 }
 
 /// Like [`sweep_job`], for the directory of the data files.
-#[doc(hidden)]
 pub async fn sweep_data(store: &Store, data: &str, job: JobId, kept: &HashSet<String>) -> Result<u64> {
     delete(store, &format!("{data}/{job}-"), |path| !kept.contains(file_name(path))).await
 }
 
 /// The path in a data file's description (Iceberg JSON, as the worker reported it).
-#[doc(hidden)]
 pub fn path_of(data_file: &str) -> Result<String> {
     #[derive(serde::Deserialize)]
     struct DataFile {
@@ -63,7 +61,6 @@ pub async fn files_before(warehouse: &Store, folder: &str, before_ms: UnixMillis
 }
 
 /// Like [`files_before`], for the paths that match.
-#[doc(hidden)]
 pub async fn matching_files_before(
     warehouse: &Store,
     folder: &str,

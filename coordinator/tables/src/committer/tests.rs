@@ -1,4 +1,4 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, deprecated)]
+#![allow(clippy::unwrap_used, clippy::expect_used)]
 //! Writes versions to a local directory, and reads them back through iceberg's own scan planning.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -245,7 +245,7 @@ async fn each_version_links_to_its_full_load_history() {
     let emptied = committer.truncate(&last, "f", "f-1", 1).await.unwrap().metadata_location;
     assert_eq!(recorded(&emptied).await, ["Forgotten"]);
     // A discarded version leaves no files behind.
-    committer.discard(&lost).await;
+    committer.discard_files(&lost.written).await;
     let gone = committer.file_io().new_input(&lost.written[0]).unwrap();
     assert!(!gone.exists().await.unwrap());
 }
@@ -293,7 +293,7 @@ async fn appends_add_up_and_a_lost_race_is_rebased() {
     let jobs = read.snapshots().map(|snapshot| snapshot.summary().additional_properties[JOB_ID].as_str());
     assert_eq!(jobs.collect::<std::collections::BTreeSet<_>>(), ["job-1", "job-2"].into());
 
-    committer.discard(&lost).await;
+    committer.discard_files(&lost.written).await;
     for location in &lost.written {
         assert!(!committer.file_io().exists(location).await.unwrap(), "{location}");
     }
@@ -604,7 +604,7 @@ async fn small_manifests_are_merged_and_their_files_keep_their_history() {
         let append = append(&created.metadata, &format!("job-{commits}"), files);
         // Of two versions with the same base, only the second is kept. An adopted merge must remain available to both.
         let lost = committer.append(&location, &append).await.unwrap();
-        committer.discard(&lost).await;
+        committer.discard_files(&lost.written).await;
         location = committer.append(&location, &append).await.unwrap().metadata_location;
         commits += 1;
         let metadata = committer.load(&location).await.unwrap();

@@ -52,7 +52,6 @@ impl Committer {
     }
 
     /// The locations under `folder` that are already scheduled for deletion.
-    #[doc(hidden)]
     pub fn scheduled_for_deletion(&self, folder: &str) -> HashSet<String> {
         let noted = self.unused.0.lock();
         let locations = noted.iter().flat_map(|batch| &batch.locations);

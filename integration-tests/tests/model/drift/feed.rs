@@ -2,7 +2,7 @@
 
 use stevedore::load::{self, Load};
 use stevedore::shell;
-use stevedore_coordinator::api::flight_sql::FixRequest;
+use stevedore_api::flight_sql::FixRequest;
 use stevedore_integration_tests::site::{Site, create_pipe};
 use stevedore_integration_tests::{files, wait};
 use stevedore_types::diagnostic::Code;

@@ -1,8 +1,9 @@
 //! Carries out one operation.
 
 use stevedore::client::Client;
-use stevedore::load::{self, Header, Load};
+use stevedore::load::{self, Load};
 use stevedore::shell;
+use stevedore_detect::Header;
 use stevedore_integration_tests::site::{STAGE, connection};
 use stevedore_integration_tests::{files, wait};
 use stevedore_types::file_identity::OnChange;

@@ -12,7 +12,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures::FutureExt;
-use stevedore_coordinator::config::Scheduling;
+use stevedore_cluster::config::Scheduling;
 use stevedore_integration_tests::objectstore::{Operation, S3Error};
 use stevedore_integration_tests::site::{Row, STAGE, Site};
 use tokio::sync::{Notify, watch};

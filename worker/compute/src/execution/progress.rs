@@ -21,44 +21,37 @@ pub struct ScanProgress {
 
 impl ScanProgress {
     /// Returns the progress counter of a session.
-    #[doc(hidden)]
     pub fn of(state: &dyn Session) -> Arc<Self> {
         state.config().get_extension().unwrap_or_default()
     }
 
     /// Adds to the number of bytes that will be scanned.
-    #[doc(hidden)]
     pub fn plan(&self, bytes: u64) {
         self.total.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Subtracts bytes that another scan will add.
-    #[doc(hidden)]
     pub fn unplan(&self, bytes: u64) {
         self.total.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Starts scanning a range of the planned bytes.
-    #[doc(hidden)]
     pub fn begin(self: &Arc<Self>, left: Range<u64>) -> ScanCursor {
         ScanCursor { progress: Arc::clone(self), left }
     }
 
     /// A scan must call this before its stream ends.
-    #[doc(hidden)]
     pub fn add_notes(&self, notes: impl IntoIterator<Item = Note>) {
         let mut all = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
         notes.into_iter().for_each(|note| query_notes::add(&mut all, &note));
     }
 
-    #[doc(hidden)]
     pub fn notes(&self) -> Option<QueryNotes> {
         Some(self.notes.lock().unwrap_or_else(PoisonError::into_inner).clone())
             .filter(|all| !all.notes.is_empty())
     }
 
     /// The progress from 0 to 1, or `None` if no file is scanned.
-    #[doc(hidden)]
     pub fn fraction(&self) -> Option<f64> {
         let total = self.total.load(Ordering::Relaxed);
         // A recursive query scans its files several times.

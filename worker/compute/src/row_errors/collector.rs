@@ -85,7 +85,6 @@ pub(super) fn collect<T>(batch_rows: usize, evaluate: impl FnOnce() -> T) -> (T,
 }
 
 /// Makes every report fail its call.
-#[doc(hidden)]
 pub fn without_reports<T>(evaluate: impl FnOnce() -> T) -> T {
     let _outer = Restore(CURRENT.take());
     evaluate()

@@ -15,7 +15,6 @@ use datafusion::physical_expr::PhysicalExpr;
 use stevedore_decode::fault::{Fault, once_per_template};
 use stevedore_types::{Error, ErrorKind, Result};
 
-#[doc(hidden)]
 pub use self::collector::without_reports;
 pub use self::collector::{report, report_casts};
 use crate::error::from_datafusion;

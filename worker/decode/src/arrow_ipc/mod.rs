@@ -26,12 +26,9 @@ mod stream;
 
 pub use file::{BatchHead, BatchLocation, FileLayout, TAIL_BYTES, Tail, read_tail};
 pub use message::{BatchMessage, Dictionaries};
-#[doc(hidden)]
 pub use rows::columns as declared_columns;
 pub use rows::{ArrowFile, BatchDecoder, schema_columns};
 pub use stream::StreamSplitter;
-
-pub use crate::compat::in_arrow_ipc::*;
 
 #[cfg(test)]
 mod tests;

@@ -55,7 +55,6 @@ impl BlockSplitter {
 
     /// For bytes from the middle of a file, whose first block follows after `skip` of them. Blocks and records are numbered from
     /// there.
-    #[doc(hidden)]
     #[must_use]
     pub fn starting_after(self, skip: usize) -> Self {
         Self { skip, ..self }

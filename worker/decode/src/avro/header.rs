@@ -26,7 +26,6 @@ pub struct AvroHeader {
 
 impl AvroHeader {
     /// The offset after the first sync marker in `bytes`. A block starts there, unless a record happens to contain the marker.
-    #[doc(hidden)]
     pub fn after_marker(&self, bytes: &[u8]) -> Option<usize> {
         memchr::memmem::find(bytes, &self.sync).map(|at| at + self.sync.len())
     }

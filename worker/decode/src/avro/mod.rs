@@ -23,13 +23,11 @@ mod schema;
 
 pub use blocks::{BlockGroup, BlockSplitter};
 pub(crate) use conversion::Conversion;
-#[doc(hidden)]
 pub use file::declared_columns;
 pub use file::{AvroFile, GroupDecoder, file_schema};
 pub use header::{AvroHeader, HEADER_BYTES, read_header};
 
 pub use crate::columnar::FileColumn;
-pub use crate::compat::in_avro::*;
 
 #[cfg(test)]
 mod tests;

@@ -15,7 +15,6 @@ use super::{TextBlock, last_line, row_count};
 use crate::csv::dialect::{Dialect, Ending};
 use crate::findings::{Finding, Findings};
 
-#[doc(hidden)]
 pub const MAX_FOOTER_BYTES: usize = 256 << 10;
 
 /// The blocks of a file that may contain its footer.

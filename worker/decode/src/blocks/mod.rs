@@ -25,7 +25,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use footer::Footer;
-#[doc(hidden)]
 pub use footer::MAX_FOOTER_BYTES;
 pub(crate) use footer::footer_regex;
 use head::Head;
@@ -35,7 +34,6 @@ use stevedore_types::file_format::{FileFormat, Parts};
 use stevedore_types::{Error, Result};
 
 use crate::charset::BOM;
-pub use crate::compat::in_blocks::*;
 use crate::csv::dialect::{Dialect, Ending};
 use crate::csv::header::Header;
 use crate::findings::Findings;
@@ -201,14 +199,12 @@ impl BlockSplitter {
     }
 
     /// For a part that ends before the file's footer can begin.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_footer(self) -> Self {
         Self { footer: None, ..self }
     }
 
     /// For a file's last part, whose footer may state the row count of the whole file.
-    #[doc(hidden)]
     #[must_use]
     pub fn reporting_footer(mut self, head: &FileHead, findings: Option<Arc<Findings>>) -> Self {
         if let Some(footer) = &mut self.footer {

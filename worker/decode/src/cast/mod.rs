@@ -87,7 +87,6 @@ pub fn cast(
 }
 
 /// Like [`cast`], with the fault of each rejected row, in order.
-#[doc(hidden)]
 pub fn cast_with_faults(
     array: &ArrayRef,
     from: &Field,

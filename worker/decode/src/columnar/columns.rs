@@ -65,7 +65,6 @@ impl FileColumn {
     ///
     /// # Errors
     /// The column has no SQL type.
-    #[doc(hidden)]
     pub fn known_type(&self) -> Result<Option<SqlType>> {
         if self.field.data_type().is_null() {
             return Ok(None);

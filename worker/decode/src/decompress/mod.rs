@@ -23,7 +23,6 @@ mod zip_scout;
 use codecs::Codec;
 pub use heads::{ContentHead, HeadReader};
 use single_zip::SingleZip;
-#[doc(hidden)]
 pub use sniff::parquet_codec;
 pub use sniff::{SIGNATURE_BYTES, container_error};
 pub(crate) use sniff::{binary_format, is_plain};
@@ -31,7 +30,6 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, Result};
 pub use unpack::{Unpacked, Unpacker};
-#[doc(hidden)]
 pub use zip_scout::{PackedMember, UnpackedMember, UnpackedMembers, ZipScout};
 
 use crate::limits::DecompressLimits;

@@ -153,7 +153,6 @@ pub(crate) fn binary_format(bytes: &[u8]) -> Option<FormatKind> {
 }
 
 /// The codec of a Parquet file that was compressed as a whole, given its first [`crate::sniff::HEAD_BYTES`].
-#[doc(hidden)]
 pub fn parquet_codec(bytes: &[u8]) -> Option<Compression> {
     let codec = marked_codec(bytes).filter(|codec| matches!(codec, Compression::Gzip | Compression::Zstd))?;
     let mut decoder = Codec::new(codec).ok()?;

@@ -49,7 +49,6 @@ pub fn write_scalar(raw: &[u8], out: &mut Vec<u8>) -> Option<Extended> {
 }
 
 /// Whether `raw` is a `$binary` object without a subtype, so that BINARY loses nothing of it.
-#[doc(hidden)]
 pub fn is_binary(raw: &[u8]) -> bool {
     is_extended(raw) && matches!(only_entry(raw), Some((b"$binary", [b'"', ..])))
 }

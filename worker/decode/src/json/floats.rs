@@ -10,7 +10,6 @@ pub(crate) const FLOATS_ONLY: Reason =
     "NaN and Infinity are valid only for FLOAT and DOUBLE; use NULL_IF = ('NaN') to read it as NULL";
 
 /// What [`with_numbers_for_floats`] writes for NaN. No program writes a number like this.
-#[doc(hidden)]
 pub const NAN_PLACEHOLDER: &str = "0.5e-0";
 
 /// Returns the length of the NaN or Infinity literal at the start of `text`, if there is one.

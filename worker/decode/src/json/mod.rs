@@ -6,7 +6,6 @@
 pub mod extended;
 pub mod floats;
 pub(crate) mod outline;
-#[doc(hidden)]
 pub mod paths;
 pub(crate) mod scan;
 pub(crate) mod sorted;

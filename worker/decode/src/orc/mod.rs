@@ -27,7 +27,6 @@ mod tail;
 mod timezone;
 mod types;
 
-#[doc(hidden)]
 pub use file::columns as declared_columns;
 pub use file::{OrcFile, StripeTask, file_schema};
 pub use stripe::StripeDecoder;

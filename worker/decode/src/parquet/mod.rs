@@ -42,7 +42,6 @@ mod years;
 
 pub use bounds::{ColumnBounds, PartBounds};
 pub use chunks::{BlockingRanges, ChunkRead, GroupBytes};
-#[doc(hidden)]
 pub use columns::declared_columns;
 pub use columns::file_schema;
 pub use file::{ParquetFile, RowGroupTask};
@@ -53,12 +52,10 @@ pub use passthrough::{
     ColumnDefaults, ColumnEncoder, ColumnEncoders, ColumnStats, EncodedChunk, EncodedColumn, EncodedRowGroup,
     Extremes, MIN_ROWS, ParquetLayout, PassthroughTarget, RowGroupColumn, SourceChunk, StoredPlan,
 };
-#[doc(hidden)]
 pub use passthrough::{ColumnValues, ValuesOf};
 pub use row_group::RowGroupDecoder;
 
 pub use crate::columnar::FileColumn;
-pub use crate::compat::in_parquet::*;
 
 #[cfg(test)]
 mod tests;

@@ -18,7 +18,6 @@ use super::lossless::{CUT_NANOSECONDS, SKIPPED_TIME};
 use super::number::plain_integer;
 use super::short::{eight_digits, three_pairs};
 use super::{Reason, month_names, trim};
-pub use crate::compat::in_parse_datetime::*;
 
 pub const INVALID_DATE: Reason = "invalid date, expected YYYY-MM-DD";
 pub const INVALID_TIMESTAMP: Reason = "invalid timestamp, expected YYYY-MM-DD HH:MM:SS";

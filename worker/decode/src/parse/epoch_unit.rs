@@ -185,7 +185,6 @@ impl Hash for InferredUnit {
 
 impl InferredUnit {
     /// For a load, which rejects the numbers that may not be counts since 1970. `now` is in microseconds.
-    #[doc(hidden)]
     pub fn of_load(now: i64) -> Self {
         Self { loaded_at: Some(now), ..Self::default() }
     }

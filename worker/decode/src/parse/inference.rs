@@ -85,7 +85,6 @@ impl Numbers {
     }
 
     /// Like [`Self::of_field`] in the default notation, but only for short numbers in their usual form.
-    #[doc(hidden)]
     #[inline]
     pub fn of_short_field(field: Padded<'_>) -> Option<Self> {
         let text = field.bytes();
@@ -167,7 +166,6 @@ impl Numbers {
     }
 
     /// A DECIMAL with room to grow, if the numbers are written with a fixed scale.
-    #[doc(hidden)]
     pub fn amount_type(self) -> Option<SqlType> {
         let scale = self.written_scale.filter(|scale| AMOUNT_SCALES.contains(scale))?;
         let (whole, _) = self.width.filter(|_| self.sql_type().is_numeric())?;
@@ -207,7 +205,6 @@ pub fn time_type(text: &[u8], notation: Notation) -> Option<SqlType> {
 }
 
 /// Like [`time_type`] without patterns, but only for the usual form of ISO 8601.
-#[doc(hidden)]
 pub fn iso_time_type(text: &[u8]) -> Option<SqlType> {
     if DateText.parse_exact(text.into()).is_some() {
         return Some(SqlType::Date);
@@ -217,7 +214,6 @@ pub fn iso_time_type(text: &[u8]) -> Option<SqlType> {
 }
 
 /// Whether the string is a TIMESTAMP once its digits below a microsecond are cut.
-#[doc(hidden)]
 pub fn is_time_with_nanoseconds(text: &[u8], notation: Notation) -> bool {
     let iso = TimestampText { zone: Zone::Utc, epochs: Epochs::ByMagnitude };
     has_nanoseconds(text)

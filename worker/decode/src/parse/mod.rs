@@ -17,7 +17,6 @@ pub(crate) mod month_names;
 pub mod notation;
 pub(crate) mod null_markers;
 pub mod number;
-#[doc(hidden)]
 pub mod pattern;
 pub mod postgres_array;
 pub(crate) mod short;

@@ -39,7 +39,6 @@ pub struct Notation {
     /// How a cast to BINARY decodes a string. `None` takes its own bytes.
     pub binary: Option<BinaryFormat>,
     /// Whether a number is invalid if its point could separate thousands.
-    #[doc(hidden)]
     pub rejects_ambiguous: bool,
 }
 
@@ -82,7 +81,6 @@ impl Notation {
     }
 
     /// Whether a date that has lost its display format appears as a number of days.
-    #[doc(hidden)]
     pub fn has_day_serials(&self) -> bool {
         self.source == Some(FormatKind::Xlsx)
     }
@@ -93,7 +91,6 @@ impl Notation {
     }
 
     /// Calls `read` with a number in SQL's notation. Returns `None` if a separator is misplaced.
-    #[doc(hidden)]
     pub fn with_plain_number<R>(&self, text: &str, read: impl FnOnce(&str) -> R) -> Option<R> {
         with_plain(text.as_bytes(), self, |plain| std::str::from_utf8(plain).ok().map(read))?
     }

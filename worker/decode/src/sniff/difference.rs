@@ -17,7 +17,6 @@ pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
 
 impl Detection {
     /// Like [`difference`], with the options as a field.
-    #[doc(hidden)]
     pub fn advice(&self, used: &FileFormat) -> Option<Note> {
         let is_of_path = |note: &&Note| {
             note.diagnostic.code == Code::RECORD_PATH && self.look.format.kind != FormatKind::Xml

@@ -168,14 +168,12 @@ impl Detection {
     }
 
     /// Like [`detect_footer`].
-    #[doc(hidden)]
     pub fn add_footer(&mut self, tail: &[u8]) {
         let notes = footer::of_tail(&mut self.look.format, tail);
         self.add_notes(notes);
     }
 
     /// Whether a note proposes other symbols than the detected ones.
-    #[doc(hidden)]
     pub fn doubts_dialect(&self) -> bool {
         let doubts = self.notes.iter().map(|note| &note.diagnostic);
         let doubts =
@@ -186,7 +184,6 @@ impl Detection {
     }
 
     /// The notes, the required options, and why the file is not a table.
-    #[doc(hidden)]
     pub fn diagnostics(&self) -> Vec<Note> {
         self.notes.iter().cloned().chain(self.unfit.map(|unfit| unfit.note())).collect()
     }
@@ -212,7 +209,6 @@ fn copy_encoding(from: &FileFormat, to: &mut FileFormat) {
 }
 
 /// The format with only the symbols and the encoding that `format` states.
-#[doc(hidden)]
 pub fn dialect_of(format: &FileFormat) -> FileFormat {
     let stated =
         DIALECT_OPTIONS.into_iter().chain(ENCODING_OPTIONS).filter(|option| format.is_explicit(option));

@@ -59,7 +59,6 @@ impl NonTabular {
             .diagnosed(self.note().diagnostic)
     }
 
-    #[doc(hidden)]
     pub fn note(&self) -> Note {
         Note::new(
             Diagnostic::from(Code::NOT_TABULAR)

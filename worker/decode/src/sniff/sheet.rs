@@ -39,7 +39,6 @@ pub fn detect(package: Package, asked: Option<&FileFormat>) -> Result<Detection>
 }
 
 /// Like [`detect`], for each of the first `limit` selected sheets.
-#[doc(hidden)]
 pub fn detect_sheets(
     package: Package,
     asked: Option<&FileFormat>,

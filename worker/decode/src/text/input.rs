@@ -173,7 +173,6 @@ impl TextInput {
     }
 
     /// Uses the members of a zip archive that other threads have decompressed.
-    #[doc(hidden)]
     pub fn take_members_from(&mut self, members: UnpackedMembers) {
         self.unpacker.take_members_from(members);
     }

@@ -57,7 +57,6 @@ pub fn decode_joined(
 
 impl JoinedRows {
     /// Whether one of the files may lack a column in all of its records or at one end, which only decoding it alone can tell.
-    #[doc(hidden)]
     pub fn may_lack_columns(&self, spec: &DecodeSpec) -> bool {
         let is_reported = |column: usize| !spec.of_table && spec.may_lack(column);
         let compares_edges = spec.compares_edges();

@@ -6,7 +6,6 @@
 //! be read.
 
 mod csv;
-#[doc(hidden)]
 pub mod footer_check;
 mod input;
 mod joined;
@@ -63,7 +62,6 @@ pub trait BlockDecoder: Send + Sync {
     }
 
     /// The number of leading columns in which a value shows that the file has a requested field.
-    #[doc(hidden)]
     fn matched_columns(&self) -> usize {
         usize::MAX
     }

@@ -14,7 +14,6 @@ mod write;
 
 pub use canonical::{JsonError, MAX_NESTING, canonical_into, parse_json, push_escaped};
 pub use compare::compare;
-#[doc(hidden)]
 pub use duplicates::Duplicates;
 pub use path::{PathStep, get_path, path_of};
 pub(crate) use write::push_float;

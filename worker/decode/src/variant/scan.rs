@@ -82,7 +82,6 @@ pub fn members(text: &str) -> Members<'_> {
 }
 
 /// The members of an object, ordered by their unescaped keys, with only the last of duplicate keys.
-#[doc(hidden)]
 pub fn sorted_members(text: &str) -> Vec<(&str, &str)> {
     let mut sorted = Vec::from_iter(members(text));
     sorted.reverse();
@@ -168,7 +167,6 @@ pub fn string_of(value: &str) -> Option<Cow<'_, str>> {
 }
 
 /// Returns the unquoted but still escaped content of a string value, or `None` for other values.
-#[doc(hidden)]
 pub fn content_of(value: &str) -> Option<&str> {
     value.trim_matches([' ', '\t', '\n', '\r']).strip_circumfix('"', '"')
 }
@@ -177,7 +175,6 @@ pub fn content_of(value: &str) -> Option<&str> {
 ///
 /// # Errors
 /// The content has an unpaired surrogate, which has no UTF-8 form.
-#[doc(hidden)]
 pub fn try_unescape<'a>(raw: &'a str, buffer: &'a mut String) -> Result<&'a str, &'static str> {
     match resolve(raw, buffer) {
         (_, true) => Err(LONE_SURROGATE),
@@ -186,13 +183,11 @@ pub fn try_unescape<'a>(raw: &'a str, buffer: &'a mut String) -> Result<&'a str,
 }
 
 /// Applies [`try_unescape`] to a string value, and returns other values unchanged.
-#[doc(hidden)]
 pub fn text_of<'a>(value: &'a str, buffer: &'a mut String) -> Result<&'a str, &'static str> {
     content_of(value).map_or(Ok(value), |raw| try_unescape(raw, buffer))
 }
 
 /// Returns JSON text with `\ufffd` for each unpaired surrogate.
-#[doc(hidden)]
 pub fn replace_surrogates(json: &str) -> Cow<'_, str> {
     let replaced = replace_lone_surrogates(json.as_bytes()).and_then(|bytes| String::from_utf8(bytes).ok());
     replaced.map_or(Cow::Borrowed(json), Cow::Owned)

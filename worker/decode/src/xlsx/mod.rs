@@ -25,7 +25,6 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use self::lines::{Layout, Remarks};
 pub use self::package::{Package, WorkbookLimits};
 pub(crate) use self::signature::{is_declared_workbook, is_workbook, refuse_other_spreadsheet};
-#[doc(hidden)]
 pub use self::validation::Validation;
 use self::workbook::{Workbook, label};
 use crate::blocks::{BlockSplitter, TextBlock};
@@ -38,7 +37,6 @@ use crate::text::{EachMemberBlock, MemberBlock};
 ///
 /// # Errors
 /// The workbook is damaged, or has too many sheets.
-#[doc(hidden)]
 pub fn sheet_names(package: Package) -> Result<Vec<String>> {
     let format = FileFormat { sheet_pattern: "(?s).*".to_owned(), ..FileFormat::defaults(FormatKind::Xlsx) };
     Workbook::open(package)?.select_all(&format)

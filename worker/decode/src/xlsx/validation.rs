@@ -35,7 +35,6 @@ const SMALL_ENTRY_BYTES: u64 = 48;
 const LARGE_ENTRY_BYTES: u64 = 512;
 
 /// What validation has found in a workbook. With it, the same file can be opened again without being parsed.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Validation {
     /// The indexes of the parts that cell values depend on.

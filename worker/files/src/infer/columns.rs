@@ -42,7 +42,6 @@ pub struct InferredColumn {
 
 impl InferredColumn {
     /// `having` names the files that contain the column, out of `files` in total.
-    #[doc(hidden)]
     pub fn new<'f>(name: String, ty: SqlType, having: impl Iterator<Item = &'f str>, files: usize) -> Self {
         let (mut names, mut count) = (Vec::new(), 0);
         for file in having {

@@ -54,7 +54,6 @@ pub struct FileDetection {
 
 impl FileDetection {
     /// The values of `infer_format`, in the order of its columns.
-    #[doc(hidden)]
     pub fn row(&self) -> [String; 10] {
         let Self { name, detection } = self;
         [
@@ -158,7 +157,6 @@ pub async fn detect_file(
 
 /// Detects the format of a file that has failed to load as `used`. Detection only proposes unusual symbols, so where it has
 /// such a doubt, those of `used` stand if they settle it.
-#[doc(hidden)]
 pub async fn detect_failed_file(
     task: &FileTask,
     store: &Store,

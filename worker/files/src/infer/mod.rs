@@ -13,11 +13,9 @@ mod column_type;
 mod columns;
 mod detection;
 mod evidence;
-#[doc(hidden)]
 pub mod evolution;
 mod headers;
 mod heads;
-#[doc(hidden)]
 pub mod json;
 mod nesting;
 mod postgres_arrays;
@@ -33,10 +31,8 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use column_type::ColumnType;
 pub use columns::InferredColumn;
 use columns::{FileColumn, Merge};
-#[doc(hidden)]
 pub use detection::detect_all;
 pub use detection::{FileDetection, FormatDetection, detect_format_of};
-#[doc(hidden)]
 pub use detection::{detect_failed_file, detect_file};
 use futures::{StreamExt, TryStreamExt};
 use prefetch::{Prefetched, prefetch};
@@ -55,11 +51,9 @@ use stevedore_types::flattening::FlatColumns;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 use text::Matching;
-#[doc(hidden)]
 pub use value_samples::sample_values;
 use wider_types::WiderTypes;
 
-pub use crate::compat::in_infer::*;
 use crate::read::{WorkerResources, declared_columns, is_fault_of_file, parquet_footer, read_file};
 
 /// The number of files examined concurrently.
@@ -115,7 +109,6 @@ pub async fn infer_columns(
 }
 
 /// Like [`infer_columns`]. Under FLATTEN_OBJECTS, the `table` decides about the objects that it knows.
-#[doc(hidden)]
 pub async fn infer_columns_for(
     table: &FlatColumns,
     files: &[FileTask],
@@ -135,7 +128,6 @@ pub async fn infer_columns_for(
 }
 
 /// Like [`infer_columns`], with all that the values show.
-#[doc(hidden)]
 pub async fn profile_files(
     files: &[FileTask],
     store: &Store,
@@ -200,7 +192,6 @@ pub async fn columns_in_order(
 }
 
 /// Like [`columns_in_order`], and compares the files with a table.
-#[doc(hidden)]
 pub async fn columns_for_table(
     files: &[FileTask],
     store: &Store,
@@ -236,7 +227,6 @@ pub async fn columns_for_table(
 }
 
 /// The fields of a whole file, with the types that a table would give them.
-#[doc(hidden)]
 pub async fn profile_fields(
     task: &FileTask,
     store: &Store,
@@ -344,7 +334,6 @@ async fn header_columns(
 }
 
 /// The type of a CSV or TSV field if its values are not examined.
-#[doc(hidden)]
 pub fn header_type(name: &str, format: &FileFormat) -> SqlType {
     format.change_format.and_then(|_| stevedore_decode::changes::field_type(name)).unwrap_or(SqlType::String)
 }
@@ -421,7 +410,6 @@ pub async fn inspect_parquet(
 }
 
 /// The number of fields in the first record of the first CSV or TSV file that has a record. Unreadable files are skipped.
-#[doc(hidden)]
 pub async fn first_record_fields(
     files: &[FileTask],
     store: &Store,

@@ -77,7 +77,6 @@ impl RangeChecksum {
 }
 
 /// Reads a whole file only for its checksum.
-#[doc(hidden)]
 pub async fn file_checksum(task: &FileTask, store: &Store, resources: &WorkerResources) -> Result<u64> {
     let file = store.open(&task.path, &version_of(task)).await?;
     let mut chunks = Sequential::new(store, resources).chunks(file, 0..task.size);

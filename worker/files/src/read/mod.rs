@@ -43,18 +43,14 @@ use std::time::Instant;
 
 use bytes::Bytes;
 pub use checksum::Checksums;
-#[doc(hidden)]
 pub use checksum::file_checksum;
-#[doc(hidden)]
 pub use columnar::filters_in_memory;
 pub use columnar::{parquet_columns, parquet_footer};
-#[doc(hidden)]
 pub use fetched::FetchedRanges;
 use fetched::RangeHasher;
 use futures::stream::{BoxStream, StreamExt};
 pub use joined::{JoinedFiles, Joining};
 pub use open::version_of;
-#[doc(hidden)]
 pub use resources::Reservation;
 use resources::{BatchBudget, BatchPermit, ReadPriority};
 pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
@@ -70,16 +66,11 @@ use stevedore_storage::Store;
 use stevedore_types::file_format::{ChangeFormat, FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
-#[doc(hidden)]
 pub use text_part::count_lines;
-#[doc(hidden)]
 pub use text_part::guess_start;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
-#[doc(hidden)]
 pub use xlsx::sheet_names;
-
-pub use crate::compat::in_read::*;
 
 /// Limits on the number and the memory of a file's batches that wait for the consumer.
 const BATCHES_READY: usize = 4;
@@ -190,7 +181,6 @@ pub fn is_fault_of_file(error: &Error) -> bool {
 }
 
 /// Where the findings of a statement keep those of a task.
-#[doc(hidden)]
 pub fn findings_key(task: &FileTask) -> FileKey {
     (task.file, task.range_start)
 }
@@ -509,7 +499,6 @@ pub fn read_files_for(
 }
 
 /// Like [`read_files_for`]. With `fetched`, a file that is read in ranges gets its checksums there, and is not read again.
-#[doc(hidden)]
 pub fn read_files_hashing(
     tasks: Vec<FileTask>,
     store: Store,
@@ -533,7 +522,6 @@ pub fn read_files_hashing(
 
 /// The error for [`FileEvent::Stored`] or [`FileEvent::Joined`] if the consumer did not ask for it. Both carry rows, so
 /// ignoring one would lose them.
-#[doc(hidden)]
 pub fn unrequested_rows() -> Error {
     Error::internal("rows were read in a form that their consumer did not request")
 }

@@ -100,7 +100,6 @@ impl CpuPool {
     }
 
     /// Returns a handle whose jobs make progress even if long jobs occupy all threads. Its own thread ends with its last clone.
-    #[doc(hidden)]
     pub fn with_standby_thread(&self) -> Self {
         Self { standby: Some(Arc::default()), ..self.clone() }
     }
@@ -136,7 +135,6 @@ impl CpuPool {
     }
 
     /// Runs a job that writes rows, with priority over decoding jobs.
-    #[doc(hidden)]
     pub async fn run_writing<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Result<T> + Send + 'static,
@@ -302,7 +300,6 @@ impl MemoryBudget {
     }
 
     /// Reserves `bytes` if they are free now. For callers that already hold memory and must not wait for more.
-    #[doc(hidden)]
     pub fn try_reserve(&self, bytes: u64) -> Option<Reservation> {
         let kib = u32::try_from(bytes.div_ceil(1024)).ok()?;
         let permit = Arc::clone(&self.permits).try_acquire_many_owned(kib).ok()?;

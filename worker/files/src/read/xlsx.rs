@@ -109,7 +109,6 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
 ///
 /// # Errors
 /// The file is no workbook, is damaged, or needs more than `memory_bytes`.
-#[doc(hidden)]
 pub fn sheet_names(file: &[u8], memory_bytes: u64) -> Result<Vec<String>> {
     let settings = ReadSettings::default();
     xlsx::sheet_names(Package::new(file, limits_of(&settings, memory_bytes))?)

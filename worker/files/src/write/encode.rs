@@ -40,13 +40,11 @@ impl Encoders {
     }
 
     /// The same memory and disk space, with other threads.
-    #[doc(hidden)]
     pub fn on(&self, cpu: CpuPool) -> Self {
         Self { cpu, ..self.clone() }
     }
 
     /// Bytes held by the files being written.
-    #[doc(hidden)]
     pub fn memory_used(&self) -> u64 {
         self.memory.held()
     }

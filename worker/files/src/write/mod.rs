@@ -35,37 +35,24 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
-#[doc(hidden)]
 pub use delete_file::DeletedRows;
 pub use encode::Encoders;
-#[doc(hidden)]
 pub use encoded_file::EncodedFile;
 pub use file_names::FileNames;
-#[doc(hidden)]
 pub use file_names::is_written_by_worker;
-#[doc(hidden)]
 pub use partition_buffer::PartitionBuffer;
-#[doc(hidden)]
 pub use partition_values::TransformedField;
-#[doc(hidden)]
 pub use spill::Drained;
-#[doc(hidden)]
 pub use split::Partitions;
-#[doc(hidden)]
 pub use split::Splitter;
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_iceberg::row_source::SegmentRegistry;
 use stevedore_types::{Error, Result};
-#[doc(hidden)]
 pub use storage_arrays::foreign_types;
-#[doc(hidden)]
 pub use storage_arrays::to_storage;
-#[doc(hidden)]
 pub use table_layout::TableLayout;
-#[doc(hidden)]
 pub use table_writer::FileOptions;
 pub use table_writer::{TableWriter, WriteTarget};
-#[doc(hidden)]
 pub use upload::send_to_holder;
 
 /// A data file that is durable but not yet in any snapshot.
@@ -107,13 +94,11 @@ pub trait BatchSink: Send {
     }
 
     /// Adds a position delete file to the output. It counts as a file without rows.
-    #[doc(hidden)]
     async fn write_deletes(&mut self, _rows: DeletedRows) -> Result<()> {
         Err(Error::internal("this sink does not accept position deletes"))
     }
 
     /// Declares that all rows arrive in the Iceberg sort order with this id. Call it before the first row.
-    #[doc(hidden)]
     fn declare_sorted(&mut self, _order_id: i32) {}
 
     /// Ends the input and waits until everything is durable.

@@ -93,7 +93,6 @@ impl TableLayout {
         (fields(schema, spec)? == fields(&self.schema, &self.spec)?).then(|| values.clone())
     }
 
-    #[doc(hidden)]
     pub fn has_lineage(&self) -> bool {
         row_lineage::COLUMNS.iter().all(|(_, id, _)| self.schema.field_by_id(*id).is_some())
     }

@@ -222,7 +222,6 @@ impl TableWriter {
         Self::with_options(target, FileOptions::default(), attempt, encoders)
     }
 
-    #[doc(hidden)]
     pub fn with_options(
         target: WriteTarget,
         options: FileOptions,
@@ -257,7 +256,6 @@ impl TableWriter {
     }
 
     /// A writer that sends its files to the holder of a lane, who passes them to [`TableWriter::append`].
-    #[doc(hidden)]
     pub fn sending(
         table: Arc<TableLayout>,
         out: mpsc::Sender<LaneOutput>,
@@ -295,13 +293,11 @@ impl TableWriter {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn layout(&self) -> &Arc<TableLayout> {
         &self.context.table
     }
 
     /// Like [`BatchSink::write_stored`]. If the table has a source column, `sources` has its values, or is empty if no row has one.
-    #[doc(hidden)]
     pub async fn write_group(&mut self, group: EncodedRowGroup, sources: Vec<Range<i64>>) -> Result<()> {
         if self.context.table.is_partitioned() {
             return Err(Error::internal("a partitioned table does not accept encoded row groups"));
@@ -310,7 +306,6 @@ impl TableWriter {
     }
 
     /// Like [`Self::write_group`], for rows that all belong to one partition.
-    #[doc(hidden)]
     pub async fn write_group_of(
         &mut self,
         partition: Struct,
@@ -335,7 +330,6 @@ impl TableWriter {
     ///
     /// # Errors
     /// As [`BatchSink::write`].
-    #[doc(hidden)]
     pub async fn append(&mut self, encoded: EncodedFile) -> Result<()> {
         match &mut self.files {
             Files::One(file) => {

@@ -21,7 +21,6 @@ pub(crate) mod rewriting;
 pub(crate) mod row_parameters;
 pub(crate) mod simplifier_guards;
 pub mod spelling;
-#[doc(hidden)]
 pub mod values;
 
 use std::sync::Arc;
@@ -60,7 +59,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::flatten::{self, FlattenExec};
 use crate::planning::names::Relations;
-#[doc(hidden)]
 pub use crate::planning::parsing::parse;
 use crate::planning::spelling::Spelling;
 use crate::scans::extremes;

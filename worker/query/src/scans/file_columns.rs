@@ -113,7 +113,6 @@ impl FileColumn {
         }
     }
 
-    #[doc(hidden)]
     pub fn is_constant_in_batch(&self) -> bool {
         !matches!(self, Self::Metadata(Metadata::RowNumber))
     }

@@ -36,7 +36,6 @@ pub fn columns_of(scan: &StageScan) -> Vec<(String, SqlType)> {
 }
 
 /// Like [`columns_of`], for these values.
-#[doc(hidden)]
 pub fn common_types(values: impl Iterator<Item = HivePartitionValue>) -> Vec<(String, SqlType)> {
     let mut columns: Vec<(String, HivePartitionType)> = Vec::new();
     for folder in values {

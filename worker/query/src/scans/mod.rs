@@ -5,11 +5,8 @@
 //! columns by id, and removes deleted rows. A stage scan decodes files with the readers of COPY.
 //!
 //! Scans only read. Statistics and filters may save work, but never change a result.
-//!
-//! This module is released as `stevedore_worker::query::scans`. What is public only for the worker is therefore hidden.
 
 // From a relation to its scan.
-#[doc(hidden)]
 pub mod plain_scan;
 pub(crate) mod relations;
 pub(crate) mod scan;
@@ -32,35 +29,26 @@ pub(crate) mod field_ids;
 mod lookups;
 mod read_ahead;
 mod row_group_readers;
-#[doc(hidden)]
 pub mod row_set;
 mod selected_rows;
 pub(crate) mod stored_fields;
-#[doc(hidden)]
 pub mod table_files;
 pub(crate) mod tail_cache;
 
 // The identity and history of rows, for DML and streams.
 pub(crate) mod compared_scan;
-#[doc(hidden)]
 pub mod numbered_scan;
-#[doc(hidden)]
 pub mod origins;
-#[doc(hidden)]
 pub mod positions;
 pub mod source_columns;
 pub(crate) mod stream_scan;
 
 // Staged files.
-#[doc(hidden)]
 pub mod file_columns;
 mod header_guesses;
-#[doc(hidden)]
 pub mod hive_partitions;
-#[doc(hidden)]
 pub mod row_filter;
 pub(crate) mod schema_scan;
-#[doc(hidden)]
 pub mod stage_files;
 mod stage_notes;
 pub mod stage_scan;

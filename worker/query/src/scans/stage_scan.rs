@@ -76,7 +76,6 @@ const SAMPLED_ROWS: usize = 1000;
 /// The assumed size of a decoded row. It is small, so that row counts are rarely underestimated.
 const ROW_BYTES: u64 = 16;
 /// The whole-row column of formats that have named columns.
-#[doc(hidden)]
 pub const WHOLE_ROW: &str = "$1";
 
 /// The source file of a batch.
@@ -128,7 +127,6 @@ pub trait StageReader: Send + Sync + 'static {
     async fn describe(&self, scan: &StageScan, max_records: usize) -> Result<Vec<InferredColumn>>;
 
     /// Like [`StageReader::describe`], with all that the values show.
-    #[doc(hidden)]
     async fn profile(&self, _: &StageScan, _max_records: usize) -> Result<SampleProfile> {
         Err(Error::not_supported("profiling files with this reader"))
     }
@@ -233,7 +231,6 @@ fn is_made_up(name: &str) -> bool {
 }
 
 /// The n of `$n`.
-#[doc(hidden)]
 pub fn position(name: &str) -> Option<usize> {
     let digits = name.strip_prefix('$')?;
     digits.parse().ok().filter(|n| (1..=MAX_POSITION).contains(n))
@@ -824,7 +821,6 @@ impl ExecutionPlan for StageExec {
 }
 
 /// Whether errors give the number of their record, because many records may share a line.
-#[doc(hidden)]
 pub fn names_elements(format: &FileFormat) -> bool {
     matches!(format.kind, FormatKind::Json | FormatKind::Xml) || !format.record_path.is_empty()
 }

@@ -106,18 +106,15 @@ impl ParquetFiles {
     }
 
     /// Local files are neither read ahead nor cached: the operating system does both.
-    #[doc(hidden)]
     pub fn is_remote(&self) -> bool {
         self.store.root().kind() != StoreKind::Fs
     }
 
-    #[doc(hidden)]
     pub fn with_reuse(self, reuse: Reuse) -> Self {
         Self { reuse, ..self }
     }
 
     /// Reads through a cache of ranges, except for files that are no larger than a request for a footer.
-    #[doc(hidden)]
     pub fn with_cache(self, cached: Option<CachedRanges>) -> Self {
         Self { cached, ..self }
     }
@@ -127,7 +124,6 @@ impl ParquetFiles {
     }
 
     /// Announces a file. Once any file is opened, the announced ones are read ahead in this order.
-    #[doc(hidden)]
     pub fn expect(&self, location: &str, size: u64) {
         if self.is_remote() {
             self.ahead.expect(location, size);
@@ -157,7 +153,6 @@ impl ParquetFiles {
     }
 
     /// Reads the footer of a file whose rows may be read next.
-    #[doc(hidden)]
     pub async fn footer(&self, location: &str, size: u64) -> Result<Arc<ParquetMetaData>> {
         let mut reader = self.open(location, size)?;
         let footer = reader.get_metadata(None).await.map_err(|e| from_datafusion(&e.into()))?;

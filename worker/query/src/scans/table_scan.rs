@@ -186,7 +186,6 @@ impl IcebergTable {
     }
 
     /// Whether the table is so small that more threads would not be faster.
-    #[doc(hidden)]
     pub fn is_small(&self) -> bool {
         !matches!(self.contents, Contents::Files(_))
             && self.totals().is_some_and(|(rows, bytes)| rows <= SMALL_ROWS && bytes <= SMALL_BYTES)
@@ -212,7 +211,6 @@ impl IcebergTable {
     }
 
     /// The version of the table that is read.
-    #[doc(hidden)]
     pub fn metadata(&self) -> Arc<TableMetadata> {
         Arc::clone(&self.metadata)
     }
@@ -223,7 +221,6 @@ impl IcebergTable {
     }
 
     /// Returns the table with only these files.
-    #[doc(hidden)]
     pub fn with_files(&self, files: SnapshotFiles) -> Self {
         Self { contents: Contents::Files(Arc::new(files)), ..self.clone() }
     }
@@ -254,12 +251,10 @@ impl IcebergTable {
         Self { files: self.files.with_own_read_ahead(), ..self }
     }
 
-    #[doc(hidden)]
     pub fn with_reuse(self, reuse: Reuse) -> Self {
         Self { files: self.files.with_reuse(reuse), ..self }
     }
 
-    #[doc(hidden)]
     pub fn parquet_files(&self) -> ParquetFiles {
         self.files.clone()
     }
@@ -291,7 +286,6 @@ impl IcebergTable {
     }
 
     /// Whether the filters may match rows of each of these files.
-    #[doc(hidden)]
     pub fn files_may_match(&self, state: &dyn Session, filters: &[Expr], files: &[TableFile]) -> Vec<bool> {
         self.may_match(state, filters, &Bounds { table: self, files })
     }
@@ -325,12 +319,10 @@ impl IcebergTable {
         &self.columns.columns
     }
 
-    #[doc(hidden)]
     pub fn open_file(&self, file: &DataFile) -> Result<TableFileReader> {
         self.files.open(file.file_path(), file.file_size_in_bytes())
     }
 
-    #[doc(hidden)]
     pub async fn live_files(&self) -> Result<SnapshotFiles> {
         let snapshot = match &self.contents {
             Contents::Nothing => return Ok(SnapshotFiles::default()),
@@ -369,7 +361,6 @@ impl IcebergTable {
     }
 
     /// The data files of this share, in the order by which `scan_each` indexes them.
-    #[doc(hidden)]
     pub async fn file_list(&self) -> Result<Vec<DataFileInfo>> {
         let all = self.live_files().await?;
         let index = DeleteIndex::new(all.deletes);
@@ -384,7 +375,6 @@ impl IcebergTable {
     }
 
     /// The rows that position deletes have removed from a file.
-    #[doc(hidden)]
     pub async fn deleted_positions(&self, file: &DataFileInfo) -> Result<RowSet> {
         let positional =
             file.deletes.iter().filter(|delete| deletes::is_positional(delete)).cloned().collect();
@@ -700,7 +690,6 @@ fn leaf_ids(field: &NestedField, ids: &mut Vec<i32>) {
 
 /// A data file of a table.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct DataFileInfo {
     pub location: String,
     /// The row count, including rows that delete files have removed.

@@ -9,10 +9,9 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, Days, NaiveDate};
-use stevedore_types::clock::UnixMillis;
+use stevedore_types::clock::{DAY_MS, UnixMillis};
 
 use super::record::Record;
-use crate::config::DAY_MS;
 
 /// A file is full at this size, or at an eighth of the total size limit.
 const MAX_FILE: u64 = 64 << 20;

@@ -263,7 +263,6 @@ impl SignIn {
     ///
     /// # Errors
     /// Internal if the cipher fails.
-    #[doc(hidden)]
     pub fn token_replacing_credential(&self, session: &SessionToken) -> Result<String> {
         self.tokens.seal(&session.without_idle_limit())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::Statement;
+use stevedore_engine::monitor::Statement;
 use stevedore_types::drift::{AffectedColumn, PipeFix, Question};
 use stevedore_types::quote;
 

@@ -1,7 +1,7 @@
 //! Confirms an applied fix, and follows its files until the pipe has tried them again.
 
 use maud::{Html, html};
-use stevedore_coordinator::engine::monitor::files::{FileFilter, SourceFile};
+use stevedore_engine::monitor::files::{FileFilter, SourceFile};
 use stevedore_types::Result;
 use stevedore_types::drift::PipeFix;
 use stevedore_types::file_fate::FileFate;

@@ -1,12 +1,12 @@
 //! Gathers what `stevedore init --kind append` reads, to propose the same table and pipe.
 
-use stevedore_coordinator::engine::monitor::Statement;
-use stevedore_sql::load::feed::{
+use stevedore_detect::feed::{
     Columns, Feed, Markers, Refinement, alert_statement, comment, profiled_records,
 };
-use stevedore_sql::load::plan::{LoadRequest, MAX_FILES, Plan, Server, Settings};
-use stevedore_sql::load::typing::settle_notes;
-use stevedore_sql::quote::{database_name, literal};
+use stevedore_detect::plan::{LoadRequest, MAX_FILES, Plan, Server, Settings};
+use stevedore_detect::typing::settle_notes;
+use stevedore_engine::monitor::Statement;
+use stevedore_parser::quote::{database_name, literal};
 use stevedore_types::Result;
 use stevedore_types::type_policy::TypePolicy;
 

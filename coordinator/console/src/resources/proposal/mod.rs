@@ -6,9 +6,9 @@ mod table;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use stevedore_sql::load::feed::comment;
-use stevedore_sql::load::plan::{Layout, LoadRequest, Server, Shorthands, plan};
-use stevedore_sql::quote::{database_name, identifier, table_name};
+use stevedore_detect::feed::comment;
+use stevedore_detect::plan::{Layout, LoadRequest, Server, Shorthands, plan};
+use stevedore_parser::quote::{database_name, identifier, table_name};
 use stevedore_types::diagnostic::Note;
 use stevedore_types::{ErrorKind, Result, file_identity};
 

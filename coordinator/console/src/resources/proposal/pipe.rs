@@ -1,9 +1,9 @@
 //! The files and the name of a proposed pipe.
 
-use stevedore_sql::load::name_patterns;
-use stevedore_sql::load::plan::{Files, Server, escaped, extension};
-use stevedore_sql::quote::literal;
-use stevedore_sql::{Statement, parse};
+use stevedore_detect::name_patterns;
+use stevedore_detect::plan::{Files, Server, escaped, extension};
+use stevedore_parser::quote::literal;
+use stevedore_parser::{Statement, parse};
 use stevedore_types::diagnostic::Code;
 use stevedore_types::file_selector::{Exclusion, FileSelector};
 use stevedore_types::location::split_directory;

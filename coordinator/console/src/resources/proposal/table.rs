@@ -1,6 +1,6 @@
 //! The default name of a proposed table.
 
-use stevedore_sql::load::plan::extension;
+use stevedore_detect::plan::extension;
 
 const MAX_NAME_CHARS: usize = 48;
 

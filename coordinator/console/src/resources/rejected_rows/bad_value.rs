@@ -8,10 +8,10 @@
 use std::ops::Range;
 
 use serde_json::Value;
-use stevedore_coordinator::engine::monitor::rejects::RecordLayout;
 use stevedore_decode::errors::{code_of, cut, parts, without_position};
 use stevedore_decode::record_fields::{self, Field};
 use stevedore_decode::source_records::TRUNCATED;
+use stevedore_engine::monitor::rejects::RecordLayout;
 use stevedore_types::file_format::{FormatKind, MissingFieldAs};
 use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::rejects::RejectCode;

@@ -12,8 +12,8 @@ use std::ops::Range;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use stevedore_coordinator::engine::monitor::load_files::{LoadFile, LoadFileFilter};
-use stevedore_coordinator::engine::monitor::rejects::{RecordLayout, RejectsTable, Unavailable};
+use stevedore_engine::monitor::load_files::{LoadFile, LoadFileFilter};
+use stevedore_engine::monitor::rejects::{RecordLayout, RejectsTable, Unavailable};
 
 use stevedore_types::ids::JobId;
 

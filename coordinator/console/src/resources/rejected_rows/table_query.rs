@@ -2,8 +2,8 @@
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde::{Deserialize, Serialize};
-use stevedore_coordinator::engine::monitor::rejects::RejectsTable;
-use stevedore_sql::quote::{literal, name, table_name};
+use stevedore_engine::monitor::rejects::RejectsTable;
+use stevedore_parser::quote::{literal, name, table_name};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 

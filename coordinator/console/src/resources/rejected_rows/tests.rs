@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use stevedore_decode::errors::{invalid_value, null_value};
-use stevedore_sql::ast::{CopySource, Statement};
+use stevedore_parser::ast::{CopySource, Statement};
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
 use stevedore_types::sql_type::SqlType;
 
@@ -19,7 +19,7 @@ fn with_header() -> RecordLayout {
 }
 
 fn selecting(items: &str, mut layout: RecordLayout) -> RecordLayout {
-    let statement = stevedore_sql::parse(&format!("COPY INTO t FROM (SELECT {items} FROM @s f)")).unwrap();
+    let statement = stevedore_parser::parse(&format!("COPY INTO t FROM (SELECT {items} FROM @s f)")).unwrap();
     let Statement::CopyIntoTable(copy) = statement else { panic!("not a COPY") };
     let CopySource::Transform(transform) = copy.source else { panic!("not a transform") };
     layout.transform = Some(transform.sql);

@@ -17,7 +17,6 @@ use crate::core::Engine;
 
 impl Engine {
     /// The status of each file in the ledger of a table.
-    #[doc(hidden)]
     pub async fn check_local_files(
         &self,
         handle: &StatementHandle,

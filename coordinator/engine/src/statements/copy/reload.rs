@@ -13,7 +13,7 @@ use stevedore_jobs::loads::earlier_formats::EarlierFormats;
 use stevedore_jobs::loads::reload::{FileResult, ReloadPlan};
 use stevedore_jobs::statement_timeout;
 use stevedore_parser::ast::{CopyInto, CopySource, ReloadFiles};
-use stevedore_parser::{ValueFacts, stored_default};
+use stevedore_parser::stored_default;
 use stevedore_state::accounts::Object;
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::pipes::{self, Pipe};
@@ -23,6 +23,7 @@ use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
+use stevedore_walk::value_facts::ValueFacts;
 
 use super::acceptance;
 use super::bind::BoundCopy;

@@ -15,7 +15,6 @@ use stevedore_types::{Error, Result};
 use crate::core::Engine;
 
 /// Which statement of an object is meant.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DefinitionRecord {
     Applied,
@@ -32,7 +31,6 @@ impl DefinitionRecord {
     }
 }
 
-#[doc(hidden)]
 impl Engine {
     pub fn applied_definition<'a>(
         &'a self,

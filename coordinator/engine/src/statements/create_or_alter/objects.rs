@@ -117,9 +117,6 @@ impl CreateOrAlter<'_> {
                 Ok(Command::CreateFileFormat { name, format: (**format).clone(), if_not_exists, or_replace })
             }
             Statement::CreateConnection { options, .. } => {
-                engine.bind_connection(name, mode, options.with_kind(options.storage_type))
-            }
-            Statement::CreateStoreConnection { options, .. } => {
                 engine.bind_connection(name, mode, options.clone())
             }
             Statement::CreateStage(create) => engine.bind_stage(handle, create).await,

@@ -10,7 +10,6 @@ use crate::scheduler::helpers::{self, LaneView, helpers_usable};
 
 impl Driver {
     /// Records how many helpers a running slice can still use.
-    #[doc(hidden)]
     pub fn set_helpers_wanted(&self, slice: SliceKey, wanted: u32) {
         if self.helpers.lock().set_wanted(slice, wanted) {
             self.wake();

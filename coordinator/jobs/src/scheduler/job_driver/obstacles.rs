@@ -7,7 +7,6 @@ use stevedore_types::{Error, Result};
 
 use super::Driver;
 
-#[doc(hidden)]
 impl Driver {
     pub fn has_workers(&self, group: &WorkerGroup) -> bool {
         self.workers.fleet(group).workers > 0

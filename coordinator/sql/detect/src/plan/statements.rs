@@ -92,7 +92,6 @@ pub struct Plan {
     #[serde(default)]
     pub has_open_end: bool,
     /// For `init`: what the files show when they are read in `format`, so that they are not profiled again.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<SampleProfile>,
     /// The number of fields in the first record of delimited text, and otherwise 0.
@@ -131,7 +130,6 @@ impl Plan {
     }
 
     /// Makes a new table remember how its export writes values, because a later file may not show it.
-    #[doc(hidden)]
     pub fn remember_dialect(&mut self) {
         if !dialect::is_dialect(&self.format) {
             return;

@@ -32,15 +32,12 @@ macro_rules! copy_options {
                 pub $field: Option<$type>,
             )*
             /// ON_ERROR = SKIP_DELIVERY, for which `on_error` is `SkipFile`.
-            #[doc(hidden)]
             #[serde(skip_serializing_if = "std::ops::Not::not")]
             pub skips_deliveries: bool,
             /// The options of a stage that are stored with its COPY_OPTIONS. No COPY inherits them.
-            #[doc(hidden)]
             #[serde(skip_serializing_if = "FileMonitoring::is_unset")]
             pub monitoring: FileMonitoring,
             /// Set when the statement of a pipe is bound.
-            #[doc(hidden)]
             #[serde(skip)]
             pub is_of_pipe: bool,
             /// See [`LoadRules::skips_changes_before_ms`]. Set when the statement is bound.
@@ -90,24 +87,23 @@ copy_options! {
     "SETTLE_TIME" => settle_time_ms: u64, Duration, level(2), "Leaves a file for later if it was modified within this time.";
     "MARKER_FILE" => marker_file: String, FileName, default("''"), level(2),
         "Loads a directory only if it has a file of this name.";
-    #[doc(hidden)] "ON_WARNING" => on_warning: OnWarning, Keyword(&["CONTINUE", "SKIP_FILE", "ABORT"]), default("ABORT"), level(3),
+    "ON_WARNING" => on_warning: OnWarning, Keyword(&["CONTINUE", "SKIP_FILE", "ABORT"]), default("ABORT"), level(3),
         "What to do with a file that has a warning.";
-    #[doc(hidden)] "RESCUED_DATA_COLUMN" => rescued_data_column: String, Column, default("''"), level(3),
+    "RESCUED_DATA_COLUMN" => rescued_data_column: String, Column, default("''"), level(3),
         "A VARIANT column that keeps the fields that no other column takes.";
-    #[doc(hidden)] "EMPTY_FILE_COLUMN" => empty_file_column: String, Column, default("''"), level(4),
+    "EMPTY_FILE_COLUMN" => empty_file_column: String, Column, default("''"), level(4),
         "A BOOLEAN column that is TRUE in the one row of a file without records.";
-    #[doc(hidden)] "ALLOW_UNRELATED_FILES" => allow_unrelated_files: bool, Bool, default("FALSE"), level(3),
+    "ALLOW_UNRELATED_FILES" => allow_unrelated_files: bool, Bool, default("FALSE"), level(3),
         "Lets schema evolution load a file that has none of the table's columns.";
-    #[doc(hidden)] "IMPLICIT_DEFAULTS" => implicit_defaults: bool, Bool, default("FALSE"), level(4),
+    "IMPLICIT_DEFAULTS" => implicit_defaults: bool, Bool, default("FALSE"), level(4),
         "Lets FIELD_DEFAULT give a NOT NULL column without a DEFAULT the zero of its type.";
-    #[doc(hidden)] "SINGLE_FILE_SNAPSHOTS" => single_file_snapshots: bool, Bool, level(5),
+    "SINGLE_FILE_SNAPSHOTS" => single_file_snapshots: bool, Bool, level(5),
         "Whether each snapshot is one file, so that a second one with its date is held.";
-    #[doc(hidden)] "PURGE_TO" => purge_to: String, Text, default("''"), level(6),
+    "PURGE_TO" => purge_to: String, Text, default("''"), level(6),
         "Moves the loaded files to this directory after the commit.";
 }
 
 /// MONITOR_FILES and IGNORE_PATTERN.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FileMonitoring {
@@ -205,7 +201,6 @@ impl Field<'_> {
 
 impl CopyOptions {
     /// Everything that COPY INTO a table accepts as `NAME = value`.
-    #[doc(hidden)]
     pub fn specs() -> impl Iterator<Item = &'static OptionSpec> {
         CLAUSES.iter().chain(ROWS.iter().map(|row| &row.spec))
     }
@@ -256,7 +251,6 @@ impl CopyOptions {
     }
 
     /// What these options use, each with the feature level that it needs.
-    #[doc(hidden)]
     pub fn required_levels(&self) -> Vec<(&'static str, u32)> {
         let mut levels = Vec::new();
         for (spec, text) in self.stated() {
@@ -280,7 +274,6 @@ impl CopyOptions {
     }
 
     /// The value of ON_ERROR in SQL.
-    #[doc(hidden)]
     pub fn on_error_text(&self) -> String {
         match self.on_error() {
             OnError::SkipFile if self.skips_deliveries => SKIP_DELIVERY.to_owned(),
@@ -288,7 +281,6 @@ impl CopyOptions {
         }
     }
 
-    #[doc(hidden)]
     pub fn rules(&self) -> LoadRules {
         LoadRules {
             on_warning: self.on_warning.clone().unwrap_or_default(),
@@ -305,7 +297,6 @@ impl CopyOptions {
     }
 
     /// Those of [`Self::to_pairs`] that set [`Self::rules`], except for ON_ERROR.
-    #[doc(hidden)]
     pub fn rule_pairs(&self) -> impl Iterator<Item = (&'static str, String)> {
         let rules = self.stated().into_iter().filter(|(spec, _)| spec.level >= load_rules::LEVEL);
         rules.map(|(spec, text)| (spec.name, text))
@@ -322,7 +313,6 @@ impl CopyOptions {
     }
 
     /// PURGE_TO, unless PURGE = FALSE overrides it.
-    #[doc(hidden)]
     pub fn purge_directory(&self) -> Option<&str> {
         self.purge_to.as_deref().filter(|directory| !directory.is_empty() && self.purge != Some(false))
     }

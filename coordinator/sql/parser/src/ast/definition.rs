@@ -44,7 +44,6 @@ impl ObjectKind {
     }
 }
 
-#[doc(hidden)]
 impl Statement {
     /// The plain CREATE of a CREATE OR ALTER, or else the statement itself.
     pub fn without_or_alter(&self) -> &Self {
@@ -72,9 +71,7 @@ impl Statement {
             },
             Self::CreateView(create) => (K::View, create.view.clone(), create.mode),
             Self::CreateStream(create) => (K::Stream, create.stream.clone(), create.mode),
-            Self::CreateConnection { name, mode, .. } | Self::CreateStoreConnection { name, mode, .. } => {
-                (K::Connection, global(name), *mode)
-            }
+            Self::CreateConnection { name, mode, .. } => (K::Connection, global(name), *mode),
             Self::CreateStage(create) => (K::Stage, global(&create.name), create.mode),
             Self::CreateFileFormat { name, mode, .. } => (K::FileFormat, global(name), *mode),
             Self::Procedure(ProcedureStatement::Create(create)) => {

@@ -27,7 +27,6 @@ impl LayoutChange {
     }
 }
 
-#[doc(hidden)]
 impl CreateTable {
     /// The columns of CLUSTER BY.
     ///

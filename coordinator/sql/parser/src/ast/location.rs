@@ -5,8 +5,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::secret::Secret;
+use stevedore_types::store_kind::StoreKind;
 
-use crate::connection::{ConnectionOptions, StorageType};
+use crate::connection::StoreOptions;
 
 /// Where files are.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,10 +63,10 @@ pub enum ConnectionRef {
         /// The normalised connection name.
         name: String,
         /// The storage type that the URI's scheme requires.
-        storage_type: StorageType,
+        storage_type: StoreKind,
     },
     /// Options given in the statement.
-    Inline(ConnectionOptions),
+    Inline(StoreOptions),
 }
 
 /// Credentials for a statement that does not determine the storage type (ALTER STAGE SET CONNECTION).
@@ -73,7 +74,7 @@ pub enum ConnectionRef {
 pub enum ConnectionSpec {
     /// CONNECTION_NAME.
     Named(String),
-    /// Options that must still be validated with [`ConnectionOptions::from_pairs`].
+    /// Options that must still be validated with [`StoreOptions::from_pairs`].
     Inline(Vec<(String, Secret<String>)>),
 }
 

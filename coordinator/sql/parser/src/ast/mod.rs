@@ -32,33 +32,24 @@ use std::fmt;
 pub use account::{
     AlterUser, CreateToken, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsFilter, Identified,
 };
-#[doc(hidden)]
 pub use account::{IntegrationAccess, IntegrationGrant};
 pub use catalog::CatalogStatement;
 pub use copy::{CopyInto, CopySource, ValidationMode};
 pub use copy_options::CopyOptions;
 pub(crate) use copy_options::Field;
-#[doc(hidden)]
 pub use copy_options::FileMonitoring;
 pub(crate) use copy_values::DURATION_UNITS;
 pub use copy_values::{ColumnMatchMode, OnError, SchemaSample, duration_text};
-#[doc(hidden)]
 pub use definition::ObjectKind;
-#[doc(hidden)]
 pub use keyed::{CreateKeyed, KeyedAction, KeyedOption, KeyedStatement};
-#[doc(hidden)]
 pub use layout::LayoutChange;
 pub(crate) use layout::cluster_columns;
 pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
-#[doc(hidden)]
 pub use mutation::Replace;
 pub use mutation::{Assignment, Change, MergeAction, MergeClause, Mutation};
-#[doc(hidden)]
 pub use pipe::{AcceptFiles, AdoptFiles, Adopted, DismissFiles, ModifyCopy, ReloadFiles, ReplaceFiles};
 pub use pipe::{CreatePipe, PipeFiles, PipeOption, PipeStatement};
-#[doc(hidden)]
 pub use problem::Acknowledge;
-#[doc(hidden)]
 pub use procedure::{
     Binding, Call, CreateProcedure, Fragment, Instruction, ProcedureRef, ProcedureStatement, RowsTarget,
     Script, Slot,
@@ -67,9 +58,7 @@ pub use query::{
     AnalyzedQuery, AnalyzedTransform, ColumnRef, FunctionArg, RelationRef, RelationTarget, StageSource,
     StreamOptions, TableFunction, TimeTravel, TransformItem,
 };
-#[doc(hidden)]
 pub use rebuild::{TableAdopted, TableAdoption};
-#[doc(hidden)]
 pub use revert::Deliveries;
 pub use revert::{OnUpdated, Revert, RevertOptions, RevertTarget};
 use serde::{Deserialize, Serialize};
@@ -81,10 +70,8 @@ use stevedore_types::spellings::missing_feature;
 use stevedore_types::{Error, Result};
 pub use stream::{CreateStream, StreamStart};
 use strum::IntoStaticStr;
-#[doc(hidden)]
 pub use table::{ConstraintChange, NewField};
 pub use table::{CreateTable, Insert, InsertSource, OptimizeWhat, PartitionField, PartitionTransform};
-#[doc(hidden)]
 pub use task::{AlertOption, ConfigureWebhook, WatchScope, WebhookAction};
 pub use task::{
     AlterTask, AlterTaskAction, CreateTask, EventChannelOptions, EventSourceOptions, GivenName,
@@ -93,8 +80,7 @@ pub use task::{
 pub use unload::Unload;
 pub use view::CreateView;
 
-pub use crate::compat::in_ast::*;
-use crate::connection::{ConnectionOptions, StoreOptions};
+use crate::connection::StoreOptions;
 
 /// The name of a table or another object of a database: `[database.]name`, normalised.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -123,7 +109,6 @@ impl ObjectRef {
 
 impl ObjectRef {
     /// The name as a statement must spell it.
-    #[doc(hidden)]
     pub fn in_sql(&self) -> String {
         stevedore_types::quote::qualified(self.database.as_deref().into_iter().chain([self.name.as_str()]))
     }
@@ -169,7 +154,6 @@ impl TransactionControl {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Statement {
-    #[doc(hidden)]
     CreateOrAlter {
         /// A CREATE without OR REPLACE and IF NOT EXISTS.
         create: Box<Statement>,
@@ -177,7 +161,6 @@ pub enum Statement {
         is_dry_run: bool,
     },
     /// SHOW CREATE of the kinds that have no variant of their own.
-    #[doc(hidden)]
     ShowCreate {
         kind: ObjectKind,
         name: ObjectRef,
@@ -202,25 +185,21 @@ pub enum Statement {
     ShowWarehouses {
         like: Option<String>,
     },
-    #[doc(hidden)]
     ShowProblems {
         like: Option<String>,
     },
-    #[doc(hidden)]
     Acknowledge(Acknowledge),
     Use {
         database: String,
     },
     /// CREATE TABLE, with or without AS SELECT.
     CreateTable(Box<CreateTable>),
-    #[doc(hidden)]
     Keyed(Box<KeyedStatement>),
     DropTable {
         table: ObjectRef,
         if_exists: bool,
     },
     /// OPTIMIZE TABLE REWRITE.
-    #[doc(hidden)]
     RewriteTable {
         table: ObjectRef,
         dry_run: bool,
@@ -260,7 +239,6 @@ pub enum Statement {
         table: ObjectRef,
     },
     /// At most one of `table` and `database` is set.
-    #[doc(hidden)]
     VacuumDropTable {
         table: Option<ObjectRef>,
         database: Option<String>,
@@ -274,31 +252,26 @@ pub enum Statement {
         /// The new name. If it has no database, the table stays in its current one.
         to: ObjectRef,
     },
-    #[doc(hidden)]
     AlterTableDropMissingFiles {
         table: ObjectRef,
         if_exists: bool,
     },
-    #[doc(hidden)]
     AlterTableConstraints {
         table: ObjectRef,
         if_exists: bool,
         change: Box<ConstraintChange>,
     },
-    #[doc(hidden)]
     AlterTableAddField {
         table: ObjectRef,
         if_exists: bool,
         if_not_exists: bool,
         field: NewField,
     },
-    #[doc(hidden)]
     AlterTableLayout {
         table: ObjectRef,
         if_exists: bool,
         change: LayoutChange,
     },
-    #[doc(hidden)]
     AlterTableComment {
         table: ObjectRef,
         if_exists: bool,
@@ -346,13 +319,6 @@ pub enum Statement {
         name: String,
         mode: CreateMode,
         /// The storage type and its options.
-        options: ConnectionOptions,
-    },
-    /// CREATE CONNECTION for a kind of store that `StorageType` cannot name.
-    #[doc(hidden)]
-    CreateStoreConnection {
-        name: String,
-        mode: CreateMode,
         options: StoreOptions,
     },
     AlterConnection(AlterConnection),
@@ -409,30 +375,20 @@ pub enum Statement {
     Insert(Box<Insert>),
     /// DELETE, UPDATE, MERGE INTO.
     Mutation(Box<Mutation>),
-    #[doc(hidden)]
     Replace(Box<Replace>),
     Revert(Box<Revert>),
-    #[doc(hidden)]
     RevertDeliveries(Box<Revert>, Deliveries),
-    #[doc(hidden)]
     AdoptFiles(AdoptFiles),
-    #[doc(hidden)]
     AdoptIntoTable(Box<TableAdoption>),
-    #[doc(hidden)]
     SwapTables {
         table: ObjectRef,
         if_exists: bool,
         other: ObjectRef,
     },
-    #[doc(hidden)]
     DismissFiles(DismissFiles),
-    #[doc(hidden)]
     ModifyCopy(ModifyCopy),
-    #[doc(hidden)]
     ReloadFiles(ReloadFiles),
-    #[doc(hidden)]
     ReplaceFiles(ReplaceFiles),
-    #[doc(hidden)]
     AcceptFiles(AcceptFiles),
     /// Compares the files at a location with the ledger and the rows of a table.
     Verify {
@@ -542,7 +498,6 @@ pub enum Statement {
         name: String,
     },
     Pipe(PipeStatement),
-    #[doc(hidden)]
     Procedure(ProcedureStatement),
     /// CREATE NOTIFICATION INTEGRATION.
     CreateNotification {
@@ -574,7 +529,6 @@ pub enum Statement {
     DescNotification {
         name: String,
     },
-    #[doc(hidden)]
     TestNotification {
         name: String,
     },
@@ -622,9 +576,7 @@ pub enum Statement {
     },
     Grant(Box<Grant>),
     Revoke(Box<Grant>),
-    #[doc(hidden)]
     IntegrationGrant(IntegrationGrant),
-    #[doc(hidden)]
     ConfigureWebhook(Box<ConfigureWebhook>),
     ShowGrants {
         shown: Box<GrantsFilter>,
@@ -697,7 +649,7 @@ impl Statement {
             Self::AlterTableConstraints { change, .. } => change.statement_name(),
             Self::AlterTableAddColumn { .. } | Self::AlterTableAddField { .. } => "ALTER TABLE ADD COLUMN",
             Self::AlterTableSetOptions { .. } => "ALTER TABLE SET OPTIONS",
-            Self::CreateConnection { .. } | Self::CreateStoreConnection { .. } => "CREATE CONNECTION",
+            Self::CreateConnection { .. } => "CREATE CONNECTION",
             Self::AlterConnection(_) => "ALTER CONNECTION",
             Self::DropConnection { .. } => "DROP CONNECTION",
             Self::DescConnection { .. } => "DESC CONNECTION",

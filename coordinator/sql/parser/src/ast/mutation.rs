@@ -60,7 +60,6 @@ impl Mutation {
 }
 
 /// REPLACE INTO. The caller, which knows the columns, turns it into a [`Mutation`].
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub struct Replace {
     pub insert: Insert,

@@ -36,7 +36,6 @@ impl ProcedureStatement {
 
 impl Statement {
     /// Whether this is CALL PROCEDURE or EXECUTE IMMEDIATE, whose columns are known only once it has run.
-    #[doc(hidden)]
     pub fn runs_script(&self) -> bool {
         match self {
             Self::WithSettings { statement, .. } => statement.runs_script(),

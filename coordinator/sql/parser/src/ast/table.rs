@@ -46,7 +46,6 @@ const CHECK: &str = "check";
 /// Likewise, ALIASES and NULL_IF of all columns.
 const FIELD_OPTIONS: &str = "aliases";
 
-#[doc(hidden)]
 impl CreateTable {
     pub fn add_checks(&mut self, checks: &[Check]) {
         self.options.extend(checks.iter().map(|check| (CHECK.to_owned(), check.property().1)));
@@ -221,7 +220,6 @@ impl InsertSource {
 }
 
 /// `ADD COLUMN column.parents.name type`.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewField {
     pub column: String,

@@ -11,7 +11,6 @@ impl AnalyzedTransform {
     /// The facts of the expression that [`Self::item_for`] returns. `None` if `*` supplies the column.
     ///
     /// A column of the files hides an alias of the same name. Only a worker knows those columns, so the alias is assumed.
-    #[doc(hidden)]
     pub fn facts_for(&self, position: usize, columns: usize) -> Option<ValueFacts> {
         let wanted = self.item_for(position, columns)?;
         if wanted.is_star() {

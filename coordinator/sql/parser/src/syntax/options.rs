@@ -258,11 +258,9 @@ impl<'a> Parser<'a> {
     ) -> Result<ConnectionRef> {
         let storage_type = StoreKind::of_uri(url).map_err(|e| self.at_token(e, token))?;
         match spec {
-            ConnectionSpec::Named(name) => {
-                Ok(ConnectionRef::Named { name, storage_type: storage_type.into() })
-            }
+            ConnectionSpec::Named(name) => Ok(ConnectionRef::Named { name, storage_type }),
             ConnectionSpec::Inline(pairs) => StoreOptions::for_url(url, pairs)
-                .map(|options| ConnectionRef::Inline(options.into()))
+                .map(ConnectionRef::Inline)
                 .map_err(|e| self.at_token(e, token)),
         }
     }
@@ -398,7 +396,7 @@ impl Parser<'_> {
         }
         let options =
             StoreOptions::from_pairs(storage_type, keys).map_err(|e| self.at_token(e, name_token))?;
-        Ok(crate::ast::Statement::create_connection(name, mode, options))
+        Ok(crate::ast::Statement::CreateConnection { name, mode, options })
     }
 
     /// After ALTER CONNECTION.

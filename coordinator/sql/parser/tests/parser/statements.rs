@@ -6,9 +6,9 @@ use stevedore_parser::ast::{
     LocationRef, ObjectRef, OnError, PartitionTransform, Statement, StreamStart, TaskOptions, TaskSchedule,
     TimeTravel, TransactionControl, ValidationMode,
 };
-use stevedore_parser::connection::StorageType;
 use stevedore_parser::{parse, parse_script};
 use stevedore_types::file_format::{Compression, FormatKind};
+use stevedore_types::store_kind::StoreKind;
 
 fn ok(sql: &str) -> Statement {
     parse(sql).unwrap_or_else(|error| panic!("{sql}: {error}"))
@@ -221,10 +221,7 @@ fn connections() {
     ) else {
         panic!()
     };
-    assert_eq!(
-        (name.as_str(), mode, options.storage_type),
-        ("my_conn", CreateMode::IfNotExists, StorageType::S3)
-    );
+    assert_eq!((name.as_str(), mode, options.kind), ("my_conn", CreateMode::IfNotExists, StoreKind::S3));
     assert_eq!(options.params["endpoint_url"], "http://127.0.0.1:9000");
     assert_eq!(options.secrets["secret_access_key"].expose(), "shh");
     errors(&[
@@ -261,7 +258,7 @@ fn stages() {
         create.location,
         Some(LocationRef::Uri {
             url: "s3://b/x/".into(),
-            connection: Some(ConnectionRef::Named { name: "my_conn".into(), storage_type: StorageType::S3 }),
+            connection: Some(ConnectionRef::Named { name: "my_conn".into(), storage_type: StoreKind::S3 }),
         })
     );
     let Some(FileFormatRef::Inline(format)) = &create.file_format else { panic!() };

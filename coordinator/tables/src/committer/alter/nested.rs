@@ -12,7 +12,6 @@ use crate::committer::{Committer, PendingCommit};
 impl Committer {
     /// # Errors
     /// Already exists if the name is taken; invalid input if the path does not lead to a tuple.
-    #[doc(hidden)]
     pub async fn plan_add_field(
         &self,
         metadata: &TableMetadata,

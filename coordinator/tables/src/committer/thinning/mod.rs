@@ -8,10 +8,9 @@ use std::collections::HashSet;
 use iceberg::TableUpdate;
 use iceberg::spec::{SnapshotRef, TableMetadata};
 use serde::Serialize;
-use stevedore_cluster::config::DAY_MS;
 use stevedore_iceberg::ancestry::{Ancestry, GAPS};
 use stevedore_iceberg::row_lineage::is_explained;
-use stevedore_types::clock::UnixMillis;
+use stevedore_types::clock::{DAY_MS, UnixMillis};
 use stevedore_types::{Error, Result};
 
 use super::history::{newest_first, sequence_of};
@@ -27,7 +26,6 @@ const STOPS_PER_DOUBLING: i64 = 16;
 
 impl Retention {
     /// The snapshots to expire. `offsets` are those of the table's streams.
-    #[doc(hidden)]
     pub fn thinned(&self, metadata: &TableMetadata, moment: Moment, offsets: &[Option<i64>]) -> Vec<i64> {
         let snapshots = newest_first(metadata);
         let retained: Vec<i64> = snapshots
@@ -46,7 +44,6 @@ impl Retention {
     }
 
     /// The part of the history that is never thinned.
-    #[doc(hidden)]
     pub fn consecutive(&self) -> Self {
         Self { at_most: self.at_most.div_ceil(2).max(self.at_least).min(self.at_most), ..*self }
     }
@@ -55,7 +52,6 @@ impl Retention {
     ///
     /// That snapshot becomes the stream's offset, so it must not expire during the read. As `head` grows, a snapshot can only
     /// cease to be a stop. It is therefore enough to keep the stops of the oldest version that may have a reader.
-    #[doc(hidden)]
     pub fn is_stream_stop(&self, snapshot: &SnapshotRef, head: i64) -> bool {
         let distance = head.saturating_sub(snapshot.sequence_number());
         distance < self.at_most.max(MIN_KEPT_SNAPSHOTS) as i64
@@ -78,7 +74,6 @@ impl Retention {
     }
 
     /// The offsets of streams, and after them the stops and both sides of each commit without row lineage.
-    #[doc(hidden)]
     pub fn for_streams(&self, metadata: &TableMetadata, moment: Moment, offsets: &[Option<i64>]) -> Vec<i64> {
         let snapshots = newest_first(metadata);
         let from = offsets.iter().filter_map(|offset| sequence_of(metadata, *offset)).min();

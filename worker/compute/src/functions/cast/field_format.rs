@@ -74,7 +74,6 @@ impl FieldFormat {
     /// The format of strings that a table has stored from files in this format, given as JSON. Other statements may have
     /// written some, so SQL's notation is tried second, except for numbers with a decimal comma: if `1.5` is in SQL's notation,
     /// `1.500` may be too.
-    #[doc(hidden)]
     pub fn stored(json: Option<&String>, to: &SqlType) -> Result<Option<Self>> {
         let Some(json) = json else { return Ok(None) };
         let format: FileFormat = serde_json::from_str(json)

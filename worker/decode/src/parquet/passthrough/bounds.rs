@@ -13,7 +13,6 @@ use crate::parquet::ColumnBounds;
 
 impl RowGroupColumn {
     /// Returns `None` for a nested column, and for one that contains NaN.
-    #[doc(hidden)]
     pub fn bounds(&self, ty: &SqlType) -> Option<ColumnBounds> {
         let (metadata, nans) = match self {
             Self::Copied(chunks) => chunks.first().map(|chunk| (&chunk.metadata, chunk.nans))?,

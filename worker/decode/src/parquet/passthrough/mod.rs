@@ -108,7 +108,6 @@ impl ParquetLayout {
     }
 
     /// Like [`Self::adopt`], but the caller must also check [`Self::allows_pages`] once it has read the chunk.
-    #[doc(hidden)]
     pub fn adopt_unread(
         &self,
         column: usize,
@@ -128,7 +127,6 @@ impl ParquetLayout {
     }
 
     /// Whether the table's files may have the pages of the copied chunks.
-    #[doc(hidden)]
     pub fn allows_pages(&self, group: &EncodedRowGroup) -> bool {
         let is_allowed =
             |chunk: &SourceChunk| allows_page_version(self.encoders.as_ref(), &chunk.metadata, &chunk.bytes);
@@ -139,7 +137,6 @@ impl ParquetLayout {
     }
 
     /// Encodes a column of a row group whose other columns are copied. CPU-bound.
-    #[doc(hidden)]
     pub fn encode(&self, column: usize, values: &[ArrayRef]) -> Result<RowGroupColumn> {
         let mut encoder = self.encoders.begin(column, values.get(..1).unwrap_or_default())?;
         values.iter().try_for_each(|values| encoder.encode(values))?;
@@ -207,13 +204,11 @@ pub trait ColumnDefaults: Send + Sync {
     fn values(&self, column: usize, rows: usize) -> Result<ArrayRef>;
 
     /// Whether [`Self::accepts`] has work to do.
-    #[doc(hidden)]
     fn has_checks(&self) -> bool {
         false
     }
 
     /// Whether a row group is known to satisfy the table's constraints. CPU-bound.
-    #[doc(hidden)]
     fn accepts(&self, _group: &EncodedRowGroup, _values: &ValuesOf<'_>) -> bool {
         true
     }
@@ -466,7 +461,6 @@ impl ParquetFile {
     }
 
     /// Decodes the values of [`Self::stored_column`]. Returns `None` for a default, which may differ each time.
-    #[doc(hidden)]
     pub fn stored_values(
         &self,
         task: &RowGroupTask,

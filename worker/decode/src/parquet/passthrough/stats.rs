@@ -38,7 +38,6 @@ pub(super) enum Bounds {
 }
 
 impl ColumnStats {
-    #[doc(hidden)]
     pub fn with_bound_bytes(bound_bytes: Option<usize>) -> Self {
         Self { bound_bytes, ..Self::default() }
     }

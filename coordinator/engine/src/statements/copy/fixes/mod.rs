@@ -50,7 +50,6 @@ impl Engine {
     ///
     /// # Errors
     /// The statement is invalid or not allowed.
-    #[doc(hidden)]
     pub fn fix_failed_copy<'a>(
         &'a self,
         handle: &'a StatementHandle,
@@ -67,7 +66,6 @@ impl Engine {
     }
 
     /// As [`Self::fix_failed_copy`], for the file that the error of a job names. The caller must check that the user may see the job.
-    #[doc(hidden)]
     pub fn fix_failed_job<'a>(
         &'a self,
         handle: &'a StatementHandle,

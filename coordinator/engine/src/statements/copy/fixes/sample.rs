@@ -13,7 +13,6 @@ use crate::query::load_plan::PlanningServer;
 
 impl Engine {
     /// Needs the privileges of `infer_schema`.
-    #[doc(hidden)]
     pub fn profile_sample<'a>(
         &'a self,
         handle: &'a StatementHandle,

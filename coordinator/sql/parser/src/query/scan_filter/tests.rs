@@ -1,8 +1,8 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
+use crate::Statement;
 use crate::ast::RelationTarget;
-use crate::{ScanFilter, Statement};
 
 /// The rendered query, and the name that the table `h (a, b, c)` has in it.
 fn render(sql: &str) -> (String, String) {
@@ -109,16 +109,4 @@ fn nothing_is_applied_that_could_change_the_result() {
     ] {
         assert_eq!(filter(sql), RelationFilter::default(), "{sql}");
     }
-}
-
-#[test]
-fn the_released_filter_is_a_whole_query() {
-    let (sql, relation) = render("SELECT a FROM h WHERE t = 'm' ORDER BY b NULLS LAST LIMIT 3");
-    let expected = ScanFilter {
-        sql: Some(r#"SELECT * FROM "__rel_0" WHERE ("t" = 'm') ORDER BY "b" NULLS LAST LIMIT 3"#.to_owned()),
-        limit: Some(3),
-        is_top_k: true,
-        equalities: vec![("t".to_owned(), "m".to_owned())],
-    };
-    assert_eq!(ScanFilter::of(&sql, &relation), expected);
 }

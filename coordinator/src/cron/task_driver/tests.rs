@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use stevedore_state::MemoryState;
 use stevedore_state::command::Envelope;
 use stevedore_state::result::CommandResult;
 use stevedore_state::tasks::{Run, RunEnd, RunState, TaskDefinition};
-use stevedore_state::{MemoryState, read};
 use stevedore_types::worker_group::WorkerGroup;
 
 use super::*;
@@ -68,18 +68,18 @@ impl Cluster {
 
     /// What a leader with this view proposes at this time.
     fn ticks(view: &MemoryState, now: i64) -> Vec<Tick> {
-        let tasks = read::tasks(view).unwrap();
+        let tasks = stevedore_state::tasks::tasks(view).unwrap();
         tasks.iter().filter_map(|task| due_tick(task, now, Uuid::now_v7()).unwrap()).collect()
     }
 
     fn end_all(&mut self, now: i64) {
-        for run in read::live_task_runs(&self.state).unwrap() {
+        for run in stevedore_state::tasks::live_task_runs(&self.state).unwrap() {
             self.propose(now, TaskCommand::EndRun { run, end: RunEnd::Succeeded, query: None });
         }
     }
 
     fn runs(&self, name: &str) -> Vec<Run> {
-        let mut runs = read::task_runs(&self.state, Some(name), None, 100_000).unwrap();
+        let mut runs = stevedore_state::tasks::task_runs(&self.state, Some(name), None, 100_000).unwrap();
         runs.reverse();
         runs
     }
@@ -147,7 +147,10 @@ fn a_night_without_a_leader_is_one_run_and_one_record() {
         runs.iter().map(|run| (run.state, (run.scheduled_on_ms - MONDAY) / HOUR)).collect();
     assert_eq!(shown, [(RunState::Skipped, 1), (RunState::Succeeded, 9)]);
     assert!(runs[0].remark.as_ref().unwrap().starts_with("8 ticks from here on were missed"));
-    assert_eq!(read::task(&cluster.state, "hourly").unwrap().unwrap().next_tick_ms, Some(MONDAY + 10 * HOUR));
+    assert_eq!(
+        stevedore_state::tasks::task(&cluster.state, "hourly").unwrap().unwrap().next_tick_ms,
+        Some(MONDAY + 10 * HOUR)
+    );
 }
 
 #[test]

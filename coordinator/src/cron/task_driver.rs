@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stevedore_cluster::background::{self, NEVER, Pacer, Turns, sleep_until_due};
-use stevedore_cluster::config::DAY_MS;
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::propagate_panic;
@@ -20,7 +19,7 @@ use stevedore_jobs::webhooks;
 use stevedore_state::command::Command;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, Tick};
 use stevedore_tables::stores::Stores;
-use stevedore_types::clock::UnixMillis;
+use stevedore_types::clock::{DAY_MS, UnixMillis};
 use stevedore_types::ids::{TaskId, TaskRun};
 use stevedore_types::{ErrorKind, Result};
 use tokio::sync::Semaphore;

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use arrow::array::{Array, BooleanArray};
 use futures::StreamExt;
+use stevedore_bind::legacy;
+use stevedore_bind::session::handle::StatementHandle;
+use stevedore_bind::session::settings::WAREHOUSE;
 use stevedore_cluster::background::Turns;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::panic_as_error;
-use stevedore_engine::legacy;
-use stevedore_engine::{Engine, StatementHandle, WAREHOUSE, scripts};
+use stevedore_engine::{Engine, scripts};
 use stevedore_jobs::schedule::TASK_SESSION_PREFIX;
 use stevedore_state::accounts::{self, Grantee, Identity, Object};
 use stevedore_state::command::Command;
@@ -119,7 +121,7 @@ impl<'a> Attempt<'a> {
         let task = tasks::task(&*view, &run.name)?.filter(|task| task.id == run.task);
         drop(view);
         let warehouse = &run.definition.warehouse;
-        if !self.engine.awaits_workers(warehouse).await? {
+        if !self.engine.listings.awaits_workers(warehouse).await? {
             return Ok(None);
         }
         let became = match task {
