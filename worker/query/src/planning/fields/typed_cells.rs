@@ -3,18 +3,18 @@
 //! Comparisons cast them. For sorting, each string gets a prefix that sorts like its value. A word such as `NA` counts as NULL, and
 //! other strings sort last, as in Excel. The prefix is removed from the results of `min`, `max`, `least` and `greatest`.
 
-use std::fmt::Write;
-use std::mem::take;
+use std::io::Write;
+use std::mem::{replace, take};
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, StringArray, StringBuilder};
+use arrow::array::{ArrayRef, AsArray, BinaryBuilder, StringArray};
 use arrow::datatypes::{DataType, Float64Type, TimestampMicrosecondType};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::FunctionRegistry;
 use datafusion::logical_expr::{
-    ColumnarValue, Distinct, Expr, LogicalPlan, Operator, Projection, SortExpr, Volatility, create_udf, lit,
-    not, when,
+    ColumnarValue, Distinct, Expr, LogicalPlan, Operator, Projection, Sort, SortExpr, Volatility, create_udf,
+    ident, lit, not, when,
 };
 use stevedore_compute::error::to_datafusion;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
@@ -27,7 +27,8 @@ use super::edits::text_of;
 use super::origin::Origin;
 use crate::planning::rewriting::rewrite_expressions;
 
-const PREFIX_LENGTH: usize = 16;
+/// A rank has 128 bits, and an ASCII character holds 7 of them.
+const PREFIX_LENGTH: usize = 19;
 pub(super) const KEY: &str = "__value_key";
 
 /// What a load would infer for the strings of a column.
@@ -66,22 +67,39 @@ impl CellType {
     }
 
     /// Integers that sort like the values of the strings.
-    fn ranks(self, texts: &ArrayRef, format: &FieldFormat) -> DfResult<Vec<Option<u64>>> {
+    fn ranks(self, texts: &ArrayRef, format: &FieldFormat) -> DfResult<Vec<Option<u128>>> {
         let field = SqlType::String.to_field("", true);
         let to = if self == Self::Time { SqlType::Timestamp } else { SqlType::Float64 };
         let values = format.cast(texts, &field, &to, &CastOptions::default()).map_err(to_datafusion)?.values;
-        let of_number =
-            |number: f64| if number < 0.0 { !number.to_bits() } else { number.to_bits() | 1 << 63 };
-        let of_time = |micros: i64| micros.cast_unsigned() ^ 1 << 63;
         Ok(match self {
             Self::Integer | Self::Number => {
-                values.as_primitive::<Float64Type>().iter().map(|n| n.map(of_number)).collect()
+                let cells = values.as_primitive::<Float64Type>().iter().zip(texts.as_string::<i32>());
+                cells.map(|(number, text)| Some(number_rank(number?, text?))).collect()
             }
             Self::Time => {
-                values.as_primitive::<TimestampMicrosecondType>().iter().map(|t| t.map(of_time)).collect()
+                let times = values.as_primitive::<TimestampMicrosecondType>().iter();
+                times.map(|micros| Some(u128::from(integer_rank(micros?)) << 64)).collect()
             }
         })
     }
+}
+
+fn integer_rank(integer: i64) -> u64 {
+    integer.cast_unsigned() ^ 1 << 63
+}
+
+/// Long integers that round to the same DOUBLE are ordered by their distance from it.
+fn number_rank(number: f64, text: &str) -> u128 {
+    const FIRST_ROUNDED: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+    let rounded = if number < 0.0 { !number.to_bits() } else { number.to_bits() | 1 << 63 };
+    let distance = if number.abs() >= FIRST_ROUNDED
+        && let Ok(exact) = text.trim().parse::<i128>()
+    {
+        exact.saturating_sub(number as i128).clamp(i64::MIN.into(), i64::MAX.into()) as i64
+    } else {
+        0
+    };
+    u128::from(rounded) << 64 | u128::from(integer_rank(distance))
 }
 
 /// The operand of a call that adds or removes the prefix, or else the expression itself.
@@ -123,6 +141,9 @@ pub(super) fn order_by_value(mut plan: LogicalPlan, conversions: &Conversions<'_
     }
     let has_prefix: Vec<bool> = calls.iter().map(|call| cells.of_extreme(call).is_some()).collect();
     let plan = rewrite_expressions(plan, &|expr| cells.rewrite(expr))?.data;
+    if let LogicalPlan::Sort(sort) = plan {
+        return with_projected_keys(sort);
+    }
     if !has_prefix.contains(&true) {
         return Ok(plan);
     }
@@ -134,6 +155,23 @@ pub(super) fn order_by_value(mut plan: LogicalPlan, conversions: &Conversions<'_
         *column = cells.without_prefix(take(column))?.alias_qualified(table, name);
     }
     Projection::try_new(columns, Arc::new(plan)).map(LogicalPlan::Projection)
+}
+
+/// Computes the keys below the sort. With a LIMIT, DataFusion 53 evaluates a sort expression up to three times for each row.
+fn with_projected_keys(mut sort: Sort) -> DfResult<LogicalPlan> {
+    let columns: Vec<Expr> = sort.input.schema().columns().into_iter().map(Expr::Column).collect();
+    let mut with_keys = columns.clone();
+    for (index, key) in sort.expr.iter_mut().enumerate() {
+        if matches!(&key.expr, Expr::ScalarFunction(call) if call.name() == KEY) {
+            let name = format!("{KEY}_{index}");
+            with_keys.push(replace(&mut key.expr, ident(&name)).alias(name));
+        }
+    }
+    if with_keys.len() == columns.len() {
+        return Ok(LogicalPlan::Sort(sort));
+    }
+    sort.input = Arc::new(LogicalPlan::Projection(Projection::try_new(with_keys, sort.input)?));
+    Projection::try_new(columns, Arc::new(LogicalPlan::Sort(sort))).map(LogicalPlan::Projection)
 }
 
 struct Cells<'a>(&'a Conversions<'a>);
@@ -272,13 +310,19 @@ impl Cells<'_> {
 
 fn with_prefix(arguments: &[ColumnarValue], format: &FieldFormat, ty: CellType) -> DfResult<ColumnarValue> {
     let texts = ColumnarValue::values_to_arrays(arguments)?.swap_remove(0);
-    let mut keys = StringBuilder::new();
-    for (text, rank) in texts.as_string::<i32>().iter().zip(ty.ranks(&texts, format)?) {
+    let ranks = ty.ranks(&texts, format)?;
+    let texts = texts.as_string::<i32>();
+    let bytes = ranks.len() * PREFIX_LENGTH + texts.value_data().len();
+    let mut keys = BinaryBuilder::with_capacity(ranks.len(), bytes);
+    for (text, rank) in texts.iter().zip(ranks) {
         let text = text.filter(|text| rank.is_some() || !text.is_empty() && !COMMON_MARKERS.contains(text));
         if text.is_some() {
-            write!(keys, "{:0PREFIX_LENGTH$x}", rank.unwrap_or(u64::MAX))?;
+            let rank = rank.unwrap_or(u128::MAX);
+            let prefix: [u8; PREFIX_LENGTH] =
+                std::array::from_fn(|index| (rank >> (7 * (PREFIX_LENGTH - 1 - index))) as u8 & 0x7f);
+            keys.write_all(&prefix)?;
         }
         keys.append_option(text);
     }
-    Ok(ColumnarValue::Array(Arc::new(keys.finish())))
+    Ok(ColumnarValue::Array(Arc::new(StringArray::try_from_binary(keys.finish())?)))
 }
