@@ -36,7 +36,8 @@ use stevedore_proto::v1::stage_service_client::StageServiceClient;
 use stevedore_server::tls::{Authorities, ClientTls, HTTP_2};
 use stevedore_status::{diagnosed_error_of, diagnostic_of, dial, error_of_status, is_broken};
 use stevedore_tables::stores::Stores;
-use stevedore_types::diagnostic::{Note, older_releases};
+use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::feature_level::{RELEASED_LEVEL, first_version};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};
 use tonic::metadata::{Ascii, MetadataValue};
@@ -44,7 +45,6 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-use crate::load::older_servers;
 use crate::session::{Session, handshake};
 
 /// Maximum message size, in bytes.
@@ -422,18 +422,14 @@ impl Client {
         serde_json::from_slice(&answer.unwrap_or_default().body).map_err(invalid)
     }
 
-    /// `None` if the coordinator is too old to know the request.
-    pub async fn fix_request<T: DeserializeOwned>(&self, request: &FixRequest) -> Result<Option<T>> {
+    pub async fn fix_request<T: DeserializeOwned>(&self, request: &FixRequest) -> Result<T> {
         let action = Action::new(FIXES, serde_json::json!(request).to_string().into_bytes());
         let answer = async { self.flight().do_action(action).await?.into_inner().message().await };
-        let body = match answer.await {
-            Ok(answer) => answer.unwrap_or_default().body,
-            Err(_) if self.lacks_action(FIXES).await => return Ok(None),
-            Err(status) => return Err(error_of_status(&status)),
-        };
-        serde_json::from_slice(&body)
-            .map(Some)
-            .map_err(|e| Error::internal(format!("invalid JSON in {FIXES}: {e}")))
+        match answer.await {
+            Ok(answer) => serde_json::from_slice(&answer.unwrap_or_default().body)
+                .map_err(|e| Error::internal(format!("invalid JSON in {FIXES}: {e}"))),
+            Err(status) => Err(self.unless_too_old(error_of_status(&status)).await),
+        }
     }
 
     /// `table` is a SQL name.
@@ -441,10 +437,7 @@ impl Client {
         match self.act(DESCRIBE_TABLE, table.into()).await {
             Ok(answer) => serde_json::from_slice(&answer.body)
                 .map_err(|e| Error::internal(format!("invalid JSON in {DESCRIBE_TABLE}: {e}"))),
-            Err(error) if error.kind() != ErrorKind::NotFound && self.lacks_action(DESCRIBE_TABLE).await => {
-                older_servers::describe_table(self, table).await.map_err(Error::without_position)
-            }
-            Err(error) => Err(error),
+            Err(error) => Err(self.unless_too_old(error).await),
         }
     }
 
@@ -454,6 +447,17 @@ impl Client {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             description => description.map(Some),
         }
+    }
+
+    /// Replaces the error of an action if the server is older than the previous release, which added the newest one.
+    async fn unless_too_old(&self, error: Error) -> Error {
+        if !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported)
+            || !self.lacks_action(DESCRIBE_TABLE).await
+        {
+            return error;
+        }
+        Error::not_supported(format!("a server older than {}", first_version(RELEASED_LEVEL)))
+            .hint("upgrade it, or run the stevedore of its own version")
     }
 
     async fn lacks_action(&self, name: &str) -> bool {
@@ -471,7 +475,7 @@ impl Client {
     /// Returns the progress of a running query.
     ///
     /// # Errors
-    /// Invalid input from an older server; unavailable.
+    /// Unavailable.
     pub async fn query_progress(&self, statement: &Statement) -> Result<v1::Progress> {
         let action = Action::new(GET_QUERY_PROGRESS, statement.info.encode_to_vec());
         let answer = async { self.flight().do_action(action).await?.into_inner().message().await };
@@ -480,7 +484,7 @@ impl Client {
             .map_err(|e| Error::internal(format!("the server returned invalid progress: {e}")))
     }
 
-    /// Falls back to the job's texts if the server is older or does not respond.
+    /// Falls back to the job's texts if the server does not respond.
     pub async fn job_diagnostics(&self, job: &v1::Job) -> JobDiagnostics {
         let mut found = v1::JobDiagnostics::default();
         let request = v1::GetJobRequest { job_id: job.job_id.clone(), ..Default::default() };
@@ -492,8 +496,10 @@ impl Client {
         let note = |text: &String| {
             let diagnostic =
                 found.notes.iter().find(|note| note.text == *text).and_then(|note| note.diagnostic.as_ref());
-            diagnostic
-                .map_or_else(|| older_releases::note(text), |message| Note::new(diagnostic_of(message), text))
+            diagnostic.map_or_else(
+                || Note::new(Code::default(), text),
+                |message| Note::new(diagnostic_of(message), text),
+            )
         };
         JobDiagnostics {
             error: job.error.as_ref().map(|info| diagnosed_error_of(info, found.error.as_ref())),

@@ -244,6 +244,8 @@ impl Coordinator {
             is_known_key = sealing::agrees(&peers, &keys).await?;
         }
         sealing::take_over(&replica, &keys)?;
+        let mut tasks = JoinSet::new();
+        tasks.spawn(members::level::keep_raised(replica.clone(), shutdown.clone()).map(Ok));
         stevedore_admin::relocation::run(&replica, stores.warehouse(), &config.data_dir).await?;
         let member_files = MemberFiles::open(replica.clone(), &config).await?;
         let leases = Arc::new(ConnectionLeases::new(replica.clone()));
@@ -292,14 +294,13 @@ impl Coordinator {
             Outages::new(vitals.warehouse.clone(), options.warehouse_wait.unwrap_or(outages::DEFAULT_WAIT));
         let driver = Driver::with_outages(context.clone(), workers.clone(), outages);
 
-        let mut tasks = JoinSet::new();
         let hiding = shutdown.clone().run_until_cancelled_owned(member_files.clone().keep_in_sync());
         tasks.spawn(hiding.map(|_| Ok(())));
         let journal = config.data_dir.join("unused-files");
         tasks.spawn(maintenance::delete_unused(context.clone(), journal, shutdown.clone()));
         let watched = context.clone();
         let timeouts =
-            stevedore_cluster::leadership::while_leading(replica.status(), shutdown.clone(), move |term| {
+            stevedore_cluster::leadership::while_leading(replica.clone(), shutdown.clone(), move |term| {
                 term.run_until_cancelled_owned(stevedore_jobs::statement_timeout::watch_jobs(watched.clone()))
                     .map(drop)
             });
@@ -334,7 +335,6 @@ impl Coordinator {
         let own_key_file = config.sealing_key.is_none().then(|| sealing::key_file(&config));
         let sealing = Sealing::new(replica.clone(), keys.clone(), warehouse.clone(), own_key_file);
         let sealed_anew = sealing.clone().keep(shutdown.clone());
-        let raised = members::level::keep_raised(replica.clone(), shutdown.clone());
         let in_line = members::reconciler::reconcile_while_leader(replica.clone(), shutdown.clone());
         let witness = members::cluster_marker::keep(
             replica.clone(),
@@ -346,7 +346,7 @@ impl Coordinator {
             backup::checkpoint_writer::keep(replica.clone(), warehouse.clone(), shutdown.clone());
         let logged = shutdown.clone().run_until_cancelled_owned(members::leader_log::run(replica.clone()));
         tasks.spawn(async move {
-            tokio::join!(raised, in_line, sealed_anew, checkpoints, logged);
+            tokio::join!(in_line, sealed_anew, checkpoints, logged);
             Ok(())
         });
         tasks.spawn(witness);

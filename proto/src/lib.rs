@@ -15,7 +15,6 @@ pub mod internal {
     impl QueryFacts {
         /// The type of the Flight action that asks a worker for them.
         pub const ACTION: &str = "query_facts";
-        pub const FEATURE_LEVEL: u32 = 5;
     }
 }
 

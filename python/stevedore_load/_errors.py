@@ -11,7 +11,6 @@ from ._report import Loaded, loaded_tables
 
 _DETAILS = ("grpc-status-details-bin", b"grpc-status-details-bin")
 # Servers up to 0.3.0 send no diagnostic.
-_OF_A_FILE = re.compile(r"file '(?P<file>.*?)'(?:, (?:line|row) (?P<line>\d+))?: ")
 
 
 class StevedoreError(Exception):
@@ -112,8 +111,6 @@ def _of_details(details: list[bytes]) -> StevedoreError | None:
             error.reason = diagnostic.text(1) or None
             if file := diagnostic.text(2):
                 error.file, error.line = file, diagnostic.number(3) or None
-        elif found := _OF_A_FILE.search(error.message):
-            error.file, error.line = found["file"], int(found["line"] or 0) or None
     except (LookupError, ValueError):
         return None
     return error

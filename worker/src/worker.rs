@@ -31,7 +31,7 @@ use crate::connection_leases::RemoteArbiter;
 use crate::flight::WorkerFlight;
 use crate::flight_token::FlightToken;
 use crate::session::{SessionConfig, run_session};
-use crate::slice::{LaneResources, LaneServer, SliceRunner};
+use crate::slice::{LaneResources, SliceRunner};
 use crate::worker_metrics;
 
 /// The limit on what queries spill to disk.
@@ -211,10 +211,6 @@ impl Worker {
             .layer(tls_interceptor(self.tls.as_ref()))
             .add_service(InterceptedService::new(
                 WorkerFlight::new(self.engine, self.runner.clone()).into_server(),
-                self.runner.token.guard(),
-            ))
-            .add_service(InterceptedService::new(
-                LaneServer::of(self.runner.clone()),
                 self.runner.token.guard(),
             ))
             .serve_with_incoming_shutdown(

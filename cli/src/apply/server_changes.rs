@@ -47,8 +47,7 @@ fn keeps_changes(step: &Step) -> bool {
 
 async fn recorded_statement(client: &Client, request: FixRequest) -> Result<Option<String>> {
     match client.fix_request::<Option<String>>(&request).await {
-        // The check of the step reports these with more detail, unless an earlier step resolves them. An older server does not
-        // know every request.
+        // The check of the step reports these with more detail, unless an earlier step resolves them.
         Err(error)
             if matches!(
                 error.kind(),
@@ -57,7 +56,7 @@ async fn recorded_statement(client: &Client, request: FixRequest) -> Result<Opti
         {
             Ok(None)
         }
-        applied => Ok(applied?.flatten()),
+        applied => applied,
     }
 }
 
@@ -159,8 +158,7 @@ pub(super) async fn record(client: &Client, step: &Step) {
         .fix_request::<()>(&FixRequest::RecordDefinition { sql, database: step.database.clone() })
         .await
     {
-        Ok(Some(())) => return,
-        Ok(None) => "the coordinator is older than this client".to_owned(),
+        Ok(()) => return,
         Err(error) => error.without_position().to_string(),
     };
     if keeps_changes(step) {

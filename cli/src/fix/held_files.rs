@@ -20,14 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(700);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(crate) async fn list(client: &Client, pipe: Option<&str>) -> Result<Vec<PipeFix>> {
-    let listed: Option<Vec<PipeFix>> = match client.fix_request(&FixRequest::ListAll).await {
-        // A coordinator of 0.6.0 does not know that request.
-        Err(error) if error.kind() == ErrorKind::InvalidInput => {
-            client.fix_request(&FixRequest::List).await?
-        }
-        listed => listed?,
-    };
-    let mut fixes = listed.ok_or_else(|| Error::invalid("the coordinator is older than this client"))?;
+    let mut fixes: Vec<PipeFix> = client.fix_request(&FixRequest::ListAll).await?;
     fixes.retain(|shared| pipe.is_none_or(|pipe| shared.pipe.eq_ignore_ascii_case(pipe)));
     Ok(fixes)
 }

@@ -247,10 +247,5 @@ async fn read_profile(
     let (location, pattern) = files.location_and_pattern();
     let records_per_file = profiled_records(plan, file_count);
     let request = FixRequest::Profile { location, pattern, format: plan.format.shown(), records_per_file };
-    let profile = client.fix_request(&request).await.map_err(Error::without_position)?;
-    profile.ok_or_else(|| {
-        Error::invalid("the coordinator is older than this client")
-            .diagnosed(Code::FEATURE_LEVEL)
-            .hint("upgrade it, or run the stevedore init of its own version")
-    })
+    client.fix_request(&request).await.map_err(Error::without_position)
 }

@@ -15,7 +15,6 @@ use stevedore_types::file_identity::OnChange;
 use stevedore_types::printable::printable;
 
 use super::changes::changed_error;
-use super::older_servers::lacks_client_facts;
 use super::remedies::{client_text, render_text};
 use super::upload::Ready;
 use super::{Load, client_facts, print_diagnosed, print_note, rows_of};
@@ -76,14 +75,8 @@ impl DryRun<'_> {
     async fn explain_copy(&self) -> Result<Vec<RecordBatch>> {
         let sql = format!("EXPLAIN {}", self.plan.copy(self.files, Layout::OneLine));
         if let Some(facts) = client_facts::setting(self.load, self.ready).await? {
-            match self
-                .client
-                .query(&format!("SETTINGS ({} = {}) {sql}", ClientFacts::SETTING, literal(&facts)))
-                .await
-            {
-                Err(error) if lacks_client_facts(&error) => {}
-                explained => return explained,
-            }
+            let sql = format!("SETTINGS ({} = {}) {sql}", ClientFacts::SETTING, literal(&facts));
+            return self.client.query(&sql).await;
         }
         self.client.query(&sql).await
     }

@@ -14,7 +14,6 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 
 use super::interrupt::Interrupt;
-use super::older_servers::lacks_client_facts;
 use super::{changes, remedies};
 use crate::client::Client;
 use crate::{shell, transcript};
@@ -65,7 +64,7 @@ pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<(St
             Ok(answer) => {
                 return Ok((answer.get_ref().job_id.clone(), answer.metadata().contains_key(TRANSACTION)));
             }
-            Err(error) if !settings.is_empty() && lacks_client_facts(&error) => settings.clear(),
+
             Err(error) if !is_lost(&error) => return Err(error),
             // A retry with the same key refers to the same job, whatever happened to the first request.
             Err(_) if started.elapsed() < TIMEOUT => sleep(RETRY).await,

@@ -19,9 +19,7 @@ use super::interrupt::Interrupt;
 use super::keyed_warnings::RefreshWarnings;
 use super::remedies::{client_text, types_word};
 use super::upload::Sending;
-use super::{
-    Column, Load, counted, older_servers, print_diagnosed, print_message, print_note, rows_of, table_name,
-};
+use super::{Column, Load, counted, print_diagnosed, print_message, print_note, rows_of, table_name};
 use crate::client::Client;
 use crate::shell::{Format, Options};
 
@@ -392,9 +390,7 @@ impl<'a> Keyed<'a> {
                     return Err(error);
                 }
             }
-            Err(error) if older_servers::lacks_keyed_tables(&error) => {
-                return Err(Error::new(ErrorKind::Unsupported, "the server is too old for keyed tables"));
-            }
+
             Err(error) => return Err(error),
         }
         self.exists.store(true, Ordering::Relaxed);

@@ -25,7 +25,6 @@ mod links;
 mod loaded_files;
 mod manifest;
 mod mark;
-pub(crate) mod older_servers;
 mod plan;
 mod questions;
 mod rejects;

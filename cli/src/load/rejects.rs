@@ -20,7 +20,6 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::interrupt::Interrupt;
-use super::older_servers;
 use super::remedies::client_text;
 use super::upload::Ready;
 use super::{blocking, counted, job, print_note, rejects_file};
@@ -41,13 +40,7 @@ pub(super) struct Rejects<'a> {
 impl Rejects<'_> {
     /// Fails if the server could not return the rejected rows after the load. Reads no file.
     pub(super) async fn check_server(&self) -> Result<()> {
-        match self.client.prepare(&self.statement(self.files)).await {
-            Ok(_) => Ok(()),
-            Err(error) if older_servers::lacks(&error, MODE) => {
-                Err(Error::not_supported(client_text!("`--rejects` with a server older than 0.3.0")))
-            }
-            Err(error) => Err(error.without_position()),
-        }
+        self.client.prepare(&self.statement(self.files)).await.map(drop).map_err(Error::without_position)
     }
 
     /// # Errors

@@ -1,5 +1,5 @@
 //! Renders remedies as flags that can be pasted into a shell or, if the Python module has started this process, as arguments of its
-//! `load`. Servers up to 0.6.0 send no remedies, so their advice keeps SQL's wording.
+//! `load`.
 
 use stevedore_api::flight_sql::FixRequest;
 use stevedore_proto::v1;
@@ -39,11 +39,8 @@ pub(super) async fn of_job(client: &Client, job: &v1::Job) -> Remedies {
     if job.error.is_none() && job.notes.is_empty() && job.progress.unwrap_or_default().errors == 0 {
         return Remedies::default();
     }
-    match client.fix_request(&FixRequest::GetRemedies { job_id: job.job_id.clone() }).await {
-        Ok(Some(remedies)) => remedies,
-        // An older server does not know the request.
-        Ok(None) | Err(_) => Remedies::default(),
-    }
+    // Without them, the advice keeps SQL's wording.
+    client.fix_request(&FixRequest::GetRemedies { job_id: job.job_id.clone() }).await.unwrap_or_default()
 }
 
 pub(crate) fn render_text(text: &str, remedies: &Remedies) -> String {

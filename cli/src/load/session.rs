@@ -16,15 +16,8 @@ pub(crate) async fn open(
 ) -> Result<Client> {
     let Some(timezone) = timezone else { return Ok(client.inheriting(inherited.cloned())) };
     let client = client.inheriting(Some(with_timezone(inherited, timezone)?));
-    // Servers before 0.5.0 ignore the header.
-    let batches = client
-        .query("SELECT timezone()")
-        .await
-        .map_err(|error| error.context(client_text!("`--timezone`")))?;
-    if rows_of(&batches)?.concat() != [timezone] {
-        return Err(Error::not_supported(client_text!("`--timezone` with this server"))
-            .hint("upgrade it to 0.5.0 or later"));
-    }
+    // Reports an unknown zone before anything is uploaded.
+    client.query("SELECT timezone()").await.map_err(|error| error.context(client_text!("`--timezone`")))?;
     Ok(client)
 }
 

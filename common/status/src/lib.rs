@@ -16,7 +16,7 @@ pub use dial::{Dialer, dial};
 pub use file_note::file_note;
 use prost::Message;
 use stevedore_proto::v1::{self, ErrorInfo, RpcDetail, RpcStatus};
-use stevedore_types::diagnostic::{Diagnostic, Note, Remedies, older_releases};
+use stevedore_types::diagnostic::{Diagnostic, Note, Remedies};
 use stevedore_types::{Error, ErrorKind};
 pub use token::{BearerToken, bearer_token, shows_token};
 use tonic::{Code, Status};
@@ -52,11 +52,10 @@ pub fn error_diagnostic(error: &Error) -> v1::Diagnostic {
     error.diagnostic().map(diagnostic_message).unwrap_or_default()
 }
 
-/// Combines the two messages of an error. Only older releases omit the second.
+/// Combines the two messages of an error.
 pub fn diagnosed_error_of(info: &ErrorInfo, diagnostic: Option<&v1::Diagnostic>) -> Error {
-    match diagnostic {
-        None => older_releases::error(error_of(info)),
-        Some(diagnostic) if diagnostic.code.is_empty() => error_of(info),
+    match diagnostic.filter(|diagnostic| !diagnostic.code.is_empty()) {
+        None => error_of(info),
         Some(diagnostic) => error_of(info).diagnosed(diagnostic_of(diagnostic)),
     }
 }

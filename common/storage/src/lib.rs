@@ -78,7 +78,7 @@ pub use iceberg::MAX_METADATA_BYTES;
 pub use iceberg::file_io;
 pub use immutable_file::ImmutableFile;
 use ipfs::IpfsBackend;
-pub use list::{ListOptions, StagePattern, UNFINISHED};
+pub use list::{ListOptions, UNFINISHED};
 pub use list_plan::{KnownPaths, ListPlan, RequestCount};
 pub use markers::{Marker, MarkerFiles};
 pub use object::SSE_TYPE;

@@ -5,39 +5,12 @@
 use base64::Engine as _;
 
 use crate::store_kind::StoreKind;
-use crate::{Error, Result, sftp};
+use crate::{Error, Result};
 
 pub const USE_MACHINE_IDENTITY: &str = "use_machine_identity";
 
-/// The options that members below feature level 2 would ignore or reject.
-const NEW_IN_2: [&str; 10] = [
-    USE_MACHINE_IDENTITY,
-    "master_key",
-    "sse_kms_key_id",
-    "checksum_algorithm",
-    "requester_pays",
-    "sas_token",
-    "tenant_id",
-    "client_id",
-    "client_secret",
-    "authority_host",
-];
-
 /// Returns the value of an option, or `None` if it is missing or empty.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
-
-/// The feature level that a member needs to understand an option.
-pub fn level(option: &str) -> u32 {
-    if sftp::OPTIONS.contains(&option) {
-        sftp::LEVEL
-    } else if NEW_IN_2.contains(&option) {
-        2
-    } else if option == "sse_type" {
-        6
-    } else {
-        0
-    }
-}
 
 /// The secrets that authenticate a connection of this type. They are mutually exclusive.
 pub fn credential_options(kind: impl Into<StoreKind>) -> &'static [&'static str] {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
-use crate::load_rules::{self, LoadRules};
+use crate::load_rules::LoadRules;
 use crate::sql_type::SqlType;
 use crate::{Error, Result};
 
@@ -19,7 +19,6 @@ const LOSSY_COLUMNS: &str = "__lossy_columns";
 const ROW_LINEAGE: &str = "__keep_row_lineage";
 const PARAMETER_TARGETS: &str = "__infer_parameter_types";
 const STARTED_ON_MS: &str = "__started_on_ms";
-const MIXED_VERSIONS: &str = "__mixed_versions";
 const LEGACY_ZONES: &str = "__legacy_zones";
 const PROFILE: &str = "__profile";
 const FIELD_TYPES: &str = "__field_types";
@@ -47,8 +46,7 @@ pub struct PlanOptions {
     pub parameter_targets: Option<Vec<SqlType>>,
     /// What `now()` and `today()` return in every slice and attempt of a job. Older workers ignore it.
     pub started_on_ms: Option<i64>,
-    /// A coordinator of 0.3.0 or earlier may have sent the query.
-    pub has_mixed_versions: bool,
+
     /// The query has an AT TIME ZONE that 0.3.0 stored.
     pub has_legacy_zones: bool,
     /// Makes the check of a COPY return the [profile](crate::drift::Profile) of its only file, and `infer_schema` that of its sample.
@@ -96,7 +94,6 @@ impl PlanOptions {
                 self.parameter_targets = Some(types.collect::<Result<_>>()?);
             }
             STARTED_ON_MS => self.started_on_ms = Some(value.parse()?),
-            MIXED_VERSIONS => self.has_mixed_versions = true,
             LEGACY_ZONES => self.has_legacy_zones = true,
             PROFILE => self.wants_profile = true,
             FIELD_TYPES => self.infers_field_types = true,
@@ -140,7 +137,6 @@ impl PlanOptions {
         for (key, is_set) in [
             (PADDED_DIRECTORIES, self.has_padded_directories),
             (ROW_LINEAGE, self.keeps_row_lineage),
-            (MIXED_VERSIONS, self.has_mixed_versions),
             (LEGACY_ZONES, self.has_legacy_zones),
             (PROFILE, self.wants_profile),
             (FIELD_TYPES, self.infers_field_types),
@@ -179,17 +175,6 @@ impl PlanOptions {
     }
 }
 
-/// The feature level that the options in `settings` require.
-pub fn level<'a>(settings: impl IntoIterator<Item = (&'a String, &'a String)>) -> u32 {
-    match PlanOptions::from_settings(settings) {
-        Ok(options) if options.load_rules != LoadRules::default() => load_rules::PLAN_LEVEL,
-        Ok(options) if options.wants_profile => crate::drift::LEVEL,
-        Ok(_) => 0,
-        // The error is reported when the plan runs.
-        Err(_) => load_rules::LEVEL,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -208,7 +193,6 @@ mod tests {
             ("__keep_row_lineage", ""),
             ("__infer_parameter_types", "BOOLEAN\0DATE\0"),
             ("__started_on_ms", "1700000000000"),
-            ("__mixed_versions", ""),
             ("__legacy_zones", ""),
         ]);
         let options = PlanOptions {
@@ -219,7 +203,6 @@ mod tests {
             keeps_row_lineage: true,
             parameter_targets: Some(vec![SqlType::Boolean, SqlType::Date]),
             started_on_ms: Some(1_700_000_000_000),
-            has_mixed_versions: true,
             has_legacy_zones: true,
             wants_profile: false,
             infers_field_types: false,
@@ -235,12 +218,10 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_return_to_their_defaults_need_no_level() {
+    fn rules_that_return_to_their_defaults_are_removed() {
         let mut stored = settings(&[("timezone", "UTC"), ("__load_rules", r#"{"empty_file_column":"e"}"#)]);
-        assert_eq!(level(&stored), 6);
         PlanOptions::update(&mut stored, |options| options.load_rules.empty_file_column = None).unwrap();
         assert_eq!(stored, settings(&[("timezone", "UTC")]));
-        assert_eq!(level(&stored), 0);
     }
 
     #[test]

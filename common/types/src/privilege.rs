@@ -70,11 +70,6 @@ impl Privilege {
 
     pub const KNOWN: &[Self] = Self::VARIANTS;
 
-    /// The feature level from which it can be granted.
-    pub fn level(self) -> u32 {
-        if Self::ALL.contains(&self) { 1 } else { 2 }
-    }
-
     /// The name as written in statements.
     pub fn as_str(self) -> &'static str {
         self.into()

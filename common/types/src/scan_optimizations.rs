@@ -10,8 +10,3 @@ pub const VALUES: [&str; 4] = ["1", "0", "true", "false"];
 pub fn are_enabled(value: Option<&String>) -> bool {
     !value.is_some_and(|value| value == "0" || value.eq_ignore_ascii_case("false"))
 }
-
-/// The feature level that this value needs: older workers would ignore the setting.
-pub fn level(value: Option<&String>) -> u32 {
-    if are_enabled(value) { 0 } else { 2 }
-}

@@ -8,9 +8,6 @@ use crate::{Error, Result};
 pub const SCHEME: &str = "sftp";
 pub const LEVEL: u32 = 4;
 pub const DEFAULT_PORT: u16 = 22;
-/// The options that no other storage type has.
-pub(crate) const OPTIONS: [&str; 6] =
-    ["user", "password", "private_key", "passphrase", "host_key", "max_connections"];
 /// A parameter that the coordinator adds. It identifies the password without revealing it, and changes when it is set again.
 pub const PASSWORD_ID: &str = "password_id";
 

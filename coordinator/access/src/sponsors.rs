@@ -18,9 +18,6 @@ use stevedore_types::privilege::Privilege;
 /// What must be recorded with a command that the holder of `rights` may propose.
 pub fn changes(rights: &Rights, command: &Command) -> Result<Vec<AccessChange>> {
     let view = &**rights.view();
-    if feature_level(view)? < sponsors::LEVEL {
-        return Ok(Vec::new());
-    }
     if let Command::Task(command) = command
         && let TaskCommand::CreateIntegration { name, .. } = command.without_alert_options()
         && tasks::integration(view, name)?.is_none()

@@ -108,7 +108,7 @@ impl SessionState {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct VersionedState {
-    /// `None` if it is not replicated.
+    /// `None` if it has never been saved.
     version: Option<Uuid>,
     state: Arc<SessionState>,
 }
@@ -166,7 +166,7 @@ impl SessionStore {
             change(&mut state);
             let is_due = match &record {
                 Some(record) => self.replica().now_ms() - record.saved_on_ms > REFRESH_INTERVAL_MS,
-                None => state != SessionState::default() && self.replica().level()? >= LEVEL,
+                None => state != SessionState::default(),
             };
             if state == *current && !is_due {
                 return Ok(current);
@@ -216,17 +216,15 @@ impl SessionStore {
     }
 
     async fn save(&self, key: SessionKey, replaces: Option<Uuid>, state: Arc<SessionState>) -> Result<()> {
-        let version = (self.replica().level()? >= LEVEL).then(Uuid::new_v4);
-        if let Some(version) = version {
-            let json = serde_json::to_string(&*state)
-                .map_err(|e| Error::internal(format!("encoding a session: {e}")))?;
-            // Variables may hold credentials.
-            let sealed = self.engine.context().stores.seal(&key.secret_owner(), &Secret::new(json))?;
-            let content = (sealed.data.len() <= MAX_CONTENT_BYTES).then_some(sealed);
-            let command = SessionCommand::Save { session: key.0, replaces, version, content };
-            self.replica().propose(Command::Session(command)).await?;
-        }
-        self.sessions.states.insert(key, VersionedState { version, state }).await;
+        let version = Uuid::new_v4();
+        let json = serde_json::to_string(&*state)
+            .map_err(|e| Error::internal(format!("encoding a session: {e}")))?;
+        // Variables may hold credentials.
+        let sealed = self.engine.context().stores.seal(&key.secret_owner(), &Secret::new(json))?;
+        let content = (sealed.data.len() <= MAX_CONTENT_BYTES).then_some(sealed);
+        let command = SessionCommand::Save { session: key.0, replaces, version, content };
+        self.replica().propose(Command::Session(command)).await?;
+        self.sessions.states.insert(key, VersionedState { version: Some(version), state }).await;
         Ok(())
     }
 }

@@ -28,6 +28,7 @@ use stevedore_state::worker_groups::worker_group;
 use stevedore_status::{diagnosed_error_of, diagnostic_of, error_info, query_notes, status_of};
 use stevedore_types::checksum::{Checksum, FileChecksum};
 use stevedore_types::diagnostic::{Diagnostic, Note, Remedies};
+use stevedore_types::feature_level::{RELEASED_LEVEL, first_version};
 use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, JobId, SliceIndex, SliceKey, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -308,7 +309,7 @@ impl WorkerSessions {
     async fn record_checksums(&self, job: JobId, files: &[v1::FileReport]) {
         let loaded = files.iter().filter(|file| file.outcome() == v1::FileOutcome::Loaded);
         let checksums: Checksums = loaded.filter_map(|file| Some((file.file, file.checksum?))).collect();
-        if checksums.is_empty() || !self.replica.level().is_ok_and(|level| level >= 2) {
+        if checksums.is_empty() {
             return;
         }
         let change = LedgerChange::RecordChecksums(checksums);
@@ -464,22 +465,28 @@ impl WorkerService for WorkerSessions {
             let _ = outbox.send(self.not_leader()).await;
         } else if register.worker_id.is_empty() || register.slots == 0 {
             return Err(status_of(Error::invalid("a worker needs an id and at least one slot")));
+        } else if register.feature_level < RELEASED_LEVEL {
+            let error = Error::not_supported(format!(
+                "worker '{}' is older than {}, so it cannot join this cluster",
+                register.worker_id,
+                first_version(RELEASED_LEVEL)
+            ));
+            return Err(status_of(
+                error.hint(concat!("start it with Stevedore ", env!("CARGO_PKG_VERSION"))),
+            ));
         } else {
             let group = self.known_group(&register.group).await.map_err(status_of)?;
             if let Some(files) = &self.member_files {
                 files.add_worker(register.protected_paths).await.map_err(status_of)?;
             }
             let id = WorkerId(register.worker_id);
-            // Older coordinators and workers use one shared token.
-            let knows_own = register.feature_level > 0 && !register.incarnation.is_empty();
-            let has_own = knows_own && self.replica.level().map_err(status_of)? > 0;
-            let process = if has_own { register.incarnation.as_str() } else { "" };
+
             let token_key = self.tokens.key_id();
-            let token = self.tokens.of(&id, process, &token_key);
+            let token = self.tokens.of(&id, &register.incarnation, &token_key);
             let info = WorkerInfo {
                 id,
                 flight_token: token.clone(),
-                has_own_token: has_own,
+
                 token_key,
                 incarnation: register.incarnation,
                 flight_address: register.flight_address,

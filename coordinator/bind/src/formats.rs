@@ -53,11 +53,6 @@ pub fn declared_format(
     is_said.then(|| resolve_format(view, statement, stage).map(Box::new)).transpose()
 }
 
-/// Rejects options that some coordinator does not support yet, because it would ignore them.
-pub fn require_known_options(replica: &Replica, options: &CopyOptions) -> Result<()> {
-    options.required_levels().into_iter().try_for_each(|(what, level)| replica.require_level(level, what))
-}
-
 /// Applies MATCH_BY_COLUMN_NAME to the format of a COPY.
 pub fn with_name_matching(mut format: FileFormat, options: &CopyOptions) -> Result<FileFormat> {
     if options.match_by_column_name.is_none() {

@@ -19,7 +19,7 @@ fn is_legacy<T: DeserializeOwned>(
     object: Object,
     is_unchanged: impl FnOnce(T) -> bool,
 ) -> Result<bool> {
-    Ok(feature_level(state)? < CHANGED_AT_LEVEL || recorded(state, &object)?.is_some_and(is_unchanged))
+    Ok(recorded(state, &object)?.is_some_and(is_unchanged))
 }
 
 fn is_same_sql(old: &str, new: &str) -> bool {

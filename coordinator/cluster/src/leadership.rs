@@ -6,11 +6,25 @@ use stevedore_raft::Status;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::replica::Replica;
 use crate::supervisor::propagate_panic;
 
-/// Calls `lead` whenever the node has become leader and has applied all earlier commits. Cancels its token when the term or
-/// the process ends, after which `lead` must return. If `lead` panics, so does this function.
+/// Calls `lead` whenever the node has become leader, has applied all earlier commits, and has a migrated state. Cancels its
+/// token when the term or the process ends, after which `lead` must return. If `lead` panics, so does this function.
 pub async fn while_leading<F>(
+    replica: Replica,
+    shutdown: CancellationToken,
+    lead: impl Fn(CancellationToken) -> F,
+) where
+    F: Future<Output = ()> + Send + 'static,
+{
+    if shutdown.run_until_cancelled(replica.migrated()).await.is_some() {
+        in_each_term(replica.status(), shutdown, lead).await;
+    }
+}
+
+/// [`while_leading`] at any feature level.
+pub(crate) async fn in_each_term<F>(
     mut status: watch::Receiver<Status>,
     shutdown: CancellationToken,
     lead: impl Fn(CancellationToken) -> F,

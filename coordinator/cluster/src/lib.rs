@@ -10,7 +10,6 @@ pub mod data_folder;
 pub mod leadership;
 pub mod member_files;
 pub mod members;
-pub mod message_levels;
 pub mod node_metrics;
 pub mod node_stats;
 pub mod null_order;

@@ -74,7 +74,7 @@ impl MemberFiles {
     async fn sync(&self) -> Result<UnixMillis> {
         let recorded = self.protect_recorded().await?;
         let paths: BTreeSet<String> = self.to_record.lock().difference(&recorded).cloned().collect();
-        if !paths.is_empty() && self.replica.level()? >= LEVEL {
+        if !paths.is_empty() {
             self.replica.propose(Command::ProtectPaths { paths }).await?;
         }
         Ok(NEVER)

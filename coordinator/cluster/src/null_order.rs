@@ -6,8 +6,3 @@ pub const DEFAULT: &str = "nulls_last_on_asc_first_on_desc";
 
 /// The allowed values, which are case-insensitive.
 pub const VALUES: [&str; 4] = ["nulls_first", "nulls_last", "nulls_first_on_asc_last_on_desc", DEFAULT];
-
-/// The feature level that this value needs: older workers would ignore the setting.
-pub fn level(value: Option<&String>) -> u32 {
-    if value.is_none_or(|value| value.eq_ignore_ascii_case(DEFAULT)) { 0 } else { 3 }
-}

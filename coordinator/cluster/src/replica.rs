@@ -24,7 +24,7 @@ use stevedore_state::transactions::TransactionCommand;
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::Clock;
 use stevedore_types::diagnostic::{Code, serialize_at_level};
-use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
+use stevedore_types::feature_level::{KNOWN_LEVEL, RELEASED_LEVEL, first_version};
 use stevedore_types::ids::{JobId, NodeId};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -39,6 +39,8 @@ use crate::read_set::{ReadSet, ReadSets, Written, with_tracking};
 const PROPOSAL_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a new job may take to appear in this node's state.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a read or a proposal waits for an older state to be migrated.
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// How long a statement waits for its checkpoint. It succeeds either way, since it has been applied.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -100,7 +102,6 @@ impl Replica {
                             let _ = events.send(event);
                         }
                     }
-                    // Not relayed, because the released events have no variant for it.
                     RaftEvent::ReadStateAgain => {
                         if let Some(replica) = replica.upgrade() {
                             read_sets.note_gap(replica.handle.state_view().applied());
@@ -140,8 +141,34 @@ impl Replica {
         .retryable(true))
     }
 
-    /// Proposes a command and waits for its result. A rejection is returned as an error. Parts of the command that the
-    /// cluster's feature level cannot express yet are omitted ([`Command::at_level`]).
+    /// Waits until the state has the level of the previous release. Nothing is served, scheduled or proposed below it.
+    pub async fn migrated(&self) {
+        while !self.is_migrated() {
+            match self.watch(feature_level) {
+                Ok((level, _)) if level >= RELEASED_LEVEL => return,
+                Ok((_, reads)) => drop(reads.changed_within(MIGRATION_TIMEOUT).await),
+                Err(_) => tokio::time::sleep(RETRY_AFTER).await,
+            }
+        }
+    }
+
+    fn is_migrated(&self) -> bool {
+        self.level().is_ok_and(|level| level >= RELEASED_LEVEL)
+    }
+
+    async fn require_migrated(&self) -> Result<()> {
+        if self.is_migrated() {
+            return Ok(());
+        }
+        timeout(MIGRATION_TIMEOUT, self.migrated()).await.map_err(|_| {
+            Error::unavailable("the cluster's data has not been migrated to this version yet").hint(format!(
+                "if a coordinator is older than {}, stop all processes, and start them with this version",
+                first_version(RELEASED_LEVEL)
+            ))
+        })
+    }
+
+    /// Proposes a command and waits for its result. A rejection is returned as an error.
     ///
     /// # Errors
     /// The rejection; unavailable; outcome unknown; internal for a command above the cluster's feature level.
@@ -155,22 +182,12 @@ impl Replica {
         self.submit_as(self.inner.proposer.clone(), sequence, command).await
     }
 
-    /// Proposes a statement's command. If the statement has run before, the outcome has its first result instead. `attempt`
-    /// counts from 1 the commands that a statement proposes after lost races.
-    pub async fn submit_statement(
-        &self,
-        statement: StatementKey,
-        attempt: u64,
-        command: Command,
-    ) -> Proposal {
-        match self.require_level(command.level(), "an option of the statement").and_then(|()| self.level()) {
-            Ok(level) if level >= statements::LEVEL => {
-                let run = StatementCommand::Run { statement, command: Box::new(command) };
-                self.submit(Command::Statement(run)).await
-            }
-            Ok(_) => self.submit_as(statement.proposer(), attempt, command).await,
-            Err(error) => Proposal::NotApplied(Err(error)),
+    /// Proposes a statement's command. If the statement has run before, the outcome has its first result instead.
+    pub async fn submit_statement(&self, statement: StatementKey, command: Command) -> Proposal {
+        if let Err(error) = self.require_level(command.level(), "an option of the statement") {
+            return Proposal::NotApplied(Err(error));
         }
+        self.submit(Command::Statement(StatementCommand::Run { statement, command: Box::new(command) })).await
     }
 
     /// [`Replica::propose`] for a command whose result has a known type.
@@ -194,6 +211,11 @@ impl Replica {
 
     pub(crate) async fn submit_as(&self, proposer: String, sequence: u64, command: Command) -> Proposal {
         let name = command.name();
+        if !matches!(command, Command::RaiseLevel { .. })
+            && let Err(error) = self.require_migrated().await
+        {
+            return Proposal::NotApplied(Err(error));
+        }
         let needs_checkpoint = needs_checkpoint(&command);
         let proposal = match self.encode(proposer, sequence, command) {
             Ok(bytes) => retry(name, || self.propose_once(bytes.clone())).await,
@@ -223,7 +245,6 @@ impl Replica {
     fn encode(&self, proposer: String, sequence: u64, command: Command) -> Result<Bytes> {
         let name = command.name();
         let level = self.level()?;
-        let command = command.at_level(level);
         if command.level() > level {
             return Err(Error::internal(format!(
                 "command {name} requires feature level {}, but the cluster is at level {level}",
@@ -231,7 +252,7 @@ impl Replica {
             )));
         }
         let envelope = Envelope { proposer, sequence, time_ms: self.now_ms(), command };
-        serialize_at_level(level, || envelope.encode()).map(Bytes::from)
+        envelope.encode().map(Bytes::from)
     }
 
     async fn propose_once(&self, bytes: Bytes) -> Result<Bytes> {
@@ -256,9 +277,10 @@ impl Replica {
     /// A linearizable read: waits for a ReadIndex round.
     ///
     /// # Errors
-    /// Unavailable if no leader responds in time.
+    /// Unavailable if no leader responds in time, or while the state is not [migrated](Self::migrated).
     pub async fn read(&self) -> Result<Arc<dyn ReadView>> {
         self.inner.handle.read_index().await?;
+        self.require_migrated().await?;
         Ok(self.local())
     }
 

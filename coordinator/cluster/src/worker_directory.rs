@@ -4,7 +4,7 @@
 //! Queries go to the workers of a group round-robin. An unreachable worker is skipped, a degraded one (such as one with a
 //! full disk) is tried after the healthy ones, and a silent one is tried last. If a worker goes silent before the first row
 //! arrives, the query is also sent to the next worker and the first response wins. After the first row, silence fails the
-//! query. An older worker never receives a request that it would misinterpret.
+//! query.
 
 mod recent_notes;
 pub mod result_parts;
@@ -27,7 +27,6 @@ use stevedore_proto::internal::QueryFacts;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::{MAX_MESSAGE_BYTES, v1};
 use stevedore_server::tls::Role;
-use stevedore_state::worker_level::has_unlisted_columns;
 use stevedore_status::{BearerToken, error_of_status, query_notes};
 use stevedore_types::diagnostic::Note;
 use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
@@ -42,7 +41,6 @@ use uuid::Uuid;
 
 use self::recent_notes::{Asker, RecentNotes};
 use self::result_parts::{ResultPart, ResultParts};
-use crate::message_levels;
 use crate::node_stats::Queries;
 use crate::peers::Peers;
 use crate::replica::Replica;
@@ -127,24 +125,10 @@ impl WorkerDirectory {
             return Ok(known.clone());
         }
         let leader = self.replica.leader().ok_or_else(|| Error::unavailable("the cluster has no leader"))?;
-        // If TLS is enabled, no coordinator can be of a version that predates TLS support.
-        let workers = match self.replica.level()? {
-            0 if !self.peers.dialer().has_tls() => self.workers_by_client_port(leader).await,
-            _ => self.peers.workers_of(leader).await,
-        };
+        let workers = self.peers.workers_of(leader).await;
         let workers = workers.map_err(|error| error.context("asking the leader for its workers"))?;
         *self.known.lock() = Some((Instant::now(), workers.clone()));
         Ok(workers)
-    }
-
-    /// Queries a leader that may run an older version. Such a cluster cannot have accounts.
-    async fn workers_by_client_port(&self, leader: NodeId) -> Result<Vec<v1::WorkerStatus>> {
-        let address = self.peers.peer(leader).map(|peer| peer.client_address.clone()).ok_or_else(|| {
-            Error::unavailable(format!("the leader {leader} is not in this node's configuration"))
-        })?;
-        let mut client = AdminServiceClient::new(self.channel(&address)?);
-        let status = client.cluster_status(v1::ClusterStatusRequest { only_workers: true }).await;
-        Ok(status.map_err(|status| error_of_status(&status))?.into_inner().workers)
     }
 
     /// Sends rows to a worker. Returns once the worker has received all of them.
@@ -215,14 +199,8 @@ impl WorkerDirectory {
     }
 
     /// Tries the workers of a group in order until one responds. `call` receives the worker's name. It must have no side
-    /// effects, because several workers may execute it. `call_level` is the feature level that it needs for any query.
-    async fn with_worker<T, F, Fut>(
-        &self,
-        group: &WorkerGroup,
-        spec: &v1::QuerySpec,
-        call_level: u32,
-        call: F,
-    ) -> Result<T>
+    /// effects, because several workers may execute it.
+    async fn with_worker<T, F, Fut>(&self, group: &WorkerGroup, call: F) -> Result<T>
     where
         F: Fn(WorkerClient, String) -> Fut,
         Fut: Future<Output = Result<T>>,
@@ -236,16 +214,6 @@ impl WorkerDirectory {
             };
             let mut listed = listed.unwrap_or_default();
             listed.retain(|worker| is_of(worker, group));
-            if listed.iter().any(|worker| worker.feature_level < KNOWN_LEVEL) {
-                let unlisted_columns = has_unlisted_columns(&*self.replica.local())?;
-                let level = message_levels::of_query(spec)
-                    .max(message_levels::of_data_files(spec, unlisted_columns))
-                    .max(call_level);
-                listed.retain(|worker| worker.feature_level >= level);
-                if listed.is_empty() {
-                    last = too_old(group, level);
-                }
-            }
             let mut turns = in_preference_order(&listed, self.next.fetch_add(1, Ordering::Relaxed))
                 .into_iter()
                 .peekable();
@@ -298,7 +266,7 @@ impl WorkerDirectory {
     ) -> Result<(SchemaRef, Vec<DataType>)> {
         let _under_way = self.queries.begin(group);
         let command = spec.encode_to_vec();
-        self.with_worker(group, spec, 0, |mut client, worker| {
+        self.with_worker(group, |mut client, worker| {
             let descriptor = FlightDescriptor::new_cmd(command.clone());
             async move {
                 let info = client.get_flight_info(descriptor).await;
@@ -320,11 +288,11 @@ impl WorkerDirectory {
     /// Returns what a worker learns when it resolves a query.
     ///
     /// # Errors
-    /// Errors in the query; unavailable if no worker [reports facts](Self::has_only_workers_without_facts).
+    /// Errors in the query; unavailable if there is no worker.
     pub async fn query_facts(&self, group: &WorkerGroup, spec: &v1::QuerySpec) -> Result<QueryFacts> {
         let _under_way = self.queries.begin(group);
         let action = Action::new(QueryFacts::ACTION, spec.encode_to_vec());
-        self.with_worker(group, spec, QueryFacts::FEATURE_LEVEL, |mut client, worker| {
+        self.with_worker(group, |mut client, worker| {
             let action = action.clone();
             async move {
                 let result = async { client.do_action(action).await?.into_inner().message().await };
@@ -336,14 +304,6 @@ impl WorkerDirectory {
             }
         })
         .await
-    }
-
-    /// Whether the group has workers, and all are too old for [`Self::query_facts`].
-    pub async fn has_only_workers_without_facts(&self, group: &WorkerGroup) -> bool {
-        // The request for facts waits for a leader, and reports its absence.
-        let Ok(listed) = self.listed().await else { return false };
-        let levels = listed.iter().filter(|worker| is_of(worker, group)).map(|worker| worker.feature_level);
-        levels.max().is_some_and(|level| level < QueryFacts::FEATURE_LEVEL)
     }
 
     /// Runs a query on a worker of the group.
@@ -381,7 +341,7 @@ impl WorkerDirectory {
         let in_flight = self.queries.begin(group);
         let ticket = Ticket::new(spec.encode_to_vec());
         let (schema, parts) = self
-            .with_worker(group, spec, 0, |mut client, worker| {
+            .with_worker(group, |mut client, worker| {
                 let (ticket, progress) = (ticket.clone(), Arc::clone(progress));
                 let (recent, asker) = (Arc::clone(&self.notes), asker.clone());
                 async move {
@@ -480,12 +440,6 @@ pub fn no_worker(group: &WorkerGroup) -> Error {
     }
     Error::unavailable(format!("no worker of warehouse '{group}' is connected"))
         .hint(format!("start one: stevedore worker --group {group}"))
-}
-
-fn too_old(group: &WorkerGroup, level: u32) -> Error {
-    let version = first_version(level);
-    Error::unavailable(format!("the workers of warehouse '{group}' are too old for this statement"))
-        .hint(format!("upgrade one to Stevedore {version} or newer; system.workers lists them"))
 }
 
 #[cfg(test)]

@@ -58,8 +58,7 @@ pub struct WorkerInfo {
     pub level: u32,
     /// The token for its Flight service.
     pub flight_token: Secret<String>,
-    /// Whether the token is valid for this worker only.
-    pub has_own_token: bool,
+
     /// The sealing key that the token is derived from.
     pub token_key: String,
 }
@@ -254,11 +253,6 @@ impl Workers {
         Some(worker.info.incarnation.clone())
     }
 
-    /// The highest feature level that a worker supports.
-    pub fn level(&self, id: &WorkerId) -> u32 {
-        self.inner.lock().workers.get(id).map_or(0, |worker| worker.info.level)
-    }
-
     /// The number of workers and slots in a group.
     pub fn fleet(&self, group: &WorkerGroup) -> WorkerCapacity {
         let inner = self.inner.lock();
@@ -277,23 +271,6 @@ impl Workers {
         let inner = self.inner.lock();
         let connected = inner.workers.values().filter(|worker| !worker.outbox.is_closed());
         connected.map(|worker| worker.info.group.clone()).collect()
-    }
-
-    /// The Flight addresses and tokens of the other workers in this worker's group that support a feature level.
-    pub fn others(&self, id: &WorkerId, level: u32) -> Vec<(String, Secret<String>)> {
-        let inner = self.inner.lock();
-        let Some(holder) = inner.workers.get(id).map(|worker| &worker.info) else { return Vec::new() };
-        let others = inner.workers.iter().filter(|(other, worker)| {
-            let can_help = worker.info.group == holder.group
-                && worker.info.level >= level
-                && !worker.condition.is_stopping
-                // An older worker presents its own token to every other worker.
-                && (holder.level > 0 || !worker.info.has_own_token);
-            *other != id && can_help && !worker.outbox.is_closed()
-        });
-        others
-            .map(|(_, worker)| (worker.info.flight_address.clone(), worker.info.flight_token.clone()))
-            .collect()
     }
 
     /// How other workers reach each of these, unless it has left.
@@ -458,10 +435,7 @@ impl Workers {
             oldest_read_ms: worker.condition.oldest_read_ms,
             feature_level: worker.info.level,
             stopping: worker.condition.is_stopping,
-            incarnation: match worker.info.has_own_token {
-                true => worker.info.incarnation.clone(),
-                false => String::new(),
-            },
+            incarnation: worker.info.incarnation.clone(),
             token_key: worker.info.token_key.clone(),
         };
         self.inner.lock().workers.values().map(status).collect()
@@ -487,7 +461,7 @@ mod tests {
             memory_budget: 1 << 30,
             level: 0,
             flight_token: Secret::new(String::new()),
-            has_own_token: false,
+
             token_key: String::new(),
         }
     }
@@ -573,9 +547,6 @@ mod tests {
         assert_eq!(workers.fleet(&etl), WorkerCapacity { workers: 2, slots: 4 });
         assert_eq!(workers.fleet(&WorkerGroup::default()), WorkerCapacity { workers: 1, slots: 2 });
         assert_eq!(workers.fleet(&WorkerGroup::parse("ml").unwrap()), WorkerCapacity::default());
-        assert_eq!(workers.others(&WorkerId("b".into()), 0)[0].0, "http://c");
-        assert!(workers.others(&WorkerId("b".into()), 1).is_empty());
-        assert!(workers.others(&WorkerId("a".into()), 0).is_empty());
         let b = WorkerId("b".into());
         assert_eq!(workers.incarnation(&b, &etl).as_deref(), Some("x"));
         workers.register(in_group("b", "y", &WorkerGroup::default()), outbox, 0);

@@ -100,7 +100,6 @@ pub(crate) async fn admit_table(
     if let Some((record, table)) = found
         && table.id.0 > record.last_table
     {
-        replica.require_level(OUTSIDE_LEVEL, "loading a new table in a transaction")?;
         replica.propose(Command::AdmitTable { transaction, table: table.id }).await?;
     }
     Ok(())

@@ -8,7 +8,7 @@ use std::time::Duration;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::proposal::JobCreated;
 use stevedore_jobs::planner::plan::JobPlan;
-use stevedore_jobs::planner::{level, query_inputs};
+use stevedore_jobs::planner::query_inputs;
 use stevedore_jobs::schedule::TASK_SESSION_PREFIX;
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::external_catalogs::was_sent;
@@ -91,9 +91,7 @@ impl Engine {
         options: Option<LoadOptions>,
     ) -> Result<SubmittedJob> {
         let command = match (spec.kind, options) {
-            (_, Some(options)) if self.replica.level()? >= 2 => {
-                Command::CreateLoadJob { job, spec, options: Box::new(options) }
-            }
+            (_, Some(options)) => Command::CreateLoadJob { job, spec, options: Box::new(options) },
             (JobKind::Insert | JobKind::CreateTableAs, _) => {
                 query_inputs::create_job_command(&self.context(), job, spec).await?
             }
@@ -103,12 +101,8 @@ impl Engine {
         Ok(SubmittedJob { job, existing })
     }
 
-    /// Serializes a plan for the job's record. Every coordinator that may become the leader must understand it.
-    pub(crate) async fn store_plan(&self, job: JobId, mut plan: JobPlan) -> Result<String> {
-        if self.replica.level()? == 0 {
-            level::downgrade_to_level_0(&mut plan);
-        }
-        self.replica.require_level(level::of_plan(&plan), "an option of the statement")?;
+    /// Serializes a plan for the job's record.
+    pub(crate) async fn store_plan(&self, job: JobId, plan: JobPlan) -> Result<String> {
         plan.store(job, self.stores.warehouse().store()).await
     }
 

@@ -74,7 +74,7 @@ impl TableRegistrar {
         let store = self.stores.warehouse().store();
         let outside = self.committer.outside_files(store, table).await?;
         files.require_readable(&outside)?;
-        if outside.is_empty() || self.replica.level()? < imports::LEVEL {
+        if outside.is_empty() {
             return Ok(Vec::new());
         }
         let paths = scope::imports_of(&outside);
@@ -89,7 +89,6 @@ impl TableRegistrar {
         if_not_exists: bool,
         location: &str,
     ) -> Result<Execution> {
-        self.replica.require_level(2, "registering a table")?;
         let (database, name) = qualified(handle, table);
         let view = self.replica.read().await?;
         existing_database(&*view, &database)?;
@@ -105,7 +104,6 @@ impl TableRegistrar {
         let files = WarehouseFiles::new(Rights::of(view.clone(), &handle.who)?, store)?;
         files.require_readable(&store.path_of_uri(location).ok())?;
         let existing = self.committer.read_existing(store, location).await?;
-        self.replica.require_level(checks::level(existing.properties()), "a CHECK constraint")?;
         let path = self.path_for_table(existing.location())?;
         let directory = store.uri(&path);
         let neighbors = external::tables_at(&*view, &format!("{directory}/"))?;
@@ -143,7 +141,7 @@ impl TableRegistrar {
             true => Command::External(ExternalCommand::Register(table)),
             false => Command::Imports(ImportCommand::Register { table, paths }),
         };
-        let proposal = self.proposer.submit_command(handle, 1, command).await;
+        let proposal = self.proposer.submit_command(handle, command).await;
         if let Proposal::NotApplied(_) = proposal {
             self.committer.discard_files(&[adopted.metadata_location]).await;
         }

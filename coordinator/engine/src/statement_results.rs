@@ -34,14 +34,9 @@ pub(crate) struct Proposer {
 
 impl Proposer {
     /// Proposes a statement's command, with the owner and the sponsors of the objects that the command defines.
-    pub(crate) async fn submit_command(
-        &self,
-        handle: &StatementHandle,
-        attempt: u64,
-        command: Command,
-    ) -> Proposal {
+    pub(crate) async fn submit_command(&self, handle: &StatementHandle, command: Command) -> Proposal {
         match self.on_behalf_of(handle, command) {
-            Ok(command) => self.replica.submit_statement(key_of(handle), attempt, command).await,
+            Ok(command) => self.replica.submit_statement(key_of(handle), command).await,
             Err(error) => Proposal::NotApplied(Err(error)),
         }
     }
@@ -67,7 +62,7 @@ impl Proposer {
         handle: &StatementHandle,
         command: Command,
     ) -> Result<CommandResult> {
-        self.submit_command(handle, 1, command).await.into_result()
+        self.submit_command(handle, command).await.into_result()
     }
 
     /// Runs a statement that is one command and returns no rows.
@@ -76,11 +71,8 @@ impl Proposer {
         Ok(Execution::nothing())
     }
 
-    /// Records a result unless one exists. Records nothing below the feature level that supports results.
+    /// Records a result unless one exists.
     pub(crate) async fn record(&self, statement: StatementKey, result: CommandResult) -> Result<()> {
-        if self.replica.level()? < statements::LEVEL {
-            return Ok(());
-        }
         let record = StatementCommand::Record { statement, result: Box::new(result.clone()) };
         match self.replica.propose(Command::Statement(record)).await {
             Err(error) if result != CommandResult::Refused(error.clone()) => Err(error),

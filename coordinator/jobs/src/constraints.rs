@@ -47,11 +47,6 @@ pub fn compile_request(metadata: &TableMetadata, name: &str) -> Result<v1::Query
     Ok(request(table_target(metadata, metadata.current_schema(), &[], name, &[])?))
 }
 
-/// Fails unless the cluster can make a column with rows NOT NULL.
-pub fn require_not_null_level(replica: &Replica) -> Result<()> {
-    replica.require_level(NOT_NULL_LEVEL, "NOT NULL for a column that has rows")
-}
-
 fn request(target: v1::TableTarget) -> v1::QuerySpec {
     let check = v1::CopyCheck { target: Some(target), ..Default::default() };
     v1::QuerySpec { check: Some(check), ..Default::default() }
@@ -214,9 +209,6 @@ impl AlterConstraints<'_> {
             !key.starts_with(checks::PREFIX) || base.properties().get(key) != Some(value)
         });
         let required = newly_required(base, &new);
-        if !required.is_empty() {
-            require_not_null_level(&self.context.replica)?;
-        }
         let names: Vec<String>;
         (target.field_ids, names) = columns_to_read(base, &target.properties, required)?.into_iter().unzip();
         let mut sql = format!("SELECT {} FROM \"{RELATION}\"", names.join(", "));

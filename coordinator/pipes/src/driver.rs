@@ -39,7 +39,7 @@ pub fn run(
     stores: Arc<Stores>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
-    let status = replica.status();
+    let leader = replica.clone();
     let driver = Driver {
         replica,
         binder,
@@ -49,7 +49,7 @@ pub fn run(
         batch_turns: Turns::for_statements(),
         budgets: Arc::default(),
     };
-    Box::pin(while_leading(status, shutdown, move |term| {
+    Box::pin(while_leading(leader, shutdown, move |term| {
         term.run_until_cancelled_owned(driver.clone().lead(stores.clone())).map(drop)
     }))
 }

@@ -35,7 +35,7 @@ pub fn fixes_of(view: &dyn ReadView, pipe: &Pipe) -> Result<Vec<PipeFix>> {
                 table: stored.table,
                 files: vec![name],
                 fix: stored.fix,
-                can_replace_files: feature_level(view)? >= CORRECTION_LEVEL,
+                can_replace_files: true,
             }),
         }
     }

@@ -142,17 +142,15 @@ impl Arrivals {
     }
 
     async fn record(mut self, replica: &Replica, stores: &Stores, store_access: &StoreAccess) -> Result<()> {
-        // The listing finds withheld files once access returns. During an upgrade, the periodic one does.
-        if self.withhold(replica, store_access).await? && replica.level()? >= 3 {
+        // The listing finds withheld files once access returns.
+        if self.withhold(replica, store_access).await? {
             replica.propose(self.pipe.step(PipeStep::RequestListing)).await?;
         }
         if self.may_be_foreign {
             self.remove_foreign(replica, stores).await;
         }
-        if replica.level()? >= 3 {
-            for paths in chunks(self.unfinished) {
-                replica.propose(self.pipe.step(PipeStep::BeginUploads(paths))).await?;
-            }
+        for paths in chunks(self.unfinished) {
+            replica.propose(self.pipe.step(PipeStep::BeginUploads(paths))).await?;
         }
         propose_all(replica, &self.pipe, self.files, PipeChange::Enqueue).await
     }

@@ -31,13 +31,12 @@ pub(crate) struct PipeLedger<'a> {
     pipe: &'a Pipe,
     bound: &'a BoundPipe,
     verdicts: Verdicts,
-    level: u32,
 }
 
 impl<'a> PipeLedger<'a> {
     pub(crate) fn open(view: &'a dyn ReadView, pipe: &'a Pipe, bound: &'a BoundPipe) -> Result<Self> {
         let verdicts = SourceLedger::open(view, &bound.table, &bound.source)?.verdicts;
-        Ok(Self { view, pipe, bound, verdicts, level: feature_level(view)? })
+        Ok(Self { view, pipe, bound, verdicts })
     }
 
     pub(crate) fn verdicts(&self) -> &Verdicts {
@@ -67,7 +66,7 @@ impl<'a> PipeLedger<'a> {
             let keeps_old_rows = is_empty && is_changed && on_change == Some(OnChange::Replace);
             if keeps_old_rows {
                 LedgerStatus::Emptied
-            } else if self.level >= 3 && version.size == 0 && !self.was_empty(path, version)? {
+            } else if version.size == 0 && !self.was_empty(path, version)? {
                 // A job reports it, and applies ON_WARNING.
                 LedgerStatus::New
             } else {
@@ -82,14 +81,9 @@ impl<'a> PipeLedger<'a> {
         })
     }
 
-    /// With the format and WHERE of another statement, a file may have been empty that is not empty for this one. Below feature
-    /// level 3 the statement is not recorded, so such a file waits for the end of the upgrade.
+    /// With the format and WHERE of another statement, a file may have been empty that is not empty for this one.
     fn was_empty(&self, path: &str, version: &FileVersion) -> Result<bool> {
-        if self.level >= 3 {
-            return pipes::was_empty(self.view, self.pipe.id, &self.bound.digest, path, version);
-        }
-        let attempts = self.verdicts.attempts(self.view, path, version, LoadOutcome::Empty)?;
-        Ok(attempts.iter().any(|attempt| attempt.by.loaded_on_ms >= self.pipe.created_on_ms))
+        pipes::was_empty(self.view, self.pipe.id, &self.bound.digest, path, version)
     }
 
     /// Whether the version has content that no load has read. An empty file returns whenever the statement changes.

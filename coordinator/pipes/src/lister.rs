@@ -255,11 +255,7 @@ impl Lister {
 
     async fn record(&self, listing: &Listing, pace: &ListingPace) -> Result<()> {
         let listing = listing.clone();
-        let command = if self.replica.level()? >= LISTING_PACE_LEVEL {
-            self.pipe.step(PipeStep::RecordListing { listing, pace: Box::new(pace.clone()) })
-        } else {
-            self.pipe.change(PipeChange::RecordListing(listing))
-        };
+        let command = self.pipe.step(PipeStep::RecordListing { listing, pace: Box::new(pace.clone()) });
         self.replica.propose(command).await.map(drop)
     }
 }

@@ -260,10 +260,8 @@ impl Loader {
     /// Records the digest last, so that a new leader repeats an interrupted retry.
     async fn retry_held_files(&mut self, digest: Option<String>) -> Result<()> {
         intake::retry(&self.replica, &self.pipe, None).await?;
-        if self.replica.level()? >= drift::LEVEL {
-            let step = PipeStep::RecordStrictDigest { version: self.pipe.version, digest: digest.clone() };
-            self.replica.propose(self.pipe.step(step)).await?;
-        }
+        let step = PipeStep::RecordStrictDigest { version: self.pipe.version, digest: digest.clone() };
+        self.replica.propose(self.pipe.step(step)).await?;
         self.rules_digest = digest;
         self.abort = None;
         Ok(())
@@ -434,9 +432,7 @@ impl Loader {
 
     /// If another loader has started the job, its empty files are read once more.
     async fn record_empty(&self, job: JobId, files: Vec<FileEntry>) -> Result<()> {
-        if let Some((_, digest)) = self.started.as_ref().filter(|(started, _)| *started == job)
-            && self.replica.level()? >= 3
-        {
+        if let Some((_, digest)) = self.started.as_ref().filter(|(started, _)| *started == job) {
             for files in chunks(files) {
                 self.replica
                     .propose(self.pipe.step(PipeStep::RecordEmpty { digest: digest.clone(), files }))

@@ -185,7 +185,7 @@ impl Reload {
         bound: &BoundPipe,
         files: &[FileEntry],
     ) -> Result<Option<Self>> {
-        if feature_level(view)? < 3 || pipes::progress(view, pipe.id)?.may_reload {
+        if pipes::progress(view, pipe.id)?.may_reload {
             return Ok(None);
         }
         let (earlier, mut found) = (EarlierLoads::open(view, clock, pipe, bound)?, Vec::new());

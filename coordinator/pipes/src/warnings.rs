@@ -43,7 +43,7 @@ pub(crate) async fn warn_of_listing(
 }
 
 async fn store(replica: &Replica, pipe: &Pipe, bound: &BoundPipe, notes: &[Note]) -> Result<()> {
-    if !notes.is_empty() && replica.level()? >= 3 {
+    if !notes.is_empty() {
         let step = PipeStep::StoreWarnings { table: bound.table.id, findings: Findings::of_notes(notes) };
         replica.propose(pipe.step(step)).await?;
     }
@@ -56,7 +56,7 @@ pub(crate) async fn show_in_status(
     notes: impl IntoIterator<Item = Note>,
 ) -> Result<()> {
     let notes: Vec<Note> = notes.into_iter().map(|note| Note { text: clipped(&note.text), ..note }).collect();
-    if !notes.is_empty() && replica.level()? >= 3 {
+    if !notes.is_empty() {
         replica.propose(pipe.step(PipeStep::Warn(notes))).await?;
     }
     Ok(())

@@ -62,7 +62,6 @@ impl Surveyor {
     ) -> BoxFuture<'a, Result<u64>> {
         Box::pin(async move {
             let replica = &self.context.replica;
-            replica.require_level(problems::LEVEL, "ACKNOWLEDGE")?;
             if object.object_type == ObjectType::Coordinator {
                 return self.allow_copy(&object.name, code).await.map(|()| 1);
             }

@@ -35,8 +35,8 @@ const ALWAYS_PUBLISHED: [&str; 3] = ["pipe", "pipe_stalled", "error"];
 
 /// Runs until shutdown.
 pub fn watch(surveyor: Arc<Surveyor>, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
-    let status = surveyor.context.replica.status();
-    Box::pin(while_leading(status, shutdown, move |term| {
+    let leader = surveyor.context.replica.clone();
+    Box::pin(while_leading(leader, shutdown, move |term| {
         let watcher = Watcher {
             surveyor: surveyor.clone(),
             tracker: Tracker::default(),
@@ -74,9 +74,6 @@ impl Watcher {
         let view = replica.local();
         let survey = surveyor.survey(view.clone(), COVERAGE).await?;
         self.publish(&survey.findings.open);
-        if replica.level()? < problems::LEVEL {
-            return Ok(survey.cost);
-        }
 
         let changes =
             self.tracker.advance(&problems::open_problems(&*view)?, &survey.findings, survey.now_ms);

@@ -75,9 +75,6 @@ impl<'a> Runner<'a> {
             let instructions = vec![(1, Instruction::Run { statement, target })];
             (Script { instructions, is_procedural: true, ..Script::default() }, target)
         };
-        if script.is_procedural {
-            host.replica().require_level(procedures::LEVEL, "SQL scripting")?;
-        }
         Ok(Self {
             host,
             run,

@@ -75,8 +75,8 @@ impl CronDriver {
 
     /// Runs until shutdown, and drives tasks whenever the node is the leader.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
-        let status = self.engine.replica().status();
-        while_leading(status, shutdown, |term| self.clone().lead(term)).await;
+        let leader = self.engine.replica().clone();
+        while_leading(leader, shutdown, |term| self.clone().lead(term)).await;
     }
 
     async fn lead(self: Arc<Self>, term: CancellationToken) {

@@ -16,10 +16,8 @@
 //! 1. The field belongs to the open level, `KNOWN_LEVEL` (7). Levels up to `RELEASED_LEVEL` are frozen.
 //! 2. Give it a default that keeps the old behaviour, and do not serialise the default:
 //!    `#[serde(default, skip_serializing_if = "is_zero")] priority: u32`. The same applies to a new field of a record.
-//! 3. Fix [`Command::level`], which no longer compiles:
-//!    `Self::BeginCommit { job: _, priority } => unless(*priority == 0, 7)`.
-//! 4. The proposer checks the level (`Replica::level`) and keeps the old behaviour at lower levels. If omitting the field
-//!    only loses information, [`Command::at_level`] omits it for all callers.
+//! 3. Add the case to `Command::is_unreleased`: `Self::BeginCommit { priority, .. } => *priority != 0`.
+//! 4. The proposer checks the level (`Replica::level`), and keeps the old behaviour until it has risen.
 //! 5. A new effect that has no new command or field must check the level in apply (`WriteSet::level`).
 //!
 //! `tests/released_logs.rs` replays the log of each level and compares the state byte by byte. An unreleased level may still

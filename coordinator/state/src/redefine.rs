@@ -56,11 +56,7 @@ pub struct TableAttributes {
     pub keyed_layout: Option<Vec<i32>>,
 }
 
-impl Redefinition {
-    pub(crate) fn sets_keyed_layout(&self) -> bool {
-        matches!(self, Self::Table { attributes, .. } if attributes.keyed_layout.is_some())
-    }
-}
+impl Redefinition {}
 
 pub(crate) fn run(writes: &mut WriteSet<'_>, redefinition: &Redefinition) -> Outcome<CommandResult> {
     match redefinition.clone() {

@@ -5,7 +5,6 @@
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
 
-pub(crate) const LEVEL: u32 = 5;
 const PAGE: usize = 1000;
 /// The tag of the ledger, which is by far the largest part of the state and names only source files.
 const LEDGER: u8 = b'L';

@@ -1,6 +1,4 @@
-//! The highest feature level that all workers have supported at one time. Feature level 3.
-//!
-//! It decides the form of new data files. It never decreases, because the files remain when an older worker joins.
+//! The highest feature level that all workers have supported at one time. Work that needs new workers waits for it.
 
 use stevedore_types::Result;
 
@@ -8,14 +6,6 @@ use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
-
-/// The feature level of workers that read unlisted columns.
-pub const UNLISTED_COLUMNS: u32 = 3;
-
-/// Whether data files may have unlisted columns.
-pub fn has_unlisted_columns(view: &dyn ReadView) -> Result<bool> {
-    Ok(worker_level(view)? >= UNLISTED_COLUMNS)
-}
 
 /// 0 until it is first raised.
 pub fn worker_level(view: &dyn ReadView) -> Result<u32> {

@@ -37,16 +37,15 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
     for update in ledger_updates(view, job)? {
         lines.add(&Line::Ledger(update))?;
     }
-    let records_failures = feature_level(view)? >= 2;
-    let is_level_3 = feature_level(view)? >= 3;
-    if is_level_3 && let Some(aliases) = Aliases::of_store(view, job)? {
+
+    if let Some(aliases) = Aliases::of_store(view, job)? {
         lines.add(&Line::Aliases(aliases))?;
     }
     // The ledger, if any of the job's files may have a mark in it.
     let mut marks = None;
     // Likewise for partial checksums.
     let mut partial = None;
-    if let Some(ledger) = TableLedger::of_job(job).filter(|_| is_level_3) {
+    if let Some(ledger) = TableLedger::of_job(job) {
         let mut facts = ledger.facts(view, job.id)?;
         facts.purges |= spec.purge;
         marks = (facts.adoption.is_some() || ledger.has_unread(view)?).then_some(ledger);
@@ -60,9 +59,7 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
         let page = jobs::file_statuses(view, job, after, PAGE)?;
         after = page.last().map(|file| file.file);
         has_more = page.len() == PAGE;
-        if is_level_3
-            && let Some(aliases) = Aliases::of_files(view, job, page.iter().map(|file| file.path.as_str()))?
-        {
+        if let Some(aliases) = Aliases::of_files(view, job, page.iter().map(|file| file.path.as_str()))? {
             lines.add(&Line::Aliases(aliases))?;
         }
         for file in page {
@@ -88,11 +85,11 @@ fn lines(view: &dyn ReadView, job: &Job, spec: &JobSpec, now_ms: i64) -> Result<
                         add_marks(view, ledger, load, &mut lines)?;
                     }
                 }
-                FileStatusKind::Failed if records_failures => {
+                FileStatusKind::Failed => {
                     let rejection = ledger::rejection(view, job, &entry.path)?;
                     lines.add(&Line::Ledger(LedgerUpdate::Failed(entry.into(), rejection)))?;
                 }
-                FileStatusKind::Failed | FileStatusKind::Empty | FileStatusKind::Pending => {}
+                FileStatusKind::Empty | FileStatusKind::Pending => {}
             }
         }
     }

@@ -25,11 +25,12 @@ use stevedore_state::sealing::{connection_owner, stage_owner};
 use stevedore_state::view::ReadView;
 use stevedore_storage::egress::EgressPolicy;
 use stevedore_storage::{
-    DataFiles, LeaseArbiter, ListOptions, ListPlan, StagePattern, StoragePolicy, StorageSpec, Store,
-    Stores as StoreCache, Warehouse,
+    DataFiles, LeaseArbiter, ListOptions, ListPlan, StoragePolicy, StorageSpec, Store, Stores as StoreCache,
+    Warehouse,
 };
 use stevedore_types::feature_level::first_version;
 use stevedore_types::file_identity::{FileEntry, StoreIdentity};
+use stevedore_types::file_selector::StagePattern;
 use stevedore_types::ids::StageId;
 use stevedore_types::location::aliases::ENDPOINT_ALIASES;
 use stevedore_types::location::azure::{self, AzureUri};
@@ -474,7 +475,7 @@ impl Stores {
         url: &str,
         connection: Option<&ConnectionRef>,
     ) -> Result<LocationPlan> {
-        let (url, mut secrets) = extract_signatures(view, url)?;
+        let (url, mut secrets) = signatures::extract(url);
         let mut params = BTreeMap::new();
         match connection {
             Some(ConnectionRef::Named { name, .. }) => {
@@ -534,11 +535,10 @@ impl Stores {
         };
         let mut secrets = self.open_all(&owner, &sealed)?;
         // A stage that an earlier version created has its signature in its URL.
-        let (url, signatures) = extract_signatures(view, url)?;
+        let (url, signatures) = signatures::extract(url);
         secrets.extend(signatures);
         let base = Location::parse(&url)?;
         if let Some(azure) = AzureUri::parse(&url) {
-            require_level(view, azure::LEVEL, "an Azure URL that names its account")?;
             azure.complete(&mut params)?;
         }
         let full = if plan.path.is_empty() { base.clone() } else { base.join(&plan.path)? };
@@ -564,7 +564,6 @@ impl Stores {
             declared.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty()).map(alias).collect();
         let policy = self.source_policy(base.kind());
         let spec = StorageSpec { root: base.store_root(), params, secrets, policy };
-        require_known_options(view, &spec)?;
         spec.check_untrusted()?;
         let folders_from = plan.folder_columns.map(|from| match from {
             HivePartitionRoot::BelowBucket => 0,
@@ -629,35 +628,6 @@ impl Stores {
         }
         Ok(())
     }
-}
-
-/// An older coordinator would ignore an option that it does not know, and might write without the KMS key.
-fn require_known_options(view: &dyn ReadView, spec: &StorageSpec) -> Result<()> {
-    let newest =
-        spec.params.keys().chain(spec.secrets.keys()).max_by_key(|option| connection_options::level(option));
-    match newest.map(|option| (option, connection_options::level(option))) {
-        Some((option, level @ 1..)) => {
-            require_level(view, level, &format!("option {}", option.to_uppercase()))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn require_level(view: &dyn ReadView, level: u32, what: &str) -> Result<()> {
-    if feature_level(view)? >= level {
-        return Ok(());
-    }
-    let version = first_version(level);
-    Err(Error::not_supported(format!("{what} until all coordinators run Stevedore {version}"))
-        .retryable(true))
-}
-
-/// Returns the URL to store, and the secrets extracted from it. Nothing is extracted while the cluster may have members
-/// that do not support this.
-pub fn extract_signatures(view: &dyn ReadView, url: &str) -> Result<(String, Signatures)> {
-    let (public, signatures) = signatures::extract(url);
-    let is_sealed = !signatures.is_empty() && feature_level(view)? >= signatures::LEVEL;
-    Ok(if is_sealed { (public, signatures) } else { (url.to_owned(), Signatures::new()) })
 }
 
 /// The directory of a user's personal stage. Other stages are numbered, so the names never collide.

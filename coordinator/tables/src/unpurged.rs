@@ -22,9 +22,6 @@ const CONCURRENCY: usize = 32;
 
 /// Writes the record of a job at the end of its purge. On the last try, a failure is only logged.
 pub async fn record(context: &Context, job: &Job, is_last_try: bool) -> Result<()> {
-    if context.replica.level()? < 3 {
-        return Ok(());
-    }
     let (view, id) = (context.replica.local(), job.id);
     let files = blocking(move || remaining(&*view, id)).await??;
     if files.is_empty() {

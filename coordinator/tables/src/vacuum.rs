@@ -51,7 +51,6 @@ pub async fn run(
     name: Option<&str>,
     is_dry_run: bool,
 ) -> Result<Vec<Report>> {
-    context.replica.require_level(vacuum::LEVEL, "VACUUM DROP TABLE")?;
     let view = context.replica.read().await?;
     let databases = catalog::databases(&*view)?;
     let candidates = blocking(move || vacuum::candidates(&*view)).await??;

@@ -7,6 +7,7 @@ use stevedore_proto::v1::worker_message::Message as ToCoordinator;
 use stevedore_proto::v1::{QueryNotes, ReportChunk, SliceFailed, SliceRef, SliceSpec, WorkerMessage};
 use stevedore_status::{error_diagnostic, error_info};
 use stevedore_types::Error;
+use stevedore_types::feature_level::{RELEASED_LEVEL, first_version};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -94,8 +95,17 @@ pub(super) async fn deliver(
     shutdown: &CancellationToken,
 ) {
     let SliceTask { cancel, counters, mut answers } = task;
-    let (level, scanned) = (spec.feature_level, Arc::clone(&counters.scanned));
+    let scanned = Arc::clone(&counters.scanned);
     let outcome = async {
+        if spec.feature_level < RELEASED_LEVEL {
+            let error = Error::not_supported(format!(
+                "this worker needs coordinators of {} or newer",
+                first_version(RELEASED_LEVEL)
+            ));
+            return Err(error
+                .hint("stop all processes, and start them with the version of the worker")
+                .into());
+        }
         // The semaphore is never closed.
         let _slot = tokio::select! {
             biased;
@@ -122,7 +132,7 @@ pub(super) async fn deliver(
     }
     match outcome {
         Ok(report) => {
-            for chunk in with_notes(report.chunks(&slice, level), scanned.notes()) {
+            for chunk in with_notes(report.chunks(&slice), scanned.notes()) {
                 if !send_chunk(chunk, link, &mut answers, &cancel).await {
                     return;
                 }

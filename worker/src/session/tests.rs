@@ -86,8 +86,12 @@ impl Side {
     }
 
     async fn assign(&self, job: &str) {
-        self.send(FromCoordinator::Assign(SliceSpec { slice: Some(slice(job)), ..SliceSpec::default() }))
-            .await;
+        self.send(FromCoordinator::Assign(SliceSpec {
+            slice: Some(slice(job)),
+            feature_level: stevedore_types::feature_level::KNOWN_LEVEL,
+            ..SliceSpec::default()
+        }))
+        .await;
     }
 
     async fn accept(&self, chunk: &ReportChunk) {

@@ -25,7 +25,6 @@ mod lane;
 mod lineage;
 mod load_sink;
 mod mutate;
-mod older_coordinators;
 mod pass_through;
 mod profile;
 mod reject_buffer;
@@ -49,8 +48,8 @@ use async_trait::async_trait;
 pub use check::Checked;
 use futures::future::BoxFuture;
 use iceberg::spec::{PartitionSpec, Schema};
+pub(crate) use lane::LaneLink;
 pub use lane::LaneResources;
-pub(crate) use lane::{LaneLink, LaneServer};
 use mutate::Mutated;
 pub use report::SliceReport;
 use stevedore_compute::execution::progress::ScanProgress;
@@ -203,7 +202,6 @@ impl SliceRunner {
         counters: &SliceCounters,
         cancel: &CancellationToken,
     ) -> Result<SliceReport, SliceFailure> {
-        older_coordinators::check_operators(&spec)?;
         if let Some(Source::Unload(source)) = &spec.source {
             return self.unload(&spec, source, counters, cancel).await;
         }
@@ -225,10 +223,6 @@ impl SliceRunner {
                         let mut query = query.clone();
                         for (name, value) in &spec.settings {
                             query.settings.entry(name.clone()).or_insert_with(|| value.clone());
-                        }
-                        if spec.feature_level < older_coordinators::CHANGED_AT_LEVEL {
-                            PlanOptions { has_mixed_versions: true, ..PlanOptions::default() }
-                                .add_to(&mut query.settings);
                         }
                         self.insert(&query, target, &parsed.table, sink, counters).await?;
                         Vec::new()

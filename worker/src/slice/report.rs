@@ -30,19 +30,8 @@ pub struct SliceReport {
 }
 
 impl SliceReport {
-    /// Converts the report for coordinators that predate feature levels: removed files are listed among the written ones.
-    fn at_level_0(mut self) -> Self {
-        let removed = self.removed_files.drain(..);
-        self.data_files
-            .extend(removed.map(|location| serde_json::json!({ "removed": location }).to_string()));
-        self.totals.data_files += std::mem::take(&mut self.totals.removed_files);
-        self
-    }
-
-    /// Splits the report into ordered chunks for a cluster at feature level `level`. There is always at least the last chunk,
-    /// which has the totals.
-    pub fn chunks(self, slice: &SliceRef, level: u32) -> Vec<ReportChunk> {
-        let report = if level == 0 { self.at_level_0() } else { self };
+    /// Splits the report into ordered chunks. There is always at least the last chunk, which has the totals.
+    pub fn chunks(self, slice: &SliceRef) -> Vec<ReportChunk> {
         let empty = || ReportChunk { slice: Some(slice.clone()), ..ReportChunk::default() };
         let mut chunks = Vec::new();
         let mut chunk = empty();
@@ -54,7 +43,7 @@ impl SliceReport {
             }
             *bytes += size;
         };
-        for mut file in report.files {
+        for mut file in self.files {
             shorten(&mut file.first_error, ERROR_LENGTH);
             shorten(&mut file.note, NOTE_LENGTH);
             let texts = json_bytes(&file.first_error)
@@ -73,16 +62,16 @@ impl SliceReport {
             make_room(&mut chunk, &mut bytes, size + file.checksum.map_or(0, |_| CHECKSUM_BYTES));
             chunk.files.push(file);
         }
-        for data_file in report.data_files {
+        for data_file in self.data_files {
             make_room(&mut chunk, &mut bytes, json_bytes(&data_file));
             chunk.data_files.push(data_file);
         }
-        for location in report.removed_files {
+        for location in self.removed_files {
             make_room(&mut chunk, &mut bytes, json_bytes(&location));
             chunk.removed_files.push(location);
         }
         chunk.last = true;
-        chunk.totals = Some(report.totals);
+        chunk.totals = Some(self.totals);
         chunks.push(chunk);
         for (sequence, chunk) in chunks.iter_mut().enumerate() {
             chunk.sequence = sequence as u32;
@@ -153,7 +142,7 @@ mod tests {
         let totals = SliceTotals { files: 3000, rows: 7, ..SliceTotals::default() };
         let report = SliceReport { files: files.clone(), data_files: data_files.clone(), ..empty(totals) };
         let slice = SliceRef { job_id: "j".into(), slice: 1, attempt: 1 };
-        let chunks = report.chunks(&slice, KNOWN_LEVEL);
+        let chunks = report.chunks(&slice);
         assert!(chunks.len() > 20);
         assert!(chunks.iter().all(|chunk| chunk.encoded_len() < 48 << 10));
         assert!(chunks.iter().map(|chunk| chunk.sequence).eq(0..chunks.len() as u32));
@@ -199,7 +188,7 @@ mod tests {
         assert!(most <= FILE_BYTES, "{most}");
         let totals = SliceTotals::default();
         let report = SliceReport { files: vec![file; 1000], ..empty(totals) };
-        for chunk in report.chunks(&SliceRef::default(), KNOWN_LEVEL) {
+        for chunk in report.chunks(&SliceRef::default()) {
             assert!(chunk.files.len() * (FILE_BYTES + CHECKSUM_BYTES + text.len() + note.len()) < 48 << 10);
         }
     }
@@ -207,30 +196,8 @@ mod tests {
     #[test]
     fn a_report_of_nothing_is_one_chunk() {
         let report = empty(SliceTotals::default());
-        let chunks = report.chunks(&SliceRef::default(), KNOWN_LEVEL);
+        let chunks = report.chunks(&SliceRef::default());
         assert_eq!(chunks.len(), 1);
         assert!(chunks[0].last);
-    }
-
-    #[test]
-    fn removed_files_are_told_in_the_words_of_the_cluster() {
-        let totals = SliceTotals { data_files: 1, removed_files: 2, ..SliceTotals::default() };
-        let written = "{\"file_path\":\"c\"}".to_owned();
-        let removed_files = vec!["a".to_owned(), "b \"".to_owned()];
-        let report = SliceReport { data_files: vec![written.clone()], removed_files, ..empty(totals) };
-        let chunk_at = |level| report.clone().chunks(&SliceRef::default(), level).pop().unwrap();
-
-        let chunk = chunk_at(1);
-        assert_eq!(
-            (chunk.data_files, chunk.removed_files),
-            (vec![written.clone()], report.removed_files.clone())
-        );
-        assert_eq!(chunk.totals, Some(totals));
-
-        let chunk = chunk_at(0);
-        let old = ["{\"removed\":\"a\"}".to_owned(), "{\"removed\":\"b \\\"\"}".to_owned()];
-        assert_eq!(chunk.data_files, [&[written][..], &old].concat());
-        assert!(chunk.removed_files.is_empty());
-        assert_eq!(chunk.totals, Some(SliceTotals { data_files: 3, ..SliceTotals::default() }));
     }
 }

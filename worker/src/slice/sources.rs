@@ -13,14 +13,10 @@ use stevedore_types::{Error, Result};
 
 use super::{SliceRunner, missing};
 
-/// The feature level that introduced row sources and file checksums.
-const LEVEL: u32 = 2;
-
 impl SliceRunner {
     /// Whether the data files of a slice get the source column.
     pub(super) fn writes_sources(&self, spec: &SliceSpec) -> Result<bool> {
         match &spec.source {
-            _ if spec.feature_level < LEVEL => Ok(false),
             Some(Source::Copy(source)) => {
                 // Version 0.2 planned text files across slices. Such a part cannot number its records.
                 let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;

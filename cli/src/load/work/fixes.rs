@@ -45,7 +45,7 @@ impl Work<'_> {
                 Ok((self.client.fix_request::<LoadFix>(&request).await?, files))
             };
             // If the search fails, the load still has its own error.
-            let Ok((Some(outcome), files)) = self.unless_interrupted(search).await else { break };
+            let Ok((outcome, files)) = self.unless_interrupted(search).await else { break };
             // The failed load drops the table that it has created, so no statement can change it.
             let lacks_table = self.created.load(Ordering::Relaxed) && outcome.needs_table();
             if lacks_table

@@ -27,8 +27,6 @@ async fn send_messages(client: &Client, job_id: &str, notes: Vec<v1::Note>) {
     let request = v1::AddPlanNotesRequest { job_id: job_id.to_owned(), notes };
     if !request.notes.is_empty()
         && let Err(status) = client.diagnostics().add_plan_notes(request).await
-        // Older servers store no warnings.
-        && status.code() != tonic::Code::Unimplemented
     {
         print_note(&format!(
             "some notes are missing from system.load_warnings: {}",

@@ -1,6 +1,6 @@
 //! Recovers diagnostics from the texts of releases up to 0.3.0, which sent and stored none. Those texts are frozen.
 //!
-//! Call it only where such a text arrives: from an older server or worker, or from state that was written below [`LEVEL`](super::LEVEL).
+//! Call it only where such a text arrives: from state that was written below [`LEVEL`](super::LEVEL).
 
 use super::{Code, Diagnostic, Note};
 use crate::{Error, ErrorKind};

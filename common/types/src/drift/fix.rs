@@ -112,11 +112,7 @@ pub struct Fix {
     pub warning: Option<Code>,
 }
 
-impl Change {
-    fn is_new_in_level_6(&self) -> bool {
-        matches!(self, Self::Accept(_) | Self::Retry | Self::SetOnWarning(_) | Self::AllowEmptyFiles { .. })
-    }
-}
+impl Change {}
 
 impl Answer {
     pub fn new(text: impl Into<String>, changes: Vec<Change>) -> Self {
@@ -179,25 +175,6 @@ impl Fix {
         let question =
             Question::about_error(reason, "Will it be corrected, or should it be dismissed?", Vec::new());
         Self::asking(question.recommended_if(is_worthless))
-    }
-
-    /// Without what the state and the clients of feature level 5 do not know.
-    #[must_use]
-    pub fn for_level_5(&self) -> Self {
-        let mut questions = Vec::new();
-        for Question { text, answers, .. } in &self.questions {
-            let known = answers.iter().filter(|answer| !answer.changes.iter().any(Change::is_new_in_level_6));
-            questions.push(Question {
-                text: text.clone(),
-                answers: known.cloned().collect(),
-                ..Question::default()
-            });
-        }
-        Self { changes: self.changes.clone(), questions, warning: None }
-    }
-
-    pub fn is_new_in_level_6(&self) -> bool {
-        self.for_level_5() != *self
     }
 
     /// Whether the file has no rows that an answer should load, so that a newer snapshot makes it obsolete.

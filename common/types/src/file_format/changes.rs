@@ -70,10 +70,6 @@ impl FileFormat {
         }
     }
 
-    pub(super) fn change_level(&self) -> u32 {
-        if self.change_format == Some(ChangeFormat::Debezium) && !self.kind.is_json() { 5 } else { 0 }
-    }
-
     /// Sets the options that CHANGE_FORMAT implies, and refuses those that contradict it.
     pub(super) fn apply_change_format(&mut self) -> Result<()> {
         let Some(producer) = self.change_format else { return Ok(()) };

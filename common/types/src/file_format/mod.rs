@@ -27,9 +27,6 @@ use serde::{Deserialize, Serialize};
 pub use traits::{FormatTraits, Parts, Records};
 pub use values::quoted;
 
-/// An option of this or a later feature level needs that level even if it is set to its default.
-const NAMED_DEFAULTS_LEVEL: u32 = 3;
-
 /// A file format with every option set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileFormat {
@@ -187,37 +184,11 @@ impl FileFormat {
         self.kind.is_delimited() && !self.parse_header
     }
 
-    /// The feature level that a member needs to read files in this format. Older members would ignore some options.
-    pub fn level(&self) -> u32 {
-        let defaults = Self::defaults(self.kind);
-        let mut level = self.kind.traits().level.max(self.unload_level()).max(self.change_level());
-        for row in table::all_rows().filter(|row| row.spec.level > 0) {
-            // Older members cannot print an option that they do not know, even at its default.
-            let is_named = row.spec.level >= NAMED_DEFAULTS_LEVEL && self.is_explicit(row.spec.name);
-            if is_named || (row.differs)(self, &defaults) {
-                level = level.max(row.spec.level);
-            }
-        }
-        // The rest are values that older options have gained.
-        if self.load_only_value().is_some() {
-            level = level.max(2);
-        }
-        let is_new_for_text = self.field_delimiter.is_empty()
-            || !self.null_if.is_empty()
-            || self.missing_field_as != MissingFieldAs::Error;
-        level.max(u32::from(self.kind.is_delimited() && is_new_for_text))
-    }
-
-    /// The feature level that a member needs to write files in this format.
-    pub fn unload_level(&self) -> u32 {
-        let has_new_characters = !['"', '\'', '`'].contains(&self.quote)
+    /// Whether it has a quote, an escape or a line ending that detection would only propose.
+    pub fn has_unusual_syntax(&self) -> bool {
+        !['"', '\'', '`'].contains(&self.quote)
             || self.escape.is_some_and(|escape| escape != '\\')
-            || self.has_long_record_delimiter();
-        if has_new_characters {
-            return 6;
-        }
-        let is_new_codec = matches!(self.compression, Compression::Lz4 | Compression::Snappy);
-        if self.escape_formulas || is_new_codec { 2 } else { 0 }
+            || self.has_long_record_delimiter()
     }
 
     /// An option of this format that unloading cannot honor. All of them need at least feature level 2.

@@ -76,61 +76,61 @@ const GENERAL: &[Row] = rows! {
     "NULL_IF" => null_if: TEXTS, default("()"), "Strings that load as NULL into any type, except inside nested values.";
     "USE_LOGIC_TYPE" => use_logic_type: BOOL, default("TRUE"),
         "FALSE reads dates and times as their stored integers, and Avro's decimals, durations and byte UUIDs as BINARY.";
-    "PARSE_HEADER" => parse_header: BOOL, level(1),
+    "PARSE_HEADER" => parse_header: BOOL,
         "TRUE takes the names of the fields from the first line that is not skipped, and FALSE loads by position. By default, a \
          load recognizes a header by the names of the table's columns.";
-    "COMMENT_PREFIX" => comment_prefix: TEXT, default("''"), level(1),
+    "COMMENT_PREFIX" => comment_prefix: TEXT, default("''"),
         "Skips the lines that start with this text, except inside quotes.";
-    "DECIMAL_SEPARATOR" => decimal_separator: DECIMAL_SEPARATOR, default("'.'"), level(1),
+    "DECIMAL_SEPARATOR" => decimal_separator: DECIMAL_SEPARATOR, default("'.'"),
         "A period or a comma. A comma also allows periods or spaces between thousands.";
-    "DATE_ORDER" => date_order: keyword!(DateOrder), default("YMD"), level(1),
+    "DATE_ORDER" => date_order: keyword!(DateOrder), default("YMD"),
         "DMY reads `31/12/2024` and `31-12-24`. MDY reads `12/31/2024 11:59 PM`.";
-    "EPOCH_UNIT" => epoch_unit: keyword!(EpochUnit), default("AUTO"), level(2),
+    "EPOCH_UNIT" => epoch_unit: keyword!(EpochUnit), default("AUTO"),
         "The unit of numbers that are loaded as timestamps.";
-    "ERROR_ON_UNKNOWN_FIELD" => error_on_unknown_field: BOOL, level(2),
+    "ERROR_ON_UNKNOWN_FIELD" => error_on_unknown_field: BOOL,
         "By default, a field that matches no column stops its file. FALSE drops the field. TRUE rejects only its record in JSON and \
          XML.";
-    "ESCAPE_FORMULAS" => escape_formulas: BOOL, default("FALSE"), level(2),
+    "ESCAPE_FORMULAS" => escape_formulas: BOOL, default("FALSE"),
         "When unloading, keeps a spreadsheet from evaluating strings.";
 };
 
 /// The options that unloading refuses.
 pub(super) const LOAD_ONLY: &[Row] = rows! {
-    "CHANGE_FORMAT" => change_format: CHANGE_FORMAT, level(4), "The envelope of change events that records are unwrapped from.";
-    "CHANGE_VERSION" => change_version: CHANGE_VERSION, default("2"), level(5), "The rules of CHANGE_FORMAT. Only 2 is accepted.";
-    "CHANGE_TIME_FIELD" => change_time_field: TEXT, default("''"), level(5), "The time column of AWS DMS, unless it is dms_timestamp.";
-    "MEMBER_PATTERN" => member_pattern: TEXT, default("''"), level(2), "Selects the members of an archive.";
-    "RECORD_PATH" => record_path: TEXT, default("''"), level(2), "The keys that lead to the array of records, separated by dots.";
-    "ROW_TAG" => row_tag: TEXT, default("''"), level(2), "The XML element that is a row; by default each child of the root.";
-    "SHEET" => sheet: TEXT, default("''"), level(2),
+    "CHANGE_FORMAT" => change_format: CHANGE_FORMAT, "The envelope of change events that records are unwrapped from.";
+    "CHANGE_VERSION" => change_version: CHANGE_VERSION, default("2"), "The rules of CHANGE_FORMAT. Only 2 is accepted.";
+    "CHANGE_TIME_FIELD" => change_time_field: TEXT, default("''"), "The time column of AWS DMS, unless it is dms_timestamp.";
+    "MEMBER_PATTERN" => member_pattern: TEXT, default("''"), "Selects the members of an archive.";
+    "RECORD_PATH" => record_path: TEXT, default("''"), "The keys that lead to the array of records, separated by dots.";
+    "ROW_TAG" => row_tag: TEXT, default("''"), "The XML element that is a row; by default each child of the root.";
+    "SHEET" => sheet: TEXT, default("''"),
         "The name of the sheet, even a hidden one. By default, it is the first visible sheet with values, and the warning \
          `unread_parts` lists the others.";
-    "SHEET_PATTERN" => sheet_pattern: TEXT, default("''"), level(5), "A regular expression for the whole names of visible sheets.";
-    "RANGE" => range: CELL_RANGE, level(2),
+    "SHEET_PATTERN" => sheet_pattern: TEXT, default("''"), "A regular expression for the whole names of visible sheets.";
+    "RANGE" => range: CELL_RANGE,
         "The cells to read: `'B3:F100'`, `'B3:F'`, `'B:F'`, or `'B3'` for everything below and to the right.";
-    "FIELD_WIDTHS" => field_widths: WIDTHS, level(2), "The width of each field of a fixed-width record.";
-    "SKIP_FOOTER" => skip_footer: NUMBER, default("0"), level(2), "The number of records to skip at the end of each file.";
-    "FOOTER_PATTERN" => footer_pattern: TEXT, default("''"), level(2), "Skips the last lines as long as they match.";
-    "SKIP_RULE_LINES" => skip_rule_lines: BOOL, default("FALSE"), level(2), "Skips lines such as `----+---`.";
-    "BRACKET_QUOTES" => bracket_quotes: BOOL, default("FALSE"), level(2), "Reads `[01/May/2024:10:00:00 +0000]` as one field.";
-    "FIELD_GAP" => field_gap: GAP, default("0"), level(2), "The number of spaces between fixed-width fields.";
-    "SKIP_REPEATED_HEADERS" => skip_repeated_headers: BOOL, default("FALSE"), level(2),
+    "FIELD_WIDTHS" => field_widths: WIDTHS, "The width of each field of a fixed-width record.";
+    "SKIP_FOOTER" => skip_footer: NUMBER, default("0"), "The number of records to skip at the end of each file.";
+    "FOOTER_PATTERN" => footer_pattern: TEXT, default("''"), "Skips the last lines as long as they match.";
+    "SKIP_RULE_LINES" => skip_rule_lines: BOOL, default("FALSE"), "Skips lines such as `----+---`.";
+    "BRACKET_QUOTES" => bracket_quotes: BOOL, default("FALSE"), "Reads `[01/May/2024:10:00:00 +0000]` as one field.";
+    "FIELD_GAP" => field_gap: GAP, default("0"), "The number of spaces between fixed-width fields.";
+    "SKIP_REPEATED_HEADERS" => skip_repeated_headers: BOOL, default("FALSE"),
         "Skips later copies of the header, and of the lines that SKIP_HEADER skips.";
-    "HEADER_PREFIX" => header_prefix: TEXT, default("''"), level(2), "Takes the line that starts with this text as the header.";
-    "DATE_FORMAT" => date_format: DATETIME_FORMAT, default("AUTO"), level(2), "The pattern of dates.";
-    "TIMESTAMP_FORMAT" => timestamp_format: DATETIME_FORMAT, default("AUTO"), level(2),
+    "HEADER_PREFIX" => header_prefix: TEXT, default("''"), "Takes the line that starts with this text as the header.";
+    "DATE_FORMAT" => date_format: DATETIME_FORMAT, default("AUTO"), "The pattern of dates.";
+    "TIMESTAMP_FORMAT" => timestamp_format: DATETIME_FORMAT, default("AUTO"),
         "The pattern of timestamps, such as `'DD-MON-YY HH12.MI.SS.FF AM'`.";
-    "THOUSANDS_SEPARATOR" => thousands_separator: TEXT, default("''"), level(2), "A comma, period, space, apostrophe or underscore.";
-    "CURRENCY_SYMBOL" => currency_symbol: TEXT, default("''"), level(2),
+    "THOUSANDS_SEPARATOR" => thousands_separator: TEXT, default("''"), "A comma, period, space, apostrophe or underscore.";
+    "CURRENCY_SYMBOL" => currency_symbol: TEXT, default("''"),
         "One symbol, such as `$` or `EUR`, that may precede or follow a number.";
-    "SKIP_NULL_RECORDS" => skip_null_records: BOOL, default("FALSE"), level(3), "Skips JSON records that are null.";
-    "FIELD_COUNT" => field_count: FIELD_COUNT, level(3), "The number of fields that every record must have.";
-    "ERROR_ON_AMBIGUOUS_NUMBER" => error_on_ambiguous_number: BOOL, default("FALSE"), level(3),
+    "SKIP_NULL_RECORDS" => skip_null_records: BOOL, default("FALSE"), "Skips JSON records that are null.";
+    "FIELD_COUNT" => field_count: FIELD_COUNT, "The number of fields that every record must have.";
+    "ERROR_ON_AMBIGUOUS_NUMBER" => error_on_ambiguous_number: BOOL, default("FALSE"),
         "Rejects a number such as `1.250` unless DECIMAL_SEPARATOR is set. A load does so by default if the delimiter is a \
          semicolon.";
-    "HEADER_PATTERN" => header_pattern: TEXT, default("''"), level(3),
+    "HEADER_PATTERN" => header_pattern: TEXT, default("''"),
         "Takes the first matching line as the header, and skips those above it.";
-    "FLATTEN_OBJECTS" => flatten_objects: BOOL, default("FALSE"), level(6),
+    "FLATTEN_OBJECTS" => flatten_objects: BOOL, default("FALSE"),
         "Reads the members of nested objects as fields, such as `user__login`.";
 };
 

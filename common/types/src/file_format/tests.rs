@@ -90,27 +90,18 @@ fn texts_print_as_literals_of_the_dialect() {
 }
 
 #[test]
-fn options_that_older_workers_would_ignore_need_level_2() {
-    let level = |option| FileFormat::from_options(&options(&[("TYPE", "NDJSON"), option])).unwrap().level();
-    assert_eq!(level(("EPOCH_UNIT", "ms")), 2);
-    assert_eq!(level(("ERROR_ON_UNKNOWN_FIELD", "true")), 2);
-    assert_eq!(level(("EPOCH_UNIT", "auto")), 0);
-}
-
-#[test]
-fn null_records_and_field_counts_need_level_3() {
+fn null_records_and_field_counts_are_printed() {
     for (kind, name, value) in [("JSON", "SKIP_NULL_RECORDS", "true"), ("TSV", "FIELD_COUNT", "4")] {
         let format = FileFormat::from_options(&options(&[("TYPE", kind), (name, value)])).unwrap();
-        assert_eq!((format.level(), format.to_string()), (3, format!("TYPE = {kind} {name} = {value}")));
+        assert_eq!(format.to_string(), format!("TYPE = {kind} {name} = {value}"));
     }
 }
 
 #[test]
-fn change_formats_need_level_4() {
+fn change_formats_are_only_loaded() {
     for (kind, producer) in [("NDJSON", "debezium"), ("CSV", "DMS"), ("AVRO", "DATASTREAM")] {
         let format =
             FileFormat::from_options(&options(&[("TYPE", kind), ("CHANGE_FORMAT", producer)])).unwrap();
-        assert_eq!(format.level(), 4);
         assert_eq!(format.load_only_option(), Some("CHANGE_FORMAT"));
     }
 }
@@ -149,7 +140,6 @@ fn options_for_loading_print_and_need_level_2() {
     ] {
         let format = FileFormat::from_options(&options(&[("TYPE", kind), (name, value)])).unwrap();
         assert_eq!(format.to_string(), format!("TYPE = {kind} {name} = {printed}"));
-        assert_eq!(format.level(), 2, "{format}");
         assert!(format.load_only_option().unwrap().starts_with(name));
     }
 }

@@ -38,8 +38,6 @@ pub struct FormatTraits {
     pub parts: Parts,
     /// Whether COPY INTO a location can write this format.
     pub is_unloaded: bool,
-    /// The feature level that members need to read this format.
-    pub level: u32,
     /// The options that this format accepts.
     pub options: &'static [&'static str],
 }
@@ -72,7 +70,6 @@ const CSV: FormatTraits = FormatTraits {
     // A quoted field may contain a record delimiter, so record boundaries are unknown in the middle of a file.
     parts: Parts::None,
     is_unloaded: true,
-    level: 0,
     options: with_field_options![
         "COMPRESSION",
         "RECORD_DELIMITER",
@@ -126,7 +123,6 @@ const NDJSON: FormatTraits = FormatTraits {
     records: Records::Json,
     parts: Parts::Lines,
     is_unloaded: true,
-    level: 0,
     options: with_value_options![
         "COMPRESSION",
         "NULL_FIELD_AS",
@@ -148,7 +144,6 @@ const JSON: FormatTraits =
 const FIXED_WIDTH: FormatTraits = FormatTraits {
     extensions: &["fwf"],
     is_unloaded: false,
-    level: 2,
     options: with_field_options![
         "COMPRESSION",
         "FIELD_WIDTHS",
@@ -170,7 +165,6 @@ const XLSX: FormatTraits = FormatTraits {
 };
 const XML: FormatTraits = FormatTraits {
     extensions: &["xml"],
-    level: 2,
     options: with_value_options![
         "COMPRESSION",
         "ROW_TAG",
@@ -192,7 +186,6 @@ const PARQUET: FormatTraits = FormatTraits {
     records: Records::Columns,
     parts: Parts::Indexed,
     is_unloaded: true,
-    level: 0,
     options: &[
         "COMPRESSION",
         "MISSING_FIELD_AS",
@@ -260,7 +253,7 @@ impl FormatKind {
     /// Whether no saved format may have this name. Types added after the first release reserve no name, because a cluster may
     /// already have a format called `excel`, and old log entries must apply as they did.
     pub fn is_reserved_name(name: &str) -> bool {
-        Self::parse("TYPE", name).is_ok_and(|kind| kind.traits().level == 0)
+        Self::parse("TYPE", name).is_ok_and(|kind| !matches!(kind, Self::FixedWidth | Self::Xlsx | Self::Xml))
     }
 
     /// The format that a path's extension indicates, ignoring those of compression and tar.

@@ -54,29 +54,17 @@ pub struct OptionSpec {
     pub value_type: ValueType,
     /// In SQL. `None` if the option is unset by default, or if its default is computed.
     pub default: Option<&'static str>,
-    /// The feature level that every member needs before the option can be used.
-    pub level: u32,
-    /// Members of all levels behave as if the option were FALSE, so only TRUE needs `level`.
-    pub needs_level_only_if_true: bool,
     pub description: &'static str,
 }
 
-/// An option of feature level 0 without a default.
+/// An option without a default.
 pub const fn option(name: &'static str, value_type: ValueType, description: &'static str) -> OptionSpec {
-    OptionSpec { name, value_type, default: None, level: 0, needs_level_only_if_true: false, description }
+    OptionSpec { name, value_type, default: None, description }
 }
 
 impl OptionSpec {
     pub const fn default(self, value: &'static str) -> Self {
         Self { default: Some(value), ..self }
-    }
-
-    pub const fn level(self, level: u32) -> Self {
-        Self { level, ..self }
-    }
-
-    pub const fn level_if_true(self, level: u32) -> Self {
-        Self { level, needs_level_only_if_true: true, ..self }
     }
 }
 

@@ -37,26 +37,25 @@ pub const OPTIONS: &[OptionSpec] = &[
     option("TARGET_FILE_SIZE", Size { min: 1 << 20, max: 8 << 30 },
         "The size of data files in bytes. The default is the coordinator's `target_file_bytes`, normally 256 MiB."),
     option(CHANGE_TRACKING, Bool, "Every table tracks its changes, so only TRUE is accepted.").default("TRUE"),
-    option("LOAD_FORMAT", Text, "The format options that the table remembers for later loads.").default("''").level(2),
-    option("COMPRESS_METADATA", Bool, "Writes metadata files with gzip, which older readers may not open.").default("FALSE").level(3),
+    option("LOAD_FORMAT", Text, "The format options that the table remembers for later loads.").default("''"),
+    option("COMPRESS_METADATA", Bool, "Writes metadata files with gzip, which older readers may not open.").default("FALSE"),
     option("WRITE_MODE", WRITE_MODE, "Whether statements rewrite data files or write delete files.")
-        .default("COPY_ON_WRITE").level(3),
-    option("DELETE_MODE", WRITE_MODE, "Overrides WRITE_MODE for DELETE.").level(3),
-    option("UPDATE_MODE", WRITE_MODE, "Overrides WRITE_MODE for UPDATE.").level(3),
-    option("MERGE_MODE", WRITE_MODE, "Overrides WRITE_MODE for MERGE INTO.").level(3),
-    option("DEFER_REWRITES", Bool, "Makes merge-on-read statements leave all rewriting to compaction.").default("FALSE").level(3),
+        .default("COPY_ON_WRITE"),
+    option("DELETE_MODE", WRITE_MODE, "Overrides WRITE_MODE for DELETE."),
+    option("UPDATE_MODE", WRITE_MODE, "Overrides WRITE_MODE for UPDATE."),
+    option("MERGE_MODE", WRITE_MODE, "Overrides WRITE_MODE for MERGE INTO."),
+    option("DEFER_REWRITES", Bool, "Makes merge-on-read statements leave all rewriting to compaction.").default("FALSE"),
     option("STRICT", Bool,
         "TRUE is short for three defaults of the table's loads: `PARSE_HEADER = TRUE`, `LOSSLESS = TRUE`, and in JSON and XML \
-         `MISSING_FIELD_AS = FIELD_DEFAULT`.")
-        .level(4),
+         `MISSING_FIELD_AS = FIELD_DEFAULT`."),
     option("ALLOW_EXTERNAL_REWRITES", Bool, "Lets other engines rewrite loaded rows, which ends REVERT for their files.")
-        .default("FALSE").level(4),
+        .default("FALSE"),
     option("EVOLUTION_REWRITE_LIMIT", Size { min: 0, max: 1 << 50 },
         "The size in bytes up to which schema evolution may rewrite a table to widen a column.")
-        .default("10000000000").level(5),
+        .default("10000000000"),
     option("ALLOW_FORMAT_UPGRADE", Bool, "Lets other engines upgrade the table to Iceberg version 3, which ends REVERT.")
-        .default("FALSE").level(5),
-    option("EDITION", Number { min: 1, max: 2 }, "2 is short for `STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE`.").level(6),
+        .default("FALSE"),
+    option("EDITION", Number { min: 1, max: 2 }, "2 is short for `STRICT = TRUE ENABLE_SCHEMA_EVOLUTION = TRUE`."),
 ];
 
 /// An option and its value, as they are stored.

@@ -42,11 +42,6 @@ pub enum Piece {
     Column(usize, String),
 }
 
-/// The feature level that a writer of a table with these properties needs.
-pub fn level(properties: &HashMap<String, String>) -> u32 {
-    if properties.keys().any(|key| key.starts_with(PREFIX)) { LEVEL } else { 0 }
-}
-
 pub fn key(name: &str) -> String {
     format!("{PREFIX}{name}")
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde::{Deserialize, Serialize};
 
 use super::TableSchema;
-use super::aliases::{self, Aliases};
-use crate::{Error, Result, drift, quote};
+use super::aliases::Aliases;
+use crate::{Error, Result, quote};
 
 pub const NULL_IF_PREFIX: &str = "stevedore.null-if.";
 pub const NULL_IF_LEVEL: u32 = 5;
@@ -111,15 +111,15 @@ impl FieldOptions {
         self.aliases.is_empty() && self.null_markers.is_empty() && self.provisional.is_empty()
     }
 
-    /// The feature level that the attributes need, and the name of the newest one.
-    pub fn required_level(&self) -> Option<(u32, &'static str)> {
+    /// The name of one attribute that is set.
+    pub fn first_attribute(&self) -> Option<&'static str> {
         if !self.provisional.is_empty() {
-            return Some((drift::LEVEL, "PROVISIONAL"));
+            return Some("PROVISIONAL");
         }
         if !self.null_markers.is_empty() {
-            return Some((NULL_IF_LEVEL, "NULL_IF on a column"));
+            return Some("NULL_IF on a column");
         }
-        (!self.aliases.is_empty()).then_some((aliases::LEVEL, "ALIASES"))
+        (!self.aliases.is_empty()).then_some("ALIASES")
     }
 
     /// The attributes of a column in SQL, each after a space.

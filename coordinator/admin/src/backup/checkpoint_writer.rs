@@ -155,15 +155,12 @@ impl Writer {
     }
 
     async fn write(&mut self, may_defer: bool) -> Result<bool> {
-        if self.replica.level()? < LEVEL {
-            return Ok(false);
-        }
         if self.founder.is_none() {
             self.founder = cluster_marker::own_founder(&self.replica, &self.warehouse).await?;
         }
         let Some(founder) = self.founder.clone() else { return Ok(false) };
         let taken_on_ms = self.replica.now_ms() - if self.replica.is_leader() { 0 } else { CLOCK_SKEW_MS };
-        self.replica.handle().read_index().await?;
+        self.replica.read().await?;
         let (view, applied, reads) = self.replica.watched_view();
         self.reads = Some(reads);
         let read = tokio::task::spawn_blocking(move || {

@@ -79,11 +79,9 @@ impl Backups {
     /// version of the state in memory for as long as it is being read.
     ///
     /// # Errors
-    /// Unsupported while a coordinator of an older version may become leader; unavailable; storage.
+    /// Unavailable; storage.
     pub async fn make(&self) -> Result<UnsavedBackup> {
-        // An older leader would not record which files it loads.
-        self.replica.require_level(1, "a backup")?;
-        self.replica.handle().read_index().await?;
+        self.replica.read().await?;
         let view = self.replica.handle().state_view();
         let key = self.keys.sealing();
         let header = Header {

@@ -36,7 +36,7 @@ pub async fn keep_and_report(
     status: Arc<Mutex<BackupStatus>>,
     shutdown: CancellationToken,
 ) {
-    while_leading(backups.replica.status(), shutdown, move |term| {
+    while_leading(backups.replica.clone(), shutdown, move |term| {
         let (backups, status) = (backups.clone(), status.clone());
         async move {
             term.run_until_cancelled(lead(&backups, schedule, &status)).await;
@@ -58,8 +58,7 @@ async fn lead(backups: &Backups, schedule: BackupSchedule, status: &Mutex<Backup
             keys = needed;
             due_ms = 0;
         }
-        // Backups cannot be created at feature level 0, where some coordinators may be too old.
-        if now_ms < due_ms || backups.replica.level().unwrap_or_default() == 0 {
+        if now_ms < due_ms {
             continue;
         }
         due_ms = match round(backups, schedule, now_ms).await {

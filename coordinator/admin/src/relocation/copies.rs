@@ -152,7 +152,6 @@ async fn record_copy(replica: &Replica, here: Place, last_start: Option<Place>) 
         shares_warehouse: original.warehouse == warehouse,
     };
     tracing::warn!("{}; {}", copy.describe(), copy.hint());
-    members::level::try_to_raise(replica).await?;
     replica.propose(Command::RecordCopiedDirectory { copy: Some(copy) }).await?;
     abort_external_refreshes(replica).await
 }

@@ -81,7 +81,6 @@ async fn relocate(replica: &Replica, tables: Tables, files: Files, data_dir: &Pa
         tables = tables.metadata_folders.len(),
         "the warehouse has moved; updating its tables"
     );
-    members::level::try_to_raise(replica).await?;
     // Their delete files name data files by the former root, and are in no manifest yet.
     for job in jobs::live_jobs(&*replica.local())? {
         let error = Error::unavailable("the warehouse was moved while the job ran; nothing was loaded");

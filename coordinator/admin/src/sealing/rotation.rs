@@ -70,7 +70,6 @@ impl Sealing {
     /// no
     /// key other than the active one.
     pub async fn rotate(&self) -> Result<v1::RotateSealingKeyResponse> {
-        self.replica.require_level(LEVEL, "changing the sealing key")?;
         let _one_at_a_time = self.begins.lock().await;
         let used = self.used().await?;
         let is_alone = self.replica.peers().is_empty();
@@ -137,8 +136,8 @@ impl Sealing {
 
     /// Re-encrypts secrets and retires older keys whenever this node is the leader, until shutdown.
     pub async fn keep(self, shutdown: CancellationToken) {
-        let status = self.replica.status();
-        while_leading(status, shutdown, move |term| {
+        let leader = self.replica.clone();
+        while_leading(leader, shutdown, move |term| {
             let sealing = self.clone();
             async move {
                 tokio::select! {
@@ -184,9 +183,6 @@ impl Sealing {
 
     /// Re-encrypts what it can now, and returns what remains.
     async fn reseal(&self) -> Result<PendingRotation> {
-        if self.replica.level()? < LEVEL {
-            return Ok(PendingRotation::default());
-        }
         let used = self.used().await?;
         if used.older.is_empty() {
             return Ok(PendingRotation::default());

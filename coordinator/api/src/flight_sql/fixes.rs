@@ -11,15 +11,13 @@ use stevedore_types::drift::LoadFix;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FixRequest {
-    /// As `ListAll`, without the answers that clients of 0.6.0 cannot read.
-    List,
     /// Returns the `PipeFix` of each group of held files.
     ListAll,
     /// Returns the `LoadFix` for the file that has failed a COPY.
     FixCopy {
         sql: String,
         file: String,
-        /// False from clients of 0.6.0.
+        /// Always true. Coordinators of 0.7.0 omit some answers without it.
         #[serde(default)]
         reads_all_answers: bool,
     },
@@ -58,20 +56,9 @@ impl FixRequest {
     /// `handle` has the caller's session, and no statement.
     pub(super) async fn run(self, engine: &Engine, handle: StatementHandle) -> Result<Value> {
         Ok(match self {
-            Self::List => {
-                let mut fixes = Monitor::new(engine).fixes(&handle.who).await?;
-                for shared in &mut fixes {
-                    shared.fix = shared.fix.for_level_5();
-                }
-                json!(fixes)
-            }
             Self::ListAll => json!(Monitor::new(engine).fixes(&handle.who).await?),
-            Self::FixCopy { sql, file, reads_all_answers } => {
-                let mut outcome = engine.fix_failed_copy(&StatementHandle { sql, ..handle }, &file).await?;
-                if let (LoadFix::Held { fix, .. }, false) = (&mut outcome, reads_all_answers) {
-                    *fix = fix.for_level_5();
-                }
-                json!(outcome)
+            Self::FixCopy { sql, file, .. } => {
+                json!(engine.fix_failed_copy(&StatementHandle { sql, ..handle }, &file).await?)
             }
             Self::GetRemedies { job_id } => {
                 json!(crate::job_service::remedies(

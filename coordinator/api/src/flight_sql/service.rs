@@ -626,7 +626,12 @@ impl FlightSqlService for FlightSql {
                 serde_json::to_vec(&ok_or_status(problems)?).map_err(invalid)?
             }
             FIXES => {
-                let invalid = |e| status_of(Error::invalid(format!("invalid JSON in {FIXES}: {e}")));
+                let invalid = |e| {
+                    status_of(
+                        Error::invalid(format!("invalid JSON in {FIXES}: {e}"))
+                            .hint(concat!("use a client of Stevedore ", env!("CARGO_PKG_VERSION"))),
+                    )
+                };
                 let request: FixRequest = serde_json::from_slice(&action.body).map_err(invalid)?;
                 let (session, _) = self.session(&metadata, &caller).await?;
                 let handle = session.statement(String::new(), None);

@@ -34,6 +34,9 @@ async fn leader(clock: &TestClock, event_buffer: usize) -> Replica {
     node.status().wait_for(|status| status.leads_with_current_state).await.unwrap();
     let peers = Peers::new("test", Peer::unknown(NodeId(1)), &[], Dialer::default()).unwrap();
     let replica = Replica::new(node, peers, Arc::new(clock.clone()));
+    let raise =
+        Command::RaiseLevel { level: stevedore_types::feature_level::KNOWN_LEVEL, version: "0".into() };
+    replica.propose(raise).await.unwrap();
     replica.propose(Command::Bootstrap { cluster_id: "test".to_owned() }).await.unwrap();
     replica
 }

@@ -35,10 +35,7 @@ pub async fn admit(
         let leader = replica.leader().ok_or_else(|| Error::unavailable("the cluster has no leader"))?;
         return replica.peers().join(leader, request).await;
     }
-    // A new cluster has not raised its level yet. Coordinators of every release retry after this kind of error.
-    replica
-        .require_level(LEVEL, "joining a cluster")
-        .map_err(|error| Error::unavailable(error.to_string()))?;
+    let view = replica.read().await?;
     let level = replica.level()?;
     if request.feature_level < level {
         return Err(Error::not_supported(format!(
@@ -56,7 +53,6 @@ pub async fn admit(
         .hint(MISSING_KEY));
     }
     let v1::JoinRequest { name, incarnation, cluster_address, client_address, .. } = request;
-    let view = replica.read().await?;
     let same_name = members::members(&*view)?.into_iter().find(|member| {
         member.removed_on_ms.is_none()
             && member.description.name == name
@@ -106,7 +102,6 @@ async fn still_responds(replica: &Replica, holder: &Member) -> bool {
 /// # Errors
 /// Not found; conflict if too few of the others respond, or if another one is being removed.
 pub async fn remove(replica: &Replica, who: &str) -> Result<()> {
-    replica.require_level(LEVEL, "removing a coordinator")?;
     let view = replica.read().await?;
     let known = members::members(&*view)?;
     let member = find(&known, who)?;
@@ -181,7 +176,6 @@ fn check_removal(
 
 /// Allows a coordinator with this name to join again. Returns whether it had been removed.
 pub async fn allow(replica: &Replica, name: &str) -> Result<bool> {
-    replica.require_level(LEVEL, "adding a coordinator")?;
     let command = Command::Member(MemberCommand::Allow { name: name.to_owned() });
     Ok(matches!(replica.propose(command).await?, CommandResult::Dropped { existed: true }))
 }

@@ -90,7 +90,7 @@ fn describe(replica: &Replica, me: &Peer) -> Description {
 /// Records this coordinator's identity and addresses in the state, if they differ from what is recorded.
 async fn announce(replica: &Replica, known: Option<&Member>) -> Result<()> {
     let description = describe(replica, replica.peers().me());
-    if replica.level()? == 0 || known.is_some_and(|known| known.description == description) {
+    if known.is_some_and(|known| known.description == description) {
         return Ok(());
     }
     let command = MemberCommand::Describe { id: replica.id(), description };

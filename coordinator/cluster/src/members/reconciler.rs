@@ -34,8 +34,8 @@ enum Step {
 
 /// Reconciles the group whenever this node is the leader, until shutdown.
 pub async fn reconcile_while_leader(replica: Replica, shutdown: CancellationToken) {
-    let status = replica.status();
-    while_leading(status, shutdown, move |term| reconcile_group(replica.clone(), term)).await;
+    let leader = replica.clone();
+    while_leading(leader, shutdown, move |term| reconcile_group(replica.clone(), term)).await;
 }
 
 async fn reconcile_group(replica: Replica, term: CancellationToken) {

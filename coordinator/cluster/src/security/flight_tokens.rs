@@ -37,19 +37,11 @@ impl FlightTokens {
         self.0.changed_from(key_id).await;
     }
 
-    /// The Flight token of a worker process that registered under a key. `incarnation` is empty for workers that registered
-    /// while the cluster had members of version 0.1; these all share one token.
+    /// The Flight token of a worker process that registered under a key.
     pub fn of(&self, worker: &WorkerId, incarnation: &str, key_id: &str) -> Secret<String> {
         let key = self.0.get(key_id).unwrap_or_else(|| self.0.sealing());
-        match incarnation {
-            "" => key.derive("the workers' Flight services"),
-            _ => {
-                let length = incarnation.len();
-                key.derive(&format!(
-                    "the Flight service of process {length}:{incarnation} of worker {worker}"
-                ))
-            }
-        }
+        let length = incarnation.len();
+        key.derive(&format!("the Flight service of process {length}:{incarnation} of worker {worker}"))
     }
 }
 

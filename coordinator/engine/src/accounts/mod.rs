@@ -27,12 +27,12 @@ use stevedore_types::{Error, Result, quote};
 
 use crate::statement_results::Proposer;
 
-/// The privileges that a statement names for an object of this kind. ALL means those of the cluster's feature level.
-fn privileges_on(kind: Kind, named: &[Privilege], level: u32) -> Result<BTreeSet<Privilege>> {
+/// The privileges that a statement names for an object of this kind.
+fn privileges_on(kind: Kind, named: &[Privilege]) -> Result<BTreeSet<Privilege>> {
     let possible: Vec<Privilege> =
         kind.privileges().iter().copied().filter(|privilege| *privilege != Privilege::Ownership).collect();
     if named.is_empty() && !possible.is_empty() {
-        return Ok(possible.into_iter().filter(|privilege| privilege.level() <= level).collect());
+        return Ok(possible.into_iter().collect());
     }
     let names: Vec<&str> = possible.iter().map(|privilege| privilege.as_str()).collect();
     let allowed = match names.is_empty() {
@@ -197,7 +197,7 @@ impl AccountStatements {
             }
             Granted::Privileges { privileges, on } => {
                 let object = self.object_of(handle, on).await?;
-                let privileges = privileges_on(object.kind(), privileges, self.replica.level()?)?;
+                let privileges = privileges_on(object.kind(), privileges)?;
                 AccountCommand::Grant { object, privileges, to }
             }
         };
@@ -211,7 +211,7 @@ impl AccountStatements {
             Granted::Ownership(_) => return Err(Error::not_supported("REVOKE OWNERSHIP")),
             Granted::Privileges { privileges, on } => {
                 let object = self.object_of(handle, on).await?;
-                let privileges = privileges_on(object.kind(), privileges, self.replica.level()?)?;
+                let privileges = privileges_on(object.kind(), privileges)?;
                 AccountCommand::Revoke { object, privileges, from }
             }
         };
@@ -224,7 +224,6 @@ impl AccountStatements {
         grant: IntegrationGrant,
     ) -> Result<Execution> {
         let name = &grant.name;
-        self.replica.require_level(sponsors::LEVEL, "privileges on an integration")?;
         if event_source(&*self.replica.read().await?, name)?.is_some() {
             return Err(Error::not_supported(format!("privileges on '{name}', which is not a webhook"))
                 .hint("its events need ACCESS CONNECTION on the connection of its queue, or SUPER on *.*"));
@@ -267,19 +266,4 @@ impl AccountStatements {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn grant_all_stays_within_the_feature_level() -> Result<()> {
-        for (named, cluster_level, needed) in [(&[][..], 1, 1), (&[], 2, 2), (&[Privilege::CreatePipe], 1, 2)]
-        {
-            let privileges = privileges_on(Kind::Everything, named, cluster_level)?;
-            let grant = AccountCommand::Grant {
-                object: Object::Everything,
-                privileges,
-                to: Grantee::Role("r".into()),
-            };
-            assert_eq!(Command::Account(grant).level(), needed, "{named:?} at level {cluster_level}");
-        }
-        Ok(())
-    }
 }

@@ -216,7 +216,7 @@ impl Server for PlanningServer<'_> {
                     .map(|stage| copy_options_of(&stage.copy_options))
                     .transpose()?
                     .unwrap_or_default(),
-                feature_level: Some(self.engine.replica.level()?),
+
                 kind_by_name: None,
                 url_keys,
                 ..table.map(|table| self.table_settings(table)).transpose()?.unwrap_or_default()

@@ -41,7 +41,7 @@ pub(crate) async fn check_stage_reads(
         let note = Note::new(Code::NO_MATCHING_FILE, source.no_match_note().await);
         engine.workers.put_notes(handle.id, &handle.user, vec![note]);
     }
-    let search = Box::pin(find_outer_name(engine, handle, spec, target.is_some()));
+    let search = Box::pin(find_outer_name(engine, handle, spec));
     let Some(OuterName { name, is_selected_for_in }) = search.await? else { return Ok(()) };
     let (problem, remedy) = if is_selected_for_in {
         (
@@ -69,7 +69,6 @@ async fn find_outer_name(
     engine: &Engine,
     handle: &StatementHandle,
     spec: &QuerySpec,
-    is_required: bool,
 ) -> Result<Option<OuterName>> {
     let mut locations = Vec::new();
     for relation in &spec.relations {
@@ -90,28 +89,6 @@ async fn find_outer_name(
         return Ok(None);
     }
     let group = handle.group()?;
-    if engine.workers.has_only_workers_without_facts(&group).await
-        && (!is_required || are_uncorrelated(engine, handle, spec, subqueries).await?)
-    {
-        return Ok(None);
-    }
-    Ok(run_cancellable(engine, handle, engine.workers.query_facts(&group, spec)).await?.outer_name)
-}
 
-/// Keeps most statements running during an upgrade from 0.5: a subquery that can be planned alone has no outer names.
-async fn are_uncorrelated(
-    engine: &Engine,
-    handle: &StatementHandle,
-    spec: &QuerySpec,
-    subqueries: Vec<String>,
-) -> Result<bool> {
-    for sql in subqueries {
-        let alone = QuerySpec { sql, parameters: Vec::new(), ..spec.clone() };
-        match engine.workers.describe(&handle.group()?, &alone).await {
-            Err(error) if error.kind() == ErrorKind::Unavailable => return Err(error),
-            Err(_) => return Ok(false),
-            Ok(_) => {}
-        }
-    }
-    Ok(true)
+    Ok(run_cancellable(engine, handle, engine.workers.query_facts(&group, spec)).await?.outer_name)
 }

@@ -134,7 +134,6 @@ impl CommitTables<'_> {
             check_foreign_commit(view, table.id, &base.metadata, &plan)?;
         }
         let ExternalPlan { pending, metadata, replaces, privileges, lost_sources } = plan;
-        replica.require_level(checks::level(metadata.properties()), "a CHECK constraint")?;
         let comment = metadata.properties().get(COMMENT);
         let is_new_comment = comment != base.metadata.properties().get(COMMENT);
         let comment = comment.cloned().unwrap_or_default();
@@ -157,12 +156,8 @@ impl CommitTables<'_> {
         let warning = upgrade
             .map(|message| (Code::UPGRADED_FORMAT, message))
             .or(loss.map(|message| (Code::LOST_SOURCES, message)));
-        let stores_warnings = replica.level()? >= WARNINGS_LEVEL;
-        let warning = warning.filter(|_| stores_warnings).map(|(code, message)| CommitWarning {
-            table: table.id,
-            code,
-            message,
-        });
+
+        let warning = warning.map(|(code, message)| CommitWarning { table: table.id, code, message });
         let kind = match replaces {
             true => TableChangeKind::Truncate,
             false => TableChangeKind::Alter { comment: is_new_comment.then_some(comment) },

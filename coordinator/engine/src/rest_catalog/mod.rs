@@ -114,7 +114,6 @@ impl RestCatalog {
         entry: &mut Entry,
     ) -> Result<Option<Authorized>> {
         let rights = self.access.rights(&handle.who).await?;
-        self.context.replica.require_level(2, "a change through the Iceberg REST catalog")?;
         if let Some(first) = statements::result(&**rights.view(), &key_of(handle))? {
             return first.into_result().map(|_| None);
         }

@@ -37,10 +37,7 @@ pub(crate) async fn run(
     // Authorization has brought the local state up to date.
     let find = |procedure: ProcedureRef| definition::find(&*engine.replica.local(), &procedure);
     let command = match statement {
-        ProcedureStatement::Create(create) => {
-            engine.replica.require_level(procedures::LEVEL, "CREATE PROCEDURE")?;
-            definition::command(&create)?
-        }
+        ProcedureStatement::Create(create) => definition::command(&create)?,
         ProcedureStatement::Drop { procedure, if_exists } => match find(procedure) {
             Ok(found) => ProcedureCommand::Drop { name: found.definition.name, id: found.id },
             Err(error) if if_exists && error.kind() == ErrorKind::NotFound => return Ok(Execution::nothing()),

@@ -33,7 +33,6 @@ pub(crate) async fn submit(
     handle: &StatementHandle,
     key: Option<&str>,
 ) -> Result<SubmittedJob> {
-    engine.replica.require_level(procedures::LEVEL, "SQL scripting")?;
     check_storable(&handle.sql)?;
     stevedore_parser::scripting::compile(&handle.sql, &[])?;
     if let Some(key) = key

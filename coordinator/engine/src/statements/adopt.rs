@@ -25,7 +25,6 @@ impl Engine {
         handle: &StatementHandle,
         adopt: &AdoptFiles,
     ) -> Result<Execution> {
-        self.replica.require_level(3, "ALTER PIPE … ADOPT")?;
         let before_ms = adopt.before.as_ref().map(|text| time_of_text(handle, "BEFORE", text)).transpose()?;
         let Some(mut pipe) = find_pipe(&*handle.state(&self.replica).await?, &adopt.pipe, adopt.if_exists)?
         else {

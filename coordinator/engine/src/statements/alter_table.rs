@@ -252,9 +252,8 @@ impl Engine {
         self.change_table(handle, table, TableChangeKind::Alter { comment: None }, edit).await
     }
 
-    /// An older leader could not refresh a keyed table after such a rename, which is refused without the alias.
     async fn keeps_old_name(&self, table: &ResolvedTable, column: &str) -> Result<bool> {
-        if table.external.is_some() || self.replica.level()? < FOLLOWER_LEVEL {
+        if table.external.is_some() {
             return Ok(false);
         }
         let metadata = self.tables.metadata_of(table).await?;
@@ -296,12 +295,6 @@ impl Engine {
         self.proposer.command(handle, command).await
     }
 
-    pub(super) fn require_known_table_options(&self, options: &BTreeMap<String, String>) -> Result<()> {
-        options
-            .keys()
-            .try_for_each(|name| self.replica.require_level(options::level(name), &name.to_uppercase()))
-    }
-
     pub(crate) async fn set_table_options(
         &self,
         handle: &StatementHandle,
@@ -310,7 +303,6 @@ impl Engine {
         options: Vec<(String, String)>,
     ) -> Result<Execution> {
         let mut options = options::checked(&options)?;
-        self.require_known_table_options(&options)?;
         let Some(table) = self.table_to_alter(handle, table, if_exists).await? else {
             return Ok(Execution::nothing());
         };

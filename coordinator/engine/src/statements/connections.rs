@@ -22,9 +22,6 @@ impl Engine {
         mode: CreateMode,
         options: StoreOptions,
     ) -> Result<Command> {
-        for option in options.params.keys().chain(options.secrets.keys()) {
-            self.replica.require_level(connection_options::level(option), &option.to_uppercase())?;
-        }
         let (if_not_exists, or_replace) = mode_flags(mode);
         let secrets = self.stores.seal_all(&connection_owner(&name), &options.secrets)?;
         Ok(Command::CreateConnection {
@@ -42,7 +39,6 @@ impl Engine {
         handle: &StatementHandle,
         alter: AlterConnection,
     ) -> Result<Execution> {
-        self.replica.require_level(2, "ALTER CONNECTION")?;
         let view = self.replica.read().await?;
         if alter.if_exists && catalog::connection(&*view, &alter.name)?.is_none() {
             return Ok(Execution::nothing());

@@ -30,11 +30,9 @@ impl Engine {
         if_exists: bool,
         change: &ConstraintChange,
     ) -> Result<Execution> {
-        if let Some((level, attribute)) = change.field_options().and_then(FieldOptions::required_level) {
-            self.replica.require_level(level, attribute)?;
+        if change.field_options().and_then(FieldOptions::first_attribute).is_some() {
             self.wait_for_column_rewrite(handle, table).await?;
         }
-        self.replica.require_level(LEVEL, "a CHECK constraint")?;
         let name = table;
         if let Some(table) = self.table_to_alter(handle, name, if_exists).await? {
             stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
@@ -100,8 +98,7 @@ impl Engine {
         if create.table.database.as_ref().is_some_and(|database| database.contains('.')) {
             refuse_provisional(&field_options)?;
         }
-        if let Some((level, attribute)) = field_options.required_level() {
-            self.replica.require_level(level, attribute)?;
+        if field_options.first_attribute().is_some() {
             let metadata = constraints::add_to_new(new, &create.table.name, Vec::new())?;
             new.properties.extend(
                 field_options
@@ -111,7 +108,6 @@ impl Engine {
         if !create.has_checks() {
             return Ok(());
         }
-        self.replica.require_level(LEVEL, "a CHECK constraint")?;
         let metadata = constraints::add_to_new(new, &create.table.name, create.checks()?)?;
         if create.like.is_none() {
             Relay(self, handle).run(compile_request(&metadata, &create.table.name)?).await?;

@@ -61,14 +61,6 @@ pub(super) fn definition(
     Ok((new, options))
 }
 
-/// The columns of CLUSTER BY, if the cluster supports it.
-pub(super) fn cluster_key(engine: &Engine, create: &CreateTable) -> Result<Vec<String>> {
-    if !create.cluster_by.is_empty() {
-        engine.replica.require_level(LAYOUT_LEVEL, "CLUSTER BY")?;
-    }
-    create.cluster_key()
-}
-
 /// Applies IF NOT EXISTS to the result of creating an external table.
 pub(super) fn unless_existing<T>(created: Result<T>, create: &CreateTable) -> Result<Option<T>> {
     match created {
@@ -92,14 +84,13 @@ impl Engine {
             return Err(Error::denied(format!("database '{database}' is read-only")));
         }
         let (mut new, options) = definition(create, columns)?;
-        self.require_known_table_options(&options)?;
         self.add_constraints(handle, create, &mut new).await?;
         let view = self.replica.local();
         existing_database(&*view, database)?;
         let database = catalog::database(&*view, database)?.ok_or_else(|| no_database(database))?;
         new.location = table_location(&*view, self.stores.warehouse(), &database, &create.table.name)?;
         drop(view);
-        Ok((self.committer.create_clustered_table(&new, &cluster_key(self, create)?).await?, options))
+        Ok((self.committer.create_clustered_table(&new, &create.cluster_key()?).await?, options))
     }
 
     pub(crate) async fn create_table(
@@ -173,7 +164,7 @@ impl Engine {
     ) -> Result<CommandResult> {
         let table = self.write_empty_table(handle, create).await?;
         let metadata_location = table.metadata_location.clone();
-        let proposal = self.proposer.submit_command(handle, 1, command(table)).await;
+        let proposal = self.proposer.submit_command(handle, command(table)).await;
         if let Proposal::NotApplied(_) = proposal {
             self.committer.discard_files(&[metadata_location]).await;
         }

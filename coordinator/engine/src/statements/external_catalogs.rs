@@ -73,7 +73,6 @@ impl Engine {
         mode: CreateMode,
         options: CatalogOptions,
     ) -> Result<Execution> {
-        self.replica.require_level(2, "CREATE CATALOG")?;
         let (if_not_exists, or_replace) = mode_flags(mode);
         let rights = self.access.rights(&handle.who).await?;
         if or_replace || external_catalogs::catalog(&**rights.view(), &name)?.is_none() {

@@ -48,7 +48,6 @@ pub(super) struct BoundKeyed {
 impl KeyedStatements<'_> {
     pub(crate) async fn run(self, statement: &KeyedStatement) -> Result<Execution> {
         let Self { engine, handle } = self;
-        engine.replica.require_level(3, "a keyed table")?;
         let context = &engine.context();
         match (&statement.action, self.existing(statement).await?) {
             (KeyedAction::Create(create), _) => self.create(create).await,
@@ -142,7 +141,7 @@ impl KeyedStatements<'_> {
         let bound = self.bind(create).await?;
         engine.expect_workers(Some(bound.options.warehouse.as_str())).await?;
         let changes = keyed::record(&*engine.replica.local(), bound.definition.change_table)?;
-        if external.is_none() && changes.snapshot_id.is_some() && engine.replica.level()? >= BUILD_LEVEL {
+        if external.is_none() && changes.snapshot_id.is_some() {
             self.require_privileges_again(create).await?;
             self.start_build(bound, job).await?;
             return Ok(true);
@@ -238,7 +237,6 @@ impl KeyedStatements<'_> {
     /// A running refresh would commit rows under the earlier definition, so this waits for it.
     async fn add_delete_when(&self, keyed: &KeyedTable, condition: &Check) -> Result<Execution> {
         let Self { engine, handle } = *self;
-        engine.replica.require_level(ACCEPTANCE_LEVEL, "ALTER TABLE … ADD DELETE WHEN")?;
         self.require_on_changes(keyed, Privilege::Select).await?;
         let context = &engine.context();
         let worker = Relay(engine, handle);

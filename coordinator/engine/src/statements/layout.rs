@@ -28,7 +28,6 @@ pub(crate) async fn alter_layout(
     if_exists: bool,
     change: &LayoutChange,
 ) -> Result<Execution> {
-    engine.replica.require_level(LAYOUT_LEVEL, change.statement_name())?;
     engine.wait_for_column_rewrite(handle, name).await?;
     let Some(table) = engine.table_to_alter(handle, name, if_exists).await? else {
         return Ok(Execution::nothing());

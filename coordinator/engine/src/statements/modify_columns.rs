@@ -11,7 +11,6 @@ use stevedore_bind::names::qualified;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
 use stevedore_detect::remembered::stored_format;
-use stevedore_jobs::constraints::require_not_null_level;
 use stevedore_jobs::keyed::type_change::{check_followers, refresh_followers};
 use stevedore_jobs::planner::plan::{ColumnRewritePlan, JobPlan};
 use stevedore_parser::ast::{ConstraintChange, ObjectRef};
@@ -181,10 +180,7 @@ pub(super) async fn plan_rewrite(
         return Err(Error::not_supported(format!("{REWRITE}, in an external catalog"))
             .hint("add a column and fill it, or load a table of Stevedore's own, which an external table follows FROM CHANGES"));
     }
-    engine.replica.require_level(2, REWRITE)?;
-    if adds_not_null(metadata, changes)? {
-        require_not_null_level(&engine.replica)?;
-    }
+
     let mut needs = Needs::default();
     // An error shows the value that does not fit.
     if !columns.is_empty() {
@@ -199,19 +195,11 @@ pub(super) async fn plan_rewrite(
 
     let mut options = PlanOptions { lossy_columns: request.lossy_columns.to_vec(), ..PlanOptions::default() };
     let schema = TableSchema::from_metadata(metadata)?;
-    if columns.iter().filter_map(|new| schema.column(&new.name)).any(|old| has_parts(&old.ty)) {
-        engine
-            .replica
-            .require_level(NESTED_CONVERSION_LEVEL, "a type change that rewrites a nested column")?;
-    }
     let is_string = |new: &Column| schema.column(&new.name).is_some_and(|old| old.ty == SqlType::String);
     let load_format = request.load_format(&table.options);
-    if !load_format.is_empty() && columns.iter().any(is_string) && engine.replica.level()? >= FORMAT_LEVEL {
+    if !load_format.is_empty() && columns.iter().any(is_string) {
         let format = stored_format(load_format).map_err(|error| with_format_remedy(&error))?;
         options.text_format = Some(serde_json::json!(format).to_string());
-    }
-    if !request.lossy_columns.is_empty() {
-        engine.replica.require_level(FORMAT_LEVEL, "ALTER COLUMN with USING")?;
     }
     let mut settings = handle.settings.clone();
     super::copy::timezone::inherit(&mut settings, &table.options)?;
@@ -272,9 +260,6 @@ pub(super) async fn finish_rewrite(
     let Some(rejected) = error.diagnostic().filter(|found| found.code == Code::INVALID_VALUE) else {
         return Err(error);
     };
-    if engine.replica.level()? < FORMAT_LEVEL {
-        return Err(error);
-    }
     let (database, name) = qualified(handle, request.name);
     let table = catalog::table(&*engine.replica.local(), &database, &name)?;
     let options = table.map(|table| table.options).unwrap_or_default();

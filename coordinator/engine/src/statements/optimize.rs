@@ -47,7 +47,6 @@ impl Engine {
         what: OptimizeWhat,
         dry_run: bool,
     ) -> Result<Execution> {
-        self.replica.require_level(1, "OPTIMIZE TABLE")?;
         let (database, name) = qualified(handle, table);
         let name = format!("{database}.{name}");
         let context = self.context();

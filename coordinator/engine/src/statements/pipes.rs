@@ -109,7 +109,6 @@ impl Engine {
                 self.queued_files(handle).await
             }
             PipeStatement::Drop { name, if_exists } => {
-                self.replica.require_level(2, "DROP PIPE")?;
                 let drop = PipeCommand::Drop { name: name.clone(), if_exists: *if_exists };
                 self.proposer.command(handle, Command::Pipe(drop)).await
             }
@@ -124,7 +123,6 @@ impl Engine {
         create: &CreatePipe,
         warehouse: Option<&str>,
     ) -> Result<Execution> {
-        self.replica.require_level(2, "CREATE PIPE")?;
         let command = self.bind_create_pipe(handle, create).await?;
         if matches!(command, Command::Noop) {
             return Ok(Execution::nothing());
@@ -265,7 +263,6 @@ impl Engine {
         handle: &StatementHandle,
         dismiss: &DismissFiles,
     ) -> Result<Execution> {
-        self.replica.require_level(pipes::DISMISSAL_LEVEL, "ALTER PIPE … DISMISS")?;
         let pipe = find_pipe(&*handle.state(&self.replica).await?, &dismiss.pipe, dismiss.if_exists)?;
         if let Some(pipe) = pipe {
             let binder = PipeBinder::new(self);

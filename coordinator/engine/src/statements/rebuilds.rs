@@ -41,7 +41,6 @@ pub(crate) async fn swap(
     other: &ObjectRef,
 ) -> Result<Execution> {
     const STATEMENT: &str = "ALTER TABLE … SWAP WITH";
-    engine.replica.require_level(rebuilds::LEVEL, STATEMENT)?;
     let Some(first) = engine.table_to_alter(handle, table, if_exists).await? else {
         return Ok(Execution::nothing());
     };
@@ -104,7 +103,6 @@ pub(crate) async fn adopt_into_table(
     statement: &TableAdoption,
 ) -> Result<Execution> {
     const STATEMENT: &str = "ALTER TABLE … ADOPT";
-    engine.replica.require_level(rebuilds::LEVEL, STATEMENT)?;
     let before_ms = statement.before.as_ref().map(|text| time_of_text(handle, "BEFORE", text)).transpose()?;
     let Some(table) = engine.table_to_alter(handle, &statement.table, statement.if_exists).await? else {
         return adopt::result(0);

@@ -85,7 +85,6 @@ impl Engine {
         handle: &StatementHandle,
         revert: &Revert,
     ) -> Result<(Table, LoadsToRevert)> {
-        self.replica.require_level(2, "REVERT")?;
         let table = existing_table(&*self.replica.read().await?, handle, &revert.table)?;
         stevedore_state::keyed::check_writable(&*self.replica.local(), table.id)?;
         let names = match &revert.target {

@@ -8,7 +8,6 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::worker_level;
 use stevedore_jobs::maintenance::compaction::{self, Rewrite};
 use stevedore_parser::ast::ObjectRef;
-use stevedore_state::worker_level::UNLISTED_COLUMNS;
 use stevedore_types::feature_level::first_version;
 use stevedore_types::{Error, ErrorKind, Result};
 
@@ -25,14 +24,7 @@ impl Engine {
         table: &ObjectRef,
         dry_run: bool,
     ) -> Result<Execution> {
-        self.replica.require_level(UNLISTED_COLUMNS, "OPTIMIZE TABLE REWRITE")?;
         let context = self.context();
-        if !dry_run && !worker_level::raise(&self.replica, &context.directory).await? {
-            let version = first_version(UNLISTED_COLUMNS);
-            return Err(Error::not_supported("OPTIMIZE TABLE REWRITE before all workers are upgraded").hint(
-                format!("run only workers of Stevedore {version} or newer; system.workers lists them"),
-            ));
-        }
         let current = existing_table(&*self.replica.read().await?, handle, table)?;
         let rewrite = Rewrite::of(&context, &current).await?;
         if !dry_run {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use stevedore_access::Needs;
 use stevedore_bind::execution::Execution;
-use stevedore_bind::formats::{copy_options_of, named_format, option_pairs, require_known_options};
+use stevedore_bind::formats::{copy_options_of, named_format, option_pairs};
 use stevedore_bind::names::mode_flags;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_cluster::security::audit::Entry;
@@ -17,8 +17,8 @@ use stevedore_state::command::{Command, StageChange};
 use stevedore_state::result::CommandResult;
 use stevedore_state::sealing::stage_owner;
 use stevedore_state::view::ReadView;
-use stevedore_tables::stores::extract_signatures;
 use stevedore_types::file_format::FormatKind;
+use stevedore_types::location::signatures;
 use stevedore_types::location::{Location, signatures};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::store_kind::StoreKind;
@@ -65,7 +65,7 @@ impl Engine {
 
     /// The URL that a stage stores and, if it was signed, the source that holds its secrets.
     fn seal_url(&self, view: &dyn ReadView, stage: &str, url: &str) -> Result<(String, Option<StageSource>)> {
-        let (url, secrets) = extract_signatures(view, url)?;
+        let (url, secrets) = signatures::extract(url);
         if secrets.is_empty() {
             return Ok((url, None));
         }
@@ -100,7 +100,6 @@ impl Engine {
         };
         let file_format =
             create.file_format.as_ref().map(|format| stage_format(&*view, format)).transpose()?;
-        require_known_options(&self.replica, &create.copy_options)?;
         Box::pin(self.check_purge_to_of_stage(handle, &create.name, &kind, &create.copy_options)).await?;
         Ok(Command::CreateStage {
             name: create.name.clone(),
@@ -179,7 +178,6 @@ impl Engine {
             changes.push(StageChange::SetFileFormat(stage_format(&*view, format)?));
         }
         if let Some(options) = &alter.copy_options {
-            require_known_options(&self.replica, options)?;
             if stage.is_some() {
                 let kind = url
                     .zip(source)

@@ -74,13 +74,6 @@ fn check_body(body: &str) -> Result<()> {
     Ok(())
 }
 
-fn check_level(engine: &Engine, body: &str) -> Result<()> {
-    if stevedore_parser::task::is_procedural(body) {
-        engine.replica.require_level(procedures::LEVEL, "SQL scripting")?;
-    }
-    Ok(())
-}
-
 /// Rejects statements that a task cannot run. The task chooses the workers of a run, not its statements, and a coordinator that
 /// resumes a run does not know its variables.
 pub(crate) fn check_fits_task(statement: &Statement) -> Result<()> {
@@ -271,14 +264,6 @@ pub(super) fn alter_command(
     })
 }
 
-/// Checks that the cluster can run a task with these options.
-async fn check_cluster(engine: &Engine, options: &TaskOptions) -> Result<()> {
-    for (name, value) in options.settings.iter().filter(|(name, _)| name == null_order::SETTING) {
-        engine.replica.require_level(null_order::level(Some(value)), name)?;
-    }
-    engine.expect_workers(options.warehouse.as_deref()).await
-}
-
 impl Engine {
     /// A note for the client about a task statement: that its warehouse has no workers yet.
     pub(crate) async fn note_of_task(&self, statement: &Statement) -> Result<Option<String>> {
@@ -296,14 +281,13 @@ impl Engine {
         handle: &StatementHandle,
         create: &CreateTask,
     ) -> Result<Execution> {
-        check_cluster(self, &create.options).await?;
+        self.expect_workers(create.options.warehouse.as_deref()).await?;
         self.proposer.command(handle, self.bind_task(handle, create).await?).await
     }
 
     pub(super) async fn bind_task(&self, handle: &StatementHandle, create: &CreateTask) -> Result<Command> {
         let view = self.replica.read().await?;
         check_body(&create.body)?;
-        check_level(self, &create.body)?;
         create.condition.as_deref().map_or(Ok(()), check_no_secret)?;
         let mut definition = TaskDefinition {
             database: handle.database.clone(),
@@ -337,7 +321,7 @@ impl Engine {
             let view = self.replica.read().await?;
             let Some(command) = command(&*view)? else { return Ok(Execution::nothing()) };
             drop(view);
-            match self.proposer.submit_command(handle, sequence, command.into()).await.into_result() {
+            match self.proposer.submit_command(handle, command.into()).await.into_result() {
                 Err(error) if error.is_lost_race() && sequence < TRIES => sequence += 1,
                 result => return result.map(|_| Execution::nothing()),
             }
@@ -346,7 +330,7 @@ impl Engine {
 
     pub(crate) async fn alter_task(&self, handle: &StatementHandle, alter: &AlterTask) -> Result<Execution> {
         if let AlterTaskAction::Set(options) = &alter.action {
-            check_cluster(self, options).await?;
+            self.expect_workers(options.warehouse.as_deref()).await?;
         }
         self.read_and_propose(handle, |view| {
             let mut task = match tasks::require_task(view, &alter.name) {
@@ -354,7 +338,6 @@ impl Engine {
                 task => task?,
             };
             let (definition, started) = altered(view, &task, &alter.action)?;
-            check_level(self, &definition.body)?;
             if alter.action == AlterTaskAction::Resume && has_trigger(&definition) {
                 task.next_tick_ms = Some(self.replica.now_ms());
             }

@@ -27,7 +27,6 @@ impl Engine {
         name: &ObjectRef,
         at: &ListFiles,
     ) -> Result<Execution> {
-        self.replica.require_level(2, "VERIFY")?;
         let view = self.replica.read().await?;
         let table = self.tables.resolve_table(&*view, handle, name).await?.into_record();
         let (plan, _) = self.stores.plan(&*view, &handle.user, &at.location, None, at.pattern.clone())?;

@@ -94,7 +94,6 @@ impl Engine {
     ) -> Result<Execution> {
         let (database, name) = qualified(handle, view);
         let command = Command::View(ViewCommand { database, name, change });
-        self.replica.require_level(command.level(), "a view")?;
         self.proposer.command(handle, command).await
     }
 }

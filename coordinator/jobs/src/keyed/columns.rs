@@ -26,7 +26,7 @@ impl FollowColumns<'_> {
     pub(super) async fn run(mut self, external: Option<&ExternalTable>) -> Result<Option<Following>> {
         let (context, table, schema_id) = (self.context, self.keyed.table, self.changes.current_schema_id());
         if let Some(external) = external {
-            let retyping = external_retyping(context)?;
+            let retyping = Retyping::Rebuilt;
             let Some(following) = self.following(external.metadata(), retyping).await? else {
                 return self.record(table, schema_id).await.map(|()| None);
             };
@@ -85,11 +85,6 @@ impl FollowColumns<'_> {
         }
         following.plan(committer, base).await
     }
-}
-
-/// An older leader would commit the rebuilt rows without their columns.
-fn external_retyping(context: &Context) -> Result<Retyping> {
-    Ok(if context.replica.level()? >= FOLLOWER_LEVEL { Retyping::Rebuilt } else { Retyping::Converted })
 }
 
 #[async_trait]

@@ -107,17 +107,9 @@ pub async fn add_delete_when(
 
 fn check_clauses(context: &Context, create: &CreateKeyed) -> Result<()> {
     if create.follows_all_rows() {
-        context.replica.require_level(keyed::FOLLOWER_LEVEL, "FROM CHANGES without ON and WITH TIES")?;
         check_follower_options(&create.options)?;
     }
-    if create.resync_by.is_some() {
-        context.replica.require_level(4, "RESYNC BY")?;
-    }
-    if create.resync_scope.is_some() {
-        context.replica.require_level(keyed::RESYNC_SCOPE_LEVEL, "RESYNC BY … FOR EACH")?;
-    }
     if create.unchanged_value.is_some() {
-        context.replica.require_level(4, "UNCHANGED VALUE")?;
         if create.with_ties {
             return Err(Error::invalid("UNCHANGED VALUE cannot be combined with WITH TIES")
                 .hint("omit one: under WITH TIES, a row has no earlier version"));

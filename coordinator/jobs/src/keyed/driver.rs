@@ -27,7 +27,7 @@ const RETRIES: Backoff = Backoff::new(MIN_RETRY, Duration::from_secs(300));
 
 /// Runs until shutdown.
 pub fn run(context: Context, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
-    Box::pin(while_leading(context.replica.status(), shutdown, move |term| {
+    Box::pin(while_leading(context.replica.clone(), shutdown, move |term| {
         term.run_until_cancelled_owned(lead(context.clone())).map(drop)
     }))
 }

@@ -27,13 +27,11 @@ pub async fn check_followers(
     if followers.is_empty() {
         return Ok(());
     }
-    context.replica.require_level(LEVEL, CHANGE)?;
     check_new_version(&*context.replica.local(), table, base, new)?;
     let in_follower = |error: Error| error.context("a keyed table of this table");
     for follower in followers {
         let record = keyed::record(&*context.replica.local(), follower.table)?;
         if record.is_external() {
-            context.replica.require_level(FOLLOWER_LEVEL, &format!("{CHANGE} in an external catalog"))?;
             // While its catalog is unreachable, only its refreshes should wait.
             if let Ok(observed) = external::observe(context, &record, &record.name).await {
                 let definition = with_current_ids(&follower.definition, new);

@@ -242,7 +242,7 @@ impl Rewrite {
     /// Only the files that have an earlier partitioning, or are not sorted by the cluster key.
     pub async fn of_misplaced(context: &Context, table: &Table) -> Result<Self> {
         let metadata = context.committer.load(&table.metadata_location).await?;
-        if context.replica.level()? < LAYOUT_LEVEL || check_rewritable(&metadata).is_err() {
+        if check_rewritable(&metadata).is_err() {
             return Ok(Self::from_files(Vec::new()));
         }
         Ok(Self::from_files(context.committer.misplaced_files(&metadata).await?))

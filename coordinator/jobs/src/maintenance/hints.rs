@@ -40,8 +40,7 @@ async fn write_if_outdated(
         let table = catalog::table_by_id(&*context.replica.local(), table)?;
         Ok(table.filter(|table| table.dropped_on_ms.is_none()).map(|table| table.metadata_location))
     };
-    // At level 0, a coordinator that writes no hints may still become leader.
-    if context.replica.level()? == 0 || current()? == *hinted {
+    if current()? == *hinted {
         return Ok(NEVER);
     }
     let timer = context.replica.timer();

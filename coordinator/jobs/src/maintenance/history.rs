@@ -40,10 +40,6 @@ pub async fn moment(context: &Context) -> Result<Moment> {
     }
     drop(view);
     for worker in context.directory.listed().await? {
-        if worker.feature_level == 0 {
-            // A worker of an older version does not report what it reads.
-            return Ok(Moment { now_ms, unread_ms: 0 });
-        }
         let oldest = i64::try_from(worker.oldest_read_ms).unwrap_or(i64::MAX);
         let reading_since_ms = worker.last_heartbeat_ms.saturating_sub(oldest);
         unread_ms = unread_ms.min(context.replica.clock().to_clock_ms(reading_since_ms));
@@ -85,16 +81,13 @@ pub async fn expired(context: &Context, table: &Table, mut moment: Moment) -> Re
     }
     let offsets = offsets(&*context.replica.local(), table)?;
     let retention = options::retention(&table.options);
-    let can_thin = context.replica.level()? >= THINNING_LEVEL
-        && context.directory.listed().await?.iter().all(|worker| worker.feature_level >= THINNING_LEVEL);
-    if can_thin && offsets.is_empty() {
+    if offsets.is_empty() {
         // A long query must not let the history grow. It has its own version of the metadata, and the deletion of files waits
         // for it. Only one that consumes a stream needs its snapshot afterwards.
         moment.unread_ms =
             moment.unread_ms.max(oldest_base_ms(&*context.replica.local(), table, moment.now_ms)?);
     }
-    let policy = if can_thin { Retention::thinned } else { Retention::expired };
-    blocking(move || policy(&retention, &metadata, moment, &offsets)).await
+    blocking(move || retention.thinned(&metadata, moment, &offsets)).await
 }
 
 /// Removes snapshots from a table's history. Returns the files that only they used, which are now unreferenced.
@@ -129,8 +122,7 @@ impl Operation for Expiry<'_> {
         let base = attempt.catalog.load(&table).await?;
         // A ref or a stream may have been added since the snapshots were chosen.
         let (retention, now_ms) = (options::retention(&table.options), replica.now_ms());
-        let records_gaps = replica.level()? >= THINNING_LEVEL;
-        let offsets = if records_gaps { offsets(&*replica.local(), &table)? } else { Vec::new() };
+        let offsets = offsets(&*replica.local(), &table)?;
         let (metadata, chosen) = (base.metadata.clone(), self.chosen.to_vec());
         let (gaps, tag, expired) = blocking(move || {
             let mut expired = retention.consecutive().unreferenced(&metadata, now_ms, chosen);
@@ -143,12 +135,8 @@ impl Operation for Expiry<'_> {
             return Ok(None);
         }
         let mut pending = committer.plan_expire(&base.metadata, &expired, replica.now_ms()).await?;
-        if records_gaps {
-            pending.updates.extend(gaps?);
-        }
-        if replica.level()? >= 3 {
-            pending.updates.push(tag);
-        }
+        pending.updates.extend(gaps?);
+        pending.updates.push(tag);
         self.planned = Some((base.metadata.clone(), expired));
         attempt.tables.push(TableChanges::new(base, pending));
         Ok(Some(Effects::Maintenance { table }))

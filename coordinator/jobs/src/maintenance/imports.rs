@@ -18,10 +18,6 @@ const RETRY_EVERY: Duration = Duration::from_secs(60);
 
 /// Returns when all tables are recorded.
 pub(super) async fn record_all(context: Context) {
-    let mut checks = context.replica.timer().interval(EVERY);
-    while context.replica.level().unwrap_or_default() < imports::LEVEL {
-        checks.tick().await;
-    }
     let mut retries = context.replica.timer().interval(RETRY_EVERY);
     while let Err(error) = round(&context).await {
         tracing::warn!(%error, "the imported files of a table are not recorded yet");

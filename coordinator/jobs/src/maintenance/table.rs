@@ -87,8 +87,7 @@ impl<'a> MaintainedTable<'a> {
         let shared = self.shared;
         let replica = &shared.context.replica;
         let current = self.read_table()?;
-        // At level 0, a coordinator that does not support maintenance may still become leader.
-        if current.is_none() || replica.level()? == 0 {
+        if current.is_none() {
             return Ok(NEVER);
         }
         if self.expiry.follow_streams(&*replica.local(), self.id)? || current != self.checked {

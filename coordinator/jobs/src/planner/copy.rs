@@ -94,10 +94,7 @@ impl Findings {
     }
 }
 
-/// Below feature level 2 the ledger stays as it is, and only the screening keeps files from being loaded again.
 pub(crate) async fn change_ledger(replica: &Replica, job: JobId, change: LedgerChange) -> Result<()> {
-    if replica.level()? >= 2 {
-        replica.propose(Command::ChangeLedger { job, change }).await?;
-    }
+    replica.propose(Command::ChangeLedger { job, change }).await?;
     Ok(())
 }

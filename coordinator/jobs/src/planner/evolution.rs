@@ -228,20 +228,16 @@ pub(crate) fn inspects_on_demand(view: &dyn ReadView, job: JobId, plan: &CopyPla
         return Ok(false);
     }
     let mean_bytes = jobs::job(view, job)?.map_or(0, |job| job.bytes / u64::from(job.files.max(1)));
-    let Some(level) = on_demand_level(&plan.format, mean_bytes) else { return Ok(false) };
-    Ok(worker_level(view)? >= level)
+    Ok(is_inspected_on_demand(&plan.format, mean_bytes))
 }
 
-/// The feature level from which files like these are inspected on demand. `None` if they are inspected in advance.
-fn on_demand_level(format: &FileFormat, mean_bytes: u64) -> Option<u32> {
+/// Other files are inspected in advance.
+fn is_inspected_on_demand(format: &FileFormat, mean_bytes: u64) -> bool {
     match format.kind {
         // Change events declare types, which may be wider than any of their values. So do files with a schema.
-        _ if format.change_format.is_some() => None,
-        kind if kind.is_json() => Some(drift::LEVEL),
-        FormatKind::Csv | FormatKind::Tsv | FormatKind::FixedWidth if mean_bytes <= ON_DEMAND_BYTES => {
-            Some(ON_DEMAND_HEADER_LEVEL)
-        }
-        _ => None,
+        _ if format.change_format.is_some() => false,
+        FormatKind::Csv | FormatKind::Tsv | FormatKind::FixedWidth => mean_bytes <= ON_DEMAND_BYTES,
+        kind => kind.is_json(),
     }
 }
 
@@ -290,16 +286,10 @@ pub struct Inspection {
 }
 
 impl Inspection {
-    /// Compares the files with a schema of the table, once all workers can.
-    pub async fn against(context: &Context, metadata: &TableMetadata, schema: &Schema) -> Result<Self> {
-        let mut level = worker_level(&*context.replica.local())?;
-        if level < COMPARISON_LEVEL {
-            let workers = context.directory.listed().await?;
-            level =
-                workers.iter().map(|worker| worker.feature_level).fold(context.replica.level()?, u32::min);
-        }
-        let table = (level >= COMPARISON_LEVEL).then(|| table_target(metadata, schema, &[], "", &[]));
-        Ok(Self { table: table.transpose()?, schema_id: schema.schema_id(), fails_fast: false })
+    /// Compares the files with a schema of the table.
+    pub fn against(metadata: &TableMetadata, schema: &Schema) -> Result<Self> {
+        let table = table_target(metadata, schema, &[], "", &[])?;
+        Ok(Self { table: Some(table), schema_id: schema.schema_id(), fails_fast: false })
     }
 }
 
@@ -422,15 +412,15 @@ mod tests {
 
     #[test]
     fn only_json_and_small_files_with_headers_are_inspected_on_demand() {
-        for (kind, mean_bytes, level) in [
-            (FormatKind::Ndjson, 1 << 30, Some(5)),
-            (FormatKind::Csv, 5_000, Some(6)),
-            (FormatKind::Tsv, 5_000, Some(6)),
-            (FormatKind::Csv, 1 << 30, None),
-            (FormatKind::Xlsx, 5_000, None),
-            (FormatKind::Parquet, 5_000, None),
+        for (kind, mean_bytes, expected) in [
+            (FormatKind::Ndjson, 1 << 30, true),
+            (FormatKind::Csv, 5_000, true),
+            (FormatKind::Tsv, 5_000, true),
+            (FormatKind::Csv, 1 << 30, false),
+            (FormatKind::Xlsx, 5_000, false),
+            (FormatKind::Parquet, 5_000, false),
         ] {
-            assert_eq!(on_demand_level(&FileFormat::defaults(kind), mean_bytes), level, "{kind}");
+            assert_eq!(is_inspected_on_demand(&FileFormat::defaults(kind), mean_bytes), expected, "{kind}");
         }
     }
 

@@ -14,7 +14,6 @@ mod earlier_uploads;
 pub mod evolution;
 pub mod keyed;
 pub mod ledger_paths;
-pub mod level;
 pub mod plan;
 pub mod planning;
 pub mod query_inputs;

@@ -351,8 +351,7 @@ impl ColumnRewritePlan {
 
     /// Keeps the data files if the columns have no values.
     pub async fn skip_empty_columns(&mut self, context: &Context, metadata: &TableMetadataRef) -> Result<()> {
-        if context.replica.level()? >= drift::LEVEL
-            && self.added.is_empty()
+        if self.added.is_empty()
             && !adds_not_null(metadata, &self.changes)?
             && context.committer.has_only_nulls(metadata, &self.changes).await?
         {

@@ -18,9 +18,7 @@ const MAX_FILE_SET_BYTES: usize = 2_048;
 /// The command that creates the job of such a statement.
 pub async fn create_job_command(context: &Context, job: JobId, spec: JobSpec) -> Result<Command> {
     let mut inputs = QueryInputs::default();
-    if context.replica.level()? >= rebuilds::LEVEL
-        && let JobPlan::Query(plan) = JobPlan::of(context, &spec).await?
-    {
+    if let JobPlan::Query(plan) = JobPlan::of(context, &spec).await? {
         inputs = read_inputs(context, &spec, &plan).await?;
     }
     if inputs == QueryInputs::default() {

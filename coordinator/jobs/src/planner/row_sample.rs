@@ -40,7 +40,7 @@ impl RowSampler<'_> {
         let with_new_columns = async {
             let Self { context, group, source, plan, metadata, .. } = *self;
             let schema = metadata.current_schema();
-            let inspection = Inspection::against(context, metadata, schema).await?;
+            let inspection = Inspection::against(metadata, schema)?;
             let files = stream::iter([Ok(file.clone())]);
             let found =
                 inspect_files(&context.directory, group, source, plan, evolution, files, &inspection).await?;

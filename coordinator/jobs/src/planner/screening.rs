@@ -424,7 +424,6 @@ impl<'a> Screening<'a> {
             && file.version.size > 0
             && !file.path.starts_with(UPLOAD_FOLDER)
             && !self.options.on_change.is_some_and(OnChange::loads)
-            && self.replica.level()? >= 3
             && self.was_left_by_purge(&file.path, &load.by)?
             && !content::may_continue(self.replica, self.table, (&self.store_of([file]), file), &load.by)
                 .await?;

@@ -13,7 +13,6 @@ use stevedore_state::level::feature_level;
 use stevedore_state::streams::streams_on;
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
-use stevedore_state::worker_level::has_unlisted_columns;
 use stevedore_tables::committer::Evolution;
 use stevedore_tables::committer::options::{
     COMPATIBLE, RECOMPRESS, SERIALIZATION_POLICY, delete_files, target_file_bytes,
@@ -111,8 +110,8 @@ async fn slice_of_plan(
             copy.takes_all = job.max_files.is_some();
             let options = jobs::load_options(view, id)?;
             copy.needs_checksums = options.on_change.is_some();
-            copy.takes_partial_checksums = feature_level(view)? >= CHECKSUM_LEVEL;
-            copy.skips_unreadable = skips_unreadable(view, &options)?;
+            copy.takes_partial_checksums = true;
+            copy.skips_unreadable = skips_unreadable(&options);
             if let Some(table) = &options.rejects {
                 copy.rejects = Some(rejects(view, context, id, table).await?);
             }
@@ -213,12 +212,7 @@ fn table_slice(
     (target, options): (v1::TableTarget, BTreeMap<String, String>),
     source: v1::slice_spec::Source,
 ) -> Result<v1::SliceSpec> {
-    // The streams of older workers would miss position deletes. They get no streams to read once columns are unlisted.
-    let unlisted_columns = has_unlisted_columns(view)?;
-    let delete_files = match unlisted_columns {
-        true => delete_files(record_of(view, attempt.slice.job)?.kind, &target.properties, &options),
-        false => v1::DeleteFiles::Never,
-    };
+    let delete_files = delete_files(record_of(view, attempt.slice.job)?.kind, &target.properties, &options);
     Ok(v1::SliceSpec {
         slice: Some(slice_ref(attempt)),
         target: Some(target),
@@ -229,13 +223,11 @@ fn table_slice(
         target_file_bytes: target_file_bytes(&options, context.scheduling),
         compatible_encodings: options.get(SERIALIZATION_POLICY).is_some_and(|policy| policy == COMPATIBLE),
         recompress: options.get(RECOMPRESS).is_none_or(|value| value != "false"),
-        helpers: Vec::new(),
-        helper_tokens: Vec::new(),
         lane: None,
         solo_bytes: 0,
         portion_bytes: context.scheduling.portion_bytes(),
         feature_level: feature_level(view)?,
-        unlisted_columns,
+        unlisted_columns: true,
         delete_files: delete_files.into(),
     })
 }
@@ -288,13 +280,11 @@ async fn unload_slice(
         target_file_bytes: 0,
         compatible_encodings: false,
         recompress: false,
-        helpers: Vec::new(),
-        helper_tokens: Vec::new(),
         lane: None,
         solo_bytes: 0,
         portion_bytes: 0,
         feature_level: feature_level(view)?,
-        unlisted_columns: has_unlisted_columns(view)?,
+        unlisted_columns: true,
         delete_files: v1::DeleteFiles::Never.into(),
     })
 }
@@ -501,7 +491,7 @@ pub(crate) fn table_target(
     })
 }
 
-/// A pipe retries unreadable files itself, once the state records which they are.
-pub(crate) fn skips_unreadable(view: &dyn ReadView, options: &jobs::LoadOptions) -> Result<bool> {
-    Ok(options.pipe.is_some() && feature_level(view)? >= diagnostic::LEVEL)
+/// A pipe retries unreadable files itself.
+pub(crate) fn skips_unreadable(options: &jobs::LoadOptions) -> bool {
+    options.pipe.is_some()
 }

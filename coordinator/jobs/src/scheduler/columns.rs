@@ -149,9 +149,9 @@ async fn inspection(
     metadata: &TableMetadata,
     schema: &Schema,
 ) -> Result<Inspection> {
-    let inspection = Inspection::against(context, metadata, schema).await?;
+    let inspection = Inspection::against(metadata, schema)?;
     let view = &*context.replica.local();
-    let fails_fast = skips_unreadable(view, &jobs::load_options(view, job)?)?;
+    let fails_fast = skips_unreadable(&jobs::load_options(view, job)?);
     Ok(Inspection { fails_fast, ..inspection })
 }
 

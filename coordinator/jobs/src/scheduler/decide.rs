@@ -29,8 +29,7 @@ pub struct JobView {
     pub job: JobId,
     /// The workers that it runs on.
     pub group: WorkerGroup,
-    /// The feature level that its workers must support.
-    pub level: u32,
+
     /// A background job gets only the slots that others leave free, and at most a fraction of all slots.
     pub is_background: bool,
     /// The whole job takes a worker very little time.
@@ -110,7 +109,7 @@ pub(super) fn assign_in_order(
 }
 
 fn may_run(job: &JobView, worker: &WorkerView) -> bool {
-    worker.group == job.group && worker.level >= job.level
+    worker.group == job.group
 }
 
 /// Returns a test for the best of `workers` for a slice, whether or not they are busy.
@@ -148,7 +147,6 @@ mod tests {
         JobView {
             job: JobId(uuid::Uuid::from_u128(n)),
             group: WorkerGroup::default(),
-            level: 0,
             is_background: false,
             is_small: false,
             running,
@@ -258,14 +256,6 @@ mod tests {
         assert_eq!(who(&assign(&[failed], &workers)), [(1, 0, "a")]);
         let failed = JobView { failed: on(&["a", "b"]), ..job(1, 0, 1) };
         assert_eq!(who(&assign(&[failed], &workers)), [(1, 0, "b")]);
-    }
-
-    #[test]
-    fn a_worker_of_an_older_version_gets_only_what_it_understands() {
-        let new = JobView { level: 1, ..job(1, 0, 2) };
-        let workers = [worker("a", 4, 0), WorkerView { level: 1, ..worker("b", 1, 0) }];
-        assert_eq!(who(&assign(&[new.clone(), job(2, 0, 1)], &workers)), [(1, 0, "b"), (2, 0, "a")]);
-        assert!(assign(&[new], &workers[..1]).is_empty());
     }
 
     #[test]

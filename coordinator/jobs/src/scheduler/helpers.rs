@@ -14,9 +14,6 @@ use stevedore_types::ids::{AttemptKey, SliceKey, WorkerId};
 use stevedore_types::splitting::{MAX_HELPERS, MAX_WORK_FACTOR, PORTION_FILES};
 use stevedore_types::worker_group::WorkerGroup;
 
-/// The feature level of workers that hold or help lanes.
-pub(super) const LEVEL: u32 = 2;
-
 /// A slice of files that is running or being leased.
 #[derive(Debug, Clone)]
 pub(super) struct LaneView {
@@ -76,7 +73,7 @@ impl Helpers {
             // Helpers receive the holder's spec, parts of which an older worker would ignore.
             let holding =
                 workers.iter().filter(|worker| worker.group == group && holders.contains(&worker.id));
-            let level = holding.map(|worker| worker.level).fold(LEVEL, u32::max);
+            let level = holding.map(|worker| worker.level).max().unwrap_or_default();
             let can_help =
                 |worker: &&WorkerView| worker.group == group && worker.level >= level && !worker.is_troubled;
             let idle = workers
@@ -157,7 +154,7 @@ mod tests {
         let worker = |id: char| WorkerView {
             id: WorkerId(id.into()),
             group: WorkerGroup::default(),
-            level: LEVEL,
+            level: stevedore_types::feature_level::KNOWN_LEVEL,
             slots: 2,
             running: 0,
             small: 0,

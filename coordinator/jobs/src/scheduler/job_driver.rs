@@ -23,7 +23,7 @@ use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::supervisor::{Supervisor, propagate_panic};
 use stevedore_cluster::warehouse_health::WarehouseHealth;
 use stevedore_cluster::workers::Workers;
-use stevedore_cluster::{message_levels, watched, worker_level};
+use stevedore_cluster::{watched, worker_level};
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::{CancelSlice, coordinator_message};
 use stevedore_state::command::{Command, JobEnding};
@@ -74,8 +74,6 @@ pub struct Driver {
     /// The entries of `leasing` that have finished. A pass that began earlier has not seen their outcome.
     leased: Mutex<Vec<SliceKey>>,
     plans: Mutex<HashMap<JobId, Arc<JobPlan>>>,
-    /// The feature level that each job has turned out to require of its workers.
-    levels: Mutex<HashMap<JobId, u32>>,
     /// Failed attempts for which it is still being decided whether the failure counts.
     failing: Mutex<HashSet<AttemptKey>>,
     /// The jobs whose files must be inspected before their slices run again. A new leader learns it from the next attempt.
@@ -105,7 +103,6 @@ impl Driver {
             leasing: Mutex::default(),
             leased: Mutex::default(),
             plans: Mutex::default(),
-            levels: Mutex::default(),
             failing: Mutex::default(),
             drifted: Mutex::default(),
             inspections: columns::Inspections::default(),
@@ -129,7 +126,7 @@ impl Driver {
 
     /// Runs until shutdown, and drives jobs whenever the node is the leader.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
-        let leading = while_leading(self.context.replica.status(), shutdown, |term| {
+        let leading = while_leading(self.context.replica.clone(), shutdown, |term| {
             let driver = self.clone();
             async move {
                 driver.clone().lead(term).await;
@@ -247,7 +244,6 @@ impl Driver {
         let live_ids: HashSet<&JobId> = live.iter().collect();
         policy.retain(|job| live_ids.contains(job));
         self.plans.lock().retain(|job, _| live_ids.contains(job));
-        self.levels.lock().retain(|job, _| live_ids.contains(job));
         self.drifted.lock().retain(|job| live_ids.contains(job));
         self.inspections.retain(|job| live_ids.contains(job));
         for &id in live {
@@ -289,7 +285,6 @@ impl Driver {
             views.push(JobView {
                 job: job.id,
                 group: job.group.clone(),
-                level: self.levels.lock().get(&job.id).copied().unwrap_or_default(),
                 is_background: job.kind == JobKind::Compact,
                 is_small: policy.class(job.id) == Class::Tiny,
                 running: leased,
@@ -410,15 +405,8 @@ impl Driver {
         });
         let failure = match spec {
             Ok(mut spec) => {
-                let level = message_levels::of_slice(&spec);
                 self.add_helpers(&mut spec, attempt, worker, &job);
-                // An older worker would misinterpret the spec. Remember the level, so that the next worker is chosen
-                // accordingly.
-                let is_understood = self.workers.level(worker) >= level;
-                if !is_understood {
-                    self.levels.lock().insert(slice.job, level);
-                }
-                let is_noted = is_understood && self.note_dropped_sources(&job, worker).await.is_ok();
+                let is_noted = self.note_dropped_sources(&job).await.is_ok();
                 let is_same = self.workers.incarnation(worker, &job.group) == Some(incarnation);
                 if is_same
                     && is_noted
@@ -441,7 +429,7 @@ impl Driver {
                 None => Command::EndJob { job: slice.job, end: JobEnding::Aborted(error) },
             },
             None => {
-                let reason = "its worker disconnected, or runs an older version".into();
+                let reason = "its worker disconnected".into();
                 Command::ReleaseSlice { attempt, reason, failure: false }
             }
         };
@@ -449,9 +437,8 @@ impl Driver {
     }
 
     /// Records in the ledger if a slice may write loaded rows without their sources, so that REVERT does not take them as deleted.
-    async fn note_dropped_sources(&self, job: &Job, worker: &WorkerId) -> Result<()> {
+    async fn note_dropped_sources(&self, job: &Job) -> Result<()> {
         let drops = match self.plans.lock().get(&job.id).map(Arc::as_ref) {
-            Some(JobPlan::Copy(_) | JobPlan::Mutation(_)) => self.workers.level(worker) < 2,
             Some(JobPlan::Query(plan)) => plan.overwrite,
             _ => false,
         };

@@ -43,7 +43,7 @@ pub(super) async fn claim_with(
             if adoption::run(&context.replica, &source, job).await? {
                 return Ok(());
             }
-            // The claim decides whether the files get order names.
+            // The claim decides whether workers must look for unwanted files.
             worker_level::raise(&context.replica, &context.directory).await?;
             let load = columns::load_of(context, job, &spec, &plan).await?;
             let claimed = claims::claim_files(&load, job).await?;

@@ -25,9 +25,6 @@ async fn written_fingerprint(
     spec: &JobSpec,
     plan: &CopyPlan,
 ) -> Result<Option<String>> {
-    if context.replica.level()? < 2 {
-        return Ok(None);
-    }
     let metadata = columns::metadata_of(context, job.id).await?;
     let known = jobs::job_columns(&*context.replica.local(), job.id)?;
     let schema_id = known.as_ref().map_or(spec.schema_id, |known| known.schema_id);

@@ -203,7 +203,6 @@ fn replaces(replica: &Replica, job: JobId) -> Result<bool> {
 /// Whether a new version that lacks rows fails alone, before the commit, instead of failing its job.
 pub(super) fn skips_short_versions(replica: &Replica, job: JobId) -> Result<bool> {
     Ok(replaces(replica, job)?
-        && replica.level()? >= 3
         && jobs::job_spec(&*replica.local(), job)?.is_some_and(|spec| spec.on_error.mode.takes_whole_files()))
 }
 

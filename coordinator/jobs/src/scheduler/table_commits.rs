@@ -52,12 +52,7 @@ pub(super) async fn commit(
     let may_run_again = change.append.evolution.is_some()
         || matches!(change.mode, WriteMode::Convert(..))
         || jobs::job_removal(&*context.replica.local(), job)?.is_some();
-    // Feature level 0 has no group commit.
-    if context.replica.level()? == 0
-        || !matches!(change.mode, WriteMode::Append)
-        || !change.rejects.is_empty()
-        || may_run_again
-    {
+    if !matches!(change.mode, WriteMode::Append) || !change.rejects.is_empty() || may_run_again {
         // A guarded job runs again if a concurrent one commits a copy of one of its files.
         if !may_run_again && !jobs::copy_guard::is_guarded(&*context.replica.local(), job)? {
             begin(context, job).await?;

@@ -34,7 +34,7 @@ fn unread(report: &FileReport) -> Option<Unread> {
 pub async fn record(replica: &Replica, job: JobId, reports: &[FileReport]) -> Result<()> {
     let files: Vec<_> =
         reports.iter().filter_map(|report| Some((FileIndex(report.file), unread(report)?))).collect();
-    if !files.is_empty() && replica.level()? >= 3 {
+    if !files.is_empty() {
         replica.propose(Command::LoadStep { job, step: LoadStep::RecordUnread(files) }).await?;
     }
     let skipped = reports.iter().filter(|report| report.is_skipped_for_warning);

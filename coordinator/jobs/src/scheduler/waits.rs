@@ -47,7 +47,6 @@ mod tests {
         let job = |running, pending: u32| JobView {
             job: JobId(uuid::Uuid::nil()),
             group: WorkerGroup::default(),
-            level: 0,
             is_background: false,
             is_small: false,
             running,

@@ -55,7 +55,7 @@ pub(crate) async fn claim_files(load: &Load, job: JobId) -> Result<Claimed> {
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;
-    if files > 0 && load.stops_copies() && !load.rule.force && replica.level()? >= CHECKSUM_LEVEL {
+    if files > 0 && load.stops_copies() && !load.rule.force {
         replica.propose(Command::LoadStep { job, step: LoadStep::GuardAgainstCopies }).await?;
     }
     Ok(Claimed { files, took: started.elapsed(), notes: selector.notes })

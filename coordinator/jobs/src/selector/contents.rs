@@ -32,7 +32,7 @@ pub(super) async fn check(
     if load.rule.force && !replaces_all_rows(load)? {
         return Ok(());
     }
-    let is_checked_later = load.job().is_some() && load.replica.level()? >= CHECKSUM_LEVEL;
+    let is_checked_later = load.job().is_some();
     let timing = if is_checked_later { Timing::AtClaim } else { Timing::Prediction };
     // A copy that loads anyway is reported only once.
     let compares = if is_checked_later { load.stops_copies() } else { reports_copies(load) };

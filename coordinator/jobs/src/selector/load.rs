@@ -41,7 +41,7 @@ pub struct Load {
     pub error_mode: ErrorMode,
     pub purges: bool,
     pub transaction: Option<TransactionId>,
-    /// Without it, as in the released `list_and_claim`, the checks that compare rows do not run.
+    /// Without it, the checks that compare rows do not run.
     pub reader: Option<Reader>,
 }
 
@@ -103,7 +103,7 @@ impl Load {
     /// Recognizes the files in which an equal load has rejected every row. A validation reads them, to show why.
     pub(super) fn fingerprint(&self) -> Result<Option<String>> {
         match &self.reader {
-            Some(reader) if self.purpose != Purpose::Validation && self.replica.level()? >= 2 => {
+            Some(reader) if self.purpose != Purpose::Validation => {
                 screening::fingerprint(&reader.plan, &reader.metadata).map(Some)
             }
             _ => Ok(None),

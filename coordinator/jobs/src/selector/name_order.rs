@@ -72,7 +72,7 @@ async fn new_base_folder(
 ) -> Result<Option<BaseFolder>> {
     let view = load.replica.local();
     let reads_in_place = files.page(&*view, None, 1)?.first().is_some_and(|(_, file)| !is_upload(&file.path));
-    if !reads_in_place || worker_level(&*view)? < order_name::LEVEL {
+    if !reads_in_place {
         return Ok(None);
     }
     let store = load.source.identity.clone();

@@ -115,7 +115,7 @@ impl<'a> Snapshots<'a> {
         let rules = &load.rules;
         let mut found = SnapshotFindings::default();
         let is_single = rules.single_file_snapshots == Some(true) || rules.holds_repeated_snapshots();
-        if rules.is_reload || load.has_deliveries() && !is_single || load.replica.level()? < drift::LEVEL {
+        if rules.is_reload || load.has_deliveries() && !is_single {
             return Ok(found);
         }
         let limit = if is_single { u32::MAX as usize } else { MAX_FILES_FOR_WARNINGS };

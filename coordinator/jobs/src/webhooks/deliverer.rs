@@ -203,9 +203,6 @@ impl Courier {
 
     /// Records why deliveries fail, or with `None` that they succeed.
     async fn record(&self, reason: Option<&str>) -> Result<()> {
-        if self.replica.level()? < problems::LEVEL {
-            return Ok(());
-        }
         let recorded = problems::delivery_failure(&*self.replica.local(), &self.webhook)?;
         if !is_news(recorded.as_ref(), reason, self.replica.now_ms()) {
             return Ok(());

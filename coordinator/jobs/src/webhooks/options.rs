@@ -15,9 +15,6 @@ use stevedore_types::{Error, Result};
 
 use super::{template, timestamp};
 
-/// A leader of an earlier release could not fill these.
-const PLACEHOLDERS_OF_LEVEL_4: [&str; 3] = ["INCIDENT", "ACTION", "SEVERITY"];
-
 /// Applies the clauses of CREATE or ALTER.
 pub fn changed(
     replica: &Replica,
@@ -53,25 +50,11 @@ pub fn changed(
         return Err(Error::invalid("WEBHOOK_BODY_TEMPLATE uses the secret, but the webhook has none")
             .hint("set WEBHOOK_SECRET = '…', or remove the placeholder from the template"));
     }
-    check_level(replica, &options)?;
     Ok(options)
 }
 
 pub(super) fn has_placeholder(options: &AlertOptions, name: &str) -> bool {
     options.body_template.as_deref().is_some_and(|text| template::uses(text, name))
-}
-
-fn check_level(replica: &Replica, options: &AlertOptions) -> Result<()> {
-    if options.watch.is_some() {
-        replica.require_level(problems::LEVEL, "WATCH")?;
-    }
-    if options.secret.is_some() {
-        replica.require_level(problems::LEVEL, "WEBHOOK_SECRET")?;
-    }
-    match PLACEHOLDERS_OF_LEVEL_4.into_iter().find(|name| has_placeholder(options, name)) {
-        Some(name) => replica.require_level(problems::LEVEL, &format!("STEVEDORE_WEBHOOK_{name}")),
-        None => Ok(()),
-    }
 }
 
 fn events(names: &[String]) -> Result<BTreeSet<Kind>> {

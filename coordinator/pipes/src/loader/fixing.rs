@@ -29,7 +29,7 @@ impl Loader {
     /// Begins after a file's first failure, so that its fix is known by the time that the pipe gives up on it.
     pub(super) async fn find_fixes(&mut self, bound: &BoundPipe, progress: &Progress) -> Result<Fixing> {
         let has_failures = progress.count(FileState::Failed) + progress.count(FileState::Retrying) > 0;
-        if !has_failures || progress.stall.is_some() || self.replica.level()? < drift::LEVEL {
+        if !has_failures || progress.stall.is_some() {
             return Ok(Fixing::Done);
         }
         let files = self.files_without_fix()?;
@@ -47,9 +47,6 @@ impl Loader {
                 Ok(LoadFix::Held { table, mut fix }) => {
                     if serde_json::json!(fix).to_string().len() > CHUNK_BYTES {
                         fix = Fix::dismissal(&file.reason, false);
-                    }
-                    if self.replica.level()? < drift::ACCEPTANCE_LEVEL {
-                        fix = fix.for_level_5();
                     }
                     let fix = Box::new(FileFix { version: entry.version, table, fix });
                     self.replica

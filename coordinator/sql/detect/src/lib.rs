@@ -10,7 +10,6 @@ pub mod dialect;
 pub mod feed;
 mod format;
 mod notes;
-mod older_releases;
 pub mod plan;
 pub mod remembered;
 mod report;

@@ -233,11 +233,10 @@ pub(crate) fn legacy_encoding(format: &FormatOptions) -> FormatOptions {
 
 /// The quote, escape and line ending of a format, if detection would only propose them.
 pub(crate) fn undetected_syntax(format: &FormatOptions) -> FormatOptions {
-    const LEVEL: u32 = 6;
     let is_undetected = |option: &&str| {
         format.has_option(option)
             && complete_format(None, &format.only(&[option]).shown())
-                .is_ok_and(|format| format.level() >= LEVEL)
+                .is_ok_and(|format| format.has_unusual_syntax())
     };
     format.only(&Vec::from_iter(["QUOTE", "ESCAPE", "RECORD_DELIMITER"].into_iter().filter(is_undetected)))
 }

@@ -10,7 +10,6 @@ use stevedore_types::uploaded_file::split_upload_path;
 use stevedore_types::{Error, Result};
 
 use crate::format::FormatOptions;
-use crate::older_releases;
 
 /// Whether the first record is a header, from least to most certain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +41,7 @@ pub struct FileReport {
 }
 
 impl FileReport {
-    /// Older servers return no columns after `notes`. Their files count as having no records and are not compared.
+    /// Reads a row of `infer_format`.
     pub fn parse(row: Vec<String>) -> Result<Self> {
         let mut row = row.into_iter();
         let [
@@ -50,17 +49,18 @@ impl FileReport {
             format,
             confidence,
             header,
-            reasons,
-            notes,
+            _reasons,
+            _notes,
             first_record,
             field_count,
-            problem,
+            _problem,
             diagnostics,
         ] = std::array::from_fn(|_| row.next().unwrap_or_default());
         let format = FormatOptions::parse(&format, None)?
             .ok_or_else(|| Error::internal("infer_format returned no type"))?;
-        let mut notes: Vec<Note> = serde_json::from_str(&diagnostics)
-            .unwrap_or_else(|_| older_releases::diagnostics(&reasons, &notes, &problem));
+        let mut notes: Vec<Note> = serde_json::from_str(&diagnostics).map_err(|error| {
+            Error::internal(format!("infer_format returned invalid diagnostics: {error}"))
+        })?;
         let problem = notes.extract_if(.., |note| note.diagnostic.code == Code::NOT_TABULAR).next();
         let required = notes.extract_if(.., |note| note.diagnostic.code == Code::REQUIRED_OPTION);
         let required: Vec<String> = required.filter_map(|note| note.diagnostic.option).collect();

@@ -17,7 +17,6 @@ use crate::{FormatOptions, remembered};
 #[serde(default)]
 pub struct TableDescription {
     pub columns: Vec<Column>,
-    /// Empty for a server up to 0.6.0.
     pub field_options: FieldOptions,
     /// As stored, by their names in lower case.
     pub options: BTreeMap<String, String>,

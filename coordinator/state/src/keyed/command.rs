@@ -97,21 +97,6 @@ impl KeyedCommand {
         Self::Failed { table, error: jobs::end::clipped(error.clone()) }
     }
 
-    pub(crate) fn is_new_in_level_5(&self) -> bool {
-        match self {
-            Self::Create { definition, .. } => definition.is_new_in_level_5(),
-            Self::Build { build, .. } => build.definition.is_new_in_level_5(),
-            _ => false,
-        }
-    }
-
-    pub(crate) fn is_new_in_level_4(&self) -> bool {
-        if let Self::Create { definition, .. } = self {
-            return definition.is_new_in_level_4();
-        }
-        matches!(self, Self::Build { .. } | Self::SetBaseFolder { .. })
-    }
-
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Create { .. } | Self::Build { .. } => "create_keyed_table",

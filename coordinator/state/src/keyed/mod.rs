@@ -110,10 +110,6 @@ impl KeyedDefinition {
         self.key.is_empty() && !self.with_ties
     }
 
-    fn is_new_in_level_5(&self) -> bool {
-        self.resync_scope.is_some() || self.follows_all_rows()
-    }
-
     fn is_new_in_level_4(&self) -> bool {
         self.resync_by.is_some() || self.unchanged_value.is_some()
     }

@@ -1,4 +1,4 @@
-//! Feature levels: which members stop at a level, and what is omitted at lower levels.
+//! Feature levels: which members stop at a level.
 
 use super::*;
 use crate::level::{feature_level, require_known_level};
@@ -34,28 +34,4 @@ fn the_level_never_falls() {
     world.ok(raise(1));
     world.ok(raise(0));
     assert_eq!(feature_level(&world.state).unwrap(), 1);
-}
-
-#[test]
-fn below_a_level_commands_say_less_and_do_what_they_did() {
-    let job = job_id(1);
-    let file = FileIndex(0);
-    let notes = vec!["a note".to_owned()];
-    let with_news = [
-        Command::CreateQueryJob { job, spec: copy_spec(TableId(1)) },
-        Command::SealJob { job, files: 1, slices: 1, notes: notes.clone() },
-        Command::RecordPurged { job, files: vec![(file, PurgeOutcome::Kept)], notes },
-    ];
-    for command in with_news {
-        assert_eq!(command.level(), 1, "{command:?}");
-        assert_eq!(command.clone().at_level(1), command);
-        assert_eq!(command.at_level(0).level(), 0);
-    }
-    let purged = Command::RecordPurged { job, files: vec![(file, PurgeOutcome::Kept)], notes: Vec::new() };
-    let known = Command::RecordPurged { job, files: vec![(file, PurgeOutcome::Changed)], notes: Vec::new() };
-    assert_eq!(purged.at_level(0), known);
-
-    // A command that an older level cannot express is not proposed.
-    let compaction = JobSpec { kind: JobKind::Compact, ..copy_spec(TableId(1)) };
-    assert_eq!(Command::CreateJob { job, spec: compaction }.at_level(0).level(), 1);
 }

@@ -132,11 +132,6 @@ impl Fixture {
 }
 
 #[test]
-fn pipes_need_feature_level_2() {
-    assert_eq!(create_or_replace("p", PipeDefinition::default(), "dir/").at_level(1).level(), 2);
-}
-
-#[test]
 fn an_announcement_survives_the_outcome_of_an_earlier_one() {
     let mut p = Fixture::new();
     p.apply(events(["a", "a"]));
@@ -439,7 +434,6 @@ fn a_dismissed_file_counts_in_no_state() {
     let mut p = Fixture::new();
     p.apply(events(["a"]));
     p.apply(put(PipeFile { state: FileState::Waiting, reason: "no marker".into(), ..p.file("a") }));
-    assert_eq!(p.dismissal("a").level(), 4);
     p.world.ok(p.dismissal("a"));
     p.dismiss_failed_file("b");
     p.world.ok(p.dismissal("b"));

@@ -189,7 +189,7 @@ impl Committer {
             properties.extend(one.or(several).map(|jobs| (key.to_owned(), jobs)));
         }
         let now_ms = appends.iter().map(|append| append.now_ms).max().unwrap_or_default();
-        let record = NewRecord::of(self.level()?, &base.metadata, appends, now_ms)?;
+        let record = NewRecord::of(&base.metadata, appends, now_ms)?;
         // The metadata file must wait for these, because some engines find the newest version by listing the directory.
         let ((), recorded, list) = tokio::try_join!(
             self.write_remaining(&base.metadata, &snapshot),

@@ -192,7 +192,7 @@ impl Committer {
             }
             ConstraintChange::ModifyColumns { changes, field_options, .. } => {
                 if !super::converted_columns(base, changes)?.is_empty() {
-                    let attribute = field_options.required_level().map_or("ALIASES", |(_, name)| name);
+                    let attribute = field_options.first_attribute().unwrap_or("ALIASES");
                     return Err(Error::not_supported(format!(
                         "{attribute} in a statement that rewrites a column"
                     ))

@@ -413,7 +413,7 @@ impl Committer {
             if has_new_snapshot { new_files().reader } else { self.clone() }.totals(&metadata).await?;
         let mut pending = PendingCommit::new(base, updates, totals);
         if commit.replaces() {
-            let record = NewRecord::forgetting(self.level()?, base, now_ms)?;
+            let record = NewRecord::forgetting(base, now_ms)?;
             pending.written.extend(self.write_record(&record).await?);
             pending.updates.extend(record.updates);
         }

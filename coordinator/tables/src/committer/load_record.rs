@@ -163,13 +163,8 @@ pub(super) struct NewRecord {
 }
 
 impl NewRecord {
-    /// Empty if the commit has nothing to record. `level` is the cluster's feature level.
-    pub(super) fn of(
-        level: u32,
-        metadata: &TableMetadata,
-        appends: &[&Append],
-        now_ms: UnixMillis,
-    ) -> Result<Self> {
+    /// Empty if the commit has nothing to record.
+    pub(super) fn of(metadata: &TableMetadata, appends: &[&Append], now_ms: UnixMillis) -> Result<Self> {
         let (mut record, mut loads, mut is_forgotten) = (Self::default(), Vec::new(), false);
         for append in appends {
             match &append.loads {
@@ -178,7 +173,7 @@ impl NewRecord {
                 Loads::None => {}
             }
         }
-        let name = new_name(level, now_ms);
+        let name = new_name(now_ms);
         if is_forgotten {
             return record.in_file(metadata, name, Some(Line::Forgotten), &loads);
         }
@@ -191,14 +186,11 @@ impl NewRecord {
                 return Ok(record.inline(extended));
             }
             // Each attempt needs a name of its own, because one that fails deletes its files.
-            let stored = new_name(level, written_ms(&inline.name).unwrap_or(now_ms));
+            let stored = new_name(written_ms(&inline.name).unwrap_or(now_ms));
             record.files.push((location(metadata, &stored), inline.to_file()?));
             previous = Some(stored);
         }
-        let inline = previous
-            .as_deref()
-            .filter(|_| level >= 3)
-            .and_then(|previous| InlineRecord::new(&name, previous, &loads));
+        let inline = previous.as_deref().and_then(|previous| InlineRecord::new(&name, previous, &loads));
         match inline {
             Some(inline) => Ok(record.inline(inline)),
             None => record.in_file(metadata, name, previous.map(Line::After), &loads),
@@ -206,8 +198,8 @@ impl NewRecord {
     }
 
     /// The record of a commit that clears the load history and loads nothing.
-    pub(super) fn forgetting(level: u32, metadata: &TableMetadata, now_ms: UnixMillis) -> Result<Self> {
-        Self::default().in_file(metadata, new_name(level, now_ms), Some(Line::Forgotten), &[])
+    pub(super) fn forgetting(metadata: &TableMetadata, now_ms: UnixMillis) -> Result<Self> {
+        Self::default().in_file(metadata, new_name(now_ms), Some(Line::Forgotten), &[])
     }
 
     fn in_file(
@@ -235,9 +227,8 @@ impl NewRecord {
     }
 }
 
-fn new_name(level: u32, now_ms: UnixMillis) -> String {
-    let prefix = if level >= 3 { HIDDEN } else { "" };
-    format!("{prefix}{:013}-{}", now_ms.max(0), Uuid::new_v4().simple())
+fn new_name(now_ms: UnixMillis) -> String {
+    format!("{HIDDEN}{:013}-{}", now_ms.max(0), Uuid::new_v4().simple())
 }
 
 /// The name and content of the newest record, if the metadata holds it instead of a file.

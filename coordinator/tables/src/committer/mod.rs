@@ -208,10 +208,6 @@ impl Committer {
         self.cache = Arc::new(MetadataCache::new(bytes));
     }
 
-    fn level(&self) -> Result<u32> {
-        self.cluster.as_ref().map_or(Ok(0), |Cluster(replica)| replica.level())
-    }
-
     /// A committer for the store of a table in an external catalog. It shares this one's caches.
     pub(crate) fn for_external_table(&self, file_io: FileIO) -> Self {
         Self { files: Files::of_table(file_io), is_external: true, ..self.clone() }

@@ -83,11 +83,6 @@ fn is_mode(name: &str) -> bool {
     name == WRITE_MODE || STATEMENT_MODES.iter().any(|(option, _)| *option == name)
 }
 
-/// The feature level that introduced an option.
-pub fn level(name: &str) -> u32 {
-    find_option(table::OPTIONS, name).map_or(0, |spec| spec.level)
-}
-
 /// Whether a job writes delete files. The properties decide, because other engines set only those.
 pub fn delete_files(
     job: JobKind,

@@ -273,15 +273,14 @@ impl Feed {
     async fn fix_of(&self, name: &str) -> Result<PipeFix, String> {
         let client = self.site.client();
         if self.setup.route == Route::Pipe {
-            let listed =
-                async || client.fix_request::<Vec<PipeFix>>(&FixRequest::ListAll).await.unwrap().unwrap();
+            let listed = async || client.fix_request::<Vec<PipeFix>>(&FixRequest::ListAll).await.unwrap();
             self.site.advance_until("the file has a fix", async || !listed().await.is_empty()).await;
             return Ok(listed().await.remove(0));
         }
         let request =
             FixRequest::FixCopy { sql: self.setup.copy(""), file: name.to_owned(), reads_all_answers: true };
         match client.fix_request(&request).await {
-            Ok(Some(LoadFix::Held { table, fix })) => Ok(PipeFix {
+            Ok(LoadFix::Held { table, fix }) => Ok(PipeFix {
                 pipe: String::new(),
                 table,
                 files: vec![name.to_owned()],

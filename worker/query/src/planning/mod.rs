@@ -125,8 +125,7 @@ pub(crate) async fn analyze(
     }
     let mut state = with_tables(state, schema)?;
     spelling.aliases(&statement);
-    let has_mixed_versions = PlanOptions::from_settings(&spec.settings)?.has_mixed_versions;
-    let resolved = names::resolve(&mut statement, &relations, &state, has_mixed_versions)?;
+    let resolved = names::resolve(&mut statement, &relations, &state)?;
     grouping::prepare(&mut statement, &mut state, &spec.settings)?;
     relational::prepare(&mut statement, &mut state)?;
     flatten::syntax::lower(&mut statement, false);

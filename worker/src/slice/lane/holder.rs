@@ -31,7 +31,6 @@ use super::readers::tasks_at_a_time;
 use super::reports::{Reports, part_task};
 use super::rounds::{Merge, Place, RetainedPortion, Round};
 use super::segments::SegmentNumbers;
-use super::task::WITHDRAWAL_LEVEL;
 use super::verdict::{FileRules, Verdict};
 use crate::slice::load_sink::{LoadOutput, LoadSink};
 use crate::slice::reject_buffer::RejectBuffer;
@@ -149,7 +148,7 @@ impl SliceRunner {
         // A value in such a column fails the load unless its file is skipped, which a part cannot know.
         let has_unwritten =
             EvolutionScope::of(&target.properties)?.is_some_and(|scope| !scope.unwritten.is_empty());
-        let splits = rules.allow_parts_at(spec.feature_level) && !(skips_files && has_unwritten);
+        let splits = !(skips_files && has_unwritten);
         let may_split = |task: &FileTask| {
             splits
                 && spec.lane.is_some()
@@ -239,7 +238,7 @@ impl Lane<'_> {
             lease_ms: spec.lease_ms,
             compatible_encodings: spec.compatible_encodings,
             recompress: spec.recompress,
-            feature_level: WITHDRAWAL_LEVEL,
+            feature_level: spec.feature_level,
             ..SliceSpec::default()
         };
         LaneTask { slice: Some(slice), work: Some(work), has_sources: self.has_sources }

@@ -13,7 +13,6 @@
 mod fetched_ranges;
 mod flight_data;
 mod holder;
-mod older_workers;
 mod output;
 mod passes;
 pub(super) mod peers;
@@ -34,7 +33,6 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-pub(crate) use older_workers::LaneServer;
 use parking_lot::Mutex;
 use peers::Peers;
 use retained::RetainedRows;

@@ -20,7 +20,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
 use super::flight_data::{self, Decoder, FETCH, RUN};
-use super::older_workers;
 use super::output::IpcStream;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -66,48 +65,31 @@ impl Peers {
     }
 }
 
-/// Every call tries Flight first, so a worker's upgrade takes effect immediately.
 pub(in crate::slice) struct Peer(Connection);
 
 impl Peer {
     /// Runs a task. The rows that it retains are freed when the stream is dropped.
     pub(in crate::slice) async fn run(&self, task: LaneTask) -> Result<Messages<LaneOutput>> {
-        match self.exchange(flight_data::request(RUN, &task), Decoder::output).await? {
-            Some(outputs) => Ok(outputs),
-            None => messages(older_workers::client(self.0.clone()).run(task).await),
-        }
+        self.exchange(flight_data::request(RUN, &task), Decoder::output).await
     }
 
     /// Returns one bucket of retained rows.
     pub(in crate::slice) async fn fetch(&self, request: &FetchRows) -> Result<Messages<IpcStream>> {
-        if let Some(streams) = self.exchange(flight_data::request(FETCH, request), Decoder::rows).await? {
-            return Ok(streams);
-        }
-        let rows = messages(older_workers::client(self.0.clone()).fetch(request.clone()).await)?;
-        Ok(rows.map_ok(|rows| vec![rows.stream]).boxed())
+        self.exchange(flight_data::request(FETCH, request), Decoder::rows).await
     }
 
-    /// Returns `None` if the worker's version has no DoExchange.
     async fn exchange<T: Send + 'static>(
         &self,
         request: FlightData,
         decode: fn(&mut Decoder, FlightData) -> Result<Option<T>>,
-    ) -> Result<Option<Messages<T>>> {
+    ) -> Result<Messages<T>> {
         let mut client = FlightServiceClient::new(self.0.clone())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
-        let response = client.do_exchange(stream::iter([request])).await;
-        if response.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
-            return Ok(None);
-        }
+        let response =
+            client.do_exchange(stream::iter([request])).await.map_err(|status| error_of_status(&status))?;
+        let messages = response.into_inner().map_err(|status| error_of_status(&status));
         let mut decoder = Decoder::default();
-        Ok(Some(
-            messages(response)?.try_filter_map(move |message| ready(decode(&mut decoder, message))).boxed(),
-        ))
+        Ok(messages.try_filter_map(move |message| ready(decode(&mut decoder, message))).boxed())
     }
-}
-
-fn messages<T: 'static>(response: Result<Response<Streaming<T>>, Status>) -> Result<Messages<T>> {
-    let error = |status: Status| error_of_status(&status);
-    Ok(response.map_err(error)?.into_inner().map_err(error).boxed())
 }

@@ -27,10 +27,9 @@ impl SliceRunner {
     ) -> Result<Option<BoxStream<'static, Result<FlightData>>>> {
         let mut encoder = Encoder::default();
         let messages = match &request.flight_descriptor {
-            Some(descriptor) if descriptor.path == RUN => self
-                .serve_task(metadata(request)?, "Flight")
-                .map(move |output| encoder.output(output?))
-                .boxed(),
+            Some(descriptor) if descriptor.path == RUN => {
+                self.serve_task(metadata(request)?).map(move |output| encoder.output(output?)).boxed()
+            }
             Some(descriptor) if descriptor.path == FETCH => {
                 self.retained_rows(&metadata(request)?)?.map(move |stream| encoder.rows(stream?)).boxed()
             }
@@ -40,11 +39,7 @@ impl SliceRunner {
     }
 
     /// Runs a task for another worker. Dropping the stream stops the task and frees the rows that it retained.
-    pub(super) fn serve_task(
-        self: Arc<Self>,
-        task: LaneTask,
-        protocol: &'static str,
-    ) -> BoxStream<'static, Result<LaneOutput>> {
+    pub(super) fn serve_task(self: Arc<Self>, task: LaneTask) -> BoxStream<'static, Result<LaneOutput>> {
         let spec = task.slice.as_ref();
         let slice = spec.and_then(|spec| spec.slice.clone()).unwrap_or_default();
         let span = tracing::info_span!("lane_task", job = slice.job_id, slice = slice.slice);
@@ -54,8 +49,8 @@ impl SliceRunner {
             // The semaphore is never closed.
             let slot = self.lanes.helping.acquire().await;
             match task.work {
-                Some(Work::Merge(_)) => tracing::info!(protocol, "merging rows for another worker"),
-                _ => tracing::info!(protocol, "reading a portion for another worker"),
+                Some(Work::Merge(_)) => tracing::info!("merging rows for another worker"),
+                _ => tracing::info!("reading a portion for another worker"),
             }
             let retained = self.run_task(task, &out).boxed().await?;
             drop(slot);

@@ -30,8 +30,6 @@ use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_of, missing
 
 /// The number of messages that may wait to be sent.
 pub(super) const OUTPUTS_READY: usize = 8;
-/// A holder below this feature level would accept withdrawn rows. After an error, it reads the portion itself.
-pub(super) const WITHDRAWAL_LEVEL: u32 = 3;
 const LAYOUTS_KEPT: usize = 4;
 /// The number of workers from which a merge fetches at a time.
 const SOURCES_AT_A_TIME: usize = 8;
@@ -138,9 +136,6 @@ impl SliceRunner {
         let (table, counters) = (parse_target(target)?.table, SliceCounters::default());
         let mut sink = LoadSink::new(&mut output, &source, has_sources.then_some(read.first_segment));
         let end = self.copy(&source, target, &table, &spec.settings, &mut sink, &counters).await?;
-        if spec.feature_level < WITHDRAWAL_LEVEL && end.files.iter().any(|file| file.is_withdrawn) {
-            return Err(Error::bad_data("a file was skipped after some of its rows were sent").into());
-        }
         let (retained, guard) = output.finish().await?.unzip();
         Ok((TaskEnd { bytes: counters.bytes.load(Ordering::Relaxed), retained, ..end }, guard))
     }

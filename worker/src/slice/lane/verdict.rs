@@ -4,7 +4,6 @@ use stevedore_proto::v1::{CopySource, FileReport, PartEnd};
 use stevedore_types::diagnostic::warnings::OnWarning;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
-use super::task::WITHDRAWAL_LEVEL;
 use crate::slice::errors::SkipRule;
 use crate::slice::unreadable::is_reported_unreadable;
 use crate::slice::warnings::note_of;
@@ -40,12 +39,6 @@ impl FileRules {
 
     pub(super) fn skips_files(&self) -> bool {
         self.skip.is_some()
-    }
-
-    /// Whether every possible helper can read parts at this feature level. A coordinator of version 0.3 lends helpers of its own
-    /// version, which would skip single parts, or remove a footer from each.
-    pub(super) fn allow_parts_at(&self, level: u32) -> bool {
-        level >= WITHDRAWAL_LEVEL || !(self.skips_files() || self.has_footer || self.is_avro)
     }
 
     /// Whether accepted parts with this sum have output that would remain if the store failed to deliver the next part.
@@ -101,20 +94,4 @@ mod tests {
     use stevedore_proto::v1::{ErrorMode, OnError};
 
     use super::*;
-
-    #[test]
-    fn older_helpers_get_only_the_parts_that_they_can_read() {
-        let allowed = |mode: ErrorMode, kind, skip_footer| {
-            let source = CopySource {
-                on_error: Some(OnError { mode: mode.into(), limit: 0 }),
-                ..CopySource::default()
-            };
-            let format = FileFormat { skip_footer, ..FileFormat::defaults(kind) };
-            [2, 3].map(|level| FileRules::new(&source, &format, OnWarning::default()).allow_parts_at(level))
-        };
-        assert_eq!(allowed(ErrorMode::Abort, FormatKind::Csv, 0), [true, true]);
-        assert_eq!(allowed(ErrorMode::SkipFile, FormatKind::Csv, 0), [false, true]);
-        assert_eq!(allowed(ErrorMode::Abort, FormatKind::Csv, 1), [false, true]);
-        assert_eq!(allowed(ErrorMode::Abort, FormatKind::Avro, 0), [false, true]);
-    }
 }

@@ -123,14 +123,10 @@ async fn the_file_of_a_partition_describes_only_its_own_sources() {
 }
 
 #[tokio::test]
-async fn inserts_and_loads_at_a_released_level_write_no_source() {
+async fn an_insert_writes_no_source() {
     let fixture = fixture();
-    let load = fixture.load(vec![csv_file(&fixture, 0, 1)], FormatKind::Csv, |_| {});
-    let insert = SliceSpec { feature_level: load.feature_level, ..fixture.insert("SELECT 2, 'b'", &[]) };
-    fixture.run(insert).await.unwrap();
-    let report = fixture.run(SliceSpec { feature_level: 1, ..load }).await.unwrap();
-    assert_eq!(fixture.rows(), ["1|0.csv", "2|b"]);
-    assert_eq!(report.files[0].checksum, None);
+    fixture.run(fixture.insert("SELECT 2, 'b'", &[])).await.unwrap();
+    assert_eq!(fixture.rows(), ["2|b"]);
 }
 
 #[tokio::test]

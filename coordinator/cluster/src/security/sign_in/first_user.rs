@@ -140,7 +140,6 @@ async fn create_once(replica: &Replica, password: &PasswordHash) -> Result<()> {
         or_replace: false,
     };
     let command = Command::Account(command);
-    replica.require_level(command.level(), "an account")?;
     replica.propose(command).await?;
     tracing::info!(user = FIRST_USER, "the first administrator was created");
     Ok(())

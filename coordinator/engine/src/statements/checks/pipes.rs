@@ -61,7 +61,7 @@ pub(super) async fn earlier_definition(
         return Ok(None);
     };
     let is_or_alter = matches!(statement, Statement::CreateOrAlter { is_dry_run: false, .. });
-    if !(is_or_alter || create.mode == CreateMode::OrReplace) || engine.replica.level()? < RELOAD_LEVEL {
+    if !(is_or_alter || create.mode == CreateMode::OrReplace) {
         return Ok(None);
     }
     let pipes = visible_pipes(engine, handle).await?;

@@ -31,7 +31,6 @@ pub(crate) async fn run(
     handle: &StatementHandle,
     accept: &AcceptFiles,
 ) -> Result<Execution> {
-    engine.replica.require_level(ACCEPTANCE_LEVEL, "ALTER PIPE … ACCEPT FILES")?;
     let pipe = find_pipe(&*handle.state(&engine.replica).await?, &accept.pipe, accept.if_exists)?;
     let Some(pipe) = pipe else { return Ok(Execution::nothing()) };
     if accept.acceptance.to_sql().len() > MAX_ANSWER_BYTES {

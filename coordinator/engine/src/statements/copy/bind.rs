@@ -4,7 +4,7 @@ use futures::{FutureExt, StreamExt, stream};
 use iceberg::spec::{TableMetadata, TableMetadataRef};
 use stevedore_access::Needs;
 use stevedore_bind::external::ResolvedTable;
-use stevedore_bind::formats::{copy_options_of, declared_format, require_known_options, with_name_matching};
+use stevedore_bind::formats::{copy_options_of, declared_format, with_name_matching};
 use stevedore_bind::legacy;
 use stevedore_bind::names::{qualified, target_columns};
 use stevedore_bind::session::handle::StatementHandle;
@@ -159,7 +159,7 @@ impl Engine {
             let bound = self.bind_purge_to(handle, copy, &options, source).boxed().await;
             purge_to = problems.check("options", bound).flatten();
         }
-        problems.check("options", require_known_options(&self.replica, &options));
+
         let format =
             format.and_then(|format| problems.check("file format", with_name_matching(format, &options)));
         Ok(CopyParts { table, source, format, options, purge_to })
@@ -275,7 +275,6 @@ impl Engine {
     ) -> Result<bool> {
         Ok(takes_new_columns(&table.options)
             && has_open_select(copy, schema, options)
-            && self.replica.level()? >= drift::LEVEL
             && self.require_alter(handle, copy).await.is_ok())
     }
 
@@ -343,7 +342,7 @@ impl Engine {
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
         let (files, group) = (stream::iter(files.to_vec()).map(Ok), group_of(&bound.plan.settings)?);
         let metadata = self.target_metadata(bound).await?;
-        let inspection = Inspection::against(&self.context(), &metadata, metadata.current_schema()).await?;
+        let inspection = Inspection::against(&metadata, metadata.current_schema())?;
         let found =
             inspect_files(&self.workers, &group, &source, &bound.plan, evolution, files, &inspection).await?;
         let mut columns = found.changes(&metadata, metadata.current_schema())?;

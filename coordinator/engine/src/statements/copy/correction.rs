@@ -29,7 +29,6 @@ pub(crate) async fn run(
     handle: &StatementHandle,
     replace: &ReplaceFiles,
 ) -> Result<Execution> {
-    engine.replica.require_level(CORRECTION_LEVEL, "ALTER PIPE … REPLACE FILES")?;
     let pipe = find_pipe(&*handle.state(&engine.replica).await?, &replace.pipe, replace.if_exists)?;
     let Some(pipe) = pipe else { return Ok(Execution::nothing()) };
     if !engine.job_exists(handle).await? {

@@ -87,11 +87,7 @@ impl<E: Deref<Target = Engine> + Send + Sync> Binder for PipeBinder<E> {
         engine.wait_for_column_rewrite(&handle, &copy.table).await?;
         let mut bound = engine.bind_copy_plan(&handle, &copy).await?;
         // The same sample would miss the same field again.
-        if is_retry
-            && bound.plan.format.kind.is_json()
-            && bound.options.schema_evolution.is_none()
-            && engine.replica.level()? >= 4
-        {
+        if is_retry && bound.plan.format.kind.is_json() && bound.options.schema_evolution.is_none() {
             bound.plan.evolution = bound.plan.evolution.map(|_| EvolutionPlan::ALL_RECORDS);
         }
         let entries = files.iter().map(|file| &file.entry);
@@ -165,9 +161,6 @@ fn fix_for_pipe<'a>(
     hold: &'a Hold,
 ) -> BoxFuture<'a, Result<LoadFix>> {
     Box::pin(async move {
-        if !engine.can_find_fixes()? {
-            return Ok(LoadFix::Unknown);
-        }
         let (copy, handle) = pipe_copy(engine, &owners_handle(&engine.replica, pipe)?).await?;
         let mut bound = engine.bind_copy_plan(&handle, &copy).await?;
         acceptance::add_to_plan(&mut bound.plan, &*engine.replica.local(), pipe, [file])?;

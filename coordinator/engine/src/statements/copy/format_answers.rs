@@ -25,7 +25,7 @@ pub(crate) async fn record_if_answer(engine: &Engine, pipe: &Pipe, modified: &Pi
             }
         }
     }
-    if offered.is_empty() || engine.replica.level()? < FORMAT_ANSWER_LEVEL {
+    if offered.is_empty() {
         return Ok(());
     }
     // The redefinition reports an invalid statement, and may repair one.

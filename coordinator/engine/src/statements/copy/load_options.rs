@@ -98,9 +98,6 @@ impl Engine {
                     .hint("run the COPY outside of BEGIN … COMMIT, or with autocommit"));
             }
         }
-        if table.external.is_some() && options.rejects.is_some() {
-            self.replica.require_level(3, "REJECTS for an external table")?;
-        }
         if replaces && copy.options.on_change.is_none() {
             let mut needs = Needs::default();
             needs.relation(Privilege::Delete, &copy.table);

@@ -144,9 +144,6 @@ impl Engine {
 
     async fn copy_job(&self, handle: &StatementHandle, bound: BoundCopy) -> Result<(JobSpec, LoadOptions)> {
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
-        if !source.declared_aliases().is_empty() {
-            self.replica.require_level(2, "ENDPOINT_ALIASES")?;
-        }
         let load_options = LoadOptions {
             rejects: self.bind_rejects(handle, &bound.options).await?,
             session: Some(recorded_session(handle)),

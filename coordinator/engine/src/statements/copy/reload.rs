@@ -37,7 +37,6 @@ pub(crate) async fn run(
     handle: &StatementHandle,
     reload: &ReloadFiles,
 ) -> Result<Execution> {
-    engine.replica.require_level(RELOAD_LEVEL, "ALTER PIPE … RELOAD")?;
     if !engine.job_exists(handle).await? {
         let pipe = find_pipe(&*handle.state(&engine.replica).await?, &reload.pipe, reload.if_exists)?;
         let Some(pipe) = pipe else { return Ok(result(Vec::new())) };

@@ -55,7 +55,6 @@ impl Engine {
                 _ => normalized(&handle.sql),
             };
             let object = record.of(object);
-            self.replica.require_level(object.level(), "keeping changes that were made on the server")?;
             if applied_definition(&*self.replica.local(), &object)?.as_ref() != Some(&sql) {
                 self.replica.propose(Command::RecordDefinition { object, sql }).await?;
             }

@@ -52,7 +52,6 @@ impl<'a> CreateOrAlter<'a> {
         create: &'a Statement,
         is_dry_run: bool,
     ) -> Result<Self> {
-        engine.replica.require_level(3, "CREATE OR ALTER")?;
         let (kind, name, _) =
             create.defined().ok_or_else(|| Error::internal("CREATE OR ALTER has no object"))?;
         let mut target = Target::new(kind, name, &handle.database);

@@ -29,7 +29,7 @@ impl CreateOrAlter<'_> {
                 return Ok(action);
             }
             engine.expect_workers(self.warehouse()).await?;
-            match engine.proposer.submit_command(self.handle, attempt, command).await.into_result() {
+            match engine.proposer.submit_command(self.handle, command).await.into_result() {
                 Err(error) if error.is_lost_race() && attempt < TRIES => attempt += 1,
                 Ok(CommandResult::Created { .. }) if matches!(self.create, Statement::Pipe(_)) => {
                     return start_pipe(&engine.replica, &self.target.name.name).await.map(|()| action);

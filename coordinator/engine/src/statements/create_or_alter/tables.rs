@@ -29,7 +29,7 @@ use super::rewrite::without_conversions;
 use super::{Action, CreateOrAlter};
 use crate::statement_results::key_of;
 use crate::statements::constraints::Relay;
-use crate::statements::create_table::{cluster_key, definition};
+use crate::statements::create_table::definition;
 use crate::statements::external_tables::check_definition;
 use crate::statements::keyed::{BoundKeyed, KeyedStatements};
 use crate::statements::layout::{external_layout_error, names_columns};
@@ -95,7 +95,7 @@ impl CreateOrAlter<'_> {
             self.engine.tables.require_external_database(&name.catalog, &name.database).await?;
             return Ok(None);
         }
-        let metadata = layout::with_cluster_key(metadata, &cluster_key(self.engine, create)?)?;
+        let metadata = layout::with_cluster_key(metadata, &create.cluster_key()?)?;
         Ok(Some(NewTable {
             database,
             name,
@@ -126,17 +126,12 @@ impl CreateOrAlter<'_> {
         if external.is_some() {
             check_definition(create, &options)?;
         }
-        engine.require_known_table_options(&options)?;
-        if let Some((level, attribute)) = create.field_options()?.required_level() {
-            engine.replica.require_level(level, attribute)?;
-        }
         let declared = Declared { target: &self.target, create, options, is_keyed: keyed.is_some() };
         let Difference { edits, mut changes } =
             declared.compare(table, &*engine.tables.metadata_of(table).await?)?;
         let layout = declared.layout_change(&*engine.tables.metadata_of(table).await?)?;
         let changes_layout = !layout.is_empty();
         if changes_layout {
-            engine.replica.require_level(LAYOUT_LEVEL, "changing PARTITION BY or CLUSTER BY")?;
             if external.is_some() {
                 return Err(external_layout_error());
             }

@@ -94,7 +94,7 @@ pub(crate) fn external_schema_id(metadata: &TableMetadata, job: &Job, known: &Jo
 struct LoadedFiles {
     first: String,
     are_all: bool,
-    /// `None` if the job has only one file, or if older workers may run it.
+    /// `None` if the job has only one file.
     columns: Option<Arc<FileColumns>>,
 }
 

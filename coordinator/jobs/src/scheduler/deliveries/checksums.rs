@@ -84,7 +84,7 @@ async fn load_of(context: &Context, job: &Job) -> Result<Option<Load>> {
     let Some(ledger) = TableLedger::of_job(job).filter(|_| job.kind == JobKind::Copy && job.rows > 0) else {
         return Ok(None);
     };
-    if replica.level()? < CHECKSUM_LEVEL || ledger.facts(&*replica.local(), job.id)?.adoption.is_some() {
+    if ledger.facts(&*replica.local(), job.id)?.adoption.is_some() {
         return Ok(None);
     }
     let spec = context.spec(job.id)?;

@@ -27,10 +27,7 @@ impl Driver {
     ) -> Option<LaneView> {
         let scheduling = &self.context.scheduling;
         let usable = helpers_usable(record, scheduling.portion_bytes());
-        let is_lane = job.kind == JobKind::Copy
-            && usable > 0
-            && scheduling.lane_bytes().is_some()
-            && self.workers.level(holder) >= helpers::LEVEL;
+        let is_lane = job.kind == JobKind::Copy && usable > 0 && scheduling.lane_bytes().is_some();
         is_lane.then(|| LaneView { slice, holder: holder.clone(), group: job.group.clone(), attempt, usable })
     }
 

@@ -22,7 +22,7 @@ impl Pool {
     fn capacity(self, worker: &WorkerView) -> u32 {
         match self {
             Self::Regular => worker.slots,
-            _ if worker.level < extra_slots::LEVEL || worker.slots == 0 => 0,
+            _ if worker.slots == 0 => 0,
             Self::Express => extra_slots::express(worker.slots),
             Self::Overflow => extra_slots::overflow(worker.slots),
             Self::Queue => {

@@ -79,9 +79,7 @@ impl<'a> Round<'a> {
             ..occupancy.worker.clone()
         };
         let admits = |job: &JobView, worker: &WorkerView| {
-            worker.level < extra_slots::LEVEL
-                || worker.running < worker.slots / 2
-                || !policy.class(job.job).is_small()
+            worker.running < worker.slots / 2 || !policy.class(job.job).is_small()
         };
         let jobs: Vec<_> = jobs.iter().filter(|job| !self.served.contains(&job.job)).map(job_view).collect();
         let workers = policy.workers.iter().map(worker_view).collect();

@@ -6,7 +6,8 @@ use std::ops::Range;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use stevedore_types::extra_slots::{self, LEVEL};
+use stevedore_types::extra_slots;
+use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::ids::SliceIndex;
 use stevedore_types::worker_group::WorkerGroup;
 
@@ -44,13 +45,13 @@ struct Simulation {
     interruptions: usize,
 }
 
-fn for_seeds(level: u32, scenario: impl Fn(&mut Simulation)) {
+fn for_seeds(scenario: impl Fn(&mut Simulation)) {
     for seed in 0..8 {
         let mut random = StdRng::seed_from_u64(seed);
         let worker = |id: u64| WorkerView {
             id: WorkerId(id.to_string()),
             group: WorkerGroup::default(),
-            level,
+            level: KNOWN_LEVEL,
             slots: if seed == 0 { 1 } else { random.random_range(1..=4) },
             running: 0,
             small: 0,
@@ -69,7 +70,6 @@ impl Simulation {
             let job = JobView {
                 job: JobId(uuid::Uuid::nil()),
                 group: WorkerGroup::default(),
-                level: 0,
                 is_background: false,
                 is_small: class == Class::Tiny,
                 running: 0,
@@ -151,8 +151,7 @@ impl Simulation {
         job.running += 1;
         runs.push(Run { client, slice, time_left: self.random.random_range(slice_time.clone()) });
         let large = runs.iter().filter(|run| self.clients[run.client].class == Class::Large).count();
-        let regular = if worker.level < LEVEL { runs.len() } else { large };
-        assert!(regular <= worker.slots as usize);
+        assert!(large <= worker.slots as usize);
     }
 
     fn work(&mut self) {
@@ -180,7 +179,7 @@ impl Simulation {
 
 #[test]
 fn a_large_job_alone_fills_every_slot() {
-    for_seeds(LEVEL, |cluster| {
+    for_seeds(|cluster| {
         cluster.add(1, Class::Large, 20, FOREVER);
         cluster.run(1);
         assert!(cluster.workers.iter().all(|(worker, runs)| runs.len() == worker.slots as usize));
@@ -189,7 +188,7 @@ fn a_large_job_alone_fills_every_slot() {
 
 #[test]
 fn small_jobs_and_batches_start_at_once_beside_backfills_under_any_leader() {
-    for_seeds(LEVEL, |cluster| {
+    for_seeds(|cluster| {
         cluster.add_backfills();
         let clients = [
             cluster.add(1, Class::Tiny, 1, 1..3),
@@ -206,20 +205,8 @@ fn small_jobs_and_batches_start_at_once_beside_backfills_under_any_leader() {
 }
 
 #[test]
-fn jobs_take_turns_on_workers_without_extra_slots() {
-    for_seeds(LEVEL - 1, |cluster| {
-        cluster.add(10, Class::Large, 100, 1..SECOND);
-        cluster.run(3);
-        let last = cluster.add(1, Class::Tiny, 1, 1..2);
-        cluster.run(30);
-        (0..=last).for_each(|client| cluster.assert_served(client, 10));
-    });
-}
-
-#[test]
-fn small_jobs_use_the_upgraded_workers_of_their_own_group() {
-    for_seeds(LEVEL - 1, |cluster| {
-        cluster.workers.last_mut().unwrap().0.level = LEVEL;
+fn small_jobs_use_the_workers_of_their_own_group() {
+    for_seeds(|cluster| {
         cluster.add_backfills();
         let last = cluster.add(2, Class::Tiny, 1, 1..3);
         cluster.clients[last].job.group = WorkerGroup::parse("etl").unwrap();
@@ -232,7 +219,7 @@ fn small_jobs_use_the_upgraded_workers_of_their_own_group() {
 #[test]
 fn slow_small_jobs_do_not_delay_a_fast_one() {
     for (class, time) in [(Class::Tiny, FOREVER), (Class::Tiny, 10..40), (Class::Small, 10..40)] {
-        for_seeds(LEVEL, |cluster| {
+        for_seeds(|cluster| {
             cluster.add_backfills();
             cluster.add(24, class, 1, time.clone());
             cluster.run(10);
@@ -245,7 +232,7 @@ fn slow_small_jobs_do_not_delay_a_fast_one() {
 
 #[test]
 fn stalled_and_busy_pipes_starve_no_larger_job() {
-    for_seeds(LEVEL, |cluster| {
+    for_seeds(|cluster| {
         cluster.add(12, Class::Tiny, 1, FOREVER);
         cluster.add(30, Class::Tiny, 1, 1..3);
         cluster.run(5);
@@ -258,7 +245,7 @@ fn stalled_and_busy_pipes_starve_no_larger_job() {
 #[test]
 #[ignore = "slow"]
 fn interrupted_jobs_finish_beside_backfills_and_stalled_and_busy_pipes() {
-    for_seeds(LEVEL, |cluster| {
+    for_seeds(|cluster| {
         cluster.add_backfills();
         cluster.add(3, Class::Tiny, 1, FOREVER);
         let slow = cluster.add(1, Class::Tiny, 1, 20 * SECOND..30 * SECOND);
@@ -273,7 +260,7 @@ fn interrupted_jobs_finish_beside_backfills_and_stalled_and_busy_pipes() {
 
 #[test]
 fn small_loads_of_one_size_do_not_interrupt_each_other() {
-    for_seeds(LEVEL, |cluster| {
+    for_seeds(|cluster| {
         let last = cluster.add(30, Class::Small, 1, 2 * SECOND..4 * SECOND);
         cluster.run(40);
         (0..=last).for_each(|client| cluster.assert_served(client, 20));

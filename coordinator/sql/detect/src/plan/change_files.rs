@@ -10,8 +10,6 @@ use super::Planner;
 use crate::{FormatOptions, Messages, join_options};
 
 const OPTION: &str = "CHANGE_FORMAT";
-const OPTION_LEVEL: u32 = 4;
-
 fn has_field(fields: &[String], name: &str) -> bool {
     fields.iter().any(|field| field.eq_ignore_ascii_case(name))
 }
@@ -44,16 +42,11 @@ pub fn stored_envelope(columns: &[Column]) -> Option<ChangeFormat> {
 }
 
 impl Planner<'_> {
-    fn supports_change_format(&self) -> bool {
-        self.settings.feature_level >= Some(OPTION_LEVEL)
-    }
-
     /// Adds the files' CHANGE_FORMAT to `options`, if the table has the columns that only this option can fill.
     pub(super) async fn with_change_format(&self, options: String, known: &[Column]) -> Result<String> {
         let has_column = |name: &str| known.iter().any(|column| column.has_name(name));
         if !has_column(ChangeFormat::SEQUENCE)
             || !(has_column(ChangeFormat::DELETED) || has_column(ChangeFormat::IS_DELETED))
-            || !self.supports_change_format()
         {
             return Ok(options);
         }
@@ -89,8 +82,7 @@ impl Planner<'_> {
 
     /// A new table gets only a note, because the user may want the records as they are.
     pub(super) fn suggest_change_format(&self, format: &FormatOptions, columns: &[Column]) {
-        if self.supports_change_format()
-            && !format.has_option(OPTION)
+        if !format.has_option(OPTION)
             && let Some(producer) = stored_envelope(columns)
         {
             let option = format!("{OPTION} = {producer}");

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use stevedore_types::diagnostic::{Code, Note};
 use stevedore_types::drift::SampleProfile;
 use stevedore_types::file_format::Records;
-use stevedore_types::flattening::{LEVEL, OPTION, enclosing_objects};
+use stevedore_types::flattening::{OPTION, enclosing_objects};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result, remedy};
 
@@ -62,10 +62,6 @@ impl Planner<'_> {
     }
 
     fn check_flattening(&self, format: &FormatOptions) -> Result<()> {
-        if self.settings.feature_level.is_none_or(|level| level < LEVEL) {
-            let error = Error::not_supported(format!("{OPTION} in this cluster"));
-            return Err(error.diagnosed(Code::FEATURE_LEVEL).hint("upgrade all coordinators and workers"));
-        }
         // Delimited files have no objects, and an export may have some beside its JSON.
         if format.kind.traits().records == Records::Columns {
             let message = remedy!("`--flatten` applies to NDJSON, JSON and XML, not to {}", format.kind);

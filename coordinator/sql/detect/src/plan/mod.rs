@@ -52,7 +52,6 @@ use self::statements::WarningRule;
 use self::target::Target;
 use crate::columns::check_new_columns;
 use crate::notes::is_about_syntax;
-pub use crate::older_releases::table_from_rows;
 use crate::remembered::MISSING_FIELDS;
 pub use crate::table::{TableDescription, TableKey};
 use crate::typing::{Typing, settle_notes};
@@ -60,11 +59,6 @@ use crate::{Detected, FormatOptions, Messages, Source, ambiguous};
 
 /// The most files that are examined while a user waits.
 pub const MAX_FILES: usize = 1_000;
-/// The feature level of LOAD_FORMAT and ERROR_ON_UNKNOWN_FIELD.
-const OPTIONS_LEVEL: u32 = 2;
-/// The feature level of ERROR_ON_AMBIGUOUS_NUMBER.
-const NUMBER_CHECK_LEVEL: u32 = 3;
-
 pub fn plan<'a>(server: &'a dyn Server, request: &'a LoadRequest) -> BoxFuture<'a, Result<Plan>> {
     Box::pin(async move { Planner::open(server, request).await?.plan().await })
 }
@@ -158,8 +152,8 @@ impl<'a> Planner<'a> {
             Some(columns) => Some(columns).filter(|columns| self.may_hide_points(columns, is_sampled)),
             None => known,
         };
-        let rejects_ambiguous_numbers = settings.feature_level >= Some(NUMBER_CHECK_LEVEL)
-            && unchecked.is_some_and(|columns| later_records::needs_number_check(&detected, columns));
+        let rejects_ambiguous_numbers =
+            unchecked.is_some_and(|columns| later_records::needs_number_check(&detected, columns));
         let is_own_schema = !request.columns.is_empty() || self.is_reviewed();
         let open_end = is_own_schema
             .then(|| names.allow_open_end(&mut detected, known.map_or(&[], Vec::as_slice)))
@@ -175,15 +169,14 @@ impl<'a> Planner<'a> {
         flattening::remember(&mut detected, table.as_ref())?;
         let Detected { format, to_remember, sample, .. } = detected;
 
-        let may_have_options = settings.feature_level.is_none_or(|level| level >= OPTIONS_LEVEL);
         let mut load_format = to_remember
-            .filter(|format| may_have_options && (!settings.is_external || format.flattens_objects()))
+            .filter(|format| !settings.is_external || format.flattens_objects())
             .map(|format| format!("LOAD_FORMAT = {}", literal(&format.shown())));
         let mut table_options =
             Vec::from_iter(request.partition_by.as_ref().map(|by| format!("PARTITION BY ({by})")));
         table_options.push(TableOption::enabled(SCHEMA_EVOLUTION).in_sql());
         table_options.extend(request.shorthands.options().iter().map(TableOption::in_sql));
-        table_options.extend(load_format.take_if(|_| known.is_none() && settings.feature_level.is_some()));
+        table_options.extend(load_format.take_if(|_| known.is_none()));
 
         let mut row_options =
             vec![statements::on_error_clause(request.on_error.as_deref().unwrap_or("ABORT"))];
@@ -213,7 +206,7 @@ impl<'a> Planner<'a> {
             target_columns: Vec::new(),
             profile: (is_for_init && is_profiled).then_some(profile),
             table: request.table.clone(),
-            rejects_late_fields: is_sampled && format.kind.is_json() && may_have_options,
+            rejects_late_fields: is_sampled && format.kind.is_json(),
             force: (request.force || settings.copy_options.force()).then_some(request.force),
             is_detected: !sample.is_empty(),
             save_format: load_format

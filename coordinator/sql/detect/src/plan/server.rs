@@ -51,8 +51,7 @@ pub struct Settings {
     pub is_external: bool,
     /// The table is from a release that left no sign of whether its types were inferred.
     pub may_have_inferred_types: bool,
-    /// `None` if it is unknown.
-    pub feature_level: Option<u32>,
+
     /// The type that the user's glob indicates, for files that cannot be listed.
     pub kind_by_name: Option<FormatKind>,
     /// The `key=value` directories in the stage's URL that a COPY reads, although `infer_schema` does not.

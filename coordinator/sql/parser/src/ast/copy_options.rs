@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::file_identity::OnChange;
-use stevedore_types::load_rules::{self, LoadRules, OnWarning, SKIP_DELIVERY};
+use stevedore_types::load_rules::{LoadRules, OnWarning, SKIP_DELIVERY};
 use stevedore_types::options::ValueType::{
     self, Bool, Column, Duration, FileName, Keyword, List, Number, Object, Text,
 };
@@ -71,35 +71,35 @@ copy_options! {
     "COLUMN_MATCH_MODE" => column_match_mode: ColumnMatchMode, Keyword(&["CASE_SENSITIVE", "CASE_INSENSITIVE"]), default("CASE_INSENSITIVE"),
         "Whether the case of column names matters.";
     "DISABLE_VARIANT_CHECK" => disable_variant_check: bool, Bool, default("FALSE"), "Loads invalid JSON into a VARIANT as NULL.";
-    "LOSSLESS" => lossless: bool, Bool, default("TRUE"), level_if_true(1),
+    "LOSSLESS" => lossless: bool, Bool, default("TRUE"),
         "Rejects values that the column's type would change. If stated, it also rejects `0630` as a number.";
     "SCHEMA_EVOLUTION" => schema_evolution: SchemaSample, List, "Has no effect, because schema evolution examines all records.";
-    "HIVE_PARTITIONING" => hive_partitioning: bool, Bool, default("TRUE"), level_if_true(1),
+    "HIVE_PARTITIONING" => hive_partitioning: bool, Bool, default("TRUE"),
         "Reads name=value directories as columns.";
-    "ON_CHANGE" => on_change: OnChange, Keyword(&["SKIP", "REPLACE", "APPEND", "ERROR"]), default("ERROR"), level(2),
+    "ON_CHANGE" => on_change: OnChange, Keyword(&["SKIP", "REPLACE", "APPEND", "ERROR"]), default("ERROR"),
         "What to do with a file that has changed since it was loaded.";
-    "REJECTS" => rejects: ObjectRef, Object, level(2), "The table that keeps the bad rows.";
-    "REJECTS_LIMIT" => rejects_limit: u64, Number { min: 1, max: u64::MAX }, default("100000"), level(2),
+    "REJECTS" => rejects: ObjectRef, Object, "The table that keeps the bad rows.";
+    "REJECTS_LIMIT" => rejects_limit: u64, Number { min: 1, max: u64::MAX }, default("100000"),
         "The number of bad rows to keep for each file.";
-    "MATCH_BY_COLUMN_NAME" => match_by_column_name: ColumnMatchMode, Keyword(&["CASE_SENSITIVE", "CASE_INSENSITIVE", "NONE"]), default("NONE"), level(2),
+    "MATCH_BY_COLUMN_NAME" => match_by_column_name: ColumnMatchMode, Keyword(&["CASE_SENSITIVE", "CASE_INSENSITIVE", "NONE"]), default("NONE"),
         "Like COLUMN_MATCH_MODE, but files must have column names, and columns that they lack are NULL.";
-    "MANIFEST" => manifest: bool, Bool, default("FALSE"), level_if_true(2), "Loads the files that the selected files list.";
-    "SETTLE_TIME" => settle_time_ms: u64, Duration, level(2), "Leaves a file for later if it was modified within this time.";
-    "MARKER_FILE" => marker_file: String, FileName, default("''"), level(2),
+    "MANIFEST" => manifest: bool, Bool, default("FALSE"), "Loads the files that the selected files list.";
+    "SETTLE_TIME" => settle_time_ms: u64, Duration, "Leaves a file for later if it was modified within this time.";
+    "MARKER_FILE" => marker_file: String, FileName, default("''"),
         "Loads a directory only if it has a file of this name.";
-    "ON_WARNING" => on_warning: OnWarning, Keyword(&["CONTINUE", "SKIP_FILE", "ABORT"]), default("ABORT"), level(3),
+    "ON_WARNING" => on_warning: OnWarning, Keyword(&["CONTINUE", "SKIP_FILE", "ABORT"]), default("ABORT"),
         "What to do with a file that has a warning.";
-    "RESCUED_DATA_COLUMN" => rescued_data_column: String, Column, default("''"), level(3),
+    "RESCUED_DATA_COLUMN" => rescued_data_column: String, Column, default("''"),
         "A VARIANT column that keeps the fields that no other column takes.";
-    "EMPTY_FILE_COLUMN" => empty_file_column: String, Column, default("''"), level(4),
+    "EMPTY_FILE_COLUMN" => empty_file_column: String, Column, default("''"),
         "A BOOLEAN column that is TRUE in the one row of a file without records.";
-    "ALLOW_UNRELATED_FILES" => allow_unrelated_files: bool, Bool, default("FALSE"), level(3),
+    "ALLOW_UNRELATED_FILES" => allow_unrelated_files: bool, Bool, default("FALSE"),
         "Lets schema evolution load a file that has none of the table's columns.";
-    "IMPLICIT_DEFAULTS" => implicit_defaults: bool, Bool, default("FALSE"), level(4),
+    "IMPLICIT_DEFAULTS" => implicit_defaults: bool, Bool, default("FALSE"),
         "Lets FIELD_DEFAULT give a NOT NULL column without a DEFAULT the zero of its type.";
-    "SINGLE_FILE_SNAPSHOTS" => single_file_snapshots: bool, Bool, level(5),
+    "SINGLE_FILE_SNAPSHOTS" => single_file_snapshots: bool, Bool,
         "Whether each snapshot is one file, so that a second one with its date is held.";
-    "PURGE_TO" => purge_to: String, Text, default("''"), level(6),
+    "PURGE_TO" => purge_to: String, Text, default("''"),
         "Moves the loaded files to this directory after the commit.";
 }
 
@@ -250,24 +250,6 @@ impl CopyOptions {
         stated
     }
 
-    /// What these options use, each with the feature level that it needs.
-    pub fn required_levels(&self) -> Vec<(&'static str, u32)> {
-        let mut levels = Vec::new();
-        for (spec, text) in self.stated() {
-            if spec.level > 0 && (!spec.needs_level_only_if_true || text == "true") {
-                levels.push((spec.name, spec.level));
-            }
-        }
-        // The rest are values that older options have gained.
-        if self.skips_deliveries {
-            levels.push(("ON_ERROR = SKIP_DELIVERY", load_rules::LEVEL));
-        }
-        if !self.monitoring.is_unset() {
-            levels.push(("MONITOR_FILES", stevedore_types::drift::LEVEL));
-        }
-        levels
-    }
-
     /// Defaults to abort.
     pub fn on_error(&self) -> OnError {
         self.on_error.unwrap_or_default()
@@ -298,7 +280,16 @@ impl CopyOptions {
 
     /// Those of [`Self::to_pairs`] that set [`Self::rules`], except for ON_ERROR.
     pub fn rule_pairs(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let rules = self.stated().into_iter().filter(|(spec, _)| spec.level >= load_rules::LEVEL);
+        const RULES: [&str; 7] = [
+            "ON_WARNING",
+            "RESCUED_DATA_COLUMN",
+            "EMPTY_FILE_COLUMN",
+            "ALLOW_UNRELATED_FILES",
+            "IMPLICIT_DEFAULTS",
+            "SINGLE_FILE_SNAPSHOTS",
+            "PURGE_TO",
+        ];
+        let rules = self.stated().into_iter().filter(|(spec, _)| RULES.contains(&spec.name));
         rules.map(|(spec, text)| (spec.name, text))
     }
 
@@ -404,10 +395,7 @@ mod tests {
             assert_eq!(options.to_pairs().iter().map(|(name, _)| *name).collect::<Vec<_>>(), [spec.name]);
             assert_eq!(parsed(&options.to_string()), options);
             assert_eq!(CopyOptions::default().or(&options), options);
-            assert_eq!(
-                options.required_levels().iter().map(|(_, level)| *level).max().unwrap_or(0),
-                spec.level
-            );
+
             for word in spec.value_type.keywords() {
                 parsed(&format!("{} = {word}", spec.name));
             }
@@ -454,11 +442,5 @@ mod tests {
             let options = parsed(statement).or(&parsed(stage));
             assert_eq!((options.purge(), options.purge_directory()), expected, "{statement}; {stage}");
         }
-    }
-
-    #[test]
-    fn false_needs_a_level_only_where_older_members_would_ignore_it() {
-        assert_eq!(parsed("LOSSLESS = FALSE MANIFEST = FALSE").required_levels(), []);
-        assert_eq!(parsed("IMPLICIT_DEFAULTS = FALSE").required_levels(), [("IMPLICIT_DEFAULTS", 4)]);
     }
 }

@@ -27,9 +27,9 @@ pub(super) struct FromClause {
 }
 
 impl FromClause {
-    pub(super) fn new(select: &mut Select, has_mixed_versions: bool) -> Self {
+    pub(super) fn new(select: &mut Select) -> Self {
         Self {
-            key_position: KeyPosition::for_select(select, has_mixed_versions),
+            key_position: KeyPosition::for_select(select),
             merges_keys: select.from.iter_mut().any(merges_keys),
             has_natural_join: false,
             implicit_names: VecDeque::new(),

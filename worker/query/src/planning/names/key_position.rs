@@ -10,30 +10,16 @@ pub(super) enum KeyPosition {
     Left,
     /// In the table whose name sorts first, as in 0.3.0.
     FirstByName,
-    /// Either may be meant, so they must agree.
-    Unknown,
 }
 
 impl KeyPosition {
-    pub(super) fn for_select(select: &Select, has_mixed_versions: bool) -> Self {
+    pub(super) fn for_select(select: &Select) -> Self {
         let has_star = select.projection.iter().any(|item| matches!(item, SelectItem::Wildcard(_)));
-        if has_star && select.optimizer_hint.is_some() {
-            Self::FirstByName
-        } else if has_star && has_mixed_versions {
-            Self::Unknown
-        } else {
-            Self::Left
-        }
+        if has_star && select.optimizer_hint.is_some() { Self::FirstByName } else { Self::Left }
     }
 
     /// Makes one column of two keys. `first_table` is the leftmost table that has the key, and `source` the one with its value.
-    pub(super) fn merge(
-        self,
-        left: &mut Column,
-        right: &mut Column,
-        first_table: &str,
-        source: String,
-    ) -> Result<()> {
+    pub(super) fn merge(self, left: &mut Column, right: &mut Column, first_table: &str, source: String) {
         left.role = Role::Key(source);
         right.role = Role::Merged;
         match self {
@@ -41,12 +27,6 @@ impl KeyPosition {
             Self::Left => {}
             Self::FirstByName if left.table == first_table => std::mem::swap(&mut left.role, &mut right.role),
             Self::FirstByName => right.role = Role::Repeated,
-            Self::Unknown => {
-                let message = "the versions in this cluster order the columns of * differently in a join with USING or NATURAL";
-                return Err(Error::invalid(message)
-                    .hint("list the columns, or finish the upgrade of the coordinators"));
-            }
         }
-        Ok(())
     }
 }

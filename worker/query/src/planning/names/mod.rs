@@ -119,18 +119,17 @@ pub(super) fn resolve(
     statement: &mut Statement,
     relations: &Relations,
     state: &SessionState,
-    has_mixed_versions: bool,
 ) -> Result<Resolved> {
     let query = match statement {
         Statement::Query(query) => query,
         Statement::Explain { statement, .. } => {
-            let resolved = resolve(statement, relations, state, has_mixed_versions)?;
+            let resolved = resolve(statement, relations, state)?;
             return Ok(Resolved { result_aliases: HashMap::new(), ..resolved });
         }
         _ => return Ok(Resolved::default()),
     };
     let expander = Some(Expander::new(state));
-    let mut resolver = Resolver { expander, has_mixed_versions, ..Resolver::new(relations, state) };
+    let mut resolver = Resolver { expander, ..Resolver::new(relations, state) };
     resolver.query(query, Level::Result, None)?;
     resolver.expander.map_or(Ok(()), |expander| expander.finish(statement))?;
     Ok(Resolved { result_aliases: resolver.result_aliases, outer_name: resolver.outer_name })

@@ -47,7 +47,6 @@ pub(super) struct Cte {
 pub(super) struct Resolver<'a> {
     pub(super) relations: &'a Relations,
     pub(super) state: &'a SessionState,
-    pub(super) has_mixed_versions: bool,
     /// `None` if the aliases are already expanded.
     pub(super) expander: Option<Expander<'a>>,
     /// The WITH queries in scope, innermost last.
@@ -70,7 +69,6 @@ impl<'a> Resolver<'a> {
         Self {
             relations,
             state,
-            has_mixed_versions: false,
             expander: None,
             ctes: Vec::new(),
             scopes: Vec::new(),
@@ -195,7 +193,7 @@ impl<'a> Resolver<'a> {
             Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) => keys.as_mut_slice(),
             _ => &mut [],
         };
-        let mut from = FromClause::new(select, self.has_mixed_versions);
+        let mut from = FromClause::new(select);
         let mut tables = take(&mut select.from);
         let mut scope = Vec::new();
         let file_reads = self.file_reads;

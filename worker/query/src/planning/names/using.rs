@@ -78,7 +78,7 @@ pub(super) fn merge_keys(
             _ => continue,
         };
         let source = source.to_owned();
-        position.merge(left, right, &first_table, source)?;
+        position.merge(left, right, &first_table, source);
     }
     *constraint = JoinConstraint::On(all_of(&conditions));
     (!items.is_empty()).then(|| lateral(&items, merged)).transpose()

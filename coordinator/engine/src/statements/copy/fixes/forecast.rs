@@ -34,7 +34,6 @@ impl Engine {
             && (bound.plan.evolution.is_some() || !rules.provisional.is_empty())
             && bound.options.on_error() == OnError::Abort
             && applies_fixes(handle)
-            && self.can_find_fixes()?
             && self.require_alter(handle, copy).await.is_ok();
         if !is_fixed {
             return Ok(new_columns);

@@ -88,7 +88,7 @@ impl Engine {
     ) -> LoadFix {
         let search = async {
             let bound = self.bind_copy_plan(handle, copy).await?;
-            if copy.is_insert || !self.can_find_fixes()? {
+            if copy.is_insert {
                 return Ok(LoadFix::Unknown);
             }
             let Some(file) = self.listed_file(&bound, name).await? else { return Ok(LoadFix::Unknown) };
@@ -101,11 +101,6 @@ impl Engine {
             tracing::info!(file = name, error = %error.for_log(), "no fix was found for a failed file");
             LoadFix::Unknown
         })
-    }
-
-    /// Whether all workers can profile a file.
-    pub(super) fn can_find_fixes(&self) -> Result<bool> {
-        Ok(worker_level(&*self.replica.local())? >= drift::LEVEL)
     }
 
     async fn listed_file(&self, bound: &BoundCopy, name: &str) -> Result<Option<FileEntry>> {

@@ -247,7 +247,7 @@ impl<'a> Rehearsal<'a> {
             return Ok(columns.clone());
         }
         let schema = self.metadata.current_schema();
-        let inspection = Inspection::against(&self.engine.context(), &self.metadata, schema).await?;
+        let inspection = Inspection::against(&self.metadata, schema)?;
         let files = stream::iter([self.file.clone()]).map(Ok);
         let group = self.handle.group()?;
         let found =

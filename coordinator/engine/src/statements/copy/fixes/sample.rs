@@ -22,7 +22,6 @@ impl Engine {
         records_per_file: u64,
     ) -> BoxFuture<'a, Result<SampleProfile>> {
         Box::pin(async move {
-            self.replica.require_level(drift::LEVEL, "stevedore init")?;
             let format = FormatOptions::parse(format, None)?
                 .ok_or_else(|| Error::invalid("the format has no TYPE"))?;
             let files = Files { location, choice: pattern.map_or(Choice::All, Choice::Pattern) };

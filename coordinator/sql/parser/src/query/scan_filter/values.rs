@@ -40,12 +40,6 @@ impl ColumnValues {
         self
     }
 
-    /// The columns that have one possible value.
-    pub(crate) fn into_equalities(self) -> Vec<(String, String)> {
-        let single = self.0.into_iter().filter(|(_, values)| values.len() == 1);
-        single.filter_map(|(column, mut values)| Some((column, values.pop_first()?))).collect()
-    }
-
     /// The condition has unqualified columns, and no outer parentheses.
     pub(super) fn from_condition(condition: &Expr, parameters: &[Option<String>]) -> Self {
         let of_term = |term: &Expr| Self::from_condition(term, parameters);
