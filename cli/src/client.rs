@@ -36,7 +36,7 @@ use stevedore_proto::v1::stage_service_client::StageServiceClient;
 use stevedore_server::tls::{Authorities, ClientTls, HTTP_2};
 use stevedore_status::{diagnosed_error_of, diagnostic_of, dial, error_of_status, is_broken};
 use stevedore_tables::stores::Stores;
-use stevedore_types::diagnostic::{Code, Note};
+use stevedore_types::diagnostic::{self, Note};
 use stevedore_types::feature_level::{RELEASED_LEVEL, first_version};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -497,7 +497,7 @@ impl Client {
             let diagnostic =
                 found.notes.iter().find(|note| note.text == *text).and_then(|note| note.diagnostic.as_ref());
             diagnostic.map_or_else(
-                || Note::new(Code::default(), text),
+                || Note::new(diagnostic::Code::default(), text),
                 |message| Note::new(diagnostic_of(message), text),
             )
         };

@@ -8,46 +8,19 @@ use serde::{Deserialize, Deserializer};
 use stevedore_storage::protect_local_path;
 use stevedore_types::{Error, Result};
 
-/// Reads a TOML file.
-///
-/// # Errors
-/// Not found; invalid input, which for an unknown key names the key and its line.
-pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
-    read_with(path, |text| toml::from_str(text))
-}
-
-/// Keys of both servers that [`CoordinatorFile`] and [`WorkerFile`] lack, because released types cannot gain fields.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct CommonKeys {
-    /// Private hosts, domains and CIDR ranges that the egress policy allows.
-    pub(crate) private_endpoints: Vec<String>,
-    /// Only for a coordinator.
-    pub(crate) hide_pipe_names: bool,
-}
-
-impl CommonKeys {
-    const NAMES: [&str; 2] = ["private_endpoints", "hide_pipe_names"];
-}
-
 /// Reads the file of a coordinator or worker, if it has one, and hides it from `fs://`.
-pub(crate) fn read_server<T: DeserializeOwned + Default>(path: Option<&Path>) -> Result<(T, CommonKeys)> {
-    let Some(path) = path else { return Ok(Default::default()) };
+pub(crate) fn read_server<T: DeserializeOwned + Default>(path: Option<&Path>) -> Result<T> {
+    let Some(path) = path else { return Ok(T::default()) };
     protect_local_path(path);
-    read_with(path, |text| {
-        let mut table = toml::de::DeTable::parse(text)?;
-        for name in CommonKeys::NAMES {
-            table.get_mut().remove(name);
-        }
-        Ok((T::deserialize(toml::Deserializer::from(table))?, toml::from_str(text)?))
-    })
+    read(path)
 }
 
-fn read_with<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, toml::de::Error>) -> Result<T> {
+/// The error for an unknown key names the key and its line.
+fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
     let text = std::fs::read_to_string(path)
         .map_err(|e| Error::from(e).context(format!("configuration file '{}'", path.display())))?;
     // The library's own message quotes the line, which may contain a secret.
-    parse(&text).map_err(|e| {
+    toml::from_str(&text).map_err(|e| {
         let before = e.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let (above, line) =
             before.rsplit_once('\n').map_or((0, before), |(above, line)| (above.split('\n').count(), line));
@@ -230,6 +203,10 @@ pub struct CoordinatorFile {
     pub stop_pause_seconds: Option<u32>,
     /// After the pause, how long to wait for open calls to finish.
     pub stop_grace_seconds: Option<u32>,
+    /// Private hosts, domains and CIDR ranges that the egress policy allows.
+    pub private_endpoints: Vec<String>,
+    /// Replaces the names of pipes in metrics.
+    pub hide_pipe_names: bool,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -276,20 +253,14 @@ pub struct WorkerFile {
     pub ca_bundle: Option<PathBuf>,
     /// On shutdown, how long to wait for running work before handing the rest back.
     pub stop_grace_seconds: Option<u32>,
+    /// Private hosts, domains and CIDR ranges that the egress policy allows.
+    pub private_endpoints: Vec<String>,
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
     use super::*;
-
-    #[test]
-    fn common_keys_stand_beside_those_of_the_server() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, "private_endpoints = ['minio.test']\ncores = 3").unwrap();
-        let (worker, common) = read_server::<WorkerFile>(Some(file.path())).unwrap();
-        assert_eq!((worker.cores, common.private_endpoints), (Some(3), vec!["minio.test".to_owned()]));
-    }
 
     fn repository() -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_path_buf()

@@ -37,12 +37,12 @@ pub const DEFAULT_MEMORY: u64 = 512 << 20;
 
 /// The percentage of a container's memory limit that a worker's slices and queries share. The rest covers untracked memory: the
 /// binary, allocator overhead and connection buffers.
-pub const WORKER_SHARE: u64 = 60;
+pub(crate) const WORKER_SHARE: u64 = 60;
 /// Like [`WORKER_SHARE`], for a process that also runs a coordinator.
-pub const INSTANCE_SHARE: u64 = 50;
+pub(crate) const INSTANCE_SHARE: u64 = 50;
 
 /// The default memory budget in bytes: `share` percent of the container limit, or [`DEFAULT_MEMORY`].
-pub fn default_memory(share: u64) -> u64 {
+pub(crate) fn default_memory(share: u64) -> u64 {
     container::memory().map_or(DEFAULT_MEMORY, |container| container.limit / 100 * share)
 }
 

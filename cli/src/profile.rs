@@ -10,7 +10,7 @@ use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 
 /// The profile that commands use if none is specified.
-pub const DEFAULT_PROFILE: &str = "default";
+pub(crate) const DEFAULT_PROFILE: &str = "default";
 
 /// A server and the credentials for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ impl Profiles {
     }
 
     /// The current user's profiles, or `None` if they have no configuration directory.
-    pub fn own() -> Option<Self> {
+    pub(crate) fn own() -> Option<Self> {
         let folder = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
         let config = folder("XDG_CONFIG_HOME").or_else(|| folder("HOME").map(|home| home.join(".config")))?;
         Some(Self::new(config.join("stevedore/profiles")))
@@ -96,7 +96,7 @@ impl Profiles {
     }
 
     /// Writes a profile atomically and returns its path.
-    pub fn save(&self, name: &str, profile: &Profile) -> Result<PathBuf> {
+    pub(crate) fn save(&self, name: &str, profile: &Profile) -> Result<PathBuf> {
         let path = self.file(name)?;
         self.write(&path, profile).map_err(|error| error.context(format!("profile '{}'", path.display())))?;
         Ok(path)

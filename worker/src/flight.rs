@@ -61,7 +61,7 @@ impl WorkerFlight {
     }
 
     /// The service for a gRPC server, with its message limits.
-    pub fn into_server(self) -> FlightServiceServer<Self> {
+    pub(crate) fn into_server(self) -> FlightServiceServer<Self> {
         FlightServiceServer::new(self)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES)

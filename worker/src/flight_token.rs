@@ -30,7 +30,7 @@ impl FlightToken {
     }
 
     /// Returns a guard that rejects calls without the token.
-    pub fn guard(&self) -> Guard {
+    pub(crate) fn guard(&self) -> Guard {
         Guard(self.clone())
     }
 

@@ -134,15 +134,15 @@ pub(super) async fn assemble_or(
     args: CoordinatorArgs,
     data_dir: Option<PathBuf>,
 ) -> Result<CoordinatorConfig> {
-    let (file, common) = read_server::<CoordinatorFile>(args.config.as_deref())?;
+    let file = read_server::<CoordinatorFile>(args.config.as_deref())?;
     let audit = args.audit.or(&file);
     args.network.install(NetworkArgs {
         proxy: file.proxy,
         no_proxy: file.no_proxy,
         ca_bundle: file.ca_bundle,
-        private_endpoints: common.private_endpoints,
+        private_endpoints: file.private_endpoints,
     })?;
-    if args.hide_pipe_names || common.hide_pipe_names {
+    if args.hide_pipe_names || file.hide_pipe_names {
         stevedore_pipes::labels::hide_pipe_names_in_metrics();
     }
     let node_id = NodeId(args.node_id.or(file.node_id).unwrap_or(1));
@@ -294,7 +294,7 @@ pub(super) fn start_options(args: &CoordinatorArgs) -> Result<StartOptions> {
     options.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
     options.warehouse_wait = args.warehouse_wait_seconds.map(seconds);
     options.metadata_cache_bytes = args.metadata_cache_bytes;
-    let file = read_server(args.config.as_deref())?.0;
+    let file = read_server(args.config.as_deref())?;
     args.vending.clone().apply(&file, &mut options)?;
     Ok(options)
 }

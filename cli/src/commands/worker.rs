@@ -8,7 +8,7 @@ use clap::Args;
 use stevedore_server::http_port;
 use stevedore_server::tls::{Role, ServerTls};
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result};
+use stevedore_types::Result;
 use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio_util::sync::CancellationToken;
 
@@ -70,18 +70,13 @@ const STOP_GRACE: Duration = Duration::from_secs(20);
 
 /// Also applies the proxy and CAs to this process.
 pub(super) fn assemble(args: WorkerArgs) -> Result<(WorkerConfig, Option<SocketAddr>, Option<ServerTls>)> {
-    let (file, common) = read_server::<WorkerFile>(args.config.as_deref())?;
-    if common.hide_pipe_names {
-        return Err(
-            Error::invalid("hide_pipe_names is not a setting of a worker").hint("set it on the coordinators")
-        );
-    }
+    let file = read_server::<WorkerFile>(args.config.as_deref())?;
     let limits = args.limits.or(&file);
     args.network.install(NetworkArgs {
         proxy: file.proxy,
         no_proxy: file.no_proxy,
         ca_bundle: file.ca_bundle,
-        private_endpoints: common.private_endpoints,
+        private_endpoints: file.private_endpoints,
     })?;
     let coordinators = if args.coordinators.is_empty() { file.coordinators } else { args.coordinators };
     let listen = args.flight_listen.or(file.flight_listen).unwrap_or_else(|| "127.0.0.1:8903".to_owned());

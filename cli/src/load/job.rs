@@ -50,7 +50,7 @@ fn in_transaction<T>(message: T, transaction: Option<&str>) -> Result<tonic::Req
 /// The statement's error, in which case no job exists. Outcome unknown, if no server responds.
 pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<(String, bool)> {
     let started = Instant::now();
-    let mut settings =
+    let settings =
         HashMap::from_iter(request.facts.clone().map(|facts| (ClientFacts::SETTING.to_owned(), facts)));
     loop {
         let message = v1::SubmitJobRequest {

@@ -249,7 +249,7 @@ pub(crate) fn table_name(table: &str, database: Option<&str>) -> Result<String> 
 ///
 /// # Errors
 /// Invalid input for a malformed path or glob.
-pub fn local_folders(sources: &[String], current: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn local_folders(sources: &[String], current: &Path) -> Result<Vec<PathBuf>> {
     sources::folders(sources, current)
 }
 

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 use stevedore_types::{Error, Result};
 
 use super::remedies::client_text;
-use super::rows_of;
 use crate::client::Client;
 
 /// Returns a client whose statements and jobs all have these settings. `inherited` is JSON.

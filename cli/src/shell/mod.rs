@@ -21,15 +21,18 @@ mod watched;
 use std::io::{IsTerminal, Write};
 
 pub(crate) use interrupt::{EXIT_INTERRUPTED, ScriptState};
+pub use output::Format;
 pub(crate) use output::cells;
+pub(crate) use output::render;
 pub use output::screen::Screen;
 pub(crate) use output::target::Target;
 pub(crate) use output::terminal::Escaping;
-pub use output::{Format, render};
 pub(crate) use progress::follow;
-pub use prompt::prompt;
+pub(crate) use prompt::prompt;
 pub(crate) use run::run_interruptible;
-pub use run::{run_script, run_statement, start};
+pub(crate) use run::run_script;
+pub(crate) use run::run_statement;
+pub use run::start;
 pub(crate) use summary::duration;
 
 /// As [`Options::max_rows`], prints every row and truncates no value.

@@ -99,12 +99,10 @@ fn style(template: &str) -> ProgressStyle {
 /// The fraction of its input that a job has read, if known.
 fn fraction(job: &Job) -> Option<f64> {
     let progress = job.progress?;
-    // Older servers report only bytes.
-    let of_bytes =
-        (progress.bytes_total > 0).then(|| progress.bytes_done as f64 / progress.bytes_total as f64);
+
     match job.phase() {
         JobPhase::Claiming => Some(0.0),
-        _ => progress.fraction.or(of_bytes),
+        _ => progress.fraction,
     }
 }
 
@@ -165,7 +163,7 @@ mod tests {
             bytes_total: 4 << 20,
             bytes_done: 2 << 20,
             errors: 2,
-            fraction: None,
+            fraction: Some(0.5),
         };
         let mut job = Job { phase: JobPhase::Running.into(), progress: Some(progress), ..Default::default() };
         assert_eq!(

@@ -32,7 +32,7 @@ const ROWS: usize = 40;
 ///
 /// # Errors
 /// Fails if the terminal cannot be read. Statement errors are printed instead.
-pub async fn prompt(client: &Client, options: &Options) -> Result<()> {
+pub(crate) async fn prompt(client: &Client, options: &Options) -> Result<()> {
     let reader = Reader::start(Completion::new(client.clone(), tokio::runtime::Handle::current()))?;
     let mut shell = Shell {
         client,

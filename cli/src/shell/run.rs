@@ -46,7 +46,7 @@ fn prints_to_file() -> bool {
 }
 
 /// Runs a statement and prints its result. A closed output pipe ends the rows and is not an error.
-pub async fn run_statement(
+pub(crate) async fn run_statement(
     client: &Client,
     sql: &str,
     options: &Options,
@@ -236,7 +236,7 @@ fn skipped_text(skipped: impl IntoIterator<Item = (String, u64)>) -> String {
 ///
 /// # Errors
 /// The first failure, with its line in the script.
-pub async fn run_script(
+pub(crate) async fn run_script(
     client: &Client,
     text: &str,
     options: &Options,

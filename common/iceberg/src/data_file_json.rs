@@ -99,15 +99,6 @@ pub fn from_json(json: &str, spec_id: i32, partition_type: &StructType, schema: 
     with_partition(&file, spec_id, Struct::from_iter(values))
 }
 
-/// Converts a data file's partition values to the current column types, which may have been widened since it was written.
-pub fn with_widened_partition(
-    file: &DataFile,
-    spec_id: i32,
-    partition_type: &StructType,
-) -> Result<DataFile> {
-    convert_partition(file.clone(), spec_id, partition_type)
-}
-
 /// Converts partition values to wider types, and UUIDs to bytes. Missing values become NULL.
 pub(crate) fn convert_partition(
     file: DataFile,
@@ -225,6 +216,6 @@ mod tests {
         let ty = partition_type(&[PrimitiveType::Long, PrimitiveType::Double, PrimitiveType::Int]);
         let narrow = file(vec![Some(Literal::int(7)), Some(Literal::float(0.5_f32)), Some(Literal::int(7))]);
         let wide = file(vec![Some(Literal::long(7)), Some(Literal::double(0.5)), Some(Literal::int(7))]);
-        assert_eq!(with_widened_partition(&narrow, 1, &ty).unwrap(), wide);
+        assert_eq!(convert_partition(narrow, 1, &ty).unwrap(), wide);
     }
 }

@@ -220,7 +220,7 @@ impl MetadataCache {
     }
 
     /// Caches a manifest list that was just written.
-    pub fn keep_list(&self, location: String, list: Vec<ManifestFile>) -> BoxFuture<'_, ()> {
+    pub(crate) fn keep_list(&self, location: String, list: Vec<ManifestFile>) -> BoxFuture<'_, ()> {
         let bytes = metadata_size::of_list(&list);
         self.lists.insert(location, list, bytes).boxed()
     }

@@ -3,9 +3,6 @@
 //! Order names sort like whole paths. Below the base folder they are plain names, and so remain comparable with those of rows
 //! that have none. Elsewhere they start with a marker for each `../`, which sorts before or after all names.
 
-/// The feature level from which loads record order names.
-pub const LEVEL: u32 = 4;
-
 const UP_BEFORE: char = '\0';
 const UP_AFTER: char = char::MAX;
 

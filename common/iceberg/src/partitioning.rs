@@ -32,7 +32,7 @@ pub(crate) fn has_substitute(table: &TableMetadata) -> bool {
 }
 
 /// A spec as other engines see it.
-pub fn stored_spec(table: &TableMetadata, id: i32) -> Option<PartitionSpec> {
+pub(crate) fn stored_spec(table: &TableMetadata, id: i32) -> Option<PartitionSpec> {
     let stored =
         table.partition_spec_by_id(STORED_DEFAULT_ID).filter(|_| id == table.default_partition_spec_id());
     Some(PartitionSpec::clone(stored.or(table.partition_spec_by_id(id))?).with_spec_id(id))

@@ -34,11 +34,11 @@ pub const ROW_LINEAGE: &str = "stevedore.row-lineage";
 /// Field id of the origin file.
 pub const ORIGIN_FILE: i32 = 2_147_483_448;
 /// Field id of the origin position.
-pub const ORIGIN_POSITION: i32 = 2_147_483_449;
+pub(crate) const ORIGIN_POSITION: i32 = 2_147_483_449;
 /// Field id of the data sequence number with which a row was inserted.
-pub const ADDED_SEQUENCE: i32 = 2_147_483_450;
+pub(crate) const ADDED_SEQUENCE: i32 = 2_147_483_450;
 /// Field id of the data sequence number with which a row last changed, as in Iceberg's format version 3.
-pub const UPDATED_SEQUENCE: i32 = 2_147_483_539;
+pub(crate) const UPDATED_SEQUENCE: i32 = 2_147_483_539;
 /// Field ids above this one are reserved.
 const LAST_FREE_ID: i32 = i32::MAX - 200;
 
@@ -129,7 +129,7 @@ impl std::fmt::Display for LineageGap {
 
 /// Whether a snapshot's effect on each row is known: it only added rows, only removed files, or preserved the lineage of the
 /// rows that it copied.
-pub fn explains_rows(operation: &Operation, summary: &HashMap<String, String>) -> bool {
+pub(crate) fn explains_rows(operation: &Operation, summary: &HashMap<String, String>) -> bool {
     match operation {
         Operation::Append => true,
         // Our delete files only ever add positions. Other engines may also delete by equality.

@@ -32,7 +32,7 @@ const RECORD_BITS: u32 = 39;
 /// The largest record number that [`pack`] accepts.
 pub const MAX_RECORD: u64 = (1 << RECORD_BITS) - 1;
 /// The largest segment number that [`pack`] accepts.
-pub const MAX_SEGMENT: u32 = (1 << (63 - RECORD_BITS)) - 1;
+pub(crate) const MAX_SEGMENT: u32 = (1 << (63 - RECORD_BITS)) - 1;
 
 /// The start of a footer value in the current format.
 const VERSION: &str = "1:";

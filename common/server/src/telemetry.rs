@@ -145,7 +145,7 @@ pub fn current_traceparent() -> Option<String> {
 }
 
 /// A span as a W3C `traceparent`.
-pub fn traceparent_of(span: &Span) -> Option<String> {
+pub(crate) fn traceparent_of(span: &Span) -> Option<String> {
     let context = span.context();
     if !context.span().span_context().is_valid() {
         return None;

@@ -36,7 +36,7 @@ impl BufferPool {
     }
 
     /// Creates a pool with `sizes` size classes, each twice the previous one, that retains at most `kept_bytes` of idle buffers.
-    pub fn of_sizes(smallest: usize, sizes: usize, kept_bytes: usize) -> Self {
+    pub(crate) fn of_sizes(smallest: usize, sizes: usize, kept_bytes: usize) -> Self {
         let free = Mutex::new(Free { buffers: vec![Vec::new(); sizes], bytes: 0 });
         Self(Arc::new(SizeClasses { smallest: smallest.max(1), sizes, kept_bytes, free }))
     }

@@ -122,7 +122,7 @@ impl StdError for StillBusy {}
 
 impl EgressPolicy {
     /// Whether an address may be connected to.
-    pub fn permits(self, ip: IpAddr) -> bool {
+    pub(crate) fn permits(self, ip: IpAddr) -> bool {
         self.allow_private_network || is_public(ip)
     }
 
@@ -147,14 +147,6 @@ impl EgressPolicy {
     /// Permission denied.
     pub fn check_url(self, url: &url::Url) -> Result<()> {
         Ok(self.check_host(url.host_str().unwrap_or_default())?)
-    }
-
-    /// Checks the host of a request just before it is sent, including what the client's resolver cannot see.
-    ///
-    /// # Errors
-    /// Permission denied; unavailable if a name that would be sent to a proxy does not resolve.
-    pub async fn check_target(self, host: &str) -> Result<()> {
-        self.check_destination(host, None).await
     }
 
     /// Like [`EgressPolicy::check_target`], which cannot reach a private endpoint that is listed with a port.

@@ -14,7 +14,7 @@ use crate::error_chain::{find_source, root_cause};
 use crate::xml::xml_text;
 
 /// Distinguishes a missing bucket or container from a missing file, which has the same error kind.
-pub const MISSING_BUCKET_HINT: &str = "check the name in the URL, and ENDPOINT_URL of the connection";
+pub(crate) const MISSING_BUCKET_HINT: &str = "check the name in the URL, and ENDPOINT_URL of the connection";
 
 /// The [`StoreLabel::keys`] of anonymous access to S3.
 pub(crate) const NO_S3_KEYS: &str = "ACCESS_KEY_ID and SECRET_ACCESS_KEY";

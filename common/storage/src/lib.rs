@@ -64,7 +64,6 @@ pub use data_files::DataFiles;
 use destination::Destination;
 pub use directory::DirectoryPage;
 use egress::EgressPolicy;
-pub use failure::MISSING_BUCKET_HINT;
 use failure::StoreLabel;
 pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL, SKIPPED_REVERTED, skipped_changed};
 use fs::FsBackend;
@@ -90,7 +89,6 @@ use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 pub use pinned::{PinnedFile, ReadAhead};
-pub use retry_after::parse_retry_after;
 pub use sftp::LeaseArbiter;
 use sftp::SftpBackend;
 use sha2::{Digest, Sha256};
@@ -213,7 +211,7 @@ impl StorageSpec {
     /// Fills in missing S3 settings from the standard `AWS_*` environment variables. Use only for the operator's own stores,
     /// such as the warehouse.
     #[must_use]
-    pub fn with_aws_environment(mut self) -> Self {
+    pub(crate) fn with_aws_environment(mut self) -> Self {
         if self.root.kind() != StoreKind::S3 {
             return self;
         }

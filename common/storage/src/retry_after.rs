@@ -17,7 +17,7 @@ pub(crate) fn retry_after(headers: &HeaderMap, now: DateTime<Utc>) -> Option<Dur
 }
 
 /// Parses the value of a Retry-After header: seconds or a date. Returns `None` for a date before `now`.
-pub fn parse_retry_after(text: &str, now: DateTime<Utc>) -> Option<Duration> {
+pub(crate) fn parse_retry_after(text: &str, now: DateTime<Utc>) -> Option<Duration> {
     let text = text.trim();
     match text.parse::<u64>() {
         Ok(seconds) => Some(Duration::from_secs(seconds)),

@@ -2,9 +2,6 @@
 //!
 //! The leader decides what runs in them, and the worker enforces their total.
 
-/// The feature level of workers that have them.
-pub const LEVEL: u32 = 3;
-
 /// The largest input of a small load.
 pub const SMALL_BYTES: u64 = 16 << 20;
 

@@ -2,7 +2,7 @@
 //!
 //! A level covers everything that one release adds to the messages between members and to the replicated state. Each member
 //! reports the highest level that it supports. The state has a level that every coordinator supports, and features above it are
-//! not used yet. A worker is never given work above its own level. Members that report no level are at level 0.
+//! not used yet. Members older than the previous release are refused, and older data is migrated before anything is served.
 
 /// The highest level that this version supports.
 pub const KNOWN_LEVEL: u32 = 7;

@@ -11,7 +11,6 @@ use crate::schema::aliases::Aliases;
 use crate::sql_type::SqlType;
 
 pub const OPTION: &str = "FLATTEN_OBJECTS";
-pub const LEVEL: u32 = 6;
 pub const SEPARATOR: &str = "__";
 /// The key of an XML element's text beside its attributes. Its field has the name of the element itself.
 pub const XML_TEXT_KEY: &str = "_text";
@@ -19,7 +18,7 @@ pub const XML_TEXT_KEY: &str = "_text";
 pub const MAX_DEPTH: usize = 16;
 
 /// The keys that a name seems to consist of. Further underscores belong to the later key, as in `user____typename`.
-pub fn keys_of(name: &str) -> Vec<&str> {
+pub(crate) fn keys_of(name: &str) -> Vec<&str> {
     let mut keys = Vec::new();
     let mut rest = name;
     loop {

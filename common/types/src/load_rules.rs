@@ -11,12 +11,6 @@ use crate::file_identity::{FileEntry, FileVersion, OnChange};
 use crate::schema::aliases::Aliases;
 use crate::schema::field_options::NullMarkers;
 
-pub const LEVEL: u32 = 3;
-/// The feature level that a member needs to follow the rules of a load.
-pub const PLAN_LEVEL: u32 = 6;
-pub const RELOAD_LEVEL: u32 = 4;
-pub const EMPTY_FILE_LEVEL: u32 = 4;
-pub const CORRECTION_LEVEL: u32 = 6;
 /// The value of ON_ERROR.
 pub const SKIP_DELIVERY: &str = "skip_delivery";
 
@@ -52,7 +46,7 @@ pub struct LoadRules {
     /// In a reload: the field ids of the columns that order changes and whose DEFAULT reads the clock. No row may take it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refused_defaults: Vec<i32>,
-    /// The table's earlier files had no spaces beside their delimiters, so a file that has them loses them. Older workers ignore it.
+    /// The table's earlier files had no spaces beside their delimiters, so a file that has them loses them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub removes_padding: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,7 +63,7 @@ pub struct LoadRules {
     /// A changed file that was modified before this time is skipped instead of held, as it was before the upgrade to 0.8.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skips_changes_before_ms: Option<i64>,
-    /// The time zone of the table or of its pipe, if the load has another one. Older workers ignore it.
+    /// The time zone of the table or of its pipe, if the load has another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usual_timezone: Option<String>,
     /// ALTER PIPE … ACCEPT FILES, by the paths of the files whose accepted versions the job loads.

@@ -34,7 +34,7 @@ use crate::store_kind::{Authority, StoreKind};
 /// The longest path accepted, in bytes (S3's limit for a key).
 pub const MAX_PATH_BYTES: usize = 1024;
 /// Maximum number of names that the globs of one URL may expand to.
-pub const MAX_GLOB_NAMES: usize = 10_000;
+pub(crate) const MAX_GLOB_NAMES: usize = 10_000;
 
 /// The endpoint for `hf://` repositories, unless a connection overrides it.
 pub const HUB_ENDPOINT: &str = "https://huggingface.co";
@@ -376,7 +376,7 @@ pub fn internal_identity(stage: impl fmt::Display) -> StoreIdentity {
 
 /// Normalises an endpoint: lower-cases the scheme and host, drops the default port and trailing slash, and adds `https://` if
 /// there is no scheme. AWS's own endpoints become the empty string.
-pub fn normal_endpoint(endpoint: &str) -> String {
+pub(crate) fn normal_endpoint(endpoint: &str) -> String {
     let endpoint = endpoint.trim();
     let text = if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") };
     let Ok(url) = Url::parse(&text) else { return endpoint.to_ascii_lowercase() };

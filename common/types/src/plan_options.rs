@@ -39,12 +39,12 @@ pub struct PlanOptions {
     pub text_format: Option<String>,
     /// In a rewrite of columns: those whose values may change as in CAST.
     pub lossy_columns: Vec<String>,
-    /// The rebuild of a keyed table keeps the lineage of its rows. Older workers ignore it.
+    /// The rebuild of a keyed table keeps the lineage of its rows.
     pub keeps_row_lineage: bool,
     /// Asks for the types of all parameters of a query that is described. Has the types in which the query's last columns will
     /// be stored, and may be empty.
     pub parameter_targets: Option<Vec<SqlType>>,
-    /// What `now()` and `today()` return in every slice and attempt of a job. Older workers ignore it.
+    /// What `now()` and `today()` return in every slice and attempt of a job.
     pub started_on_ms: Option<i64>,
 
     /// The query has an AT TIME ZONE that 0.3.0 stored.

@@ -6,7 +6,6 @@ use crate::store_kind::StoreKind;
 use crate::{Error, Result};
 
 pub const SCHEME: &str = "sftp";
-pub const LEVEL: u32 = 4;
 pub const DEFAULT_PORT: u16 = 22;
 /// A parameter that the coordinator adds. It identifies the password without revealing it, and changes when it is set again.
 pub const PASSWORD_ID: &str = "password_id";

@@ -301,7 +301,7 @@ impl StoreKind {
     }
 
     /// Returns the kind for a URI scheme, ignoring case.
-    pub fn of_scheme(scheme: &str) -> Result<Self> {
+    pub(crate) fn of_scheme(scheme: &str) -> Result<Self> {
         let lower = scheme.to_ascii_lowercase();
         match NAMED.into_iter().find(|kind| kind.has_scheme(&lower)) {
             Some(kind) => Ok(kind),

@@ -87,7 +87,7 @@ fn runs_on_workers(statement: &Statement) -> bool {
     );
     class.is_job
         || asks
-        || matches!(statement, Statement::CreateTable(create) if create.has_checks())
+        || matches!(statement, Statement::CreateTable(create) if !create.checks.is_empty())
         || matches!(statement, Statement::AlterTableConstraints { change, .. } if change.adds())
         || matches!(
             statement,

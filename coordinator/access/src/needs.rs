@@ -753,7 +753,7 @@ impl Needs {
 }
 
 /// Whether a URL is accessed with the machines' own permissions instead of supplied credentials.
-pub fn is_operators(url: &str, wants_identity: bool, allows_ambient: bool) -> bool {
+pub(crate) fn is_operators(url: &str, wants_identity: bool, allows_ambient: bool) -> bool {
     matches!(StoreKind::of_uri(url), Ok(StoreKind::Fs)) || wants_identity && allows_ambient
 }
 

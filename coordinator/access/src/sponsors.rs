@@ -7,7 +7,6 @@ use stevedore_state::command::{Command, StageChange};
 use stevedore_state::event_sources::{EventSource, EventSourceCommand};
 use stevedore_state::external_catalogs::{CONNECTION_NAME, CatalogCommand};
 use stevedore_state::keyed::KeyedCommand;
-use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{PipeCommand, PipeDefinition};
 use stevedore_state::redefine::Redefinition;
 use stevedore_state::tasks::{self, TaskCommand};

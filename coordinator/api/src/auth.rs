@@ -144,7 +144,7 @@ where
 }
 
 /// The authenticated caller. A call that did not pass through authentication is anonymous.
-pub fn caller_of(extensions: &Extensions) -> Caller {
+pub(crate) fn caller_of(extensions: &Extensions) -> Caller {
     extensions.get().cloned().unwrap_or(Caller::Anybody)
 }
 
@@ -152,7 +152,7 @@ pub fn caller_of(extensions: &Extensions) -> Caller {
 ///
 /// # Errors
 /// Unauthenticated; permission denied.
-pub fn require_super(view: Arc<dyn ReadView>, caller: &Caller, entry: &mut Entry) -> Result<()> {
+pub(crate) fn require_super(view: Arc<dyn ReadView>, caller: &Caller, entry: &mut Entry) -> Result<()> {
     let rights = Rights::of(view, &caller.who())?;
     entry.role(rights.current_role());
     if rights.may(Privilege::Super, &Object::Everything)? {

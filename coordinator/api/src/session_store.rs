@@ -15,7 +15,7 @@ use stevedore_engine::Engine;
 use stevedore_parser::variables::Variables;
 use stevedore_state::accounts::ActiveRoles;
 use stevedore_state::command::Command;
-use stevedore_state::sessions::{LEVEL, MAX_CONTENT_BYTES, SavedSession, SessionCommand, saved_session};
+use stevedore_state::sessions::{MAX_CONTENT_BYTES, SavedSession, SessionCommand, saved_session};
 use stevedore_types::ids::{TransactionId, derived_id};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};

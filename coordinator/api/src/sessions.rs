@@ -26,7 +26,7 @@ pub use crate::connection_options::INHERITED_SESSION;
 use crate::session_store::{SessionKey, VersionedState};
 
 /// The cookie of Flight's session extension.
-pub const SESSION_COOKIE: &str = "arrow_flight_session_id";
+pub(crate) const SESSION_COOKIE: &str = "arrow_flight_session_id";
 
 /// The state that a client has set.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -148,7 +148,11 @@ impl Sessions {
     ///
     /// # Errors
     /// Resource exhausted, if there are too many sessions.
-    pub fn of_request(&self, metadata: &MetadataMap, caller: &Caller) -> Result<(ClientSession, bool)> {
+    pub(crate) fn of_request(
+        &self,
+        metadata: &MetadataMap,
+        caller: &Caller,
+    ) -> Result<(ClientSession, bool)> {
         let (mut session, new) = match session_id(metadata, caller) {
             Some(id) => (self.get_or_make(&id)?, false),
             None => (self.get_or_make(&Uuid::new_v4().simple().to_string())?, true),
@@ -169,7 +173,7 @@ impl Sessions {
     ///
     /// # Errors
     /// Resource exhausted, if there are too many sessions; invalid input for an oversized id.
-    pub fn get_or_make(&self, id: &str) -> Result<ClientSession> {
+    pub(crate) fn get_or_make(&self, id: &str) -> Result<ClientSession> {
         if id.is_empty() || id.len() > 256 {
             return Err(Error::invalid("a session id must be 1 to 256 bytes"));
         }
@@ -247,20 +251,20 @@ fn user_of(id: &str) -> String {
 }
 
 /// The value of the call's `idempotency-key` header.
-pub fn key_of_call(metadata: &MetadataMap) -> Option<String> {
+pub(crate) fn key_of_call(metadata: &MetadataMap) -> Option<String> {
     let key = metadata.get("idempotency-key")?.to_str().ok()?.trim();
     Some(key.to_owned()).filter(|key| !key.is_empty())
 }
 
 /// The bearer token of a call.
-pub fn bearer_token(metadata: &MetadataMap) -> Option<String> {
+pub(crate) fn bearer_token(metadata: &MetadataMap) -> Option<String> {
     let (scheme, token) = metadata.get("authorization")?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().to_owned())
 }
 
 /// The id of a call's session. Without accounts it is the bearer token, or else the cookie. With accounts it is the token's own
 /// id, or the cookie scoped to the user, so an id is never a secret.
-pub fn session_id(metadata: &MetadataMap, caller: &Caller) -> Option<String> {
+pub(crate) fn session_id(metadata: &MetadataMap, caller: &Caller) -> Option<String> {
     match caller {
         Caller::User { session: Some(session), .. } => Some(session.id.simple().to_string()),
         Caller::User { name, session: None, .. } => Some(own_session_id(name, &cookie(metadata)?)),
@@ -269,7 +273,7 @@ pub fn session_id(metadata: &MetadataMap, caller: &Caller) -> Option<String> {
 }
 
 /// The id of the session that a user calls `name`. It differs for each user.
-pub fn own_session_id(user: &str, name: &str) -> String {
+pub(crate) fn own_session_id(user: &str, name: &str) -> String {
     let own = Sha256::new_with_prefix(user).chain_update([0]).chain_update(name).finalize();
     hex::encode(own.get(..16).unwrap_or_default())
 }

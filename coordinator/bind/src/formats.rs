@@ -1,6 +1,5 @@
 //! Resolves the format for reading and writing files, and a stage's COPY options.
 
-use stevedore_cluster::replica::Replica;
 use stevedore_parser::ast::{
     CopyOptions, CreatePipe, FileFormatRef, PipeStatement, RelationTarget, Statement,
 };
@@ -29,7 +28,7 @@ pub fn named_format(view: &dyn ReadView, name: &str) -> Result<FileFormat> {
 }
 
 /// Resolves the file format: the statement's, else the stage's, else Parquet.
-pub fn resolve_format(
+pub(crate) fn resolve_format(
     view: &dyn ReadView,
     statement: Option<&FileFormatRef>,
     stage: Option<&Stage>,

@@ -308,7 +308,7 @@ impl Default for BackupSchedule {
 
 impl CoordinatorConfig {
     /// A port on which other machines can send SQL, if there is one.
-    pub fn sql_port_for_others(&self) -> Option<SocketAddr> {
+    pub(crate) fn sql_port_for_others(&self) -> Option<SocketAddr> {
         let http = self.http_listen.filter(|_| self.http_sql == Some(true));
         [self.listen].into_iter().chain(http).find(|address| !address.ip().is_loopback())
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use stevedore_state::command::Command;
-use stevedore_state::protected_paths::{LEVEL, protected_paths};
+use stevedore_state::protected_paths::protected_paths;
 use stevedore_storage::{enters_allowed_directory, protect_local_path, protected_local_paths};
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;

@@ -100,7 +100,7 @@ impl Queries {
     }
 
     /// Records that a query failed because its group has no worker.
-    pub fn miss(&self, group: &WorkerGroup) {
+    pub(crate) fn miss(&self, group: &WorkerGroup) {
         self.0.lock().entry(group.clone()).or_default().missed = Some(Instant::now());
     }
 

@@ -183,7 +183,7 @@ impl Peers {
     }
 
     /// Connects to other processes of the cluster.
-    pub fn dialer(&self) -> &Dialer {
+    pub(crate) fn dialer(&self) -> &Dialer {
         &self.dialer
     }
 
@@ -226,7 +226,7 @@ impl Peers {
     }
 
     /// The Hello request that identifies this node.
-    pub fn greeting(&self) -> v1::HelloRequest {
+    pub(crate) fn greeting(&self) -> v1::HelloRequest {
         v1::HelloRequest {
             cluster_id: self.cluster_id.clone(),
             from: self.me.id.0,
@@ -236,7 +236,7 @@ impl Peers {
     }
 
     /// Sends Hello to these addresses, which finds the peers even if all of them have moved.
-    pub async fn discover_at(&self, addresses: &[String]) {
+    pub(crate) async fn discover_at(&self, addresses: &[String]) {
         let asked = addresses.iter().map(|address| async move {
             let response = hello_to(&self.dialer, address, self.greeting()).await.ok()?;
             Some((NodeId(response.node_id), address))
@@ -454,7 +454,7 @@ pub async fn hello_to(
 ///
 /// # Errors
 /// Its rejection; unavailable.
-pub async fn request_join(
+pub(crate) async fn request_join(
     dialer: &Dialer,
     address: &str,
     request: v1::JoinRequest,

@@ -19,11 +19,11 @@ use stevedore_state::keyed::KeyedCommand;
 use stevedore_state::level::feature_level;
 use stevedore_state::pipes::PipeCommand;
 use stevedore_state::result::CommandResult;
-use stevedore_state::statements::{self, StatementCommand, StatementKey};
+use stevedore_state::statements::{StatementCommand, StatementKey};
 use stevedore_state::transactions::TransactionCommand;
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::Clock;
-use stevedore_types::diagnostic::{Code, serialize_at_level};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::feature_level::{KNOWN_LEVEL, RELEASED_LEVEL, first_version};
 use stevedore_types::ids::{JobId, NodeId};
 use stevedore_types::{Error, ErrorKind, Result};
@@ -142,7 +142,7 @@ impl Replica {
     }
 
     /// Waits until the state has the level of the previous release. Nothing is served, scheduled or proposed below it.
-    pub async fn migrated(&self) {
+    pub(crate) async fn migrated(&self) {
         while !self.is_migrated() {
             match self.watch(feature_level) {
                 Ok((level, _)) if level >= RELEASED_LEVEL => return,
@@ -194,19 +194,6 @@ impl Replica {
     pub async fn propose_for<T: TypedResult>(&self, command: Command) -> Result<T> {
         let name = command.name();
         T::of(self.propose(command).await?).map_err(|other| unexpected(name, &other))
-    }
-
-    /// Proposes under the caller's idempotency key, so that a repeated proposal returns the same result.
-    ///
-    /// # Errors
-    /// As [`Replica::propose`].
-    pub async fn propose_as(
-        &self,
-        proposer: String,
-        sequence: u64,
-        command: Command,
-    ) -> Result<CommandResult> {
-        self.submit_as(proposer, sequence, command).await.into_result()
     }
 
     pub(crate) async fn submit_as(&self, proposer: String, sequence: u64, command: Command) -> Proposal {

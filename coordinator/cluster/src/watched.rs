@@ -16,7 +16,7 @@ use stevedore_types::ids::JobId;
 
 /// The part of a key or prefix by which reads are matched with writes. Records whose number grows with files share the topic of
 /// their ledger, job or pipe.
-pub fn topic(key: &[u8]) -> &[u8] {
+pub(crate) fn topic(key: &[u8]) -> &[u8] {
     let length = match key.first() {
         // Two bytes of tags, and the id of a table or pipe.
         Some(b'L' | b'i') => 2 + size_of::<u64>(),

@@ -1,7 +1,6 @@
 //! Records when all workers support the cluster's feature level.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use stevedore_proto::v1::WorkerStatus;

@@ -124,7 +124,7 @@ impl Declared<'_> {
             .map(|(position, column)| (column.name.to_ascii_lowercase(), (position, column)))
             .collect();
         let (mut previous, mut misplaced) = (0, None);
-        let declared = self.create.field_options()?;
+        let declared = &self.create.field_options;
         for new in &self.create.columns {
             let position = match undeclared.remove(&new.name.to_ascii_lowercase()) {
                 Some((position, old)) => {
@@ -247,7 +247,7 @@ impl Declared<'_> {
     }
 
     fn compare_field_options(&self, current: &FieldOptions, difference: &mut Difference) -> Result<()> {
-        let declared = self.create.field_options()?;
+        let declared = &self.create.field_options;
         let edits = &mut difference.edits.field_options;
         for Column { name, .. } in &self.create.columns {
             let names = declared.aliases.of_column(name);
@@ -278,7 +278,8 @@ impl Declared<'_> {
         schema: &TableSchema,
         difference: &mut Difference,
     ) -> Result<()> {
-        let (mut undeclared, mut declared) = (checks::stored(metadata.properties())?, self.create.checks()?);
+        let (mut undeclared, mut declared) =
+            (checks::stored(metadata.properties())?, self.create.checks.clone());
         let condition = |check: &Check| check.condition(schema, stevedore_parser::quote::identifier);
         let names: Vec<String> = declared.iter().map(|check| check.name.clone()).collect();
         declared.retain(|new| {

@@ -19,7 +19,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use crate::core::Engine;
 use crate::jobs::SubmittedJob;
 pub use crate::transactions::AUTOCOMMIT;
-use crate::transactions::{OUTSIDE_LEVEL, note_outside, unknown};
+use crate::transactions::{note_outside, unknown};
 
 pub struct ClientWrites<'a>(pub &'a Engine);
 

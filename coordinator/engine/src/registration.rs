@@ -14,13 +14,12 @@ use stevedore_state::accounts::Rights;
 use stevedore_state::catalog;
 use stevedore_state::catalog::directories::RESERVED_DIRECTORIES;
 use stevedore_state::catalog::external::{self, COMMENT, ExternalCommand};
-use stevedore_state::catalog::imports::{self, ImportCommand};
+use stevedore_state::catalog::imports::ImportCommand;
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_tables::committer::Committer;
 use stevedore_tables::stores::Stores;
 use stevedore_tables::{scope, staging};
 use stevedore_types::diagnostic::Code;
-use stevedore_types::schema::checks;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
 use iceberg::spec::{TableMetadata, TableMetadataRef};
-use stevedore_cluster::replica::Replica;
 use stevedore_iceberg::row_lineage::explained_ranges;
 use stevedore_parser::ast::ConstraintChange;
 use stevedore_proto::v1;
@@ -31,8 +30,6 @@ use crate::planner::relations::relation;
 use crate::planner::spec::table_target;
 
 const RELATION: &str = "__rel_0";
-/// The feature level of workers that check existing rows for NULL.
-const NOT_NULL_LEVEL: u32 = 4;
 /// Each attempt on an external table reads all its rows.
 const MAX_EXTERNAL_ATTEMPTS: u32 = 5;
 
@@ -317,7 +314,6 @@ impl Operation for OwnCommit<'_> {
         let AlterConstraints { statement, table, change, .. } = self.alter;
         Ok(Some(Effects::Statement {
             statement: statement.clone(),
-            attempt: attempt.number,
             attributes: change.attributes(&current),
             table: Table { uuid: table.uuid, epoch: table.epoch, ..current },
             kind: TableChangeKind::Alter { comment: None },

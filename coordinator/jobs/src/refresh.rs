@@ -126,7 +126,7 @@ pub struct KeyedTable<'a> {
 impl KeyedTable<'_> {
     /// The job that applies the changes after the snapshot `since`, or else rebuilds the table. The caller adds the stream
     /// offset that it commits. The rebuild of an external table can commit `new_columns` too.
-    pub async fn refresh_job(
+    pub(crate) async fn refresh_job(
         &self,
         context: &Context,
         job: JobId,
@@ -258,7 +258,7 @@ pub(crate) async fn build_job(
 }
 
 /// The job that deletes each sealed change that another sealed change beats. `sealed` is a condition on a numbered scan.
-pub async fn drop_beaten_job(
+pub(crate) async fn drop_beaten_job(
     context: &Context,
     job: JobId,
     rules: KeyRules,

@@ -68,7 +68,7 @@ pub(crate) fn source_of(view: &dyn ReadView, stores: &Stores, pipe: &Pipe) -> Re
 fn scope_access(rights: &Rights, stores: &Stores, pipe: &Pipe) -> Result<EventAccess> {
     let (view, allows_ambient) = (&**rights.view(), stores.allows_ambient_credentials());
     let Some(copy) = copy_of(pipe)? else { return Ok(EventAccess::Denied) };
-    if let LocationRef::Uri { url, connection } = copy.location() {
+    if let LocationRef::Uri { connection, .. } = copy.location() {
         let wants_identity = match connection {
             Some(ConnectionRef::Named { name, .. }) => {
                 return Access::Connection(name.clone()).is_held_by(rights).map(EventAccess::granted_if);

@@ -1,12 +1,10 @@
 //! The fixes of a pipe's held files, as users see them.
 
-use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{self, FileState, Pipe, PipeFile};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::drift::PipeFix;
-use stevedore_types::load_rules::CORRECTION_LEVEL;
 
 /// Only this many held files have a fix at a time. A fix makes the pipe try all of them again.
 const SAMPLE: usize = 50;

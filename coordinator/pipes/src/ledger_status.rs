@@ -4,7 +4,6 @@
 
 use stevedore_jobs::planner::source_ledger::SourceLedger;
 use stevedore_state::ledger::{LoadOutcome, Verdict, Verdicts, VersionStatus};
-use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{self, Pipe};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;

@@ -9,8 +9,7 @@ use stevedore_cluster::background::{Turns, untracked};
 use stevedore_cluster::replica::Replica;
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::pipes::{
-    self, LISTING_PACE_LEVEL, Listing, ListingMode, ListingPace, Origin, Pipe, PipeChange, PipeStep,
-    Progress, Sweep,
+    self, Listing, ListingMode, ListingPace, Origin, Pipe, PipeStep, Progress, Sweep,
 };
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;

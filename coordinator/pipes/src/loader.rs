@@ -20,7 +20,6 @@ use stevedore_state::pipes::{
 };
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::diagnostic::Code;
-use stevedore_types::drift;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
@@ -74,8 +73,7 @@ pub(crate) struct Loader {
     abort: Option<Abort>,
     /// The last batch that this loader has started is a single delivery.
     is_one_delivery: bool,
-    /// The [`BoundPipe::rules_digest`] for which this loader has retried the held files. Below feature level 5 the state does
-    /// not record it, so each new loader retries them.
+    /// The [`BoundPipe::rules_digest`] for which this loader has retried the held files.
     rules_digest: Option<String>,
     /// The paths and revisions of the held files whose fix was sought, so that a failed search is not repeated at once.
     examined: HashSet<(String, u64)>,

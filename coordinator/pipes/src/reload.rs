@@ -6,7 +6,6 @@ use stevedore_jobs::planner::source_ledger::SourceLedger;
 use stevedore_jobs::webhooks::timestamp;
 use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{LoadHistory, Verdicts, VersionStatus};
-use stevedore_state::level::feature_level;
 use stevedore_state::pipes::{self, EarlierTarget, Pipe};
 use stevedore_state::rebuilds;
 use stevedore_state::view::ReadView;

@@ -38,9 +38,7 @@ pub use handle::{RaftHandle, RaftNode, SnapshotReceiver};
 pub use identity::Identity;
 pub use node::{MembershipChange, NodeCore, Stores, stored_identity};
 pub use proposals::{ProposeError, Proposed};
-pub use snapshot_files::{
-    SNAPSHOT_PIECE_BYTES, SnapshotFolder, SnapshotManifest, SnapshotPiece, SnapshotPieces, write_snapshot,
-};
+pub use snapshot_files::{SnapshotFolder, SnapshotManifest, SnapshotPiece, SnapshotPieces, write_snapshot};
 pub use state_machine::{Applied, StateMachine};
 pub use state_store::{Membership, StateMeta, StateStore, StateView};
 pub use status::{Event, Events, Role, Status};

@@ -31,7 +31,7 @@ const END: u32 = u32::MAX;
 /// Far larger than any key or value. A greater length indicates corruption.
 const MAX_LENGTH: u32 = 1 << 30;
 /// The size of the chunk that one message carries.
-pub const SNAPSHOT_PIECE_BYTES: usize = 1024 * 1024;
+pub(crate) const SNAPSHOT_PIECE_BYTES: usize = 1024 * 1024;
 
 /// Identifies a snapshot file. It is sent in the snapshot message instead of the data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use stevedore_parser::ast::{Fragment, Instruction, RowsTarget, Script};
 use stevedore_parser::scripting::compile;
 use stevedore_parser::variables::inline;
 use stevedore_state::members::members;
-use stevedore_state::procedures::{self, ProcedureDefinition};
+use stevedore_state::procedures::ProcedureDefinition;
 use stevedore_state::tasks::statement_id;
 use stevedore_types::ids::TransactionId;
 use stevedore_types::{Error, Result};

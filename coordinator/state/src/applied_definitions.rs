@@ -12,7 +12,7 @@ use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
 
 /// The feature level of the records of stages and of copied changes.
-pub const COPIES_LEVEL: u32 = 6;
+pub(crate) const COPIES_LEVEL: u32 = 6;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

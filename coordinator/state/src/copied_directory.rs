@@ -12,7 +12,6 @@ use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
 
-pub const LEVEL: u32 = 6;
 pub const PROBLEM_CODE: &str = "copied_data_directory";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

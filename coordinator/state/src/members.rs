@@ -17,7 +17,7 @@ use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
 /// Maximum number of active coordinators.
-pub const MAX_MEMBERS: usize = 9;
+pub(crate) const MAX_MEMBERS: usize = 9;
 
 /// A coordinator's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

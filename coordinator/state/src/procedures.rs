@@ -12,8 +12,6 @@ use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 
-/// The feature level of procedures and SQL scripting.
-pub const LEVEL: u32 = 3;
 const MAX_OVERLOADS: usize = 20;
 
 /// Types are written as in SQL.

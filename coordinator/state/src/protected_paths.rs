@@ -11,8 +11,6 @@ use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
 
-pub const LEVEL: u32 = 6;
-
 fn key() -> Key {
     Key::new(b"Mf")
 }

@@ -16,9 +16,6 @@ use crate::result::{CommandResult, TableCommitOutcome};
 use crate::streams::{self, Stream};
 use crate::write_set::{Outcome, WriteSet, refuse};
 
-/// The feature level at which the partitioning and the cluster key of a table can be changed.
-pub const LAYOUT_LEVEL: u32 = 4;
-
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Redefinition {

@@ -25,7 +25,7 @@ use crate::ledger::{
     TableLedger, Unread,
 };
 use crate::pipes::{self, Pipe};
-use crate::streams::{self, Stream, StreamMove};
+use crate::streams::{self, Stream};
 use crate::tasks::command::RunEnd;
 use crate::tasks::{self};
 use crate::view::{ReadView, WriteBatch};
@@ -527,17 +527,6 @@ pub fn put_base_folder(
 
 pub fn detach_keyed(view: &dyn ReadView, now_ms: UnixMillis, table: &KeyedTable) -> Result<WriteBatch> {
     written(view, now_ms, |writes| keyed::remove(writes, table))
-}
-
-/// Replays a consumption, if the stream is still at the offset where it started.
-pub fn move_stream(view: &dyn ReadView, now_ms: UnixMillis, consumed: &StreamMove) -> Result<WriteBatch> {
-    written(view, now_ms, |writes| {
-        let moves = [*consumed];
-        match streams::unmoved(writes.view(), &moves)? {
-            Ok(streams) => streams::define::advance(writes, streams, &moves),
-            Err(_) => Ok(()),
-        }
-    })
 }
 
 /// A table has taken this name since the backup, so any view that had it must have been dropped or renamed.

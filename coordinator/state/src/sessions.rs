@@ -14,8 +14,6 @@ use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
-/// The feature level from which sessions are replicated.
-pub const LEVEL: u32 = 4;
 /// The maximum size of one session's encrypted content, which must fit into a command.
 pub const MAX_CONTENT_BYTES: usize = 60 << 10;
 pub(crate) const MAX_TOTAL_BYTES: usize = 16 << 20;

@@ -14,9 +14,6 @@ use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
 use crate::{apply, keys};
 
-/// The feature level from which results are recorded.
-pub const LEVEL: u32 = 2;
-
 /// Identifies a statement across its retries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatementKey {
@@ -28,7 +25,7 @@ pub struct StatementKey {
 
 impl StatementKey {
     /// The proposer of the statement's commands below [`LEVEL`].
-    pub fn proposer(&self) -> String {
+    pub(crate) fn proposer(&self) -> String {
         format!("statement-{}", self.id.simple())
     }
 }

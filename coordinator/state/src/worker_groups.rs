@@ -18,7 +18,7 @@ use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{jobs, keys, tasks};
 
 /// Maximum number of groups other than `default`.
-pub const MAX_WORKER_GROUPS: usize = 256;
+pub(crate) const MAX_WORKER_GROUPS: usize = 256;
 
 /// A group that a worker has registered in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,6 @@
 use stevedore_state::jobs::{self, FileStatusKind, Job, JobKind, JobSpec};
 use stevedore_state::ledger::aliases::Aliases;
 use stevedore_state::ledger::{self, JobFacts, LoadId, TableLedger};
-use stevedore_state::level::feature_level;
 use stevedore_state::restore::LedgerUpdate;
 use stevedore_state::view::ReadView;
 use stevedore_types::{Error, Result};

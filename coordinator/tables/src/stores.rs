@@ -20,7 +20,6 @@ use stevedore_proto::v1;
 use stevedore_state::accounts;
 use stevedore_state::catalog::{self, Stage, StageKind, StageSource};
 use stevedore_state::ledger::FileNaming;
-use stevedore_state::level::feature_level;
 use stevedore_state::sealing::{connection_owner, stage_owner};
 use stevedore_state::view::ReadView;
 use stevedore_storage::egress::EgressPolicy;
@@ -28,18 +27,16 @@ use stevedore_storage::{
     DataFiles, LeaseArbiter, ListOptions, ListPlan, StoragePolicy, StorageSpec, Store, Stores as StoreCache,
     Warehouse,
 };
-use stevedore_types::feature_level::first_version;
 use stevedore_types::file_identity::{FileEntry, StoreIdentity};
 use stevedore_types::file_selector::StagePattern;
 use stevedore_types::ids::StageId;
 use stevedore_types::location::aliases::ENDPOINT_ALIASES;
-use stevedore_types::location::azure::{self, AzureUri};
-use stevedore_types::location::signatures::Signatures;
+use stevedore_types::location::azure::AzureUri;
 use stevedore_types::location::{Location, internal_identity, signatures};
 use stevedore_types::manifest::ManifestScope;
 use stevedore_types::secret::{Sealed, Secret};
 use stevedore_types::store_kind::StoreKind;
-use stevedore_types::{Error, Result, connection_options, sftp};
+use stevedore_types::{Error, Result, sftp};
 
 use crate::rest_client::RestClients;
 

@@ -33,10 +33,8 @@ def update_page(page: str, commands: Mapping[str, Command]) -> str:
     sections = {}
     for server, struct in FILE_STRUCTS.items():
         flags = {flag.name: flag for flag in commands[f"stevedore {server}"].flags}
-        # A server ignores a common key for which it has no flag.
-        common_keys = {key: kind for key, kind in read_keys("CommonKeys").items() if flag_name(key) in flags}
         rows = []
-        for key, toml_type in (read_keys(struct) | common_keys).items():
+        for key, toml_type in read_keys(struct).items():
             if flag := flags.get(flag_name(key)):
                 rows.append(render_row(key, toml_type, flag))
             elif f"| {code(key)} |" not in written_text(page):

@@ -299,8 +299,16 @@ impl<'a> BatchAssembler<'a> {
         let input_bytes = read.saturating_sub(self.finished_bytes);
         self.finished_bytes = read;
         self.finished_rows += rows as u64;
-        DecodedBatch { batch, row_numbers, lines, defaulted, errors: Vec::new(), input_bytes }
-            .with_faults(errors, &self.plan.spec)
+        Ok(DecodedBatch {
+            batch,
+            row_numbers,
+            lines,
+            defaulted,
+            errors: Vec::new(),
+            kept_faults: Vec::new(),
+            input_bytes,
+        }
+        .with_faults(errors, &self.plan.spec))
     }
 
     /// Finishes the block and emits the remaining rows, if any.

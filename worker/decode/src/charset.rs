@@ -38,14 +38,6 @@ fn encoding(label: &str) -> Result<&'static Encoding> {
     })
 }
 
-/// Validates the value of ENCODING.
-///
-/// # Errors
-/// Invalid input. The error names the option.
-pub fn check_encoding(label: &str) -> Result<()> {
-    encoding(label).map(|_| ())
-}
-
 /// Returns the canonical name for an encoding label, such as `Big5`. The label must have been validated.
 pub(crate) fn encoding_name(label: &str) -> &'static str {
     Encoding::for_label_no_replacement(label.as_bytes()).unwrap_or(UTF_8).name()
@@ -364,9 +356,9 @@ mod tests {
     #[test]
     fn labels_are_checked() {
         for label in ["klingon", "replacement"] {
-            assert!(check_encoding(label).unwrap_err().to_string().contains("ENCODING"), "{label}");
+            assert!(encoding(label).unwrap_err().to_string().contains("ENCODING"), "{label}");
         }
-        check_encoding("windows-1252").unwrap();
+        encoding("windows-1252").unwrap();
         assert_eq!(["utf8", "gb2312", "latin1"].map(encoding_name), ["UTF-8", "GBK", "windows-1252"]);
     }
 }

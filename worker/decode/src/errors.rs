@@ -8,12 +8,10 @@ use std::borrow::Cow;
 use stevedore_types::sql_type::SqlType;
 
 use crate::fault::Fault;
-pub use crate::released_messages::{
-    Parts, code_of, for_column, hint_for, parts, reason_of, without_position,
-};
+pub use crate::released_messages::{Parts, code_of, hint_for, parts, without_position};
 
 /// The maximum number of characters of a value that a message shows.
-pub const VALUE_CHARS: usize = 100;
+pub(crate) const VALUE_CHARS: usize = 100;
 
 /// Formats a value for a message. Truncates it to [`VALUE_CHARS`] characters followed by `…`, and escapes control characters so
 /// that the message stays on one line.
@@ -67,11 +65,6 @@ pub fn null_value(number: usize, name: &str, ty: &SqlType) -> String {
     Fault::null_value(number, name, ty).to_string()
 }
 
-/// `missing field 'b' for column 2 (b INT)`.
-pub fn missing_field(field: &str, number: usize, name: &str, ty: &SqlType) -> String {
-    Fault::missing_field(field).in_column(number, name, ty).to_string()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -102,14 +95,8 @@ mod tests {
         assert_eq!(parts(&null_value(2, "b", &SqlType::Int32)), expected);
         let expected = Parts { value: Some("b"), column: None, reason: "invalid digit" };
         assert_eq!(parts("invalid value 'b' for INT: invalid digit"), expected);
-        let computed = for_column("invalid value 'b' for INT: invalid digit", 2, "c", &SqlType::String);
-        assert_eq!(computed, "invalid value 'b' for column 2 (c INT): invalid digit");
-        assert_eq!(for_column(&computed, 3, "d", &SqlType::String), computed);
-        let computed = for_column("division by zero", 2, "c", &SqlType::Decimal(10, 2));
-        assert_eq!(computed, "column 2 (c DECIMAL(10, 2)): division by zero");
-        let expected = Parts { value: None, column: Some("c DECIMAL(10, 2)"), reason: "division by zero" };
-        assert_eq!(parts(&computed), expected);
-        let message = missing_field("it's for b", 2, "b", &SqlType::Int32);
+
+        let message = Fault::missing_field("it's for b").in_column(2, "b", &SqlType::Int32).to_string();
         assert_eq!(message, "missing field 'it's for b' for column 2 (b INT)");
         let expected = Parts { value: None, column: Some("b INT"), reason: "missing field 'it's for b'" };
         assert_eq!(parts(&message), expected);

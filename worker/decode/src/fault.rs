@@ -4,12 +4,11 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, LazyLock};
 
-use serde::{Deserialize, Serialize};
 use stevedore_types::diagnostic::{Code, Diagnostic, FailedCast, Remedies, Remedy};
 use stevedore_types::rejects::RejectCode;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::wording::counted;
-use stevedore_types::{Error, Result, remedy};
+use stevedore_types::{Error, remedy};
 
 use crate::changes::DECIMAL_WITHOUT_SCHEMA;
 use crate::errors::cut;
@@ -18,9 +17,6 @@ use crate::json::unescape::{LONE_SURROGATE, LONE_SURROGATE_IN_FILE};
 use crate::ndjson::records::SEVERAL_OBJECTS;
 use crate::parse::Reason;
 use crate::spec::{DecodeSpec, DecodedBatch, RowError};
-
-/// The key of a batch's faults in the metadata of its schema. The released [`DecodedBatch`] cannot gain a field.
-const FAULTS_KEY: &str = "stevedore.faults";
 
 /// The reasons that suggest options. Parsers return constants, so that a bad value costs no allocation.
 const REASONS_WITH_OPTIONS: [(Reason, &str); 5] = [
@@ -46,7 +42,7 @@ static TOO_MANY_FIELDS_HINT: LazyLock<Remedy> = LazyLock::new(|| {
     )
 });
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum FaultKind {
     /// One of very many errors in a block.
     #[default]
@@ -75,7 +71,7 @@ pub struct Fault {
 }
 
 /// A [`Fault`] without its value.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Template {
     pub kind: FaultKind,
     /// The 1-based number and the name.
@@ -332,67 +328,51 @@ pub struct RowFault {
     pub fault: Fault,
 }
 
-/// The faults of a batch.
-#[derive(Default, Serialize, Deserialize)]
-struct PackedFaults {
-    templates: Vec<Arc<Template>>,
-    /// The index of each fault's template, and its value.
-    rows: Vec<(usize, Option<String>)>,
-}
-
-impl PackedFaults {
-    /// Bounds the search for a template.
+/// Makes equal templates one allocation, if they are close to each other.
+fn share_templates(faults: Vec<RowFault>) -> Vec<Fault> {
     const RECENT: usize = 8;
-
-    fn push(&mut self, Fault { value, template }: Fault) {
-        let count = self.templates.len();
-        let known = (0..count).rev().take(Self::RECENT).find(|index| self.templates[*index] == template);
-        if known.is_none() {
-            self.templates.push(template);
+    let mut templates: Vec<Arc<Template>> = Vec::new();
+    let mut shared = Vec::with_capacity(faults.len());
+    for RowFault { mut fault, .. } in faults {
+        match templates.iter().rev().take(RECENT).find(|known| **known == fault.template) {
+            Some(known) => fault.template = Arc::clone(known),
+            None => templates.push(Arc::clone(&fault.template)),
         }
-        self.rows.push((known.unwrap_or(count), value));
+        shared.push(fault);
     }
-
-    fn unpack(self) -> impl Iterator<Item = Fault> {
-        let Self { templates, rows } = self;
-        rows.into_iter().map(move |(index, value)| Fault {
-            value,
-            template: templates.get(index).cloned().unwrap_or_default(),
-        })
-    }
+    shared
 }
 
 impl DecodedBatch {
     /// Sets the rejected rows.
-    pub(crate) fn with_faults(mut self, faults: Vec<RowFault>, spec: &DecodeSpec) -> Result<Self> {
+    pub(crate) fn with_faults(mut self, faults: Vec<RowFault>, spec: &DecodeSpec) -> Self {
         let error = |(index, RowFault { line, row, fault }): (usize, &RowFault)| RowError {
             line: *line,
             row: *row,
             message: if spec.omits_messages && index > 0 { String::new() } else { fault.to_string() },
         };
         self.errors = faults.iter().enumerate().map(error).collect();
-        if spec.keeps_faults && !faults.is_empty() {
-            let mut packed = PackedFaults::default();
-            faults.into_iter().for_each(|row| packed.push(row.fault));
-            let json = serde_json::to_string(&packed)
-                .map_err(|e| Error::internal(format!("encoding row errors: {e}")))?;
-            self.batch.schema_metadata_mut().insert(FAULTS_KEY.to_owned(), json);
+        if spec.keeps_faults {
+            self.kept_faults = share_templates(faults);
         }
-        Ok(self)
+        self
     }
 
+    /// Counts a template once for each run of faults that share it.
     pub(crate) fn fault_bytes(&self) -> usize {
-        self.batch.schema_ref().metadata().get(FAULTS_KEY).map_or(0, String::len)
+        let values = self
+            .kept_faults
+            .iter()
+            .map(|fault| size_of::<Fault>() + fault.value.as_ref().map_or(0, String::len));
+        let runs = self.kept_faults.chunk_by(|one, next| Arc::ptr_eq(&one.template, &next.template));
+        values.sum::<usize>()
+            + runs.map(|run| size_of::<Template>() + run[0].template.reason.len()).sum::<usize>()
     }
 
     /// One for each of `errors`. Without [`DecodeSpec::keeps_faults`], each has only its message.
     pub fn faults(&self) -> Vec<RowFault> {
-        let json = self.batch.schema_ref().metadata().get(FAULTS_KEY);
-        let kept: Option<PackedFaults> = json.and_then(|json| serde_json::from_str(json).ok());
-        let mut kept = kept
-            .filter(|kept| kept.rows.len() == self.errors.len())
-            .into_iter()
-            .flat_map(PackedFaults::unpack);
+        let mut kept =
+            self.kept_faults.iter().filter(|_| self.kept_faults.len() == self.errors.len()).cloned();
         let typed = |RowError { line, row, message }: &RowError| {
             let fault = kept.next().unwrap_or_else(|| Fault::malformed(message));
             RowFault { line: *line, row: *row, fault }

@@ -431,7 +431,7 @@ impl DecodeSpec {
         }
     }
 
-    pub fn report_note(&self, note: Note) {
+    pub(crate) fn report_note(&self, note: Note) {
         if let Some(findings) = &self.findings {
             findings.add_note(note);
         }

@@ -19,7 +19,7 @@ pub struct DecompressLimits {
 
 impl DecompressLimits {
     /// The ratio limit does not apply to output below this size.
-    pub const RATIO_FLOOR: u64 = 256 << 20;
+    pub(crate) const RATIO_FLOOR: u64 = 256 << 20;
 
     /// Checks a stream that has turned `read` bytes into `written` bytes.
     pub(crate) fn check(&self, stream: &str, read: u64, written: u64) -> Result<()> {
@@ -51,10 +51,10 @@ pub struct TextLimits {
 
 impl TextLimits {
     /// A hard limit on record size. Offsets within a block are 32-bit, and the top bit holds flags.
-    pub const LARGEST_RECORD: usize = 1 << 30;
+    pub(crate) const LARGEST_RECORD: usize = 1 << 30;
 
     /// The effective limit on record size.
-    pub fn record_bytes(&self) -> usize {
+    pub(crate) fn record_bytes(&self) -> usize {
         self.max_record_bytes.clamp(1, Self::LARGEST_RECORD)
     }
 }

@@ -39,7 +39,7 @@ impl<'a> NameIndex<'a> {
 }
 
 /// Gives each unnamed column a unique name, such as `c1` for the first column, as in CSV without a header.
-pub fn name_unnamed<'a>(names: impl Iterator<Item = &'a mut String>) {
+pub(crate) fn name_unnamed<'a>(names: impl Iterator<Item = &'a mut String>) {
     let (unnamed, named): (Vec<_>, Vec<_>) = names.enumerate().partition(|(_, name)| name.is_empty());
     if unnamed.is_empty() {
         return;
@@ -54,7 +54,7 @@ pub fn name_unnamed<'a>(names: impl Iterator<Item = &'a mut String>) {
 }
 
 /// Whether an ORC file has the placeholder names that old Hive versions wrote instead of the table's: `_col0`, `_col1`, ….
-pub fn are_of_old_hive<'a>(names: impl IntoIterator<Item = &'a str>) -> bool {
+pub(crate) fn are_of_old_hive<'a>(names: impl IntoIterator<Item = &'a str>) -> bool {
     let mut names = names.into_iter().enumerate().peekable();
     names.peek().is_some()
         && names.all(|(place, name)| name.strip_prefix("_col").is_some_and(|n| n == place.to_string()))

@@ -6,7 +6,6 @@ use stevedore_types::diagnostic::Remedy;
 use stevedore_types::rejects::RejectCode;
 use stevedore_types::sql_type::SqlType;
 
-use crate::errors::column;
 use crate::fault::Fault;
 
 fn without_member(message: &str) -> Option<&str> {
@@ -22,27 +21,6 @@ pub fn without_position(message: &str) -> &str {
             _ => message,
         }
     })
-}
-
-/// The reason in a row error, or the whole message if it names a member, without which the row cannot be found.
-pub fn reason_of(message: &str) -> &str {
-    if message.starts_with("member '") { message } else { parts(message).reason }
-}
-
-/// Adds the column to the error of an expression that computes its value. If the message has a value and a type, the result
-/// looks like [`crate::errors::invalid_value`]. Otherwise the column precedes the reason: `column 2 (b INT): division by zero`.
-pub fn for_column(message: &str, number: usize, name: &str, ty: &SqlType) -> String {
-    match parts(message) {
-        Parts { column: Some(_), .. } => message.to_owned(),
-        // The text between the value and the reason is the type.
-        Parts { value: Some(value), column: None, reason } => {
-            let start = "invalid value '".len() + value.len() + "' for ".len();
-            let end = message.len() - reason.len() - ": ".len();
-            let asked = message.get(start..end).unwrap_or_default();
-            format!("invalid value '{value}' for column {number} ({name} {asked}): {reason}")
-        }
-        Parts { value: None, column: None, reason } => format!("{}: {reason}", column(number, name, ty)),
-    }
 }
 
 /// The parts of a row error message.

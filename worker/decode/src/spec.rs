@@ -286,7 +286,7 @@ impl DecodeSpec {
 
     /// Whether a file that has none of the columns is an error. With schema evolution it is not, because the table adopts the
     /// file's columns.
-    pub fn must_share(&self) -> bool {
+    pub(crate) fn must_share(&self) -> bool {
         self.of_table && !self.evolves && !self.columns.is_empty()
     }
 
@@ -457,7 +457,7 @@ impl DecodeSpec {
     }
 
     /// The schema of the batches for text formats, whose types do not depend on the file.
-    pub fn text_schema(&self) -> SchemaRef {
+    pub(crate) fn text_schema(&self) -> SchemaRef {
         let untyped = match self.format.kind {
             kind if kind.is_json() => SqlType::Variant,
             _ => SqlType::String,
@@ -487,11 +487,6 @@ pub struct RowError {
 }
 
 impl RowError {
-    /// Prefixes the message with the JSON element's number, which is how users find the element.
-    pub fn name_element(&mut self) {
-        self.locate(None, true);
-    }
-
     /// Prefixes the message with the archive member, if any, and optionally with the number of the JSON element in it.
     pub fn locate(&mut self, member: Option<&Member>, names_element: bool) {
         if names_element {
@@ -536,6 +531,8 @@ pub struct DecodedBatch {
     pub defaulted: Vec<Option<BooleanArray>>,
     /// The rejected rows, in order.
     pub errors: Vec<RowError>,
+    /// With [`DecodeSpec::keeps_faults`], the typed form of each of `errors`.
+    pub kept_faults: Vec<crate::fault::Fault>,
     /// The input bytes (before decompression) attributed to this batch, for progress reporting.
     pub input_bytes: u64,
 }

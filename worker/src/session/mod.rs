@@ -72,17 +72,17 @@ pub struct SessionStatus {
 
 impl SessionStatus {
     /// Whether a coordinator has ever accepted the registration.
-    pub fn has_registered(&self) -> bool {
+    pub(crate) fn has_registered(&self) -> bool {
         self.has_registered.load(Ordering::Relaxed)
     }
 
     /// Whether there is a session now.
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         self.is_connected.load(Ordering::Relaxed)
     }
 
     /// The number of slices that the worker holds.
-    pub fn running_slices(&self) -> usize {
+    pub(crate) fn running_slices(&self) -> usize {
         self.slices.load(Ordering::Relaxed)
     }
 
@@ -102,7 +102,7 @@ impl SessionStatus {
 ///
 /// # Errors
 /// Invalid input for malformed addresses.
-pub async fn run_session(
+pub(crate) async fn run_session(
     config: SessionConfig,
     executor: Arc<dyn SliceExecutor>,
     shutdown: CancellationToken,

@@ -69,7 +69,7 @@ impl SliceRunner {
     ///
     /// # Errors
     /// Internal, for an unknown kind of check.
-    pub fn check_schema(check: &CopyCheck) -> Result<SchemaRef> {
+    pub(crate) fn check_schema(check: &CopyCheck) -> Result<SchemaRef> {
         match check.kind() {
             CopyCheckKind::CheckErrors if check.copy.as_ref().is_some_and(|copy| copy.rejects.is_some()) => {
                 Ok(Arc::clone(&REJECTS))

@@ -63,7 +63,6 @@ use stevedore_query::scans::stage_scan::StageReader;
 use stevedore_status::Dialer;
 use stevedore_storage::Stores;
 use stevedore_types::ids::{Attempt, AttemptKey, SliceIndex, SliceKey};
-use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
@@ -362,7 +361,7 @@ fn with_changes(mut report: SliceReport, mutated: Mutated) -> SliceReport {
 ///
 /// # Errors
 /// Invalid input for a malformed job id.
-pub fn attempt_key(slice: &SliceRef) -> Result<AttemptKey> {
+pub(crate) fn attempt_key(slice: &SliceRef) -> Result<AttemptKey> {
     Ok(AttemptKey {
         slice: SliceKey { job: slice.job_id.parse()?, slice: SliceIndex(slice.slice) },
         attempt: Attempt(slice.attempt),

@@ -121,7 +121,6 @@ fn json_bytes(text: &str) -> usize {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
     use prost::Message;
-    use stevedore_types::feature_level::KNOWN_LEVEL;
 
     use super::*;
 

@@ -27,6 +27,7 @@ use stevedore_proto::v1::{
     StorageAccess,
 };
 use stevedore_query::EngineConfig;
+use stevedore_query::scans::stage_files::StageFiles;
 use stevedore_query::scans::stage_scan::StageReader;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::Column;

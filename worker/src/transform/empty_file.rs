@@ -54,6 +54,7 @@ impl Transform {
             lines: vec![1],
             defaulted: vec![Some(BooleanArray::from(vec![true])); count],
             errors: Vec::new(),
+            kept_faults: Vec::new(),
             input_bytes: 0,
         })
     }

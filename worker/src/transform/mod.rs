@@ -192,7 +192,7 @@ impl Transform {
 
     /// Limits decoded batches to at most `rows` rows.
     #[must_use]
-    pub fn with_batch_rows(mut self, rows: usize) -> Self {
+    pub(crate) fn with_batch_rows(mut self, rows: usize) -> Self {
         self.spec.batch_rows = self.spec.batch_rows.min(rows.max(1));
         self
     }
@@ -260,13 +260,16 @@ impl Transform {
     }
 
     /// A filter that the decoder may use to skip rows. The WHERE is still evaluated on the remaining rows.
-    pub fn row_filter(&self) -> Option<&Arc<dyn RowFilter>> {
+    pub(crate) fn row_filter(&self) -> Option<&Arc<dyn RowFilter>> {
         self.row_filter.as_ref()
     }
 
     /// Returns the column mapping for loading row groups column by column. This requires that every table column is a default
     /// or a decoded column of the same type, and that only the decoder filters rows.
-    pub fn stored_target(transform: &Arc<Self>, layout: Arc<ParquetLayout>) -> Option<PassthroughTarget> {
+    pub(crate) fn stored_target(
+        transform: &Arc<Self>,
+        layout: Arc<ParquetLayout>,
+    ) -> Option<PassthroughTarget> {
         if transform.filter.is_some() && !transform.is_filtered_by_decoder {
             return None;
         }

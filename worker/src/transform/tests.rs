@@ -80,6 +80,7 @@ fn decoded(spec: &DecodeSpec, columns: Vec<Vec<Option<&str>>>) -> DecodedBatch {
         lines: (0..rows as u64).map(|row| row * 2 + 1).collect(),
         defaulted: vec![None; spec.columns.len()],
         errors: Vec::new(),
+        kept_faults: Vec::new(),
         input_bytes: 1,
     }
 }

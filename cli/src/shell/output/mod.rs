@@ -52,7 +52,7 @@ pub enum Format {
 }
 
 /// Writes rows in the chosen format and returns their count. A table prints at most `max_rows`.
-pub async fn render(
+pub(crate) async fn render(
     schema: &SchemaRef,
     mut batches: BoxStream<'_, Result<RecordBatch>>,
     options: &Options,

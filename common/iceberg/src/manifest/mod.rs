@@ -15,7 +15,6 @@ use iceberg::encryption::{EncryptedInputFile, StandardKeyMetadata};
 use iceberg::io::FileIO;
 use iceberg::spec::{Manifest, ManifestFile, PartitionField, PartitionSpec, TableMetadata};
 use serde_json::Value;
-use stevedore_types::error::Result;
 
 use self::entries::EntryReader;
 use self::layout::Layout;
@@ -92,11 +91,6 @@ fn partition_record(schema: &mut Value) -> Option<&mut Vec<Value>> {
     record.get_mut("fields")?.as_array_mut()
 }
 
-/// Returns the partition spec with its field names escaped for use in manifests.
-pub fn spec_with_avro_names(spec: &PartitionSpec) -> Result<PartitionSpec> {
-    Ok(escaped_spec(spec)?)
-}
-
 fn escaped_spec(spec: &PartitionSpec) -> iceberg::Result<PartitionSpec> {
     let escaped = |field: &PartitionField| PartitionField { name: avro_name(&field.name), ..field.clone() };
     partitioning::spec(spec.spec_id(), spec.fields().iter().map(escaped))
@@ -138,7 +132,7 @@ mod tests {
         let partition = Struct::from_iter(["a", "b", "c", "d"].map(|text| Some(Literal::string(text))));
         let io = FileIO::new_with_memory();
         for (path, spec) in
-            [("memory:///raw", spec.clone()), ("memory:///ours", spec_with_avro_names(&spec).unwrap())]
+            [("memory:///raw", spec.clone()), ("memory:///ours", escaped_spec(&spec).unwrap())]
         {
             let file = DataFileBuilder::default()
                 .content(DataContentType::Data)

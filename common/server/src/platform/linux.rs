@@ -30,11 +30,11 @@ pub fn free_memory() -> Option<u64> {
 }
 
 /// The memory of this process, excluding mapped files.
-pub fn private_memory() -> Option<u64> {
+pub(crate) fn private_memory() -> Option<u64> {
     bytes_in(&read("self/status"), "RssAnon:")
 }
 
-pub fn process_usage() -> ProcessUsage {
+pub(crate) fn process_usage() -> ProcessUsage {
     let status = read("self/status");
     ProcessUsage {
         cpu_seconds: cpu_ticks(&read("self/stat")).map(|spent| spent as f64 / TICKS_PER_SECOND),
@@ -47,7 +47,7 @@ pub fn process_usage() -> ProcessUsage {
 }
 
 /// The account that has a socket open from one address of this machine to another.
-pub fn socket_owner(from: SocketAddr, to: SocketAddr) -> Option<u32> {
+pub(crate) fn socket_owner(from: SocketAddr, to: SocketAddr) -> Option<u32> {
     // Java reaches an IPv4 address through an IPv6 socket.
     let ends = |from: SocketAddr, to: SocketAddr| [from, to].map(|end| (end.ip().to_canonical(), end.port()));
     let mut sockets =

@@ -48,7 +48,7 @@ pub fn free_memory() -> Option<u64> {
 }
 
 /// The memory of this process, excluding mapped files.
-pub fn private_memory() -> Option<u64> {
+pub(crate) fn private_memory() -> Option<u64> {
     // SAFETY: the flavor selects this struct, which has only integers.
     let usage = unsafe {
         filled::<libc::rusage_info_v2>(|out| {
@@ -59,7 +59,7 @@ pub fn private_memory() -> Option<u64> {
 }
 
 /// The account that has a socket open from an address of this machine. Only root sees the sockets of other accounts.
-pub fn socket_owner(from: SocketAddr, _to: SocketAddr) -> Option<u32> {
+pub(crate) fn socket_owner(from: SocketAddr, _to: SocketAddr) -> Option<u32> {
     const SIZE: libc::c_int = size_of::<libc::proc_bsdinfo>() as libc::c_int;
     let socket = listeners::get_all().ok()?.into_iter().find(|socket| {
         (socket.protocol, socket.state) == (Protocol::TCP, SocketState::Established)
@@ -76,7 +76,7 @@ pub fn socket_owner(from: SocketAddr, _to: SocketAddr) -> Option<u32> {
     process.map(|process| process.pbi_uid)
 }
 
-pub fn process_usage() -> ProcessUsage {
+pub(crate) fn process_usage() -> ProcessUsage {
     const SIZE: libc::c_int = size_of::<libc::proc_taskinfo>() as libc::c_int;
     // SAFETY: each call gets the struct that it expects, and these have only integers.
     let (task, times, limit) = unsafe {

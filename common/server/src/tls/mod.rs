@@ -27,4 +27,4 @@ pub use revoked::{PeerKey, REVOKED_FILE, fingerprint};
 /// The ALPN protocol id for gRPC.
 pub const HTTP_2: &[u8] = b"h2";
 /// The ALPN protocol id for the HTTP port.
-pub const HTTP_1: &[u8] = b"http/1.1";
+pub(crate) const HTTP_1: &[u8] = b"http/1.1";

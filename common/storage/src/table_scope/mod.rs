@@ -16,7 +16,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::{StorageSpec, Store};
 
-/// The parameter of a spec that holds the scope. Older workers ignore it.
+/// The parameter of a spec that holds the scope.
 const PARAMETER: &str = "table_scope";
 /// The property of an external table that lists further directories that it may read, separated by commas.
 pub const READ_PATHS: &str = "read.allowed-paths";

@@ -25,6 +25,7 @@ use s3s::auth::SimpleAuth;
 use s3s::host::SingleDomain;
 use s3s::service::S3ServiceBuilder;
 use stevedore_types::ErrorKind;
+use stevedore_types::file_selector::StagePattern;
 
 use super::*;
 

@@ -18,7 +18,7 @@ pub enum LoadFix {
     Applied {
         #[serde(flatten)]
         change: Note,
-        /// About other objects that the change affects. Clients of 0.6.0 ignore them.
+        /// About other objects that the change affects.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         warnings: Vec<Note>,
     },

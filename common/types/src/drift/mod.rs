@@ -24,5 +24,3 @@ pub const EMPTY_COLUMN: &str = "_empty";
 
 /// The feature level of workers that profile files, and of the state that stores fixes.
 pub const LEVEL: u32 = 5;
-/// The feature level of answers for single files, and of all that [`Fix::for_level_5`] removes.
-pub const ACCEPTANCE_LEVEL: u32 = 6;

@@ -7,9 +7,6 @@ use crate::{Error, Result};
 pub(crate) const SCHEMES: &[&str] = &["abfss", "abfs", "wasbs", "wasb"];
 /// The first is the public cloud.
 pub const CLOUDS: [&str; 3] = ["core.windows.net", "core.chinacloudapi.cn", "core.usgovcloudapi.net"];
-/// The feature level from which stages and loads can have such a URL.
-pub const LEVEL: u32 = 3;
-
 #[derive(Debug, PartialEq, Eq)]
 pub struct AzureUri<'a> {
     pub container: &'a str,

@@ -10,9 +10,6 @@ use sha2::{Digest, Sha256};
 
 use crate::secret::{MASK, Secret};
 
-/// The feature level that placeholders require.
-pub const LEVEL: u32 = 2;
-
 const PLACEHOLDER: &str = "sealed-";
 const DIGEST_BYTES: usize = 16;
 /// A parameter is a secret if any word in its name ends with one of these.

@@ -35,7 +35,7 @@ pub enum ValueType {
 }
 
 impl ValueType {
-    pub const ANY_NUMBER: Self = Self::Number { min: 0, max: u64::MAX };
+    pub(crate) const ANY_NUMBER: Self = Self::Number { min: 0, max: u64::MAX };
 
     /// The words that a value can start with.
     pub fn keywords(self) -> &'static [&'static str] {

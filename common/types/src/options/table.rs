@@ -69,7 +69,7 @@ const SHORTHANDS: &[(Stored, &[Stored])] =
 const REMOVED: &[Stored] = &[(EDITION, "1"), (STRICT, "false")];
 
 /// The options that accept what `STRICT = FALSE` and `EDITION = 1` accepted.
-pub const REPLACEMENTS: &str = "remove it, and state what a load may accept: LOSSLESS = FALSE, ON_CHANGE or ON_WARNING in the COPY, or \
+pub(crate) const REPLACEMENTS: &str = "remove it, and state what a load may accept: LOSSLESS = FALSE, ON_CHANGE or ON_WARNING in the COPY, or \
                                 PARSE_HEADER, MISSING_FIELD_AS or ERROR_ON_UNKNOWN_FIELD = FALSE in its file format";
 
 pub fn is_removed(name: &str, value: &str) -> bool {

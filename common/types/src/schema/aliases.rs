@@ -8,7 +8,6 @@ use super::TableSchema;
 use crate::{Error, Result};
 
 pub const PREFIX: &str = "stevedore.aliases.";
-pub const LEVEL: u32 = 4;
 /// For all columns of a table together. The plan of each load contains them.
 const MAX_TOTAL_BYTES: usize = 256 << 10;
 

@@ -12,9 +12,6 @@ use crate::error::{Error, Result};
 use crate::quote;
 
 pub const PREFIX: &str = "stevedore.check.";
-/// The feature level of tables with constraints.
-pub const LEVEL: u32 = 3;
-
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
     /// Empty for an unnamed constraint that no table has yet.

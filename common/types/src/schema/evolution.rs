@@ -50,9 +50,6 @@ pub fn extends_to(from: &SqlType, to: &SqlType) -> bool {
     }
 }
 
-/// The feature level of a rewrite that changes a nested type.
-pub const NESTED_CONVERSION_LEVEL: u32 = 6;
-
 /// Whether a type has fields or elements that can change their own types.
 pub fn has_parts(ty: &SqlType) -> bool {
     matches!(ty, Array(_) | Map(..) | Tuple(_))

@@ -9,7 +9,6 @@ use super::aliases::Aliases;
 use crate::{Error, Result, quote};
 
 pub const NULL_IF_PREFIX: &str = "stevedore.null-if.";
-pub const NULL_IF_LEVEL: u32 = 5;
 /// Each string is compared with the fields of its column, and the plan of each load contains it.
 const MAX_NULL_IF_BYTES: usize = 1024;
 

@@ -20,8 +20,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::checkpoint::{self, CLOCK_SKEW_MS, Checkpoint, MAX_DEFERRAL};
 
-/// From this feature level on every possible leader writes checkpoints, so a restore can rely on the newest.
-const LEVEL: u32 = 2;
 /// The average time between checkpoints under sustained commits.
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// The unused intervals that can be saved up for a burst of commits.

@@ -61,7 +61,7 @@ pub fn read_header(input: &mut impl BufRead) -> Result<(Header, Vec<u8>)> {
 ///
 /// # Errors
 /// Bad data.
-pub fn read_state<'a, R: Read + 'a>(
+pub(crate) fn read_state<'a, R: Read + 'a>(
     key: &SealingKey,
     head: &'a [u8],
     input: R,

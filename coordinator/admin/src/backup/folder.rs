@@ -47,7 +47,7 @@ pub fn name(header: &Header) -> String {
 }
 
 /// The path in the warehouse of the backup with this name.
-pub fn path_of(name: &str) -> String {
+pub(crate) fn path_of(name: &str) -> String {
     format!("{FOLDER}/{name}")
 }
 
@@ -61,7 +61,11 @@ pub async fn list(warehouse: &Store) -> Result<Vec<Backup>> {
 }
 
 /// Returns the backups that are past retention. `backups` must be sorted newest first.
-pub fn outdated<'a>(schedule: &BackupSchedule, backups: &'a [Backup], now_ms: UnixMillis) -> Vec<&'a Backup> {
+pub(crate) fn outdated<'a>(
+    schedule: &BackupSchedule,
+    backups: &'a [Backup],
+    now_ms: UnixMillis,
+) -> Vec<&'a Backup> {
     let is_over = |(index, backup): &(usize, &Backup)| {
         *index > 0 && (*index >= schedule.keep || backup.created_on_ms < now_ms - schedule.keep_ms)
     };

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use stevedore_cluster::members;
 use stevedore_cluster::replica::Replica;
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::copied_directory::{CopiedDirectory, copied_directory};

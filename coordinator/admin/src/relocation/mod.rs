@@ -13,7 +13,6 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use stevedore_cluster::members;
 use stevedore_cluster::pause_point::pause_point;
 use stevedore_cluster::replica::Replica;
 use stevedore_state::command::{Command, JobEnding};

@@ -21,7 +21,8 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::agreement::{agree, agrees};
 pub use self::rotation::Sealing;
-pub use self::source::{existing_keys, key_file, keys, store_keys};
+pub(crate) use self::source::existing_keys;
+pub use self::source::{key_file, keys, store_keys};
 
 /// Other coordinators and the secrets can change without a change of the keys.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

@@ -25,8 +25,6 @@ use super::agreement::agrees;
 use super::source::add_key;
 use super::{POLL_INTERVAL, take_over};
 
-/// The feature level from which the state records the active key.
-const LEVEL: u32 = 1;
 /// The delay between rounds while work remains.
 const NEXT_ROUND_DELAY: Duration = Duration::from_millis(500);
 /// Statements that were in flight when the key changed have reached the state after this long.

@@ -24,7 +24,7 @@ pub fn keys(config: &CoordinatorConfig) -> Result<Vec<SealingKey>> {
 ///
 /// # Errors
 /// As [`keys`].
-pub fn existing_keys(config: &CoordinatorConfig) -> Result<Option<Vec<SealingKey>>> {
+pub(crate) fn existing_keys(config: &CoordinatorConfig) -> Result<Option<Vec<SealingKey>>> {
     if let Some(text) = &config.sealing_key {
         return SealingKey::all_from_text(text).map(Some);
     }

@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 
 /// The action that sets session options.
-pub const SET_SESSION_OPTIONS: &str = "SetSessionOptions";
+pub(crate) const SET_SESSION_OPTIONS: &str = "SetSessionOptions";
 /// The action that reads session options.
-pub const GET_SESSION_OPTIONS: &str = "GetSessionOptions";
+pub(crate) const GET_SESSION_OPTIONS: &str = "GetSessionOptions";
 /// The action that ends the session.
-pub const CLOSE_SESSION: &str = "CloseSession";
+pub(crate) const CLOSE_SESSION: &str = "CloseSession";
 /// The action that cancels a statement by its FlightInfo.
-pub const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
+pub(crate) const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StringListValue {
@@ -78,7 +78,7 @@ pub struct CloseSessionResult {
 
 impl OptionValue {
     /// The value as it would be written in SET.
-    pub fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         match self {
             Self::String(text) => text.clone(),
             Self::Bool(value) => value.to_string(),

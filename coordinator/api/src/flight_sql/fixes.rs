@@ -6,7 +6,6 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_engine::monitor::Monitor;
 use stevedore_engine::{DefinitionRecord, Engine};
 use stevedore_types::Result;
-use stevedore_types::drift::LoadFix;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -34,8 +34,8 @@ pub const SHOW_COLUMNS: Columns =
 pub const SHOW_CREATE: Columns = &[("Table", Text), ("Create Table", Text)];
 pub const CATALOGS: Columns = &[("Catalogs", Text)];
 pub const SHOW_CREATE_CATALOG: Columns = &[("Catalog", Text), ("Type", Text), ("Option", Text)];
-pub const SHOW_CREATE_STAGE: Columns = &[("Stage", Text), ("Create Stage", Text)];
-pub const SHOW_CREATE_TASK: Columns = &[("Task", Text), ("Create Task", Text), ("Database", Text)];
+pub(crate) const SHOW_CREATE_STAGE: Columns = &[("Stage", Text), ("Create Stage", Text)];
+pub(crate) const SHOW_CREATE_TASK: Columns = &[("Task", Text), ("Create Task", Text), ("Database", Text)];
 pub const CREATE_OR_ALTER: Columns = &[("kind", Text), ("name", Text), ("action", Text), ("changes", Text)];
 
 pub fn show_create_columns(kind: ObjectKind) -> Columns {
@@ -250,7 +250,7 @@ pub const GRANTS: Columns = &[
 pub const HOLDERS: Columns = &[("role", Text), ("granted_to", Text), ("grantee_name", Text)];
 
 /// The columns of SHOW GRANTS.
-pub fn grant_columns(shown: &GrantsFilter) -> Columns {
+pub(crate) fn grant_columns(shown: &GrantsFilter) -> Columns {
     match shown {
         GrantsFilter::Holders(_) => HOLDERS,
         GrantsFilter::Own | GrantsFilter::Of(_) | GrantsFilter::On(_) => GRANTS,
@@ -301,7 +301,7 @@ pub const UNLOADED: Columns =
 pub const UNLOADED_FILES: Columns = &[("file_name", Text), ("file_size", BigInt), ("row_count", BigInt)];
 
 /// The columns of COPY INTO a location.
-pub fn unload_columns(unload: &Unload) -> Columns {
+pub(crate) fn unload_columns(unload: &Unload) -> Columns {
     if unload.detailed_output { UNLOADED_FILES } else { UNLOADED }
 }
 

@@ -158,7 +158,7 @@ const MEMBERS: Columns = &[
 ];
 
 /// The columns of `system.load_history`.
-pub const LOAD_HISTORY: Columns = &[
+pub(crate) const LOAD_HISTORY: Columns = &[
     ("database", Text),
     ("table_name", Text),
     ("file_name", Text),
@@ -191,7 +191,7 @@ pub const PROBLEMS: Columns = &[
 
 pub const PROBLEMS_ACKNOWLEDGED: Columns = &[("problems_acknowledged", UnsignedBigInt)];
 
-pub const LOAD_WARNINGS: Columns = &[
+pub(crate) const LOAD_WARNINGS: Columns = &[
     ("time", Timestamp),
     ("database", Text),
     ("table", Text),

@@ -16,8 +16,6 @@ use crate::peers::hello_to;
 use crate::replica::Replica;
 use crate::security::key_ring::{KeyRing, MISSING_KEY};
 
-/// The feature level from which coordinators are identified by name.
-const LEVEL: u32 = 1;
 /// How long to wait for a removal to complete.
 const REMOVED_WITHIN: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

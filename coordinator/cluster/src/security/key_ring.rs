@@ -75,7 +75,7 @@ impl KeyRing {
     }
 
     /// Waits until a key other than `key_id` is active.
-    pub async fn changed_from(&self, key_id: &str) {
+    pub(crate) async fn changed_from(&self, key_id: &str) {
         // This fails only if the sender is dropped, and `self` is the sender.
         let _ = self.0.subscribe().wait_for(|keys| keys.sealing.id() != key_id).await;
     }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use maud::{Html, html};
 use stevedore_engine::monitor::activity::{Activity, ActivityFilter};
 use stevedore_engine::monitor::load_files::LoadFileFilter;
-use stevedore_engine::monitor::loads::{Load, LoadFilter, LoadState};
+use stevedore_engine::monitor::loads::{Load, LoadOutcome, LoadSearch};
 use stevedore_problems::{ObjectType, Problem, Severity};
 use stevedore_types::Result;
 
@@ -40,12 +40,12 @@ const SERIES: [Series; 2] = [
 
 pub(super) async fn show(user: User, here: Url, Query(filter): Query<ActivityFilter>) -> PageResult {
     let (monitor, who) = (user.monitor(), user.who());
-    let [running, failed] = [(LoadState::Running, MAX_ROWS), (LoadState::Failed, MAX_EXAMINED_FAILURES)]
-        .map(|(state, limit)| LoadFilter { state: Some(state), limit: Some(limit), ..LoadFilter::default() });
+    let [running, failed] = [(LoadOutcome::Running, MAX_ROWS), (LoadOutcome::Failed, MAX_EXAMINED_FAILURES)]
+        .map(|(state, limit)| LoadSearch { state: Some(state), limit: Some(limit), ..LoadSearch::default() });
     let (problems, activity, running, failed, pipes, keyed, tasks, cluster) = tokio::try_join!(
         problems::list(&user),
         monitor.activity(&who, &filter),
-        monitor.loads(&who, &running),
+        monitor.search_loads(&who, running),
         failed_loads(&user, &failed),
         pipes::list(&user),
         keyed_tables::list(&user),
@@ -143,10 +143,10 @@ fn running_table(loads: &[Load]) -> Html {
 }
 
 /// Loads with their first errors. Of the attempts that failed in the same way, only the latest is returned.
-async fn failed_loads(user: &User, filter: &LoadFilter) -> Result<Vec<(Load, String)>> {
+async fn failed_loads(user: &User, filter: &LoadSearch) -> Result<Vec<(Load, String)>> {
     let (monitor, who, mut failures) = (user.monitor(), user.who(), Vec::<(Load, String)>::new());
     let first_file = LoadFileFilter { only_errors: true, limit: Some(1), page_token: None };
-    for load in monitor.loads(&who, filter).await?.loads {
+    for load in monitor.search_loads(&who, filter.clone()).await?.loads {
         // While a pipe holds a file, a problem has the current advice. Afterwards, the error is obsolete.
         if load.pipe.is_some() && load.failed_files > Some(0) {
             continue;

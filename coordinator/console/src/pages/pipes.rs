@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use http::HeaderMap;
 use maud::{Html, html};
 use stevedore_engine::monitor::data_flow::{ObjectKind, ObjectName};
-use stevedore_engine::monitor::loads::LoadFilter;
+use stevedore_engine::monitor::loads::LoadSearch;
 use stevedore_problems::{ObjectType, Problem};
 
 use super::loads::load_table;
@@ -119,8 +119,8 @@ fn switch(pipe: &Pipe) -> Html {
 
 pub(super) async fn show(user: User, here: Url, Path(name): Path<String>) -> PageResult {
     let (monitor, who, pipe) = (user.monitor(), user.who(), pipes::get(&user, &name).await?);
-    let loads = LoadFilter { pipe: Some(name.clone()), limit: Some(20), ..here.parameters()? };
-    let loads = monitor.loads(&who, &loads).await;
+    let loads = LoadSearch { pipe: Some(name.clone()), limit: Some(20), ..here.parameters()? };
+    let loads = monitor.search_loads(&who, loads).await;
     let problems = problems::around(&user, ObjectType::Pipe, None, &name).await?;
     let days = pipe_days::list(&user, &name).await?;
     let file_cards = pipe_files::cards(&user, &name).await?;

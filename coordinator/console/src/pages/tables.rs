@@ -3,7 +3,7 @@
 use maud::{Html, html};
 use stevedore_engine::monitor::Statement;
 use stevedore_engine::monitor::files::FileFilter;
-use stevedore_engine::monitor::loads::LoadFilter;
+use stevedore_engine::monitor::loads::LoadSearch;
 use stevedore_engine::monitor::schemas::SchemaVersion;
 use stevedore_problems::ObjectType;
 use stevedore_types::Result;
@@ -104,8 +104,8 @@ async fn tab(user: &User, here: &Url, name: &TableName, columns: &[TableColumn])
         "verify" => return verify::tab(user, name).await,
         "connect" => return Ok(connect::tab(user, name)),
         "loads" => {
-            let filter = LoadFilter { database, table, limit: PAGE_SIZE, ..here.parameters()? };
-            load_table(&user.monitor().loads(&user.who(), &filter).await?, here)
+            let filter = LoadSearch { database, table, limit: PAGE_SIZE, ..here.parameters()? };
+            load_table(&user.monitor().search_loads(&user.who(), filter).await?, here)
         }
         "snapshots" => snapshot_table(&tables::snapshots(user, name).await?),
         "health" => health_facts(&tables::health(user, name).await?),

@@ -1,7 +1,7 @@
 //! A table's tab that compares it with a stage.
 
 use maud::{Html, html};
-use stevedore_engine::monitor::loads::LoadFilter;
+use stevedore_engine::monitor::loads::LoadSearch;
 use stevedore_parser::quote::split_quoted_stage;
 use stevedore_types::Result;
 
@@ -48,8 +48,8 @@ async fn change_table(user: &User, name: &TableName) -> Result<Option<TableName>
 /// The stage and the path from which the table was last loaded.
 async fn last_source(user: &User, name: &TableName) -> Result<Option<(String, String)>> {
     let (database, table) = (Some(name.database.clone()), Some(name.table.clone()));
-    let filter = LoadFilter { database, table, limit: Some(10), ..LoadFilter::default() };
-    let loads = user.monitor().loads(&user.who(), &filter).await?.loads;
+    let filter = LoadSearch { database, table, limit: Some(10), ..LoadSearch::default() };
+    let loads = user.monitor().search_loads(&user.who(), filter).await?.loads;
     Ok(loads.iter().find_map(|load| {
         let source = load.source.as_deref()?;
         let plain = source.strip_prefix('@')?;

@@ -43,7 +43,7 @@ fn fix_after(
         Acceptance { null_values: [("a".to_owned(), named("accepted="))].into(), ..Acceptance::default() };
     let situation = Situation {
         table: &table,
-        field_options: &create.field_options().unwrap(),
+        field_options: &create.field_options,
         format: &FileFormat {
             flatten_objects: traits.contains("flattens"),
             ..FileFormat::defaults(FormatKind::Csv)

@@ -16,7 +16,7 @@ use stevedore_parser::ast::{
 };
 use stevedore_state::accounts::{
     self, AccountCommand, Grantee, Kind, Object, PasswordHash, Principal, Rights, UserChange,
-    missing_grantee, role_exists, sponsors,
+    missing_grantee, role_exists,
 };
 use stevedore_state::command::Command;
 use stevedore_state::event_sources::event_source;
@@ -264,6 +264,4 @@ impl AccountStatements {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-}
+mod tests {}

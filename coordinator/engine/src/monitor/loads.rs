@@ -29,41 +29,6 @@ const LOOKUP_COST: usize = 100;
 
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct LoadFilter {
-    pub state: Option<LoadState>,
-    /// Only the batches of this pipe.
-    pub pipe: Option<String>,
-    /// Only loads into the existing tables of this database.
-    pub database: Option<String>,
-    /// Only loads into tables that now have this name.
-    pub table: Option<String>,
-    /// Lists all jobs. The default is COPY INTO a table and REVERT, without the runs of pipes and tasks that found no files.
-    pub all_kinds: bool,
-    /// The `next_page_token` of the previous page.
-    pub page_token: Option<String>,
-    /// Loads per page, from 1 to 1,000. The default is 100.
-    pub limit: Option<usize>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum LoadState {
-    /// Not ended.
-    Running,
-    /// Aborted, or committed with rejected rows or failed files.
-    Failed,
-}
-
-impl LoadState {
-    pub fn as_str(self) -> &'static str {
-        self.into()
-    }
-}
-
-// A superset of `LoadFilter`, which is released and cannot grow.
-#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
-#[serde(default)]
 pub struct LoadSearch {
     pub state: Option<LoadOutcome>,
     /// Any part of the `source` or the `pipe`, in any case.
@@ -379,25 +344,6 @@ impl<'a> LoadReader<'a> {
 
 impl Monitor {
     /// Lists the jobs that the user may see in SHOW JOBS.
-    pub async fn loads(&self, who: &Identity, filter: &LoadFilter) -> Result<LoadPage> {
-        let LoadFilter { state, pipe, database, table, all_kinds, page_token, limit } = filter.clone();
-        let state = state.map(|state| match state {
-            LoadState::Running => LoadOutcome::Running,
-            LoadState::Failed => LoadOutcome::Failed,
-        });
-        let search = LoadSearch {
-            state,
-            pipe,
-            database,
-            table,
-            all_kinds,
-            page_token,
-            limit,
-            ..LoadSearch::default()
-        };
-        self.search_loads(who, search).await
-    }
-
     pub async fn search_loads(&self, who: &Identity, filter: LoadSearch) -> Result<LoadPage> {
         let rights = self.access.rights(who).await?;
         let (found, last) = blocking(move || LoadReader::new(&rights)?.search(&filter)).await??;

@@ -8,7 +8,7 @@ use stevedore_proto::v1::QuerySpec;
 use stevedore_proto::v1::relation::Relation;
 use stevedore_state::catalog::Table;
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 
 use super::empty_locations::{self, RowChange};
 use super::{empty_source, run_cancellable};

@@ -104,7 +104,7 @@ impl Engine {
         let replica = self.replica.clone();
         let statement = statement_results::key_of(handle);
         let command = consumption(handle, moves);
-        let moved = async move { replica.submit_statement(statement, 1, command).await.into_result() };
+        let moved = async move { replica.submit_statement(statement, command).await.into_result() };
         // A failed query consumes nothing: its error ends the result.
         futures::stream::try_unfold((parts, moved), |(mut parts, moved)| async move {
             match parts.try_next().await? {

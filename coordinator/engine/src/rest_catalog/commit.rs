@@ -13,7 +13,7 @@ use stevedore_cluster::security::audit::Entry;
 use stevedore_iceberg::ancestry::Ancestry;
 use stevedore_jobs::keyed::guards::check_foreign_commit;
 use stevedore_state::accounts::{Rights, Seen};
-use stevedore_state::catalog::external::{COMMENT, CommitWarning, WARNINGS_LEVEL};
+use stevedore_state::catalog::external::{COMMENT, CommitWarning};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::TableChangeKind;
 use stevedore_state::view::ReadView;
@@ -26,7 +26,6 @@ use stevedore_tables::staging::Staging;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TableId;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::checks;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::{Authorized, RestCatalog, TableName};
@@ -198,12 +197,7 @@ impl Operation for CommitTables<'_> {
             }
         }
         let owner = self.handle.asked_by.as_ref().map(|asked| asked.owner.clone());
-        Ok((!tables.is_empty()).then_some(Effects::External {
-            statement,
-            attempt: attempt.number,
-            owner,
-            tables,
-        }))
+        Ok((!tables.is_empty()).then_some(Effects::External { statement, owner, tables }))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Changes to a table's metadata: TRUNCATE, ALTER TABLE, RENAME.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use async_trait::async_trait;
 use iceberg::TableUpdate;
@@ -15,7 +15,6 @@ use stevedore_parser::ast::{NewField, ObjectRef};
 use stevedore_state::catalog::external::COMMENT;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, TableChangeKind};
-use stevedore_state::keyed::FOLLOWER_LEVEL;
 use stevedore_state::statements::StatementKey;
 use stevedore_state::streams;
 use stevedore_tables::catalog::{Effects, TableChanges};
@@ -146,7 +145,6 @@ impl Operation for AlterTable<'_> {
         attempt.tables.push(TableChanges::new(base, pending));
         Ok(Some(Effects::Statement {
             statement: self.statement.clone(),
-            attempt: attempt.number,
             table: Table { uuid: self.table.uuid, epoch: self.table.epoch, ..current },
             kind: self.kind.clone(),
             adds_columns,

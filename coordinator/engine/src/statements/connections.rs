@@ -10,8 +10,8 @@ use stevedore_parser::connection::StoreOptions;
 use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_state::sealing::connection_owner;
+use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::{Result, connection_options};
 
 use crate::core::Engine;
 

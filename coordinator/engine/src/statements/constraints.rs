@@ -14,7 +14,6 @@ use stevedore_tables::committer::new_defaults::{before_rewrite, needs_rewrite};
 use stevedore_tables::committer::redefine::TableEdits;
 use stevedore_tables::committer::{Committer, NewTable, PendingCommit, constraints};
 use stevedore_types::schema::TableSchema;
-use stevedore_types::schema::checks::LEVEL;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::{Error, Result};
 
@@ -94,9 +93,9 @@ impl Engine {
         create: &CreateTable,
         new: &mut NewTable,
     ) -> Result<()> {
-        let field_options = create.field_options()?;
+        let field_options = &create.field_options;
         if create.table.database.as_ref().is_some_and(|database| database.contains('.')) {
-            refuse_provisional(&field_options)?;
+            refuse_provisional(field_options)?;
         }
         if field_options.first_attribute().is_some() {
             let metadata = constraints::add_to_new(new, &create.table.name, Vec::new())?;
@@ -105,10 +104,10 @@ impl Engine {
                     .to_properties(metadata.properties(), &TableSchema::from_metadata(&metadata)?)?,
             );
         }
-        if !create.has_checks() {
+        if create.checks.is_empty() {
             return Ok(());
         }
-        let metadata = constraints::add_to_new(new, &create.table.name, create.checks()?)?;
+        let metadata = constraints::add_to_new(new, &create.table.name, create.checks.clone())?;
         if create.like.is_none() {
             Relay(self, handle).run(compile_request(&metadata, &create.table.name)?).await?;
         }

@@ -15,7 +15,6 @@ use stevedore_jobs::planner::plan::JobPlan;
 use stevedore_parser::ast::{CreateMode, CreateTable};
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
-use stevedore_state::redefine::LAYOUT_LEVEL;
 use stevedore_state::{CommandResult, catalog};
 use stevedore_tables::committer;
 use stevedore_tables::committer::{Created, check_column_name, constraints, layout, options};
@@ -51,7 +50,7 @@ pub(super) fn definition(
         check_column_name(&column.name)?;
     }
     let partition_by = create.partition_by.iter().map(layout::partition_field).collect();
-    let options = options::checked(&create.table_options())?;
+    let options = options::checked(&create.options)?;
     let new = committer::NewTable {
         location: String::new(),
         schema: TableSchema { columns },
@@ -175,7 +174,7 @@ impl Engine {
     async fn expand_like(&self, like: &ResolvedTable, create: &CreateTable) -> Result<CreateTable> {
         let metadata = self.tables.metadata_of(like).await?;
         let columns = TableSchema::from_metadata(&metadata)?.columns;
-        let mut create = CreateTable {
+        Ok(CreateTable {
             partition_by: partition_fields(&metadata, &columns),
             cluster_by: layout::cluster_key(&metadata)
                 .iter()
@@ -183,14 +182,10 @@ impl Engine {
                 .collect(),
             columns: columns.iter().map(|column| Column { id: 0, ..column.clone() }).collect(),
             options: like.options.clone().into_iter().collect(),
+            checks: constraints::for_copy_of(&metadata)?,
+            field_options: FieldOptions::from_properties(metadata.properties(), &TableSchema { columns }),
             ..create.clone()
-        };
-        create.add_checks(&constraints::for_copy_of(&metadata)?);
-        create.add_field_options(&FieldOptions::from_properties(
-            metadata.properties(),
-            &TableSchema { columns },
-        ));
-        Ok(create)
+        })
     }
 
     pub(crate) async fn create_table_as(

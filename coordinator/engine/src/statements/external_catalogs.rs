@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::core::Engine;
 
 /// The session's database after USE CATALOG.
-pub fn first_database(catalog: Option<&str>) -> String {
+pub(crate) fn first_database(catalog: Option<&str>) -> String {
     catalog.map_or_else(|| "default".to_owned(), |catalog| format!("{catalog}.default"))
 }
 

@@ -487,6 +487,8 @@ fn new_table(table: ObjectRef, mode: CreateMode, schema: &Schema) -> Result<Crea
         comment: None,
         as_query: None,
         like: None,
+        checks: Vec::new(),
+        field_options: Default::default(),
     })
 }
 

@@ -12,13 +12,11 @@ use stevedore_parser::ast::{CreateKeyed, CreateMode, CreateTable, KeyedAction, K
 use stevedore_pipes::keyed_status::redacted_refresh_error;
 use stevedore_state::accounts::Object;
 use stevedore_state::keyed::{
-    self, BUILD_LEVEL, KeyedBuild, KeyedCommand, KeyedDefinition, KeyedOptions, KeyedTable, KeyedTarget,
-    RowCounts,
+    self, KeyedBuild, KeyedCommand, KeyedDefinition, KeyedOptions, KeyedTable, KeyedTarget, RowCounts,
 };
 use stevedore_state::{Command, CommandResult, catalog, jobs};
 use stevedore_tables::committer::options::{MERGE_ON_READ, WRITE_MODE};
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::drift::ACCEPTANCE_LEVEL;
 use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::checks::Check;

@@ -10,7 +10,7 @@ use stevedore_parser::ast::{LayoutChange, ObjectRef};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::TableChangeKind;
 use stevedore_state::keyed;
-use stevedore_state::redefine::{LAYOUT_LEVEL, TableAttributes};
+use stevedore_state::redefine::TableAttributes;
 use stevedore_state::statements::StatementKey;
 use stevedore_tables::catalog::{Effects, TableChanges};
 use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
@@ -77,7 +77,6 @@ impl Operation for AlterLayout<'_> {
         attempt.tables.push(TableChanges::new(base, pending));
         Ok(Some(Effects::Statement {
             statement: self.statement.clone(),
-            attempt: attempt.number,
             table: Table { uuid: self.table.uuid, epoch: self.table.epoch, ..current },
             kind: TableChangeKind::Alter { comment: None },
             adds_columns: false,

@@ -25,7 +25,6 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
-use stevedore_types::schema::evolution::{NESTED_CONVERSION_LEVEL, has_parts};
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, ColumnChange, TableSchema};
 use stevedore_types::sql_type::SqlType;
@@ -41,9 +40,6 @@ use crate::jobs::query_job;
 const REWRITE: &str = "a type change that rewrites the table";
 /// To a user without privileges on it, the change table does not exist.
 const NEEDS_ALTER: &str = "as a user with ALTER on its change table";
-/// The feature level of workers that convert strings in a table's LOAD_FORMAT, and know USING.
-const FORMAT_LEVEL: u32 = 4;
-
 /// The column changes of a statement, and how it converts values.
 pub(super) struct RewriteRequest<'a> {
     pub(super) name: &'a ObjectRef,

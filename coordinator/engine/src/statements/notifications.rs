@@ -121,7 +121,7 @@ impl Engine {
             None,
             options.webhook.as_ref().unwrap_or(&WebhookOptions::default()),
         )?;
-        let alerts = changed(&self.replica, &self.stores, &options.name, AlertOptions::default(), changes)?;
+        let alerts = changed(&self.stores, &options.name, AlertOptions::default(), changes)?;
         self.check_watched_database(changes).await?;
         if or_replace {
             check_redirection(&self.access.rights(&handle.who).await?, &options.name, &webhook, &alerts)?;
@@ -162,7 +162,7 @@ impl Engine {
                 None => known.webhook,
             };
             let old = alerts::options(view, &known.name)?;
-            let alerts = changed(&self.replica, &self.stores, &known.name, old.clone(), changes)?;
+            let alerts = changed(&self.stores, &known.name, old.clone(), changes)?;
             check_redirection(&rights, &known.name, &webhook, &alerts)?;
             let command = TaskCommand::AlterIntegration {
                 name: known.name,

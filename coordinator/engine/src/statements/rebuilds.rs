@@ -12,9 +12,7 @@ use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, JobKind, JobSpec};
 use stevedore_state::keyed;
 use stevedore_state::ledger::Adoption;
-use stevedore_state::rebuilds::{
-    self, Baseline, Decision, RebuildCommand, SwapSide, history_to_carry, origins,
-};
+use stevedore_state::rebuilds::{Baseline, Decision, RebuildCommand, SwapSide, history_to_carry, origins};
 use stevedore_tables::stores::SourcePlan;
 use stevedore_types::diagnostic::Note;
 use stevedore_types::ids::JobId;

@@ -5,11 +5,9 @@ use std::time::Duration;
 use stevedore_bind::execution::Execution;
 use stevedore_bind::names::{existing_table, qualified};
 use stevedore_bind::session::handle::StatementHandle;
-use stevedore_cluster::worker_level;
 use stevedore_jobs::maintenance::compaction::{self, Rewrite};
 use stevedore_parser::ast::ObjectRef;
-use stevedore_types::feature_level::first_version;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{ErrorKind, Result};
 
 use super::optimize::{MAX_TRIES, done, result_of};
 use crate::core::Engine;

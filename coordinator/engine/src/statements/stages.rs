@@ -18,7 +18,6 @@ use stevedore_state::result::CommandResult;
 use stevedore_state::sealing::stage_owner;
 use stevedore_state::view::ReadView;
 use stevedore_types::file_format::FormatKind;
-use stevedore_types::location::signatures;
 use stevedore_types::location::{Location, signatures};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::store_kind::StoreKind;
@@ -64,7 +63,7 @@ impl Engine {
     }
 
     /// The URL that a stage stores and, if it was signed, the source that holds its secrets.
-    fn seal_url(&self, view: &dyn ReadView, stage: &str, url: &str) -> Result<(String, Option<StageSource>)> {
+    fn seal_url(&self, stage: &str, url: &str) -> Result<(String, Option<StageSource>)> {
         let (url, secrets) = signatures::extract(url);
         if secrets.is_empty() {
             return Ok((url, None));
@@ -90,7 +89,7 @@ impl Engine {
             None => StageKind::Internal,
             Some(LocationRef::Uri { url, connection }) => {
                 let source = self.stage_source(&*view, &create.name, url, connection.as_ref())?;
-                let (url, signed) = self.seal_url(&*view, &create.name, url)?;
+                let (url, signed) = self.seal_url(&create.name, url)?;
                 let source = signed.unwrap_or(source);
                 // Reject a stage that could never be read now, rather than at its first use.
                 self.stores.check_source(&*view, &create.name, &url, &source)?;
@@ -143,7 +142,7 @@ impl Engine {
                 new_source = Some(self.stage_source(&*view, &alter.name, new_url, None)?);
             }
             let stored;
-            (stored, signed) = self.seal_url(&*view, &alter.name, new_url)?;
+            (stored, signed) = self.seal_url(&alter.name, new_url)?;
             changes.push(StageChange::SetUrl(stored.clone()));
             url = Some(stored);
         }

@@ -10,14 +10,12 @@ use stevedore_bind::names::mode_flags;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_bind::session::settings::{self, WAREHOUSE};
 use stevedore_bind::session::tuning::{self, only_tunes};
-use stevedore_cluster::null_order;
 use stevedore_jobs::schedule::Ticks;
 use stevedore_parser::ast::{
     AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule,
 };
 use stevedore_scripts::triggers::has_trigger;
 use stevedore_state::command::Command;
-use stevedore_state::procedures;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, TaskDefinition};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use iceberg::spec::TableMetadata;
 use stevedore_state::Command;
-use stevedore_state::keyed::{self, FOLLOWER_LEVEL, KeyedCommand, KeyedTable};
+use stevedore_state::keyed::{self, KeyedCommand, KeyedTable};
 use stevedore_tables::catalog::{Effects, TableChanges};
 use stevedore_tables::commit::{Attempt, CommitRunner, Locking, Operation};
 use stevedore_tables::committer::{Committer, Following, PendingCommit, Retyping};

@@ -33,7 +33,7 @@ pub async fn bind(
     settings: BTreeMap<String, String>,
     worker: &dyn RunOnWorker,
 ) -> Result<(KeyedDefinition, CreateTable)> {
-    check_clauses(context, create)?;
+    check_clauses(create)?;
     check_change_table(&*context.replica.local(), changes, create)?;
     let metadata = context.committer.load(&changes.metadata_location).await?;
     let schema = constraints::effective_schema(&metadata)?;
@@ -105,7 +105,7 @@ pub async fn add_delete_when(
     Ok(Some(KeyedCommand::AddDeleteWhen { table: keyed.table, condition, schema_id: changes.schema_id }))
 }
 
-fn check_clauses(context: &Context, create: &CreateKeyed) -> Result<()> {
+fn check_clauses(create: &CreateKeyed) -> Result<()> {
     if create.follows_all_rows() {
         check_follower_options(&create.options)?;
     }

@@ -1,7 +1,7 @@
 //! What a MODIFY COLUMN that rewrites a table must do for its keyed tables.
 
 use iceberg::spec::TableMetadata;
-use stevedore_state::keyed::{self, FOLLOWER_LEVEL};
+use stevedore_state::keyed;
 use stevedore_tables::committer::{Following, Retyping};
 use stevedore_tables::context::Context;
 use stevedore_types::ids::TableId;
@@ -12,9 +12,6 @@ use super::field_ids::with_current_ids;
 use super::guards::check_new_version;
 use super::refresher::refresh;
 use super::{conversion, external};
-
-const LEVEL: u32 = 4;
-const CHANGE: &str = "a type change that rewrites the change table of a keyed table";
 
 /// Checks that the keyed tables of any table can follow it from `base` to `new`.
 pub async fn check_followers(

@@ -15,7 +15,6 @@ use stevedore_iceberg::position_deletes::ROWS_PER_DELETE;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, Job, JobKind, JobSpec};
-use stevedore_state::redefine::LAYOUT_LEVEL;
 use stevedore_tables::committer::{LiveFile, check_rewritable, options};
 use stevedore_tables::context::Context;
 use stevedore_tables::locks;

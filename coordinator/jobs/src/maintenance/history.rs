@@ -11,17 +11,13 @@ use stevedore_state::{jobs, streams, transactions};
 use stevedore_tables::catalog::{Effects, TableChanges};
 use stevedore_tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use stevedore_tables::committer::{
-    ExpiredFiles, Moment, Retention, gc, last_expiry_ms, load_record, options, record_gaps, sweep,
-    tag_if_thinned,
+    ExpiredFiles, Moment, gc, last_expiry_ms, load_record, options, record_gaps, sweep, tag_if_thinned,
 };
 use stevedore_tables::context::Context;
 use stevedore_types::Result;
 
 /// The maximum time between planning a statement on a table version and starting to read that version.
 const PLANNING_MS: i64 = 30_000;
-/// The feature level from which streams can be read across gaps in the history.
-const THINNING_LEVEL: u32 = 2;
-
 /// Determines since when replaced snapshots may still be read, by earlier queries and jobs or by open transactions.
 pub async fn moment(context: &Context) -> Result<Moment> {
     let now_ms = context.replica.now_ms();

@@ -12,7 +12,7 @@ use stevedore_tables::scope;
 use stevedore_types::Result;
 use stevedore_types::ids::TableId;
 
-use super::{CONCURRENCY, EVERY};
+use super::CONCURRENCY;
 
 const RETRY_EVERY: Duration = Duration::from_secs(60);
 

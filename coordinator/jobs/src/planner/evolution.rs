@@ -15,9 +15,7 @@ use stevedore_cluster::worker_directory::WorkerDirectory;
 use stevedore_proto::v1::{QuerySpec, TableTarget};
 use stevedore_state::jobs;
 use stevedore_state::view::ReadView;
-use stevedore_state::worker_level::worker_level;
 use stevedore_tables::committer::{Evolution, check_column_name};
-use stevedore_tables::context::Context;
 use stevedore_tables::file_versions::display_name;
 use stevedore_tables::stores::ResolvedSource;
 use stevedore_types::case_variants::number_case_variants;
@@ -30,7 +28,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::type_policy::{merged, merged_inferred, widen};
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result, drift};
+use stevedore_types::{Error, Result};
 
 use super::copy_questions;
 use super::plan::{CopyPlan, EvolutionPlan};
@@ -39,10 +37,6 @@ use super::spec::table_target;
 /// Files per request to a worker.
 const FILES_PER_REQUEST: usize = 1_000;
 const REQUEST_CONCURRENCY: usize = 4;
-/// The feature level of workers that compare files with a table.
-const COMPARISON_LEVEL: u32 = 3;
-/// An older leader would take over such a load as if its files had been inspected.
-const ON_DEMAND_HEADER_LEVEL: u32 = 6;
 /// The headers of larger files cost little to read in advance, compared with starting their load again.
 const ON_DEMAND_BYTES: u64 = 16 << 20;
 /// A longer note would be truncated.
@@ -152,7 +146,7 @@ impl FileColumns {
     ///
     /// # Errors
     /// Invalid input for names that differ only in case if the load is case-sensitive, and for names that no column may have.
-    pub fn new_to(&self, table: &TableSchema) -> Result<Vec<Column>> {
+    pub(crate) fn new_to(&self, table: &TableSchema) -> Result<Vec<Column>> {
         let mut columns = self.columns.clone();
         if self.keeps_case_variants {
             let known: Vec<&str> = table.columns.iter().map(|column| column.name.as_str()).collect();

@@ -26,7 +26,7 @@ use stevedore_types::load_rules::LoadRules;
 use stevedore_types::location::directory_of;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::{Column, ColumnChange};
-use stevedore_types::{Error, Result, drift};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::keyed::KeyedPlan;
@@ -327,7 +327,7 @@ impl ColumnRewritePlan {
     }
 
     /// `columns` are the [`Self::new_fields`] of that schema, with their ids.
-    pub fn conversion(&self, schema_id: i32, mut columns: Vec<Column>) -> Result<Conversion> {
+    pub(crate) fn conversion(&self, schema_id: i32, mut columns: Vec<Column>) -> Result<Conversion> {
         let reserved = columns.split_off(columns.len().saturating_sub(self.added.len()));
         let added = self
             .added

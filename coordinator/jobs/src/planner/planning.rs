@@ -38,7 +38,7 @@ const FILES_PER_PAGE: usize = 1_000;
 /// # Errors
 /// Rejected commands (the job was cancelled in the meantime); a retryable conflict if a previous leader's in-flight commands
 /// interleave with these.
-pub async fn plan_and_seal(
+pub(crate) async fn plan_and_seal(
     replica: &Replica,
     scheduling: &Scheduling,
     fleet: WorkerCapacity,

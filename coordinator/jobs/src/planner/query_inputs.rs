@@ -2,7 +2,7 @@
 
 use stevedore_state::command::Command;
 use stevedore_state::jobs::JobSpec;
-use stevedore_state::rebuilds::{self, FileSet, QueryInputs, RebuildCommand};
+use stevedore_state::rebuilds::{FileSet, QueryInputs, RebuildCommand};
 use stevedore_tables::context::Context;
 use stevedore_tables::stores::{ResolvedSource, SourcePlan};
 use stevedore_types::Result;

@@ -14,7 +14,7 @@ use super::plan::{QueryPlan, RelationPlan, RelationTarget, SchemaQuestion};
 use super::shared_listing::first_files;
 
 /// The maximum number of files that one query may read from stages.
-pub const MAX_QUERY_FILES: usize = 100_000;
+pub(crate) const MAX_QUERY_FILES: usize = 100_000;
 
 /// The default number of text files that infer_schema inspects.
 const INFERRED_TEXT_FILES: usize = 64;

@@ -253,7 +253,7 @@ impl<'a> Screening<'a> {
     }
 
     /// Whether SETTLE_TIME or MARKER_FILE excludes a file from this COPY. Such a file is neither screened nor recorded.
-    pub async fn holds_back(&mut self, file: &FileEntry) -> Result<bool> {
+    pub(crate) async fn holds_back(&mut self, file: &FileEntry) -> Result<bool> {
         let Some(readiness) = &mut self.readiness else { return Ok(false) };
         // A loaded file waits for nothing, and its directory needs no request.
         if !self.rule.force

@@ -17,7 +17,7 @@ use super::copy::PROPOSAL_CONCURRENCY;
 const PARTS_PER_COMMAND: usize = 500;
 
 /// Plans slices in commands of bounded size.
-pub async fn plan_slices(replica: &Replica, job: JobId, slices: Vec<NewSlice>) -> Result<u32> {
+pub(crate) async fn plan_slices(replica: &Replica, job: JobId, slices: Vec<NewSlice>) -> Result<u32> {
     let (sender, commands) = mpsc::channel(PROPOSAL_CONCURRENCY);
     let cutting = tokio::task::spawn_blocking(move || {
         let mut commands = SliceCommands::new(job, SliceIndex(0), sender);

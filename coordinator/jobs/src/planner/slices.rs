@@ -79,7 +79,7 @@ impl PackRule {
     }
 
     /// Whether a file is split into parts, if the files total `bytes`.
-    pub fn is_cut(&self, bytes: u64, file: &PackFile) -> bool {
+    pub(crate) fn is_cut(&self, bytes: u64, file: &PackFile) -> bool {
         file.splittable && file.size > self.split_above_bytes.max(self.target_slice_bytes(bytes))
     }
 

@@ -8,7 +8,6 @@ use iceberg::spec::{Schema, TableMetadata, TableMetadataRef};
 use stevedore_proto::v1;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::jobs::{self, JobSpec, RejectsTable};
-use stevedore_state::ledger::contents::CHECKSUM_LEVEL;
 use stevedore_state::level::feature_level;
 use stevedore_state::streams::streams_on;
 use stevedore_state::transactions;
@@ -20,7 +19,7 @@ use stevedore_tables::committer::options::{
 use stevedore_tables::context::SpecContext;
 use stevedore_tables::external::ExternalTable;
 use stevedore_tables::stores::access_of;
-use stevedore_types::diagnostic::{self, Code};
+use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::{AttemptKey, JobId, TableId};
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::evolution::EvolutionScope;

@@ -1,16 +1,10 @@
 //! Decides which files can be split into parts that several slices load.
 
-use stevedore_state::jobs::ErrorMode;
 use stevedore_types::file_format::{FileFormat, Parts};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::splitting::SplitRule;
 
 use super::plan::CopyPlan;
-
-/// Whether parts of a file can be read and loaded independently, by a COPY without a SELECT.
-pub fn can_split(format: &FileFormat, on_error: ErrorMode, file: &FileEntry) -> bool {
-    can_split_under(SplitRule { format, skips_files: on_error.takes_whole_files(), transform: "" }, file)
-}
 
 pub fn split_rule(plan: &CopyPlan) -> SplitRule<'_> {
     let transform = plan.transform.as_ref().map_or("", |transform| &transform.sql);
@@ -34,7 +28,13 @@ mod tests {
     use stevedore_types::file_format::FormatKind;
     use stevedore_types::file_identity::FileVersion;
 
+    use stevedore_state::jobs::ErrorMode;
+
     use super::*;
+
+    fn can_split(format: &FileFormat, on_error: ErrorMode, file: &FileEntry) -> bool {
+        can_split_under(SplitRule { format, skips_files: on_error.takes_whole_files(), transform: "" }, file)
+    }
 
     #[test]
     fn a_file_is_split_where_its_format_its_store_and_on_error_allow_it() {

@@ -109,14 +109,6 @@ async fn inspect_and_reserve(
     }
     let found = Arc::new(found);
     inspections.keep(job, metadata.current_schema_id(), Arc::clone(&found));
-    // An older leader would commit the rows without the columns.
-    if inspection.table.is_none()
-        && let Some(table) = external_table(context, job).await?
-    {
-        let changes = |metadata: &TableMetadata| found.changes(metadata, metadata.current_schema());
-        let table = change_external(table, changes).await?;
-        return propose(context, job, table.metadata(), Vec::new()).await.map(drop);
-    }
     loop {
         let metadata = metadata_of(context, job).await?;
         let wanted = found.changes(&metadata, metadata.current_schema())?.into_iter().map(wanted).collect();

@@ -49,13 +49,6 @@ pub struct Assignment {
     pub worker: WorkerId,
 }
 
-/// The assignments of one round, for jobs that have waited since they were created.
-pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
-    let mut jobs = jobs.to_vec();
-    jobs.sort_by_key(|job| job.job);
-    assign_in_order(&jobs, workers.to_vec(), |_, _| true)
-}
-
 /// `jobs` begins with the one that has waited longest. `admits` can withhold a worker's free slots from a job.
 pub(super) fn assign_in_order(
     jobs: &[JobView],
@@ -142,6 +135,13 @@ fn background_slots(group: &WorkerGroup, workers: &[WorkerView]) -> u32 {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    /// The assignments of one round, for jobs that have waited since they were created.
+    fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
+        let mut jobs = jobs.to_vec();
+        jobs.sort_by_key(|job| job.job);
+        assign_in_order(&jobs, workers.to_vec(), |_, _| true)
+    }
 
     fn job(n: u128, running: u32, pending: u32) -> JobView {
         JobView {

@@ -34,7 +34,7 @@ use stevedore_state::view::ReadView;
 use stevedore_tables::context::Context;
 use stevedore_types::backoff::Backoff;
 use stevedore_types::diagnostic::Code;
-use stevedore_types::ids::{AttemptKey, JobId, SliceKey, WorkerId};
+use stevedore_types::ids::{AttemptKey, JobId, SliceKey};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -594,7 +594,7 @@ impl Driver {
             // A late report of drift has only interrupted the scheduling.
             JobPhase::Running if !job.all_accepted() && job.reopening.is_none() => Ok(()),
             JobPhase::Claiming => {
-                phases::claim_with(&self.context, id, self.workers.fleet(&job.group), &self.inspections).await
+                phases::claim(&self.context, id, self.workers.fleet(&job.group), &self.inspections).await
             }
             JobPhase::Running | JobPhase::Committing => {
                 let started = Instant::now();

@@ -22,15 +22,7 @@ use crate::planner::plan::JobPlan;
 use crate::planner::{adoption, planning, slice_commands, slots};
 use crate::selector::claims;
 
-/// Claiming: lists and claims the files, plans slices, and seals the job.
-///
-/// # Errors
-/// Listing errors; rejected commands.
-pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Result<()> {
-    claim_with(context, job, fleet, &columns::Inspections::default()).await
-}
-
-pub(super) async fn claim_with(
+pub(super) async fn claim(
     context: &Context,
     job: JobId,
     fleet: WorkerCapacity,

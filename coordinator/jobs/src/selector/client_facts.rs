@@ -1,4 +1,4 @@
-//! What only `stevedore load` knows about its COPY. It sends that in a setting, which older servers reject.
+//! What only `stevedore load` knows about its COPY. It sends that in a setting.
 
 use std::collections::BTreeMap;
 

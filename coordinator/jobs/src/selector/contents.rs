@@ -5,7 +5,6 @@ use std::collections::HashSet;
 
 use stevedore_cluster::supervisor::blocking;
 use stevedore_state::jobs::{self, Job, JobKind};
-use stevedore_state::ledger::contents::CHECKSUM_LEVEL;
 use stevedore_state::transactions;
 use stevedore_storage::FileTally;
 use stevedore_types::Result;

@@ -29,7 +29,7 @@ const MAX_EMPTY_ARRAY_BYTES: u64 = 8;
 /// When files are compared, which determines what is known of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Timing {
-    /// No checksums of workers will follow: in a preview, and in a job below feature level 6.
+    /// No checksums of workers will follow, as in a preview.
     Prediction,
     /// Only by the listing, so that a job need not read an evident copy.
     AtClaim,

@@ -6,12 +6,10 @@
 //! It also warns about names that sort against time within one load, in which a refresh cannot tell new changes from old ones.
 
 use stevedore_cluster::supervisor::blocking;
-use stevedore_iceberg::order_name;
 use stevedore_state::jobs::{JobFile, LoadOptions};
 use stevedore_state::keyed::{self, BaseFolder};
 use stevedore_state::ledger::{FileLoad, StoreLedger};
 use stevedore_state::view::ReadView;
-use stevedore_state::worker_level::worker_level;
 use stevedore_tables::file_versions::display_name;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{OnChange, StoreIdentity};

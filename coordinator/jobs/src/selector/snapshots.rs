@@ -16,7 +16,7 @@ use stevedore_state::ledger::{LoadedBy, StoreLedger};
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::TableId;
-use stevedore_types::{Error, ErrorKind, Result, drift, quote};
+use stevedore_types::{Error, ErrorKind, Result, quote};
 
 use super::{SelectedFiles, Selector};
 use crate::planner::removal_slices::RELATION;

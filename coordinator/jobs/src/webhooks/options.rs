@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use stevedore_cluster::replica::Replica;
 use stevedore_parser::ast::{AlertOption, WatchScope, duration_text};
 use stevedore_state::alerts::{self, AlertOptions, Kind, Watch};
 use stevedore_state::sealing::SecretLocation;
@@ -17,7 +16,6 @@ use super::{template, timestamp};
 
 /// Applies the clauses of CREATE or ALTER.
 pub fn changed(
-    replica: &Replica,
     stores: &Stores,
     integration: &str,
     mut options: AlertOptions,

@@ -4,7 +4,7 @@ use stevedore_state::CHUNK_BYTES;
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::pipes::{self, FileFix, FileState, PipeFile, PipeStep, Progress};
 use stevedore_types::Result;
-use stevedore_types::drift::{self, Fix, LoadFix};
+use stevedore_types::drift::{Fix, LoadFix};
 use stevedore_types::file_identity::FileEntry;
 
 use super::Loader;

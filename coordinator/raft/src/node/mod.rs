@@ -223,7 +223,7 @@ impl<M: StateMachine> NodeCore<M> {
     }
 
     /// Steps a snapshot message whose file has been received and verified.
-    pub fn step_snapshot(&mut self, message: Message) {
+    pub(crate) fn step_snapshot(&mut self, message: Message) {
         if message.msg_type == MessageType::MsgSnapshot {
             self.step_any(message);
         }

@@ -50,7 +50,7 @@ impl FormatOptions {
     }
 
     /// A format without options.
-    pub fn of_kind(kind: FormatKind) -> Self {
+    pub(crate) fn of_kind(kind: FormatKind) -> Self {
         Self { kind, options: Vec::new() }
     }
 
@@ -102,7 +102,7 @@ impl FormatOptions {
     }
 
     /// Applies [`Self::or`] to each option of `other`.
-    pub fn or_all(self, other: &Self) -> Self {
+    pub(crate) fn or_all(self, other: &Self) -> Self {
         other.options.iter().fold(self, |format, (name, value)| format.or(name, value))
     }
 

@@ -20,5 +20,6 @@ pub mod typing;
 
 pub use detector::{Detected, FIRST_FILES, Request};
 pub use format::{FormatOptions, Header, join_options, options};
-pub use report::{FileReport, member_pattern, name_patterns};
+pub(crate) use report::member_pattern;
+pub use report::{FileReport, name_patterns};
 pub use source::{Messages, Source};

@@ -141,7 +141,7 @@ pub fn flattens_objects(load_format: &str) -> Option<bool> {
     options.has_option(flattening::OPTION).then(|| options.flattens_objects())
 }
 
-pub fn with_flattening(load_format: &str) -> String {
+pub(crate) fn with_flattening(load_format: &str) -> String {
     join_options(load_format, &format!("{} = TRUE", flattening::OPTION)).trim().to_owned()
 }
 

@@ -140,7 +140,7 @@ impl FileReport {
 }
 
 /// The MEMBER_PATTERN or SHEET_PATTERN for the kept members, if all odd files are members or sheets with other names.
-pub fn member_pattern(odd: &[&FileReport], kept: &[&FileReport]) -> Option<String> {
+pub(crate) fn member_pattern(odd: &[&FileReport], kept: &[&FileReport]) -> Option<String> {
     let odd: Vec<&str> = odd.iter().map(|file| file.member()).collect::<Option<_>>()?;
     let pattern = name_patterns(&odd, &kept.iter().filter_map(|file| file.member()).collect::<Vec<_>>())?;
     let are_sheets = kept.iter().all(|file| file.format.kind == FormatKind::Xlsx);

@@ -85,7 +85,7 @@ impl Typing {
     }
 }
 
-pub fn quoted_names(names: &[String]) -> String {
+pub(crate) fn quoted_names(names: &[String]) -> String {
     names.iter().map(|name| format!("'{name}'")).collect::<Vec<_>>().join(", ")
 }
 

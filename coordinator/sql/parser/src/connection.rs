@@ -30,7 +30,7 @@ fn allowed_keys(kind: StoreKind) -> String {
 }
 
 /// Whether an option name is, or looks like, the name of a secret. Masking hides such options in any statement.
-pub fn is_secret_option(name: &str) -> bool {
+pub(crate) fn is_secret_option(name: &str) -> bool {
     let upper = name.to_ascii_uppercase();
     StoreKind::of_connections()
         .flat_map(|kind| kind.traits().keys)
@@ -59,7 +59,7 @@ impl StoreOptions {
     /// # Errors
     /// Invalid input that names the key, if it is unknown for the type, is given twice (also under an alias), or has an invalid
     /// value.
-    pub fn from_pairs(
+    pub(crate) fn from_pairs(
         kind: StoreKind,
         pairs: impl IntoIterator<Item = (String, Secret<String>)>,
     ) -> Result<Self> {
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(options.params.keys().collect::<Vec<_>>(), ["access_key_id", "region"]);
         assert_eq!(options.secrets.keys().collect::<Vec<_>>(), ["secret_access_key", "session_token"]);
         assert_eq!(
-            options.masked(),
+            masked_params(&options.params, options.secrets.keys()),
             "access_key_id = 'AKIA' region = 'eu' secret_access_key = '******' session_token = '******'"
         );
         assert!(!format!("{options:?}").contains("shh"));

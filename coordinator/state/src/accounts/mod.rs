@@ -32,7 +32,7 @@ pub use seen::{Seen, whole};
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
-pub use tokens::{AccessToken, MAX_LIFE_MS, NewToken, access_token, access_tokens};
+pub use tokens::{AccessToken, NewToken, access_token, access_tokens};
 
 /// The role that has all privileges.
 pub const ACCOUNT_ADMIN: &str = "account_admin";

@@ -13,7 +13,7 @@ use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
 /// Maximum lifetime of an access token, in milliseconds.
-pub const MAX_LIFE_MS: i64 = 366 * DAY_MS;
+pub(crate) const MAX_LIFE_MS: i64 = 366 * DAY_MS;
 /// Maximum number of unexpired tokens per user.
 const MAX_PER_USER: usize = 100;
 /// How long an expired token is still listed.

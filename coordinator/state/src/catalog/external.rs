@@ -21,9 +21,6 @@ use crate::{catalog, keyed, keys, streams};
 /// The property that holds the comment of a database or table.
 pub const COMMENT: &str = "comment";
 const MAX_PROPERTY_BYTES: usize = 16 * 1024;
-/// The feature level of [`crate::command::Command::CommitWithWarnings`].
-pub const WARNINGS_LEVEL: u32 = 4;
-
 /// A warning about what a commit does to one of its tables.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitWarning {

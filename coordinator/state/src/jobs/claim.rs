@@ -4,21 +4,18 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_types::file_identity::{FileEntry, FileVersion, OnChange, StoreIdentity};
+use stevedore_types::Error;
+use stevedore_types::file_identity::{FileVersion, OnChange};
 use stevedore_types::ids::{FileIndex, JobId};
-use stevedore_types::{Error, Result};
 
-use crate::catalog::Table;
 use crate::changes::ListedFile;
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::{self, Job, JobFile, JobPhase, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use crate::keys;
 use crate::ledger::{
-    Claim, FileLoad, KnownJobs, LedgerEntry, OtherNames, StoreLedger, TableLedger, Verdict, Verdicts,
-    VersionStatus, latest_live,
+    Claim, FileLoad, KnownJobs, LedgerEntry, OtherNames, TableLedger, Verdict, VersionStatus, latest_live,
 };
 use crate::result::{ClaimOutcome, CommandResult};
-use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
 const MAX_PATH_BYTES: usize = 8 * 1024;
@@ -233,20 +230,6 @@ impl ClaimRule {
         }
         ClaimOutcome::Claimed(FileIndex(taken))
     }
-}
-
-/// Returns the outcome that claiming a listed file would have now, for a COPY that has already claimed `taken` files.
-pub fn preview_claim(
-    view: &dyn ReadView,
-    table: &Table,
-    store: &StoreIdentity,
-    file: &FileEntry,
-    rule: ClaimRule,
-    taken: u32,
-) -> Result<ClaimOutcome> {
-    let ledger = StoreLedger::open(view, table, std::slice::from_ref(store))?;
-    let verdict = Verdicts::open(view, ledger)?.of(view, &file.path, &file.version)?;
-    Ok(rule.decide(None, verdict.status, &verdict.entry.claims, &file.version, taken))
 }
 
 /// Updates a file to the version from a newer listing, unless a slice has already been planned for it.

@@ -37,7 +37,7 @@ pub(crate) mod trim;
 
 use std::collections::BTreeMap;
 
-pub use claim::{ClaimRule, preview_claim};
+pub use claim::ClaimRule;
 pub use columns::check_new_columns;
 pub use data_files::*;
 pub use diagnostics::{JobDiagnostics, file_diagnostic, is_unreadable, job_error, job_notes};
@@ -67,10 +67,10 @@ use crate::result::CommitSummary;
 use crate::streams::StreamMove;
 
 /// After this many failures a slice is split into its files. If it has only one file, the job is aborted.
-pub const MAX_SLICE_FAILURES: u32 = 5;
+pub(crate) const MAX_SLICE_FAILURES: u32 = 5;
 
 /// Maximum number of columns that one load may add.
-pub const MAX_NEW_COLUMNS: usize = 1_000;
+pub(crate) const MAX_NEW_COLUMNS: usize = 1_000;
 
 /// Maximum number of names that a job records for files that are already loaded, and for files over MAX_FILES. Further files
 /// are only counted.

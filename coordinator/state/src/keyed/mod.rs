@@ -100,10 +100,6 @@ impl KeyedOptions {
     }
 }
 
-pub const RESYNC_SCOPE_LEVEL: u32 = 5;
-/// The feature level of followers, and of type changes and renames that keyed tables could not follow before.
-pub const FOLLOWER_LEVEL: u32 = 5;
-
 impl KeyedDefinition {
     /// Whether the table is a *follower*: it has every row of its change table, and no change beats another.
     pub fn follows_all_rows(&self) -> bool {
@@ -139,7 +135,7 @@ impl KeyedTable {
         accounts::owner(view, &Object::Table(self.table))
     }
 
-    pub fn is_refreshed_by(&self, spec: &JobSpec) -> bool {
+    pub(crate) fn is_refreshed_by(&self, spec: &JobSpec) -> bool {
         spec.consumes.iter().any(|consumed| consumed.stream == self.stream)
     }
 }

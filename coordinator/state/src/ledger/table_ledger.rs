@@ -107,7 +107,7 @@ impl TableLedger {
     }
 
     /// Whether any load was removed or compared. If not, a file's latest load alone determines its status.
-    pub fn has_marks(self, view: &dyn ReadView) -> Result<bool> {
+    pub(crate) fn has_marks(self, view: &dyn ReadView) -> Result<bool> {
         Ok(!view.scan(&keys::load_marks(self.table, self.generation), None, 1)?.is_empty())
     }
 
@@ -154,7 +154,7 @@ impl TableLedger {
     }
 
     /// Adds what became of a load. Returns `None` if it is forgotten.
-    pub fn file_load(
+    pub(crate) fn file_load(
         self,
         view: &dyn ReadView,
         by: LoadedBy,

@@ -17,8 +17,6 @@ use super::{FileState, PipeFile, PipeId, batch_files, file, keys};
 use crate::view::ReadView;
 use crate::write_set::{Outcome, refuse};
 
-pub const DISMISSAL_LEVEL: u32 = 4;
-
 /// Ignored if the file's record has another version by now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dismissal {

@@ -10,7 +10,6 @@ use crate::keys::read;
 use crate::ledger::LoadedBy;
 use crate::view::ReadView;
 
-pub const FORMAT_ANSWER_LEVEL: u32 = 6;
 /// The oldest answer makes room.
 const MAX_ANSWERS: usize = 64;
 

@@ -9,8 +9,6 @@ use super::{PipeId, Progress, keys};
 use crate::keys::read;
 use crate::view::ReadView;
 
-pub const LISTING_PACE_LEVEL: u32 = 6;
-
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ListingPace {

@@ -41,15 +41,15 @@ pub use self::days::{DayTotals, KEPT_DAYS, day_totals};
 pub use self::define::definitions_revision;
 pub use self::define::dropped_pipes;
 pub(crate) use self::define::keep_rules_of;
-pub use self::dismissal::{DISMISSAL_LEVEL, Dismissal, dismissed_files, is_dismissed};
+pub use self::dismissal::{Dismissal, dismissed_files, is_dismissed};
 pub use self::files::{ALERT_AT_ATTEMPT, is_uploading};
 pub use self::files::{
     FileState, FileUpdate, MAX_BACKLOG, NewFile, Origin, PipeFile, file, files, files_in_state, oldest_wait,
 };
 pub use self::fixes::{FileFix, file_fix};
-pub use self::format_answers::{FORMAT_ANSWER_LEVEL, FormatAnswer, OptionChange, format_answers};
+pub use self::format_answers::{FormatAnswer, OptionChange, format_answers};
 pub use self::keys::pipes as definitions_prefix;
-pub use self::listing_pace::{LISTING_PACE_LEVEL, ListingMode, ListingPace, PollStart, Sweep, listing_pace};
+pub use self::listing_pace::{ListingMode, ListingPace, PollStart, Sweep, listing_pace};
 pub use self::progress::Rhythm;
 pub(crate) use self::progress::list_all_again;
 pub use self::progress::{Listing, Progress, Stall, StallCause, progress};

@@ -291,7 +291,7 @@ fn a_token_has_its_name_until_it_ends_and_another_one_another_number() {
     for (refused, why) in [
         (new_token("eve", "etl", 100), "user 'eve' does not exist"),
         (new_token("root", "", 100), "cannot be the name of a token"),
-        (new_token("root", "long", MAX_LIFE_MS + 1), "366 days at most"),
+        (new_token("root", "long", 366 * stevedore_types::clock::DAY_MS + 1), "366 days at most"),
         (new_token("root", "short", 0), "366 days at most"),
     ] {
         let error = world.refused(again(refused)).to_string();

@@ -362,7 +362,10 @@ fn a_preview_says_what_a_claim_would_and_changes_nothing() {
             .iter()
             .map(|file| {
                 let entry = FileEntry { path: file.path.clone(), version: file.version.clone() };
-                let outcome = preview_claim(&world.state, &record, &store(), &entry, rule, taken).unwrap();
+                let ledger = crate::ledger::StoreLedger::open(&world.state, &record, &[store()]).unwrap();
+                let verdicts = crate::ledger::Verdicts::open(&world.state, ledger).unwrap();
+                let verdict = verdicts.of(&world.state, &entry.path, &entry.version).unwrap();
+                let outcome = rule.decide(None, verdict.status, &verdict.entry.claims, &entry.version, taken);
                 taken += u32::from(matches!(outcome, ClaimOutcome::Claimed(_)));
                 outcome
             })

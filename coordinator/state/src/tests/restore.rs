@@ -3,7 +3,6 @@
 use super::*;
 use crate::catalog::views::{self, ViewChange, ViewCommand};
 use crate::restore::{self, RestoredFile, RestoredLoad, TableVersion};
-use crate::streams::StreamMove;
 
 impl World {
     fn restored(&mut self, batch: stevedore_types::Result<crate::WriteBatch>) {
@@ -74,13 +73,7 @@ fn tables_move_to_their_newest_versions_and_streams_to_where_they_were() {
     let record = crate::catalog::table_by_id(&world.state, table).unwrap().unwrap();
     assert_eq!((record.metadata_location.as_str(), record.schema_id, record.num_rows), ("newest", 3, 10));
 
-    let stream = world.create_stream("s", table, None);
-    let moved = StreamMove { stream, from: None, to: Some(77) };
-    world.restored(restore::move_stream(&world.state, 9, &moved));
-    assert_eq!(world.offset("s"), Some(77));
-    // Replaying a change that is already in the backup has no effect.
-    world.restored(restore::move_stream(&world.state, 9, &StreamMove { to: Some(5), ..moved }));
-    assert_eq!(world.offset("s"), Some(77));
+    world.create_stream("s", table, None);
 
     world.restored(restore::drop_table(&world.state, 9, table));
     assert!(crate::catalog::table(&world.state, "default", "t").unwrap().is_none());

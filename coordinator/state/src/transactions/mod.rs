@@ -41,7 +41,7 @@ pub const MAX_STATEMENTS: u32 = 1_000;
 pub const MAX_TABLES: u32 = 40;
 
 /// Maximum number of streams that a transaction may consume.
-pub const MAX_STREAMS: usize = 100;
+pub(crate) const MAX_STREAMS: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]

@@ -67,7 +67,7 @@ pub fn transaction_tables(view: &dyn ReadView, id: TransactionId) -> Result<Vec<
 }
 
 /// Returns an open transaction that has rewritten or overwritten the table, and so cannot be rebased onto a newer version.
-pub fn open_rewrite(view: &dyn ReadView, table: TableId) -> Result<Option<TransactionId>> {
+pub(crate) fn open_rewrite(view: &dyn ReadView, table: TableId) -> Result<Option<TransactionId>> {
     for record in open_transactions(view)? {
         let own: Option<TransactionTable> = keys::read(view, &keys::transaction_table(record.id, table))?;
         if own.is_some_and(|own| own.rewritten || own.overwritten) {

@@ -31,9 +31,9 @@ use crate::streams;
 use crate::view::ReadView;
 
 /// The limit for each code. Further warnings are only counted.
-pub const MAX_PER_JOB: usize = 100;
+pub(crate) const MAX_PER_JOB: usize = 100;
 /// The limit for each code. The oldest warning makes room.
-pub const MAX_PER_TABLE: usize = 1_000;
+pub(crate) const MAX_PER_TABLE: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Warning {

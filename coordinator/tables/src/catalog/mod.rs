@@ -82,7 +82,6 @@ pub enum Effects {
     /// Records the result of TRUNCATE or ALTER TABLE, so that a retry of the statement changes nothing.
     Statement {
         statement: StatementKey,
-        attempt: u32,
         table: Table,
         kind: TableChangeKind,
         adds_columns: bool,
@@ -97,7 +96,7 @@ pub enum Effects {
     Transaction { id: TransactionId, tables: Vec<TableCommit> },
     /// Records the result of another engine's commit. `tables` has one entry for each table's changes, and `owner` gets the new
     /// ones.
-    External { statement: StatementKey, attempt: u32, owner: Option<Grantee>, tables: Vec<ExternalTable> },
+    External { statement: StatementKey, owner: Option<Grantee>, tables: Vec<ExternalTable> },
 }
 
 #[allow(clippy::large_enum_variant, reason = "a commit has few tables")]

@@ -58,8 +58,8 @@ impl TableCatalog for ReplicatedCatalog<'_> {
             Err(error) => return CommitOutcome::Rejected(Rejection::Failed(error)),
         };
         let proposal = match &effects {
-            Effects::Statement { statement, attempt, .. } | Effects::External { statement, attempt, .. } => {
-                self.replica.submit_statement(statement.clone(), (*attempt).into(), command).await
+            Effects::Statement { statement, .. } | Effects::External { statement, .. } => {
+                self.replica.submit_statement(statement.clone(), command).await
             }
             _ => self.replica.submit(command).await,
         };

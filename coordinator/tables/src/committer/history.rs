@@ -78,12 +78,8 @@ impl Retention {
         self.age_ms.saturating_mul(HELD as i64).max(MIN_HELD_MS)
     }
 
-    /// Whether a stream has used up most of the time or the snapshots for which its changes are held.
-    pub fn is_nearly_lost(&self, metadata: &TableMetadata, now_ms: UnixMillis, offset: Option<i64>) -> bool {
-        now_ms > self.nearly_lost_after_ms(metadata, offset)
-    }
-
-    /// The time after which a stream [is nearly lost](Self::is_nearly_lost), unless it or its table changes.
+    /// The time after which a stream has used up most of the time or snapshots for which its changes are held,
+    /// unless it or its table changes.
     pub fn nearly_lost_after_ms(&self, metadata: &TableMetadata, offset: Option<i64>) -> UnixMillis {
         let Some(from) = sequence_of(metadata, offset) else { return UnixMillis::MAX };
         let mut after_ms = UnixMillis::MAX;
@@ -356,10 +352,10 @@ mod tests {
         let none = Retention { age_ms: 0, at_least: 1, at_most: 1 };
         assert_eq!(sorted(none.expired(&metadata, moment, &[Some(7), Some(9)])), (1..=6).collect::<Vec<_>>());
         assert!(none.expired(&metadata, moment, &[None]).is_empty());
-        assert!(!none.is_nearly_lost(&metadata, now_ms, Some(7)));
+        assert!(now_ms <= none.nearly_lost_after_ms(&metadata, Some(7)));
         let late = now_ms + MIN_HELD_MS / 5 * 4;
-        assert!(none.is_nearly_lost(&metadata, late, Some(7)));
-        assert!(!none.is_nearly_lost(&metadata, late, Some(10)), "nothing is behind it");
+        assert!(late > none.nearly_lost_after_ms(&metadata, Some(7)));
+        assert!(late <= none.nearly_lost_after_ms(&metadata, Some(10)), "nothing is behind it");
         let later = now_ms + MIN_HELD_MS;
         let expired = none.expired(&metadata, Moment { now_ms: later, unread_ms: later }, &[Some(7)]);
         assert_eq!(expired.len(), 9);

@@ -272,7 +272,7 @@ impl Committer {
     ///
     /// # Errors
     /// Storage; bad data, which each line can also return.
-    pub async fn read_record(
+    pub(crate) async fn read_record(
         &self,
         metadata: &TableMetadata,
         name: &str,

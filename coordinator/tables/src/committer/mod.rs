@@ -113,7 +113,7 @@ pub const JOB_IDS: &str = "stevedore.job-ids";
 pub const TRANSACTION_ID: &str = "stevedore.transaction-id";
 
 /// Starts the table property with the commit marker, and the summary keys of commits to an external catalog.
-pub const EXTERNAL_PREFIX: &str = "stevedore.commit.";
+pub(crate) const EXTERNAL_PREFIX: &str = "stevedore.commit.";
 /// The summary key for the comma-separated job ids in an external catalog. That may be another cluster, which reserves
 /// [`JOB_ID`] for its own jobs.
 pub const EXTERNAL_JOB_IDS: &str = "stevedore.commit.jobs";

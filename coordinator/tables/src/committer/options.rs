@@ -6,7 +6,7 @@ use stevedore_cluster::config::Scheduling;
 use stevedore_proto::v1::DeleteFiles;
 use stevedore_state::jobs::JobKind;
 use stevedore_types::options::table::{EDITION, EVOLUTION_REWRITE_LIMIT, SCHEMA_EVOLUTION, STRICT};
-use stevedore_types::options::{OptionSpec, ValueType, find_option, names_of, table};
+use stevedore_types::options::{OptionSpec, ValueType, names_of, table};
 use stevedore_types::{Error, Result};
 
 use super::Retention;
@@ -14,7 +14,7 @@ use super::Retention;
 /// Starts the table property that repeats an option.
 pub(crate) const OPTION_PREFIX: &str = "stevedore.option.";
 /// The target size of data files.
-pub const TARGET_FILE_SIZE: &str = "target_file_size";
+pub(crate) const TARGET_FILE_SIZE: &str = "target_file_size";
 /// How long a snapshot is kept after it was replaced.
 pub const RETENTION_HOURS: &str = "data_retention_period_in_hours";
 /// The maximum number of snapshots to keep.
@@ -28,13 +28,13 @@ pub const COMPATIBLE: &str = "compatible";
 /// Whether loads re-encode Parquet columns that would be much larger if they were copied.
 pub const RECOMPRESS: &str = "recompress";
 /// Whether metadata files are compressed. Feature level 3.
-pub const COMPRESS_METADATA: &str = "compress_metadata";
+pub(crate) const COMPRESS_METADATA: &str = "compress_metadata";
 /// How statements remove rows from data files. Feature level 3, like the following options.
 pub const WRITE_MODE: &str = "write_mode";
 pub const MERGE_ON_READ: &str = "merge_on_read";
 pub const COPY_ON_WRITE: &str = "copy_on_write";
 /// The options that override the write mode for DELETE, UPDATE and MERGE INTO, each with its Iceberg property.
-pub const STATEMENT_MODES: [(&str, &str); 3] = [
+pub(crate) const STATEMENT_MODES: [(&str, &str); 3] = [
     ("delete_mode", "write.delete.mode"),
     ("update_mode", "write.update.mode"),
     ("merge_mode", "write.merge.mode"),
@@ -42,7 +42,7 @@ pub const STATEMENT_MODES: [(&str, &str); 3] = [
 /// Whether merge-on-read statements leave all rewriting of data files to compaction.
 const DEFER_REWRITES: &str = "defer_rewrites";
 /// Whether other engines may rewrite loaded rows, which drops their sources.
-pub const ALLOW_EXTERNAL_REWRITES: &str = "allow_external_rewrites";
+pub(crate) const ALLOW_EXTERNAL_REWRITES: &str = "allow_external_rewrites";
 /// Whether other engines may upgrade the table to format version 3. Feature level 5.
 pub const ALLOW_FORMAT_UPGRADE: &str = "allow_format_upgrade";
 /// The file format options that the table remembers for later loads.

@@ -20,7 +20,7 @@ impl Committer {
         self.write_version(metadata_location, &pending).await
     }
 
-    pub async fn overwrite(&self, metadata_location: &str, append: &Append) -> Result<Prepared> {
+    pub(crate) async fn overwrite(&self, metadata_location: &str, append: &Append) -> Result<Prepared> {
         let pending = self.plan_overwrite(&self.load(metadata_location).await?, append).await?;
         self.write_version(metadata_location, &pending).await
     }
@@ -50,7 +50,7 @@ impl Committer {
         self.write_version(metadata_location, &pending).await
     }
 
-    pub async fn add_columns(
+    pub(crate) async fn add_columns(
         &self,
         metadata_location: &str,
         columns: &[Column],
@@ -61,17 +61,22 @@ impl Committer {
         self.write_version(metadata_location, &pending).await
     }
 
-    pub async fn drop_column(&self, metadata_location: &str, name: &str) -> Result<Prepared> {
+    pub(crate) async fn drop_column(&self, metadata_location: &str, name: &str) -> Result<Prepared> {
         let pending = self.plan_drop_column(&*self.load(metadata_location).await?, name).await?;
         self.write_version(metadata_location, &pending).await
     }
 
-    pub async fn rename_column(&self, metadata_location: &str, name: &str, to: &str) -> Result<Prepared> {
+    pub(crate) async fn rename_column(
+        &self,
+        metadata_location: &str,
+        name: &str,
+        to: &str,
+    ) -> Result<Prepared> {
         let pending = self.plan_rename_column(&*self.load(metadata_location).await?, name, to).await?;
         self.write_version(metadata_location, &pending).await
     }
 
-    pub async fn set_properties(
+    pub(crate) async fn set_properties(
         &self,
         metadata_location: &str,
         set: HashMap<String, String>,
@@ -87,7 +92,11 @@ impl Committer {
         self.write_version(metadata_location, &pending).await
     }
 
-    pub async fn append_together(&self, metadata_location: &str, appends: &[Append]) -> Result<Together> {
+    pub(crate) async fn append_together(
+        &self,
+        metadata_location: &str,
+        appends: &[Append],
+    ) -> Result<Together> {
         let group = self.plan_group_append(&self.load(metadata_location).await?, appends).await?;
         let prepared = match &group.pending {
             Some(pending) => Some(self.write_version(metadata_location, pending).await?),

@@ -10,6 +10,8 @@ use iceberg::spec::{
     SnapshotReference, SnapshotRetention, Struct, TableMetadata, Transform, serialize_data_file_to_json,
 };
 use iceberg::table::Table;
+use stevedore_iceberg::ancestry::COMMIT_ID;
+use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_state::streams::StreamMove;
 use stevedore_types::ErrorKind;
 use stevedore_types::clock::{Clock, SystemClock};
@@ -175,14 +177,14 @@ async fn load_history(committer: &Committer, metadata: &TableMetadata) -> Vec<Ve
 }
 
 #[tokio::test]
-async fn inline_records_keep_the_same_history_in_fewer_files() {
+async fn inline_records_keep_the_whole_history_in_few_files() {
     let warehouse = Warehouse::new();
     let committer = &warehouse.committer;
     let created = warehouse.create(vec![]).await.metadata;
     let mut consumes = LineWriter::new().unwrap();
     consumes.add(&Line::Stream(StreamMove { stream: StreamId(1), from: None, to: Some(1) })).unwrap();
     let half = "x".repeat(9_000);
-    // The minute, the loads of a group commit, and the files that it writes at level 3.
+    // The minute, the loads of a group commit, and the files that it writes.
     let commits = [
         (0, vec![record(&["first"])], 1),
         (1, vec![record(&["a"]), record(&["b"])], 0),
@@ -199,27 +201,26 @@ async fn inline_records_keep_the_same_history_in_fewer_files() {
         (62, vec![Loads::Forgotten], 1),
         (63, vec![record(&["e"])], 0),
     ];
-    let mut tables = [(2, created.clone()), (3, created.clone())];
+    let (mut metadata, mut history) = (created.clone(), Vec::new());
     for (minute, loads, files) in commits {
+        let added = loads.iter().filter(|loads| matches!(loads, Loads::Of(_))).count();
+        let is_forgotten = matches!(loads[0], Loads::Forgotten);
         let appends =
             Vec::from_iter(loads.into_iter().map(|loads| Append { loads, ..append(&created, "j", vec![]) }));
-        let mut histories = Vec::new();
-        for (level, metadata) in &mut tables {
-            let attempt =
-                || NewRecord::of(*level, metadata, &Vec::from_iter(&appends), minute * 60_000).unwrap();
-            let (won, lost) = (attempt(), attempt());
-            let written = committer.write_record(&won).await.unwrap();
-            committer.discard_files(&committer.write_record(&lost).await.unwrap()).await;
-            *metadata = pending::apply_updates(metadata, None, &won.updates).unwrap().metadata;
-            match level {
-                2 => assert!(!metadata.properties().contains_key(INLINE_RECORD)),
-                _ => assert_eq!(written.len(), files, "minute {minute}"),
-            }
-            histories
-                .push(Vec::from_iter(load_history(committer, metadata).await.into_iter().rev().flatten()));
+        let attempt = || NewRecord::of(&metadata, &Vec::from_iter(&appends), minute * 60_000).unwrap();
+        let (won, lost) = (attempt(), attempt());
+        assert_eq!(committer.write_record(&won).await.unwrap().len(), files, "minute {minute}");
+        committer.discard_files(&committer.write_record(&lost).await.unwrap()).await;
+        metadata = pending::apply_updates(&metadata, None, &won.updates).unwrap().metadata;
+        let now = Vec::from_iter(load_history(committer, &metadata).await.into_iter().rev().flatten());
+        if is_forgotten {
+            assert_eq!(now, ["Forgotten"]);
+        } else {
+            assert!(now.starts_with(&history) && now.len() >= history.len() + added, "minute {minute}");
         }
-        assert_eq!(histories[0], histories[1], "minute {minute}");
+        history = now;
     }
+    assert_eq!(history, ["Forgotten", "e"]);
 }
 
 #[tokio::test]

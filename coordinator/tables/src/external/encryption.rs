@@ -76,7 +76,7 @@ impl Encryption {
         }
         let sse_type = match self {
             Self::Kms { is_dual_layer: true, .. } => "aws:kms:dsse",
-            // A key implies SSE-KMS, also for older workers.
+            // A key implies SSE-KMS.
             _ if spec.params.contains_key(KMS_KEY) => return,
             Self::Kms { .. } => "aws:kms",
             Self::S3Managed => "AES256",

@@ -38,7 +38,7 @@ pub fn report(row: usize, rows: usize, error: impl FnOnce() -> Error) -> Result<
 }
 
 /// Like [`report`], for the rejects of a cast.
-pub fn report_casts(rejects: Vec<(usize, Fault)>, rows: usize) -> Result<()> {
+pub(crate) fn report_casts(rejects: Vec<(usize, Fault)>, rows: usize) -> Result<()> {
     rejects.into_iter().try_for_each(|(row, fault)| record(row, rows, Cause::Cast(fault)))
 }
 

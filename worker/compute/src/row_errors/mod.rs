@@ -15,8 +15,9 @@ use datafusion::physical_expr::PhysicalExpr;
 use stevedore_decode::fault::{Fault, once_per_template};
 use stevedore_types::{Error, ErrorKind, Result};
 
+pub use self::collector::report;
+pub(crate) use self::collector::report_casts;
 pub use self::collector::without_reports;
-pub use self::collector::{report, report_casts};
 use crate::error::from_datafusion;
 
 /// The memory limit for one expression's values in a batch.

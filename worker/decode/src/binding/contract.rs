@@ -63,7 +63,7 @@ impl Contract {
     }
 
     /// False for a query on files.
-    pub fn is_of_load(&self) -> bool {
+    pub(crate) fn is_of_load(&self) -> bool {
         !self.table.is_empty()
     }
 

@@ -65,7 +65,7 @@ impl fmt::Display for Read {
 
 impl Selection {
     /// The warning for a file with these names, if a column takes another field than the one of its own name.
-    pub fn misplaced_field(&self, fields: &[&str]) -> Option<Note> {
+    pub(crate) fn misplaced_field(&self, fields: &[&str]) -> Option<Note> {
         if self.positions.is_empty() {
             return None;
         }

@@ -124,8 +124,16 @@ impl ColumnPlan {
         if self.spec.keeps_records {
             decoded = attach_columns(&decoded, self.source_columns(batch), rows)?;
         }
-        DecodedBatch { batch: decoded, row_numbers, lines, defaulted, errors: Vec::new(), input_bytes }
-            .with_faults(errors, &self.spec)
+        Ok(DecodedBatch {
+            batch: decoded,
+            row_numbers,
+            lines,
+            defaulted,
+            errors: Vec::new(),
+            kept_faults: Vec::new(),
+            input_bytes,
+        }
+        .with_faults(errors, &self.spec))
     }
 
     /// Returns the file's columns for source records. A column that cannot be converted is not loaded either, and is omitted.

@@ -12,7 +12,7 @@ use super::{EXTRACT, pgp, tar, zip};
 use crate::xlsx;
 
 /// The number of leading bytes that identify a stream.
-pub const SIGNATURE_BYTES: usize = tar::BLOCK_BYTES;
+pub(crate) const SIGNATURE_BYTES: usize = tar::BLOCK_BYTES;
 
 const MAGIC_BYTES: &[(&[u8], Compression)] = &[
     (b"\x1f\x8b", Compression::Gzip),

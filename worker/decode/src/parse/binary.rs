@@ -10,7 +10,7 @@ use super::Reason;
 ///
 /// # Errors
 /// The reason why the text is invalid.
-pub fn parse_binary(text: &[u8], format: BinaryFormat, out: &mut Vec<u8>) -> Result<(), Reason> {
+pub(crate) fn parse_binary(text: &[u8], format: BinaryFormat, out: &mut Vec<u8>) -> Result<(), Reason> {
     let start = out.len();
     let (text, format) = match (text, format) {
         ([b'\\', b'x', digits @ ..], _) | ([b'0', b'x', digits @ ..], BinaryFormat::Hex) => {

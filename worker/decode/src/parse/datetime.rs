@@ -19,11 +19,11 @@ use super::number::plain_integer;
 use super::short::{eight_digits, three_pairs};
 use super::{Reason, month_names, trim};
 
-pub const INVALID_DATE: Reason = "invalid date, expected YYYY-MM-DD";
-pub const INVALID_TIMESTAMP: Reason = "invalid timestamp, expected YYYY-MM-DD HH:MM:SS";
+pub(crate) const INVALID_DATE: Reason = "invalid date, expected YYYY-MM-DD";
+pub(crate) const INVALID_TIMESTAMP: Reason = "invalid timestamp, expected YYYY-MM-DD HH:MM:SS";
 
 /// The reason for a date or time outside the range of SQL.
-pub const OUT_OF_YEARS: Reason = "out of range: the year must be between 1 and 9999 in UTC";
+pub(crate) const OUT_OF_YEARS: Reason = "out of range: the year must be between 1 and 9999 in UTC";
 
 pub(crate) const MICROS_PER_SECOND: i64 = 1_000_000;
 pub(crate) const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
@@ -132,7 +132,7 @@ fn fixed_date(text: &[u8; 10]) -> Option<i32> {
 /// # Errors
 /// The reason names the expected format.
 #[inline(always)]
-pub fn parse_date(text: &[u8]) -> Result<i32, Reason> {
+pub(crate) fn parse_date(text: &[u8]) -> Result<i32, Reason> {
     iso_date(text).map_or_else(|| date_slowly(text), Ok)
 }
 
@@ -383,15 +383,6 @@ fn offset(text: &[u8]) -> Option<i32> {
     Some(sign * (hours * 3600 + minutes * 60) as i32)
 }
 
-/// Parses a timestamp as microseconds since 1970-01-01 00:00:00 UTC.
-///
-/// # Errors
-/// The reason names the expected format.
-#[inline]
-pub fn parse_timestamp(text: &[u8], zone: Zone) -> Result<i64, Reason> {
-    parse_timestamp_with(text, zone, &Epochs::ByMagnitude)
-}
-
 /// Like [`parse_timestamp`], with a rule for interpreting numbers.
 #[inline]
 pub(crate) fn parse_timestamp_with(text: &[u8], zone: Zone, epochs: &Epochs) -> Result<i64, Reason> {
@@ -473,6 +464,10 @@ mod tests {
             .unwrap()
             .and_utc()
             .timestamp_micros()
+    }
+
+    fn parse_timestamp(text: &[u8], zone: Zone) -> Result<i64, Reason> {
+        parse_timestamp_with(text, zone, &Epochs::ByMagnitude)
     }
 
     #[test]

@@ -146,7 +146,7 @@ impl<'a> Digits<'a> {
 /// # Errors
 /// `invalid digit`, or `out of range` if the value exceeds the precision.
 #[inline]
-pub fn parse_decimal(text: &[u8], precision: u8, scale: u8) -> Result<i128, Reason> {
+pub(crate) fn parse_decimal(text: &[u8], precision: u8, scale: u8) -> Result<i128, Reason> {
     let scale = u32::from(scale);
     let value = match short(text, scale) {
         Some(value) => value,

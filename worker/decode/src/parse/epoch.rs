@@ -23,10 +23,10 @@ use super::datetime::{MICROS_PER_DAY, MICROS_PER_SECOND, Zone, days_from_date};
 use super::epoch_unit::Epochs;
 
 /// The reason for a number that is not a valid date.
-pub const NO_DAY: Reason = "neither YYYYMMDD nor a number of days since 1970 within the years 1900 to 2199; load it into a \
+pub(crate) const NO_DAY: Reason = "neither YYYYMMDD nor a number of days since 1970 within the years 1900 to 2199; load it into a \
      TIMESTAMP if it is a time, otherwise into a BIGINT";
 /// The reason for a number that is not a valid timestamp.
-pub const NO_TIME: Reason = "neither YYYYMMDD nor seconds, milliseconds, microseconds or nanoseconds since 1970 within the years \
+pub(crate) const NO_TIME: Reason = "neither YYYYMMDD nor seconds, milliseconds, microseconds or nanoseconds since 1970 within the years \
      1900 to 2199; load it into a BIGINT and then convert it";
 
 pub(crate) const DOUBTFUL_DAY: Reason = "as days since 1970, this number is a date from 2050 onward, so it may be a spreadsheet's day number; \
@@ -45,7 +45,7 @@ const YEAR: u64 = 365 * 86_400;
 /// # Errors
 /// [`NO_DAY`].
 #[inline]
-pub fn date_from_integer(value: i64) -> Result<i32, Reason> {
+pub(crate) fn date_from_integer(value: i64) -> Result<i32, Reason> {
     if DAYS.contains(&value) {
         return Ok(value as i32);
     }
@@ -90,7 +90,7 @@ pub(crate) fn calendar_day(value: i64) -> Option<i32> {
 /// # Errors
 /// [`NO_TIME`].
 #[inline]
-pub fn timestamp_from_integer(value: i64, zone: Zone) -> Result<i64, Reason> {
+pub(crate) fn timestamp_from_integer(value: i64, zone: Zone) -> Result<i64, Reason> {
     match moment(value) {
         Some(Moment::Local(micros)) => Ok(zone.to_utc(micros)),
         Some(Moment::Since1970 { per_second }) if per_second <= MICROS_PER_SECOND => {

@@ -29,12 +29,12 @@ pub type Reason = &'static str;
 pub(crate) const WRONG_SIZE: Reason = "the number of elements does not match the dimension of the vector";
 
 /// The reason for a number that its type cannot hold.
-pub const OUT_OF_RANGE: Reason = "out of range";
+pub(crate) const OUT_OF_RANGE: Reason = "out of range";
 /// The reason for a string that is not a number.
-pub const INVALID_DIGIT: Reason = "invalid digit";
+pub(crate) const INVALID_DIGIT: Reason = "invalid digit";
 
 /// The reason for a string that is not a floating-point number.
-pub const INVALID_NUMBER: Reason = "invalid number";
+pub(crate) const INVALID_NUMBER: Reason = "invalid number";
 
 /// Trims ASCII whitespace from both ends.
 #[inline]
@@ -46,7 +46,7 @@ pub fn trim(text: &[u8]) -> &[u8] {
 ///
 /// # Errors
 /// `invalid boolean`.
-pub fn parse_boolean(text: &[u8]) -> Result<bool, Reason> {
+pub(crate) fn parse_boolean(text: &[u8]) -> Result<bool, Reason> {
     match text {
         b"true" | b"1" | b"t" | b"T" | b"TRUE" | b"True" => Ok(true),
         b"false" | b"0" | b"f" | b"F" | b"FALSE" | b"False" => Ok(false),

@@ -163,7 +163,7 @@ pub fn type_of(text: &[u8], notation: Notation) -> Option<SqlType> {
 }
 
 /// Returns the type of a date or timestamp in this notation, or `None` for anything else.
-pub fn day_type(text: &[u8], notation: Notation) -> Option<SqlType> {
+pub(crate) fn day_type(text: &[u8], notation: Notation) -> Option<SqlType> {
     let as_timestamp = || notation.declared_date(text, true)?.filter(|parts| parts.has_time());
     let parts = notation.date_parts(text).or_else(as_timestamp)?;
     Some(if parts.has_time() { SqlType::Timestamp } else { SqlType::Date })

@@ -53,7 +53,7 @@ fn short_digits(mut text: &[u8]) -> Option<u64> {
 /// # Errors
 /// `invalid digit` or `out of range`.
 #[inline]
-pub fn parse_integer<T: Integer>(text: &[u8], truncate: bool) -> Result<T, Reason> {
+pub(crate) fn parse_integer<T: Integer>(text: &[u8], truncate: bool) -> Result<T, Reason> {
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
         _ => (false, text),
@@ -122,7 +122,7 @@ floats!(f64, 53, 22; f32, 24, 10);
 /// # Errors
 /// `invalid number`, or `out of range` if the type cannot hold the value.
 #[inline]
-pub fn parse_float<T: Float>(text: &[u8], nan: &[u8]) -> Result<T, Reason> {
+pub(crate) fn parse_float<T: Float>(text: &[u8], nan: &[u8]) -> Result<T, Reason> {
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
         _ => (false, text),

@@ -13,7 +13,7 @@ use super::cells::{Class, class};
 use super::records::{Record, records};
 use super::table_top::text;
 use super::title::{has_words, is_typed};
-use super::{SniffResult, option_text, set};
+use super::{option_text, set};
 use crate::blocks::{footer_regex, guess_record_start};
 use crate::csv::report_lines::{
     exact_footer_pattern, footer_pattern, is_qualified_total, is_row_count, is_rule, is_total_label,
@@ -26,11 +26,6 @@ use crate::sniff::guesses::{doubt, guess};
 pub const TAIL_BYTES: usize = 16 << 10;
 /// The maximum number of lines in a detected footer.
 const MAX_LINES: usize = 12;
-
-/// Completes the detection of an uncompressed file that is larger than the sample, from its last bytes.
-pub fn detect_footer(found: &mut SniffResult, tail: &[u8]) {
-    found.notes.extend(Note::texts(of_tail(&mut found.format, tail)));
-}
 
 pub(super) fn of_tail(format: &mut FileFormat, tail: &[u8]) -> Vec<Note> {
     let mut notes = Vec::new();

@@ -40,7 +40,7 @@ mod xml;
 
 use content::{Content, Text};
 pub use difference::difference;
-pub use footer::{TAIL_BYTES, detect_footer};
+pub use footer::TAIL_BYTES;
 pub(crate) use footer::{skipped_row, unskipped_footer};
 pub use logs::keep_log_fields;
 pub use non_tabular::NonTabular;

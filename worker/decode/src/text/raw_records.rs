@@ -267,6 +267,7 @@ impl RecordBuffer {
             lines: std::mem::take(&mut self.lines),
             defaulted: vec![None],
             errors: std::mem::take(&mut self.errors),
+            kept_faults: Vec::new(),
             input_bytes: std::mem::take(&mut self.input_bytes),
         })
     }

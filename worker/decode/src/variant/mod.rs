@@ -17,4 +17,5 @@ pub use compare::compare;
 pub use duplicates::Duplicates;
 pub use path::{PathStep, get_path, path_of};
 pub(crate) use write::push_float;
-pub use write::{JsonWriter, rows_to_json, to_json};
+pub(crate) use write::rows_to_json;
+pub use write::{JsonWriter, to_json};

@@ -225,12 +225,6 @@ pub(super) fn resolve<'a>(raw: &'a str, buffer: &'a mut String) -> (&'a str, boo
     (buffer, has_surrogate)
 }
 
-/// Returns the character and length of the escape at the start of `text`, or `None` if it is invalid. A surrogate pair counts
-/// as one escape.
-pub fn escape_at(text: &str) -> Option<(char, usize)> {
-    read_escape(text.as_bytes()).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -70,7 +70,7 @@ pub fn to_json(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result
 ///
 /// # Errors
 /// Same as [`to_json`].
-pub fn rows_to_json(batch: &RecordBatch, options: &CastOptions) -> Result<StringArray> {
+pub(crate) fn rows_to_json(batch: &RecordBatch, options: &CastOptions) -> Result<StringArray> {
     let node = Node::object(batch.schema().fields(), batch.columns(), None, options)?;
     let mut builder = StringBuilder::with_capacity(batch.num_rows(), batch.num_rows() * 64);
     let mut buffer = String::new();

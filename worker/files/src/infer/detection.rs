@@ -30,20 +30,6 @@ pub struct FormatDetection {
     pub look: SniffResult,
 }
 
-/// Detects a file's format from its first bytes. Options set in `asked` are kept.
-///
-/// # Errors
-/// Fails, naming the file, if it cannot be read or is not tabular.
-pub async fn detect_format_of(
-    task: &FileTask,
-    store: &Store,
-    asked: Option<&FileFormat>,
-    resources: &WorkerResources,
-) -> Result<FormatDetection> {
-    let detection = detect_file(task, store, asked.cloned(), resources).await?;
-    Ok(accepted(FileDetection { name: task.name.clone(), detection }, asked)?.into())
-}
-
 /// A [`FormatDetection`], with what is needed to compare the file with others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileDetection {
@@ -145,7 +131,7 @@ fn accepted(file: FileDetection, asked: Option<&FileFormat>) -> Result<FileDetec
 }
 
 /// Detects the format of a file, or of the first member of an archive.
-pub async fn detect_file(
+pub(crate) async fn detect_file(
     task: &FileTask,
     store: &Store,
     asked: Option<FileFormat>,

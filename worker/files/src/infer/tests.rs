@@ -233,7 +233,7 @@ async fn files_that_are_checked_in_groups_get_the_results_that_they_get_alone() 
     for (task, found) in tasks.iter().zip(found) {
         assert_eq!(
             found.detection,
-            detect_file(task, store, format.clone(), &files.resources).await.unwrap()
+            super::detection::detect_file(task, store, format.clone(), &files.resources).await.unwrap()
         );
     }
     store.delete(&tasks[20].path).await.unwrap();

@@ -13,7 +13,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use parquet::file::metadata::ParquetMetaData;
-use stevedore_decode::columns_in_sql;
 use stevedore_decode::parquet::{
     BlockingRanges, FileColumn, Footer, ParquetFile, PassthroughTarget, RowGroupTask, TAIL_BYTES,
     declared_columns, read_footer,
@@ -22,7 +21,6 @@ use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::{CachedRange, PinnedFile, Store};
 use stevedore_types::file_format::FileFormat;
-use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
@@ -118,19 +116,6 @@ fn slices(whole: &Bytes, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
     ranges.iter().map(slice).collect()
 }
 
-/// The name, type and nullability of each column of a Parquet file.
-///
-/// # Errors
-/// The file cannot be read, is not a Parquet file, or has a column with no SQL type.
-pub async fn parquet_columns(
-    task: &FileTask,
-    store: &Store,
-    format: &FileFormat,
-    resources: &WorkerResources,
-) -> Result<Vec<(String, SqlType, bool)>> {
-    columns_in_sql(&columns(task, store, format, resources).await?)
-}
-
 pub(super) async fn columns(
     task: &FileTask,
     store: &Store,
@@ -146,7 +131,7 @@ pub(super) async fn columns(
 ///
 /// # Errors
 /// The file cannot be read, or is not a Parquet file.
-pub async fn parquet_footer(
+pub(crate) async fn parquet_footer(
     task: &FileTask,
     store: &Store,
     resources: &WorkerResources,

@@ -45,7 +45,7 @@ use bytes::Bytes;
 pub use checksum::Checksums;
 pub use checksum::file_checksum;
 pub use columnar::filters_in_memory;
-pub use columnar::{parquet_columns, parquet_footer};
+pub(crate) use columnar::parquet_footer;
 pub use fetched::FetchedRanges;
 use fetched::RangeHasher;
 use futures::stream::{BoxStream, StreamExt};

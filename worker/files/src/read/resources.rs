@@ -111,7 +111,7 @@ impl CpuPool {
 
     /// How many jobs one stream of work should keep in flight. This keeps the threads busy while results wait to be delivered
     /// in order, or while the consumer is busy.
-    pub fn jobs_ahead(&self) -> usize {
+    pub(crate) fn jobs_ahead(&self) -> usize {
         2 * self.threads + 2
     }
 
@@ -607,7 +607,15 @@ mod tests {
         let values = Int64Array::from(vec![7; bytes / size_of::<i64>()]);
         let batch = RecordBatch::try_from_iter([("a", Arc::new(values) as ArrayRef)]).unwrap();
         let (row_numbers, lines, errors) = (Vec::new(), Vec::new(), Vec::new());
-        DecodedBatch { batch, row_numbers, lines, defaulted: vec![None], errors, input_bytes: 0 }
+        DecodedBatch {
+            batch,
+            row_numbers,
+            lines,
+            defaulted: vec![None],
+            errors,
+            kept_faults: Vec::new(),
+            input_bytes: 0,
+        }
     }
 
     #[test]

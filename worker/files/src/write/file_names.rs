@@ -17,7 +17,7 @@ impl FileNames {
     }
 
     /// Returns a new, unique name.
-    pub fn next_name(&mut self) -> String {
+    pub(crate) fn next_name(&mut self) -> String {
         let n = self.next;
         self.next += 1;
         let AttemptKey { slice, attempt } = self.attempt;

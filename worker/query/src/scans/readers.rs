@@ -26,7 +26,7 @@ impl Readers {
     }
 
     /// How long the oldest query has been reading, or zero if there is none.
-    pub fn oldest(&self) -> Duration {
+    pub(crate) fn oldest(&self) -> Duration {
         self.0.lock().since.first_key_value().map(|(_, since)| since.elapsed()).unwrap_or_default()
     }
 }

@@ -17,7 +17,6 @@ use stevedore_types::Result;
 use stevedore_types::secret::Secret;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status, Streaming};
 
 use super::flight_data::{self, Decoder, FETCH, RUN};
 use super::output::IpcStream;

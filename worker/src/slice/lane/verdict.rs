@@ -90,8 +90,4 @@ impl FileRules {
 }
 
 #[cfg(test)]
-mod tests {
-    use stevedore_proto::v1::{ErrorMode, OnError};
-
-    use super::*;
-}
+mod tests {}

@@ -33,7 +33,7 @@ pub fn text_of(id: u64, secret: &Secret<String>) -> Secret<String> {
 }
 
 /// Whether a string looks like an access token.
-pub fn is_access_token(text: &str) -> bool {
+pub(crate) fn is_access_token(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
 

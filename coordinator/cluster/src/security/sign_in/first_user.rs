@@ -20,7 +20,7 @@ use crate::config::CoordinatorConfig;
 use crate::replica::Replica;
 
 /// The first administrator's name.
-pub const FIRST_USER: &str = "admin";
+pub(crate) const FIRST_USER: &str = "admin";
 /// The retry delay while the catalog is not initialized, or not all coordinators support accounts.
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// A marker file in the founder's data directory. It exists until there is a user, so that a restart in between does not

@@ -30,7 +30,7 @@ use self::attempts::Attempts;
 pub use self::issuer::{Issued, Issuer};
 use self::passwords::Passwords;
 use self::tokens::Tokens;
-pub use self::tokens::{LIFE_MS as SESSION_LIFE_MS, SessionToken, is_session_token};
+pub use self::tokens::{SESSION_LIFE_MS, SessionToken, is_session_token};
 use crate::replica::Replica;
 use crate::security::key_ring::KeyRing;
 
@@ -297,7 +297,7 @@ impl SignIn {
     /// # Errors
     /// Unavailable; outcome unknown.
     pub async fn close(&self, session: &SessionToken) -> Result<()> {
-        let ends_on_ms = self.replica.now_ms() + tokens::LIFE_MS;
+        let ends_on_ms = self.replica.now_ms() + SESSION_LIFE_MS;
         let command = AccountCommand::CloseSession { session: session.id, ends_on_ms };
         self.replica.propose(Command::Account(command)).await.map(drop)
     }

@@ -14,7 +14,7 @@ use super::Credential;
 use crate::security::key_ring::KeyRing;
 
 /// How long a token is valid. Clients that pick up renewed tokens stay signed in.
-pub const LIFE_MS: i64 = 24 * 3_600 * 1_000;
+pub const SESSION_LIFE_MS: i64 = 24 * 3_600 * 1_000;
 /// Makes session tokens recognizable wherever they appear.
 const PREFIX: &str = "stevedore-session-";
 const OWNER: &str = "session";
@@ -47,7 +47,7 @@ fn latest_end(credential: &Credential) -> UnixMillis {
 
 /// The expiry time of a token that is issued now.
 fn end(credential: &Credential, now_ms: UnixMillis) -> UnixMillis {
-    latest_end(credential).min(now_ms + LIFE_MS)
+    latest_end(credential).min(now_ms + SESSION_LIFE_MS)
 }
 
 impl SessionToken {
@@ -69,7 +69,7 @@ impl SessionToken {
     /// Renews the token if half of its lifetime has passed, or the sealing key has changed.
     pub(super) fn renewed(&self, now_ms: UnixMillis) -> Option<Self> {
         let ends_on_ms = end(&self.credential, now_ms).max(self.ends_on_ms);
-        let is_half_over = self.ends_on_ms - now_ms < LIFE_MS / 2 && ends_on_ms > self.ends_on_ms;
+        let is_half_over = self.ends_on_ms - now_ms < SESSION_LIFE_MS / 2 && ends_on_ms > self.ends_on_ms;
         let is_due = self.is_of_older_key || is_half_over;
         is_due.then(|| Self { ends_on_ms, is_of_older_key: false, ..self.clone() })
     }
@@ -104,7 +104,7 @@ impl Tokens {
     ) -> Vec<SealingKey> {
         let mut held = self.0.all().into_iter();
         let mut keys: Vec<SealingKey> = held.by_ref().take_while(|key| key.id() != sealing.id()).collect();
-        if used.is_none_or(|used| used.key_id != sealing.id() || now_ms - used.since_ms < LIFE_MS) {
+        if used.is_none_or(|used| used.key_id != sealing.id() || now_ms - used.since_ms < SESSION_LIFE_MS) {
             keys.extend(held.next());
         }
         keys
@@ -176,7 +176,8 @@ mod tests {
     #[test]
     fn a_short_token_ends_before_the_long_one_of_its_session() {
         let (tokens, session) = (tokens(), session(10));
-        let [short, long] = [100, LIFE_MS].map(|life| tokens.seal(&session.with_lifetime(life, 5)).unwrap());
+        let [short, long] =
+            [100, SESSION_LIFE_MS].map(|life| tokens.seal(&session.with_lifetime(life, 5)).unwrap());
         assert_eq!(tokens.open(&short, None, 104).unwrap().id, tokens.open(&long, None, 105).unwrap().id);
         assert!(tokens.open(&short, None, 105).is_err());
     }
@@ -200,7 +201,7 @@ mod tests {
         let (old, new) = (key(), key());
         let keys = KeyRing::new(vec![new.clone(), old]).unwrap();
         let tokens = Tokens::new(keys.clone());
-        let session = session(LIFE_MS);
+        let session = session(SESSION_LIFE_MS);
         let token = tokens.seal(&session).unwrap();
         assert_eq!(tokens.open(&token, None, 0).unwrap().renewed(0), None);
         keys.take_over(vec![new.id().to_owned()]);
@@ -213,26 +214,26 @@ mod tests {
 
     #[test]
     fn token_is_renewed_in_the_second_half_of_its_lifetime() {
-        let session = session(LIFE_MS);
-        assert_eq!(session.renewed(LIFE_MS / 2 - 1), None);
-        let renewed = session.renewed(LIFE_MS / 2 + 1).unwrap();
-        assert_eq!((renewed.id, renewed.ends_on_ms), (session.id, LIFE_MS / 2 + 1 + LIFE_MS));
+        let session = session(SESSION_LIFE_MS);
+        assert_eq!(session.renewed(SESSION_LIFE_MS / 2 - 1), None);
+        let renewed = session.renewed(SESSION_LIFE_MS / 2 + 1).unwrap();
+        assert_eq!((renewed.id, renewed.ends_on_ms), (session.id, SESSION_LIFE_MS / 2 + 1 + SESSION_LIFE_MS));
         // A session ends when its credential expires.
-        let issued = Issued { roles: Default::default(), ends_on_ms: LIFE_MS + 5 };
+        let issued = Issued { roles: Default::default(), ends_on_ms: SESSION_LIFE_MS + 5 };
         let limited = SessionToken { credential: Credential::Issuer(issued), ..session };
-        let renewed = limited.renewed(LIFE_MS - 1).unwrap();
-        assert_eq!(renewed.ends_on_ms, LIFE_MS + 5);
-        assert_eq!(renewed.renewed(LIFE_MS), None);
+        let renewed = limited.renewed(SESSION_LIFE_MS - 1).unwrap();
+        assert_eq!(renewed.ends_on_ms, SESSION_LIFE_MS + 5);
+        assert_eq!(renewed.renewed(SESSION_LIFE_MS), None);
     }
 
     #[test]
     fn token_without_idle_limit_stays_valid_and_keeps_that_under_a_new_key() {
         let tokens = tokens();
         let token = tokens.seal(&session(10).without_idle_limit()).unwrap();
-        let opened = tokens.open(&token, None, 30 * LIFE_MS).unwrap();
-        assert_eq!(opened.renewed(30 * LIFE_MS), None);
+        let opened = tokens.open(&token, None, 30 * SESSION_LIFE_MS).unwrap();
+        assert_eq!(opened.renewed(30 * SESSION_LIFE_MS), None);
         let of_older_key = SessionToken { is_of_older_key: true, ..opened.clone() };
-        assert_eq!(of_older_key.renewed(30 * LIFE_MS), Some(opened));
+        assert_eq!(of_older_key.renewed(30 * SESSION_LIFE_MS), Some(opened));
     }
 
     #[test]
@@ -242,9 +243,10 @@ mod tests {
         let used = SealingKeys { key_id: held[1].id().to_owned(), since_ms: 5, older: Vec::new() };
         keys.take_over(vec![used.key_id.clone()]);
         let tokens = Tokens::new(keys);
-        for (now_ms, expected) in
-            [(LIFE_MS + 4, [true, true, true, false]), (LIFE_MS + 5, [true, true, false, false])]
-        {
+        for (now_ms, expected) in [
+            (SESSION_LIFE_MS + 4, [true, true, true, false]),
+            (SESSION_LIFE_MS + 5, [true, true, false, false]),
+        ] {
             for (key, is_taken) in held.iter().zip(expected) {
                 let token =
                     Tokens::new(KeyRing::new(vec![key.clone()]).unwrap()).seal(&session(i64::MAX)).unwrap();

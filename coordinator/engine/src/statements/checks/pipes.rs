@@ -12,7 +12,6 @@ use stevedore_pipes::bound::BoundPipe;
 use stevedore_state::accounts::Seen;
 use stevedore_state::pipes::{self, Pipe, Scope};
 use stevedore_types::diagnostic::{Code, Note};
-use stevedore_types::load_rules::RELOAD_LEVEL;
 use stevedore_types::{Result, quote};
 
 use crate::core::Engine;

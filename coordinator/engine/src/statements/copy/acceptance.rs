@@ -10,7 +10,7 @@ use stevedore_pipes::intake;
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::pipes::{self, Pipe, PipeStep};
 use stevedore_state::view::ReadView;
-use stevedore_types::drift::{ACCEPTANCE_LEVEL, Acceptance};
+use stevedore_types::drift::Acceptance;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::schema::TableSchema;

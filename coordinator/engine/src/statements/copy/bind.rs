@@ -24,7 +24,6 @@ use stevedore_tables::committer::options::takes_new_columns;
 use stevedore_tables::committer::{Evolution, assign_ids};
 use stevedore_tables::stores::{HivePartitionRoot, SourcePlan};
 use stevedore_types::diagnostic::Code;
-use stevedore_types::drift;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::load_rules::LoadRules;

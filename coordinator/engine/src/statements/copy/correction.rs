@@ -11,7 +11,7 @@ use stevedore_state::jobs::{self, FileStatusKind, Job};
 use stevedore_state::pipes::{Pipe, PipeChange};
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::JobId;
-use stevedore_types::load_rules::{CORRECTION_LEVEL, Correction};
+use stevedore_types::load_rules::Correction;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, ErrorKind, Result};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use stevedore_jobs::loads::earlier_formats::value_changing_options;
 use stevedore_pipes::fixes::fixes_of;
-use stevedore_state::pipes::{FORMAT_ANSWER_LEVEL, Pipe, PipeStep};
+use stevedore_state::pipes::{Pipe, PipeStep};
 use stevedore_types::Result;
 use stevedore_types::drift::Change;
 use stevedore_types::file_format::FileFormat;

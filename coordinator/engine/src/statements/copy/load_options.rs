@@ -230,6 +230,8 @@ fn definition(name: &ObjectRef) -> CreateTable {
         comment: None,
         as_query: None,
         like: None,
+        checks: Vec::new(),
+        field_options: Default::default(),
     }
 }
 

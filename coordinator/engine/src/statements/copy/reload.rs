@@ -18,7 +18,6 @@ use stevedore_state::accounts::Object;
 use stevedore_state::keyed::keyed_tables_of;
 use stevedore_state::pipes::{self, Pipe};
 use stevedore_types::ids::JobId;
-use stevedore_types::load_rules::RELOAD_LEVEL;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::schema::{Column, TableSchema};

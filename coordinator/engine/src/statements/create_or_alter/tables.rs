@@ -18,7 +18,7 @@ use stevedore_state::accounts::Object;
 use stevedore_state::catalog::Table;
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::keyed::{self, KeyedCommand, KeyedOptions, KeyedTarget};
-use stevedore_state::redefine::{LAYOUT_LEVEL, TableAttributes};
+use stevedore_state::redefine::TableAttributes;
 use stevedore_tables::committer::new_defaults::check_no_rewrite;
 use stevedore_tables::committer::{Committer, PendingCommit, constraints, layout};
 use stevedore_types::privilege::Privilege;

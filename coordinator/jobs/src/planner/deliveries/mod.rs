@@ -127,7 +127,7 @@ impl<'a> Deliveries<'a> {
     }
 
     /// The notes for a listing that has ended. Also fails the deliveries of its faulty manifests.
-    pub fn conclude(&mut self, listing: Option<&DataFiles>) -> Vec<Note> {
+    pub(crate) fn conclude(&mut self, listing: Option<&DataFiles>) -> Vec<Note> {
         let source = self.survey.source;
         let name_of = |path: &str| source.name_of(path).to_owned();
         let what = "not loaded yet because the rest of the delivery is not ready";

@@ -2,7 +2,6 @@
 
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, Job, JobKind, copy_guard, deliveries};
-use stevedore_state::ledger::contents::CHECKSUM_LEVEL;
 use stevedore_state::ledger::{LoadStep, TableLedger};
 use stevedore_tables::context::Context;
 use stevedore_types::diagnostic::Note;

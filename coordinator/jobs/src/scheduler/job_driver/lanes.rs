@@ -6,7 +6,7 @@ use stevedore_types::ids::{AttemptKey, JobId, SliceKey, WorkerId};
 
 use super::Driver;
 use crate::planner::spec;
-use crate::scheduler::helpers::{self, LaneView, helpers_usable};
+use crate::scheduler::helpers::{LaneView, helpers_usable};
 
 impl Driver {
     /// Records how many helpers a running slice can still use.

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use stevedore_cluster::workers::WorkerView;
-use stevedore_types::extra_slots;
 use stevedore_types::ids::{JobId, SliceKey};
 
 use super::demand::{Class, Demand};

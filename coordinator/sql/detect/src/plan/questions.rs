@@ -61,7 +61,7 @@ impl Plan {
 
     /// # Errors
     /// There is a [question](Self::question).
-    pub fn check_warnings(&self) -> Result<()> {
+    pub(crate) fn check_warnings(&self) -> Result<()> {
         let Some((on_warning, question)) = self.on_warning.as_ref().zip(self.question()) else {
             return Ok(());
         };

@@ -115,7 +115,7 @@ pub struct FileMonitoring {
 }
 
 impl FileMonitoring {
-    pub fn is_unset(&self) -> bool {
+    pub(crate) fn is_unset(&self) -> bool {
         self.is_enabled.is_none() && self.ignore_pattern.is_none()
     }
 
@@ -344,7 +344,7 @@ impl CopyOptions {
     }
 
     /// The options that are set, as `NAME = value` in a fixed order, for `DESC STAGE`.
-    pub fn to_pairs(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn to_pairs(&self) -> Vec<(&'static str, String)> {
         self.stated().into_iter().map(|(spec, text)| (spec.name, text)).collect()
     }
 }

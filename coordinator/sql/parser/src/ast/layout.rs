@@ -18,7 +18,7 @@ impl LayoutChange {
         self.partition_by.is_none() && self.cluster_by.is_none()
     }
 
-    pub fn statement_name(&self) -> &'static str {
+    pub(crate) fn statement_name(&self) -> &'static str {
         match self.cluster_by.as_deref() {
             None => "ALTER TABLE SET PARTITION BY",
             Some([]) => "ALTER TABLE DROP CLUSTER KEY",

@@ -8,7 +8,6 @@ use stevedore_types::schema::checks::Check;
 use stevedore_types::schema::field_options::FieldOptions;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::{Error, Result};
 
 use super::{AnalyzedQuery, CreateMode, ObjectRef};
 
@@ -39,56 +38,19 @@ pub struct CreateTable {
     pub as_query: Option<AnalyzedQuery>,
     /// LIKE: the table to copy columns, partitioning and options from. If set, the statement has none of its own.
     pub like: Option<ObjectRef>,
+    pub checks: Vec<Check>,
+    /// ALIASES and NULL_IF of all columns.
+    pub field_options: FieldOptions,
 }
-
-/// The released [`CreateTable`] cannot gain a field, so each constraint is stored as JSON in an option of this name.
-const CHECK: &str = "check";
-/// Likewise, ALIASES and NULL_IF of all columns.
-const FIELD_OPTIONS: &str = "aliases";
 
 impl CreateTable {
-    pub fn add_checks(&mut self, checks: &[Check]) {
-        self.options.extend(checks.iter().map(|check| (CHECK.to_owned(), check.property().1)));
-    }
-
-    pub fn has_checks(&self) -> bool {
-        self.options.iter().any(|(name, _)| name == CHECK)
-    }
-
-    pub fn checks(&self) -> Result<Vec<Check>> {
-        let checks =
-            self.options.iter().filter(|(name, _)| name == CHECK).map(|(_, json)| serde_json::from_str(json));
-        checks
-            .collect::<Result<_, _>>()
-            .map_err(|e| Error::internal(format!("a constraint cannot be read: {e}")))
-    }
-
-    pub fn add_field_options(&mut self, field_options: &FieldOptions) {
-        if !field_options.is_empty() {
-            self.options.push((FIELD_OPTIONS.to_owned(), serde_json::json!(field_options).to_string()));
-        }
-    }
-
-    pub fn field_options(&self) -> Result<FieldOptions> {
-        let Some((_, json)) = self.options.iter().find(|(name, _)| name == FIELD_OPTIONS) else {
-            return Ok(FieldOptions::default());
-        };
-        serde_json::from_str(json)
-            .map_err(|e| Error::internal(format!("the options of fields cannot be read: {e}")))
-    }
-
     /// Whether a boolean option, named in lower case, is true, as stated or through a shorthand.
     pub fn is_enabled(&self, option: &str) -> bool {
-        table::is_enabled(&self.table_options().into_iter().collect(), option)
-    }
-
-    /// The options without the constraints and those of fields.
-    pub fn table_options(&self) -> Vec<(String, String)> {
-        self.options.iter().filter(|(name, _)| name != CHECK && name != FIELD_OPTIONS).cloned().collect()
+        table::is_enabled(&self.options.iter().cloned().collect(), option)
     }
 }
 
-/// What ALTER TABLE does to CHECK constraints, to the options of fields and with USING, which the released statements cannot express.
+/// What ALTER TABLE does to CHECK constraints, to the options of fields and with USING.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConstraintChange {
     Add(Check),

@@ -46,6 +46,8 @@ impl<'a> Parser<'a> {
             comment: None,
             as_query: None,
             like: None,
+            checks: Vec::new(),
+            field_options: Default::default(),
         };
         if self.eat_kw("FROM") {
             return if self.eat_kw("CHANGES") {
@@ -150,8 +152,8 @@ impl<'a> Parser<'a> {
             return Err(self.expected("NULL, NOT NULL, DEFAULT, COMMENT, ',' or ')'"));
         }
         self.pos += 1;
-        create.add_checks(&checks);
-        create.add_field_options(&field_options);
+        create.checks = checks;
+        create.field_options = field_options;
         Ok(unsupported)
     }
 

@@ -125,7 +125,10 @@ fn streams_that_lag_by_a_day_hold_few_snapshots_and_know_their_lag() {
     assert!(table.run(DAY_MS, &[Some(7), Some(333)]) < 800);
     for offset in [7, 333] {
         assert_eq!(table.ranges(offset, false), Ok(vec![(offset, table.head())]));
-        assert!(!table.retention.is_nearly_lost(&table.metadata, table.time_of(table.head()), Some(offset)));
+        assert!(
+            table.time_of(table.head())
+                <= table.retention.nearly_lost_after_ms(&table.metadata, Some(offset))
+        );
         let ancestry = Ancestry::of(&table.metadata);
         let steps =
             ancestry.steps_to(Some(table.head())).take_while(|step| step.snapshot.snapshot_id() != offset);

@@ -23,7 +23,7 @@ use crate::row_errors::report;
 use crate::storage_types::convert;
 
 /// The name of the function that applies [`Encoding::Key`].
-pub const VARIANT_KEY: &str = "__variant_key";
+pub(crate) const VARIANT_KEY: &str = "__variant_key";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Encoding {

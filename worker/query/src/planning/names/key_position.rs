@@ -1,7 +1,6 @@
 //! Where `*` has the key of a join with USING or NATURAL, which changed in 0.4.0.
 
 use datafusion::sql::sqlparser::ast::{Select, SelectItem};
-use stevedore_types::{Error, Result};
 
 use super::scope::{Column, Role};
 

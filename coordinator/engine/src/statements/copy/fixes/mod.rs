@@ -28,9 +28,8 @@ use stevedore_definitions::fixes::{
 use stevedore_jobs::selector::snapshots::Repetition;
 use stevedore_parser::ast::{CopyInto, ObjectRef, Statement};
 use stevedore_pipes::bound::Hold;
-use stevedore_state::worker_level::worker_level;
 use stevedore_types::diagnostic::Code;
-use stevedore_types::drift::{self, Change, Fix, LoadFix, Question};
+use stevedore_types::drift::{Change, Fix, LoadFix, Question};
 use stevedore_types::file_identity::{FileEntry, OnChange};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};

@@ -5,7 +5,7 @@ use stevedore_bind::session::handle::StatementHandle;
 use stevedore_definitions::fixes::add_renames;
 use stevedore_detect::FormatOptions;
 use stevedore_detect::plan::{Choice, Depth, Files, MAX_FILES, profile_sample};
-use stevedore_types::drift::{self, SampleProfile};
+use stevedore_types::drift::SampleProfile;
 use stevedore_types::{Error, Result};
 
 use crate::core::Engine;

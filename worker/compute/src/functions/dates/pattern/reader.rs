@@ -54,7 +54,7 @@ struct Fields<'a> {
 
 impl PatternReader {
     /// A pattern for a time of day.
-    pub fn of_time(pattern: &str) -> Checked<Self> {
+    pub(crate) fn of_time(pattern: &str) -> Checked<Self> {
         let is_strftime = pattern.contains('%');
         let mut reader = Self {
             steps: Vec::new(),
@@ -77,7 +77,7 @@ impl PatternReader {
         Ok(reader)
     }
 
-    pub fn of_date(pattern: &str) -> Checked<Self> {
+    pub(crate) fn of_date(pattern: &str) -> Checked<Self> {
         let reader = Self::of_time(pattern)?;
         let may_give_date = |step: &Step| matches!(step, Step::Other(Item::Numeric(..) | Item::Fixed(_)));
         if reader.steps.iter().any(may_give_date) {
