@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use stevedore_server::http_port;
 use stevedore_server::tls::{Role, ServerTls};
-use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::Result;
+use stevedore_types::worker_group::WorkerGroup;
 use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio_util::sync::CancellationToken;
 

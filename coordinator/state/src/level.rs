@@ -8,12 +8,10 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::{Error, Result};
 
-use crate::accounts::sponsors;
-use crate::catalog::imports;
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, Stop, WriteSet};
-use crate::{keys, legacy, rules_upgrade};
+use crate::{keys, migrations};
 
 /// The stored level. Absent at level 0.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,18 +51,7 @@ pub(crate) fn raise(writes: &mut WriteSet<'_>, level: u32, version: &str) -> Out
     if level > KNOWN_LEVEL {
         return Err(Stop::Failed(too_old(level, version)));
     }
-    if feature_level(writes.view())? < sponsors::LEVEL && sponsors::LEVEL <= level {
-        sponsors::upgrade(writes)?;
-    }
-    if level >= imports::LEVEL && writes.level()? < imports::LEVEL {
-        imports::mark_unrecorded(writes)?;
-    }
-    if writes.level()? < legacy::CHANGED_AT_LEVEL && legacy::CHANGED_AT_LEVEL < level {
-        legacy::record_all(writes)?;
-    }
-    if writes.level()? < rules_upgrade::LEVEL && rules_upgrade::LEVEL <= level {
-        rules_upgrade::migrate(writes)?;
-    }
+    migrations::run(writes, level)?;
     if level > feature_level(writes.view())? {
         writes.put(keys::feature_level(), &Raised { level, version: version.to_owned() })?;
     }

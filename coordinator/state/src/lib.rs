@@ -29,6 +29,7 @@ pub mod legacy;
 pub mod level;
 pub mod members;
 pub mod memory;
+mod migrations;
 pub mod pipes;
 pub mod problems;
 pub mod procedures;

@@ -10,10 +10,9 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TableId;
 use stevedore_types::options::table::{self, EDITION, EVOLUTION_REWRITE_LIMIT, SCHEMA_EVOLUTION, STRICT};
 
-use crate::catalog::{self, Table, external};
+use crate::catalog::Table;
 use crate::keys;
 use crate::view::ReadView;
-use crate::write_set::{Outcome, WriteSet};
 
 pub const LEVEL: u32 = 7;
 
@@ -49,19 +48,7 @@ impl RulesUpgrade {
     }
 }
 
-pub(crate) fn migrate(writes: &mut WriteSet<'_>) -> Outcome<()> {
-    for mut table in external::all_tables(writes.view())? {
-        let options = migrated(&table.options);
-        if options != table.options {
-            table.options = options;
-            catalog::tables::put(writes, &table)?;
-        }
-    }
-    let now_ms = writes.now_ms;
-    Ok(writes.put(keys::rules_upgrade(), &now_ms)?)
-}
-
-fn migrated(stored: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+pub(crate) fn migrated(stored: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut options = stored.clone();
     let has_edition_2 = options.get(EDITION).is_some_and(|number| number == "2");
     if table::is_enabled(stored, SCHEMA_EVOLUTION) && !has_edition_2 {
