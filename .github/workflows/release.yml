@@ -26,7 +26,7 @@ jobs:
     env:
       RUST_VERSION: 1.100.1
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUST_VERSION" --profile minimal && rustup default "$RUST_VERSION"
@@ -40,7 +40,7 @@ jobs:
       - name: Build for macOS
         if: runner.os == 'macOS'
         run: cargo build --release --locked
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.11"
       - run: STEVEDORE_PORTABLE=1 deploy/release target/release/stevedore
@@ -53,7 +53,7 @@ jobs:
           done
       # The publish job makes these for all platforms.
       - run: rm target/dist/SHA256SUMS target/dist/install.sh
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.runner }}
           path: target/dist
@@ -70,10 +70,10 @@ jobs:
       REGISTRY: ${{ vars.REGISTRY }}
       IMAGE: ${{ vars.REGISTRY }}/stevedore
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: packages-*
           merge-multiple: true
