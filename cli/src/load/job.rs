@@ -64,7 +64,6 @@ pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<(St
             Ok(answer) => {
                 return Ok((answer.get_ref().job_id.clone(), answer.metadata().contains_key(TRANSACTION)));
             }
-
             Err(error) if !is_lost(&error) => return Err(error),
             // A retry with the same key refers to the same job, whatever happened to the first request.
             Err(_) if started.elapsed() < TIMEOUT => sleep(RETRY).await,

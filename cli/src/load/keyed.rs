@@ -390,7 +390,6 @@ impl<'a> Keyed<'a> {
                     return Err(error);
                 }
             }
-
             Err(error) => return Err(error),
         }
         self.exists.store(true, Ordering::Relaxed);

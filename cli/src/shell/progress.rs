@@ -99,7 +99,6 @@ fn style(template: &str) -> ProgressStyle {
 /// The fraction of its input that a job has read, if known.
 fn fraction(job: &Job) -> Option<f64> {
     let progress = job.progress?;
-
     match job.phase() {
         JobPhase::Claiming => Some(0.0),
         _ => progress.fraction,

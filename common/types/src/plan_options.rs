@@ -46,7 +46,6 @@ pub struct PlanOptions {
     pub parameter_targets: Option<Vec<SqlType>>,
     /// What `now()` and `today()` return in every slice and attempt of a job.
     pub started_on_ms: Option<i64>,
-
     /// The query has an AT TIME ZONE that 0.3.0 stored.
     pub has_legacy_zones: bool,
     /// Makes the check of a COPY return the [profile](crate::drift::Profile) of its only file, and `infer_schema` that of its sample.

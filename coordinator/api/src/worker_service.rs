@@ -480,13 +480,11 @@ impl WorkerService for WorkerSessions {
                 files.add_worker(register.protected_paths).await.map_err(status_of)?;
             }
             let id = WorkerId(register.worker_id);
-
             let token_key = self.tokens.key_id();
             let token = self.tokens.of(&id, &register.incarnation, &token_key);
             let info = WorkerInfo {
                 id,
                 flight_token: token.clone(),
-
                 token_key,
                 incarnation: register.incarnation,
                 flight_address: register.flight_address,

@@ -207,7 +207,7 @@ pub fn grantee_of(grantee: &ast::Grantee) -> Grantee {
 /// The location that the argument of a table function names.
 pub fn location_of(text: &str, connection: Option<String>) -> Result<LocationRef> {
     let Some(stage) = text.strip_prefix('@') else {
-        let storage_type = StoreKind::of_uri(text)?.into();
+        let storage_type = StoreKind::of_uri(text)?;
         let connection = connection.map(|name| ConnectionRef::Named { name, storage_type });
         return Ok(LocationRef::Uri { url: text.to_owned(), connection });
     };

@@ -146,7 +146,7 @@ impl Replica {
         while !self.is_migrated() {
             match self.watch(feature_level) {
                 Ok((level, _)) if level >= RELEASED_LEVEL => return,
-                Ok((_, reads)) => drop(reads.changed_within(MIGRATION_TIMEOUT).await),
+                Ok((_, reads)) => reads.changed_within(MIGRATION_TIMEOUT).await,
                 Err(_) => tokio::time::sleep(RETRY_AFTER).await,
             }
         }

@@ -58,7 +58,6 @@ pub struct WorkerInfo {
     pub level: u32,
     /// The token for its Flight service.
     pub flight_token: Secret<String>,
-
     /// The sealing key that the token is derived from.
     pub token_key: String,
 }
@@ -461,7 +460,6 @@ mod tests {
             memory_budget: 1 << 30,
             level: 0,
             flight_token: Secret::new(String::new()),
-
             token_key: String::new(),
         }
     }

@@ -53,8 +53,6 @@ pub struct TableAttributes {
     pub keyed_layout: Option<Vec<i32>>,
 }
 
-impl Redefinition {}
-
 pub(crate) fn run(writes: &mut WriteSet<'_>, redefinition: &Redefinition) -> Outcome<CommandResult> {
     match redefinition.clone() {
         Redefinition::Pipe(pipe) => {

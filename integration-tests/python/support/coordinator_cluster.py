@@ -55,6 +55,7 @@ def in_background(function: Callable[..., T], *arguments: object) -> Callable[[]
 class Process:
     def __init__(self, folder: Path, arguments: list[str]) -> None:
         self.folder = folder
+        self.program = binary()
         self.arguments = [*arguments, f"--data-dir={folder / 'data'}"]
         self.environment = os.environ | {
             "STEVEDORE_SEALING_KEY": SEALING_KEY,
@@ -64,7 +65,8 @@ class Process:
 
     def start(self) -> None:
         with open(self.folder / "log", "ab") as log:
-            self.process = subprocess.Popen([binary(), *self.arguments], env=self.environment, stdout=log, stderr=log)
+            command = [self.program, *self.arguments]
+            self.process = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)
 
     def kill(self) -> None:
         self.process.kill()
@@ -124,12 +126,12 @@ class Coordinator(Process):
                 path.unlink()
 
     def back_up(self) -> None:
-        subprocess.run([binary(), "backup", f"--addr={self.address}"], check=True, timeout=TIMEOUT_SECONDS)
+        subprocess.run([self.program, "backup", f"--addr={self.address}"], check=True, timeout=TIMEOUT_SECONDS)
 
     def restore(self) -> None:
         """Replaces the state of a stopped coordinator with the newest backup."""
         shutil.rmtree(self.folder / "data")
-        command = [binary(), "restore", *self.arguments[1:]]
+        command = [self.program, "restore", *self.arguments[1:]]
         subprocess.run(command, env=self.environment, check=True, timeout=TIMEOUT_SECONDS)
 
 

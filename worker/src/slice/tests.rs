@@ -176,7 +176,7 @@ impl Fixture {
         let Some(Source::Copy(copy)) = &mut spec.source else { unreachable!() };
         copy.scan.as_mut().unwrap().file_format = serde_json::to_string(&FileFormat::defaults(kind)).unwrap();
         change(copy);
-        SliceSpec { feature_level: stevedore_types::feature_level::KNOWN_LEVEL, ..spec }
+        spec
     }
 
     /// Makes a COPY a lane without helpers, whose holder reads its files in small parts.
@@ -266,7 +266,7 @@ async fn files_are_loaded_with_defaults_and_reported_each() {
         fixture.file(7, "b.csv", "3,three\n"),
     ];
     let report = fixture.run(fixture.copy(files, "", ErrorMode::Abort)).await.unwrap();
-    assert_eq!(fixture.rows(), ["1|one|42", "2|NULL|42", "3|three|42"]);
+    assert_eq!(fixture.rows(), ["1|one|42|a.csv:1", "2|NULL|42|a.csv:2", "3|three|42|b.csv:1"]);
     let outcomes: Vec<(u32, FileOutcome, u64)> =
         report.files.iter().map(|file| (file.file, file.outcome(), file.rows)).collect();
     assert_eq!(
@@ -299,7 +299,7 @@ async fn continue_drops_bad_rows_and_counts_them_by_file() {
     ];
     std::fs::remove_file(fixture.path().join("in/gone.csv")).unwrap();
     let report = fixture.run(fixture.copy(files, "", ErrorMode::Continue)).await.unwrap();
-    assert_eq!(fixture.rows(), ["1|one|42", "4|four|42", "6|six|42"]);
+    assert_eq!(fixture.rows(), ["1|one|42|a.csv:1", "4|four|42|a.csv:4", "6|six|42|b.csv:1"]);
     let [a, gone, b] = &report.files[..] else { panic!("{report:?}") };
     assert_eq!((a.rows, a.errors, a.first_error_line), (2, 2, 2));
     assert!(a.first_error.contains("column 1 (id TINYINT)"), "{}", a.first_error);
@@ -326,7 +326,10 @@ async fn many_small_files_are_reported_each_though_they_are_decoded_together() {
         .map(|row| row.replace(',', "|"))
         .collect();
     rows.sort();
-    assert_eq!(fixture.rows(), rows);
+    let without_source = |row: &String| row.rsplit_once('|').unwrap().0.to_owned();
+    let mut loaded: Vec<String> = fixture.rows().iter().map(without_source).collect();
+    loaded.sort();
+    assert_eq!(loaded, rows);
     let expected = |n: u32| {
         let (rows, is_bad) = (u64::from(1 + n % 3), n == 20 || n == 70);
         (n, rows + u64::from(n == 71), if is_bad { (1, rows + 1) } else { (0, 0) })
@@ -343,7 +346,7 @@ async fn a_select_transforms_the_rows() {
     let files = vec![fixture.file(0, "a.csv", "1,one\n2,two\n3,three\n")];
     let sql = r#"SELECT CAST("$1" AS INT) * 10, upper("$2") FROM "s1" WHERE "$2" <> 'two'"#;
     let report = fixture.run(fixture.copy(files, sql, ErrorMode::Abort)).await.unwrap();
-    assert_eq!(fixture.rows(), ["10|ONE|42", "30|THREE|42"]);
+    assert_eq!(fixture.rows(), ["10|ONE|42|a.csv:1", "30|THREE|42|a.csv:3"]);
     assert_eq!(report.files[0].rows, 2);
 }
 

@@ -112,8 +112,6 @@ pub struct Fix {
     pub warning: Option<Code>,
 }
 
-impl Change {}
-
 impl Answer {
     pub fn new(text: impl Into<String>, changes: Vec<Change>) -> Self {
         Self { text: text.into(), changes }

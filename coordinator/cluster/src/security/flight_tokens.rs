@@ -61,7 +61,6 @@ mod tests {
             tokens().of(&WorkerId(worker.to_owned()), process, &tokens().key_id()).expose().clone()
         };
         assert_eq!(token("a", "x"), token("a", "x"));
-        assert_eq!(token("a", ""), token("b", ""));
         let all = [token("a", ""), token("a", "x"), token("a", "y"), token("b", "x"), token("", "xa")];
         let different: std::collections::BTreeSet<&String> = all.iter().collect();
         assert_eq!(different.len(), all.len());

@@ -262,6 +262,3 @@ impl AccountStatements {
         Ok(Execution::changing(SessionChange::Role(role)))
     }
 }
-
-#[cfg(test)]
-mod tests {}

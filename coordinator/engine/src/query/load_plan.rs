@@ -216,7 +216,6 @@ impl Server for PlanningServer<'_> {
                     .map(|stage| copy_options_of(&stage.copy_options))
                     .transpose()?
                     .unwrap_or_default(),
-
                 kind_by_name: None,
                 url_keys,
                 ..table.map(|table| self.table_settings(table)).transpose()?.unwrap_or_default()

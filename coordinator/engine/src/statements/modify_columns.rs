@@ -176,7 +176,6 @@ pub(super) async fn plan_rewrite(
         return Err(Error::not_supported(format!("{REWRITE}, in an external catalog"))
             .hint("add a column and fill it, or load a table of Stevedore's own, which an external table follows FROM CHANGES"));
     }
-
     let mut needs = Needs::default();
     // An error shows the value that does not fit.
     if !columns.is_empty() {

@@ -75,7 +75,7 @@ impl Engine {
     /// Checks the privileges that CREATE STAGE would need, because the options may select the machine's identity.
     async fn require_access(&self, handle: &StatementHandle, url: &str, options: StoreOptions) -> Result<()> {
         let location =
-            LocationRef::Uri { url: url.to_owned(), connection: Some(ConnectionRef::Inline(options.into())) };
+            LocationRef::Uri { url: url.to_owned(), connection: Some(ConnectionRef::Inline(options)) };
         let mut needs = Needs::default();
         needs.files(&location, Privilege::Read);
         needs.files(&location, Privilege::Write);

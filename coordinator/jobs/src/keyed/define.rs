@@ -109,11 +109,9 @@ fn check_clauses(create: &CreateKeyed) -> Result<()> {
     if create.follows_all_rows() {
         check_follower_options(&create.options)?;
     }
-    if create.unchanged_value.is_some() {
-        if create.with_ties {
-            return Err(Error::invalid("UNCHANGED VALUE cannot be combined with WITH TIES")
-                .hint("omit one: under WITH TIES, a row has no earlier version"));
-        }
+    if create.unchanged_value.is_some() && create.with_ties {
+        return Err(Error::invalid("UNCHANGED VALUE cannot be combined with WITH TIES")
+            .hint("omit one: under WITH TIES, a row has no earlier version"));
     }
     Ok(())
 }

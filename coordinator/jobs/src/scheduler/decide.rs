@@ -29,7 +29,6 @@ pub struct JobView {
     pub job: JobId,
     /// The workers that it runs on.
     pub group: WorkerGroup,
-
     /// A background job gets only the slots that others leave free, and at most a fraction of all slots.
     pub is_background: bool,
     /// The whole job takes a worker very little time.

@@ -34,7 +34,7 @@ struct Subscription {
 /// Sends no request.
 pub fn open_queue(stores: &Stores, kind: QueueKind, url: &str, connection: &Connection) -> Result<Queue> {
     let (options, expected) = (stores.open_connection(connection)?, kind.storage_type());
-    if options.kind != expected.into() {
+    if options.kind != expected {
         return Err(Error::invalid(format!(
             "connection '{}' is of type {}, but {} needs {expected}",
             connection.name,

@@ -322,7 +322,6 @@ fn parquet_file(rows: i64, group: usize) -> Vec<u8> {
 async fn parquet_row_groups_come_in_order_and_parts_share_them() {
     let store = Store::in_memory();
     let whole = put(&store, 0, "a.parquet", parquet_file(10_000, 900)).await;
-
     let halves = [(0, whole.size / 2), (whole.size / 2, whole.size)];
     let mut tasks = vec![whole.clone()];
     tasks.extend(halves.map(|(start, end)| FileTask { range_start: start, range_end: end, ..whole.clone() }));

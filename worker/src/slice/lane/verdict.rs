@@ -88,6 +88,3 @@ impl FileRules {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {}

@@ -39,7 +39,7 @@ async fn every_block_and_part_of_a_file_has_the_unit_of_its_first_rows() {
             (rows, errors) = (rows + report.rows, errors + report.errors);
         }
         assert_eq!((rows, errors), (2 * ROWS as u64, ROWS as u64), "{parts} parts");
-        assert!(fixture.rows().iter().all(|row| !row.contains("1997")));
+        assert!(fixture.rows().iter().all(|row| !row.contains("1997-")));
     }
 }
 

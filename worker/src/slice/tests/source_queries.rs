@@ -25,9 +25,9 @@ impl Load {
 impl Table {
     /// A table with two loads. Only the file of the first lists its source column.
     async fn loaded() -> (Self, Load, Load) {
-        let mut table = Self { feature_level: 2, ..Self::new() };
+        let mut table = Self::new();
         let first = table.load(&[(0, "a", "1,x\n5,x\n"), (2, "c", "3,x\n")]).await;
-        table.feature_level = 3;
+        table.unlisted_columns = true;
         let second = table.load(&[(0, "d", "4,x\n2,x\n")]).await;
         (table, first, second)
     }
@@ -118,12 +118,4 @@ async fn a_sorted_compaction_preserves_sources() {
     assert_eq!(table.rewrite(Vec::new(), table.history.files()).await, 3);
     assert_eq!(table.select(SOURCES).await, ["0|∅|∅", "1|a|1", "2|d|2", "3|c|1", "4|d|1", "5|a|2"]);
     assert_eq!(table.count(vec![second.files(&[0])], "true").await.unwrap(), 2);
-}
-
-#[tokio::test]
-async fn a_rewrite_below_feature_level_2_stores_no_sources() {
-    let (mut table, ..) = Table::loaded().await;
-    table.feature_level = 1;
-    table.update("'y'", "t.id = 4").await;
-    assert_eq!(table.select("SELECT id FROM s WHERE source$file IS NULL ORDER BY id").await, ["2", "4"]);
 }

@@ -19,7 +19,7 @@ pub(super) const OURS: &[(&str, &str)] = &[(JOB_ID, "j"), (ROW_LINEAGE, "true")]
 pub(super) struct Table {
     pub(super) fixture: Fixture,
     pub(super) history: History,
-    pub(super) feature_level: u32,
+    pub(super) unlisted_columns: bool,
 }
 
 impl Table {
@@ -37,13 +37,12 @@ impl Table {
         let location = format!("file://{}/table", root.display());
         let io = warehouse.unwrap().file_io();
         let history = History::create(io, location, schema, properties.into_iter().collect(), spec);
-        Self { fixture, history, feature_level: 1 }
+        Self { fixture, history, unlisted_columns: false }
     }
 
     fn spec(&self, source: Source) -> SliceSpec {
         let mut spec = self.fixture.spec(source, &[]);
-        spec.feature_level = self.feature_level;
-        spec.unlisted_columns = self.feature_level >= 3;
+        spec.unlisted_columns = self.unlisted_columns;
         let target = spec.target.as_mut().unwrap();
         let metadata = &self.history.metadata;
         target.iceberg_schema = serde_json::to_string(metadata.current_schema()).unwrap();
@@ -398,8 +397,11 @@ async fn rewritten_files_say_which_rows_they_hold_and_nobody_else_sees_it() {
     table.update("'x'", "t.id = 2").await;
     let rows = table.fixture.rows();
     let rewritten: Vec<&String> = rows.iter().filter(|row| row.contains(&first)).collect();
-    let expected =
-        [format!("1|a|{first}|0|1|1"), format!("2|x|{first}|1|1|NULL"), format!("3|c|{first}|2|1|1")];
+    let expected = [
+        format!("1|a|{first}|0|1|1|NULL"),
+        format!("2|x|{first}|1|1|NULL|NULL"),
+        format!("3|c|{first}|2|1|1|NULL"),
+    ];
     assert_eq!(rewritten, expected.iter().collect::<Vec<_>>());
     assert_eq!(table.select("SELECT * FROM s ORDER BY id").await, ["1|a", "2|x", "3|c"]);
     // The lineage columns do not appear in the manifests.

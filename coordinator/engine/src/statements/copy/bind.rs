@@ -158,7 +158,6 @@ impl Engine {
             let bound = self.bind_purge_to(handle, copy, &options, source).boxed().await;
             purge_to = problems.check("options", bound).flatten();
         }
-
         let format =
             format.and_then(|format| problems.check("file format", with_name_matching(format, &options)));
         Ok(CopyParts { table, source, format, options, purge_to })

@@ -307,7 +307,7 @@ fn needs_of_connection(origin: &Origin<'_>, directory: &str) -> Needs {
     let kind = spec.root.kind();
     let connection = match &origin.place {
         LocationPlan::Connection { connection, .. } => {
-            ConnectionRef::Named { name: connection.clone(), storage_type: kind.into() }
+            ConnectionRef::Named { name: connection.clone(), storage_type: kind }
         }
         _ => {
             if let Some(stage) = origin.stage.filter(|_| !origin.is_being_defined && !spec.secrets.is_empty())
@@ -315,7 +315,7 @@ fn needs_of_connection(origin: &Origin<'_>, directory: &str) -> Needs {
                 needs.on(Privilege::Ownership, On::Stage(stage.to_owned()));
             }
             let options = StoreOptions { kind, params: spec.params.clone(), secrets: spec.secrets.clone() };
-            ConnectionRef::Inline(options.into())
+            ConnectionRef::Inline(options)
         }
     };
     let url = format!("{}{directory}", spec.root);

@@ -131,10 +131,8 @@ impl CreateOrAlter<'_> {
             declared.compare(table, &*engine.tables.metadata_of(table).await?)?;
         let layout = declared.layout_change(&*engine.tables.metadata_of(table).await?)?;
         let changes_layout = !layout.is_empty();
-        if changes_layout {
-            if external.is_some() {
-                return Err(external_layout_error());
-            }
+        if changes_layout && external.is_some() {
+            return Err(external_layout_error());
         }
         let keyed_layout = keyed_layout.filter(|_| changes_layout);
         let names: Vec<&str> = edits.added.iter().map(|column| column.name.as_str()).collect();

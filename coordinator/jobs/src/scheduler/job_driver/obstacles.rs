@@ -15,7 +15,6 @@ impl Driver {
     /// An outage that a job waits for.
     pub fn obstacle(&self, id: JobId) -> Result<Option<Error>> {
         let Some(job) = jobs::job(&*self.context.replica.local(), id)? else { return Ok(None) };
-
         Ok(self.outages.cause_of_wait(&job))
     }
 }

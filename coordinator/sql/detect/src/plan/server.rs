@@ -51,7 +51,6 @@ pub struct Settings {
     pub is_external: bool,
     /// The table is from a release that left no sign of whether its types were inferred.
     pub may_have_inferred_types: bool,
-
     /// The type that the user's glob indicates, for files that cannot be listed.
     pub kind_by_name: Option<FormatKind>,
     /// The `key=value` directories in the stage's URL that a COPY reads, although `infer_schema` does not.

@@ -395,7 +395,6 @@ mod tests {
             assert_eq!(options.to_pairs().iter().map(|(name, _)| *name).collect::<Vec<_>>(), [spec.name]);
             assert_eq!(parsed(&options.to_string()), options);
             assert_eq!(CopyOptions::default().or(&options), options);
-
             for word in spec.value_type.keywords() {
                 parsed(&format!("{} = {word}", spec.name));
             }
