@@ -1,7 +1,5 @@
 """One exception type for errors from the server and from the stevedore binary."""
 
-import re
-
 from adbc_driver_manager import AdbcStatusCode
 from adbc_driver_manager import Error as DriverError
 

@@ -1,7 +1,8 @@
-//! The options of a plan or query that its released types have no field for.
+//! The options of a plan or query beside its fields.
 //!
 //! They are stored and sent in its settings, under keys that users cannot set. Only this module knows those keys and the
-//! encoding of their values. Stored jobs and older workers read them, so neither may change. Defaults are omitted.
+//! encoding of their values. Stored jobs and workers of the previous release read them,
+//! so neither may change. Defaults are omitted.
 
 use std::collections::BTreeMap;
 
