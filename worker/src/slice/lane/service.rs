@@ -49,8 +49,10 @@ impl SliceRunner {
             // The semaphore is never closed.
             let slot = self.lanes.helping.acquire().await;
             match task.work {
-                Some(Work::Merge(_)) => tracing::info!("merging rows for another worker"),
-                _ => tracing::info!("reading a portion for another worker"),
+                Some(Work::Merge(_)) => {
+                    tracing::info!(protocol = "Flight", "merging rows for another worker")
+                }
+                _ => tracing::info!(protocol = "Flight", "reading a portion for another worker"),
             }
             let retained = self.run_task(task, &out).boxed().await?;
             drop(slot);
