@@ -164,6 +164,7 @@ fn orc(folder: &Path, batch: &RecordBatch) -> Done {
     // The ORC writer supports neither dates nor timestamps.
     let batch = batch.project(&[0, 1, 2, 3, 4, 6])?;
     let mut bytes = Vec::new();
+    let batch = stevedore_decode::arrow_border::batch_to_older(&batch)?;
     let mut writer = orc_rust::ArrowWriterBuilder::new(&mut bytes, batch.schema()).try_build()?;
     writer.write(&batch)?;
     writer.close()?;

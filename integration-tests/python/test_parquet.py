@@ -111,3 +111,18 @@ def test_columns_that_cannot_be_null_are_read_by_others(
     assert duckdb.connect().execute(
         "SELECT count(*), sum(id), count(DISTINCT noise), sum(good::INT) FROM read_parquet(?)", [path]
     ).fetchone() == (ROWS, sum(range(ROWS)), len(set(rows["noise"].to_pylist())), pc.sum(rows["good"]).as_py())
+
+
+def test_other_readers_can_prune_by_floats(server, connection, database, files):
+    run(connection, "CREATE TABLE t (x DOUBLE, y FLOAT, pair TUPLE(z DOUBLE))")
+    run(connection, "INSERT INTO t VALUES (1.5, 1.5, tuple('NaN'::DOUBLE)), (2.5, 2.5, tuple('NaN'::DOUBLE))")
+    run(connection, "INSERT INTO t VALUES (7.5, 7.5, tuple(1.0))")
+    run(connection, f"COPY INTO @{files.stage}/out.parquet FROM (SELECT x, y FROM t WHERE x < 5) SINGLE = TRUE")
+    table = StaticTable.from_metadata(server.newest_metadata(database, "t"))
+    [task] = table.scan(row_filter="x < 5 AND y < 5").plan_files()
+    assert table.schema().find_field("pair.z").field_id not in task.file.lower_bounds
+    for path in (task.file.file_path.removeprefix("file://"), str(files / "out.parquet")):
+        group = pq.ParquetFile(path).metadata.row_group(0)
+        assert [(group.column(n).statistics.min, group.column(n).statistics.max) for n in (0, 1)] == [(1.5, 2.5)] * 2
+        bounds = duckdb.sql(f"SELECT stats_min_value, stats_max_value FROM parquet_metadata('{path}') LIMIT 2")
+        assert bounds.fetchall() == [("1.5", "2.5")] * 2

@@ -145,7 +145,6 @@ fn toml(path: &Path) -> String {
 impl Cluster {
     /// Bootstraps a cluster and waits until it has a leader and its workers.
     pub async fn start(config: ClusterConfig) -> Self {
-        stevedore_server::telemetry::install_crypto_provider();
         let root = tempfile::tempdir().unwrap();
         let base = root.path().canonicalize().unwrap();
         let files = base.join("files");

@@ -14,6 +14,7 @@ use flate2::Compression;
 use flate2::write::{DeflateEncoder, GzEncoder, ZlibEncoder};
 use orc_rust::ArrowWriterBuilder;
 use parquet::arrow::ArrowWriter;
+use stevedore_decode::arrow_border::batch_to_older;
 
 /// Writes a file, creating its parent directories.
 pub fn write(path: &Path, content: impl AsRef<[u8]>) {
@@ -119,6 +120,7 @@ pub fn orc_of_json(lines: &str) -> Vec<u8> {
     });
     let batch = RecordBatch::try_from_iter_with_nullable(columns).unwrap();
     let mut bytes = Vec::new();
+    let batch = batch_to_older(&batch).unwrap();
     let mut writer = ArrowWriterBuilder::new(&mut bytes, batch.schema()).try_build().unwrap();
     writer.write(&batch).unwrap();
     writer.close().unwrap();

@@ -30,7 +30,6 @@ impl TestInstance {
 
     /// Like [`Self::start`], with a modified configuration.
     pub async fn start_with(change: impl FnOnce(&mut InstanceConfig)) -> Self {
-        stevedore_server::telemetry::install_crypto_provider();
         let root = tempfile::tempdir().unwrap();
         // Listings show canonical paths.
         let base = root.path().canonicalize().unwrap();

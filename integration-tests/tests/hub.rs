@@ -8,7 +8,6 @@ use stevedore_types::location::Location;
 
 #[tokio::test]
 async fn a_file_that_changed_since_it_was_listed_is_a_conflict_and_others_are_not() {
-    stevedore_server::telemetry::install_crypto_provider();
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     for name in ["a.csv", "b.csv", "c.parquet"] {

@@ -138,7 +138,7 @@ fn data_file(path: &str, bytes: u64) -> DataFile {
 
 fn parquet() -> Vec<u8> {
     let field = |id: i32, name: &str, ty| {
-        Field::new(name, ty, true).with_metadata([(FIELD_ID.to_owned(), id.to_string())].into())
+        Field::new(name, ty, true).with_metadata([(FIELD_ID.to_owned(), id.to_string())])
     };
     let schema = Schema::new(vec![field(1, "id", DataType::Int64), field(2, "name", DataType::Utf8)]);
     let columns: Vec<ArrayRef> = vec![

@@ -152,7 +152,6 @@ impl Cli {
 
     /// Runs the command. The caller prints any error for the user.
     pub fn run(self) -> Result<()> {
-        telemetry::install_crypto_provider();
         if matches!(self.command, Command::Local(_) | Command::Worker(_)) {
             stevedore_files::spare_memory::set_up_allocator();
         }

@@ -1,17 +1,13 @@
 //! Runs statements and scripts, and prints their results.
 
-use std::io::{IsTerminal, Write};
-use std::sync::Arc;
+use std::io::Write;
 use std::time::Instant;
 
-use arrow::array::{RecordBatch, RecordBatchOptions};
-use arrow::datatypes::{Field, Fields, Schema};
 use futures::{FutureExt, StreamExt};
 use stevedore_parser::ast::{Statement as Parsed, TransactionControl};
 use stevedore_parser::script::split_script_with_positions;
 use stevedore_proto::v1;
 use stevedore_types::diagnostic::{Diagnostic, Note};
-use stevedore_types::schema::special_names::readable_names;
 use stevedore_types::wording::counted;
 use stevedore_types::{Error, Result};
 
@@ -144,10 +140,7 @@ pub(super) async fn run_accepted(
 }
 
 /// Prints rows in the chosen format.
-async fn print_rows(mut rows: ResultRows, options: &Options, out: &mut (dyn Write + Send)) -> Result<Seen> {
-    if options.format == Format::Table && std::io::stdout().is_terminal() {
-        rows = with_readable_names(rows);
-    }
+async fn print_rows(rows: ResultRows, options: &Options, out: &mut (dyn Write + Send)) -> Result<Seen> {
     match &options.screen {
         Some(screen) if options.format == Format::Table && !rows.schema.fields().is_empty() => {
             output::screen::show(&rows.schema, rows.batches, screen, out).await
@@ -157,22 +150,6 @@ async fn print_rows(mut rows: ResultRows, options: &Options, out: &mut (dyn Writ
             Ok(Seen { rows, shown: rows, ..Seen::default() })
         }
     }
-}
-
-fn with_readable_names(ResultRows { schema, batches }: ResultRows) -> ResultRows {
-    let names = readable_names(schema.fields().iter().map(|field| field.name().as_str()));
-    let rename = move |schema: &Schema| {
-        let fields =
-            schema.fields().iter().zip(&names).map(|(field, name)| Field::clone(field).with_name(name));
-        Arc::new(Schema::new(fields.collect::<Fields>()))
-    };
-    let schema = rename(&schema);
-    let batches = batches.map(move |batch| {
-        let (schema, columns, rows) = batch?.into_parts();
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        Ok(RecordBatch::try_new_with_options(rename(&schema), columns, &options)?)
-    });
-    ResultRows { schema, batches: batches.boxed() }
 }
 
 /// Runs PUT or GET and prints its rows.

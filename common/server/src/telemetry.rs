@@ -121,7 +121,6 @@ pub fn init(config: &TelemetryConfig) -> Result<Telemetry> {
 }
 
 fn span_exporter(config: &TelemetryConfig, endpoint: &str) -> Result<SdkTracerProvider> {
-    install_crypto_provider();
     let exporter = opentelemetry_otlp::SpanExporter::builder()
         .with_tonic()
         .with_endpoint(endpoint)
@@ -197,11 +196,6 @@ pub fn init_metrics() -> Result<PrometheusHandle> {
         .map_err(|e| Error::internal(format!("installing the metrics recorder failed: {e}")))
 }
 
-/// Installs `ring` as the process's TLS provider. It is safe to call repeatedly; the first provider stays.
-pub fn install_crypto_provider() {
-    crate::tls::provider();
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -239,9 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn metrics_and_tls_install_once() {
-        install_crypto_provider();
-        install_crypto_provider();
+    fn metrics_install_once() {
         let handle = init_metrics().unwrap();
         metrics::counter!("stevedore_test_total").increment(2);
         assert!(handle.render().contains("stevedore_test_total 2"));

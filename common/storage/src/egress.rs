@@ -197,22 +197,13 @@ impl EgressPolicy {
     /// Invalid input, if `authorities` does not contain valid certificates; internal, if the client cannot be built.
     pub fn client_trusting(self, authorities: &[u8]) -> Result<reqwest::Client> {
         let authorities = network::certificates(authorities)?;
-        self.client_with(|builder| {
-            let builder = builder.read_timeout(READ_TIMEOUT);
-            authorities.into_iter().fold(builder, reqwest::ClientBuilder::add_root_certificate)
-        })
+        self.client_with(|builder| builder.read_timeout(READ_TIMEOUT).tls_certs_merge(authorities))
     }
 
     pub(crate) fn client_with(
         self,
         more: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
     ) -> Result<reqwest::Client> {
-        // Fails only if the process already has a provider.
-        #[expect(
-            deprecated,
-            reason = "`ring` has no post-quantum key exchange, but tonic and russh use it too"
-        )]
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let builder = reqwest::Client::builder()
             .dns_resolver(Arc::new(PolicyResolver(self)))
             .redirect(reqwest::redirect::Policy::none())

@@ -52,6 +52,6 @@ pub mod unloaded_file;
 pub mod uploaded_file;
 pub mod wording;
 pub mod worker_group;
-pub mod zone_rules;
+pub mod zones;
 
 pub use error::{Error, ErrorKind, Result};

@@ -20,7 +20,7 @@ const LOSSY_COLUMNS: &str = "__lossy_columns";
 const ROW_LINEAGE: &str = "__keep_row_lineage";
 const PARAMETER_TARGETS: &str = "__infer_parameter_types";
 const STARTED_ON_MS: &str = "__started_on_ms";
-const LEGACY_ZONES: &str = "__legacy_zones";
+const PLANNED_NAMES: &str = "__planned_names";
 const PROFILE: &str = "__profile";
 const FIELD_TYPES: &str = "__field_types";
 const INFERRED_TYPES: &str = "__inferred_types";
@@ -47,8 +47,8 @@ pub struct PlanOptions {
     pub parameter_targets: Option<Vec<SqlType>>,
     /// What `now()` and `today()` return in every slice and attempt of a job.
     pub started_on_ms: Option<i64>,
-    /// The query has an AT TIME ZONE that 0.3.0 stored.
-    pub has_legacy_zones: bool,
+    /// In the query of a new view: result columns have the names by which an outer query refers to them, not the readable ones.
+    pub keeps_planned_names: bool,
     /// Makes the check of a COPY return the [profile](crate::drift::Profile) of its only file, and `infer_schema` that of its sample.
     pub wants_profile: bool,
     /// In a query that is described: a result column that is a field of a text file has the type that a load would infer.
@@ -94,7 +94,7 @@ impl PlanOptions {
                 self.parameter_targets = Some(types.collect::<Result<_>>()?);
             }
             STARTED_ON_MS => self.started_on_ms = Some(value.parse()?),
-            LEGACY_ZONES => self.has_legacy_zones = true,
+            PLANNED_NAMES => self.keeps_planned_names = true,
             PROFILE => self.wants_profile = true,
             FIELD_TYPES => self.infers_field_types = true,
             INFERRED_TYPES => self.stores_inferred_types = true,
@@ -137,7 +137,7 @@ impl PlanOptions {
         for (key, is_set) in [
             (PADDED_DIRECTORIES, self.has_padded_directories),
             (ROW_LINEAGE, self.keeps_row_lineage),
-            (LEGACY_ZONES, self.has_legacy_zones),
+            (PLANNED_NAMES, self.keeps_planned_names),
             (PROFILE, self.wants_profile),
             (FIELD_TYPES, self.infers_field_types),
             (INFERRED_TYPES, self.stores_inferred_types),
@@ -193,7 +193,7 @@ mod tests {
             ("__keep_row_lineage", ""),
             ("__infer_parameter_types", "BOOLEAN\0DATE\0"),
             ("__started_on_ms", "1700000000000"),
-            ("__legacy_zones", ""),
+            ("__planned_names", ""),
         ]);
         let options = PlanOptions {
             load_rules: LoadRules::default(),
@@ -203,7 +203,7 @@ mod tests {
             keeps_row_lineage: true,
             parameter_targets: Some(vec![SqlType::Boolean, SqlType::Date]),
             started_on_ms: Some(1_700_000_000_000),
-            has_legacy_zones: true,
+            keeps_planned_names: true,
             wants_profile: false,
             infers_field_types: false,
             stores_inferred_types: false,

@@ -116,7 +116,7 @@ impl SqlType {
     pub fn to_field(&self, name: &str, nullable: bool) -> Field {
         let field = Field::new(name, self.to_arrow(), nullable);
         if *self == Self::Variant {
-            field.with_metadata([(EXTENSION_NAME.to_owned(), JSON_EXTENSION.to_owned())].into())
+            field.with_metadata([(EXTENSION_NAME.to_owned(), JSON_EXTENSION.to_owned())])
         } else {
             field
         }

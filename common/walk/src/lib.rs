@@ -8,7 +8,8 @@ pub mod value_facts;
 use std::ops::ControlFlow;
 
 use sqlparser::ast::{
-    Expr, ObjectName, Query, Statement, TableFactor, Value, Visit, VisitMut, Visitor, VisitorMut,
+    Expr, GroupByExpr, Ident, ObjectName, OrderBy, OrderByExpr, Query, Select, Statement, TableFactor,
+    ValueWithSpan, Visit, VisitMut, Visitor, VisitorMut,
 };
 
 /// A type-erased visitor.
@@ -60,12 +61,18 @@ hand_on! {
     TableFactor: pre_visit_table_factor post_visit_table_factor;
     Expr: pre_visit_expr post_visit_expr;
     Statement: pre_visit_statement post_visit_statement;
-    Value: pre_visit_value post_visit_value;
+    ValueWithSpan: pre_visit_value post_visit_value;
+    Select: pre_visit_select post_visit_select;
+    Ident: pre_visit_ident post_visit_ident;
+    OrderBy: pre_visit_order_by post_visit_order_by;
+    OrderByExpr: pre_visit_order_by_expr post_visit_order_by_expr;
+    GroupByExpr: pre_visit_group_by post_visit_group_by;
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use sqlparser::ast::Value;
     use sqlparser::dialect::GenericDialect;
     use sqlparser::parser::Parser;
 
@@ -76,11 +83,11 @@ mod tests {
     impl VisitorMut for NullsUntilText {
         type Break = String;
 
-        fn pre_visit_value(&mut self, value: &mut Value) -> ControlFlow<String> {
-            if let Value::SingleQuotedString(text) = value {
+        fn pre_visit_value(&mut self, value: &mut ValueWithSpan) -> ControlFlow<String> {
+            if let Value::SingleQuotedString(text) = &value.value {
                 return ControlFlow::Break(text.clone());
             }
-            *value = Value::Null;
+            value.value = Value::Null;
             ControlFlow::Continue(())
         }
     }

@@ -488,7 +488,7 @@ impl World {
     fn run(&mut self, command: Command) {
         self.sequence += 1;
         let envelope = Envelope { proposer: "p".into(), sequence: self.sequence, time_ms: 1, command };
-        let (result, _) = self.state.apply(&envelope).unwrap();
+        let result = self.state.apply(&envelope).unwrap();
         if let CommandResult::Refused(error) = result {
             panic!("{error}");
         }

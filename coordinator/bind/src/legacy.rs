@@ -1,17 +1,17 @@
-//! The definitions of pipes, tasks and views as they run: SQL that 0.3.0 or an earlier version stored keeps its meaning until it is
-//! changed or replaced.
+//! The definitions of pipes, tasks and views as they are shown and run. SQL that 0.3.0 or an earlier version stored has a marker where
+//! its meaning changed, so it is refused until it is changed or replaced.
 
 use serde::de::DeserializeOwned;
-use stevedore_parser::legacy::mark;
+use stevedore_parser::legacy::{mark, require_current};
 use stevedore_parser::stored_text::normalized;
 use stevedore_state::accounts::Object;
 use stevedore_state::catalog::views::{View, ViewDefinition, ViewId};
 use stevedore_state::legacy::recorded;
 use stevedore_state::pipes::{Pipe, PipeDefinition};
-use stevedore_state::tasks::TaskDefinition;
+use stevedore_state::tasks::{Task, TaskDefinition};
 use stevedore_state::view::ReadView;
-use stevedore_types::Result;
 use stevedore_types::ids::{TableId, TaskId};
+use stevedore_types::{Error, Result};
 
 fn is_legacy<T: DeserializeOwned>(
     state: &dyn ReadView,
@@ -56,6 +56,16 @@ pub fn task_definition(
         }
     }
     Ok(definition)
+}
+
+/// Fails for a marked definition, before any of its statements has run.
+pub fn require_current_task(definition: &TaskDefinition) -> Result<()> {
+    definition.condition.iter().chain([&definition.body]).try_for_each(|sql| require_current(sql))
+}
+
+/// Why a task is suspended until its owner replaces it, if it is.
+pub fn task_suspension(state: &dyn ReadView, task: &Task) -> Result<Option<Error>> {
+    Ok(require_current_task(&task_definition(state, task.id, &task.definition)?).err())
 }
 
 /// `query` is the text of the view, or the one that CREATE OR ALTER gives it.

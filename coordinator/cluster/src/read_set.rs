@@ -37,13 +37,10 @@ fn current_reader() -> Option<Arc<Reader>> {
 pub(crate) struct Written(Bytes);
 
 impl Written {
-    /// Other events are JSON, which never starts with this byte.
-    const TAG: u8 = 0;
-
     pub(crate) fn encode_event(batch: &WriteBatch) -> Bytes {
         let mut topics: Vec<&[u8]> = batch.writes.keys().map(|key| topic(key)).collect();
         topics.dedup();
-        let mut event = vec![Self::TAG];
+        let mut event = Vec::new();
         for topic in topics {
             event.extend_from_slice(&(topic.len() as u32).to_le_bytes());
             event.extend_from_slice(topic);
@@ -51,8 +48,8 @@ impl Written {
         event.into()
     }
 
-    pub(crate) fn from_event(event: &Bytes) -> Option<Self> {
-        (event.first() == Some(&Self::TAG)).then(|| Self(event.slice(1..)))
+    pub(crate) fn from_event(event: Bytes) -> Self {
+        Self(event)
     }
 
     pub(crate) fn topics(&self) -> impl Iterator<Item = &[u8]> {
@@ -321,7 +318,7 @@ mod tests {
         let mut batch = WriteBatch::default();
         batch.put("A", "");
         batch.delete(key);
-        sets.note_writes(log_index, Written::from_event(&Written::encode_event(&batch)).unwrap());
+        sets.note_writes(log_index, Written::from_event(Written::encode_event(&batch)));
     }
 
     #[tokio::test]

@@ -13,7 +13,6 @@ use stevedore_raft::{Event as RaftEvent, ProposeError, RaftHandle, Role};
 use stevedore_server::timer::Timer;
 use stevedore_state::catalog::external::ExternalCommand;
 use stevedore_state::command::{Command, Envelope};
-use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job};
 use stevedore_state::keyed::KeyedCommand;
 use stevedore_state::level::feature_level;
@@ -27,7 +26,7 @@ use stevedore_types::diagnostic::Code;
 use stevedore_types::feature_level::{KNOWN_LEVEL, RELEASED_LEVEL, first_version};
 use stevedore_types::ids::{JobId, NodeId};
 use stevedore_types::{Error, ErrorKind, Result};
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
@@ -57,7 +56,6 @@ struct Inner {
     proposer: String,
     sequence: AtomicU64,
     timer: Timer,
-    events: broadcast::Sender<Event>,
     read_sets: Arc<ReadSets>,
     /// The feature level when it was last read from the state. It never decreases.
     level: AtomicU32,
@@ -67,14 +65,12 @@ struct Inner {
 impl Replica {
     /// Wraps a running Raft node.
     pub fn new(handle: RaftHandle, peers: Arc<Peers>, clock: Arc<dyn Clock>) -> Self {
-        let (events, _) = broadcast::channel(4096);
         let inner = Inner {
             handle,
             peers,
             proposer: Uuid::new_v4().simple().to_string(),
             sequence: AtomicU64::new(1),
             timer: Timer::new(clock),
-            events,
             read_sets: Arc::default(),
             level: AtomicU32::new(0),
             checkpoint_requests: OnceLock::new(),
@@ -86,21 +82,13 @@ impl Replica {
 
     fn forward_events(&self) {
         let mut applied = self.inner.handle.events();
-        let events = self.inner.events.clone();
         let read_sets = self.inner.read_sets.clone();
         let replica = Arc::downgrade(&self.inner);
         tokio::spawn(async move {
             while let Some(event) = applied.next().await {
                 match event {
                     RaftEvent::Applied { index, event } => {
-                        if let Some(written) = Written::from_event(&event) {
-                            read_sets.note_writes(index, written);
-                        } else if events.receiver_count() > 0
-                            && let Ok(event) = serde_json::from_slice::<Event>(&event)
-                        {
-                            // The last listener may just have left.
-                            let _ = events.send(event);
-                        }
+                        read_sets.note_writes(index, Written::from_event(event));
                     }
                     RaftEvent::ReadStateAgain => {
                         if let Some(replica) = replica.upgrade() {
@@ -295,11 +283,6 @@ impl Replica {
     pub fn watch<T>(&self, read: impl FnOnce(&dyn ReadView) -> Result<T>) -> Result<(T, ReadSet)> {
         let (view, _, reads) = self.watched_view();
         Ok((read(&*view)?, reads))
-    }
-
-    /// Subscribes to future events. A lagging receiver must read the state. Our own code waits on read sets instead.
-    pub fn events(&self) -> broadcast::Receiver<Event> {
-        self.inner.events.subscribe()
     }
 
     /// Waits until the job has ended or is in doubt, or its rows are in the table or in its transaction's version of the table.

@@ -1,11 +1,10 @@
 //! The Raft state machine: passes envelopes to `stevedore_state::apply`, and returns results and events.
 
-use bytes::Bytes;
 use stevedore_raft::{Applied, StateMachine};
 use stevedore_state::command::Envelope;
 use stevedore_state::level::require_known_level;
 use stevedore_state::view::ReadView;
-use stevedore_types::{Error, Result};
+use stevedore_types::Result;
 
 use crate::read_set::Written;
 
@@ -21,16 +20,7 @@ impl StateMachine for CommandMachine {
     fn apply(&mut self, view: &dyn ReadView, index: u64, command: &[u8]) -> Result<Applied> {
         let envelope = Envelope::decode(command)?;
         let applied = stevedore_state::apply(view, index, &envelope)?;
-        let events = applied
-            .events
-            .iter()
-            .map(|event| {
-                serde_json::to_vec(event)
-                    .map(Bytes::from)
-                    .map_err(|e| Error::internal(format!("an event cannot be encoded: {e}")))
-            })
-            .chain([Ok(Written::encode_event(&applied.batch))])
-            .collect::<Result<_>>()?;
+        let events = vec![Written::encode_event(&applied.batch)];
         Ok(Applied { batch: applied.batch, result: applied.result.encode()?.into(), events })
     }
 }

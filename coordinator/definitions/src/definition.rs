@@ -84,7 +84,7 @@ impl Definition {
         self.legacy_rules(name, text);
     }
 
-    /// Makes a list of changes show that SQL loses the meaning that it had in 0.3.0, or gets it.
+    /// Makes a list of changes show that SQL no longer depends on the rules of 0.3.0.
     pub(crate) fn legacy_rules(&mut self, name: &str, text: &str) {
         if text.contains(legacy::MARKER) {
             self.long_clause(

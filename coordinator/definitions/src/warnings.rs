@@ -1,15 +1,10 @@
 //! Warns about what OR REPLACE and ALTER TASK MODIFY discard, and about the users of a dropped stage or file format.
 
-use stevedore_bind::legacy;
-use stevedore_parser::ast::{
-    AlterTask, AlterTaskAction, CreateMode, KeyedAction, ObjectKind, PipeOption, PipeStatement, Statement,
-    StreamStart,
-};
-use stevedore_parser::legacy::{MARKER, mark};
+use stevedore_parser::ast::{CreateMode, KeyedAction, ObjectKind, PipeOption, Statement, StreamStart};
 use stevedore_state::accounts::{self, Object, whole};
 use stevedore_state::catalog::{self, StageKind};
 use stevedore_state::view::ReadView;
-use stevedore_state::{keyed, streams, tasks};
+use stevedore_state::{keyed, streams};
 use stevedore_types::Result;
 use stevedore_types::diagnostic::{Code, Diagnostic, Note};
 use stevedore_types::ids::TableId;
@@ -56,7 +51,7 @@ fn discard_notes(seen: &dyn ReadView, statement: &Statement, database: &str) -> 
         (_, Some((kind, name, CreateMode::OrReplace))) => {
             return of_replacement(whole(seen), &Target::new(kind, name, database), statement, database);
         }
-        (Statement::AlterTask(alter), _) => return of_modified_task(whole(seen), alter),
+
         (Statement::DropStage { name, .. }, _) if catalog::stage(seen, name)?.is_some() => {
             (ObjectKind::Stage, name)
         }
@@ -107,59 +102,8 @@ fn of_replacement(
         );
         notes.push(Note::new(Code::DISCARDED_STATE, text));
     }
-    if replacement_changes_meaning(view, &stored, create)? {
-        notes.push(changed_meaning_note(&target.to_string()));
-    }
+
     Ok(notes)
-}
-
-fn of_modified_task(view: &dyn ReadView, alter: &AlterTask) -> Result<Vec<Note>> {
-    let Some(task) = tasks::task(view, &alter.name)? else { return Ok(Vec::new()) };
-    let mut modified = task.definition.clone();
-    match &alter.action {
-        AlterTaskAction::ModifyBody(body) => modified.body.clone_from(body),
-        AlterTaskAction::ModifyCondition(condition) => modified.condition = Some(condition.clone()),
-        _ => return Ok(Vec::new()),
-    }
-    let old = legacy::task_definition(view, task.id, &task.definition)?;
-    let new = legacy::task_definition(view, task.id, &modified)?;
-    if task_changes_meaning(&old, &new.body, new.condition.as_deref()) {
-        return Ok(vec![changed_meaning_note(&format!("task '{}'", alter.name))]);
-    }
-    Ok(Vec::new())
-}
-
-fn replacement_changes_meaning(view: &dyn ReadView, stored: &Stored, create: &Statement) -> Result<bool> {
-    Ok(match (stored, create) {
-        (Stored::View(old), Statement::CreateView(new)) => {
-            changes_meaning(&legacy::view_definition(view, old)?.query, &new.text)
-        }
-        (Stored::Pipe(old), Statement::Pipe(PipeStatement::Create(new))) => {
-            changes_meaning(&legacy::pipe_definition(view, old)?.statement, &new.text)
-        }
-        (Stored::Task(old), Statement::CreateTask(new)) => {
-            let old = legacy::task_definition(view, old.id, &old.definition)?;
-            task_changes_meaning(&old, &new.body, new.condition.as_deref())
-        }
-        _ => false,
-    })
-}
-
-fn task_changes_meaning(old: &tasks::TaskDefinition, body: &str, condition: Option<&str>) -> bool {
-    let conditions = old.condition.as_deref().zip(condition);
-    changes_meaning(&old.body, body) || conditions.is_some_and(|(old, new)| changes_meaning(old, new))
-}
-
-/// Whether SQL with the rules of 0.3.0 is replaced by SQL that those rules would read differently.
-fn changes_meaning(old: &str, new: &str) -> bool {
-    old.contains(MARKER) && !new.contains(MARKER) && mark(new) != new
-}
-
-fn changed_meaning_note(object: &str) -> Note {
-    let text = format!(
-        "{object} no longer has the SQL rules of version 0.3, so its results may change; to keep them, write {MARKER} after SELECT"
-    );
-    Note::new(Code::DISCARDED_STATE, text)
 }
 
 fn keeps_grants(view: &dyn ReadView, replaced: TableId, create: &Statement, database: &str) -> Result<bool> {

@@ -32,8 +32,6 @@ use uuid::Uuid;
 
 use crate::core::{Engine, Unrecorded};
 
-/// The feature level of the commands about writes beside a transaction.
-pub(crate) const OUTSIDE_LEVEL: u32 = 3;
 /// The header with which a Flight SQL client turns autocommit off.
 pub const AUTOCOMMIT: &str = "x-stevedore-autocommit";
 /// How often a long-running result records that its client is still active.
@@ -58,10 +56,7 @@ pub(crate) async fn note_outside(
     job: JobId,
     truncated: Option<(TableId, u64)>,
 ) -> Result<()> {
-    if replica.level()? >= OUTSIDE_LEVEL {
-        replica.propose(Command::NoteOutsideJob { transaction, job, truncated }).await?;
-    }
-    Ok(())
+    replica.propose(Command::NoteOutsideJob { transaction, job, truncated }).await.map(drop)
 }
 
 /// Records a statement that a driver's transaction runs immediately, if it removes rows.

@@ -4,12 +4,11 @@
 //! of that hour. When they go back, a tick at a fixed time in the repeated hour fires at its first occurrence.
 
 use chrono::{DateTime, TimeZone, Utc};
-use chrono_tz::Tz;
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use stevedore_state::tasks::Schedule;
 use stevedore_types::clock::UnixMillis;
-use stevedore_types::zone_rules::ZoneRules;
+use stevedore_types::zones::{self, Tz};
 use stevedore_types::{Error, Result};
 
 /// Begins the session name of a task run.
@@ -63,8 +62,7 @@ impl Ticks {
             }
             Schedule::Cron { expression, timezone } => (expression, timezone),
         };
-        let known = |zone: &&Tz| zone.name().eq_ignore_ascii_case(timezone);
-        let zone = *chrono_tz::TZ_VARIANTS.iter().find(known).ok_or_else(|| {
+        let zone = zones::named(timezone).ok_or_else(|| {
             Error::invalid(format!("'{timezone}' is not a time zone"))
                 .about(timezone)
                 .hint("use an IANA name such as UTC or America/Los_Angeles")
@@ -152,9 +150,9 @@ fn wrong_field(expression: &str) -> Error {
 }
 
 /// Converts to a time in `zone`, in whole seconds, because ticks have no fractions.
-fn in_zone(zone: Tz, ms: UnixMillis) -> Option<DateTime<ZoneRules>> {
+fn in_zone(zone: Tz, ms: UnixMillis) -> Option<DateTime<Tz>> {
     let time = Utc.timestamp_opt(ms.div_euclid(1_000), 0).single()?;
-    Some(time.with_timezone(&ZoneRules(zone)))
+    Some(time.with_timezone(&zone))
 }
 
 fn after(cron: &Cron, zone: Tz, ms: UnixMillis) -> Option<UnixMillis> {

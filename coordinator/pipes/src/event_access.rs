@@ -49,8 +49,8 @@ pub(crate) fn event_access(
 fn copy_of(pipe: &Pipe) -> Result<Option<CopyInto>> {
     let session =
         Session { user: &pipe.user, database: &pipe.definition.database, catalog: "", version: None };
-    // Only the location matters here. Without the marker, some SQL of 0.3.0 no longer parses.
-    let sql = stevedore_parser::legacy::mark(&pipe.definition.statement);
+    // The events of a suspended pipe are kept, and only the location matters here.
+    let sql = pipe.definition.statement.replace(stevedore_parser::legacy::MARKER, "");
     match stevedore_parser::parse_in(&sql, &Variables::new(), &session)? {
         Statement::CopyIntoTable(copy) => Ok(Some(CopyInto::clone(&copy))),
         _ => Ok(None),

@@ -11,12 +11,12 @@ pub const DEFAULT_WARNING_HOURS: u32 = 24;
 pub struct ProblemFilter {
     /// Includes the load warnings of this many hours. The default is 24.
     pub warning_hours: Option<u32>,
-    /// Also lists the problems of streams, stages, warehouses, notification integrations and processes, and the warnings of pipes.
+    /// Also lists the problems of streams, views, stages, warehouses, notification integrations and processes, and the warnings of pipes.
     #[serde(default)]
     pub all_objects: bool,
 }
 
-/// The most urgent is first. `failing` is about a task, `refresh_failing` and `behind` about a keyed table, and `warning` about any
+/// The most urgent is first. `failing` is about a task or view, `refresh_failing` and `behind` about a keyed table, and `warning` about any
 /// table. `cluster` and `stream` are listed only with `all_objects`. The others are about a pipe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -47,6 +47,7 @@ pub enum ObjectType {
     #[default]
     Table,
     Stage,
+    View,
 }
 
 impl ObjectType {

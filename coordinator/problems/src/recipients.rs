@@ -123,7 +123,9 @@ impl<'a> Recipients<'a> {
     fn is_in_database(&mut self, finding: &Finding, database: &str) -> Result<bool> {
         let target = &finding.target;
         match target.subject {
-            Subject::Table(_) | Subject::Stream(_) => Ok(target.database.as_deref() == Some(database)),
+            Subject::Table(_) | Subject::Stream(_) | Subject::View(_) => {
+                Ok(target.database.as_deref() == Some(database))
+            }
             Subject::Pipe(_) | Subject::Task(_) | Subject::Stage(_) => {
                 if !self.databases.contains_key(&target.subject) {
                     let named = self.databases_of_statements(finding)?;

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use stevedore_state::accounts::{Object, Rights};
-use stevedore_state::catalog;
-use stevedore_state::external_catalogs;
+use stevedore_state::catalog::views::View;
 use stevedore_state::pipes::Pipe;
 use stevedore_state::problems::Subject;
 use stevedore_state::streams::Stream;
 use stevedore_state::tasks::Task;
 use stevedore_state::view::ReadView;
+use stevedore_state::{catalog, external_catalogs};
 use stevedore_types::ids::{DatabaseId, TableId};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::worker_group::WorkerGroup;
@@ -53,6 +53,10 @@ impl Target {
         Self::new(Subject::Stream(stream.id), &stream.name, Object::Stream(stream.id)).in_database(database)
     }
 
+    pub(crate) fn from_view(database: &str, view: &View) -> Self {
+        Self::new(Subject::View(view.id), &view.name, Object::View(view.id)).in_database(database)
+    }
+
     pub(crate) fn from_warehouse(group: &WorkerGroup) -> Self {
         Self::new(Subject::Warehouse(group.to_string()), group.as_str(), Object::Warehouse(group.clone()))
     }
@@ -72,6 +76,7 @@ impl Target {
             Subject::Stream(_) => ObjectType::Stream,
             Subject::Table(_) => ObjectType::Table,
             Subject::Stage(_) => ObjectType::Stage,
+            Subject::View(_) => ObjectType::View,
         }
     }
 

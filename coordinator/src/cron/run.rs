@@ -177,6 +177,9 @@ impl<'a> Attempt<'a> {
             session.user = format!("{} (dropped)", run.owner);
         }
         drop(view);
+        if let Err(error) = legacy::require_current_task(&run.definition) {
+            return self.end(RunEnd::Failed(error), run.query).await;
+        }
         if run.state == RunState::Scheduled {
             if let Some(condition) = &run.definition.condition {
                 match panic_as_error(self.holds(&session, condition)).await {

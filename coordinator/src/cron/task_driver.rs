@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stevedore_bind::legacy;
 use stevedore_cluster::background::{self, NEVER, Pacer, Turns, sleep_until_due};
 use stevedore_cluster::leadership::while_leading;
 use stevedore_cluster::pause_point::pause_point;
@@ -108,6 +109,9 @@ impl CronDriver {
         let replica = self.engine.replica();
         let view = replica.local();
         let Some(task) = tasks::task(&*view, name)? else { return Ok(NEVER) };
+        if legacy::task_suspension(&*view, &task)?.is_some() {
+            return Ok(NEVER);
+        }
         let now_ms = replica.now_ms();
         let next = match due_tick(&task, now_ms, Uuid::now_v7())? {
             Some(tick) => Next::Take(tick),

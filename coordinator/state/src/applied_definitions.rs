@@ -4,15 +4,12 @@
 //! in or created again, and it outlives a dropped one.
 
 use serde::{Deserialize, Serialize};
-use stevedore_types::{Result, drift};
+use stevedore_types::Result;
 
 use crate::keys::{Key, read};
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet};
-
-/// The feature level of the records of stages and of copied changes.
-pub(crate) const COPIES_LEVEL: u32 = 6;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -29,13 +26,6 @@ pub enum DefinedObject {
 }
 
 impl DefinedObject {
-    pub fn level(&self) -> u32 {
-        match self {
-            Self::Table { .. } | Self::Pipe(_) => drift::LEVEL,
-            Self::Stage(_) | Self::Copied(_) => COPIES_LEVEL,
-        }
-    }
-
     fn key(&self) -> Key {
         self.append_to(Key::new(b"D"))
     }

@@ -1,4 +1,4 @@
-//! `apply` takes a command and the state before it, and returns the writes, the result and the events.
+//! `apply` takes a command and the state before it, and returns the writes and the result.
 //!
 //! Commands arrive in log order. Each is first looked up in its proposer's window of results, so a retried proposal returns its
 //! original result and changes nothing. The partial writes of a refused command are discarded.
@@ -6,7 +6,6 @@
 use stevedore_types::{Result, diagnostic};
 
 use crate::command::{Command, Envelope};
-use crate::event::Event;
 use crate::result::CommandResult;
 use crate::view::{ReadView, WriteBatch};
 use crate::write_set::{Outcome, Stop, WriteSet};
@@ -22,7 +21,6 @@ pub struct Applied {
     pub batch: WriteBatch,
     /// Returned to the proposer.
     pub result: CommandResult,
-    pub events: Vec<Event>,
 }
 
 /// Applies one command.
@@ -36,7 +34,7 @@ pub fn apply(view: &dyn ReadView, index: u64, envelope: &Envelope) -> Result<App
 
 fn apply_once(view: &dyn ReadView, index: u64, envelope: &Envelope) -> Result<Applied> {
     if let Some(result) = dedup::known_result(view, envelope)? {
-        return Ok(Applied { batch: WriteBatch::default(), result, events: Vec::new() });
+        return Ok(Applied { batch: WriteBatch::default(), result });
     }
     let mut writes = WriteSet::new(view, envelope.time_ms);
     let result = match run(&mut writes, &envelope.command) {
@@ -51,7 +49,7 @@ fn apply_once(view: &dyn ReadView, index: u64, envelope: &Envelope) -> Result<Ap
         statements::record(&mut writes, command, &result)?;
     }
     dedup::remember(&mut writes, index, envelope, &result)?;
-    Ok(Applied { batch: writes.overlay.into_batch(), result, events: writes.events })
+    Ok(Applied { batch: writes.overlay.into_batch(), result })
 }
 
 pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<CommandResult> {

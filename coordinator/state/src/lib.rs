@@ -1,7 +1,7 @@
 //! The replicated state: commands, the pure function that applies them, and read access.
 //!
 //! Owns the cluster's durable data (catalog, jobs, ledger) and every rule by which it changes. Takes an [`Envelope`] in log
-//! order and a [`ReadView`] of the state before it, and returns an [`Applied`] with the writes, the result and the events. The
+//! order and a [`ReadView`] of the state before it, and returns an [`Applied`] with the writes and the result. The
 //! caller stores the batch and the applied index atomically.
 //!
 //! Never reads a clock, generates a random number, iterates over a hash map or uses floats, because every coordinator applies
@@ -18,7 +18,6 @@ mod changes;
 pub mod command;
 pub mod copied_directory;
 mod dedup;
-pub mod event;
 pub mod event_sources;
 pub mod external_catalogs;
 pub mod jobs;
@@ -53,7 +52,6 @@ mod write_set;
 
 pub use apply::{Applied, apply};
 pub use command::{CHUNK_BYTES, Command, Envelope, MAX_COMMAND_BYTES};
-pub use event::Event;
 pub use memory::MemoryState;
 pub use overlay::Overlay;
 pub use result::{ClaimOutcome, CommandResult, CommitOutcome, CommitSummary, TableCommitOutcome};

@@ -10,7 +10,6 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::NodeId;
 use stevedore_types::{Error, Result};
 
-use crate::event::Event;
 use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
@@ -96,7 +95,6 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &MemberCommand) -> Outcome
             Ok(CommandResult::Dropped { existed })
         }
     }?;
-    writes.event(Event::MembersChanged);
     Ok(result)
 }
 

@@ -8,7 +8,6 @@ use stevedore_types::Result;
 
 use crate::apply::apply;
 use crate::command::Envelope;
-use crate::event::Event;
 use crate::result::CommandResult;
 use crate::view::{KeyValue, ReadView, WriteBatch};
 
@@ -48,11 +47,11 @@ impl MemoryState {
     ///
     /// # Errors
     /// Internal, if the state is corrupt.
-    pub fn apply(&mut self, envelope: &Envelope) -> Result<(CommandResult, Vec<Event>)> {
+    pub fn apply(&mut self, envelope: &Envelope) -> Result<CommandResult> {
         let applied = apply(self, self.applied + 1, envelope)?;
         self.write(&applied.batch);
         self.applied += 1;
-        Ok((applied.result, applied.events))
+        Ok(applied.result)
     }
 
     /// All pairs in key order.

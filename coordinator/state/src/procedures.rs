@@ -6,7 +6,6 @@ use stevedore_types::{Error, Result};
 
 use crate::accounts::{self, Object};
 use crate::catalog::objects::{check_name, missing};
-use crate::event::Event;
 use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
@@ -80,7 +79,6 @@ pub fn require_overloads(view: &dyn ReadView, name: &str) -> Result<Vec<Procedur
 }
 
 pub(crate) fn run(writes: &mut WriteSet<'_>, command: &ProcedureCommand) -> Outcome<CommandResult> {
-    writes.event(Event::CatalogChanged);
     match command {
         ProcedureCommand::Create { definition, if_not_exists, or_replace } => {
             create(writes, definition, *if_not_exists, *or_replace)

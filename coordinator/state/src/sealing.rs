@@ -12,7 +12,6 @@ use stevedore_types::secret::Sealed;
 use stevedore_types::{Error, Result};
 
 use crate::catalog::{self, StageKind, StageSource};
-use crate::event::Event;
 use crate::event_sources::{self, Channel};
 use crate::result::CommandResult;
 use crate::view::ReadView;
@@ -243,7 +242,6 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &SealingCommand) -> Outcom
 
 fn put(writes: &mut WriteSet<'_>, keys: &SealingKeys) -> Outcome<()> {
     writes.put(keys::sealing_keys(), keys)?;
-    writes.event(Event::SealingKeysChanged);
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The context of command handlers: the pending writes and events of one command, and the means to refuse it.
+//! The context of command handlers: the pending writes of one command, and the means to refuse it.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -7,7 +7,6 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result, quote};
 
 use crate::accounts::Grantee;
-use crate::event::Event;
 use crate::keys::{self, Key};
 use crate::level;
 use crate::overlay::Overlay;
@@ -45,10 +44,9 @@ pub(crate) fn refuse<T>(error: Error) -> Outcome<T> {
     Err(Stop::Refused(error))
 }
 
-/// The writes and events of one command.
+/// The writes of one command.
 pub(crate) struct WriteSet<'a> {
     pub(crate) overlay: Overlay<'a>,
-    pub(crate) events: Vec<Event>,
     pub(crate) now_ms: UnixMillis,
     /// The owner of any objects that the command creates.
     pub(crate) owner: Option<Grantee>,
@@ -74,7 +72,7 @@ pub(crate) struct Counters {
 
 impl<'a> WriteSet<'a> {
     pub(crate) fn new(view: &'a dyn ReadView, now_ms: UnixMillis) -> Self {
-        Self { overlay: Overlay::new(view), events: Vec::new(), now_ms, owner: None }
+        Self { overlay: Overlay::new(view), now_ms, owner: None }
     }
 
     pub(crate) fn view(&self) -> &dyn ReadView {
@@ -107,12 +105,6 @@ impl<'a> WriteSet<'a> {
 
     pub(crate) fn delete(&mut self, key: impl Into<Bytes>) {
         self.overlay.delete(key);
-    }
-
-    pub(crate) fn event(&mut self, event: Event) {
-        if !self.events.contains(&event) {
-            self.events.push(event);
-        }
     }
 
     /// Allocates a number from the counters.

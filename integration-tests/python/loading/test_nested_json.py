@@ -1,14 +1,12 @@
 """Nested JSON through the commands that people type."""
 
 import json
-import pty
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from support.init_fixture import TIMEOUT_SECONDS, Project, start_project
+from support.init_fixture import Project, start_project
 
 pytestmark = pytest.mark.own_server
 
@@ -42,10 +40,6 @@ def test_init_flattens_objects_names_maps_and_aliases_only_a_field_that_was_alwa
     assert "0 created, 0 altered" in project.apply()
 
 
-def test_a_terminal_names_a_nested_field_after_its_key(project: Project) -> None:
+def test_a_result_names_a_nested_field_after_its_key(project: Project) -> None:
     query = """SELECT stats.likes FROM (SELECT '{"likes": 4}'::VARIANT AS stats)"""
-    assert "__variant_get" in project.stevedore("sql", "-c", query)
-    controller, terminal = pty.openpty()
-    with open(controller, "rb", buffering=0) as screen, open(terminal, "wb") as output:
-        subprocess.run(project.command("sql", "-c", query), env={}, stdout=output, timeout=TIMEOUT_SECONDS, check=True)
-        assert "│ likes │" in screen.read(4096).decode()
+    assert project.stevedore("sql", "--format", "csv", "-c", query).split() == ["likes", "4"]

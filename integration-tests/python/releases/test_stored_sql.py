@@ -59,8 +59,15 @@ def test_results_are_the_same_after_an_upgrade(tmp_path):
         run(connection, f"CREATE {PIPE}")
         assert deliver(connection, tmp_path, 1) == 25
         before = results(connection, range(len(QUERIES)))
+        run(connection, "CREATE TASK lenient SCHEDULE = USING CRON '* * * * * 0-6,L' AS SELECT 1")
+        run(connection, "ALTER TASK lenient RESUME")
+        run(connection, "CREATE VIEW marked AS SELECT /*+ 0.3 */ 5 ^ 2 AS x")
 
     with local_server(tmp_path) as server, server.connect() as connection:
+        runs = "SELECT count(*) FROM task_history('lenient') WHERE state = 'SUCCEEDED'"
+        earlier = values(connection, runs)
+        wait_for(lambda: values(connection, runs) > earlier)
+        assert "was the exclusive or" in str(outcome(connection, "SELECT * FROM marked"))
         run(connection, "ALTER TASK k0 SET COMMENT = 'other options can change'")
         run(connection, f"CREATE OR ALTER {PIPE.replace('1 SECOND', '2 SECOND').replace(' ^ ', '^')}")
         for number in (0, 1):
@@ -74,17 +81,3 @@ def test_results_are_the_same_after_an_upgrade(tmp_path):
             [(_, statement, *_)] = values(connection, f"SHOW CREATE {name}")
             run(connection, statement.replace("CREATE", "CREATE OR REPLACE", 1))
         assert results(connection, (0, 1)) == before[:4]
-
-
-def test_an_edit_that_drops_the_old_rules_is_reported(tmp_path):
-    with local_server(tmp_path) as server:
-        for statement, warns in [
-            ("CREATE VIEW v AS SELECT /*+ 0.3 */ round(1) AS x", False),
-            ("CREATE OR REPLACE VIEW v AS SELECT /*+ 0.3 */ round(2) AS x", False),
-            ("CREATE OR REPLACE VIEW v AS SELECT round(2) AS x", True),
-            ("CREATE TASK k AS SELECT /*+ 0.3 */ round(1)", False),
-            ("ALTER TASK k MODIFY AS SELECT round(2)", True),
-        ]:
-            done = server.sql_shell("-e", statement)
-            assert done.returncode == 0, done.stderr
-            assert ("no longer has the SQL rules of version 0.3" in done.stderr) == warns, statement

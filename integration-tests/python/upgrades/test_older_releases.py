@@ -7,10 +7,10 @@ import subprocess
 import adbc_driver_manager
 import pytest
 
-from stevedore_server import binary
+from stevedore_server import binary, run
 from support.coordinator_cluster import TIMEOUT_SECONDS, Cluster, fails, in_background, wait_for
 from support.releases.binaries import COMMITS, LATEST, unpack_binary
-from support.releases.servers import local_server
+from support.releases.servers import execute_task, local_server, values
 
 pytestmark = pytest.mark.skipif("STEVEDORE_RELEASES" not in os.environ, reason="NOT RUN without STEVEDORE_RELEASES")
 
@@ -140,3 +140,44 @@ def test_clients_and_servers_that_are_too_far_apart_name_the_step(tmp_path):
         assert f"a server older than {LATEST}" in error_of_fix(binary(), old)
     with local_server(tmp_path) as new:
         assert "use a client of Stevedore" in error_of_fix(old.program, new)
+
+
+def test_sql_that_meant_something_else_is_suspended_until_it_is_replaced(tmp_path):
+    definitions = {
+        "VIEW v": "AS SELECT 5 ^ 2 AS n",
+        "TASK k": "SCHEDULE = 1 SECOND AS INSERT INTO t SELECT 5 ^ 2",
+        "PIPE p": "AUTO_INGEST = TRUE MAX_DELAY = 1 SECOND AS COPY INTO piped FROM (SELECT $1::INT ^ 2 FROM @inbox)",
+    }
+    with local_server(tmp_path, OLD) as server, server.connect() as connection:
+        run(connection, "CREATE TABLE t (n INT)")
+        run(connection, "CREATE TABLE piped (n INT)")
+        run(connection, f"CREATE STAGE inbox URL = 'fs://{tmp_path}/in/' FILE_FORMAT = (TYPE = CSV)")
+        run(connection, "CREATE VIEW unaffected AS SELECT 5 + 2 AS n")
+        for name, definition in definitions.items():
+            run(connection, f"CREATE {name} {definition}")
+        run(connection, "ALTER TASK k RESUME")
+    (tmp_path / "in/1.csv").write_text("5\n")
+
+    with local_server(tmp_path) as server, server.connect() as connection:
+        problems = {row["name"]: row for row in run(connection, "SHOW PROBLEMS")}
+        assert {name: row["code"] for name, row in problems.items()} == dict.fromkeys("vkp", "outdated_sql")
+        assert all("^ was the exclusive or" in row["cause"] for row in problems.values())
+        assert [row["state"] for row in run(connection, "SHOW TASKS")] == ["Suspended"]
+        for statement in ("SELECT * FROM v", "ALTER TASK k RESUME"):
+            with pytest.raises(adbc_driver_manager.Error, match="was the exclusive or"):
+                run(connection, statement)
+        state, error = execute_task(connection, "k")
+        assert state == "FAILED" and "was the exclusive or" in error
+        assert values(connection, "SELECT n FROM unaffected") == [(7,)]
+        wait_for(lambda: "was the exclusive or" in str(run(connection, "SHOW PIPES")))
+        assert values(connection, "SELECT n FROM piped UNION ALL SELECT n FROM t WHERE n <> 7") == []
+
+        for name in definitions:
+            [(_, statement, *_)] = values(connection, f"SHOW CREATE {name}")
+            corrected = statement.replace("^ /*+ 0.3 */", "XOR").replace("CREATE", "CREATE OR REPLACE", 1)
+            run(connection, corrected)
+        run(connection, "ALTER TASK k RESUME")
+        assert execute_task(connection, "k") == ("SUCCEEDED", None)
+        assert wait_for(lambda: values(connection, "SELECT n FROM piped")) == [(7,)]
+        assert values(connection, "SELECT n FROM v UNION SELECT n FROM t") == [(7,)]
+        assert run(connection, "SHOW PROBLEMS") == []

@@ -66,7 +66,6 @@ impl Site {
     }
 
     pub async fn with_options(scheduling: Scheduling, options: StartOptions) -> Self {
-        stevedore_server::telemetry::install_crypto_provider();
         // Writes to the Raft log are much faster in memory.
         let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let (store, clock, data) = (MemoryStore::default(), TestClock::default(), root.path().join("data"));

@@ -45,7 +45,7 @@ impl Site {
         let event =
             json!({"Records": [{"eventSource": "aws:s3", "eventName": "ObjectCreated:Put", "s3": object}]});
         let address = self.with_server(|server| server.http_address);
-        let client = reqwest::Client::builder().no_proxy().tls_built_in_root_certs(false).build().unwrap();
+        let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
         let request = client.post(format!("http://{address}/v1/events/events")).bearer_auth(EVENT_TOKEN);
         request.body(event.to_string()).send().await.unwrap().error_for_status().unwrap();
     }

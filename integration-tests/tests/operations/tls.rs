@@ -128,7 +128,6 @@ async fn a_server_with_a_certificate_takes_tls_only_and_says_so() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_server_that_was_founded_without_accounts_stays_open_and_warns() {
-    stevedore_server::telemetry::install_crypto_provider();
     let root = tempfile::tempdir().unwrap();
     let mut founding = Command::new(server::binary());
     founding.args(["sql", "-e", "SELECT 1", "--data-dir"]).arg(root.path().join("data"));

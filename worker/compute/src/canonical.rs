@@ -1,7 +1,6 @@
 //! The canonical form of floating-point values: `0.0` for both zeros and one positive NaN for all NaNs, at any depth of a
 //! nested value. Arrow compares, sorts and hashes floats by their bits, which for canonical values is the SQL order.
 
-use std::any::Any;
 use std::sync::{Arc, LazyLock};
 
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, make_array};
@@ -25,7 +24,7 @@ pub fn call(value: Expr) -> Expr {
 
 /// The argument of `expr`, if it is such a call.
 pub fn canonical_argument(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
-    let call = expr.as_any().downcast_ref::<ScalarFunctionExpr>()?;
+    let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
     call.args().first().filter(|_| call.name() == CANONICAL)
 }
 
@@ -86,10 +85,6 @@ fn mapped<T: ArrowPrimitiveType>(
 struct Canonical(Signature);
 
 impl ScalarUDFImpl for Canonical {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         CANONICAL
     }

@@ -60,6 +60,7 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
             .or_else(|| subquery(text))
             .or_else(|| ungrouped_column(text))
             .or_else(|| condition(text))
+            .or_else(|| misplaced(text))
             .unwrap_or_else(|| invalid(text)),
         DataFusionError::Configuration(text) => Error::invalid(text.clone()),
         DataFusionError::SchemaError(inner, _) => from_schema(inner),
@@ -271,7 +272,14 @@ fn regular_expression(text: &str) -> Option<Error> {
 
 /// DataFusion reports an expression in an unsupported position with a dump of its tree.
 fn misplaced(text: &str) -> Option<Error> {
-    let expression = text.strip_prefix("Physical plan does not support logical expression ")?;
+    let expression =
+        match ["Window function calls are not allowed in ", "Window function calls cannot be nested"]
+            .iter()
+            .any(|start| text.starts_with(start))
+        {
+            true => "WindowFunction",
+            false => text.strip_prefix("Physical plan does not support logical expression ")?,
+        };
     let kind = match expression.split(['(', ' ', '{']).next()? {
         "WindowFunction" => "window functions",
         "AggregateFunction" => "aggregate functions",

@@ -4,6 +4,7 @@
 //! the rejected rows and [`spec::DecodedBatch`]es that record each row's position in the file. Everything here is synchronous
 //! CPU work that the caller schedules. The crate does no I/O, owns no tasks, and never panics on input.
 
+pub mod arrow_border;
 pub mod arrow_ipc;
 pub mod avro;
 pub(crate) mod batches;

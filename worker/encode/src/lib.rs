@@ -12,6 +12,7 @@ mod bit_packing;
 mod booleans;
 mod byte_arrays;
 mod column;
+mod column_orders;
 mod compress;
 mod consecutive;
 mod delta;
@@ -26,6 +27,7 @@ mod scatter;
 mod workspace;
 
 pub use column::{ColumnWriter, FileLayout, PageOptions, is_compatible, is_text_in_dictionary};
+pub use column_orders::declare_type_defined_orders;
 pub use packer::Packer;
 pub use pages::PendingPage;
 pub use scatter::scatter;

@@ -41,6 +41,6 @@ pub(crate) fn leaf_writers<'a>(
     // The leaf writers come from a dummy file with only this column. Nothing is written to that file.
     let root = Type::group_type_builder("alone").with_fields(vec![stored.clone()]).build()?;
     let file = SerializedFileWriter::new(std::io::sink(), Arc::new(root), Arc::new(properties.build()))?;
-    ArrowRowGroupWriterFactory::new(&file, Arc::new(Schema::new(vec![field.clone()])))
+    ArrowRowGroupWriterFactory::try_new(&file, Arc::new(Schema::new(vec![field.clone()])))?
         .create_column_writers(0)
 }

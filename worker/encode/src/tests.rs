@@ -15,6 +15,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::basic::Encoding;
 use parquet::file::metadata::RowGroupMetaData;
+use parquet::file::statistics::Statistics;
 use proptest::prelude::{ProptestConfig, any, prop_oneof, proptest};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -69,7 +70,20 @@ fn round_trip(batch: &RecordBatch, step: usize, options: PageOptions) -> RowGrou
     for (ours, theirs) in ours.columns().iter().zip(theirs.close().unwrap().row_group(0).columns()) {
         let told = [ours, theirs].map(|chunk| {
             let statistics = chunk.statistics().unwrap();
-            let bounds = (statistics.min_bytes_opt(), statistics.max_bytes_opt());
+            // The library's bounds of floats follow the total order, which has NaN and tells the zeros apart.
+            let numbers = |bounds: [Option<f64>; 2]| {
+                format!(
+                    "{:?}",
+                    bounds.map(|bound| bound.filter(|bound| !bound.is_nan()).map(|bound| bound + 0.0))
+                )
+            };
+            let bounds = match statistics {
+                Statistics::Float(of) => {
+                    numbers([of.min_opt(), of.max_opt()].map(|bound| bound.copied().map(f64::from)))
+                }
+                Statistics::Double(of) => numbers([of.min_opt().copied(), of.max_opt().copied()]),
+                _ => format!("{:?}", [statistics.min_bytes_opt(), statistics.max_bytes_opt()]),
+            };
             (bounds, statistics.null_count_opt(), chunk.unencoded_byte_array_data_bytes().unwrap_or(0))
         });
         assert_eq!(told[0], told[1], "{}", ours.column_path());

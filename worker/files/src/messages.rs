@@ -51,10 +51,10 @@ pub fn owned(batch: &RecordBatch) -> Result<RecordBatch> {
     let copy = |column: &ArrayRef| {
         let data = column.to_data();
         let mut copy = MutableArrayData::new(vec![&data], false, data.len());
-        copy.extend(0, 0, data.len());
-        make_array(copy.freeze())
+        copy.try_extend(0, 0, data.len())?;
+        Ok(make_array(copy.freeze()))
     };
-    let columns = batch.columns().iter().map(copy).collect();
+    let columns = batch.columns().iter().map(copy).collect::<Result<_>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     Ok(RecordBatch::try_new_with_options(batch.schema(), columns, &options)?)
 }

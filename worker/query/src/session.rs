@@ -44,7 +44,6 @@ use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::internal::QueryFacts;
 use stevedore_proto::v1::{QuerySpec, TableScan};
 use stevedore_storage::Stores;
-use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
@@ -55,7 +54,6 @@ use crate::flatten::FlattenPlanner;
 use crate::parameter_types;
 use crate::planning::coercion::time::with_series_tables;
 use crate::planning::coercion::{Coercion, VariantOrder, fit_to_targets, float_variables, settle_round};
-use crate::planning::column_lists::ColumnLists;
 use crate::planning::fields::result_types;
 use crate::planning::float_order::FloatOrder;
 use crate::planning::optimizer::optimizes_scans;
@@ -79,8 +77,6 @@ const RESULT_BATCHES: usize = 2;
 const METADATA_CACHE_BYTES: u64 = 256 << 20;
 /// The number of distinct settings for which a session with registered functions is cached.
 const KEPT_SESSIONS: usize = 16;
-/// How the coordinator renders the AT TIME ZONE of SQL that 0.3.0 stored.
-const LEGACY_AT_TIME_ZONE: &str = "{fn arrow_cast(";
 
 pub struct EngineConfig {
     /// The number of CPU threads and of plan partitions. Normally the number of cores.
@@ -239,6 +235,7 @@ impl QueryEngine {
         let cores = config.cores.max(1);
         let mut session = SessionConfig::new()
             .with_target_partitions(cores)
+            .with_batch_size(batch_rows::DEFAULT_ROWS)
             .with_information_schema(false)
             .with_default_catalog_and_schema(CATALOG, SCHEMA)
             .with_create_default_catalog_and_schema(false);
@@ -246,7 +243,10 @@ impl QueryEngine {
         options.sql_parser.enable_ident_normalization = false;
         options.sql_parser.map_string_types_to_utf8view = false;
         options.sql_parser.parse_float_as_decimal = false;
-        options.execution.batch_size = batch_rows::DEFAULT_ROWS;
+        // Scans that number rows or apply deletes rely on each partition reading its own files.
+        options.execution.enable_file_stream_work_stealing = false;
+        // A smaller table is read in its stored order.
+        options.optimizer.repartition_file_min_size = 10 << 20;
         // Sharing a build side of this size is cheaper than repartitioning both sides by their keys.
         options.optimizer.hash_join_single_partition_threshold = 16 << 20;
         let base = SessionStateBuilder::new()
@@ -284,15 +284,6 @@ impl QueryEngine {
     /// Returns an invalid-input error for an invalid setting.
     pub fn session(&self, settings: &HashMap<String, String>) -> Result<SessionState> {
         (self.sessions)(settings)
-    }
-
-    /// Like [`Self::session`], for planning this SQL.
-    pub fn session_for(&self, sql: &str, settings: &HashMap<String, String>) -> Result<SessionState> {
-        let mut settings = settings.clone();
-        if sql.contains(LEGACY_AT_TIME_ZONE) {
-            PlanOptions { has_legacy_zones: true, ..PlanOptions::default() }.add_to(&mut settings);
-        }
-        self.session(&settings)
     }
 
     /// Bytes of memory that queries hold.
@@ -369,7 +360,7 @@ impl QueryEngine {
         let (reader, stop) = (self.readers.begin(), StopOnDrop(self.guard.begin()));
         let origins = Arc::<Origins>::default();
         let step = analyze(
-            self.session_for(&spec.sql, &spec.settings)?,
+            self.session(&spec.settings)?,
             spec.clone(),
             edit,
             Arc::new(Sources { opened, ..Sources::clone(&self.sources) }),
@@ -472,11 +463,7 @@ fn runtime_env(config: &EngineConfig) -> Result<Arc<RuntimeEnv>> {
 fn sessions(base: SessionState) -> Box<Sessions> {
     let kept: Mutex<Vec<(_, Arc<SessionState>)>> = Mutex::default();
     Box::new(move |settings| {
-        let options = (
-            functions::cast_options(settings)?,
-            optimizes_scans(settings),
-            PlanOptions::from_settings(settings)?.has_legacy_zones,
-        );
+        let options = (functions::cast_options(settings)?, optimizes_scans(settings));
         let known =
             kept.lock().iter().find(|(known, _)| *known == options).map(|(_, state)| Arc::clone(state));
         if let Some(state) = known {
@@ -490,6 +477,26 @@ fn sessions(base: SessionState) -> Box<Sessions> {
     })
 }
 
+/// DataFusion's functions that are not in the dialect. They do not check for overflow, or expose how a query is run.
+const WITHHELD: &[&str] = &[
+    "array_add",
+    "array_avg",
+    "array_compact",
+    "array_normalize",
+    "array_product",
+    "array_scale",
+    "array_subtract",
+    "array_sum",
+    "arrow_field",
+    "arrow_try_cast",
+    "cast_to_type",
+    "file_row_index",
+    "inner_product",
+    "input_file_name",
+    "try_cast_to_type",
+    "with_metadata",
+];
+
 fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Result<SessionState> {
     let options = functions::cast_options(settings)?;
     let ours: Vec<Arc<ScalarUDF>> =
@@ -497,10 +504,9 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
     let flatten = FlattenPlanner::new(&ours)
         .map(Arc::new)
         .ok_or_else(|| Error::internal("the VARIANT functions are not registered"))?;
-    let scalars: Vec<_> =
-        base.scalar_functions().values().cloned().chain(ours).map(functions::bounded).collect();
-    let coercion =
-        Arc::new(Coercion::new(&scalars, options, PlanOptions::from_settings(settings)?.has_legacy_zones));
+    let theirs = base.scalar_functions().values().filter(|function| !WITHHELD.contains(&function.name()));
+    let scalars: Vec<_> = theirs.cloned().chain(ours).map(functions::bounded).collect();
+    let coercion = Arc::new(Coercion::new(&scalars, options));
     let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::clone(&coercion) as _];
     rules.extend(Analyzer::new().rules);
     rules.extend(relational::rules());
@@ -513,7 +519,8 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
             .with_session_id(uuid::Uuid::new_v4().to_string())
             .with_analyzer_rules(rules)
             .with_expr_planners(planners)
-            .with_relation_planners(vec![flatten, coercion, Arc::new(ColumnLists)])
+            .with_relation_planners(vec![flatten, coercion])
+            .with_higher_order_functions(Vec::new())
             .with_scalar_functions(scalars);
     let state = grouping::configure(session).build();
     Ok(functions::list::added_to(with_series_tables(state, &functions::cast_options(settings)?.timezone)))
@@ -531,10 +538,11 @@ pub fn function_names() -> Result<Vec<String>> {
 
 /// Coerces the types of an expression and folds its constants.
 pub fn simplified(state: &SessionState, expr: Expr, schema: &DFSchema, now: DateTime<Utc>) -> Result<Expr> {
-    let context = SimplifyContext::default()
+    let context = SimplifyContext::builder()
         .with_schema(Arc::new(schema.clone()))
         .with_config_options(Arc::clone(state.config_options()))
-        .with_query_execution_start_time(Some(now));
+        .with_query_execution_start_time(Some(now))
+        .build();
     let simplifier = ExprSimplifier::new(context);
     functions::flatten(expr)
         .and_then(|expr| functions::variant::binding::bind(expr.data, schema))

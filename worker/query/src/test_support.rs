@@ -339,7 +339,7 @@ fn parquet_batch(columns: Vec<(i32, &str, ArrayRef)>) -> RecordBatch {
         .iter()
         .map(|(id, name, array)| {
             Field::new(*name, array.data_type().clone(), true)
-                .with_metadata([(FIELD_ID.to_owned(), id.to_string())].into())
+                .with_metadata([(FIELD_ID.to_owned(), id.to_string())])
         })
         .collect();
     let arrays = columns.into_iter().map(|(_, _, array)| array).collect();

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, new_empty_array};
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{ColumnarValue, Expr, SortExpr, Volatility, create_udf};
-use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{NullOrder, SortDirection, TableMetadata, Transform};
 use stevedore_compute::error::to_datafusion;
-use stevedore_files::write::{TransformedField, to_storage};
+use stevedore_files::write::{TransformedField, arrow_schema_of, to_storage};
 use stevedore_types::Result;
 
 /// The id that marks data files as sorted. `None` if the table has no sort order.
@@ -29,7 +28,7 @@ pub(super) fn keys(table: &TableMetadata, rows: &DFSchema) -> Result<Vec<SortExp
         .map(|(place, order)| {
             let field = TransformedField::new(schema, order.source_id, order.transform)?;
             let (qualifier, column) = rows.qualified_field(field.column());
-            let stored = schema_to_arrow_schema(schema)?.field(field.column()).data_type().clone();
+            let stored = arrow_schema_of(schema)?.field(field.column()).data_type().clone();
             let key = move |column: &ArrayRef| field.of(&to_storage(column, &stored)?);
             let key_type = key(&new_empty_array(column.data_type()))?.data_type().clone();
             let evaluate = move |arguments: &[ColumnarValue]| {

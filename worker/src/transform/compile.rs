@@ -52,7 +52,7 @@ impl Transform {
     ) -> Result<Self> {
         let checks = checks::applicable(&rules.checks, request.table)?;
         let checks = Checks::compile(engine, &checks, request.table).await?;
-        let state = engine.session_for(request.sql, request.settings)?;
+        let state = engine.session(request.settings)?;
         let mut cast = functions::cast_options(request.settings)?;
         cast.invalid_json_as_null = request.disable_variant_check;
         let for_defaults = cast.clone();
@@ -174,7 +174,7 @@ fn decoded_columns(outputs: &[Output], spec: &DecodeSpec) -> Option<Vec<Option<u
     let columns = outputs.iter().map(|output| match &output.source {
         OutputSource::Default => Some(None),
         OutputSource::Expression { expr, .. } => {
-            let column = expr.as_any().downcast_ref::<PhysicalColumn>()?.index();
+            let column = expr.downcast_ref::<PhysicalColumn>()?.index();
             let decoded = spec.columns.get(column)?.ty.as_ref()?;
             (*decoded == output.column.ty).then_some(Some(column))
         }

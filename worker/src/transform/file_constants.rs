@@ -1,6 +1,5 @@
 //! Evaluates the parts of an expression that depend only on the file, such as a date in its name, for one row of each batch.
 
-use std::any::Any;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -58,10 +57,6 @@ impl fmt::Display for FileConstant {
 }
 
 impl PhysicalExpr for FileConstant {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn return_field(&self, input: &Schema) -> DfResult<FieldRef> {
         self.0.return_field(input)
     }

@@ -62,7 +62,7 @@ impl InputColumns {
     /// Makes an expression read these columns, by name.
     pub(super) fn bind(&self, expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
         let bound = expr.transform_down(|expr| {
-            let Some(column) = expr.as_any().downcast_ref::<Column>() else {
+            let Some(column) = expr.downcast_ref::<Column>() else {
                 return Ok(Transformed::no(expr));
             };
             let index = self.index_of(column.name()).map_err(to_datafusion)?;

@@ -9,7 +9,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
-use stevedore_encode::{ColumnWriter, FileLayout, PageOptions};
+use stevedore_encode::{ColumnWriter, FileLayout, PageOptions, declare_type_defined_orders};
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, Result};
 
@@ -138,8 +138,10 @@ impl ParquetEncoder {
     pub(super) fn finish(mut self) -> Result<Vec<u8>> {
         self.end_row_group()?;
         let Self { writer, bytes, .. } = self;
-        writer.close().map_err(failed)?;
-        let rest = std::mem::take(&mut *bytes.0.lock());
+        let footer = writer.close().map_err(failed)?;
+        let mut rest = std::mem::take(&mut *bytes.0.lock());
+        declare_type_defined_orders(&mut rest, footer.file_metadata().schema_descr().num_columns())
+            .map_err(failed)?;
         Ok(rest)
     }
 }

@@ -169,7 +169,7 @@ mod tests {
                 if *name != "v" {
                     return field;
                 }
-                field.with_metadata([("ARROW:extension:name".to_owned(), VARIANT.to_owned())].into())
+                field.with_metadata([("ARROW:extension:name".to_owned(), VARIANT.to_owned())])
             })
             .collect();
         RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).unwrap()

@@ -21,7 +21,6 @@ pub use connection::Connection;
 pub use files::CertificateFiles;
 pub use listener::{SecuredListener, ServerTls};
 pub use members::{ClusterTls, Role};
-pub(crate) use provider::provider;
 pub use revoked::{PeerKey, REVOKED_FILE, fingerprint};
 
 /// The ALPN protocol id for gRPC.

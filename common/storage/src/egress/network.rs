@@ -4,7 +4,7 @@
 //! resolved and checked here before the request is sent.
 
 use std::collections::HashMap;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -21,6 +21,12 @@ const NEVER_PROXIED: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.intern
 const CHECKED_FOR: Duration = Duration::from_secs(30);
 
 static NETWORK: OnceLock<Network> = OnceLock::new();
+/// Without those that cannot be parsed, which would fail every client.
+static SYSTEM_AUTHORITIES: LazyLock<Vec<Certificate>> = LazyLock::new(|| {
+    let found = rustls_native_certs::load_native_certs().certs;
+    let usable = found.iter().filter(|der| rustls::RootCertStore::empty().add((*der).clone()).is_ok());
+    usable.filter_map(|der| Certificate::from_der(der).ok()).collect()
+});
 
 /// How this process reaches stores, token services and webhooks.
 #[derive(Default)]
@@ -88,8 +94,10 @@ pub(super) fn certificates(pem: &[u8]) -> Result<Vec<Certificate>> {
 }
 
 pub(super) fn configure(builder: ClientBuilder) -> ClientBuilder {
+    // The library's own way reads the system's CAs for each client, and fails without any, even for plain HTTP.
+    let builder = builder.tls_certs_only(SYSTEM_AUTHORITIES.iter().cloned());
     let Some(network) = NETWORK.get() else { return builder };
-    let builder = network.authorities.iter().cloned().fold(builder, ClientBuilder::add_root_certificate);
+    let builder = builder.tls_certs_merge(network.authorities.iter().cloned());
     match &network.proxy {
         Some((proxy, _)) => builder.proxy(proxy.clone()),
         None => builder,

@@ -50,10 +50,11 @@ impl Api {
             Self::S3 { credentials: Some(credentials), region, requester_pays } => {
                 AwsAuthorizer::new(&*credentials.get_credential().await?, aws_service, region)
                     .with_request_payer(*requester_pays)
-                    .authorize(request, None);
+                    .try_authorize(request, None)?;
             }
             Self::Azure { credentials: Some(credentials), account } => {
-                AzureAuthorizer::new(&*credentials.get_credential().await?, account).authorize(request);
+                AzureAuthorizer::new(&*credentials.get_credential().await?, account)
+                    .try_authorize(request)?;
             }
             Self::Google { credentials: Some(credentials) } => {
                 let bearer = format!("Bearer {}", credentials.get_credential().await?.bearer);

@@ -94,7 +94,7 @@ impl AssumedRole {
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(self.role.request_body().into())
             .map_err(|e| Error::internal(format!("cannot build the STS request: {e}")))?;
-        AwsAuthorizer::new(&base, "sts", &self.region).authorize(&mut request, None);
+        AwsAuthorizer::new(&base, "sts", &self.region).try_authorize(&mut request, None)?;
         Ok(Reply::fetch(&self.client, Service::General, request).await)
     }
 

@@ -185,11 +185,6 @@ impl ObjectBackend {
             Err(error) => Err(self.label.explain(error, name)),
         }
     }
-
-    /// Formats an etag for a conditional request.
-    fn condition(&self, etag: &str) -> String {
-        if self.pages.is_some() { format!("\"{etag}\"") } else { etag.to_owned() }
-    }
 }
 
 /// A gateway to a file system may give one ETag to all the files that were not uploaded through it: zeros, or the MD5 of no bytes.
@@ -446,7 +441,7 @@ struct ObjectFile {
 
 impl ObjectFile {
     fn options(&self, range: Option<Range<u64>>) -> GetOptions {
-        let if_match = self.version.etag.as_deref().map(|etag| self.backend.condition(etag));
+        let if_match = self.version.etag.as_deref().map(|etag| format!("\"{etag}\""));
         GetOptions {
             // Requesting a specific version requires a separate permission.
             version: self.version.version.clone().filter(|_| if_match.is_none()),

@@ -53,7 +53,7 @@ impl RequestSigner {
             Scheme::Aws { credentials, service, region } => {
                 let credential = credentials.get_credential().await.map_err(failed)?;
                 let mut signed: HttpRequest = request.clone().map(Into::into);
-                AwsAuthorizer::new(&credential, service, region).authorize(&mut signed, None);
+                AwsAuthorizer::new(&credential, service, region).try_authorize(&mut signed, None)?;
                 *request.headers_mut() = signed.into_parts().0.headers;
             }
             Scheme::Google(credentials) => {

@@ -60,7 +60,8 @@ impl RegionFollower {
                 request.headers().get("x-amz-content-sha256").and_then(|text| hex::decode(text).ok());
             AwsAuthorizer::new(&keys, "s3", region)
                 .with_sign_payload(digest.is_some())
-                .authorize(&mut request, digest.as_deref());
+                .try_authorize(&mut request, digest.as_deref())
+                .map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         }
         self.inner.execute(request).await
     }

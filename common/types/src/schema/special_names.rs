@@ -29,8 +29,6 @@ pub fn origin_column() -> Column {
 
 /// The names of a result, with `likes` in place of the planner's name for `stats.likes`, and likewise for the fields of an `unnest`.
 /// Where two would be equal, they get their paths, as in `stats__likes`.
-///
-/// Results keep the planner's names, which are released. So this reads them, and serves only new tables and terminals.
 pub fn readable_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let names: Vec<&str> = names.into_iter().collect();
     let paths: Vec<Option<Vec<String>>> = names.iter().map(|name| nested_path(name)).collect();

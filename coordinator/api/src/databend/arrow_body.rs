@@ -16,7 +16,7 @@ pub(super) const ARROW_RESULT_VERSION: u64 = 2;
 
 /// Encodes a page, with the rest of the response in the schema's metadata.
 pub(super) fn encode(head: &Value, fields: &Fields, batches: &[RecordBatch]) -> Result<Vec<u8>> {
-    let metadata = [("response_header".to_owned(), head.to_string())].into();
+    let metadata = [("response_header".to_owned(), head.to_string())];
     let schema = Arc::new(Schema::new_with_metadata(fields.clone(), metadata));
     let mut writer = StreamWriter::try_new(Vec::new(), &schema)?;
     for batch in batches {

@@ -293,7 +293,7 @@ impl Query {
         };
         let schema =
             progress.columns.iter().map(|field| json!({"name": field.name(), "type": type_name(field)}));
-        let mut settings = json!({"timezone": self.style.timezone.name()});
+        let mut settings = json!({"timezone": self.style.timezone.to_string()});
         if self.paging.as_arrow {
             settings["arrow_result_version"] = ARROW_RESULT_VERSION.into();
         }

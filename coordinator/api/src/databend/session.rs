@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use chrono_tz::Tz;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use stevedore_bind::columns::system::CATALOG;
@@ -19,6 +18,7 @@ use stevedore_state::transactions::{self, TransactionPhase};
 use stevedore_state::view::ReadView;
 use stevedore_types::diagnostic::Code;
 use stevedore_types::ids::TransactionId;
+use stevedore_types::zones::{self, Tz};
 use stevedore_types::{Error, Result};
 
 use super::middleware::check_id;
@@ -137,7 +137,7 @@ impl Session {
     }
 
     pub(super) fn timezone(&self) -> Tz {
-        self.client.settings.get("timezone").and_then(|name| name.parse().ok()).unwrap_or(Tz::UTC)
+        self.client.settings.get("timezone").and_then(|name| zones::named(name)).unwrap_or_else(zones::utc)
     }
 
     /// The value of `Set-Cookie`.

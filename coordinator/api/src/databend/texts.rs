@@ -8,9 +8,8 @@ use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Fields, TimestampMicrosecondType};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use chrono::DateTime;
-use chrono_tz::Tz;
 use serde_json::Value;
-use stevedore_types::zone_rules::ZoneRules;
+use stevedore_types::zones::Tz;
 use stevedore_types::{Error, Result};
 
 use super::types::{VARIANT, sent_columns};
@@ -139,7 +138,7 @@ impl TextStyle {
         let instant = DateTime::from_timestamp_micros(micros).ok_or_else(|| {
             Error::bad_data(format!("the timestamp of {micros} microseconds is out of range"))
         })?;
-        let local = instant.with_timezone(&ZoneRules(self.timezone)).fixed_offset();
+        let local = instant.with_timezone(&self.timezone).fixed_offset();
         Ok(local.format("%Y-%m-%d %H:%M:%S%.6f").to_string())
     }
 }

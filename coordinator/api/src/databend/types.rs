@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::compute::{CastOptions, cast_with_options};
-use arrow::datatypes::{DataType, Field, FieldRef, Fields, TimeUnit};
+use arrow::datatypes::{DataType, Field, FieldRef, Fields, Metadata, TimeUnit};
 use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION};
 use stevedore_types::{Error, Result};
 
@@ -30,7 +30,8 @@ pub(super) fn sent_field(field: &Field) -> FieldRef {
         }
         other => (other.clone(), None),
     };
-    let metadata = extension.into_iter().map(|name| ("Extension".to_owned(), name.to_owned())).collect();
+    let metadata: Metadata =
+        extension.into_iter().map(|name| ("Extension".to_owned(), name.to_owned())).collect();
     Arc::new(Field::new(field.name(), data_type, field.is_nullable()).with_metadata(metadata))
 }
 

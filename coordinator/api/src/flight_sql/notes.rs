@@ -69,8 +69,7 @@ impl FlightSql {
             last.truncate(stevedore_state::jobs::MAX_NOTES);
             last.extend(notes.clone());
         });
-        let empty =
-            batches_to_flight_data(schema, vec![RecordBatch::new_empty(schema.clone())]).ok()?.pop()?;
+        let empty = batches_to_flight_data(schema, [&RecordBatch::new_empty(schema.clone())]).ok()?.pop()?;
         Some(empty.with_app_metadata(serde_json::json!({ "notes": notes }).to_string()))
     }
 }

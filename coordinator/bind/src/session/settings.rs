@@ -6,7 +6,7 @@ use stevedore_cluster::null_order;
 use stevedore_jobs::selector::ClientFacts;
 use stevedore_jobs::statement_timeout;
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, Result, scan_optimizations};
+use stevedore_types::{Error, Result, scan_optimizations, zones};
 
 use super::identity::{DATABEND, IDENTIFY_AS};
 use super::tuning::only_tunes;
@@ -31,10 +31,7 @@ pub const SETTINGS: &[Setting] = &[
         default: "UTC",
         description: "the time zone assumed for timestamps that have none (an IANA name)",
         check: |value| {
-            value
-                .parse::<chrono_tz::Tz>()
-                .map(|_| ())
-                .map_err(|_| "an IANA name such as Europe/Paris".to_owned())
+            zones::named(value).map(|_| ()).ok_or_else(|| "an IANA name such as Europe/Paris".to_owned())
         },
     },
     Setting {

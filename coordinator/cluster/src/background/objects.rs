@@ -81,7 +81,7 @@ async fn next_changed_keys<T: DeserializeOwned>(
     loop {
         match events.next().await {
             Some(Event::Applied { event, .. }) => {
-                let Some(written) = Written::from_event(&event) else { continue };
+                let written = Written::from_event(event);
                 let keys = written.topics().filter(|key| collection.contains(key));
                 let keys: BTreeSet<Bytes> = keys.map(Bytes::copy_from_slice).collect();
                 if !keys.is_empty() {

@@ -104,13 +104,13 @@ fn detail_cells(problem: &Problem) -> Html {
     }
 }
 
-/// An integration has no page.
+/// Integrations and views have no page.
 fn object_address(problem: &Problem) -> Option<Url> {
     let database = problem.database.as_deref().unwrap_or_default();
     let name = problem.name.as_str();
     match problem.object_type {
         ObjectType::Coordinator | ObjectType::Worker | ObjectType::Warehouse => Some(url(&["cluster"])),
-        ObjectType::Integration => None,
+        ObjectType::Integration | ObjectType::View => None,
         ObjectType::Stage => Some(url(&["stages", name])),
         ObjectType::Pipe => Some(url(&["pipes", name])),
         ObjectType::Task => Some(url(&["tasks", name])),

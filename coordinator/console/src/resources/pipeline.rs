@@ -55,7 +55,8 @@ fn part_kind(object_type: ObjectType) -> Option<ObjectKind> {
         | ObjectType::Worker
         | ObjectType::Warehouse
         | ObjectType::Integration
-        | ObjectType::Stage => None,
+        | ObjectType::Stage
+        | ObjectType::View => None,
     }
 }
 

@@ -10,6 +10,7 @@ use stevedore_access::row_values::error_of_run;
 use stevedore_bind::columns::statements::TASKS;
 use stevedore_bind::columns::system::TASK_HISTORY;
 use stevedore_bind::execution::Execution;
+use stevedore_bind::legacy;
 use stevedore_bind::results::Value;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_parser::ast::{FunctionArg, GivenName, TableFunction};
@@ -17,13 +18,12 @@ use stevedore_parser::{ColumnValues, mask_signatures};
 use stevedore_scripts::streams::stream_problem;
 use stevedore_scripts::task_loads::NotLoaded;
 use stevedore_scripts::triggers::{why_idle, with_predecessors};
-use stevedore_state::accounts::{Rights, Seen};
+use stevedore_state::accounts::{Rights, Seen, whole};
 use stevedore_state::tasks::{self, Run, RunState, Task};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{TaskId, TaskRun};
-use stevedore_types::zone_rules::ZoneRules;
-use stevedore_types::{Error, Result};
+use stevedore_types::{Error, Result, zones};
 
 use super::Listings;
 use super::like::Like;
@@ -48,6 +48,7 @@ fn settings_text(settings: &BTreeMap<String, String>) -> String {
 
 fn task_row(view: &dyn ReadView, task: &Task, all: &[Task], awaited: &Awaited) -> Vec<Value> {
     let Task { definition, .. } = task;
+    let is_started = task.started && !matches!(legacy::task_suspension(whole(view), task), Ok(Some(_)));
     vec![
         task.created_on_ms.into(),
         task.name.as_str().into(),
@@ -56,7 +57,7 @@ fn task_row(view: &dyn ReadView, task: &Task, all: &[Task], awaited: &Awaited) -
         definition.comment.as_str().into(),
         definition.warehouse.as_str().into(),
         definition.schedule.as_ref().map(ToString::to_string).into(),
-        if task.started { "Started" } else { "Suspended" }.into(),
+        if is_started { "Started" } else { "Suspended" }.into(),
         mask_signatures(&definition.body).into(),
         definition.condition.as_deref().map(mask_signatures).into(),
         definition.after.join(", ").into(),
@@ -217,9 +218,9 @@ pub(crate) fn time_of_text(handle: &StatementHandle, what: &str, text: &str) -> 
         .iter()
         .find_map(|format| NaiveDateTime::parse_from_str(text, format).ok())
         .or_else(|| NaiveDate::parse_from_str(text, "%Y-%m-%d").ok()?.and_hms_opt(0, 0, 0));
-    let zone = handle.settings.get("timezone").and_then(|zone| zone.parse().ok()).unwrap_or(chrono_tz::UTC);
+    let zone = handle.settings.get("timezone").and_then(|zone| zones::named(zone)).unwrap_or_else(zones::utc);
     naive
-        .and_then(|naive| ZoneRules(zone).from_local_datetime(&naive).earliest())
+        .and_then(|naive| zone.from_local_datetime(&naive).earliest())
         .map(|time| time.timestamp_millis())
         .ok_or_else(|| {
             Error::invalid(format!("{what} is '{text}', which is not a valid timestamp"))

@@ -29,7 +29,7 @@ impl Engine {
         if_exists: bool,
         change: &ConstraintChange,
     ) -> Result<Execution> {
-        if change.field_options().and_then(FieldOptions::first_attribute).is_some() {
+        if change.field_options().is_some_and(|options| !options.is_empty()) {
             self.wait_for_column_rewrite(handle, table).await?;
         }
         let name = table;
@@ -97,7 +97,7 @@ impl Engine {
         if create.table.database.as_ref().is_some_and(|database| database.contains('.')) {
             refuse_provisional(field_options)?;
         }
-        if field_options.first_attribute().is_some() {
+        if !field_options.is_empty() {
             let metadata = constraints::add_to_new(new, &create.table.name, Vec::new())?;
             new.properties.extend(
                 field_options

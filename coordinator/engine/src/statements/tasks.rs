@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use stevedore_bind::execution::Execution;
+use stevedore_bind::legacy;
 use stevedore_bind::names::mode_flags;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_bind::session::settings::{self, WAREHOUSE};
@@ -15,6 +16,7 @@ use stevedore_parser::ast::{
     AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule,
 };
 use stevedore_scripts::triggers::has_trigger;
+use stevedore_state::accounts::whole;
 use stevedore_state::command::Command;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, TaskDefinition};
 use stevedore_state::view::ReadView;
@@ -335,6 +337,11 @@ impl Engine {
                 Err(error) if alter.if_exists && error.kind() == ErrorKind::NotFound => return Ok(None),
                 task => task?,
             };
+            if alter.action == AlterTaskAction::Resume
+                && let Some(error) = legacy::task_suspension(whole(view), &task)?
+            {
+                return Err(error);
+            }
             let (definition, started) = altered(view, &task, &alter.action)?;
             if alter.action == AlterTaskAction::Resume && has_trigger(&definition) {
                 task.next_tick_ms = Some(self.replica.now_ms());

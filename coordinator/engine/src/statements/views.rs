@@ -10,6 +10,8 @@ use stevedore_parser::view::select_all;
 use stevedore_state::MAX_COMMAND_BYTES;
 use stevedore_state::catalog::views::{ViewChange, ViewColumn, ViewCommand, ViewDefinition};
 use stevedore_state::command::Command;
+use stevedore_types::plan_options::PlanOptions;
+use stevedore_types::schema::special_names::readable_names;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
@@ -57,7 +59,9 @@ impl Engine {
                 }
             })?
         };
-        let (schema, _, _) = self.query_schema(handle, &query).await?;
+        let mut describing = handle.clone();
+        PlanOptions { keeps_planned_names: true, ..PlanOptions::default() }.add_to(&mut describing.settings);
+        let (schema, _, _) = self.query_schema(&describing, &query).await?;
         let columns = columns_of(&schema, create.columns.as_deref())
             .map_err(|error| error.context(format!("view '{view}'")))?;
         let definition =
@@ -109,8 +113,13 @@ fn columns_of(schema: &Schema, names: Option<&[String]>) -> Result<Vec<ViewColum
         .hint("list all columns or none"));
     }
     let mut columns = Vec::with_capacity(given);
-    for (index, field) in schema.fields().iter().enumerate() {
+    let readable = readable_names(schema.fields().iter().map(|field| field.name().as_str()));
+    for (index, (field, name)) in schema.fields().iter().zip(readable).enumerate() {
         let own = field.name().clone();
+        if own != name {
+            return Err(Error::invalid(format!("the nested field '{name}' has the name of another column"))
+                .hint("give it a distinct name with AS"));
+        }
         let ty =
             SqlType::from_arrow_field(field).map_err(|error| error.context(format!("column '{own}'")))?;
         if let Some(name) = names.and_then(|names| names.get(index)) {
@@ -123,7 +132,7 @@ fn columns_of(schema: &Schema, names: Option<&[String]>) -> Result<Vec<ViewColum
             return Err(Error::invalid(format!("the query returns two columns named '{first}'"))
                 .hint("give them distinct names with AS"));
         }
-        columns.push(ViewColumn { name: own, source: None, ty });
+        columns.push(ViewColumn { name, source: None, ty });
     }
     Ok(columns)
 }

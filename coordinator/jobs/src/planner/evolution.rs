@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, RecordBatch};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use futures::stream::{FuturesOrdered, Stream, StreamExt, TryStreamExt};
 use iceberg::spec::{Schema, TableMetadata};
 use stevedore_cluster::worker_directory::WorkerDirectory;
@@ -350,23 +350,24 @@ async fn ask(
     let batches: Vec<RecordBatch> = batches.try_collect().await?;
     let mut columns = Vec::new();
     for batch in &batches {
-        let texts = |column: usize| {
-            let texts = batch.columns().get(column).and_then(|column| column.as_string_opt::<i32>());
-            texts.ok_or_else(|| {
-                Error::internal("a worker returned the columns of files in an unexpected format")
-            })
+        let unexpected = || Error::internal("a worker returned the columns of files in an unexpected format");
+        let texts = |column| {
+            batch
+                .columns()
+                .get(column)
+                .and_then(|column: &ArrayRef| column.as_string_opt::<i32>())
+                .ok_or_else(unexpected)
         };
-        let (names, types) = (texts(0)?, texts(1)?);
-        // Older workers return neither.
-        let (files, widens) =
-            (texts(2).ok(), batch.columns().get(3).and_then(|column| column.as_boolean_opt()));
+        let (names, types, files) = (texts(0)?, texts(1)?, texts(2)?);
+        let widens =
+            batch.columns().get(3).and_then(|column| column.as_boolean_opt()).ok_or_else(unexpected)?;
         for row in 0..batch.num_rows() {
             let ty = types.is_valid(row).then(|| SqlType::parse(types.value(row))).transpose()?;
             columns.push(FoundColumn {
                 name: names.value(row).to_owned(),
                 ty,
-                file: files.map_or("", |files| files.value(row)).to_owned(),
-                widens: widens.is_some_and(|widens| widens.value(row)),
+                file: files.value(row).to_owned(),
+                widens: widens.value(row),
             });
         }
     }

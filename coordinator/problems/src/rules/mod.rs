@@ -4,6 +4,7 @@
 
 mod copied_directory;
 mod keyed;
+mod outdated_sql;
 mod pipes;
 pub(crate) mod processes;
 mod stages;
@@ -99,6 +100,7 @@ pub(crate) fn apply(facts: &Facts) -> Result<Findings> {
     check.tasks(all_tasks)?;
     check.streams(all_tasks)?;
     check.keyed_tables()?;
+    check.views()?;
     check.load_warnings()?;
     check.webhooks()?;
     check.warehouses()?;

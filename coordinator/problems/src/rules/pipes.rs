@@ -1,5 +1,7 @@
 //! The problems of pipes.
 
+use stevedore_bind::legacy;
+use stevedore_parser::legacy::require_current;
 use stevedore_pipes::fixes::{fixes_of, is_held_for_change};
 use stevedore_pipes::pace::max_listing_interval_ms;
 use stevedore_pipes::pipe_status::{PipeState, WITHHELD, blockers, current_warehouse};
@@ -12,7 +14,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Result, quote};
 
-use super::{Check, NO_WORKERS, PAUSE_LIMIT_MS, SLACK_MS};
+use super::{Check, NO_WORKERS, PAUSE_LIMIT_MS, SLACK_MS, outdated_sql};
 use crate::finding::{Delay, Finding, HOUR_MS, format_duration};
 use crate::problem::ProblemKind;
 use crate::target::Target;
@@ -111,6 +113,14 @@ impl Check<'_> {
                 pending.extend(pipes::files_in_state(self.view, pipe.id, state, UnixMillis::MAX, limit)?);
             }
             let check = PipeCheck { target: Target::from_pipe(&pipe), pipe, progress, pending };
+            if let Err(error) = require_current(&legacy::pipe_definition(self.view, &check.pipe)?.statement) {
+                self.report(check.with_alert(outdated_sql::finding(
+                    &check.target,
+                    ProblemKind::Stalled,
+                    &error,
+                )));
+                continue;
+            }
             if check.pipe.definition.is_paused {
                 self.forgotten_pause(&check);
                 self.paused_failures(&check);

@@ -1,12 +1,13 @@
 //! The problems of tasks.
 
+use stevedore_bind::legacy;
 use stevedore_scripts::streams::stream_problem;
 use stevedore_scripts::triggers::why_blocked;
 use stevedore_state::alerts::Sender;
 use stevedore_state::tasks::{self, RunState, Task};
 use stevedore_types::{ErrorKind, Result};
 
-use super::{Check, NO_WORKERS, SLACK_MS};
+use super::{Check, NO_WORKERS, SLACK_MS, outdated_sql};
 use crate::finding::{Cause, Delay, Finding, format_duration};
 use crate::problem::ProblemKind;
 use crate::target::Target;
@@ -15,7 +16,8 @@ pub(super) const FAILED: &str = "task_failed";
 const CANNOT_RUN: &str = "task_cannot_run";
 const OVERDUE: &str = "task_overdue";
 const STREAM_MISUSED: &str = "stream_misused";
-pub(super) const CODES: &[&str] = &[FAILED, NO_WORKERS, CANNOT_RUN, OVERDUE, STREAM_MISUSED];
+pub(super) const CODES: &[&str] =
+    &[FAILED, NO_WORKERS, CANNOT_RUN, OVERDUE, STREAM_MISUSED, outdated_sql::OUTDATED_SQL];
 
 /// A run may take this many times as long as the slowest successful one among the last `COMPARED_RUNS`.
 const SLOWDOWN_LIMIT: i64 = 3;
@@ -34,6 +36,10 @@ impl Check<'_> {
         let may_have_streams = !self.facts.scope.is_whole || !self.facts.backlogs.is_empty();
         for task in all {
             let target = Target::from_task(task);
+            if let Some(error) = legacy::task_suspension(self.view, task)? {
+                self.report(with_alert(outdated_sql::finding(&target, ProblemKind::Failing, &error), task));
+                continue;
+            }
             self.failed_run(task, &target)?;
             if task.live.is_some() && self.lacks_workers(&task.definition.warehouse) {
                 let finding =

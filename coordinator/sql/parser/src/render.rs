@@ -39,10 +39,6 @@
 //! # Operators
 //! Operands are parenthesised as the generic dialect requires. `DIV`, `//`, `^`, `RLIKE`, `->`, `->>` and `?` become calls.
 //!
-//! # SQL that 0.3.0 stored
-//! Workers of that version ignore these two notations. In `SELECT /*+ 0.3 */`, `*` has the keys of USING and NATURAL where 0.3.0 had
-//! them. A call in ODBC's notation, `{fn nvl(a, b)}`, has the type that it had in 0.3.0.
-//!
 //! # Literals and parameters
 //! String literals are standard SQL (`''` for a quote, no other escapes). Parameters are `$1` … `$n` placeholders, numbered in
 //! the order of their `?`.

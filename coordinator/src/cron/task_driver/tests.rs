@@ -31,7 +31,7 @@ impl Cluster {
         self.sequence += 1;
         let command = Command::Task(command);
         let envelope = Envelope { proposer: "p".into(), sequence: self.sequence, time_ms, command };
-        self.state.apply(&envelope).unwrap().0
+        self.state.apply(&envelope).unwrap()
     }
 
     fn start(&mut self, name: &str, schedule: Schedule, now: i64) {

@@ -17,7 +17,6 @@ use super::{
 };
 use crate::catalog::objects::{DEFAULT_DATABASE, check_name};
 use crate::catalog::views;
-use crate::event::Event;
 use crate::pipes::pipes;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
@@ -32,13 +31,11 @@ const FORGET_BATCH_SIZE: usize = 16;
 
 pub(super) fn put_user(writes: &mut WriteSet<'_>, user: &User) -> Outcome<()> {
     writes.put(keys::user(&user.name), user)?;
-    writes.event(Event::CatalogChanged);
     Ok(())
 }
 
 pub(crate) fn put_role(writes: &mut WriteSet<'_>, role: &Role) -> Outcome<()> {
     writes.put(keys::role(&role.name), role)?;
-    writes.event(Event::CatalogChanged);
     Ok(())
 }
 
@@ -350,7 +347,6 @@ fn remove(writes: &mut WriteSet<'_>, grantee: &Grantee) -> Outcome<()> {
             writes.delete(keys::role(name));
         }
     }
-    writes.event(Event::CatalogChanged);
     Ok(())
 }
 

@@ -9,7 +9,6 @@ use super::define::{check_administrator_left, put_role, put_user};
 use super::{
     BUILT_IN_ROLES, Grant, Grantee, Object, Owned, missing_grantee, role, role_exists, user, with_their_roles,
 };
-use crate::event::Event;
 use crate::keys;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -105,7 +104,6 @@ pub(super) fn grant(
     let mut all = known.map(|grant| grant.privileges).unwrap_or_default();
     all.extend(privileges);
     writes.put(key, &Grant { object: object.clone(), to: to.clone(), privileges: all })?;
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Done)
 }
 
@@ -123,14 +121,12 @@ pub(super) fn revoke(
         true => writes.delete(key),
         false => writes.put(key, &grant)?,
     }
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Done)
 }
 
 pub(super) fn give(writes: &mut WriteSet<'_>, object: &Object, to: &Grantee) -> Outcome<CommandResult> {
     require_grantee(writes, to)?;
     writes.put(keys::owner(object), &Owned { object: object.clone(), by: to.clone() })?;
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Done)
 }
 
@@ -159,7 +155,6 @@ pub(crate) fn exchange(writes: &mut WriteSet<'_>, first: &Object, second: &Objec
             writes.put(key, &Grant { object: object.clone(), ..grant })?;
         }
     }
-    writes.event(Event::CatalogChanged);
     Ok(())
 }
 

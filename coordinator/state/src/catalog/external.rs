@@ -11,7 +11,6 @@ use stevedore_types::{Error, Result};
 
 use super::{Database, Table, objects, tables, vacuum, views};
 use crate::changes::{NewTable, TableChange};
-use crate::event::Event;
 use crate::result::{CommandResult, TableCommitOutcome};
 use crate::view::ReadView;
 use crate::warnings::publish_of_commit;
@@ -210,7 +209,6 @@ fn set_properties(
     database.comment = properties.remove(COMMENT).unwrap_or_default();
     writes.put(keys::database(name), &database)?;
     writes.put(key, &properties)?;
-    writes.event(Event::CatalogChanged);
     Ok(())
 }
 

@@ -16,7 +16,6 @@ use crate::catalog::{
 };
 use crate::changes::StageChange;
 use crate::command::Command;
-use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{external_catalogs, keys, sealing, streams};
@@ -48,7 +47,6 @@ fn put_database(writes: &mut WriteSet<'_>, name: &str, comment: &str) -> Outcome
         Database { id, name: name.to_owned(), comment: comment.to_owned(), created_on_ms: writes.now_ms };
     catalog::directories::assign(writes, name, id)?;
     writes.put(keys::database(name), &database)?;
-    writes.event(Event::CatalogChanged);
     Ok(id)
 }
 
@@ -128,7 +126,6 @@ pub(crate) fn drop_database(
     writes.delete(keys::database_properties(database.id));
     catalog::directories::retire(writes, &database)?;
     writes.delete(keys::database(name));
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })
 }
 
@@ -177,7 +174,6 @@ pub(crate) fn create_connection(
         version,
     };
     writes.put(keys::connection(name), &connection)?;
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Created { id: id.0, created: true })
 }
 
@@ -201,7 +197,6 @@ pub(crate) fn alter_connection(
         keys::connection(name),
         &Connection { params, secrets, version: current.version + 1, ..current },
     )?;
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Done)
 }
 
@@ -247,7 +242,6 @@ pub(crate) fn drop_connection(
     external_catalogs::define::check_connection_unused(writes, name)?;
     crate::event_sources::check_connection_unused(writes, name)?;
     writes.delete(keys::connection(name));
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })
 }
 
@@ -306,7 +300,6 @@ pub(crate) fn create_stage(writes: &mut WriteSet<'_>, command: &Command) -> Outc
     };
     writes.put(keys::stage(name), &stage)?;
     accounts::own(writes, Object::Stage(id))?;
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Created { id: id.0, created: true })
 }
 
@@ -338,7 +331,6 @@ pub(crate) fn alter_stage(
     }
     check_stage_refers(writes, &stage.kind, stage.file_format.as_ref())?;
     writes.put(keys::stage(name), &stage)?;
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Done)
 }
 
@@ -356,7 +348,6 @@ pub(crate) fn drop_stage(writes: &mut WriteSet<'_>, name: &str, if_exists: bool)
         };
     };
     writes.delete(keys::stage(name));
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::StageDropped { stage: Some(stage.id), internal: stage.kind == StageKind::Internal })
 }
 
@@ -393,7 +384,6 @@ pub(crate) fn create_file_format(
     let record =
         NamedFileFormat { id, name: name.to_owned(), format: format.clone(), created_on_ms: writes.now_ms };
     writes.put(keys::file_format(name), &record)?;
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Created { id: id.0, created: true })
 }
 
@@ -410,6 +400,5 @@ pub(crate) fn drop_file_format(
         };
     }
     writes.delete(keys::file_format(name));
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })
 }

@@ -11,7 +11,6 @@ use crate::accounts::{self, Object};
 use crate::catalog::objects::check_name;
 use crate::catalog::{self, Database, Table, views};
 use crate::changes::{NewTable, TableChange, TableChangeKind, TableContents};
-use crate::event::Event;
 use crate::result::{CommandResult, TableCommitOutcome};
 use crate::streams::define::check_no_stream;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
@@ -99,7 +98,6 @@ pub(crate) fn put(writes: &mut WriteSet<'_>, table: &Table) -> Outcome<()> {
     transactions::keep_version(writes, table)?;
     keyed::before_table_change(writes, table)?;
     writes.put(keys::table(table.id), table)?;
-    writes.event(Event::TableChanged { table: table.id });
     Ok(())
 }
 

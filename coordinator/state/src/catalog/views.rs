@@ -13,14 +13,13 @@ use stevedore_types::{Error, Result};
 use super::objects::check_name;
 use super::tables::require_database;
 use crate::accounts::{self, Object};
-use crate::event::Event;
 use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{catalog, keys, streams};
 
 /// The id of a view, never reused. It is distinct from all table ids, because `system.tables` lists both.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ViewId(pub u64);
 
@@ -176,14 +175,12 @@ fn create(
 pub(crate) fn put(writes: &mut WriteSet<'_>, view: &View) -> Outcome<()> {
     writes.put(keys::view_name(view.database, &view.name), &view.id)?;
     writes.put(keys::view(view.id), view)?;
-    writes.event(Event::CatalogChanged);
     Ok(())
 }
 
 pub(crate) fn remove(writes: &mut WriteSet<'_>, view: &View) {
     writes.delete(keys::view_name(view.database, &view.name));
     writes.delete(keys::view(view.id));
-    writes.event(Event::CatalogChanged);
 }
 
 /// Drops every view of a database that is being dropped.

@@ -7,7 +7,6 @@ use super::{
     Channel, EventSource, SourceStatus, event_source, event_sources, source_key, status, status_key,
 };
 use crate::catalog::objects::missing;
-use crate::event::Event;
 use crate::result::CommandResult;
 use crate::tasks::integrations::{Direction, KIND, check_version, claim_name};
 use crate::write_set::{Outcome, WriteSet, refuse};
@@ -85,7 +84,6 @@ fn put(writes: &mut WriteSet<'_>, source: &EventSource) -> Outcome<()> {
             }
         }
     }
-    writes.event(Event::CatalogChanged);
     Ok(writes.put(source_key(&source.name), source)?)
 }
 

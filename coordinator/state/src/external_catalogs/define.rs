@@ -10,7 +10,6 @@ use uuid::Uuid;
 use super::{CONNECTION_NAME, CatalogId, ExternalCatalog, ExternalName, Link, Marker};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::{self, Table, tables};
-use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{jobs, keyed, keys, sealing};
@@ -57,7 +56,6 @@ pub(super) fn create(
     let record = ExternalCatalog { id, name: name.to_owned(), params, secrets, created_on_ms, version };
     writes.put(keys::external_catalog(name), &record)?;
     writes.delete(keys::dropped_catalog(name));
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Created { id: id.0, created: true })
 }
 
@@ -80,7 +78,6 @@ pub(super) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
     }
     writes.delete(keys::external_catalog(name));
     writes.put(keys::dropped_catalog(name), &())?;
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })
 }
 

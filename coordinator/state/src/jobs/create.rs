@@ -6,7 +6,6 @@ use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, SliceIndex};
 
 use crate::changes::NewSlice;
-use crate::event::Event;
 use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec, plan};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
@@ -55,7 +54,6 @@ pub(crate) fn wrong_phase(job: &Job, step: &str) -> Error {
 /// Writes the job's record.
 pub(crate) fn put(writes: &mut WriteSet<'_>, job: &Job) -> Outcome<()> {
     writes.put(keys::job(job.id), job)?;
-    writes.event(Event::JobChanged { job: job.id, phase: job.phase });
     Ok(())
 }
 

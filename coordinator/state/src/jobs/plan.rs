@@ -8,7 +8,6 @@ use stevedore_types::Error;
 use stevedore_types::ids::{Attempt, JobId, SliceIndex, SliceKey};
 
 use crate::changes::NewSlice;
-use crate::event::Event;
 use crate::jobs::create::{put, require, wrong_phase};
 use crate::jobs::file_runs::FileRuns;
 use crate::jobs::{self, FilePart, Job, JobKind, JobPhase, Slice, SliceFile, SliceState, SliceTotals, notes};
@@ -152,7 +151,6 @@ pub(crate) fn put_slice(writes: &mut WriteSet<'_>, key: SliceKey, slice: &Slice)
         }
     }
     writes.put(keys::slice(job, index), slice)?;
-    writes.event(Event::SliceChanged { job, slice: index });
     Ok(())
 }
 

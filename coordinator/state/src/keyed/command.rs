@@ -17,7 +17,6 @@ use crate::alerts::{self, Sender};
 use crate::catalog::objects::missing;
 use crate::catalog::{self, tables};
 use crate::changes::NewTable;
-use crate::event::Event;
 use crate::jobs::JobSpec;
 use crate::level::feature_level;
 use crate::result::CommandResult;
@@ -265,8 +264,6 @@ fn check_options(writes: &mut WriteSet<'_>, options: &KeyedOptions) -> Outcome<(
 fn put(writes: &mut WriteSet<'_>, keyed: &KeyedTable) -> Outcome<()> {
     writes.put(keys::definition(keyed.table), keyed)?;
     writes.put(keys::dependents(keyed.definition.change_table).u64(keyed.table.0), &keyed.table)?;
-    writes.event(Event::CatalogChanged);
-    writes.event(Event::TableChanged { table: keyed.table });
     Ok(())
 }
 
@@ -294,7 +291,5 @@ pub(crate) fn remove(writes: &mut WriteSet<'_>, keyed: &KeyedTable) -> Outcome<(
     alerts::forget(writes, &Sender::KeyedTable(keyed.table))?;
     writes.delete(keys::dependents(keyed.definition.change_table).u64(keyed.table.0));
     writes.delete(crate::keys::stream(keyed.stream));
-    writes.event(Event::CatalogChanged);
-    writes.event(Event::TableChanged { table: keyed.table });
     Ok(())
 }

@@ -8,7 +8,6 @@ use stevedore_types::{Error, Result};
 use super::{KeyedTable, build, keyed_table, keyed_tables_of, keys, record};
 use crate::alerts::{self, Sender};
 use crate::catalog::Table;
-use crate::event::Event;
 use crate::jobs::Job;
 use crate::jobs::end::clipped;
 use crate::keys::read;
@@ -82,7 +81,6 @@ pub(super) fn update(
 ) -> Result<()> {
     let mut status = status(writes.view(), table)?;
     change(&mut status, writes.now_ms);
-    writes.event(Event::TableChanged { table });
     writes.put(keys::status(table), &status)
 }
 

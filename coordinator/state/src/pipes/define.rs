@@ -7,7 +7,6 @@ use super::{Pipe, PipeDefinition, PipeId, Scope, keys, missing_pipe, pipe};
 use crate::accounts::{self, Object};
 use crate::alerts::{self, Sender};
 use crate::catalog::objects::{check_name, missing};
-use crate::event::Event;
 use crate::keys::{read, read_all};
 use crate::level::feature_level;
 use crate::result::CommandResult;
@@ -48,7 +47,6 @@ pub fn definitions_revision(view: &dyn ReadView) -> Result<Option<u64>> {
 }
 
 fn note_change(writes: &mut WriteSet<'_>) -> Result<()> {
-    writes.event(Event::CatalogChanged);
     match definitions_revision(writes.view())? {
         Some(revision) => writes.put(keys::definitions_revision(), &(revision + 1)),
         None => Ok(()),

@@ -8,7 +8,6 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::JobId;
 
 use super::{AlertKind, Baseline, FileState, Pipe, PipeId, keys, pipes};
-use crate::event::Event;
 use crate::keys::read;
 use crate::view::ReadView;
 use crate::write_set::WriteSet;
@@ -205,7 +204,6 @@ impl<'w, 'a> Changes<'w, 'a> {
 
     pub(super) fn finish(mut self) -> Result<()> {
         self.resolve_alerts(None)?;
-        self.writes.event(Event::PipeChanged { pipe: self.pipe.id });
         self.writes.put(keys::progress(self.pipe.id), &self.progress)
     }
 

@@ -16,6 +16,7 @@ fn append(prefix: Key, key: &ProblemKey) -> Key {
         Subject::Stream(id) => prefix.u8(b's').u64(id.0),
         Subject::Table(id) => prefix.u8(b't').u64(id.0),
         Subject::Stage(id) => prefix.u8(b'g').u64(id.0),
+        Subject::View(id) => prefix.u8(b'v').u64(id.0),
     };
     with_subject.text(&key.code)
 }

@@ -23,6 +23,7 @@ pub(crate) use self::command::run;
 pub use self::renames::{FormerName, Takeover, change_table_takeover, former_name, takeover};
 pub(crate) use self::renames::{before_rename, before_swap};
 pub use self::stage_surveys::{StageSurvey, stage_survey, stage_surveys};
+use crate::catalog::views::ViewId;
 use crate::keys::{read, read_all};
 use crate::pipes::PipeId;
 use crate::view::ReadView;
@@ -45,6 +46,8 @@ pub enum Subject {
     Table(TableId),
     /// Feature level 5.
     Stage(StageId),
+    /// Feature level 7.
+    View(ViewId),
 }
 
 /// An object has at most one open problem with each code.

@@ -7,21 +7,18 @@ use super::{NewStream, Stream, StreamMove, stream, streams_of, unmoved};
 use crate::accounts::{self, Object};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::{self, tables};
-use crate::event::Event;
 use crate::keys;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 
 pub(crate) fn put(writes: &mut WriteSet<'_>, stream: &Stream) -> Outcome<()> {
     writes.put(keys::stream(stream.id), stream)?;
-    writes.event(Event::CatalogChanged);
     Ok(())
 }
 
 pub(crate) fn remove(writes: &mut WriteSet<'_>, stream: &Stream) {
     writes.delete(keys::stream(stream.id));
     writes.delete(keys::stream_name(stream.database, &stream.name));
-    writes.event(Event::CatalogChanged);
 }
 
 pub(crate) fn create(

@@ -12,14 +12,12 @@ use crate::accounts::{self, Object};
 use crate::alerts::{self, Sender};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::quoted_name;
-use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{event_sources, keys, sealing, worker_groups};
 
 pub(crate) fn put_task(writes: &mut WriteSet<'_>, task: &Task) -> Outcome<()> {
     writes.put(keys::task(&task.name), task)?;
-    writes.event(Event::TasksChanged);
     Ok(())
 }
 
@@ -114,7 +112,6 @@ pub(crate) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
     writes.delete(keys::task(name));
     interruptions::forget(writes, name)?;
     alerts::forget(writes, &Sender::Task(name.to_owned()))?;
-    writes.event(Event::TasksChanged);
     Ok(CommandResult::Dropped { existed: true })
 }
 

@@ -8,7 +8,6 @@ use crate::accounts::{self, Object};
 use crate::alerts::{AlertOptions, set_options};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::quoted_name;
-use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{event_sources, keyed, keys, pipes, problems, sealing};
@@ -121,7 +120,6 @@ fn put(
     if !enabled {
         problems::forget_delivery_failure(writes, name)?;
     }
-    writes.event(Event::CatalogChanged);
     Ok(())
 }
 
@@ -171,6 +169,5 @@ pub(crate) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
     set_options(writes, name, &AlertOptions::default())?;
     problems::forget_integration(writes, name)?;
     accounts::forget(writes, &Object::Integration(name.to_owned()))?;
-    writes.event(Event::CatalogChanged);
     Ok(CommandResult::Dropped { existed: true })
 }

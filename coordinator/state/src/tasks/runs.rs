@@ -11,7 +11,6 @@ use super::define::put_task;
 use super::{
     Graph, Notification, Run, RunState, Schedule, Task, missing_task, task, task_run, task_runs, tasks,
 };
-use crate::event::Event;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{keys, problems};
@@ -91,7 +90,6 @@ fn index(writes: &mut WriteSet<'_>, run: &Run) -> Outcome<()> {
     writes.put(keys::task_run(run.number), run)?;
     writes.put(keys::run_of_name(&run.name, run.number), &run.number)?;
     writes.put(keys::graph_member(run.graph, run.task), &run.number)?;
-    writes.event(Event::TasksChanged);
     Ok(())
 }
 
@@ -255,7 +253,6 @@ pub(crate) fn end(
         start_followers(writes, &run)?;
     }
     end_in_graph(writes, &run)?;
-    writes.event(Event::TasksChanged);
     Ok(CommandResult::Done)
 }
 

@@ -16,7 +16,7 @@ fn a_retried_proposal_answers_what_it_answered_and_writes_nothing() {
     world.end(job, JobEnding::Cancelled);
     let applied = apply(&world.state, 99, &retried).unwrap();
     assert_eq!(applied.result, CommandResult::Claims(vec![claimed(0)]));
-    assert!(applied.batch.is_empty() && applied.events.is_empty());
+    assert!(applied.batch.is_empty());
 }
 
 #[test]
@@ -30,7 +30,6 @@ fn refusals_are_remembered_too_and_leave_nothing_else() {
     let mut bad = listed("b", 1);
     bad.path = String::new();
     world.refused(Command::ClaimFiles { job, chunk: 0, files: vec![listed("a", 1), bad] });
-    assert!(world.events.is_empty());
     let after: Vec<_> =
         world.state.pairs().filter(|(k, _)| k[0] != b'P').map(|(k, v)| (k.clone(), v.clone())).collect();
     assert_eq!(before, after);
@@ -46,12 +45,12 @@ fn proposals_may_arrive_out_of_order_and_those_below_the_window_are_unknown() {
         comment: String::new(),
     };
     for sequence in [5, 3, 4, 300] {
-        let (result, _) = state.apply(&envelope("p", sequence, create(sequence))).unwrap();
+        let result = state.apply(&envelope("p", sequence, create(sequence))).unwrap();
         assert!(matches!(result, CommandResult::Created { .. }), "{result:?}");
     }
-    let (late, _) = state.apply(&envelope("p", 3, create(3))).unwrap();
+    let late = state.apply(&envelope("p", 3, create(3))).unwrap();
     assert!(matches!(late, CommandResult::Refused(error) if error.kind() == ErrorKind::OutcomeUnknown));
-    let (in_window, _) = state.apply(&envelope("p", 299, create(299))).unwrap();
+    let in_window = state.apply(&envelope("p", 299, create(299))).unwrap();
     assert!(matches!(in_window, CommandResult::Created { .. }));
     let kept = state.scan(b"Pr", None, 1000).unwrap().len();
     assert_eq!(kept, 2, "300 and 299");

@@ -68,17 +68,16 @@ use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, ErrorKind};
 use uuid::Uuid;
 
+use crate::MemoryState;
 use crate::command::*;
 use crate::jobs::*;
 use crate::ledger::LedgerEntry;
 use crate::result::*;
-use crate::{Event, MemoryState};
 
 /// A state that is driven command by command and keeps its log.
 struct World {
     state: MemoryState,
     log: Vec<Envelope>,
-    events: Vec<Event>,
     phases: BTreeMap<JobId, JobPhase>,
     now_ms: i64,
 }
@@ -92,13 +91,7 @@ impl World {
     }
 
     fn blank() -> Self {
-        Self {
-            state: MemoryState::default(),
-            log: Vec::new(),
-            events: Vec::new(),
-            phases: BTreeMap::new(),
-            now_ms: 1_000,
-        }
+        Self { state: MemoryState::default(), log: Vec::new(), phases: BTreeMap::new(), now_ms: 1_000 }
     }
 
     fn run(&mut self, command: Command) -> CommandResult {
@@ -106,17 +99,19 @@ impl World {
         let sequence = u64::try_from(self.log.len()).unwrap();
         let envelope = Envelope { proposer: "p1".into(), sequence, time_ms: self.now_ms, command };
         let envelope = Envelope::decode(&envelope.encode().unwrap()).unwrap();
-        let (result, events) = self.state.apply(&envelope).unwrap();
+        let result = self.state.apply(&envelope).unwrap();
         assert_eq!(CommandResult::decode(&result.encode().unwrap()).unwrap(), result);
-        for event in &events {
-            if let Event::JobChanged { job, phase } = event {
-                let before = self.phases.insert(*job, *phase).unwrap_or(JobPhase::Claiming);
-                assert!(before <= *phase, "job {job} went back from {before:?} to {phase:?}");
-                assert!(!before.is_ended() || before == *phase, "job {job} ended twice");
-            }
+        let known = self.phases.keys().copied();
+        for id in known.chain(crate::jobs::live_jobs(&self.state).unwrap()).collect::<Vec<_>>() {
+            let Some(phase) = crate::jobs::job(&self.state, id).unwrap().map(|job| job.phase) else {
+                self.phases.remove(&id);
+                continue;
+            };
+            let before = self.phases.insert(id, phase).unwrap_or(JobPhase::Claiming);
+            assert!(before <= phase, "job {id} went back from {before:?} to {phase:?}");
+            assert!(!before.is_ended() || before == phase, "job {id} ended twice");
         }
         self.log.push(envelope);
-        self.events = events;
         result
     }
 

@@ -232,11 +232,10 @@ impl Run {
                 let Some(at) = self.world.log.len().checked_sub(usize::from(back) + 1) else { return };
                 let retried = self.world.log[at].clone();
                 let before = self.world.state.clone();
-                let (result, events) = self.world.state.apply(&retried).unwrap();
+                let result = self.world.state.apply(&retried).unwrap();
                 assert!(
                     !matches!(&result, CommandResult::Refused(e) if e.kind() == ErrorKind::OutcomeUnknown)
                 );
-                assert!(events.is_empty());
                 assert!(
                     before.pairs().eq(self.world.state.pairs()),
                     "a retry of {retried:?} changed something"

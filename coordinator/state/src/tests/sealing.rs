@@ -91,7 +91,6 @@ fn each_secret_comes_under_the_new_key_before_the_old_one_is_retired() {
     assert_eq!(world.sealing_keys().older, Vec::<String>::new());
 
     world.ok(use_key("new"));
-    assert_eq!(world.events, [Event::SealingKeysChanged]);
     let begun = world.sealing_keys();
     assert_eq!((begun.key_id.as_str(), begun.older.clone()), ("new", vec!["old".to_owned()]));
     // The rotation is started twice, and the old key is retired too early.

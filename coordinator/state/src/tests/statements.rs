@@ -18,7 +18,7 @@ fn has_table(world: &World) -> bool {
 }
 
 fn apply_as(world: &mut World, proposer: String, command: Command) -> CommandResult {
-    world.state.apply(&Envelope { proposer, sequence: 1, time_ms: world.now_ms, command }).unwrap().0
+    world.state.apply(&Envelope { proposer, sequence: 1, time_ms: world.now_ms, command }).unwrap()
 }
 
 #[test]

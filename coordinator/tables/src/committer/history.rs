@@ -49,27 +49,6 @@ pub struct Moment {
 }
 
 impl Retention {
-    /// The snapshots to expire without thinning. `offsets` are those of the table's streams, each of which needs the snapshots
-    /// after its offset. Snapshots that a tag or branch retains are excluded.
-    pub fn expired(&self, metadata: &TableMetadata, moment: Moment, offsets: &[Option<i64>]) -> Vec<i64> {
-        let read_from = offsets.iter().filter_map(|offset| sequence_of(metadata, *offset)).min();
-        let mut expired = Vec::new();
-        for (index, snapshot, replaced_ms) in newest_first(metadata) {
-            let is_over = |max: usize, age_ms: i64| index >= max || replaced_ms < moment.now_ms - age_ms;
-            let is_held = read_from.is_some_and(|from| snapshot.sequence_number() >= from)
-                && !is_over(self.held(), self.held_ms());
-            if index >= self.at_least.min(self.at_most)
-                && is_over(self.at_most, self.age_ms)
-                && replaced_ms < moment.unread_ms
-                && !is_held
-                && metadata.current_snapshot_id() != Some(snapshot.snapshot_id())
-            {
-                expired.push(snapshot.snapshot_id());
-            }
-        }
-        self.unreferenced(metadata, moment.now_ms, expired)
-    }
-
     pub(super) fn held(&self) -> usize {
         self.at_most.saturating_mul(HELD).max(MIN_HELD)
     }
@@ -305,13 +284,14 @@ mod tests {
         let all_read = Moment { now_ms, unread_ms: now_ms };
         let retention = Retention { age_ms: 12_000, at_least: 2, at_most: 6 };
         // Snapshot n was replaced n + 1 s after the start, so six of them were replaced more than 12 s ago.
-        assert_eq!(sorted(retention.expired(&metadata, all_read, &[])), [1, 2, 3, 4, 5, 6]);
+        assert_eq!(sorted(retention.thinned(&metadata, all_read, &[])), [1, 2, 3, 4, 5, 6]);
         let long = Retention { age_ms: 60_000, ..retention };
-        assert_eq!(sorted(long.expired(&metadata, all_read, &[])), [1, 2, 3, 4]);
+        // The older half of the six that stay is spread over the period.
+        assert_eq!(sorted(long.thinned(&metadata, all_read, &[])), [2, 3, 5, 6]);
         let short = Retention { age_ms: 0, ..retention };
-        assert_eq!(sorted(short.expired(&metadata, all_read, &[])), (1..=8).collect::<Vec<_>>());
+        assert_eq!(sorted(short.thinned(&metadata, all_read, &[])), (1..=8).collect::<Vec<_>>());
         let read = Moment { now_ms, unread_ms: begun_ms + 4_000 };
-        assert_eq!(sorted(short.expired(&metadata, read, &[])), [1, 2]);
+        assert_eq!(sorted(short.thinned(&metadata, read, &[])), [1, 2]);
     }
 
     #[test]
@@ -326,7 +306,7 @@ mod tests {
                 builder.set_ref(name, SnapshotReference::new(head, retention)).unwrap().build().unwrap();
             let one = Retention { age_ms: 0, at_least: 1, at_most: 1 };
             let moment = Moment { now_ms, unread_ms: now_ms };
-            let expired = one.expired(&built.metadata, moment, &[]);
+            let expired = one.thinned(&built.metadata, moment, &[]);
             (1..=10).filter(|id| !expired.contains(id)).collect::<Vec<i64>>()
         };
         let tag = |max_ref_age_ms| SnapshotRetention::Tag { max_ref_age_ms };
@@ -350,14 +330,14 @@ mod tests {
         let now_ms = begun_ms + 20_000;
         let moment = Moment { now_ms, unread_ms: now_ms };
         let none = Retention { age_ms: 0, at_least: 1, at_most: 1 };
-        assert_eq!(sorted(none.expired(&metadata, moment, &[Some(7), Some(9)])), (1..=6).collect::<Vec<_>>());
-        assert!(none.expired(&metadata, moment, &[None]).is_empty());
+        assert_eq!(sorted(none.thinned(&metadata, moment, &[Some(7), Some(9)])), (1..=6).collect::<Vec<_>>());
+        assert!(none.thinned(&metadata, moment, &[None]).is_empty());
         assert!(now_ms <= none.nearly_lost_after_ms(&metadata, Some(7)));
         let late = now_ms + MIN_HELD_MS / 5 * 4;
         assert!(late > none.nearly_lost_after_ms(&metadata, Some(7)));
         assert!(late <= none.nearly_lost_after_ms(&metadata, Some(10)), "nothing is behind it");
         let later = now_ms + MIN_HELD_MS;
-        let expired = none.expired(&metadata, Moment { now_ms: later, unread_ms: later }, &[Some(7)]);
+        let expired = none.thinned(&metadata, Moment { now_ms: later, unread_ms: later }, &[Some(7)]);
         assert_eq!(expired.len(), 9);
     }
 }

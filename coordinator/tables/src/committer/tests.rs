@@ -503,7 +503,7 @@ async fn commits_and_expiry_keep_refs_and_their_files() {
 
     let all = committer.load(&last.metadata_location).await.unwrap();
     let end = Moment { now_ms: all.last_updated_ms() + 1, unread_ms: i64::MAX };
-    let expired = Retention { age_ms: 0, at_least: 1, at_most: 1 }.expired(&all, end, &[]);
+    let expired = Retention { age_ms: 0, at_least: 1, at_most: 1 }.thinned(&all, end, &[]);
     assert_eq!(expired, [id(&replaced), id(&second), id(&first)]);
     // The second step has a gap where the branches parted, so the first snapshot's neighbor is on the other branch.
     let (location, unused) = expire(&last.metadata_location, &[id(&second)]).await;

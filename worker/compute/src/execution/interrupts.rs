@@ -4,7 +4,6 @@
 //! thread. A join whose filter matches nothing returns no batches at all, so it runs on its own thread and its filter checks
 //! too.
 
-use std::any::Any;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -59,7 +58,7 @@ fn with_checked_filter(node: &Plan, control: &Arc<Control>) -> DfResult<Option<P
         let condition = Checked { condition: Arc::clone(filter.expression()), control: Arc::clone(control) };
         JoinFilter::new(Arc::new(condition), filter.column_indices().to_vec(), Arc::clone(filter.schema()))
     };
-    if let Some(join) = node.as_any().downcast_ref::<NestedLoopJoinExec>()
+    if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>()
         && let Some(filter) = join.filter().map(checked)
     {
         let (left, right) = (Arc::clone(join.left()), Arc::clone(join.right()));
@@ -72,7 +71,7 @@ fn with_checked_filter(node: &Plan, control: &Arc<Control>) -> DfResult<Option<P
             projection,
         )?)));
     }
-    let join = node.as_any().downcast_ref::<HashJoinExec>();
+    let join = node.downcast_ref::<HashJoinExec>();
     join.and_then(|join| Some(join.builder().with_filter(Some(checked(join.filter()?))).build_exec()))
         .transpose()
 }
@@ -105,10 +104,6 @@ impl fmt::Display for Checked {
 }
 
 impl PhysicalExpr for Checked {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn data_type(&self, schema: &Schema) -> DfResult<DataType> {
         self.condition.data_type(schema)
     }

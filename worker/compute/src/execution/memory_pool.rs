@@ -39,7 +39,17 @@ impl LendingPool {
     }
 }
 
+impl std::fmt::Display for LendingPool {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
 impl MemoryPool for LendingPool {
+    fn name(&self) -> &str {
+        "lending"
+    }
+
     fn register(&self, consumer: &MemoryConsumer) {
         self.shares.register(consumer);
     }

@@ -13,6 +13,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::unnest::UnnestExec;
 use futures::{StreamExt, stream};
@@ -57,14 +58,15 @@ pub fn with_batch_rows(operator: Plan, rows: usize) -> Plan {
 
 /// Splits the input batches of a join or UNNEST so that it can repeat their values safely. One row may grow to `limit` bytes.
 pub fn with_split_inputs(operator: Plan, limit: usize) -> DfResult<Plan> {
-    let any = operator.as_any();
-    if let Some(unnest) = any.downcast_ref::<UnnestExec>() {
+    if let Some(unnest) = operator.downcast_ref::<UnnestExec>() {
         let lists: Vec<_> =
             unnest.list_column_indices().iter().map(|list| list.index_in_input_schema).collect();
         let input = split(Arc::clone(unnest.input()), move |batch| parts_to_unnest(batch, &lists, limit));
-        return operator.with_new_children(vec![input]);
+        return replace_children_if_necessary(operator, vec![input]);
     }
-    let is_join = any.is::<HashJoinExec>() || any.is::<CrossJoinExec>() || any.is::<NestedLoopJoinExec>();
+    let is_join = operator.is::<HashJoinExec>()
+        || operator.is::<CrossJoinExec>()
+        || operator.is::<NestedLoopJoinExec>();
     let (true, &[build, probe]) = (is_join, operator.children().as_slice()) else { return Ok(operator) };
     // A join reads its whole build side before it probes.
     let widest = Arc::new(AtomicUsize::new(0));
@@ -76,7 +78,7 @@ pub fn with_split_inputs(operator: Plan, limit: usize) -> DfResult<Plan> {
     let probe = split(Arc::clone(probe), move |batch| {
         Ok(equal_parts(batch, max_rows_with_repeated_bytes(widest.load(Ordering::Relaxed))))
     });
-    operator.with_new_children(vec![build, probe])
+    replace_children_if_necessary(operator, vec![build, probe])
 }
 
 /// Splits each batch of an operator into parts with the row counts that `parts` returns.

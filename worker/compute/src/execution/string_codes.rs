@@ -1,6 +1,5 @@
 //! A pair of functions that replace the strings of a column with numbers, and restore them later in the same query.
 
-use std::any::Any;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -103,10 +102,6 @@ struct Conversion {
 }
 
 impl ScalarUDFImpl for Conversion {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         match self.direction {
             Direction::Encode => "__code_of_string",

@@ -26,11 +26,11 @@ const RESULT_BYTES: usize = 8;
 
 /// Replaces such a window operator with one that buffers at most `limit` bytes and fails on a larger partition.
 pub fn by_partition(operator: Plan, limit: usize) -> Plan {
-    if !operator.as_any().is::<WindowAggExec>() {
+    if !operator.is::<WindowAggExec>() {
         return operator;
     }
     wrap(operator, move |operator, partition, context| {
-        let Some(window) = operator.as_any().downcast_ref::<WindowAggExec>() else {
+        let Some(window) = operator.downcast_ref::<WindowAggExec>() else {
             return internal_err!("{} is not a window", operator.name());
         };
         let windows = Windows {

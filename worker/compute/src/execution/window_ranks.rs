@@ -36,7 +36,7 @@ pub fn by_batch(operator: Plan) -> Plan {
 
 /// The operator's input and functions.
 fn rankings(operator: &Plan) -> Option<(&Plan, Vec<Ranking>)> {
-    let window = operator.as_any().downcast_ref::<BoundedWindowAggExec>()?;
+    let window = operator.downcast_ref::<BoundedWindowAggExec>()?;
     let rankings = window.window_expr().iter().map(|call| Ranking::of(&**call)).collect::<Option<_>>()?;
     (window.input_order_mode == InputOrderMode::Sorted).then_some((window.input(), rankings))
 }

@@ -5,12 +5,23 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::common::Statistics;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::metrics::MetricsSet;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs, StatisticsContext};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PhysicalExpr, PlanProperties, replace_children_if_necessary,
+};
 
 pub type Plan = Arc<dyn ExecutionPlan>;
+
+pub type ExpressionVisitor<'a> = &'a mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DfResult<TreeNodeRecursion>;
+
+/// The estimates for all partitions of an operator.
+pub fn statistics_of(operator: &Plan) -> DfResult<Arc<Statistics>> {
+    StatisticsContext::new().compute(operator.as_ref(), &StatisticsArgs::new())
+}
 
 type Execute = dyn Fn(&Plan, usize, Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> + Send + Sync;
 
@@ -54,10 +65,6 @@ impl ExecutionPlan for WrappedExec {
         self.operator.name()
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn properties(&self) -> &Arc<PlanProperties> {
         self.operator.properties()
     }
@@ -67,7 +74,7 @@ impl ExecutionPlan for WrappedExec {
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> DfResult<Plan> {
-        Ok(self.around(Arc::clone(&self.operator).with_new_children(children)?))
+        Ok(self.around(replace_children_if_necessary(Arc::clone(&self.operator), children)?))
     }
 
     fn reset_state(self: Arc<Self>) -> DfResult<Plan> {
@@ -82,8 +89,20 @@ impl ExecutionPlan for WrappedExec {
         self.operator.metrics()
     }
 
-    fn partition_statistics(&self, partition: Option<usize>) -> DfResult<Statistics> {
-        self.operator.partition_statistics(partition)
+    fn apply_expressions(&self, visit: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        self.operator.apply_expressions(visit)
+    }
+
+    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
+        self.operator.child_stats_requests(partition)
+    }
+
+    fn statistics_from_inputs(
+        &self,
+        inputs: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> DfResult<Arc<Statistics>> {
+        self.operator.statistics_from_inputs(inputs, args)
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {

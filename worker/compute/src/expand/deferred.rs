@@ -3,12 +3,11 @@
 //! `outcome(attempt(x))` equals `x`. An attempt stores the value or the error of each row, and its outcome fails only for the rows
 //! that reach it. An attempt is planned like any other call, and must be [compiled] before it runs.
 
-use std::any::Any;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray, StructArray};
-use arrow::datatypes::{DataType, Field, FieldRef, Fields, SchemaRef};
+use arrow::datatypes::{DataType, Field, FieldRef, Fields, Metadata, SchemaRef};
 use datafusion::common::{DFSchema, internal_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::execution_props::ExecutionProps;
@@ -62,7 +61,7 @@ pub fn compiled(expr: Expr, schema: &DFSchema, properties: &ExecutionProps) -> D
     });
     let input = DFSchema::new_with_metadata(fields.collect(), schema.metadata().clone())?;
     let compiled = Compiled {
-        expr: create_physical_expr(value, &input, properties)?,
+        expr: create_physical_expr(value, &input, properties, &Default::default())?,
         input: Arc::clone(input.inner()),
         result: expr.to_field(schema)?.1,
     };
@@ -182,10 +181,6 @@ struct Deferred {
 }
 
 impl ScalarUDFImpl for Deferred {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         match self.step {
             Step::Attempt => ATTEMPT,
@@ -203,7 +198,7 @@ impl ScalarUDFImpl for Deferred {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {
-        let (ty, metadata) = match (&self.step, args.arg_fields) {
+        let (ty, metadata): (_, Metadata) = match (&self.step, args.arg_fields) {
             (Step::Compiled(compiled), _) => return Ok(Arc::clone(&compiled.result)),
             (Step::Attempt, [value]) => {
                 let metadata =

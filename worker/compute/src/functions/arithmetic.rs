@@ -1,6 +1,5 @@
 //! Division, except for the `/` of decimals, which is in [`super::checked`].
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};
@@ -120,10 +119,6 @@ fn error_of(error: ArrowError) -> Error {
 }
 
 impl ScalarUDFImpl for Division {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         match self.quotient {
             Quotient::Double => DIVIDE,

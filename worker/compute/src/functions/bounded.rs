@@ -5,7 +5,6 @@
 //! results would exceed [`RESULT_BYTES`] for the current rows. The size may be overestimated, but only by assuming the maximum
 //! size of a character or element. The same wrapper hides the errors of some functions about their output's order.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray};
@@ -33,10 +32,6 @@ const RESULT_BYTES: usize = 8 * DecodeSpec::BATCH_BYTES;
 /// The size of a list element, excluding variable-length data.
 const ELEMENT_BYTES: usize = 8;
 const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
-/// In DataFusion 53, `output_ordering` of these fails unless the argument's range is known, and with it `ORDER BY sqrt(x)` over
-/// several partitions: "does not satisfy order requirements".
-const FAIL_TO_STATE_ORDER: [&str; 10] =
-    ["abs", "acos", "acosh", "asin", "atanh", "cosh", "ln", "log10", "log2", "sqrt"];
 
 /// Estimates the size of the results for the current rows.
 type SizeEstimator = fn(&Arguments<'_>) -> DfResult<usize>;
@@ -51,7 +46,6 @@ pub fn bounded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
         "array_replace_all" => replaced_elements,
         "array_to_string" => joined,
         "range" | "generate_series" => series,
-        name if FAIL_TO_STATE_ORDER.contains(&name) => |_| Ok(0),
         _ => return function,
     };
     Arc::new(ScalarUDF::new_from_impl(Bounded { function, weigh }))
@@ -273,10 +267,6 @@ impl std::hash::Hash for Bounded {
 }
 
 impl ScalarUDFImpl for Bounded {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.function.name()
     }

@@ -8,7 +8,6 @@ mod field_cast;
 mod field_format;
 mod value_format;
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
@@ -79,7 +78,7 @@ pub(super) fn functions(options: &CastOptions) -> Vec<ScalarUDF> {
 
 fn as_cast(function: &ScalarUDF, arguments: usize) -> Option<&CastFunction> {
     let function = super::dates::without_format(function).filter(|_| arguments == 1).unwrap_or(function);
-    function.inner().as_any().downcast_ref()
+    function.inner().downcast_ref()
 }
 
 /// The type that a call casts to, or `None` if it is not a cast.
@@ -169,10 +168,6 @@ impl CastFunction {
 }
 
 impl ScalarUDFImpl for CastFunction {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         &self.name
     }

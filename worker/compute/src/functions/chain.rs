@@ -3,7 +3,6 @@
 //! Whenever DataFusion needs the type of a call, it renders the name of every call below it. Each pass over nested calls
 //! therefore takes time that is cubic in their number.
 
-use std::any::Any;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -135,10 +134,6 @@ impl Chain {
 }
 
 impl ScalarUDFImpl for Chain {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         "__arithmetic"
     }

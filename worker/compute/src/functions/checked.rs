@@ -5,7 +5,6 @@
 //! is signed or the operation subtracts. For decimals it is DataFusion's. DataFusion still handles all other types (dates,
 //! intervals, floating point). The planner's typing pass replaces the operators with these functions.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray};
@@ -383,10 +382,6 @@ fn digits<T: DecimalType + ArrowPrimitiveType>(
 }
 
 impl ScalarUDFImpl for Checked {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.operation.name()
     }

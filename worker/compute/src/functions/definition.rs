@@ -5,7 +5,6 @@
 //! the value. Takes a table of definitions and a statement's settings, and returns functions to register. A bad row is
 //! [reported](crate::row_errors). A `try_` function returns NULL for it instead.
 
-use std::any::Any;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -226,7 +225,7 @@ impl Inputs<'_> {
 /// without a `Definition`.
 pub fn argument_cast(function: &ScalarUDF, index: usize) -> Option<(SqlType, bool)> {
     let function = super::dates::with_format(function).unwrap_or(function);
-    let Function { definition, .. } = function.inner().as_any().downcast_ref()?;
+    let Function { definition, .. } = function.inner().downcast_ref()?;
     Some((definition.kind(index).target(&SqlType::String)?, definition.lenient))
 }
 
@@ -335,10 +334,6 @@ impl Hash for Function {
 }
 
 impl ScalarUDFImpl for Function {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.definition.name
     }

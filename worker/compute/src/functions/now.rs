@@ -1,6 +1,5 @@
 //! `now()`: the statement's start time, in UTC microseconds like every TIMESTAMP.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, TimeUnit};
@@ -33,10 +32,6 @@ fn timestamp(micros: i64) -> ScalarValue {
 }
 
 impl ScalarUDFImpl for Now {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         "now"
     }

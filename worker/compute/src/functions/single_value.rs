@@ -4,7 +4,6 @@
 //! value is arbitrary if the flag is set. The aggregate never fails: the reader of the struct decides whether a second row
 //! matters.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{
@@ -36,10 +35,6 @@ impl Default for SingleValue {
 }
 
 impl AggregateUDFImpl for SingleValue {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         "__single_value"
     }
@@ -179,18 +174,10 @@ impl GroupsAccumulator for Groups {
         self.add(&values[0], rows)
     }
 
-    fn merge_batch(
-        &mut self,
-        values: &[ArrayRef],
-        groups: &[usize],
-        filter: Option<&BooleanArray>,
-        total: usize,
-    ) -> DfResult<()> {
+    fn merge_batch(&mut self, values: &[ArrayRef], groups: &[usize], total: usize) -> DfResult<()> {
         self.resize(total);
         let counts = values[1].as_primitive::<UInt8Type>().values();
-        let rows = groups.iter().zip(counts).enumerate();
-        let rows = rows.map(|(row, (group, count))| (*group, if passes(filter, row) { *count } else { 0 }));
-        self.add(&values[0], rows)
+        self.add(&values[0], groups.iter().copied().zip(counts.iter().copied()))
     }
 
     fn evaluate(&mut self, which: EmitTo) -> DfResult<ArrayRef> {
@@ -209,10 +196,6 @@ impl GroupsAccumulator for Groups {
     ) -> DfResult<Vec<ArrayRef>> {
         let rows = (0..values[0].len()).map(|row| u8::from(passes(filter, row)));
         Ok(vec![Arc::clone(&values[0]), Arc::new(UInt8Array::from_iter_values(rows))])
-    }
-
-    fn supports_convert_to_state(&self) -> bool {
-        true
     }
 
     fn size(&self) -> usize {

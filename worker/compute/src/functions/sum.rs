@@ -1,7 +1,6 @@
 //! Overflow-checked `sum` for integers and decimals. DataFusion's `sum` wraps around. Intermediate BIGINT sums must not
 //! overflow either. DataFusion still sums floating-point numbers and durations.
 
-use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,10 +45,6 @@ macro_rules! checked_or {
 }
 
 impl AggregateUDFImpl for CheckedSum {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.of_others.name()
     }
@@ -217,14 +212,8 @@ impl<T: ArrowPrimitiveType + Send> GroupsAccumulator for Totals<T> {
         self.check()
     }
 
-    fn merge_batch(
-        &mut self,
-        values: &[ArrayRef],
-        groups: &[usize],
-        filter: Option<&BooleanArray>,
-        total: usize,
-    ) -> DfResult<()> {
-        self.sums.merge_batch(values, groups, filter, total)?;
+    fn merge_batch(&mut self, values: &[ArrayRef], groups: &[usize], total: usize) -> DfResult<()> {
+        self.sums.merge_batch(values, groups, total)?;
         self.check()
     }
 
@@ -242,10 +231,6 @@ impl<T: ArrowPrimitiveType + Send> GroupsAccumulator for Totals<T> {
         filter: Option<&BooleanArray>,
     ) -> DfResult<Vec<ArrayRef>> {
         self.sums.convert_to_state(values, filter)
-    }
-
-    fn supports_convert_to_state(&self) -> bool {
-        self.sums.supports_convert_to_state()
     }
 
     fn size(&self) -> usize {

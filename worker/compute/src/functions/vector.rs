@@ -1,6 +1,5 @@
 //! `cosine_distance`, `l1_distance` and `l2_distance` for VECTOR columns, arrays and strings like `[1,2]`.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Float32Array};
@@ -72,10 +71,6 @@ fn vectors(value: &ColumnarValue) -> Result<ArrayRef> {
 }
 
 impl ScalarUDFImpl for DistanceFunction {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.name
     }

@@ -2,9 +2,9 @@
 //!
 //! - CASE evaluates each branch on a filtered batch, so the batch gets a column with the original row indexes.
 //! - AND and OR may evaluate their right side for rows that the left side has decided. Those rows must not fail.
+//! - IN skips its later items only if every row of the batch has a match. It becomes OR.
 //! - `%` of integers does not report its zero divisors.
 
-use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use datafusion::common::utils::take_function_args;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ColumnarValue, Operator};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, Column};
+use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, Column, InListExpr, NotExpr};
 use datafusion::physical_expr::utils::collect_columns;
 
 use super::collector;
@@ -28,11 +28,17 @@ type Expr = Arc<dyn PhysicalExpr>;
 const ROW: &str = "__row";
 
 pub(super) fn needs_rewrite(expr: &Expr) -> bool {
-    expr.exists(|expr| Ok(expr.as_any().is::<CaseExpr>() || operator(expr).is_some())).unwrap_or(true)
+    expr.exists(|expr| Ok(expr.is::<CaseExpr>() || operator(expr).is_some() || computed_list(expr).is_some()))
+        .unwrap_or(true)
+}
+
+fn computed_list(expr: &Expr) -> Option<&InListExpr> {
+    expr.downcast_ref::<InListExpr>()
+        .filter(|test| test.list().iter().any(|item| !item.children().is_empty()))
 }
 
 fn operator(expr: &Expr) -> Option<(Kind, &BinaryExpr)> {
-    let binary = expr.as_any().downcast_ref::<BinaryExpr>()?;
+    let binary = expr.downcast_ref::<BinaryExpr>()?;
     match binary.op() {
         Operator::And => Some((Kind::And, binary)),
         Operator::Or => Some((Kind::Or, binary)),
@@ -46,7 +52,7 @@ pub(super) fn rewrite(expr: &Expr, batch: &RecordBatch) -> DfResult<(Expr, Recor
     let mut used: Vec<usize> = collect_columns(expr).iter().map(Column::index).collect();
     used.sort_unstable();
     let batch = with_row_indexes(&batch.project(&used)?)?;
-    let rewritten = Arc::clone(expr).transform_up(|expr| match expr.as_any().downcast_ref::<Column>() {
+    let rewritten = Arc::clone(expr).transform_up(|expr| match expr.downcast_ref::<Column>() {
         Some(column) => {
             let index = used.partition_point(|index| *index < column.index());
             Ok(Transformed::yes(Arc::new(Column::new(column.name(), index)) as Expr))
@@ -70,9 +76,18 @@ fn rewrite_node(expr: Expr, schema: &Schema) -> DfResult<Expr> {
         true => Arc::clone(value),
         false => node(Kind::Branch, value, Arc::new(Column::new(ROW, schema.fields().len() - 1)) as Expr),
     };
-    if expr.as_any().is::<CaseExpr>() {
+    if expr.is::<CaseExpr>() {
         let branches = expr.children().into_iter().map(branch).collect();
         return expr.with_new_children(branches);
+    }
+    if let Some(test) = computed_list(&expr) {
+        let equals =
+            |item| Arc::new(BinaryExpr::new(Arc::clone(test.expr()), Operator::Eq, Arc::clone(item))) as Expr;
+        let any =
+            test.list().iter().map(equals).reduce(|earlier, next| node(Kind::Or, &earlier, branch(&next)));
+        return Ok(any.map_or(Arc::clone(&expr), |any| {
+            if test.negated() { Arc::new(NotExpr::new(any)) } else { any }
+        }));
     }
     Ok(match operator(&expr) {
         Some((kind @ (Kind::And | Kind::Or), binary)) => node(kind, binary.left(), branch(binary.right())),
@@ -124,10 +139,6 @@ impl fmt::Display for Node {
 }
 
 impl PhysicalExpr for Node {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn return_field(&self, schema: &Schema) -> DfResult<FieldRef> {
         Ok(Arc::new(Field::clone(&*self.operands[0].return_field(schema)?).with_nullable(true)))
     }

@@ -111,7 +111,10 @@ pub(super) fn schema(schema: ipc::Schema<'_>) -> Result<SchemaRef> {
     if schema.fields().is_none() {
         return Err(damaged(part, "it has no fields"));
     }
-    let schema = guarded(|| part.to_owned(), || Ok(ipc::convert::fb_to_schema(schema)))?;
+    let schema = guarded(
+        || part.to_owned(),
+        || ipc::convert::try_fb_to_schema(schema).map_err(|error| damaged(part, error)),
+    )?;
     if schema.flattened_fields().len() > MAX_FIELDS {
         return Err(Error::exhausted(format!("the Arrow data has more than {MAX_FIELDS} columns")));
     }

@@ -107,7 +107,7 @@ fn estimate_size(array: &dyn Array, row: usize, enough: u64) -> u64 {
         }
         DataType::FixedSizeList(_, length) => {
             let list = array.as_fixed_size_list();
-            let start = list.value_offset(row) as usize;
+            let start = list.value_offset_at(row);
             items(list.values().as_ref(), start..start + length.unsigned_abs() as usize)
         }
         DataType::Struct(_) => {

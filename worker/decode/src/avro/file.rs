@@ -4,7 +4,7 @@ use std::io::Read;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
-use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, FieldRef, Metadata, Schema, SchemaRef};
 use arrow_avro::reader::{Reader, ReaderBuilder};
 use stevedore_types::error::{Error, Result};
 use stevedore_types::file_format::FileFormat;
@@ -225,12 +225,12 @@ fn with_markers(field: &Field) -> Field {
     };
     let marked = field.metadata().contains_key(UUID_MARK);
     let extension = marked.then(|| (EXTENSION_NAME.to_owned(), UUID_EXTENSION.to_owned()));
-    let scale = field.metadata().get_key_value(WIDE_DECIMAL_SCALE);
-    let scale = scale.map(|(key, scale)| (key.clone(), scale.clone()));
+    let scale =
+        field.metadata().get(WIDE_DECIMAL_SCALE).map(|scale| (WIDE_DECIMAL_SCALE.to_owned(), scale.clone()));
     let conversion = Conversion::from_field(field).map(|found| (found.attribute().to_owned(), String::new()));
     // Drop the library's own metadata, which nothing uses.
     Field::new(field.name(), data_type, field.is_nullable())
-        .with_metadata(extension.into_iter().chain(scale).chain(conversion).collect())
+        .with_metadata(extension.into_iter().chain(scale).chain(conversion).collect::<Metadata>())
 }
 
 /// Yields the batches of a group of blocks, in order. Stops after an error.

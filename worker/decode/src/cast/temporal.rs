@@ -14,7 +14,6 @@ use arrow::datatypes::{
 use chrono::{DateTime, Offset, TimeZone};
 use stevedore_types::error::Result;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::zone_rules::ZoneRules;
 
 use super::{Env, Reject, arrow_cast, numeric, wrong_layout};
 use crate::parse::datetime::{DAYS, INSTANTS, OUT_OF_YEARS, Zone};
@@ -44,9 +43,7 @@ pub fn utc_to_local(micros: i64, zone: Zone) -> i64 {
         Zone::Fixed(seconds) => seconds,
         // Zone rules are unknown beyond chrono's range of years, so use UTC there.
         Zone::Named(zone) => match DateTime::from_timestamp_micros(micros) {
-            Some(instant) => {
-                ZoneRules(zone).offset_from_utc_datetime(&instant.naive_utc()).fix().local_minus_utc()
-            }
+            Some(instant) => zone.offset_from_utc_datetime(&instant.naive_utc()).fix().local_minus_utc(),
             None => 0,
         },
     };

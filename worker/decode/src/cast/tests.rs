@@ -386,7 +386,7 @@ fn other_layouts_are_unpacked() {
         ["ok", "!the bytes are not UTF-8"]
     );
     let uuid: ArrayRef = Arc::new(FixedSizeBinaryArray::try_from_iter([[0x11u8; 16]].iter()).unwrap());
-    let field = field_of(&uuid).with_metadata([("ARROW:extension:name".into(), "arrow.uuid".into())].into());
+    let field = field_of(&uuid).with_metadata([("ARROW:extension:name", "arrow.uuid")]);
     assert_eq!(
         rows_with(&uuid, &field, "VARCHAR", &CastOptions::default()),
         ["11111111-1111-1111-1111-111111111111"]

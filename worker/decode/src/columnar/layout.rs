@@ -32,7 +32,7 @@ pub(crate) fn normalized_field(field: &Field) -> Field {
         DataType::Union(..) => {
             let json = (EXTENSION_NAME.to_owned(), JSON_EXTENSION.to_owned());
             // A union has no NULLs of its own, but its members do.
-            return Field::new(field.name(), DataType::Utf8, true).with_metadata([json].into());
+            return Field::new(field.name(), DataType::Utf8, true).with_metadata([json]);
         }
         other => other.clone(),
     };

@@ -17,6 +17,7 @@ use super::ranges::{Fetched, Noted, WithFooter};
 use super::stripe::StripeDecoder;
 use super::tail::OrcMetadata;
 use super::timezone::{WriterZone, split_zone};
+use crate::arrow_border::schema_from_older;
 use crate::binding::columns_for_old_hive;
 use crate::columnar::{ColumnPlan, FileColumn, NANOSECONDS_AS, columns_in_sql, guarded, map_fields};
 use crate::spec::DecodeSpec;
@@ -231,7 +232,7 @@ pub fn columns(metadata: &OrcMetadata) -> Result<Vec<FileColumn>> {
         || "the schema of the ORC file".into(),
         || {
             let options = ArrowSchemaOptions::new().with_timestamp_precision(TimestampPrecision::Microsecond);
-            let schema = root.create_arrow_schema_with_options(&HashMap::new(), options);
+            let schema = schema_from_older(&root.create_arrow_schema_with_options(&HashMap::new(), options))?;
             let columns = schema
                 .fields()
                 .iter()

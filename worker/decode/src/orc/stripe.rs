@@ -18,6 +18,7 @@ use super::lengths::{Lengths, sum_within};
 use super::ranges::Fetched;
 use super::timezone::WriterZone;
 use super::{decimals, short_decimals};
+use crate::arrow_border::{batch_from_older, schema_to_older};
 use crate::columnar::{PartRows, change_leaves, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 
@@ -65,7 +66,8 @@ impl StripeDecoder {
                         Some(_) => short_decimals::schema_with_integers(&file.raw),
                         None => file.raw.clone(),
                     };
-                    NaiveStripeDecoder::new(stripe, schema, rows).map_err(|error| damaged(&task, &error))
+                    NaiveStripeDecoder::new(stripe, schema_to_older(&schema)?, rows)
+                        .map_err(|error| damaged(&task, &error))
                 },
             )?;
             Some(reader)
@@ -85,7 +87,7 @@ impl StripeDecoder {
                     || part(task),
                     || reader.next().transpose().map_err(|error| damaged(task, &error)),
                 )?;
-                match batch {
+                match batch.as_ref().map(batch_from_older).transpose()? {
                     Some(mut batch)
                         if (1..=left).contains(&(batch.num_rows() as u64))
                             && batch.num_columns() == self.file.columns.read.len() =>

@@ -54,6 +54,7 @@ fn people() -> RecordBatch {
 
 fn write(batch: &RecordBatch, stripe_bytes: usize) -> Bytes {
     let mut bytes = Vec::new();
+    let batch = &crate::arrow_border::batch_to_older(batch).unwrap();
     let builder = ArrowWriterBuilder::new(&mut bytes, batch.schema()).with_stripe_byte_size(stripe_bytes);
     let mut writer = builder.try_build().unwrap();
     writer.write(batch).unwrap();

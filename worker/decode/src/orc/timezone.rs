@@ -5,10 +5,9 @@
 //! mean time. So the library gets a footer that names UTC, and this module converts the times.
 
 use bytes::Bytes;
-use chrono::{DateTime, NaiveDateTime, Offset, TimeDelta, TimeZone};
-use chrono_tz::{OffsetComponents, Tz};
+use chrono::{DateTime, NaiveDateTime, Offset, TimeZone};
 use orc_rust::compression::Compression;
-use stevedore_types::zone_rules::ZoneRules;
+use stevedore_types::zones::{self, Tz};
 
 use super::message::{field, write_bytes};
 use super::postscript::{plain, stored};
@@ -32,7 +31,7 @@ const TODAY: [i64; 2] = [1_736_899_200, 1_752_537_600];
 /// The footer or the time zone is invalid.
 pub(super) fn split_zone(footer: &Bytes, codec: Option<Compression>) -> Result<(Bytes, Tz), String> {
     let plain = plain(footer, codec, MAX_FOOTER)?;
-    let mut zone = Tz::UTC;
+    let mut zone = zones::utc();
     let mut patched = Vec::with_capacity(plain.len());
     let mut rest = &plain[..];
     while !rest.is_empty() {
@@ -48,7 +47,7 @@ pub(super) fn split_zone(footer: &Bytes, codec: Option<Compression>) -> Result<(
 }
 
 fn zone_named(name: &str) -> Result<Tz, String> {
-    let zone = name.parse().ok().or_else(|| iana_name(name)?.parse().ok());
+    let zone = zones::named(iana_name(name).unwrap_or(name));
     zone.ok_or_else(|| format!("its time zone '{}' is unknown", crate::errors::cut(name)))
 }
 
@@ -98,7 +97,7 @@ fn is_offset(name: &str) -> bool {
 /// A time zone as the writer of a stripe sees it. Offsets are in seconds.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WriterZone {
-    rules: ZoneRules,
+    rules: Tz,
     offset_at_orc_epoch: i64,
     /// Before 1900, Java uses today's standard time.
     offset_before_1900: Option<i64>,
@@ -107,13 +106,12 @@ pub(super) struct WriterZone {
 impl WriterZone {
     /// Returns `None` for UTC, whose times the library has already decoded.
     pub(super) fn of(zone: Tz, is_of_java: bool) -> Option<Self> {
-        if zone == Tz::UTC {
+        if zone.to_string() == "UTC" {
             return None;
         }
-        let rules = ZoneRules(zone);
-        let offset_at_orc_epoch = offset_at(rules, ORC_EPOCH);
+        let offset_at_orc_epoch = offset_at(zone, ORC_EPOCH);
         Some(Self {
-            rules,
+            rules: zone,
             offset_at_orc_epoch,
             offset_before_1900: is_of_java.then(|| standard_offset(zone)),
         })
@@ -138,15 +136,14 @@ impl WriterZone {
 }
 
 /// Any offset will do for an instant outside chrono's range, because the cast rejects its row.
-fn offset_at(rules: ZoneRules, instant: i64) -> i64 {
+fn offset_at(rules: Tz, instant: i64) -> i64 {
     let utc = DateTime::from_timestamp(instant, 0).map_or(NaiveDateTime::MAX, |time| time.naive_utc());
     rules.offset_from_utc_datetime(&utc).fix().local_minus_utc().into()
 }
 
 fn standard_offset(zone: Tz) -> i64 {
-    let times = TODAY.iter().filter_map(|seconds| zone.timestamp_opt(*seconds, 0).single());
-    let offsets = times.map(|time| time.offset().base_utc_offset());
-    offsets.min().unwrap_or_else(TimeDelta::zero).num_seconds()
+    let [january, july] = TODAY.map(|instant| offset_at(zone, instant));
+    january.min(july)
 }
 
 #[cfg(test)]
@@ -164,14 +161,15 @@ mod tests {
     #[test]
     fn the_library_gets_utc_instead_of_any_zone() {
         for (name, zone) in [
-            ("UTC", Tz::UTC),
-            ("America/Los_Angeles", Tz::America__Los_Angeles),
-            ("EST5EDT", Tz::EST5EDT),
-            ("GMT+08:00", Tz::UTC),
-            ("PST", Tz::America__Los_Angeles),
-            ("", Tz::UTC),
+            ("UTC", "UTC"),
+            ("America/Los_Angeles", "America/Los_Angeles"),
+            ("EST5EDT", "EST5EDT"),
+            ("GMT+08:00", "UTC"),
+            ("PST", "America/Los_Angeles"),
+            ("", "UTC"),
         ] {
-            assert_eq!(split_zone(&footer(name), None), Ok((footer("UTC"), zone)), "{name}");
+            let (patched, found) = split_zone(&footer(name), None).unwrap();
+            assert_eq!((patched, &*found.to_string()), (footer("UTC"), zone), "{name}");
         }
         let error = split_zone(&footer("Moon/Sea"), None).unwrap_err();
         assert_eq!(error, "its time zone 'Moon/Sea' is unknown");
@@ -185,14 +183,14 @@ mod tests {
     #[test]
     fn only_java_has_the_offset_of_today_before_1900() {
         for (zone, is_of_java, decoded, local) in [
-            (Tz::America__Los_Angeles, true, "1800-01-01 00:00:00", "1800-01-01 00:00:00"),
-            (Tz::America__Los_Angeles, false, "1800-01-01 00:00:00", "1800-01-01 00:07:02"),
-            (Tz::America__Los_Angeles, true, "1890-01-01 00:00:00", "1890-01-01 00:00:00"),
-            (Tz::America__Los_Angeles, true, "1919-07-01 00:00:00", "1919-07-01 01:00:00"),
+            ("America/Los_Angeles", true, "1800-01-01 00:00:00", "1800-01-01 00:00:00"),
+            ("America/Los_Angeles", false, "1800-01-01 00:00:00", "1800-01-01 00:07:02"),
+            ("America/Los_Angeles", true, "1890-01-01 00:00:00", "1890-01-01 00:00:00"),
+            ("America/Los_Angeles", true, "1919-07-01 00:00:00", "1919-07-01 01:00:00"),
             // 2015 began in summer there.
-            (Tz::Australia__Sydney, true, "1800-01-01 01:00:00", "1800-01-01 00:00:00"),
+            ("Australia/Sydney", true, "1800-01-01 01:00:00", "1800-01-01 00:00:00"),
         ] {
-            let writer = WriterZone::of(zone, is_of_java).unwrap();
+            let writer = WriterZone::of(zones::named(zone).unwrap(), is_of_java).unwrap();
             assert_eq!(writer.local(at(decoded)), at(local), "{zone} {decoded}");
         }
     }
@@ -200,19 +198,23 @@ mod tests {
     #[test]
     fn fractions_lose_their_second_where_1970_begins_for_the_writer() {
         for (zone, decoded, local) in [
-            (Tz::America__Los_Angeles, "1969-12-31 12:00:00.5", "1969-12-31 12:00:00.5"),
-            (Tz::America__Los_Angeles, "1969-12-31 20:00:00.5", "1969-12-31 20:00:01.5"),
-            (Tz::America__Los_Angeles, "1969-12-31 20:00:00.0005", "1969-12-31 20:00:00.0005"),
-            (Tz::Asia__Tokyo, "1970-01-01 05:00:01.5", "1970-01-01 05:00:00.5"),
-            (Tz::Asia__Tokyo, "1970-01-01 12:00:00.5", "1970-01-01 12:00:00.5"),
+            ("America/Los_Angeles", "1969-12-31 12:00:00.5", "1969-12-31 12:00:00.5"),
+            ("America/Los_Angeles", "1969-12-31 20:00:00.5", "1969-12-31 20:00:01.5"),
+            ("America/Los_Angeles", "1969-12-31 20:00:00.0005", "1969-12-31 20:00:00.0005"),
+            ("Asia/Tokyo", "1970-01-01 05:00:01.5", "1970-01-01 05:00:00.5"),
+            ("Asia/Tokyo", "1970-01-01 12:00:00.5", "1970-01-01 12:00:00.5"),
         ] {
-            assert_eq!(WriterZone::of(zone, true).unwrap().local(at(decoded)), at(local), "{zone} {decoded}");
+            assert_eq!(
+                WriterZone::of(zones::named(zone).unwrap(), true).unwrap().local(at(decoded)),
+                at(local),
+                "{zone} {decoded}"
+            );
         }
     }
 
     #[test]
     fn the_largest_stored_values_stay_out_of_range() {
-        let writer = WriterZone::of(Tz::Asia__Tokyo, false).unwrap();
+        let writer = WriterZone::of(zones::named("Asia/Tokyo").unwrap(), false).unwrap();
         for seconds in [i64::MIN, i64::MAX] {
             let local = writer.local(i128::from(seconds) * NANOSECONDS);
             assert!(local.abs() > at("9999-12-31 23:59:59"), "{seconds}");

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use ::parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 use ::parquet::arrow::arrow_reader::{RowSelection, RowSelector};
 use ::parquet::basic::{ColumnOrder, Type as PhysicalType};
+use ::parquet::file::metadata::page_index::PageIndexBuilder;
 use ::parquet::file::metadata::{ColumnIndexBuilder, OffsetIndexBuilder, RowGroupMetaData};
 use ::parquet::schema::types::{SchemaDescriptor, Type};
 use arrow::array::{Array, ArrayRef, BooleanArray, Scalar, UInt32Array, UInt64Array};
@@ -141,13 +142,22 @@ impl<'a> Comparable<'a> {
         let mut offsets = OffsetIndexBuilder::new();
         for (page, only_nulls) in bounds.only_nulls.iter().enumerate() {
             let nulls = bounds.nulls.as_ref().map_or(0, |nulls| nulls[page]);
-            index.append(*only_nulls, bounds.least[page].to_vec(), bounds.greatest[page].to_vec(), nulls);
+            index.append(
+                *only_nulls,
+                bounds.least[page].to_vec(),
+                bounds.greatest[page].to_vec(),
+                nulls,
+                None,
+            );
             offsets.append_row_count(i64::try_from(pages.rows(page)?).ok()?);
             offsets.append_offset_and_size(0, 0);
         }
-        let (index, offsets) = (vec![vec![index.build().ok()?]], vec![vec![offsets.build()]]);
-        let least = self.settle(&converter.data_page_mins(&index, &offsets, &[0]).ok()?)?;
-        let greatest = self.settle(&converter.data_page_maxes(&index, &offsets, &[0]).ok()?)?;
+        let mut both = PageIndexBuilder::try_new(1, 1).ok()?;
+        both.try_put_column_index(index.build().ok()?, 0, 0).ok()?;
+        both.try_put_offset_index(offsets.build(), 0, 0).ok()?;
+        let both = both.try_build().ok()?;
+        let least = self.settle(&converter.data_page_mins(&both, &[0]).ok()?)?;
+        let greatest = self.settle(&converter.data_page_maxes(&both, &[0]).ok()?)?;
         let nulls: UInt64Array = (0..bounds.only_nulls.len())
             .map(|page| match &bounds.nulls {
                 _ if self.has_null_if() => None,

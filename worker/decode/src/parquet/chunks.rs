@@ -70,15 +70,6 @@ impl GroupBytes {
         Self { place: self.place.clone(), quirks }
     }
 
-    /// Returns a whole chunk, if it is in memory and needs no workarounds.
-    pub(super) fn held(&self, chunk: &ColumnChunkMetaData) -> Option<Bytes> {
-        if matches!(self.place, ChunkLocation::Store(_)) || self.quirks != PageQuirks::default() {
-            return None;
-        }
-        let (start, length) = chunk.byte_range();
-        self.get_bytes(start, length.try_into().ok()?).ok()
-    }
-
     /// Returns a repaired header for the page at `start`, if it needs repair.
     fn repaired_header(&self, start: u64) -> Option<Bytes> {
         let head = match &self.place {

@@ -223,7 +223,7 @@ fn mark(field: Field, parquet: &SchemaDescriptor, leaf: usize) -> Field {
         _ => return field,
     };
     let mut metadata = field.metadata().clone();
-    metadata.insert(EXTENSION_NAME.into(), extension.into());
+    metadata.insert(EXTENSION_NAME, extension);
     field.with_metadata(metadata)
 }
 
@@ -250,7 +250,7 @@ fn mark_variants(field: &Field, leaf: &mut usize, variants: &[Range<usize>]) -> 
     let is_group = matches!(&nested, DataType::Struct(fields) if fields.len() > 1);
     let mut metadata = field.metadata().clone();
     if is_group && variants.contains(&(first..*leaf)) {
-        metadata.insert(EXTENSION_NAME.into(), VARIANT_EXTENSION.into());
+        metadata.insert(EXTENSION_NAME, VARIANT_EXTENSION);
     }
     field.clone().with_data_type(nested).with_metadata(metadata)
 }

@@ -17,7 +17,6 @@
 mod batch_memory;
 mod bit_packing;
 mod bounds;
-mod chunk_pages;
 mod chunks;
 mod columns;
 mod deltas;
@@ -28,7 +27,6 @@ mod footer;
 mod footer_shape;
 mod int96;
 mod joined;
-mod mini_blocks;
 mod page_headers;
 mod page_index;
 mod passthrough;

@@ -12,14 +12,13 @@ use ::parquet::basic::Encoding;
 use ::parquet::column::page::{Page, PageIterator, PageMetadata, PageReader};
 use ::parquet::errors::{ParquetError, Result};
 use ::parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
+use ::parquet::file::serialized_reader::SerializedPageReader;
 use ::parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, Type};
 use arrow::datatypes::Fields;
 
 use super::batch_memory::{BatchMeter, LeafSize};
-use super::chunk_pages::chunk_pages;
 use super::chunks::GroupBytes;
 use super::file::ParquetFile;
-use super::mini_blocks::make_skippable;
 use super::page_index::{LeafPages, PageIndex};
 use super::runs::count_zeros;
 use super::value_counts::{self, split_levels};
@@ -89,7 +88,7 @@ impl ParquetFile {
         let parquet = SchemaDescriptor::new(Arc::new(parquet));
         let levels =
             parquet_to_arrow_field_levels(&parquet, ProjectionMask::all(), Some(&Fields::from(fields)))?;
-        let groups = Groups { file: self, groups, leaves: &leaves, meter, skips_rows: rows.is_some() };
+        let groups = Groups { file: self, groups, leaves: &leaves, meter };
         ParquetRecordBatchReader::try_new_with_row_groups(&levels, &groups, batch_rows, rows.cloned())
     }
 }
@@ -105,7 +104,6 @@ struct Groups<'a> {
     /// The leaves of the columns, in order.
     leaves: &'a [usize],
     meter: &'a Arc<BatchMeter>,
-    skips_rows: bool,
 }
 
 impl Groups<'_> {
@@ -117,7 +115,6 @@ impl Groups<'_> {
         let mut pages = CheckedPages::new(chunk, &group.bytes, rows, located, weight)?;
         pages.left = self.file.quirks.ends_by_values.then(|| chunk.num_values());
         pages.rows_left = (self.groups.len() > 1).then_some(rows as u64);
-        pages.skips_rows = self.skips_rows;
         Ok(pages)
     }
 }
@@ -162,7 +159,7 @@ impl PageIterator for Chunks {}
 
 /// The pages of a chunk. Each one is checked and its memory is estimated.
 struct CheckedPages {
-    pages: Box<dyn PageReader>,
+    pages: SerializedPageReader<GroupBytes>,
     column: ColumnDescPtr,
     located: Option<Located>,
     weight: LeafSize,
@@ -170,8 +167,6 @@ struct CheckedPages {
     left: Option<i64>,
     /// The number of remaining rows, if this is one of several chunks. The library would take missing rows from the next chunk.
     rows_left: Option<u64>,
-    /// Whether the library may skip values within a page.
-    skips_rows: bool,
 }
 
 /// Pages that were located through an index.
@@ -192,21 +187,13 @@ impl CheckedPages {
         weight: LeafSize,
     ) -> Result<Self> {
         let locations = located.map(|pages| pages.locations().to_vec());
-        let pages = chunk_pages(chunk, bytes, rows, locations)?;
+        let pages = SerializedPageReader::new(Arc::new(bytes.clone()), chunk, rows, locations)?;
         let located = located.map(|pages| Located {
             dictionary: pages.dictionary(chunk).is_some(),
             pages: Arc::clone(pages),
             next: 0,
         });
-        Ok(Self {
-            pages,
-            column: chunk.column_descr_ptr(),
-            located,
-            weight,
-            left: None,
-            rows_left: None,
-            skips_rows: false,
-        })
+        Ok(Self { pages, column: chunk.column_descr_ptr(), located, weight, left: None, rows_left: None })
     }
 
     /// Whether the remaining bytes are past the chunk's last page.
@@ -292,16 +279,14 @@ impl PageReader for CheckedPages {
         }
         let page = self.pages.get_next_page()?;
         self.take_rows(page.as_ref())?;
-        let Some(mut page) = page else { return Ok(None) };
+        let Some(page) = page else { return Ok(None) };
         if page.is_data_page() {
             self.take_values(page.num_values() as usize);
         }
         self.check_located(&page)?;
         value_counts::check(&page, &self.column).map_err(ParquetError::General)?;
         self.weight.add(&page, &self.column)?;
-        if self.skips_rows {
-            make_skippable(&mut page, &self.column);
-        }
+
         Ok(Some(page))
     }
 

@@ -29,7 +29,7 @@ impl Counts {
         match (leaf.physical_type(), leaf.logical_type_ref(), leaf.converted_type()) {
             (PhysicalType::INT96, ..) => Self::Unknown,
             (_, Some(LogicalType::Date), _) | (_, None, ConvertedType::DATE) => Self::PerDay(1),
-            (_, Some(LogicalType::Timestamp { unit, .. }), _) => match unit {
+            (_, Some(LogicalType::Timestamp(timestamp)), _) => match timestamp.unit {
                 TimeUnit::MILLIS => MILLIS,
                 TimeUnit::MICROS => MICROS,
                 TimeUnit::NANOS => Self::Nothing,

@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 use chrono::{Offset, TimeZone};
-use stevedore_types::zone_rules::ZoneRules;
+use stevedore_types::zones::{self, Tz};
 use stevedore_types::{Error, Result as AnyResult};
 
 use super::decimal::Digits;
@@ -33,14 +33,28 @@ pub(crate) const DAYS: Range<i32> = -719_162..2_932_897;
 pub(crate) const INSTANTS: Range<i64> = DAYS.start as i64 * MICROS_PER_DAY..DAYS.end as i64 * MICROS_PER_DAY;
 
 /// The time zone for values that specify none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub enum Zone {
     Utc,
     /// An offset in seconds east of UTC.
     Fixed(i32),
     /// A zone whose offset changes over time.
-    Named(chrono_tz::Tz),
+    Named(Tz),
 }
+
+impl PartialEq for Zone {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Utc, Self::Utc) => true,
+            (Self::Fixed(one), Self::Fixed(other)) => one == other,
+            (Self::Named(one), Self::Named(other)) => one.to_string() == other.to_string(),
+            _ => false,
+        }
+    }
+}
+
+impl Eq for Zone {}
 
 impl Zone {
     /// Looks up a zone by its IANA name, or parses an offset (`+08:00`).
@@ -54,14 +68,10 @@ impl Zone {
         if let Some(seconds) = offset(name.as_bytes()) {
             return Ok(if seconds == 0 { Self::Utc } else { Self::Fixed(seconds) });
         }
-        chrono_tz::TZ_VARIANTS
-            .iter()
-            .find(|zone| zone.name().eq_ignore_ascii_case(name))
-            .map(|zone| Self::Named(*zone))
-            .ok_or_else(|| {
-                Error::invalid(format!("setting timezone is '{name}', which is not a valid time zone"))
-                    .hint("use an IANA name such as 'Europe/Berlin' or an offset such as '+08:00'")
-            })
+        zones::named(name).map(Self::Named).ok_or_else(|| {
+            Error::invalid(format!("setting timezone is '{name}', which is not a valid time zone"))
+                .hint("use an IANA name such as 'Europe/Berlin' or an offset such as '+08:00'")
+        })
     }
 
     /// Converts a local time to an instant, in microseconds. A skipped time uses the offset before the transition. A repeated
@@ -80,16 +90,16 @@ impl Zone {
     pub(crate) fn has_local_time(self, local: i64) -> bool {
         let Self::Named(zone) = self else { return true };
         chrono::DateTime::from_timestamp_micros(local)
-            .is_none_or(|at| ZoneRules(zone).offset_from_local_datetime(&at.naive_utc()).earliest().is_some())
+            .is_none_or(|at| zone.offset_from_local_datetime(&at.naive_utc()).earliest().is_some())
     }
 }
 
-fn named_offset(zone: chrono_tz::Tz, local: i64) -> i32 {
+fn named_offset(zone: Tz, local: i64) -> i32 {
     // No transition has ever skipped more than a day.
     for back in [0, 3 * 3600, 25 * 3600] {
         let at = local - back * MICROS_PER_SECOND;
         if let Some(at) = chrono::DateTime::from_timestamp_micros(at)
-            && let Some(offset) = ZoneRules(zone).offset_from_local_datetime(&at.naive_utc()).earliest()
+            && let Some(offset) = zone.offset_from_local_datetime(&at.naive_utc()).earliest()
         {
             return offset.fix().local_minus_utc();
         }

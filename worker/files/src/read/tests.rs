@@ -13,6 +13,7 @@ use arrow_avro::writer::AvroWriter;
 use orc_rust::ArrowWriterBuilder;
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
+use stevedore_decode::arrow_border::batch_to_older;
 use stevedore_decode::spec::{ColumnSource, OutputColumn};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::sql_type::SqlType;
@@ -449,7 +450,8 @@ fn orc_file(rows: i64, stripe_bytes: usize) -> Vec<u8> {
     let b = Arc::new(Int64Array::from_iter_values((0..rows).map(|n| n.wrapping_mul(0x1E37_79B9_7F4A_7C15))));
     let batch = RecordBatch::try_new(Arc::clone(&schema), vec![a, b]).unwrap();
     let mut out = Vec::new();
-    let builder = ArrowWriterBuilder::new(&mut out, schema).with_stripe_byte_size(stripe_bytes);
+    let batch = batch_to_older(&batch).unwrap();
+    let builder = ArrowWriterBuilder::new(&mut out, batch.schema()).with_stripe_byte_size(stripe_bytes);
     let mut writer = builder.try_build().unwrap();
     writer.write(&batch).unwrap();
     writer.close().unwrap();

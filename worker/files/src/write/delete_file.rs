@@ -57,7 +57,7 @@ pub(super) async fn write(
 fn encode(mut rows: DeletedRows, encoding: Encoding) -> parquet::errors::Result<(Vec<u8>, u64)> {
     let field = |field: &NestedField, ty| {
         Field::new(&field.name, ty, false)
-            .with_metadata([(PARQUET_FIELD_ID_META_KEY.to_owned(), field.id.to_string())].into())
+            .with_metadata([(PARQUET_FIELD_ID_META_KEY.to_owned(), field.id.to_string())])
     };
     let (path, position) = (delete_file_path_field(), delete_file_pos_field());
     let schema = Arc::new(Schema::new(vec![field(path, DataType::Utf8), field(position, DataType::Int64)]));

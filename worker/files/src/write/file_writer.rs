@@ -16,6 +16,7 @@ use parquet::file::metadata::{FileMetaData, KeyValue, ParquetMetaData, ParquetMe
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use stevedore_decode::parquet::{EncodedRowGroup, RowGroupColumn};
+use stevedore_encode::declare_type_defined_orders;
 use stevedore_iceberg::row_source::{FOOTER_KEY, SegmentMap};
 use stevedore_proto::v1::{EncodedEnd, lane_output};
 use stevedore_types::{Error, Result};
@@ -496,6 +497,7 @@ fn write_footer(
     let footer = if unlisted_columns { unlist(footer)? } else { footer };
     let mut bytes = Vec::new();
     ParquetMetaDataWriter::new(&mut bytes, &footer).finish()?;
+    declare_type_defined_orders(&mut bytes, footer.file_metadata().schema_descr().num_columns())?;
     parquet.write_all(&bytes)?;
     parquet.flush()?;
     Ok(footer)

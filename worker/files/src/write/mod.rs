@@ -38,21 +38,17 @@ use async_trait::async_trait;
 pub use delete_file::DeletedRows;
 pub use encode::Encoders;
 pub use encoded_file::EncodedFile;
-pub use file_names::FileNames;
-pub use file_names::is_written_by_worker;
+pub use file_names::{FileNames, is_written_by_worker};
 pub use partition_buffer::PartitionBuffer;
 pub use partition_values::TransformedField;
 pub use spill::Drained;
-pub use split::Partitions;
-pub use split::Splitter;
+pub use split::{Partitions, Splitter};
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_iceberg::row_source::SegmentRegistry;
 use stevedore_types::{Error, Result};
-pub use storage_arrays::foreign_types;
-pub use storage_arrays::to_storage;
-pub use table_layout::TableLayout;
-pub use table_writer::FileOptions;
-pub use table_writer::{TableWriter, WriteTarget};
+pub use storage_arrays::{foreign_types, to_storage};
+pub use table_layout::{TableLayout, arrow_schema_of};
+pub use table_writer::{FileOptions, TableWriter, WriteTarget};
 pub use upload::send_to_holder;
 
 /// A data file that is durable but not yet in any snapshot.

@@ -57,7 +57,7 @@ fn with_iceberg_types(node: &TypePtr, schema: &Schema) -> Result<TypePtr, Parque
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use iceberg::arrow::schema_to_arrow_schema;
+    use crate::write::arrow_schema_of;
     use iceberg::spec::{ListType, NestedField};
 
     use super::*;
@@ -70,7 +70,7 @@ mod tests {
             NestedField::optional(2, "nested", iceberg::spec::Type::List(list)),
         ];
         let schema = Schema::builder().with_fields(fields.map(Arc::new)).build().unwrap();
-        let stored = parquet_schema(&schema, &schema_to_arrow_schema(&schema).unwrap()).unwrap();
+        let stored = parquet_schema(&schema, &arrow_schema_of(&schema).unwrap()).unwrap();
         let [flat, nested] = [(0, 1, 0), (1, 3, 3)].map(|(index, id, levels)| {
             let leaf = stored.column(index);
             assert_eq!((leaf.self_type().get_basic_info().id(), leaf.max_def_level()), (id, levels));
@@ -89,7 +89,7 @@ mod tests {
                 10..=18 => (PhysicalType::INT64, 0),
                 _ => (PhysicalType::FIXED_LEN_BYTE_ARRAY, (1..=16).find(fits).unwrap()),
             };
-            let annotation = LogicalType::Decimal { scale: 1, precision: precision as i32 };
+            let annotation = LogicalType::decimal(1, precision as i32);
             assert_eq!(
                 stored_as(PrimitiveType::Decimal { precision, scale: 1 }),
                 (physical, length, Some(annotation))

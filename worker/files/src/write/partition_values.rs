@@ -23,6 +23,7 @@ use iceberg::spec::{
     Transform, Type,
 };
 use iceberg::transform::{BoxedTransformFunction, create_transform_function};
+use stevedore_decode::arrow_border::through_older;
 use stevedore_iceberg::partitioning::check_transform;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
@@ -192,7 +193,7 @@ impl TransformedField {
                     values.map(|value| value.map(|value| &value[..cut(value)])).collect::<LargeBinaryArray>(),
                 )
             }
-            _ => self.function.transform(column.clone())?,
+            _ => through_older(column, |values| Ok(self.function.transform(values)?))?,
         })
     }
 
@@ -253,8 +254,8 @@ impl TransformedField {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use crate::write::arrow_schema_of;
     use arrow::array::{Decimal128Array, Int64Array, StructArray, TimestampMicrosecondArray};
-    use iceberg::arrow::schema_to_arrow_schema;
     use iceberg::spec::NestedField;
 
     use super::*;
@@ -268,7 +269,7 @@ mod tests {
         let schema = Schema::builder().with_fields([column]).build().unwrap();
         let spec = PartitionSpec::builder(schema.clone()).add_partition_field("c", "p", transform).unwrap();
         let (partitions, part_of) = PartitionValues::new(&schema, &spec.build().unwrap())?
-            .of(&[RecordBatch::try_new(Arc::new(schema_to_arrow_schema(&schema).unwrap()), vec![values])?])?;
+            .of(&[RecordBatch::try_new(arrow_schema_of(&schema).unwrap(), vec![values])?])?;
         let rows = |part| part_of[0].iter().filter(|of| **of == part).count();
         Ok((0..).zip(partitions).map(|(part, partition)| (partition[0].clone(), rows(part))).collect())
     }
@@ -317,7 +318,7 @@ mod tests {
         let schema = Schema::builder().with_fields([column]).build().unwrap();
         let spec =
             PartitionSpec::builder(schema.clone()).add_partition_field("a.b", "p", Transform::Identity);
-        let arrow = Arc::new(schema_to_arrow_schema(&schema).unwrap());
+        let arrow = arrow_schema_of(&schema).unwrap();
         let DataType::Struct(fields) = arrow.field(0).data_type() else { panic!("{arrow}") };
         let numbers = Arc::new(Int32Array::from(vec![7, 7, 8]));
         let structs = StructArray::new(fields.clone(), vec![numbers], Some(vec![true, false, true].into()));

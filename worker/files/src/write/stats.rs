@@ -217,8 +217,14 @@ impl Bounds {
     fn include(&mut self, id: i32, ty: &PrimitiveType, mode: MetricsMode, chunk: &ColumnChunkMetaData) {
         let Some(length) = mode.bound_length().filter(|_| !self.unbounded.contains(&id)) else { return };
         let statistics = chunk.statistics();
-        let min = statistics.and_then(Statistics::min_bytes_opt);
-        let max = statistics.and_then(Statistics::max_bytes_opt);
+        // The library's bounds of a chunk that has only NaNs are NaN.
+        let bounds = statistics.filter(|statistics| match statistics {
+            Statistics::Float(of) => !of.min_opt().is_some_and(|min| min.is_nan()),
+            Statistics::Double(of) => !of.min_opt().is_some_and(|min| min.is_nan()),
+            _ => true,
+        });
+        let min = bounds.and_then(Statistics::min_bytes_opt);
+        let max = bounds.and_then(Statistics::max_bytes_opt);
         if min.is_none() && max.is_none() {
             let nulls = statistics.and_then(Statistics::null_count_opt);
             let only_nulls = nulls.is_some_and(|nulls| i64::try_from(nulls) == Ok(chunk.num_values()));

@@ -12,10 +12,11 @@ use arrow::buffer::{OffsetBuffer, ScalarBuffer};
 use arrow::compute::kernels::cast_utils::Parser;
 use arrow::compute::{CastOptions, cast_with_options, take};
 use arrow::datatypes::{DataType, FieldRef, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType};
-use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::Schema;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
+
+use super::arrow_schema_of;
 
 /// By column index, the storage types that are narrower than their SQL types. Only columns created by other engines have them.
 /// Empty if there are none.
@@ -31,7 +32,7 @@ pub fn foreign_types(schema: &Schema) -> Result<Vec<Option<DataType>>> {
             _ => false,
         }
     }
-    let stored = schema_to_arrow_schema(schema)?;
+    let stored = arrow_schema_of(schema)?;
     if !stored.fields().iter().any(|field| is_foreign(field.data_type())) {
         return Ok(Vec::new());
     }

@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
+use arrow::datatypes::SchemaRef;
 use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{PartitionField, PartitionSpec, Schema, Struct, StructType};
+use stevedore_decode::arrow_border::schema_from_older;
 use stevedore_decode::parquet::ParquetLayout;
 use stevedore_encode::{FileLayout, PageOptions};
 use stevedore_iceberg::metrics_modes::{MetricsMode, MetricsModes};
@@ -14,6 +16,11 @@ use stevedore_types::Result;
 use super::column::TableEncoders;
 use super::parquet_schema::{first_columns, parquet_schema};
 use super::stats::{MeasuredLeaf, measured_leaves};
+
+/// The Arrow types in which the columns of a table are stored, with their field ids.
+pub fn arrow_schema_of(schema: &Schema) -> Result<SchemaRef> {
+    schema_from_older(&schema_to_arrow_schema(schema)?)
+}
 
 #[derive(Debug)]
 pub struct TableLayout {
@@ -44,7 +51,7 @@ impl TableLayout {
         metrics: MetricsModes,
     ) -> Result<Self> {
         let options = PageOptions { compatible: compatible_encodings, compressed: true };
-        let arrow_schema = Arc::new(schema_to_arrow_schema(&schema)?);
+        let arrow_schema = arrow_schema_of(&schema)?;
         let parquet_schema = parquet_schema(&schema, &arrow_schema)?;
         let has_sources = schema.field_by_id(row_source::FIELD_ID).is_some();
         let columns = arrow_schema.fields().len() - usize::from(has_sources);

@@ -18,6 +18,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::basic::Encoding;
 use proptest::prelude::*;
+use stevedore_decode::arrow_border::batch_to_older;
 use stevedore_types::ids::{Attempt, AttemptKey, JobId, SliceIndex, SliceKey};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
@@ -180,7 +181,8 @@ impl Numbers {
 
 fn array(ty: &SqlType, rows: usize, n: &mut Numbers) -> ArrayRef {
     let child_nulls = |n: &mut Numbers| NullBuffer::from_iter((0..rows).map(|_| !n.next().is_multiple_of(4)));
-    let offsets = |n: &mut Numbers| OffsetBuffer::from_lengths((0..rows).map(|_| (n.next() % 4) as usize));
+    let offsets =
+        |n: &mut Numbers| OffsetBuffer::<i32>::from_lengths((0..rows).map(|_| (n.next() % 4) as usize));
     match ty {
         SqlType::Boolean => Arc::new(BooleanArray::from(n.options(rows, |v| v & 1 == 0))),
         SqlType::Int8 => Arc::new(Int8Array::from(n.options(rows, |v| v as i8))),
@@ -224,13 +226,13 @@ fn array(ty: &SqlType, rows: usize, n: &mut Numbers) -> ArrayRef {
         }
         SqlType::Array(element) => {
             let (offsets, nulls) = (offsets(n), child_nulls(n));
-            let values = array(element, *offsets.last().unwrap() as usize, n);
+            let values = array(element, offsets.last() as usize, n);
             let field = Arc::new(element.to_field("element", true));
             Arc::new(ListArray::new(field, offsets, values, Some(nulls)))
         }
         SqlType::Map(key, value) => {
             let (offsets, nulls) = (offsets(n), child_nulls(n));
-            let total = *offsets.last().unwrap() as usize;
+            let total = offsets.last() as usize;
             let keys: ArrayRef = match **key {
                 SqlType::String => {
                     Arc::new(StringArray::from_iter_values((0..total).map(|i| format!("k{i}"))))
@@ -286,7 +288,7 @@ fn check_statistics(table: &Table, file: &DataFile, rows: &[RecordBatch]) {
         let stored: Vec<ArrayRef> = rows
             .iter()
             .map(|batch| {
-                let target = iceberg::arrow::type_to_arrow_type(&field.field_type).unwrap();
+                let target = arrow_schema_of(&table.iceberg).unwrap().field(index).data_type().clone();
                 storage_arrays::to_storage(batch.column(index), &target).unwrap()
             })
             .collect();
@@ -296,8 +298,18 @@ fn check_statistics(table: &Table, file: &DataFile, rows: &[RecordBatch]) {
         let (lower, upper) = (file.lower_bounds().get(&field.id), file.upper_bounds().get(&field.id));
         let mut nans = 0;
         let mut others = 0;
-        for literal in
-            stored.iter().flat_map(|a| arrow_primitive_to_literal(a, &field.field_type).unwrap()).flatten()
+        for literal in stored
+            .iter()
+            .flat_map(|a| {
+                arrow_primitive_to_literal(
+                    batch_to_older(&RecordBatch::try_from_iter([("a", a.clone())]).unwrap())
+                        .unwrap()
+                        .column(0),
+                    &field.field_type,
+                )
+                .unwrap()
+            })
+            .flatten()
         {
             let Literal::Primitive(value) = literal else { panic!("{literal:?}") };
             let nan = match &value {

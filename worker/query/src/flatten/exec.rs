@@ -1,6 +1,5 @@
 //! The operator that runs a [`FlattenNode`].
 
-use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,8 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Fields, Schema};
 use async_trait::async_trait;
+use datafusion::catalog::Session;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DfResult;
-use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{LogicalPlan, UserDefinedLogicalNode};
 use datafusion::physical_expr::EquivalenceProperties;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -19,7 +21,7 @@ use datafusion::physical_plan::{
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use futures::{StreamExt, TryStreamExt, stream};
 use stevedore_compute::error::to_datafusion;
-use stevedore_compute::execution::wrapped_exec::Plan;
+use stevedore_compute::execution::wrapped_exec::{ExpressionVisitor, Plan};
 use stevedore_compute::expand::{Expanded, Expander, Expansion};
 
 use super::FlattenNode;
@@ -84,16 +86,16 @@ impl ExecutionPlan for FlattenExec {
         vec![&self.input]
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn properties(&self) -> &Arc<PlanProperties> {
         &self.properties
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> DfResult<Plan> {
         Ok(Self::plan(children.swap_remove(0), &self.expansion, &self.schema()))
+    }
+
+    fn apply_expressions(&self, _: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
@@ -114,7 +116,8 @@ impl ExtensionPlanner for Planner {
         node: &dyn UserDefinedLogicalNode,
         _: &[&LogicalPlan],
         inputs: &[Arc<dyn ExecutionPlan>],
-        _: &SessionState,
+        _: &dyn Session,
+        _: &PhysicalPlanningContext,
     ) -> DfResult<Option<Plan>> {
         let found = node.as_any().downcast_ref::<FlattenNode>().zip(inputs.first());
         Ok(found.map(|(flatten, input)| {

@@ -12,6 +12,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, Tr
 use datafusion::error::Result as DfResult;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
+use stevedore_compute::execution::wrapped_exec::statistics_of;
 use stevedore_decode::spec::DecodeSpec;
 
 use crate::scans::stage_scan::StageExec;
@@ -37,17 +38,17 @@ pub(crate) async fn fit(
     })?;
     let mut widest = leaves
         .iter()
-        .filter_map(|leaf| leaf.partition_statistics(None).ok().and_then(|known| row_bytes(&known)))
+        .filter_map(|leaf| statistics_of(leaf).ok().and_then(|known| row_bytes(&known)))
         .max()
         .unwrap_or(0);
     if let [leaf] = leaves.as_slice()
-        && let Some(stage) = leaf.as_any().downcast_ref::<StageExec>()
+        && let Some(stage) = leaf.downcast_ref::<StageExec>()
     {
         widest = stage.row_bytes().await;
     }
     let rows = (DecodeSpec::BATCH_BYTES / widest.max(1)).clamp(1, max);
     let plan = plan.transform_up(|node| {
-        Ok(match node.as_any().downcast_ref::<FilterExec>() {
+        Ok(match node.downcast_ref::<FilterExec>() {
             // All other operators take the batch size from their context.
             Some(filter) if rows < DEFAULT_ROWS => {
                 Transformed::yes(Arc::new(filter.with_batch_size(rows)?) as _)

@@ -1,7 +1,7 @@
 //! Groups by numbers in place of the strings of a small table that is joined to a large one, as in `GROUP BY customers.segment`.
 //!
 //! The join would copy such a string for each row of the large table, and the aggregate would hash and compare each copy. String
-//! views avoid that too, but an aggregate of DataFusion 53 spills all their buffers with every batch.
+//! views avoid that too, but an aggregate of DataFusion spills all their buffers with every batch.
 
 use std::sync::Arc;
 

@@ -107,7 +107,7 @@ impl Visitor for Measure {
             match body {
                 SetExpr::Select(select) => check_select(select)?,
                 SetExpr::SetOperation { left, right, .. } => bodies.extend([left.as_ref(), right.as_ref()]),
-                SetExpr::Values(values) => check_columns(values.rows.first().map_or(0, Vec::len))?,
+                SetExpr::Values(values) => check_columns(values.rows.first().map_or(0, |row| row.len()))?,
                 _ => {}
             }
         }

@@ -4,14 +4,12 @@ pub mod aliases;
 pub(crate) mod batch_rows;
 mod calls;
 pub mod coercion;
-pub(crate) mod column_lists;
 pub mod fields;
 pub(crate) mod float_order;
 pub mod grouping;
 mod joined_keys;
 pub(crate) mod limits;
 pub mod names;
-mod opaque;
 pub mod optimizer;
 mod parsing;
 mod paths;
@@ -60,7 +58,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::flatten::{self, FlattenExec};
 use crate::planning::names::Relations;
 pub use crate::planning::parsing::parse;
-use crate::planning::spelling::Spelling;
+use crate::planning::spelling::{Spelling, with_readable_names};
 use crate::scans::extremes;
 use crate::scans::origins::Origins;
 use crate::scans::relations::{Mentions, Sources, read_ipc};
@@ -95,13 +93,14 @@ pub(crate) async fn analyze(
     state.register_udf(Arc::new(functions::now_at(start))).map_err(|e| from_datafusion(&e))?;
     let mut statement = parse(&spec.sql)?;
     edit(&mut statement);
+    let plan_options = PlanOptions::from_settings(&spec.settings)?;
     let mentions = Arc::new(Mentions {
         names: names::mentioned(&statement),
         joins_by_name: names::joins_by_name(&mut statement),
         star: names::has_star(&mut statement),
         source_columns: SourceColumn::mentioned_in(&spec.sql),
         may_compare: fields::may_compare(&spec.sql),
-        needs_field_types: PlanOptions::from_settings(&spec.settings)?.infers_field_types,
+        needs_field_types: plan_options.infers_field_types,
     });
     let mut relations = Relations::new();
     let mut spelling = Spelling::default();
@@ -151,6 +150,8 @@ pub(crate) async fn analyze(
     }
     let schema = natural_schema(&spelling.output(plan.schema(), &resolved.result_aliases));
     let schema = coercion::float_variables::with_result_type(schema, plan.schema(), &DataType::Float32);
+    let schema =
+        if plan_options.keeps_planned_names { schema } else { with_readable_names(&schema, &spec.sql) };
     state.config_mut().set_extension(Arc::new(OrderNotes::default()));
     let (plan, field_formats) = fields::of_stages(plan, &state).map_err(|e| from_datafusion(&e))?;
     Ok(Analyzed { state, plan, schema, field_formats, facts: QueryFacts { outer_name: resolved.outer_name } })
@@ -207,7 +208,7 @@ pub(crate) async fn run(
         physical = sort::push_down_group_limits(physical)?;
     }
     let physical = physical.transform_up(|operator| {
-        let makes_batches = operator.children().is_empty() || operator.as_any().is::<FlattenExec>();
+        let makes_batches = operator.children().is_empty() || operator.is::<FlattenExec>();
         let operator = match makes_batches && max < batch_rows::DEFAULT_ROWS {
             true => repeated_values::with_batch_rows(operator, max),
             false => repeated_values::with_split_inputs(operator, memory_bytes)?,
@@ -217,11 +218,11 @@ pub(crate) async fn run(
     })?;
     let config = state.config().clone().with_batch_size(rows);
     // Omit the session's functions, which would be copied. A physical plan already holds the ones that it calls.
-    let (scalars, aggregates, windows) = Default::default();
+    let (scalars, higher_order, aggregates, windows) = Default::default();
     let (id, runtime) = (state.session_id().to_owned(), Arc::clone(state.runtime_env()));
     execute_stream(
         physical.data,
-        Arc::new(TaskContext::new(None, id, config, scalars, aggregates, windows, runtime)),
+        Arc::new(TaskContext::new(None, id, config, scalars, higher_order, aggregates, windows, runtime)),
     )
 }
 
@@ -241,7 +242,7 @@ pub fn with_tables(mut state: SessionState, schema: MemorySchemaProvider) -> Res
     Ok(state)
 }
 
-/// DataFusion 53 guesses a parameter's type from its neighbour, and so rejects `due + ?` as a sum of two dates. If planning
+/// DataFusion guesses a parameter's type from its neighbour, and so rejects `due + ?` as a sum of two dates. If planning
 /// fails, it is repeated with the types of the values, and then with the values. The guess comes first, because the types of
 /// results depend on it.
 async fn plan_with_parameters(

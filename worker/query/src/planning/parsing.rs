@@ -65,12 +65,12 @@ fn parse_query(sql: &str) -> Result<Statement> {
             Ok(*statement)
         }
         // DataFusion's parser has its own statement type for EXPLAIN.
-        DfStatement::Explain(explain) if explain.format.is_none() => match *explain.statement {
+        DfStatement::Explain(explain) if explain.options.format.is_none() => match *explain.statement {
             DfStatement::Statement(query) if matches!(*query, Statement::Query(_)) => {
                 Ok(Statement::Explain {
                     describe_alias: DescribeAlias::Explain,
-                    analyze: explain.analyze,
-                    verbose: explain.verbose,
+                    analyze: explain.options.analyze,
+                    verbose: explain.options.verbose,
                     query_plan: false,
                     estimate: false,
                     statement: query,

@@ -12,7 +12,7 @@ use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, ident};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, TableScanBuilder, ident};
 use stevedore_compute::execution::control::check_planning;
 use stevedore_compute::functions::variant::fields::is_variant;
 use stevedore_compute::functions::variant::paths::{
@@ -228,13 +228,16 @@ fn column_of(plan: &LogicalPlan, name: &str) -> DfResult<Expr> {
 fn add_to_scan(scan: &TableScan, column: &Column, paths: &[NamedPath]) -> DfResult<Option<LogicalPlan>> {
     let paths: Vec<_> = paths.iter().map(|(name, path)| (name.clone(), path.steps.clone())).collect();
     let table = source_as_provider(&scan.source).ok();
-    let stage = table.as_ref().and_then(|table| table.as_any().downcast_ref::<StageTable>());
+    let stage = table.as_ref().and_then(|table| table.downcast_ref::<StageTable>());
     let Some(stage) = stage.and_then(|stage| stage.with_paths(&column.name, &paths)) else { return Ok(None) };
     let TableScan { table_name, source, mut projection, filters, fetch, .. } = scan.clone();
     if let Some(projection) = &mut projection {
         projection.extend((source.schema().fields().len()..).take(paths.len()));
     }
-    let scan =
-        TableScan::try_new(table_name, provider_as_source(Arc::new(stage)), projection, filters, fetch)?;
+    let scan = TableScanBuilder::new(table_name, provider_as_source(Arc::new(stage)))
+        .with_projection(projection)
+        .with_filters(filters)
+        .with_fetch(fetch)
+        .build()?;
     Ok(Some(LogicalPlan::TableScan(scan)))
 }

@@ -17,6 +17,7 @@ use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuil
 use datafusion::sql::sqlparser::ast::{self, Statement, Value, visit_expressions_mut};
 
 use super::calls::call;
+use crate::planning::rewriting::map_expressions;
 
 /// The name of the relation that holds the parameter rows.
 const ROWS: &str = "__parameters";
@@ -119,7 +120,7 @@ pub(crate) fn bound(plan: LogicalPlan, rows: RecordBatch) -> Result<LogicalPlan>
                 parts.try_fold(first?, |all, part| all.union(part?.build()?))?.build()?
             }
             other => {
-                let other = other.map_expressions(|expr| Ok(Transformed::yes(of_rows(expr)?)))?.data;
+                let other = map_expressions(other, |expr| Ok(Transformed::yes(of_rows(expr)?)))?.data;
                 other.recompute_schema()?
             }
         };

@@ -5,10 +5,13 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use arrow::datatypes::Schema;
+use arrow::datatypes::{Field, Fields, Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{ObjectNamePart, Statement, TableFactor, Visitor};
+use stevedore_types::quote;
+use stevedore_types::schema::special_names::readable_names;
 use stevedore_walk::walk;
 
 /// The spellings of the columns of a query's relations.
@@ -72,6 +75,15 @@ impl Visitor for Spelling {
     }
 }
 
+/// Names nested fields after their keys. A name that the query spells out stays.
+pub(super) fn with_readable_names(schema: &Schema, sql: &str) -> SchemaRef {
+    let names = readable_names(schema.fields().iter().map(|field| field.name().as_str()));
+    let fields = schema.fields().iter().zip(names).map(|(field, name)| {
+        let stays = name == *field.name() || sql.contains(&format!("AS {}", quote::name(field.name())));
+        if stays { Arc::clone(field) } else { Arc::new(Field::clone(field).with_name(name)) }
+    });
+    Arc::new(Schema::new_with_metadata(fields.collect::<Fields>(), schema.metadata().clone()))
+}
 #[cfg(test)]
 mod tests {
     use super::*;

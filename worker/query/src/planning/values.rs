@@ -31,7 +31,7 @@ pub(super) fn align_variants(values: &mut Values) {
         }
         _ => false,
     };
-    let width = values.rows.first().map_or(0, Vec::len);
+    let width = values.rows.first().map_or(0, |row| row.len());
     for column in 0..width {
         let Some(call) =
             values.rows.iter().filter_map(|row| row.get(column)).find(|expr| parses(expr)).cloned()

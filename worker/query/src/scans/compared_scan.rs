@@ -5,7 +5,6 @@
 //! read first, and their rows are kept as sets of positions, keyed by the file that each row was first written to. This takes
 //! at most one bit per row from the query memory pool. The query fails if the pool is exhausted.
 
-use std::any::Any;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
@@ -15,18 +14,21 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Statistics;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_expr::EquivalenceProperties;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream,
 };
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use stevedore_compute::execution::wrapped_exec::ExpressionVisitor;
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 
@@ -59,12 +61,12 @@ impl Scan for ComparedTable {
     async fn plan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         _limit: Option<usize>,
     ) -> ScanResult {
         let flag = self.schema.fields().len() - 1;
-        let wanted: Vec<usize> = projection.cloned().unwrap_or_else(|| (0..=flag).collect());
+        let wanted: Vec<usize> = projection.map(<[_]>::to_vec).unwrap_or_else(|| (0..=flag).collect());
         let mut read: Vec<usize> = wanted.iter().copied().filter(|index| *index != flag).collect();
         let mut place = 0..;
         let output = wanted.iter().map(|index| (*index != flag).then(|| place.next().unwrap_or(0))).collect();
@@ -104,10 +106,6 @@ impl Scan for ComparedTable {
 }
 
 impl TableProvider for ComparedTable {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
@@ -159,10 +157,6 @@ impl ExecutionPlan for ComparedScanExec {
         "ComparedScanExec"
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn properties(&self) -> &Arc<PlanProperties> {
         &self.properties
     }
@@ -182,10 +176,18 @@ impl ExecutionPlan for ComparedScanExec {
     }
 
     /// The input's statistics are an upper bound.
-    fn partition_statistics(&self, partition: Option<usize>) -> DfResult<Statistics> {
+    fn statistics_from_inputs(
+        &self,
+        _: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> DfResult<Arc<Statistics>> {
         let Statistics { num_rows, total_byte_size, .. } =
-            self.old.partition_statistics(partition)?.to_inexact();
-        Ok(Statistics { num_rows, total_byte_size, ..Statistics::new_unknown(&self.schema) })
+            Arc::unwrap_or_clone(StatisticsContext::new().compute(self.old.as_ref(), args)?).to_inexact();
+        Ok(Arc::new(Statistics { num_rows, total_byte_size, ..Statistics::new_unknown(&self.schema) }))
+    }
+
+    fn apply_expressions(&self, _: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {

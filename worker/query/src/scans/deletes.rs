@@ -5,7 +5,6 @@
 //! scan. Delete files apply according to Iceberg's sequence number and partition rules. Fails on delete files in formats other
 //! than Parquet and Puffin.
 
-use std::any::Any;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Int64Type, Schema, SchemaRef};
 use arrow::row::{RowConverter, SortField};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::TaskContext;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -26,6 +26,7 @@ use iceberg::spec::{DataContentType, DataFileFormat, TableMetadata};
 use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
 use parquet::errors::ParquetError;
 use roaring::RoaringTreemap;
+use stevedore_compute::execution::wrapped_exec::ExpressionVisitor;
 use stevedore_compute::storage_types::convert;
 use stevedore_files::write::is_written_by_worker;
 use stevedore_iceberg::encryption;
@@ -334,10 +335,6 @@ impl ExecutionPlan for EqualityDeleteExec {
         "EqualityDeleteExec"
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn properties(&self) -> &Arc<PlanProperties> {
         &self.properties
     }
@@ -354,6 +351,10 @@ impl ExecutionPlan for EqualityDeleteExec {
             (Some(input), true) => Ok(Arc::new(Self::try_new(input, Arc::clone(&self.sets), self.width)?)),
             _ => Err(DataFusionError::Internal("EqualityDeleteExec takes one input".into())),
         }
+    }
+
+    fn apply_expressions(&self, _: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {

@@ -4,7 +4,6 @@
 //! converted to their SQL types. Columns are matched by field id at every depth, because they may have been renamed, added,
 //! dropped or reordered. Pruning can see through conversions that are plain casts.
 
-use std::any::Any;
 use std::collections::HashMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -123,7 +122,7 @@ impl PhysicalExprAdapter for FieldIdAdapter {
     fn rewrite(&self, expr: Arc<dyn PhysicalExpr>) -> DfResult<Arc<dyn PhysicalExpr>> {
         // Traverse top-down and never into a replacement, because a file's column may have the name of another table column.
         expr.transform_down(|expr| {
-            let Some(column) = expr.as_any().downcast_ref::<ColumnExpr>() else {
+            let Some(column) = expr.downcast_ref::<ColumnExpr>() else {
                 return Ok(Transformed::no(expr));
             };
             let Some((field, source)) = self.columns.get(column.name()) else {
@@ -195,10 +194,6 @@ impl fmt::Display for StorageCast {
 }
 
 impl PhysicalExpr for StorageCast {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn data_type(&self, _: &Schema) -> DfResult<DataType> {
         Ok(self.field.data_type().clone())
     }

@@ -27,12 +27,12 @@ pub(super) fn is_lookup(
 
 /// The column that a condition equates with one of some constants. DataFusion plans a short IN list with OR.
 fn compared_column(condition: &Arc<dyn PhysicalExpr>) -> Option<usize> {
-    if let Some(list) = condition.as_any().downcast_ref::<InListExpr>() {
+    if let Some(list) = condition.downcast_ref::<InListExpr>() {
         return column_index(list.expr()).filter(|_| !list.negated());
     }
-    let binary = condition.as_any().downcast_ref::<BinaryExpr>()?;
+    let binary = condition.downcast_ref::<BinaryExpr>()?;
     match binary.op() {
-        Operator::Eq if binary.right().as_any().is::<Literal>() => column_index(binary.left()),
+        Operator::Eq if binary.right().is::<Literal>() => column_index(binary.left()),
         Operator::Or => {
             compared_column(binary.left()).filter(|left| compared_column(binary.right()) == Some(*left))
         }
@@ -41,7 +41,7 @@ fn compared_column(condition: &Arc<dyn PhysicalExpr>) -> Option<usize> {
 }
 
 fn column_index(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
-    expr.as_any().downcast_ref::<Column>().map(Column::index)
+    expr.downcast_ref::<Column>().map(Column::index)
 }
 
 /// Manifests have no counts of distinct values. But a column of a few values compresses to less than a byte per row, and keys

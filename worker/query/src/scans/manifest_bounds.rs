@@ -152,7 +152,7 @@ impl PruningStatistics for ManifestBounds<'_> {
         Some(Arc::new(counts.collect::<UInt64Array>()))
     }
 
-    fn row_counts(&self, _: &Column) -> Option<ArrayRef> {
+    fn row_counts(&self) -> Option<ArrayRef> {
         None
     }
 

@@ -8,7 +8,6 @@
 //! The same scan of the same files always produces the same numbers, whichever files the filters prune. Each file is read from
 //! start to end by one stream, and no filter is pushed into it unless only sources are requested.
 
-use std::any::Any;
 use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
@@ -25,17 +24,20 @@ use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::TaskContext;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_expr::EquivalenceProperties;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream,
 };
 use futures::{StreamExt, TryStreamExt};
 use stevedore_compute::error::to_datafusion;
+use stevedore_compute::execution::wrapped_exec::{ExpressionVisitor, statistics_of};
 use stevedore_files::write::is_written_by_worker;
 use stevedore_iceberg::row_lineage;
 use stevedore_types::schema::special_names;
@@ -180,7 +182,7 @@ impl Scan for NumberedTable {
     async fn plan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> ScanResult {
@@ -203,13 +205,13 @@ impl NumberedTable {
     async fn plan_files(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> ScanResult {
         let width = self.schema.fields().len() - self.numbers.len();
         let wanted: Vec<usize> =
-            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+            projection.map(<[_]>::to_vec).unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let (sources, filters) = (self.source_filter(filters), self.of_table(filters));
         if self.only.is_empty() && !sources.selects_segments() && wanted.iter().all(|index| *index < width) {
             // The query uses no row identifiers.
@@ -277,10 +279,6 @@ impl NumberedTable {
 }
 
 impl TableProvider for NumberedTable {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
@@ -362,10 +360,6 @@ impl ExecutionPlan for NumberedScanExec {
         "NumberedScanExec"
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn properties(&self) -> &Arc<PlanProperties> {
         &self.properties
     }
@@ -385,24 +379,32 @@ impl ExecutionPlan for NumberedScanExec {
     }
 
     /// Reports rows and bytes, so that a join keeps the smaller side in memory.
-    fn partition_statistics(&self, partition: Option<usize>) -> DfResult<Statistics> {
+    fn statistics_from_inputs(
+        &self,
+        _: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> DfResult<Arc<Statistics>> {
         let Numbering { output, schema, .. } = self.numbering.as_ref();
         let numbers = output.iter().filter(|output| matches!(output, Output::Number(_))).count() as u64;
         let read = |file: &FileScan| {
-            let known = file.plan.partition_statistics(None).ok();
+            let known = statistics_of(&file.plan).ok();
             known.and_then(|known| known.total_byte_size.get_value().copied()).unwrap_or(0) as u64
         };
         let count = |files: &Vec<FileScan>| {
             let rows = files.iter().map(|file| file.rows).sum::<u64>();
             (rows, rows * numbers * 8 + files.iter().map(read).sum::<u64>())
         };
-        let (rows, bytes) = match partition {
+        let (rows, bytes) = match args.partition() {
             Some(partition) => self.partitions.get(partition).map_or((0, 0), count),
             None => self.partitions.iter().map(count).fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1)),
         };
         let inexact = |n: u64| Precision::Inexact(usize::try_from(n).unwrap_or(usize::MAX));
         let unknown = Statistics::new_unknown(schema);
-        Ok(Statistics { num_rows: inexact(rows), total_byte_size: inexact(bytes), ..unknown })
+        Ok(Arc::new(Statistics { num_rows: inexact(rows), total_byte_size: inexact(bytes), ..unknown }))
+    }
+
+    fn apply_expressions(&self, _: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {

@@ -46,8 +46,7 @@ impl PlainScan {
                 if scan.filters.is_empty() && scan.fetch.is_none() && scan.projection.is_none() =>
             {
                 let provider = source_as_provider(&scan.source).ok()?;
-                let table =
-                    provider.as_any().downcast_ref::<IcebergTable>().filter(|table| table.is_whole())?;
+                let table = provider.downcast_ref::<IcebergTable>().filter(|table| table.is_whole())?;
                 let column_indexes = (0..table.columns().len()).collect();
                 Some(Self { table: table.clone(), column_indexes, conditions: Vec::new() })
             }

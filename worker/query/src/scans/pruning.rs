@@ -10,17 +10,17 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, LikeExpr, Literal, lit};
-use datafusion::physical_optimizer::pruning::PruningPredicate;
+use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
 use stevedore_compute::canonical::canonical_argument;
 
 /// An equivalent condition for which pruning never skips a matching row.
 ///
-/// DataFusion 53 takes a LIKE pattern up to its first `_` or `%` as a prefix, escapes included; `starts_with` is planned as such
+/// DataFusion takes a LIKE pattern up to its first `_` or `%` as a prefix, escapes included; `starts_with` is planned as such
 /// a pattern. So `s LIKE 'user\_%'` becomes `s LIKE 'user%' AND (s LIKE 'user\_%') = true`, of which only the first part prunes.
 pub(crate) fn guarded(condition: Arc<dyn PhysicalExpr>) -> DfResult<Arc<dyn PhysicalExpr>> {
     let guard = |expr: Arc<dyn PhysicalExpr>| {
-        let Some(like) = expr.as_any().downcast_ref::<LikeExpr>() else { return Ok(Transformed::no(expr)) };
-        let literal = like.pattern().as_any().downcast_ref::<Literal>().map(Literal::value);
+        let Some(like) = expr.downcast_ref::<LikeExpr>() else { return Ok(Transformed::no(expr)) };
+        let literal = like.pattern().downcast_ref::<Literal>().map(Literal::value);
         let pattern = literal.and_then(|literal| literal.try_as_str().flatten());
         if like.case_insensitive() || pattern.is_some_and(|pattern| !pattern.contains('\\')) {
             return Ok(Transformed::no(expr));
@@ -41,14 +41,14 @@ pub(crate) fn guarded(condition: Arc<dyn PhysicalExpr>) -> DfResult<Arc<dyn Phys
 /// The pruning predicate of a condition, for statistics whose float bounds are canonical and are missing where there may be a NaN.
 pub(crate) fn predicate(condition: Arc<dyn PhysicalExpr>, schema: SchemaRef) -> DfResult<PruningPredicate> {
     let is_column = |expr: &&Arc<dyn PhysicalExpr>| {
-        let uncast = expr.as_any().downcast_ref::<CastExpr>().map_or(*expr, CastExpr::expr);
-        uncast.as_any().is::<Column>()
+        let uncast = expr.downcast_ref::<CastExpr>().map_or(*expr, CastExpr::expr);
+        uncast.is::<Column>()
     };
     let plain = condition.transform_up(|expr| {
         let column = canonical_argument(&expr).filter(is_column).cloned();
         Ok(column.map_or(Transformed::no(expr), Transformed::yes))
     });
-    PruningPredicate::try_new(guarded(plain.data()?)?, schema)
+    PruningPredicateBuilder::new().with_file_schema(schema).try_build(guarded(plain.data()?)?)
 }
 
 fn binary(left: Arc<dyn PhysicalExpr>, op: Operator, right: Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {

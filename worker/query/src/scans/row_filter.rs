@@ -134,7 +134,7 @@ impl PruningStatistics for Bounds<'_> {
         Some(Arc::new(self.of(column)?.nulls))
     }
 
-    fn row_counts(&self, _: &Column) -> Option<ArrayRef> {
+    fn row_counts(&self) -> Option<ArrayRef> {
         Some(Arc::new(self.bounds.rows()))
     }
 
@@ -145,24 +145,23 @@ impl PruningStatistics for Bounds<'_> {
 
 /// Whether a condition evaluates without error for every possible row.
 pub(super) fn cannot_fail(expr: &Arc<dyn PhysicalExpr>, input: &SchemaRef) -> bool {
-    let any = expr.as_any();
-    let known = any.is::<PhysicalColumn>()
-        || any.is::<Literal>()
-        || any.is::<NotExpr>()
-        || any.is::<IsNullExpr>()
-        || any.is::<IsNotNullExpr>()
-        || any.is::<InListExpr>()
-        || any.is::<LikeExpr>()
-        || any.is::<SubstringSearch>()
+    let known = expr.is::<PhysicalColumn>()
+        || expr.is::<Literal>()
+        || expr.is::<NotExpr>()
+        || expr.is::<IsNullExpr>()
+        || expr.is::<IsNotNullExpr>()
+        || expr.is::<InListExpr>()
+        || expr.is::<LikeExpr>()
+        || expr.is::<SubstringSearch>()
         || canonical_argument(expr).is_some()
-        || any.downcast_ref::<BinaryExpr>().is_some_and(|expr| {
+        || expr.downcast_ref::<BinaryExpr>().is_some_and(|expr| {
             use Operator::{And, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq, Or};
             matches!(
                 expr.op(),
                 And | Or | Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom
             )
         })
-        || any.downcast_ref::<CastExpr>().is_some_and(|cast| {
+        || expr.downcast_ref::<CastExpr>().is_some_and(|cast| {
             let from = cast.expr().data_type(input);
             from.is_ok_and(|from| widens(&from, cast.cast_type()))
         });

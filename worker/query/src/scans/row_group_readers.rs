@@ -39,13 +39,13 @@ pub(super) fn limit_readers(
         return Ok(scan);
     }
     let scan = scan.repartitioned(readers, options)?.unwrap_or(scan);
-    let source = scan.as_any().downcast_ref::<DataSourceExec>().map(DataSourceExec::data_source);
-    let Some(config) = source.and_then(|source| source.as_any().downcast_ref::<FileScanConfig>()) else {
+    let source = scan.downcast_ref::<DataSourceExec>().map(DataSourceExec::data_source);
+    let Some(config) = source.and_then(|source| source.downcast_ref::<FileScanConfig>()) else {
         return Ok(scan);
     };
     let mut config = config.clone();
-    // Without partition columns, this has no other effect.
-    config.partitioned_by_file_group = true;
+    // A declared partitioning is final.
+    config.output_partitioning = Some(scan.output_partitioning().clone());
     Ok(DataSourceExec::from_data_source(config))
 }
 

@@ -28,7 +28,7 @@ pub(crate) trait Scan: Sync {
     fn plan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> impl Future<Output = ScanResult> + Send;
@@ -44,7 +44,7 @@ pub(super) fn estimated_size(schema: &Schema, rows: u64, decoded_bytes: u64) -> 
 pub(crate) fn boxed<'a>(
     relation: &'a impl Scan,
     state: &'a dyn Session,
-    projection: Option<&'a Vec<usize>>,
+    projection: Option<&'a [usize]>,
     filters: &'a [Expr],
     limit: Option<usize>,
 ) -> BoxFuture<'a, ScanResult> {
@@ -59,7 +59,7 @@ macro_rules! scan_of {
         fn scan<'s, 'e, 'p, 'f, 'r>(
             &'s self,
             state: &'e dyn datafusion::catalog::Session,
-            projection: Option<&'p Vec<usize>>,
+            projection: Option<&'p [usize]>,
             filters: &'f [datafusion::logical_expr::Expr],
             limit: Option<usize>,
         ) -> futures::future::BoxFuture<'r, $crate::scans::scan::ScanResult>

@@ -2,25 +2,29 @@
 //!
 //! A plan holds at most a bitmap for each file. The reader's row selection is far larger, so it is built when the file is opened.
 
-use std::any::Any;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use datafusion::common::internal_err;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::config::ConfigOptions;
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::parquet::{ParquetAccessPlan, RowGroupAccessPlanFilter};
-use datafusion::datasource::physical_plan::{FileOpenFuture, FileOpener, FileScanConfig, FileSource};
+use datafusion::datasource::physical_plan::{FileOpener, FileScanConfig, FileSource};
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::error::Result as DfResult;
+use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::object_store::ObjectStore;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::projection::ProjectionExprs;
 use datafusion::physical_plan::DisplayFormatType;
 use datafusion::physical_plan::filter_pushdown::{FilterPushdownPropagation, PushedDown};
 use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion_datasource::morsel::{MorselPlan, MorselPlanner, Morselizer};
 use parquet::arrow::arrow_reader::RowSelection;
 use stevedore_compute::error::to_datafusion;
+use stevedore_compute::execution::wrapped_exec::ExpressionVisitor;
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_types::Result;
 use tokio::sync::OnceCell;
@@ -83,7 +87,7 @@ impl SelectedRows {
         let (footer, runs) = futures::try_join!(footer, self.runs())?;
         let mut groups = RowGroupAccessPlanFilter::new(ParquetAccessPlan::new_all(footer.num_row_groups()));
         if let Some(range) = &part.range {
-            groups.prune_by_range(footer.row_groups(), range);
+            groups.prune_by_range(footer.row_groups(), range, Default::default());
         }
         let sizes = footer.row_groups().iter().map(|group| u64::try_from(group.num_rows()).unwrap_or(0));
         Ok(select(groups.build(), sizes, runs))
@@ -140,18 +144,27 @@ impl SelectingSource {
 impl FileSource for SelectingSource {
     fn create_file_opener(
         &self,
+        _: Arc<dyn ObjectStore>,
+        _: &FileScanConfig,
+        _: usize,
+    ) -> DfResult<Arc<dyn FileOpener>> {
+        internal_err!("Parquet files are read as morsels")
+    }
+
+    fn create_morselizer(
+        &self,
         store: Arc<dyn ObjectStore>,
         config: &FileScanConfig,
         partition: usize,
-    ) -> DfResult<Arc<dyn FileOpener>> {
+    ) -> DfResult<Box<dyn Morselizer>> {
         // DataFusion forgets the row selection when it prunes row groups by a limit. The stream of files still applies the limit.
         let mut config = config.clone();
         config.limit = None;
-        Ok(Arc::new(SelectingOpener(self.source.create_file_opener(store, &config, partition)?)))
+        Ok(Box::new(SelectingMorselizer(self.source.create_morselizer(store, &config, partition)?.into())))
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
+    fn apply_expressions(&self, visit: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        self.source.apply_expressions(visit)
     }
 
     fn table_schema(&self) -> &TableSchema {
@@ -160,6 +173,10 @@ impl FileSource for SelectingSource {
 
     fn with_batch_size(&self, batch_size: usize) -> Arc<dyn FileSource> {
         self.around(self.source.with_batch_size(batch_size))
+    }
+
+    fn with_memory_pool(&self, pool: &Arc<dyn MemoryPool>) -> Option<Arc<dyn FileSource>> {
+        self.source.with_memory_pool(pool).map(|source| self.around(source))
     }
 
     fn filter(&self) -> Option<Arc<dyn PhysicalExpr>> {
@@ -203,18 +220,37 @@ impl FileSource for SelectingSource {
     }
 }
 
-struct SelectingOpener(Arc<dyn FileOpener>);
+#[derive(Debug)]
+struct SelectingMorselizer(Arc<dyn Morselizer>);
 
-impl FileOpener for SelectingOpener {
-    fn open(&self, file: PartitionedFile) -> DfResult<FileOpenFuture> {
-        let Some(Ok(rows)) = file.extensions.clone().map(|rows| rows.downcast::<SelectedRows>()) else {
-            return self.0.open(file);
-        };
-        let opener = Arc::clone(&self.0);
-        Ok(Box::pin(async move {
-            let plan = rows.access_plan(&file).await.map_err(to_datafusion)?;
-            opener.open(file.with_extensions(Arc::new(plan)))?.await
-        }))
+impl Morselizer for SelectingMorselizer {
+    fn plan_file(&self, file: PartitionedFile) -> DfResult<Box<dyn MorselPlanner>> {
+        match file.extensions.get_arc::<SelectedRows>() {
+            Some(rows) => Ok(Box::new(SelectedFile { file, rows, reader: Arc::clone(&self.0) })),
+            None => self.0.plan_file(file),
+        }
+    }
+}
+
+/// A file whose selection has yet to be read.
+struct SelectedFile {
+    file: PartitionedFile,
+    rows: Arc<SelectedRows>,
+    reader: Arc<dyn Morselizer>,
+}
+
+impl fmt::Debug for SelectedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.file.fmt(f)
+    }
+}
+
+impl MorselPlanner for SelectedFile {
+    fn plan(self: Box<Self>) -> DfResult<Option<MorselPlan>> {
+        Ok(Some(MorselPlan::new().with_pending_planner(async move {
+            let plan = self.rows.access_plan(&self.file).await.map_err(to_datafusion)?;
+            self.reader.plan_file(self.file.with_extension(plan))
+        })))
     }
 }
 

@@ -14,7 +14,6 @@
 //! A LIMIT stops reading by dropping the stream. A WHERE on per-file values prunes files before they are read, and any WHERE on
 //! Parquet files is pushed down to the decoder. The first bad row fails the query with its file and line.
 
-use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
@@ -22,6 +21,7 @@ use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, Statistics};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::TaskContext;
@@ -38,6 +38,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use stevedore_compute::error::{MAX_POSITION, to_datafusion};
 use stevedore_compute::execution::progress::ScanProgress;
+use stevedore_compute::execution::wrapped_exec::ExpressionVisitor;
 use stevedore_compute::functions::cast::{Edit, FieldFormat};
 use stevedore_decode::json::paths::{Form, Path, PathSet};
 use stevedore_decode::parquet::RowFilter;
@@ -479,12 +480,12 @@ impl Scan for StageTable {
     async fn plan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> ScanResult {
         let wanted: Vec<usize> =
-            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+            projection.map(<[_]>::to_vec).unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let schema = Arc::new(self.schema.project(&wanted)?);
         let files = self.wanted_files(state, filters);
         if files.is_empty() {
@@ -546,10 +547,6 @@ impl Scan for StageTable {
 }
 
 impl TableProvider for StageTable {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
@@ -778,10 +775,6 @@ impl ExecutionPlan for StageExec {
         "StageExec"
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn properties(&self) -> &Arc<PlanProperties> {
         &self.properties
     }
@@ -795,6 +788,10 @@ impl ExecutionPlan for StageExec {
         _: Vec<Arc<dyn ExecutionPlan>>,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         Ok(self)
+    }
+
+    fn apply_expressions(&self, _: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
     }
 
     fn execute(&self, partition: usize, _: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {

@@ -397,8 +397,7 @@ fn with_file_index(metadata: ParquetMetaData, file_index: usize) -> ParquetMetaD
     let mut rest = metadata.into_builder();
     ParquetMetaDataBuilder::new(file)
         .set_row_groups(rest.take_row_groups())
-        .set_column_index(rest.take_column_index())
-        .set_offset_index(rest.take_offset_index())
+        .set_page_index(rest.take_page_index())
         .build()
 }
 

@@ -7,7 +7,6 @@
 //! Without filters and other engines' deletes, `count(*)` reads no file. A plan with one partition returns rows in commit order.
 //! Never decodes on the I/O threads or does I/O on the CPU threads: the readers pass their requests to the I/O runtime.
 
-use std::any::Any;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -456,7 +455,7 @@ impl IcebergTable {
             constants,
         };
         let mut source: Arc<dyn FileSource> = Arc::new(source);
-        if is_lookup || groups.iter().flat_map(FileGroup::iter).any(|file| file.extensions.is_some()) {
+        if is_lookup || groups.iter().flat_map(FileGroup::iter).any(|file| !file.extensions.is_empty()) {
             source = Arc::new(SelectingSource { source, is_lookup });
         }
         let config = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE_URL)?, source)
@@ -472,12 +471,12 @@ impl IcebergTable {
     async fn plan_scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let wanted: Vec<usize> =
-            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+            projection.map(<[_]>::to_vec).unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let all = self.candidate_files(state, filters).await?;
         let total = all.data.len();
         let mut data = self.prune(state, filters, self.share(all.data));
@@ -564,7 +563,7 @@ impl IcebergTable {
             let mut part = PartitionedFile::new(index.to_string(), data_file.file_size_in_bytes());
             let mut live = data_file.record_count();
             if let Some(selected) = &applicable.selected {
-                part = part.with_extensions(selected.clone());
+                part.extensions.insert_arc(Arc::clone(selected));
                 live = selected.count();
             }
             let of_partition = self.partition_constants(file)?;
@@ -814,7 +813,7 @@ impl Scan for IcebergTable {
     async fn plan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> ScanResult {
@@ -823,10 +822,6 @@ impl Scan for IcebergTable {
 }
 
 impl TableProvider for IcebergTable {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
@@ -901,7 +896,7 @@ impl PruningStatistics for Bounds<'_> {
         Some(Arc::new(counts.collect::<UInt64Array>()))
     }
 
-    fn row_counts(&self, _: &Column) -> Option<ArrayRef> {
+    fn row_counts(&self) -> Option<ArrayRef> {
         let counts = self.files.iter().map(|file| Some(file.entry.data_file().record_count()));
         Some(Arc::new(counts.collect::<UInt64Array>()))
     }

@@ -2,10 +2,10 @@
 //!
 //! It is signed with the account key, or else with a user delegation key.
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
-use ring::hmac;
 use stevedore_types::error::{Error, Result};
 use url::form_urlencoded::Serializer;
 

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Days, FixedOffset, NaiveDateTime, Offset, TimeZone};
-use chrono_tz::Tz;
 use futures::FutureExt;
 use stevedore_bind::session::handle::StatementHandle;
 use stevedore_bind::session::settings::{self, TIMEZONE};
@@ -22,7 +21,7 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::plan_options::PlanOptions;
 use stevedore_types::quote::literal;
-use stevedore_types::zone_rules::ZoneRules;
+use stevedore_types::zones::{self, Tz};
 
 use super::bind::BoundCopy;
 use super::fixes::{other_statement, table_in_sql};
@@ -129,12 +128,12 @@ fn zone_of(settings: &BTreeMap<String, String>) -> &str {
 
 /// A zone has several names, such as `UTC` and `Etc/UTC`. Compares the days of the past year.
 fn has_same_offsets(one: &str, other: &str, now_ms: UnixMillis) -> bool {
-    let (Ok(one), Ok(other)) = (one.parse::<Tz>(), other.parse::<Tz>()) else { return one == other };
+    let (Some(one), Some(other)) = (zones::named(one), zones::named(other)) else { return one == other };
     let now = DateTime::from_timestamp_millis(now_ms).unwrap_or(DateTime::UNIX_EPOCH).naive_utc();
     let mut days = (0..366).map(|age| now - Days::new(age));
-    one == other || days.all(|day| offset_at(one, &day) == offset_at(other, &day))
+    days.all(|day| offset_at(one, &day) == offset_at(other, &day))
 }
 
 fn offset_at(zone: Tz, utc: &NaiveDateTime) -> FixedOffset {
-    ZoneRules(zone).offset_from_utc_datetime(utc).fix()
+    zone.offset_from_utc_datetime(utc).fix()
 }

@@ -25,13 +25,11 @@ const JSON_PRECEDENCE: u8 = 45;
 #[derive(Debug)]
 pub(super) struct QueryDialect {
     left: Cell<usize>,
-    /// Keeps the library's precedence, as 0.3.0 did.
-    pub(super) is_legacy: bool,
 }
 
 impl QueryDialect {
     pub(super) fn new(tokens: usize) -> Self {
-        Self { left: Cell::new(BASE_ATTEMPTS + ATTEMPTS_PER_TOKEN * tokens), is_legacy: false }
+        Self { left: Cell::new(BASE_ATTEMPTS + ATTEMPTS_PER_TOKEN * tokens) }
     }
 
     /// Whether the text exceeded its budget of attempts.
@@ -117,7 +115,7 @@ impl Dialect for QueryDialect {
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
         match &parser.peek_token_ref().token {
-            Token::Caret if !self.is_legacy => Some(Ok(self.prec_value(Precedence::MulDivModOp))),
+            Token::Caret => Some(Ok(self.prec_value(Precedence::MulDivModOp))),
             token => is_json_operator(token).then_some(Ok(JSON_PRECEDENCE)),
         }
     }
@@ -125,7 +123,6 @@ impl Dialect for QueryDialect {
     /// As in Databend, LIKE binds like a comparison, and shifts (which have the level `Caret`) more tightly than `&`.
     fn prec_value(&self, precedence: Precedence) -> u8 {
         GenericDialect.prec_value(match precedence {
-            _ if self.is_legacy => precedence,
             Precedence::Like => Precedence::Eq,
             Precedence::PgOther => Precedence::Pipe,
             Precedence::Ampersand => Precedence::Caret,
@@ -207,5 +204,6 @@ impl Dialect for QueryDialect {
         supports_select_format,
         supports_comment_optimizer_hint,
         supports_constraint_keyword_without_name,
+        supports_comma_separated_trim,
     }
 }

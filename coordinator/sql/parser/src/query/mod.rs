@@ -112,7 +112,7 @@ pub(crate) fn analyze_values(text: &str, tokens: &[Token]) -> Result<AnalyzedVal
                     *parameter = Some(position);
                 }
             }
-            let width = values.rows.first().map_or(0, Vec::len);
+            let width = values.rows.first().map_or(0, |row| row.len());
             if let Some((number, row)) = values.rows.iter().enumerate().find(|(_, row)| row.len() != width) {
                 let error = Error::invalid(format!(
                     "row {} of VALUES has {} values, the first row has {width}",
@@ -260,8 +260,7 @@ fn parse_with<T>(
     prepared: &Prepared,
     parse: impl FnOnce(&mut LibParser<'_>) -> std::result::Result<T, ParserError>,
 ) -> Result<T> {
-    let mut dialect = QueryDialect::new(tokens.len());
-    dialect.is_legacy = prepared.is_legacy;
+    let dialect = QueryDialect::new(tokens.len());
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let mut parser = LibParser::new(&dialect)
             .with_recursion_limit(MAX_NESTING)

@@ -56,9 +56,14 @@ pub(super) fn fold_alias(alias: Option<&mut TableAlias>) {
 /// Lower-cases the names in the options that follow `*`.
 pub(super) fn fold_wildcard(options: &mut WildcardAdditionalOptions) {
     if let Some(exclude) = &mut options.opt_exclude {
-        match exclude {
-            ExcludeSelectItem::Single(ident) => fold(ident),
-            ExcludeSelectItem::Multiple(idents) => idents.iter_mut().for_each(fold),
+        let names = match exclude {
+            ExcludeSelectItem::Single(name) => std::slice::from_mut(name),
+            ExcludeSelectItem::Multiple(names) => names,
+        };
+        for part in names.iter_mut().flat_map(|name| &mut name.0) {
+            if let ObjectNamePart::Identifier(ident) = part {
+                fold(ident);
+            }
         }
     }
     if let Some(except) = &mut options.opt_except {
@@ -105,7 +110,11 @@ pub(super) fn fold_joins(from: &mut TableWithJoins) {
             | JoinOperator::RightAnti(constraint)
             | JoinOperator::StraightJoin(constraint) => constraint,
             JoinOperator::AsOf { constraint, .. } => constraint,
-            JoinOperator::CrossApply | JoinOperator::OuterApply => continue,
+            JoinOperator::CrossApply
+            | JoinOperator::OuterApply
+            | JoinOperator::ArrayJoin
+            | JoinOperator::LeftArrayJoin
+            | JoinOperator::InnerArrayJoin => continue,
         };
         if let JoinConstraint::Using(columns) = constraint {
             for part in columns.iter_mut().flat_map(|name| &mut name.0) {
@@ -188,7 +197,7 @@ fn number_repeats_of(select: &mut Select) {
                     stars.insert(last.value.to_lowercase());
                 }
             }
-            SelectItem::QualifiedWildcard(..) => {}
+            SelectItem::QualifiedWildcard(..) | SelectItem::ExprWithAliases { .. } => {}
         }
     }
     for item in &mut select.projection {
@@ -247,7 +256,9 @@ pub(super) fn name_outputs(query: &mut Query, texts: &[String]) {
                 aliases.push(name.clone());
                 *alias = quoted(&name);
             }
-            SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => {}
+            SelectItem::Wildcard(_)
+            | SelectItem::QualifiedWildcard(..)
+            | SelectItem::ExprWithAliases { .. } => {}
         }
     }
     // A reference in lower case already matches an alias in lower case.

@@ -47,8 +47,7 @@ pub(super) struct Prepared {
     pub(super) parameters: usize,
     /// The tokens are the query of a view.
     pub(super) is_view: bool,
-    /// The tokens are to be read as 0.3.0 read them.
-    pub(super) is_legacy: bool,
+
     /// The texts of the items of the outermost SELECT.
     pub(super) items: Vec<String>,
     /// The position of each token: line, column and byte range.
@@ -112,7 +111,7 @@ pub(super) fn prepare(text: &str, tokens: &[Token]) -> Result<Prepared> {
     let is_parameter = |token: &&Token| token.tok == Tok::Param;
     let mut given: Vec<usize> = tokens.iter().filter(is_parameter).map(|token| token.start).collect();
     given.sort_unstable();
-    let is_legacy = tokens.iter().any(|token| legacy::is_marked(text, token));
+    legacy::check_tokens(text, tokens)?;
     let mut walk = Walk {
         text,
         tokens,
@@ -121,7 +120,7 @@ pub(super) fn prepare(text: &str, tokens: &[Token]) -> Result<Prepared> {
         frames: Vec::new(),
         frame: Frame::default(),
         operand: false,
-        out: Prepared { is_legacy, ..Prepared::default() },
+        out: Prepared::default(),
         base,
         nesting: 0,
         maps: Vec::new(),
@@ -198,7 +197,6 @@ impl<'a> Walk<'a> {
             (Some(first), Some(last)) if from < to => self.text.get(first.start..last.end).unwrap_or(""),
             _ => "",
         };
-        let text = if self.out.is_legacy { &text.replace(&format!(" {}", legacy::MARKER), "") } else { text };
         self.out.items.push(text.split_whitespace().collect::<Vec<_>>().join(" "));
     }
 

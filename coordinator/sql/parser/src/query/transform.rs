@@ -329,6 +329,9 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
         let (expr, written) = match item {
             SelectItem::UnnamedExpr(expr) => (expr.clone(), None),
             SelectItem::ExprWithAlias { expr, alias } => (expr.clone(), Some(alias.value.clone())),
+            SelectItem::ExprWithAliases { .. } => {
+                return Err(Error::not_supported("several aliases for one expression"));
+            }
             SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => {
                 pieces.push((None, None, None));
                 continue;
@@ -387,13 +390,7 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
 fn simple_piece(expr: &Expr, alias: Option<&str>, types: &[SqlType]) -> (Option<ColumnRef>, Option<SqlType>) {
     match expr {
         Expr::Nested(inner) => simple_piece(inner, alias, types),
-        Expr::Cast {
-            kind: CastKind::Cast | CastKind::DoubleColon,
-            expr,
-            data_type,
-            format: None,
-            array: false,
-        } => {
+        Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, format: None } => {
             let ty = match data_type {
                 DataType::Custom(name, _) => name
                     .to_string()

@@ -26,7 +26,7 @@ pub(super) fn union_of(values: &mut Values) -> Result<Option<SetExpr>> {
     let mut parts: Vec<SetExpr> = Vec::new();
     for row in std::mem::take(&mut values.rows) {
         match parts.last_mut() {
-            _ if has_query(&row) => parts.push(SetExpr::Select(Box::new(select(row)))),
+            _ if has_query(&row) => parts.push(SetExpr::Select(Box::new(select(row.content)))),
             Some(SetExpr::Values(plain)) => plain.rows.push(row),
             _ => parts.push(SetExpr::Values(Values { rows: vec![row], ..values.clone() })),
         }
@@ -63,7 +63,7 @@ fn select(row: Vec<Expr>) -> Select {
         |(index, expr)| SelectItem::ExprWithAlias { expr, alias: quoted(&format!("column{}", index + 1)) };
     Select {
         select_token: AttachedToken::empty(),
-        optimizer_hint: None,
+        optimizer_hints: Vec::new(),
         distinct: None,
         select_modifiers: None,
         top: None,

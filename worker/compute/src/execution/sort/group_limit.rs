@@ -12,10 +12,10 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
 use datafusion::physical_expr::{PhysicalExprRef, split_conjunction};
-use datafusion::physical_plan::InputOrderMode;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::windows::BoundedWindowAggExec;
+use datafusion::physical_plan::{InputOrderMode, replace_children_if_necessary};
 
 use super::MergeSortExec;
 use super::key_order::{Position, borrow_arrays, evaluate_key};
@@ -69,24 +69,24 @@ pub fn push_down_group_limits(plan: Plan) -> DfResult<Plan> {
 
 /// Replaces the nearest sort below an operator.
 fn with_sort(operator: Plan, sort: MergeSortExec) -> DfResult<Plan> {
-    if operator.as_any().is::<MergeSortExec>() {
+    if operator.is::<MergeSortExec>() {
         return Ok(Arc::new(sort));
     }
     let input = with_sort(Arc::clone(operator.children()[0]), sort)?;
-    operator.with_new_children(vec![input])
+    replace_children_if_necessary(operator, vec![input])
 }
 
 fn column_index(expr: &PhysicalExprRef) -> Option<usize> {
-    expr.as_any().downcast_ref::<Column>().map(Column::index)
+    expr.downcast_ref::<Column>().map(Column::index)
 }
 
 fn limited_sort(operator: &Plan) -> Option<MergeSortExec> {
-    let filter = operator.as_any().downcast_ref::<FilterExec>()?;
+    let filter = operator.downcast_ref::<FilterExec>()?;
     // A projection removes the columns that only the window reads.
-    let projection = filter.input().as_any().downcast_ref::<ProjectionExec>();
+    let projection = filter.input().downcast_ref::<ProjectionExec>();
     let window = projection.map_or(filter.input(), ProjectionExec::input);
-    let window = window.as_any().downcast_ref::<BoundedWindowAggExec>()?;
-    let sort = window.input().as_any().downcast_ref::<MergeSortExec>()?;
+    let window = window.downcast_ref::<BoundedWindowAggExec>()?;
+    let sort = window.input().downcast_ref::<MergeSortExec>()?;
     // Any other function of the window could read the dropped rows.
     let [call] = window.window_expr() else { return None };
     if function_name(call.as_ref())? != "row_number" || window.input_order_mode != InputOrderMode::Sorted {
@@ -106,11 +106,11 @@ fn limited_sort(operator: &Plan) -> Option<MergeSortExec> {
 
 /// The largest value of the column that satisfies the condition.
 fn upper_bound(condition: &PhysicalExprRef, column: usize) -> Option<usize> {
-    let comparison = condition.as_any().downcast_ref::<BinaryExpr>()?;
+    let comparison = condition.downcast_ref::<BinaryExpr>()?;
     if column_index(comparison.left())? != column {
         return None;
     }
-    let bound = match (comparison.op(), comparison.right().as_any().downcast_ref::<Literal>()?.value()) {
+    let bound = match (comparison.op(), comparison.right().downcast_ref::<Literal>()?.value()) {
         (Operator::Eq | Operator::LtEq, ScalarValue::UInt64(bound)) => (*bound)?,
         (Operator::Lt, ScalarValue::UInt64(bound)) => (*bound)?.saturating_sub(1),
         _ => return None,

@@ -1,6 +1,6 @@
 //! The operator for sorts without a small LIMIT, which replaces DataFusion's.
 //!
-//! DataFusion 53 reserves twice the size of its rows, spills all of them once some do not fit, and copies each row up to four
+//! DataFusion reserves twice the size of its rows, spills all of them once some do not fit, and copies each row up to four
 //! times. Here a row is copied into a sorted run, and again by one merge of the runs of all partitions. Only the runs that
 //! do not fit are spilled.
 
@@ -11,14 +11,13 @@ mod sorter;
 #[cfg(test)]
 mod tests;
 
-use std::any::Any;
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
 
 use datafusion::common::Statistics;
 use datafusion::common::runtime::SpawnedTask;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::LexOrdering;
@@ -26,9 +25,11 @@ use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+    apply_expression_roots,
 };
 use futures::future::{poll_fn, try_join_all};
 use futures::{TryStreamExt, stream};
@@ -38,7 +39,7 @@ pub use self::group_limit::push_down_group_limits;
 use self::run::{CHUNKS_PER_RUN, Run};
 use self::sorter::Sorter;
 use super::control::Control;
-use super::wrapped_exec::Plan;
+use super::wrapped_exec::{ExpressionVisitor, Plan, statistics_of};
 
 /// The memory for a row in DataFusion's operator for sorts with a LIMIT, apart from its values.
 const TOP_ROW_OVERHEAD_BYTES: usize = 100;
@@ -46,9 +47,9 @@ const TOP_ROW_OVERHEAD_BYTES: usize = 100;
 /// Replaces the sorts of an optimized plan. `memory_bytes` is the memory of all queries.
 pub fn replace_sorts(plan: Plan, control: &Arc<Control>, memory_bytes: usize) -> DfResult<Plan> {
     let replaced = plan.transform_down(|operator| {
-        let merge = operator.as_any().downcast_ref::<SortPreservingMergeExec>();
+        let merge = operator.downcast_ref::<SortPreservingMergeExec>();
         let below = merge.map_or(&operator, SortPreservingMergeExec::input);
-        let Some(sort) = below.as_any().downcast_ref::<SortExec>() else {
+        let Some(sort) = below.downcast_ref::<SortExec>() else {
             return Ok(Transformed::no(operator));
         };
         if top_rows_fit(sort, memory_bytes / 2)?
@@ -77,7 +78,7 @@ pub fn replace_sorts(plan: Plan, control: &Arc<Control>, memory_bytes: usize) ->
 /// Under a LIMIT, DataFusion keeps only the first rows of each partition. That is faster, but it cannot spill.
 fn top_rows_fit(sort: &SortExec, memory_bytes: usize) -> DfResult<bool> {
     let Some(rows) = sort.fetch() else { return Ok(false) };
-    let input = sort.input().partition_statistics(None)?;
+    let input = statistics_of(sort.input())?;
     let sizes = input.total_byte_size.get_value().zip(input.num_rows.get_value());
     let row_bytes = sizes.and_then(|(bytes, rows)| bytes.checked_div(*rows)).unwrap_or(0);
     let kept_rows = rows.saturating_mul(sort.input().output_partitioning().partition_count());
@@ -129,10 +130,6 @@ impl ExecutionPlan for MergeSortExec {
         "MergeSortExec"
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn properties(&self) -> &Arc<PlanProperties> {
         &self.properties
     }
@@ -150,8 +147,20 @@ impl ExecutionPlan for MergeSortExec {
         Some(self.metrics.clone_inner())
     }
 
-    fn partition_statistics(&self, partition: Option<usize>) -> DfResult<Statistics> {
-        self.input.partition_statistics(partition.filter(|_| !self.merges_partitions))
+    fn apply_expressions(&self, visit: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        apply_expression_roots(self.ordering.iter().map(|key| &key.expr), visit)
+    }
+
+    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
+        vec![ChildStats::At(partition.filter(|_| !self.merges_partitions))]
+    }
+
+    fn statistics_from_inputs(
+        &self,
+        inputs: &[Arc<Statistics>],
+        _: &StatisticsArgs,
+    ) -> DfResult<Arc<Statistics>> {
+        Ok(Arc::clone(&inputs[0]))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {

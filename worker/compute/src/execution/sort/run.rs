@@ -10,11 +10,10 @@ use arrow::datatypes::{DataType, SchemaRef};
 use arrow::ipc::reader::StreamReader;
 use datafusion::common::internal_datafusion_err;
 use datafusion::error::Result as DfResult;
-use datafusion::execution::SendableRecordBatchStream;
-use datafusion::execution::disk_manager::RefCountedTempFile;
 use datafusion::execution::memory_pool::{
     MemoryConsumer, MemoryPool, MemoryReservation, UnboundedMemoryPool,
 };
+use datafusion::execution::{SendableRecordBatchStream, SpillFile};
 use datafusion::physical_expr::LexOrdering;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet};
 use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
@@ -40,7 +39,7 @@ pub(super) struct Run {
 
 enum Chunks {
     Memory(Vec<RecordBatch>),
-    File(RefCountedTempFile),
+    File(Arc<dyn SpillFile>),
 }
 
 impl Run {
@@ -92,7 +91,8 @@ impl Run {
                 Ok(chunk)
             })),
             Chunks::File(file) => {
-                let reader = StreamReader::try_new_buffered(File::open(file.path())?, None)?;
+                let path = file.path().ok_or_else(|| internal_datafusion_err!("a spill file has no path"))?;
+                let reader = StreamReader::try_new_buffered(File::open(path)?, None)?;
                 Box::new(reader.map(move |chunk| {
                     let _owned_by_stream = (&file, &reservation);
                     Ok(chunk?)

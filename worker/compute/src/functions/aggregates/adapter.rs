@@ -3,7 +3,6 @@
 //! DataFusion then cannot use the aggregate's implementation for many groups, reverse its order, or assume that its running
 //! values are sorted.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, FieldRef};
@@ -43,10 +42,6 @@ impl Adapter {
 }
 
 impl AggregateUDFImpl for Adapter {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -67,10 +62,6 @@ impl AggregateUDFImpl for Adapter {
         self.0.return_field(fields)
     }
 
-    fn is_nullable(&self) -> bool {
-        self.0.is_nullable()
-    }
-
     fn default_value(&self, ty: &DataType) -> DfResult<ScalarValue> {
         match self.name() {
             "approx_distinct" | "regr_count" => ScalarValue::new_zero(ty),
@@ -79,10 +70,7 @@ impl AggregateUDFImpl for Adapter {
     }
 
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        match self.sorts_values() {
-            true => AggregateOrderSensitivity::Beneficial,
-            false => AggregateOrderSensitivity::Insensitive,
-        }
+        AggregateOrderSensitivity::Beneficial
     }
 
     fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> DfResult<Option<Arc<dyn AggregateUDFImpl>>> {

@@ -1,13 +1,12 @@
 //! `avg` of decimals, rounded half away from zero. DataFusion's truncates, and its sum wraps around.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal256Array, UInt64Array};
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{
-    DECIMAL256_MAX_PRECISION, DataType, Decimal128Type, Decimal256Type, DecimalType, Field, FieldRef,
-    UInt64Type, i256,
+    DECIMAL128_MAX_PRECISION, DECIMAL128_MAX_SCALE, DECIMAL256_MAX_PRECISION, DataType, Decimal128Type,
+    Decimal256Type, DecimalType, Field, FieldRef, UInt64Type, i256,
 };
 use datafusion::common::{ScalarValue, internal_err};
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -19,8 +18,10 @@ use datafusion::logical_expr::{
 };
 use stevedore_types::Error;
 
+use super::state_per_row;
 use crate::error::to_datafusion;
 
+const ADDED_DIGITS: u8 = 4;
 /// The type of unscaled sums.
 const SUM: DataType = DataType::Decimal256(DECIMAL256_MAX_PRECISION, 0);
 
@@ -33,10 +34,6 @@ pub fn decimal_average() -> Arc<AggregateUDF> {
 struct DecimalAverage(Avg);
 
 impl AggregateUDFImpl for DecimalAverage {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -46,7 +43,14 @@ impl AggregateUDFImpl for DecimalAverage {
     }
 
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
-        self.0.return_type(types)
+        match types {
+            // DataFusion would widen it to 256 bits, which no column can hold.
+            &[DataType::Decimal128(precision, scale)] => Ok(DataType::Decimal128(
+                (precision + ADDED_DIGITS).min(DECIMAL128_MAX_PRECISION),
+                scale.saturating_add_unsigned(ADDED_DIGITS).min(DECIMAL128_MAX_SCALE),
+            )),
+            _ => self.0.return_type(types),
+        }
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> DfResult<Vec<FieldRef>> {
@@ -101,7 +105,7 @@ fn states_of(totals: &[Total]) -> Vec<ArrayRef> {
 }
 
 /// Turns totals into averages of the result type.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Divider {
     ty: DataType,
     precision: u8,
@@ -201,16 +205,18 @@ impl GroupsAccumulator for Averages {
         })
     }
 
-    fn merge_batch(
-        &mut self,
-        states: &[ArrayRef],
-        groups: &[usize],
-        _: Option<&BooleanArray>,
-        total: usize,
-    ) -> DfResult<()> {
+    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> DfResult<()> {
         self.totals.resize(total, Total::default());
         let counts = states[1].as_primitive::<UInt64Type>();
         for_each_value(&states[0], |row, sum| self.totals[groups[row]].add(sum, counts.value(row)))
+    }
+
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+    ) -> DfResult<Vec<ArrayRef>> {
+        state_per_row(Self { totals: Vec::new(), divider: self.divider.clone() }, values, filter)
     }
 
     fn state(&mut self, emit: EmitTo) -> DfResult<Vec<ArrayRef>> {

@@ -1,7 +1,6 @@
 //! `median` and `percentile_cont`. DataFusion's truncate the median of exact numbers, interpolate with six digits, and lose
 //! values when states are merged or a frame slides.
 
-use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -13,31 +12,43 @@ use arrow::datatypes::{
     Float32Type, Float64Type,
 };
 use datafusion::common::ScalarValue;
+use datafusion::common::types::{NativeType, logical_float64};
 use datafusion::error::Result as DfResult;
 use datafusion::functions_aggregate::median::median_udaf;
 use datafusion::functions_aggregate::percentile_cont::percentile_cont_udaf;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature,
+    Accumulator, AggregateUDF, AggregateUDFImpl, Coercion, EmitTo, GroupsAccumulator, Signature,
+    TypeSignatureClass, Volatility,
 };
 use datafusion::physical_expr::expressions::Literal;
 use datafusion_functions_aggregate_common::aggregate::groups_accumulator::accumulate::accumulate;
 use stevedore_types::Error;
 
+use super::state_per_row;
 use crate::error::to_datafusion;
 
 pub(super) fn median() -> AggregateUDF {
-    AggregateUDF::new_from_impl(Quantile(median_udaf()))
+    AggregateUDF::new_from_impl(Quantile(median_udaf(), Signature::numeric(1, Volatility::Immutable)))
 }
 
 pub(super) fn percentile_cont() -> AggregateUDF {
-    AggregateUDF::new_from_impl(Quantile(percentile_cont_udaf()))
+    let signature = Signature::coercible(
+        vec![to_float(TypeSignatureClass::Float), to_float(TypeSignatureClass::Native(logical_float64()))],
+        Volatility::Immutable,
+    );
+    AggregateUDF::new_from_impl(Quantile(percentile_cont_udaf(), signature))
 }
 
-/// Has the names and the signature of DataFusion's function.
+/// Takes the wanted types as they are, and other numbers as DOUBLE.
+fn to_float(wanted: TypeSignatureClass) -> Coercion {
+    Coercion::new_implicit(wanted, vec![TypeSignatureClass::Numeric], NativeType::Float64)
+}
+
+/// Has the names of DataFusion's function.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Quantile(Arc<AggregateUDF>);
+struct Quantile(Arc<AggregateUDF>, Signature);
 
 /// Creates the accumulator for a call's result type. Only `median` returns decimals.
 macro_rules! accumulator {
@@ -54,10 +65,6 @@ macro_rules! accumulator {
 }
 
 impl AggregateUDFImpl for Quantile {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -67,15 +74,20 @@ impl AggregateUDFImpl for Quantile {
     }
 
     fn signature(&self) -> &Signature {
-        self.0.signature()
+        &self.1
     }
 
     fn supports_within_group_clause(&self) -> bool {
         self.0.supports_within_group_clause()
     }
 
+    /// The accumulator needs the direction of WITHIN GROUP, but no sorted rows.
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        AggregateOrderSensitivity::Insensitive
+        AggregateOrderSensitivity::Beneficial
+    }
+
+    fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> DfResult<Option<Arc<dyn AggregateUDFImpl>>> {
+        Ok(Some(self))
     }
 
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
@@ -111,7 +123,7 @@ impl AggregateUDFImpl for Quantile {
 fn level(args: &AccumulatorArgs) -> DfResult<f64> {
     let Some(level) = args.exprs.get(1) else { return Ok(0.5) };
     let is_descending = args.order_bys.first().is_some_and(|key| key.options.descending);
-    match level.as_any().downcast_ref::<Literal>().map(Literal::value) {
+    match level.downcast_ref::<Literal>().map(Literal::value) {
         Some(&ScalarValue::Float64(Some(level @ 0.0..=1.0))) => {
             Ok(if is_descending { 1.0 - level } else { level })
         }
@@ -219,7 +231,7 @@ impl<T: ArrowPrimitiveType + Debug + Send> Accumulator for Values<T> {
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
-        GroupsAccumulator::merge_batch(self, states, &vec![0; states[0].len()], None, 1)
+        GroupsAccumulator::merge_batch(self, states, &vec![0; states[0].len()], 1)
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
@@ -246,13 +258,7 @@ impl<T: ArrowPrimitiveType + Send> GroupsAccumulator for Values<T> {
         Ok(())
     }
 
-    fn merge_batch(
-        &mut self,
-        states: &[ArrayRef],
-        groups: &[usize],
-        _: Option<&BooleanArray>,
-        total: usize,
-    ) -> DfResult<()> {
+    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> DfResult<()> {
         self.groups.resize(total, Vec::new());
         let lists = states[0].as_list::<i32>();
         let values = lists.values().as_primitive::<T>().values();
@@ -260,6 +266,14 @@ impl<T: ArrowPrimitiveType + Send> GroupsAccumulator for Values<T> {
             self.groups[group].extend_from_slice(&values[ends[0] as usize..ends[1] as usize]);
         }
         Ok(())
+    }
+
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+    ) -> DfResult<Vec<ArrayRef>> {
+        state_per_row(Self { groups: Vec::new(), ty: self.ty.clone(), ..*self }, values, filter)
     }
 
     fn state(&mut self, emit: EmitTo) -> DfResult<Vec<ArrayRef>> {

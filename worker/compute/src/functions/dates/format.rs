@@ -4,7 +4,6 @@
 //! A string without an offset is local time in the session's zone. If the format has no time of day, it is midnight. A DATE or
 //! TIMESTAMP is formatted as local time in that zone.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
@@ -109,12 +108,12 @@ fn cast_of(name: &str) -> String {
 
 /// Returns the cast that such a function performs with one argument, or `None` for other functions.
 pub(crate) fn without_format(function: &ScalarUDF) -> Option<&ScalarUDF> {
-    function.inner().as_any().downcast_ref::<OneOrTwo>().map(|function| &function.plain)
+    function.inner().downcast_ref::<OneOrTwo>().map(|function| &function.plain)
 }
 
 /// Like [`without_format`], for two arguments.
 pub(crate) fn with_format(function: &ScalarUDF) -> Option<&ScalarUDF> {
-    function.inner().as_any().downcast_ref::<OneOrTwo>().map(|function| &function.formatted)
+    function.inner().downcast_ref::<OneOrTwo>().map(|function| &function.formatted)
 }
 
 /// Dispatches to one of two functions by the number of arguments.
@@ -132,10 +131,6 @@ impl OneOrTwo {
 }
 
 impl ScalarUDFImpl for OneOrTwo {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.formatted.name()
     }

@@ -11,7 +11,6 @@ use stevedore_decode::parse::datetime::Zone;
 use stevedore_decode::spec::CastOptions;
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
-use stevedore_types::zone_rules::ZoneRules;
 
 use super::zones::{FROM_ZONE, TO_ZONE};
 use crate::functions::call::{Call, Column};
@@ -103,17 +102,11 @@ impl<'a> TextInstants<'a> {
 }
 
 fn other_spelling(text: &str, zone: Zone) -> Option<i64> {
-    // Arrow would read the name of a zone too, but with outdated rules.
-    if let Some((time, name)) = text.rsplit_once(' ')
-        && let Ok(named) = name.parse()
-    {
-        return Some(string_to_datetime(&ZoneRules(named), time).ok()?.timestamp_micros());
-    }
     Some(match zone {
         Zone::Utc => string_to_datetime(&Utc, text).ok()?.timestamp_micros(),
         Zone::Fixed(seconds) => {
             string_to_datetime(&FixedOffset::east_opt(seconds)?, text).ok()?.timestamp_micros()
         }
-        Zone::Named(zone) => string_to_datetime(&ZoneRules(zone), text).ok()?.timestamp_micros(),
+        Zone::Named(zone) => string_to_datetime(&zone, text).ok()?.timestamp_micros(),
     })
 }

@@ -2,7 +2,6 @@
 //!
 //! They are not `Definition`s, because intervals, durations and times of day have no SQL type.
 
-use std::any::Any;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -101,7 +100,7 @@ impl Operation {
     }
 
     pub fn of_function(function: &ScalarUDF) -> Option<Self> {
-        function.inner().as_any().downcast_ref::<Function>().map(|function| function.operation)
+        function.inner().downcast_ref::<Function>().map(|function| function.operation)
     }
 
     fn result_type(self) -> DataType {
@@ -299,10 +298,6 @@ impl Hash for Function {
 }
 
 impl ScalarUDFImpl for Function {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         match self.operation {
             Operation::Midnight => "__midnight",

@@ -1,8 +1,6 @@
 //! `today()`, `yesterday()`, `tomorrow()`, `current_date`: the date at the start of the
 //! statement, in the session's zone.
 
-use std::any::Any;
-
 use arrow::datatypes::DataType;
 use chrono::Utc;
 use datafusion::common::{ScalarValue, internal_err};
@@ -41,10 +39,6 @@ struct Today {
 }
 
 impl ScalarUDFImpl for Today {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.name
     }

@@ -51,8 +51,7 @@ fn checked_type(inputs: &Inputs<'_>, zones: std::ops::Range<usize>) -> Result<Sq
 }
 
 fn parse_zone(name: &str) -> Result<Zone> {
-    // The exact spelling is found by its hash, which matters for a column of names.
-    name.parse().map(Zone::Named).or_else(|_| Zone::parse(name)).map_err(|_| {
+    Zone::parse(name).map_err(|_| {
         Error::invalid(format!("'{name}' is not a valid time zone"))
             .hint("use an IANA name such as 'Europe/Berlin' or an offset such as '+08:00'")
     })

@@ -1,17 +1,14 @@
 //! Hashes of strings and BINARY, and their hexadecimal and base64 encodings. Values of other types are hashed in their string
 //! form.
 
-mod md5_lanes;
-
 use std::fmt::Write as _;
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::UInt64Type;
+use aws_lc_rs::digest::{SHA224, SHA256, SHA384, SHA512, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use md5_lanes::LANES;
-use ring::digest::{SHA256, SHA384, SHA512, digest};
-use sha2::{Digest as _, Sha224};
+use md5::Digest as _;
 use siphasher::sip::SipHasher13;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
@@ -44,7 +41,9 @@ pub(super) fn definitions() -> Vec<Definition> {
     vec![
         to_binary.lenient("try_to_binary", &[]),
         to_binary,
-        Definition::new("md5", &[Kind::Bytes], text, md5_of),
+        Definition::new("md5", &[Kind::Bytes], text, |call| {
+            digests(call, |bytes, out| push_hex(&md5::Md5::digest(bytes), out))
+        }),
         Definition::new("sha", &[Kind::Bytes], text, |call| {
             digests(call, |bytes, out| {
                 push_hex(&<sha1::Sha1 as sha1::Digest>::digest(bytes), out);
@@ -122,28 +121,14 @@ fn push_hex(bytes: &[u8], out: &mut String) {
     }
 }
 
-fn md5_of(call: &Call<'_>) -> Result<ArrayRef> {
-    let source = call.bytes(0)?;
-    let value = |row| if row < call.rows() { source.at(row) } else { &[] };
-    let (mut hashed, mut digests) = (0..0, [[0; 16]; LANES]);
-    call.texts(|row, out| {
-        if !hashed.contains(&row) {
-            hashed = row..row + LANES;
-            digests = md5_lanes::digests(std::array::from_fn(|lane| value(row + lane)));
-        }
-        push_hex(&digests[row - hashed.start], out);
-        Ok(true)
-    })
-}
-
-/// `ring` is faster on processors without SHA instructions, but lacks SHA-224.
+/// AWS-LC is faster on processors without SHA instructions.
 fn sha2_of(call: &Call<'_>) -> Result<ArrayRef> {
     let (source, lengths) = (call.bytes(0)?, call.int(1)?);
     call.texts(|row, out| {
         let bytes = source.at(row);
         match lengths.at(row) {
             0 | 256 => push_hex(digest(&SHA256, bytes).as_ref(), out),
-            224 => push_hex(&Sha224::digest(bytes), out),
+            224 => push_hex(digest(&SHA224, bytes).as_ref(), out),
             384 => push_hex(digest(&SHA384, bytes).as_ref(), out),
             512 => push_hex(digest(&SHA512, bytes).as_ref(), out),
             other => {

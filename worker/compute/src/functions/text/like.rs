@@ -1,8 +1,7 @@
 //! Evaluates `LIKE '%word%'` and `ILIKE '%word%'` with one search through all strings of a batch.
 //!
-//! Arrow 58 starts a search for each row, and for ILIKE also compiles a regular expression for each batch.
+//! Arrow starts a search for each row, and for ILIKE also compiles a regular expression for each batch.
 
-use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
@@ -44,8 +43,8 @@ pub struct SubstringSearch {
 
 impl SubstringSearch {
     fn from_like(expr: &Expr, schema: &Schema) -> Option<Self> {
-        let like = expr.as_any().downcast_ref::<LikeExpr>()?;
-        let pattern = like.pattern().as_any().downcast_ref::<Literal>()?.value().try_as_str()??;
+        let like = expr.downcast_ref::<LikeExpr>()?;
+        let pattern = like.pattern().downcast_ref::<Literal>()?.value().try_as_str()??;
         let word = pattern.strip_circumfix('%', '%')?;
         let ignores_case = like.case_insensitive();
         let is_supported = !word.is_empty()
@@ -103,10 +102,6 @@ impl fmt::Display for SubstringSearch {
 }
 
 impl PhysicalExpr for SubstringSearch {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn data_type(&self, _: &Schema) -> Result<DataType> {
         Ok(DataType::Boolean)
     }
@@ -158,7 +153,7 @@ mod tests {
             let like: Expr = Arc::new(LikeExpr::new(is_negated, ignores_case, column, lit(format!("%{word}%"))));
             let search = with_substring_searches(Arc::clone(&like), batch.schema_ref())?;
             if !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphabetic()) {
-                prop_assert!(search.as_any().is::<SubstringSearch>());
+                prop_assert!(search.is::<SubstringSearch>());
             }
             let values = |expr: &Expr| expr.evaluate(&batch)?.into_array(batch.num_rows());
             prop_assert_eq!(values(&search)?.to_data(), values(&like)?.to_data());

@@ -3,7 +3,6 @@
 //! Only field metadata distinguishes a VARIANT from a VARCHAR. DataFusion drops metadata when it moves an expression into a scan,
 //! replaces a column with a constant, or simplifies an argument. A bound call does not depend on it.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, FieldRef};
@@ -38,11 +37,11 @@ pub fn bind(expr: Expr, schema: &dyn ExprSchema) -> DfResult<Transformed<Expr>> 
 }
 
 pub(super) fn without_binding(function: &ScalarUDF) -> &ScalarUDF {
-    function.inner().as_any().downcast_ref::<Bound>().map_or(function, |bound| &bound.function)
+    function.inner().downcast_ref::<Bound>().map_or(function, |bound| &bound.function)
 }
 
 fn may_read_metadata(function: &ScalarUDF) -> bool {
-    let inner = function.inner().as_any();
+    let inner = function.inner();
     !(inner.is::<Bound>()
         || inner.is::<Conversion>()
         || matches!(function.name(), VARIANT_GET | VARIANT_TEXT | VARIANT_COMPARED_TEXT))
@@ -66,10 +65,6 @@ impl Bound {
 }
 
 impl ScalarUDFImpl for Bound {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.function.name()
     }

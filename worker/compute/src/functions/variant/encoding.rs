@@ -1,6 +1,5 @@
 //! Converts the VARIANTs within a value to plain strings that DataFusion can compare or pass on, and back.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder, UInt32Array, make_array};
@@ -63,8 +62,7 @@ impl Encoding {
 /// If `expr` applies [`Encoding::Text`] to a VARIANT, makes it apply [`Encoding::Json`].
 pub fn json_instead_of_text(expr: &mut Expr) {
     if let Expr::ScalarFunction(call) = expr
-        && let Some(text @ Conversion { encoding: Encoding::Text, .. }) =
-            call.func.inner().as_any().downcast_ref()
+        && let Some(text @ Conversion { encoding: Encoding::Text, .. }) = call.func.inner().downcast_ref()
         && is_variant(&text.pattern)
     {
         call.func =
@@ -130,10 +128,6 @@ impl Conversion {
 }
 
 impl ScalarUDFImpl for Conversion {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         match self.encoding {
             _ if self.decodes => "__variant",

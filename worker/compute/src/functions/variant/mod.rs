@@ -8,7 +8,6 @@ mod key;
 pub mod paths;
 pub mod typed;
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder};
@@ -174,10 +173,6 @@ fn is_text(data_type: &DataType) -> bool {
 }
 
 impl ScalarUDFImpl for VariantFunction {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.name
     }

@@ -1,6 +1,5 @@
 //! Finds the constant paths that expressions read from JSON columns, so that a plan can extract them together.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{AsArray, StructArray};
@@ -194,10 +193,6 @@ struct PathsFunction {
 }
 
 impl ScalarUDFImpl for PathsFunction {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         match &self.part {
             Part::All(_) => "__variant_paths",

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, LargeListArray, StructArray, new_null_array};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BinaryViewArray, LargeListArray, StructArray};
 use arrow::buffer::NullBuffer;
 use arrow::compute;
 use arrow::datatypes::{DataType, Field};
@@ -88,7 +88,10 @@ impl Shredded {
                     Field::new("metadata", DataType::Binary, true),
                     Field::new("typed_value", scalar.clone(), true),
                 ];
-                let columns = vec![new_null_array(&DataType::Binary, typed.len()), Arc::clone(typed)];
+                let columns = vec![
+                    Arc::new(BinaryArray::new_repeated(b"", typed.len())) as ArrayRef,
+                    Arc::clone(typed),
+                ];
                 let group = StructArray::try_new(fields.into(), columns, None).map_err(invalid)?;
                 Ok(Self::Scalars(VariantArray::try_new(&group).map_err(invalid)?))
             }

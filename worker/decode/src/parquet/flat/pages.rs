@@ -1,11 +1,13 @@
 //! Splits the version 1 and version 2 pages of a flat column into levels and values.
 
+use std::sync::Arc;
+
 use ::parquet::basic::Encoding;
 use ::parquet::column::page::{Page, PageReader};
 use ::parquet::file::metadata::ColumnChunkMetaData;
+use ::parquet::file::serialized_reader::SerializedPageReader;
 use bytes::Bytes;
 
-use crate::parquet::chunk_pages::chunk_pages;
 use crate::parquet::chunks::GroupBytes;
 use crate::parquet::runs::count_greatest;
 
@@ -13,7 +15,7 @@ use crate::parquet::runs::count_greatest;
 pub(in crate::parquet) struct FlatPages {
     /// The first page, read to check for a dictionary and not returned yet.
     first: Option<Page>,
-    pages: Box<dyn PageReader>,
+    pages: SerializedPageReader<GroupBytes>,
     greatest_level: u32,
     rows_left: u64,
 }
@@ -47,7 +49,9 @@ impl FlatPages {
             return None;
         }
         bytes.check_pages(chunk, largest_page).ok()?;
-        let mut pages = chunk_pages(chunk, bytes, usize::try_from(rows).ok()?, None).ok()?;
+        let mut pages =
+            SerializedPageReader::new(Arc::new(bytes.clone()), chunk, usize::try_from(rows).ok()?, None)
+                .ok()?;
         let (dictionary, first) = match pages.get_next_page().ok()? {
             Some(Page::DictionaryPage {
                 buf,

@@ -4,7 +4,10 @@
 
 use std::ops::Range;
 
-use ::parquet::basic::{Compression, ConvertedType, LogicalType, TimeUnit, Type as PhysicalType};
+use ::parquet::basic::{
+    Compression, ConvertedType, DecimalType, IntType, LogicalType, TimeUnit, TimestampType,
+    Type as PhysicalType,
+};
 use ::parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use ::parquet::schema::types::{BasicTypeInfo, ColumnDescriptor, Type};
 use arrow::datatypes::DataType;
@@ -174,16 +177,16 @@ impl Meaning {
             (PhysicalType::FLOAT | PhysicalType::DOUBLE, None) => Self::Float,
             (
                 PhysicalType::INT32 | PhysicalType::INT64,
-                Some(LogicalType::Integer { bit_width, is_signed }),
+                Some(LogicalType::Integer(IntType { bit_width, is_signed })),
             ) => integer(u8::try_from(*bit_width).ok()?, *is_signed),
             (PhysicalType::INT32, Some(LogicalType::Date)) => Self::Date,
             (
                 PhysicalType::INT64,
-                Some(LogicalType::Timestamp { is_adjusted_to_u_t_c, unit: TimeUnit::MICROS }),
+                Some(LogicalType::Timestamp(TimestampType { is_adjusted_to_u_t_c, unit: TimeUnit::MICROS })),
             ) => Self::Microseconds { utc: *is_adjusted_to_u_t_c },
             (
                 PhysicalType::INT32 | PhysicalType::INT64 | PhysicalType::FIXED_LEN_BYTE_ARRAY,
-                Some(LogicalType::Decimal { scale, .. }),
+                Some(LogicalType::Decimal(DecimalType { scale, .. })),
             ) => Self::Decimal { scale: *scale },
             (PhysicalType::BYTE_ARRAY, Some(LogicalType::String | LogicalType::Json | LogicalType::Enum)) => {
                 Self::Text

@@ -250,7 +250,7 @@ fn insert_select_does_not_copy_encodings_that_spark_cannot_read() {
         ("VARCHAR", Encoding::DELTA_BYTE_ARRAY, false),
     ] {
         let table = Table::new(&[ty]);
-        let schema = Arc::new(iceberg::arrow::schema_to_arrow_schema(&table.iceberg).unwrap());
+        let schema = crate::write::arrow_schema_of(&table.iceberg).unwrap();
         let batch =
             RecordBatch::try_new(schema, table.batch(100, &mut Numbers(3)).columns().to_vec()).unwrap();
         let properties = WriterProperties::builder().set_dictionary_enabled(false).set_encoding(encoding);

@@ -18,8 +18,6 @@ pub(crate) struct Context<'a> {
     pub(super) options: &'a CastOptions,
     /// Whether the session's time zone is UTC.
     pub(super) is_utc: bool,
-    /// Whether the statement, or a view that it reads, has the AT TIME ZONE of 0.3.0.
-    pub(super) has_legacy_zones: bool,
     pub(super) functions: &'a HashMap<String, Arc<ScalarUDF>>,
 }
 

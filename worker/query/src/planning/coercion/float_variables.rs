@@ -3,7 +3,6 @@
 //! A FLOAT column holds 1.19 as 1.190000057…, so only a FLOAT equals it. But that error must not reach an amount or a DOUBLE
 //! that a procedure computes from its parameter. The plan therefore has a DOUBLE with a mark, which follows it through subqueries.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
@@ -149,10 +148,6 @@ fn is_derived(cx: &Context<'_>, expr: &Expr) -> bool {
 struct FloatVariable(Signature);
 
 impl ScalarUDFImpl for FloatVariable {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         FUNCTION
     }
@@ -167,7 +162,7 @@ impl ScalarUDFImpl for FloatVariable {
 
     fn return_field_from_args(&self, _: ReturnFieldArgs) -> DfResult<FieldRef> {
         let field = Field::new(FUNCTION, DataType::Float64, true);
-        Ok(Arc::new(field.with_metadata([(MARK.to_owned(), String::new())].into())))
+        Ok(Arc::new(field.with_metadata([(MARK.to_owned(), String::new())])))
     }
 
     fn invoke_with_args(&self, mut call: ScalarFunctionArgs) -> DfResult<ColumnarValue> {

@@ -10,7 +10,6 @@ mod chains;
 mod conditionals;
 mod context;
 pub(crate) mod float_variables;
-mod legacy;
 mod null_variables;
 mod numbers;
 mod planner;
@@ -55,25 +54,18 @@ pub(crate) struct Coercion {
     functions: HashMap<String, Arc<ScalarUDF>>,
     options: CastOptions,
     is_utc: bool,
-    has_legacy_zones: bool,
 }
 
 impl Coercion {
     /// Of the session's `functions` that share a name, the last one applies.
-    pub(crate) fn new(functions: &[Arc<ScalarUDF>], options: CastOptions, has_legacy_zones: bool) -> Self {
+    pub(crate) fn new(functions: &[Arc<ScalarUDF>], options: CastOptions) -> Self {
         let functions = functions.iter().map(|function| (function.name().to_owned(), Arc::clone(function)));
         let is_utc = Zone::parse(&options.timezone).is_ok_and(|zone| zone == Zone::Utc);
-        Self { functions: functions.collect(), options, is_utc, has_legacy_zones }
+        Self { functions: functions.collect(), options, is_utc }
     }
 
     fn context<'a>(&'a self, schema: &'a DFSchema) -> Context<'a> {
-        Context {
-            schema,
-            options: &self.options,
-            is_utc: self.is_utc,
-            has_legacy_zones: self.has_legacy_zones,
-            functions: &self.functions,
-        }
+        Context { schema, options: &self.options, is_utc: self.is_utc, functions: &self.functions }
     }
 }
 

@@ -26,12 +26,13 @@ use stevedore_compute::functions::MAP;
 use stevedore_walk::walk_mut;
 
 use super::numbers::literals::keep_exponents_approximate;
-use super::{Coercion, Context, Role, chains, float_variables, legacy, plans, sites, typed, variant};
+use super::{Coercion, Context, Role, chains, float_variables, plans, sites, typed, variant};
 
 /// The marker operator. Its right operand states whether the node gives a column its name.
 const TYPED: &str = "typed";
-/// The same, for a call that the coordinator wrote in ODBC's notation because 0.3.0 stored it.
-const TYPED_AS_LEGACY: &str = "typed_as_legacy";
+/// These stand for a unary minus and NOT, which DataFusion would refuse for an operand that has yet to be converted.
+const NEGATED: &str = "negated";
+const INVERTED: &str = "inverted";
 
 /// Marks the nodes of a statement or expression for typing. This must be the last change before DataFusion plans it.
 pub fn prepare(tree: &mut impl VisitMut) {
@@ -51,7 +52,7 @@ struct Marking {
 }
 
 fn is_marker(op: &BinaryOperator) -> bool {
-    matches!(op, BinaryOperator::Custom(name) if name == TYPED || name == TYPED_AS_LEGACY)
+    matches!(op, BinaryOperator::Custom(name) if name == TYPED)
 }
 
 fn needs_marker(expr: &ast::Expr) -> bool {
@@ -97,11 +98,19 @@ impl VisitorMut for Marking {
         keep_exponents_approximate(expr);
         super::time::lower_at_time_zone(expr);
         if needs_marker(expr) {
-            let is_legacy = matches!(expr, ast::Expr::Function(call) if call.uses_odbc_syntax);
-            let marker = if is_legacy { TYPED_AS_LEGACY } else { TYPED };
-            let left = Box::new(std::mem::replace(expr, ast::Expr::value(Value::Null)));
+            let left = Box::new(match std::mem::replace(expr, ast::Expr::value(Value::Null)) {
+                ast::Expr::UnaryOp {
+                    op: op @ (ast::UnaryOperator::Minus | ast::UnaryOperator::Not),
+                    expr: left,
+                } if !matches!(*left, ast::Expr::Interval(_)) => {
+                    let name = if op == ast::UnaryOperator::Not { INVERTED } else { NEGATED };
+                    let right = Box::new(ast::Expr::value(Value::Null));
+                    ast::Expr::BinaryOp { left, op: BinaryOperator::Custom(name.to_owned()), right }
+                }
+                other => other,
+            });
             let right = Box::new(ast::Expr::value(Value::Boolean(false)));
-            *expr = ast::Expr::BinaryOp { left, op: BinaryOperator::Custom(marker.to_owned()), right };
+            *expr = ast::Expr::BinaryOp { left, op: BinaryOperator::Custom(TYPED.to_owned()), right };
         }
         ControlFlow::Continue(())
     }
@@ -176,12 +185,16 @@ fn plan_marked(cx: &Context<'_>, mut expr: Expr, keeps_name: bool) -> DfResult<E
 impl ExprPlanner for Coercion {
     fn plan_binary_op(
         &self,
-        mut expr: RawBinaryExpr,
+        expr: RawBinaryExpr,
         schema: &DFSchema,
     ) -> DfResult<PlannerResult<RawBinaryExpr>> {
         let cx = &self.context(schema);
-        if matches!(&expr.op, BinaryOperator::Custom(name) if name == TYPED_AS_LEGACY) {
-            legacy::cast_arguments(cx, &mut expr.left);
+        match &expr.op {
+            BinaryOperator::Custom(name) if name == NEGATED => return Ok(PlannerResult::Planned(-expr.left)),
+            BinaryOperator::Custom(name) if name == INVERTED => {
+                return Ok(PlannerResult::Planned(Expr::Not(Box::new(expr.left))));
+            }
+            _ => {}
         }
         if is_marker(&expr.op) {
             return plan_marked(cx, expr.left, expr.right == lit(true)).map(PlannerResult::Planned);
@@ -234,7 +247,10 @@ impl RelationPlanner for Coercion {
                 subquery.as_mut()
             && let SetExpr::Values(values) = body.as_mut()
         {
-            return Ok(planned(plan_values(cx, std::mem::take(&mut values.rows), planner)?, alias.take()));
+            return Ok(planned(
+                plan_values(cx, values.rows.drain(..).map(|row| row.content).collect(), planner)?,
+                alias.take(),
+            ));
         }
         Ok(match relation {
             TableFactor::NestedJoin { table_with_joins: group, alias: None } if group.joins.is_empty() => {

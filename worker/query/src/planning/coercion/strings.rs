@@ -108,7 +108,7 @@ fn concatenation(cx: &Context<'_>, mut binary: BinaryExpr) -> Expr {
     Expr::BinaryExpr(binary)
 }
 
-/// DataFusion simplifies `~` and its variants incorrectly: it loses NULL for `.*`, and the `i` flag for `^a$`.
+/// `~` and its variants have the syntax and limits of `regexp_like`.
 fn regex_match(cx: &Context<'_>, binary: BinaryExpr) -> DfResult<Expr> {
     let (flags, negated) = match binary.op {
         Operator::RegexMatch => ("c", false),

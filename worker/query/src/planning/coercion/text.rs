@@ -25,7 +25,7 @@ pub fn of_text_file(column: Field, inferred: Option<&SqlType>) -> Field {
     if *column.data_type() != DataType::Utf8 {
         return column;
     }
-    column.with_metadata([(OF_TEXT_FILE.to_owned(), inferred.map_or_default(SqlType::to_string))].into())
+    column.with_metadata([(OF_TEXT_FILE.to_owned(), inferred.map_or_default(SqlType::to_string))])
 }
 
 /// The inferred type that [`of_text_file`] was given, if a result column is that very field.

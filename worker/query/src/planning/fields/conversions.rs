@@ -44,9 +44,9 @@ impl Conversions<'_> {
                     }
                 }
             }
-            Expr::Cast(Cast { ref mut expr, ref data_type })
-            | Expr::TryCast(TryCast { ref mut expr, ref data_type }) => {
-                if let Some(to) = sql_type(data_type) {
+            Expr::Cast(Cast { ref mut expr, ref field })
+            | Expr::TryCast(TryCast { ref mut expr, ref field }) => {
+                if let Some(to) = sql_type(field.data_type()) {
                     changed = self.parse_first(expr, &to, is_try)?;
                 }
             }

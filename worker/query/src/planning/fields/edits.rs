@@ -9,7 +9,6 @@ use stevedore_compute::functions::numbers::{AS_DOUBLE, AS_WRITTEN};
 use stevedore_compute::functions::{MAP, NUMBER, VARIANT_COMPARED_TEXT, VARIANT_GET, VARIANT_TEXT};
 
 use super::typed_cells::KEY;
-use crate::planning::opaque::OPAQUE;
 
 /// A string that is assembled from a year, a month and a day has its own order.
 const DATE_PARTS: usize = 3;
@@ -72,7 +71,6 @@ pub(super) fn of_first_argument(name: &str) -> Option<Edit> {
         | "nullif"
         | "assume_not_null"
         | "to_nullable"
-        | OPAQUE
         | "array_element"
         | "array_slice"
         | "array_distinct"

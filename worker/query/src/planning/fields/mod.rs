@@ -60,7 +60,7 @@ pub fn apply(
 pub(crate) fn of_stages(plan: LogicalPlan, state: &SessionState) -> DfResult<Formatted> {
     apply(plan, state, &|scan, column| {
         let table = source_as_provider(&scan.source).ok();
-        let stage = table.as_ref().and_then(|table| table.as_any().downcast_ref::<StageTable>());
+        let stage = table.as_ref().and_then(|table| table.downcast_ref::<StageTable>());
         stage.map_or(Origin::Other, |stage| stage.origin(column))
     })
 }

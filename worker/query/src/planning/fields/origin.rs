@@ -103,8 +103,8 @@ impl Scope {
                 let results = case.when_then_expr.iter().map(|(_, result)| result).chain(&case.else_expr);
                 Origin::any(results.map(|result| self.origin(result))).after(Edit::Select)
             }
-            Expr::Cast(Cast { expr, data_type }) | Expr::TryCast(TryCast { expr, data_type }) => {
-                match sql_type(data_type) {
+            Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
+                match sql_type(field.data_type()) {
                     Some(SqlType::String) => self.origin(expr),
                     Some(to) => self.of_cast(expr, &to),
                     None => Origin::Other,

@@ -157,7 +157,7 @@ pub(super) fn order_by_value(mut plan: LogicalPlan, conversions: &Conversions<'_
     Projection::try_new(columns, Arc::new(plan)).map(LogicalPlan::Projection)
 }
 
-/// Computes the keys below the sort. With a LIMIT, DataFusion 53 evaluates a sort expression up to three times for each row.
+/// Computes the keys below the sort. With a LIMIT, DataFusion evaluates a sort expression up to three times for each row.
 fn with_projected_keys(mut sort: Sort) -> DfResult<LogicalPlan> {
     let columns: Vec<Expr> = sort.input.schema().columns().into_iter().map(Expr::Column).collect();
     let mut with_keys = columns.clone();

@@ -1,7 +1,6 @@
 //! Functions that compare floats and return one of them: `greatest`, `least` and `nullif`. They compare canonical values and
 //! return the argument as it was given, so `nullif(f, -999)` keeps the sign of a zero.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::compute::kernels::cmp::eq;
@@ -16,7 +15,7 @@ use stevedore_compute::canonical::canonical_value;
 /// The replacement for `function`, if it needs one. Its arguments must already be coerced.
 pub(super) fn replacement(function: &Arc<ScalarUDF>) -> Option<Arc<ScalarUDF>> {
     let is_choice = matches!(function.name(), "greatest" | "least" | "nullif");
-    (is_choice && !function.inner().as_any().is::<Choice>()).then(|| {
+    (is_choice && !function.inner().is::<Choice>()).then(|| {
         let signature = Signature::variadic_any(Volatility::Immutable);
         Arc::new(ScalarUDF::new_from_impl(Choice { function: Arc::clone(function), signature }))
     })
@@ -29,10 +28,6 @@ struct Choice {
 }
 
 impl ScalarUDFImpl for Choice {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         self.function.name()
     }

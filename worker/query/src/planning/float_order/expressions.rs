@@ -9,7 +9,7 @@ use datafusion::logical_expr::{
 };
 use stevedore_compute::canonical::{self, CANONICAL, canonical_array, has_floats};
 
-use super::{choice, min_max};
+use super::choice;
 
 /// Scalar functions that compare or sort the elements of arrays.
 pub(crate) const COMPARING_FUNCTIONS: &[&str] = &[
@@ -126,10 +126,7 @@ fn replace_function(expr: &mut Expr, schema: &DFSchema) -> bool {
             .filter(|_| first_type(args).is_some_and(|ty| has_floats(&ty)))
             .map(|replacement| *func = replacement)
             .is_some(),
-        Expr::AggregateFunction(AggregateFunction { func, params }) => min_max::replacement(func)
-            .filter(|_| first_type(&params.args).is_some_and(|ty| ty.is_floating()))
-            .map(|replacement| *func = replacement)
-            .is_some(),
+
         _ => false,
     }
 }

@@ -8,7 +8,6 @@
 
 mod choice;
 mod expressions;
-mod min_max;
 
 use std::sync::Arc;
 

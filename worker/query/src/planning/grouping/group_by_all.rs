@@ -1,13 +1,10 @@
 //! `GROUP BY ALL`: groups by the select items that use a column and contain no aggregate or window function.
 //!
-//! DataFusion groups by every item that is not an aggregate at its top level, which fails for `count(*)` and `sum(a) + 1`.
+//! DataFusion also groups by constants, and then returns no row for an empty input.
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query, Select, SelectItem, Value,
-    Visitor,
-};
+use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Query, Select, SelectItem, Value, Visitor};
 use stevedore_walk::walk;
 
 /// Replaces a `GROUP BY ALL` with the positions of its keys. `is_aggregate` takes a lower-case function name.
@@ -15,8 +12,8 @@ pub(super) fn expand(select: &mut Select, is_aggregate: &dyn Fn(&str) -> bool) {
     let GroupByExpr::All(modifiers) = &mut select.group_by else { return };
     let items: Vec<Option<&mut Expr>> = select.projection.iter_mut().map(expression_of).collect();
     if items.iter().any(Option::is_none) {
-        // Only the planner knows the columns of a `*`. It does recognize `count(1)`.
-        return items.into_iter().flatten().for_each(count_ones);
+        // Only the planner knows the columns of a `*`.
+        return;
     }
     let keys = (1usize..).zip(items.into_iter().flatten()).filter(|(_, item)| is_key(item, is_aggregate));
     let positions = keys.map(|(position, _)| number(position)).collect();
@@ -31,17 +28,7 @@ fn is_key(item: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> bool {
 fn expression_of(item: &mut SelectItem) -> Option<&mut Expr> {
     match item {
         SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
-        SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => None,
-    }
-}
-
-/// Turns `count(*)` into `count(1)`.
-fn count_ones(item: &mut Expr) {
-    if let Expr::Function(function) = item
-        && let FunctionArguments::List(list) = &mut function.args
-        && let [FunctionArg::Unnamed(argument @ FunctionArgExpr::Wildcard)] = list.args.as_mut_slice()
-    {
-        *argument = FunctionArgExpr::Expr(number(1));
+        _ => None,
     }
 }
 

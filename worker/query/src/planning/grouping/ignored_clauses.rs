@@ -45,6 +45,15 @@ fn reject_if(is_present: bool, clause: &str, remedy: &str) -> Result<()> {
     if is_present { Err(Error::not_supported(clause).hint(remedy)) } else { Ok(()) }
 }
 
+/// Coordinators up to 0.7.0 ask for them with a hint, or with a call in ODBC's notation.
+fn reject_old_rules(are_wanted: bool) -> Result<()> {
+    reject_if(
+        are_wanted,
+        "the SQL rules of version 0.3",
+        "upgrade the coordinators, and replace the pipe, task or view",
+    )
+}
+
 fn check_query(query: &Query) -> Result<()> {
     let remedy = "write LIMIT n; to keep ties, write QUALIFY rank() OVER (ORDER BY …) <= n";
     reject_if(query.fetch.is_some(), "FETCH", remedy)?;
@@ -64,6 +73,7 @@ fn check_query(query: &Query) -> Result<()> {
 }
 
 fn check_select(select: &Select) -> Result<()> {
+    reject_old_rules(!select.optimizer_hints.is_empty())?;
     let has_pattern = select.projection.iter().any(|item| {
         matches!(item, SelectItem::Wildcard(star) | SelectItem::QualifiedWildcard(_, star) if star.opt_ilike.is_some())
     });
@@ -159,6 +169,7 @@ fn check_alias(alias: &TableAlias) -> Result<()> {
 }
 
 fn check_call(call: &Function, state: &SessionState) -> Result<()> {
+    reject_old_rules(call.uses_odbc_syntax)?;
     let FunctionArguments::List(list) = &call.args else { return Ok(()) };
     let name = last_part(&call.name).unwrap_or_default().to_lowercase();
     let is_scalar = state.scalar_functions().contains_key(&name) || name == "unnest";

@@ -117,7 +117,7 @@ pub(super) fn cast_integer_aliases(select: &mut Select) {
             && is_integer(expr)
         {
             let (kind, data_type) = (CastKind::Cast, DataType::BigInt(None));
-            *expr = Expr::Cast { kind, expr: Box::new(expr.clone()), data_type, array: false, format: None };
+            *expr = Expr::Cast { kind, expr: Box::new(expr.clone()), data_type, format: None };
         }
     }
 }

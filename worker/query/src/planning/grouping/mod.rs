@@ -5,12 +5,9 @@
 
 mod aggregate_calls;
 mod distinct_calls;
-mod distinct_limits;
 mod group_by_all;
-pub(super) mod grouping_sets;
 mod ignored_clauses;
 mod keys;
-mod opaque_keys;
 mod range_frames;
 mod window_calls;
 mod window_clauses;
@@ -132,7 +129,7 @@ pub(crate) fn configure(mut session: SessionStateBuilder) -> SessionStateBuilder
     let rules = &mut session.analyzer().get_or_insert_default().rules;
     let coercion = rules.iter().position(|rule| rule.name() == "type_coercion").unwrap_or_default();
     rules.insert(coercion, Arc::new(range_frames::RangeOffsets));
-    session.with_physical_optimizer_rule(Arc::new(distinct_limits::DistinctLimits))
+    session
 }
 
 /// Optimizes an analyzed plan. The result must not be analyzed or optimized again.
@@ -141,15 +138,12 @@ pub(crate) fn optimize(
     plan: LogicalPlan,
     memory_bytes: usize,
 ) -> DfResult<LogicalPlan> {
-    plan.apply_with_subqueries(window_calls::reject_nested)?;
-    let plan = state.optimize(&plan.transform_up_with_subqueries(grouping_sets::complete)?.data)?;
+    let plan = state.optimize(&plan)?;
     let plan = plan
         .transform_up_with_subqueries(|node| distinct_calls::group_first(node, state, memory_bytes))?
         .data;
     let implemented = plan.transform_up_with_subqueries(|node| match node {
-        LogicalPlan::Aggregate(aggregate) => {
-            aggregate_calls::implement(opaque_keys::hide(aggregate)?).map(Transformed::yes)
-        }
+        LogicalPlan::Aggregate(aggregate) => aggregate_calls::implement(aggregate).map(Transformed::yes),
         LogicalPlan::Window(window) => window_calls::implement(window, state).map(Transformed::yes),
         _ => Ok(Transformed::no(node)),
     });

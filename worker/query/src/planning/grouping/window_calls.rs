@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, ScalarValue, internal_err};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::FunctionRegistry;
@@ -16,12 +15,11 @@ use datafusion::logical_expr::{
     AggregateUDF, Expr, ExprSchemable, LogicalPlan, Projection, SortExpr, Window, WindowFrame,
     WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, WindowUDF, ident, lit,
 };
-use datafusion::physical_planner::create_aggregate_expr_and_maybe_filter;
+use datafusion::physical_expr::aggregate::LoweredAggregateBuilder;
 use stevedore_compute::error::to_datafusion;
 use stevedore_compute::functions::CAST;
 use stevedore_compute::functions::aggregates::adapted;
 use stevedore_compute::functions::aggregates::window::{self, Evaluators};
-use stevedore_types::Error;
 use stevedore_types::sql_type::SqlType;
 
 use super::{aggregate_calls, range_frames};
@@ -29,23 +27,6 @@ use crate::planning::relational::nodes;
 
 /// The window functions, other than aggregates, whose result depends on the frame.
 const USING_FRAME: &[&str] = &["first_value", "last_value", "nth_value"];
-
-/// Rejects a window function inside another, as in `QUALIFY lag(running_total) OVER w > 0`. DataFusion 53's optimizer panics on it.
-pub(super) fn reject_nested(node: &LogicalPlan) -> DfResult<TreeNodeRecursion> {
-    let LogicalPlan::Window(window) = node else { return Ok(TreeNodeRecursion::Continue) };
-    for call in &window.window_expr {
-        let mut window_functions = 0usize;
-        call.apply(|expr| {
-            window_functions += usize::from(matches!(expr, Expr::WindowFunction(_)));
-            Ok(TreeNodeRecursion::Continue)
-        })?;
-        if window_functions > 1 {
-            let error = Error::invalid("window functions are not allowed here, inside another one");
-            return Err(to_datafusion(error.hint("compute them in a subquery: (SELECT …)")));
-        }
-    }
-    Ok(TreeNodeRecursion::Continue)
-}
 
 pub(super) fn implement(window: Window, state: &SessionState) -> DfResult<LogicalPlan> {
     let Window { input, window_expr, schema } = window;
@@ -127,7 +108,6 @@ fn implement_call(
         WindowFunctionDefinition::WindowUDF(function) => {
             bounds = None;
             match function.name() {
-                "ntile" => Some(window::ntile(&params.args[0].clone().unalias())?),
                 "lag" | "lead" => {
                     round_default(params, result.data_type(), schema, state)?;
                     shift(function, params, result.data_type(), schema)?
@@ -183,8 +163,11 @@ fn sliding(
         params.null_treatment,
     );
     let call = Expr::AggregateFunction(call);
-    let (call, ..) =
-        create_aggregate_expr_and_maybe_filter(&call, schema, schema.as_arrow(), state.execution_props())?;
+    let context = Default::default();
+    let call =
+        LoweredAggregateBuilder::new(&call, schema, schema.as_arrow(), state.execution_props(), &context)
+            .build()?
+            .aggregate;
     params.args.push(params.filter.take().map_or(lit(true), |condition| condition.is_true()));
     Ok(window::sliding(call))
 }

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, Ident, NamedWindowDefinition, NamedWindowExpr, OrderBy, Select, Value, VisitorMut,
-    WindowFrameBound, WindowSpec, WindowType,
+    BinaryOperator, Expr, Function, Ident, NamedWindowDefinition, NamedWindowExpr, OrderBy, Query, Select,
+    Value, Visit, Visitor, VisitorMut, WindowFrameBound, WindowSpec, WindowType,
 };
 use stevedore_types::{Error, Result};
-use stevedore_walk::walk_mut;
+use stevedore_walk::{walk, walk_mut};
 
 use super::break_on_error;
 
@@ -26,7 +26,49 @@ pub(super) fn resolve(select: &mut Select, order_by: &mut Option<OrderBy>) -> Re
         }
     }
     walk_mut(select, &mut windows).break_value().map_or(Ok(()), Err)?;
+    // DataFusion refuses a QUALIFY that has no window function itself. The simplifier removes this one again.
+    if select.qualify.as_ref().is_some_and(|condition| first_window(condition).is_none())
+        && let Some(call) = first_window(&select.projection)
+        && let Some(condition) = select.qualify.take()
+    {
+        let join = |left, op, right| {
+            Expr::Nested(Box::new(Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) }))
+        };
+        let always =
+            join(Expr::IsNull(Box::new(call)), BinaryOperator::Or, Expr::value(Value::Boolean(true)));
+        select.qualify = Some(join(condition, BinaryOperator::And, always));
+    }
     walk_mut(order_by, &mut windows).break_value().map_or(Ok(()), Err)
+}
+
+/// The first call with OVER, outside of subqueries.
+fn first_window(tree: &impl Visit) -> Option<Expr> {
+    struct Search {
+        depth: usize,
+    }
+    impl Visitor for Search {
+        type Break = Box<Expr>;
+
+        fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<Self::Break> {
+            self.depth += 1;
+            ControlFlow::Continue(())
+        }
+
+        fn post_visit_query(&mut self, _: &Query) -> ControlFlow<Self::Break> {
+            self.depth -= 1;
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Self::Break> {
+            match expr {
+                Expr::Function(Function { over: Some(_), .. }) if self.depth == 0 => {
+                    ControlFlow::Break(Box::new(expr.clone()))
+                }
+                _ => ControlFlow::Continue(()),
+            }
+        }
+    }
+    walk(tree, &mut Search { depth: 0 }).break_value().map(|call| *call)
 }
 
 fn extending(base: Ident) -> WindowSpec {

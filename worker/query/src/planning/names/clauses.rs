@@ -1,6 +1,6 @@
 //! Resolves the clauses that see both the columns and the aliases of a SELECT, and chooses the aliases' names in the plan.
 //!
-//! DataFusion 53 confuses an alias with a column of the same name: `SELECT sum(n) AS n … ORDER BY sum(n)` reports a duplicate
+//! DataFusion confuses an alias with a column of the same name: `SELECT sum(n) AS n … ORDER BY sum(n)` reports a duplicate
 //! column. Such an alias is planned under a generated name.
 
 use std::collections::{HashMap, HashSet};

@@ -9,7 +9,6 @@ use datafusion::sql::sqlparser::ast::{
 };
 use stevedore_types::Result;
 
-use super::key_position::KeyPosition;
 use super::last_part;
 use super::resolver::Resolver;
 use super::scope::{Column, Origin, Visibility, in_table, with_alias};
@@ -18,7 +17,6 @@ use crate::flatten::syntax::Call;
 use crate::planning::relational::syntax::{self, alias_of};
 
 pub(super) struct FromClause {
-    key_position: KeyPosition,
     /// Whether a join has USING or NATURAL.
     pub(super) merges_keys: bool,
     pub(super) has_natural_join: bool,
@@ -29,7 +27,6 @@ pub(super) struct FromClause {
 impl FromClause {
     pub(super) fn new(select: &mut Select) -> Self {
         Self {
-            key_position: KeyPosition::for_select(select),
             merges_keys: select.from.iter_mut().any(merges_keys),
             has_natural_join: false,
             implicit_names: VecDeque::new(),
@@ -64,14 +61,7 @@ impl Resolver<'_> {
             if let Some((kind, constraint)) = constraint_of(&mut join) {
                 from.has_natural_join |= matches!(constraint, JoinConstraint::Natural);
                 self.bind(constraint, [left.as_slice(), &right].concat())?;
-                keys = merge_keys(
-                    kind,
-                    constraint,
-                    &mut left,
-                    &mut right,
-                    &self.new_table_name(),
-                    from.key_position,
-                )?;
+                keys = merge_keys(kind, constraint, &mut left, &mut right, &self.new_table_name())?;
                 match kind {
                     JoinType::LeftSemi | JoinType::LeftAnti => right.clear(),
                     JoinType::RightSemi | JoinType::RightAnti => left.clear(),

@@ -5,9 +5,7 @@
 //! names of the result. A name that matches nothing is left for the planner to report.
 
 mod clauses;
-mod distinct_on;
 mod from;
-pub(super) mod key_position;
 mod outer_names;
 mod precedence;
 pub(super) mod references;

@@ -5,8 +5,8 @@ use std::mem::{replace, swap, take};
 
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, LimitClause, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr, SetOperator,
-    SetQuantifier, TableAlias, TableFactor, VisitMut,
+    Distinct, Expr, GroupByExpr, LimitClause, OrderBy, OrderByExpr, OrderByKind, Query, Select, SelectItem,
+    SetExpr, SetOperator, SetQuantifier, TableAlias, TableFactor, VisitMut,
 };
 use stevedore_compute::error::ambiguous_column;
 use stevedore_proto::internal::OuterName;
@@ -16,9 +16,9 @@ use super::clauses::{Renamed, number_sort_keys};
 use super::from::FromClause;
 use super::references::{Consumer, Node, table_and_column, visit_nodes};
 use super::scope::{Column, Origin, Role, find_columns, has_column, with_alias};
-use super::{Relations, distinct_on, synonyms, wildcards};
+use super::{Relations, synonyms, wildcards};
 use crate::planning::aliases::Expander;
-use crate::planning::relational::syntax::{self, quoted};
+use crate::planning::relational::syntax::{self, column_name, quoted};
 use crate::planning::values::align_variants;
 
 /// What reads the columns of a query.
@@ -173,7 +173,7 @@ impl<'a> Resolver<'a> {
             SetExpr::Values(values) => {
                 align_variants(values);
                 self.bind(values, Vec::new())?;
-                let width = values.rows.first().map_or(0, Vec::len);
+                let width = values.rows.first().map_or(0, |row| row.len());
                 (1..=width)
                     .map(|number| Column::new(format!("column{number}"), Origin::Unqualified))
                     .collect()
@@ -204,9 +204,12 @@ impl<'a> Resolver<'a> {
         let is_column = |name: &str| self.scopes.iter().chain([&scope]).any(|scope| has_column(scope, name));
         if let Some(expander) = &mut self.expander {
             expander.select(select, &is_column)?;
-            distinct_on::expand_aliases(select, sort_keys, expander)?;
         }
         select.projection.iter_mut().for_each(|item| synonyms::prepare_item(item, &is_column));
+        if level == Level::Subquery {
+            wildcards::name_fields(&mut select.projection, &is_column);
+        }
+        qualify_distinct_keys(select, sort_keys);
         if self.file_reads > file_reads && self.outer_name.is_none() {
             self.outer_name = self.find_outer_name(select, &mut tables, &scope)?;
         }
@@ -298,4 +301,18 @@ fn restore_aliases(body: &mut SetExpr, tail: &mut Tail, columns: &[Column], rena
         select.projection = columns.iter().map(item).collect();
     }
     Ok(())
+}
+
+/// The leading sort keys repeat the keys of DISTINCT ON. So `DISTINCT ON (g) … ORDER BY t.g` means the column twice, even if `g` is
+/// also an alias.
+fn qualify_distinct_keys(select: &mut Select, sort_keys: &mut [OrderByExpr]) {
+    let Some(Distinct::On(keys)) = &mut select.distinct else { return };
+    for (key, OrderByExpr { expr: sort_key, .. }) in keys.iter_mut().zip(sort_keys) {
+        match (&*key, &*sort_key) {
+            _ if column_name(key) != column_name(sort_key) => {}
+            (Expr::Identifier(_), Expr::CompoundIdentifier(_)) => key.clone_from(sort_key),
+            (Expr::CompoundIdentifier(_), Expr::Identifier(_)) => sort_key.clone_from(key),
+            _ => {}
+        }
+    }
 }

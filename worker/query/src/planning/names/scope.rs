@@ -25,8 +25,6 @@ pub(super) enum Role {
     Key(String),
     /// The right key of a join, which only a qualified name refers to.
     Merged,
-    /// A merged key that `*` still includes, as 0.3.0 did in some joins of three tables.
-    Repeated,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -106,7 +104,7 @@ fn folded_hash(name: &str) -> u64 {
 pub(super) fn find_columns(scope: &[Column], table: Option<&str>, name: &str) -> Vec<usize> {
     let is_reachable = |column: &Column| match table {
         Some(table) => is_same_name(&column.table, table),
-        None => !matches!(column.role, Role::Merged | Role::Repeated),
+        None => column.role != Role::Merged,
     };
     let matches =
         |column: &Column| is_same_name(&column.name, name) && column.has_name() && is_reachable(column);

@@ -1,6 +1,6 @@
 //! Snowflake's names for the change columns of a stream. A column or alias of the same name takes precedence.
 
-use datafusion::sql::sqlparser::ast::{ExcludeSelectItem, Ident, SelectItem};
+use datafusion::sql::sqlparser::ast::{ExcludeSelectItem, Ident, ObjectName, SelectItem};
 use stevedore_types::schema::CHANGE_COLUMNS;
 
 use crate::planning::relational::syntax::{column_name, excluded, quoted};
@@ -25,8 +25,9 @@ pub(super) fn prepare_item(item: &mut SelectItem, is_column: &dyn Fn(&str) -> bo
             if options.opt_exclude.is_some() =>
         {
             let replace = |name: &Ident| quoted(meaning(&name.value).unwrap_or(&name.value));
-            options.opt_exclude =
-                Some(ExcludeSelectItem::Multiple(excluded(options).iter().map(replace).collect()));
+            options.opt_exclude = Some(ExcludeSelectItem::Multiple(
+                excluded(options).map(replace).map(ObjectName::from).collect(),
+            ));
         }
         _ => {}
     }

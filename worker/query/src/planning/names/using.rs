@@ -13,9 +13,8 @@ use stevedore_compute::error::ambiguous_column;
 use stevedore_types::schema::SOURCE_COLUMNS;
 use stevedore_types::{Error, Result, quote};
 
-use super::key_position::KeyPosition;
 use super::last_part;
-use super::scope::{Column, Visibility, find_columns};
+use super::scope::{Column, Role, Visibility, find_columns};
 use crate::planning::relational::syntax;
 
 pub(super) fn merges_keys(from: &mut TableWithJoins) -> bool {
@@ -52,7 +51,6 @@ pub(super) fn merge_keys(
     left: &mut [Column],
     right: &mut [Column],
     merged: &str,
-    position: KeyPosition,
 ) -> Result<Option<Join>> {
     let mut names = match constraint {
         JoinConstraint::Using(names) => names.iter().map(key_name).collect::<Result<_>>()?,
@@ -63,8 +61,6 @@ pub(super) fn merge_keys(
     names.retain(|name| seen.insert(name.clone()));
     let (mut conditions, mut items) = (Vec::new(), Vec::new());
     for name in &names {
-        let first = left.iter().find(|column| column.has_name() && column.name == *name);
-        let first_table = first.map(|column| column.table.clone()).unwrap_or_default();
         let (left, right) = (key(left, name, "left")?, key(right, name, "right")?);
         conditions.push(binary(left.value(), BinaryOperator::Eq, right.value()));
         let source = match kind {
@@ -77,8 +73,8 @@ pub(super) fn merge_keys(
             }
             _ => continue,
         };
-        let source = source.to_owned();
-        position.merge(left, right, &first_table, source);
+        left.role = Role::Key(source.to_owned());
+        right.role = Role::Merged;
     }
     *constraint = JoinConstraint::On(all_of(&conditions));
     (!items.is_empty()).then(|| lateral(&items, merged)).transpose()

@@ -6,9 +6,11 @@
 use std::collections::{BTreeSet, HashSet};
 
 use datafusion::sql::sqlparser::ast::{
-    ExcludeSelectItem, Expr, Ident, ReplaceSelectElement, ReplaceSelectItem, SelectItem,
-    SelectItemQualifiedWildcardKind as Kind, WildcardAdditionalOptions as Options,
+    ExcludeSelectItem, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    ReplaceSelectElement, ReplaceSelectItem, SelectItem, SelectItemQualifiedWildcardKind as Kind,
+    WildcardAdditionalOptions as Options,
 };
+use stevedore_compute::functions::VARIANT_GET;
 use stevedore_types::schema::SOURCE_COLUMNS;
 use stevedore_types::{Error, Result};
 
@@ -22,6 +24,9 @@ const COUNT: &str = "count(*)";
 pub(super) fn output_columns(item: &SelectItem, scope: &[Column]) -> Vec<Column> {
     match item {
         SelectItem::ExprWithAlias { alias, .. } => vec![computed_column(&alias.value)],
+        SelectItem::ExprWithAliases { aliases, .. } => {
+            aliases.iter().map(|alias| computed_column(&alias.value)).collect()
+        }
         SelectItem::UnnamedExpr(expr) => vec![unnamed_output(expr, scope)],
         SelectItem::Wildcard(options) => {
             let selected = scope.iter().filter(|column| is_selected(column, options));
@@ -39,6 +44,36 @@ pub(super) fn output_columns(item: &SelectItem, scope: &[Column]) -> Vec<Column>
 
 fn computed_column(name: &str) -> Column {
     Column::new(name, Origin::Unqualified)
+}
+
+/// Names `stats.likes` after its key for an outer query, unless a column or another item has that name.
+pub(super) fn name_fields(items: &mut [SelectItem], is_column: &dyn Fn(&str) -> bool) {
+    for index in 0..items.len() {
+        let SelectItem::UnnamedExpr(expr) = &items[index] else { continue };
+        let Some(key) = last_key(expr).filter(|key| !is_column(key)) else { continue };
+        let names = items.iter().filter_map(|item| {
+            alias_of(item)
+                .or_else(|| column_name(item_expr(item)?))
+                .map(str::to_owned)
+                .or_else(|| last_key(item_expr(item)?))
+        });
+        if names.filter(|name| is_same_name(name, &key)).count() == 1 {
+            items[index] =
+                SelectItem::ExprWithAlias { expr: expr.clone(), alias: quoted(&key.to_lowercase()) };
+        }
+    }
+}
+
+/// The key with which the constant path of a nested field ends.
+fn last_key(expr: &Expr) -> Option<String> {
+    let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else {
+        return None;
+    };
+    let [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Value(path)))] = &list.args[..] else {
+        return None;
+    };
+    last_part(name).filter(|name| name == VARIANT_GET)?;
+    serde_json::from_str::<Vec<String>>(&path.value.clone().into_string()?).ok()?.pop()
 }
 
 fn unnamed_output(expr: &Expr, scope: &[Column]) -> Column {
@@ -129,7 +164,7 @@ pub(super) fn exclude_hidden(items: &mut [SelectItem], scope: &[Column]) {
 }
 
 fn exclude_hidden_among<'a>(columns: impl Iterator<Item = &'a Column>, options: &mut Options) {
-    let mut names: BTreeSet<&String> = excluded(options).iter().map(|name| &name.value).collect();
+    let mut names: BTreeSet<&String> = excluded(options).map(|name| &name.value).collect();
     for column in columns.filter(|column| column.is_hidden()) {
         names.insert(&column.name);
     }
@@ -138,7 +173,11 @@ fn exclude_hidden_among<'a>(columns: impl Iterator<Item = &'a Column>, options: 
 
 /// SQL has no empty EXCLUDE.
 fn exclude_clause(names: Vec<Ident>) -> Option<ExcludeSelectItem> {
-    if names.is_empty() { None } else { Some(ExcludeSelectItem::Multiple(names)) }
+    if names.is_empty() {
+        None
+    } else {
+        Some(ExcludeSelectItem::Multiple(names.into_iter().map(Into::into).collect()))
+    }
 }
 
 /// Replaces `*` with items for each table.
@@ -202,9 +241,7 @@ fn merged_key(column: &Column) -> Option<Expr> {
 /// The expression that REPLACE gives the column.
 fn replacement(column: &Column, options: &Options) -> Option<Expr> {
     let mut items = options.opt_replace.iter().flat_map(|replace| &replace.items);
-    items
-        .find(|item| column.role != Role::Repeated && column.name == item.column_name.value)
-        .map(|item| item.expr.clone())
+    items.find(|item| column.name == item.column_name.value).map(|item| item.expr.clone())
 }
 
 fn is_selected(column: &Column, options: &Options) -> bool {

@@ -4,21 +4,10 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
 use super::Rewrite;
 use crate::planning::relational::{dependencies, nodes};
-
-/// The rule drops a DISTINCT over former group keys, even if a join has repeated them since.
-pub(super) fn replace_distinct(plan: LogicalPlan, rule: Rewrite<'_>) -> DfResult<Transformed<LogicalPlan>> {
-    match plan {
-        LogicalPlan::Distinct(Distinct::All(input)) if !input.schema().fields().is_empty() => {
-            let keys = nodes::columns(&input);
-            nodes::aggregate(Arc::unwrap_or_clone(input), keys, Vec::new()).map(Transformed::yes)
-        }
-        _ => rule(plan),
-    }
-}
 
 /// The rule drops group keys that seem to depend on others, and one of two equal projections such as `id + 1 AS id`.
 pub(super) fn prune(plan: LogicalPlan, rule: Rewrite<'_>) -> DfResult<Transformed<LogicalPlan>> {

@@ -6,10 +6,10 @@
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
 use datafusion::physical_plan::joins::CrossJoinExec;
-use stevedore_compute::execution::wrapped_exec::Plan;
+use stevedore_compute::execution::wrapped_exec::{Plan, statistics_of};
 
 pub(super) fn single_row_first(node: Plan) -> DfResult<Transformed<Plan>> {
-    match node.as_any().downcast_ref::<CrossJoinExec>() {
+    match node.downcast_ref::<CrossJoinExec>() {
         Some(join) if has_one_row(join.right())? && !has_one_row(join.left())? => {
             join.swap_inputs().map(Transformed::yes)
         }
@@ -18,5 +18,5 @@ pub(super) fn single_row_first(node: Plan) -> DfResult<Transformed<Plan>> {
 }
 
 pub(super) fn has_one_row(plan: &Plan) -> DfResult<bool> {
-    Ok(plan.partition_statistics(None)?.num_rows.get_value() == Some(&1))
+    Ok(statistics_of(plan)?.num_rows.get_value() == Some(&1))
 }

@@ -4,25 +4,26 @@
 //! - A constant column is no longer constant where an outer join pads it with NULL.
 //! - The order of the build side restarts for each probe row, so it does not refine the order of the probe side.
 
-use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{JoinType, Statistics};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::EquivalenceProperties;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+    replace_children_if_necessary,
 };
-use stevedore_compute::execution::wrapped_exec::Plan;
+use stevedore_compute::execution::wrapped_exec::{ExpressionVisitor, Plan};
 
 /// Runs after the build sides are chosen.
 pub(super) fn hide_properties(node: Plan) -> DfResult<Transformed<Plan>> {
-    let hashed = node.as_any().downcast_ref().map(HashJoinExec::join_type);
-    let hidden = match hashed.or_else(|| node.as_any().downcast_ref().map(NestedLoopJoinExec::join_type)) {
+    let hashed = node.downcast_ref().map(HashJoinExec::join_type);
+    let hidden = match hashed.or_else(|| node.downcast_ref().map(NestedLoopJoinExec::join_type)) {
         Some(JoinType::Full) => [true, true],
         Some(JoinType::Left) => [false, true],
         Some(JoinType::Right) => [true, false],
@@ -32,7 +33,7 @@ pub(super) fn hide_properties(node: Plan) -> DfResult<Transformed<Plan>> {
     let inputs = node.children().into_iter().zip(hidden);
     let inputs =
         inputs.map(|(input, hide)| if hide { OpaqueExec::plan(input) } else { Arc::clone(input) }).collect();
-    node.with_new_children(inputs).map(Transformed::yes)
+    replace_children_if_necessary(node, inputs).map(Transformed::yes)
 }
 
 /// The sorts that operators require are added later.
@@ -71,10 +72,6 @@ impl ExecutionPlan for OpaqueExec {
         "OpaqueExec"
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn properties(&self) -> &Arc<PlanProperties> {
         &self.properties
     }
@@ -91,8 +88,20 @@ impl ExecutionPlan for OpaqueExec {
         Ok(Self::plan(&children[0]))
     }
 
-    fn partition_statistics(&self, partition: Option<usize>) -> DfResult<Statistics> {
-        self.input.partition_statistics(partition)
+    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
+        vec![ChildStats::At(partition)]
+    }
+
+    fn statistics_from_inputs(
+        &self,
+        inputs: &[Arc<Statistics>],
+        _: &StatisticsArgs,
+    ) -> DfResult<Arc<Statistics>> {
+        Ok(Arc::clone(&inputs[0]))
+    }
+
+    fn apply_expressions(&self, _: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {

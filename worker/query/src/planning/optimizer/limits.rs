@@ -14,9 +14,9 @@ use stevedore_compute::execution::wrapped_exec::Plan;
 
 /// Puts a projection of all columns above each limit and aggregate. Sorts do not pass it, and a later rule removes it.
 pub(super) fn block_sorts(node: Plan) -> DfResult<Transformed<Plan>> {
-    let aggregate = node.as_any().downcast_ref::<AggregateExec>();
+    let aggregate = node.downcast_ref::<AggregateExec>();
     let completes_groups = aggregate.is_some_and(|aggregate| *aggregate.mode() != AggregateMode::Partial);
-    if !completes_groups && !node.as_any().is::<GlobalLimitExec>() {
+    if !completes_groups && !node.is::<GlobalLimitExec>() {
         return Ok(Transformed::no(node));
     }
     let schema = node.schema();

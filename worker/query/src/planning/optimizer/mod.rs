@@ -1,4 +1,4 @@
-//! Selects the DataFusion optimizations that a session uses. It excludes those with which DataFusion 53 would change a result
+//! Selects the DataFusion optimizations that a session uses. It excludes those with which DataFusion would change a result
 //! and, if `enable_scan_optimizations` is off, those that read less of a relation.
 
 mod build_sides;
@@ -51,7 +51,7 @@ const FROM_STATISTICS: &str = "aggregate_statistics";
 const JOIN_SIDES: &str = "join_selection";
 const LIMITS: &str = "LimitPushdown";
 const PROJECTIONS: &str = "ProjectionPushdown";
-const SORTING: &str = "EnforceSorting";
+const SORTING: &str = "EnsureRequirements";
 /// The physical rules that are scan optimizations.
 const SCAN_RULES: [&str; 6] = [
     DYNAMIC_FILTERS,
@@ -78,8 +78,7 @@ pub(crate) fn has_full_scans(session: &dyn Session) -> bool {
 pub(crate) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool) -> SessionStateBuilder {
     let config = session.config().get_or_insert_default();
     let options = &mut config.options_mut().optimizer;
-    // This optimization drops NULL keys and groups whose aggregate is NULL.
-    options.enable_topk_aggregation = false;
+
     // This optimization skips rows for `max(a)` that `min(b + 1)` needs.
     options.enable_aggregate_dynamic_filter_pushdown = false;
     // This optimization confuses renamed columns, and evaluates volatile expressions twice.
@@ -123,7 +122,6 @@ fn logical_rule(rule: LogicalRule) -> Option<LogicalRule> {
         // Other rules have combined expressions since the analyzer guarded them.
         "simplify_expressions" => |plan, rule| simplifier_guards::guard_node(plan)?.transform_data(rule),
         "push_down_filter" => filters::push_down,
-        "replace_distinct_aggregate" => columns::replace_distinct,
         UNUSED_COLUMNS => columns::prune,
         _ => return Some(rule),
     };
@@ -268,7 +266,7 @@ impl PhysicalOptimizerRule for InSafeSubtrees {
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         let optimized = plan.transform_down(|node| {
             // Each iteration would need its own dynamic filters.
-            if node.as_any().is::<RecursiveQueryExec>() {
+            if node.is::<RecursiveQueryExec>() {
                 return Ok(Transformed::new(node, false, TreeNodeRecursion::Jump));
             }
             if !(self.is_safe)(&node) {
@@ -295,36 +293,35 @@ fn has_no_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
 
 /// An OFFSET is applied again to the limits below it.
 fn has_no_offset(node: &Arc<dyn ExecutionPlan>) -> bool {
-    node.as_any().downcast_ref::<GlobalLimitExec>().is_none_or(|limit| limit.skip() == 0)
+    node.downcast_ref::<GlobalLimitExec>().is_none_or(|limit| limit.skip() == 0)
         && node.children().into_iter().all(has_no_offset)
 }
 
 /// A scan that computes `uuid()` would do so once for each reference to the result.
 fn has_no_volatile_item(node: &Arc<dyn ExecutionPlan>) -> bool {
-    let items = node.as_any().downcast_ref::<ProjectionExec>().map(ProjectionExec::expr);
+    let items = node.downcast_ref::<ProjectionExec>().map(ProjectionExec::expr);
     !items.unwrap_or_default().iter().any(|item| is_volatile(&item.expr))
         && node.children().into_iter().all(has_no_volatile_item)
 }
 
 fn is_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
-    node.fetch().is_some() || node.as_any().is::<GlobalLimitExec>()
+    node.fetch().is_some() || node.is::<GlobalLimitExec>()
 }
 
 /// Whether the joins and top-k sorts of a subtree may prune the scans below them.
 fn allows_dynamic_filters(node: &Arc<dyn ExecutionPlan>) -> bool {
-    let any = node.as_any();
     // A join builds its filter from its non-NULL keys, and other join types pass filters to the wrong side.
-    let is_unsafe_join = any.downcast_ref::<HashJoinExec>().is_some_and(|join| {
+    let is_unsafe_join = node.downcast_ref::<HashJoinExec>().is_some_and(|join| {
         *join.join_type() != JoinType::Inner || join.null_equality() == NullEquality::NullEqualsNull
     });
     let has_grouping_sets =
-        any.downcast_ref::<AggregateExec>().is_some_and(|aggregate| !aggregate.group_expr().is_single());
+        node.downcast_ref::<AggregateExec>().is_some_and(|aggregate| !aggregate.group_expr().is_single());
     // A filter below a limit changes which rows the limit takes, and filters find their columns by name.
     let passes_filters = |child: &Arc<dyn ExecutionPlan>| {
         let (schema, mut names) = (child.schema(), HashSet::new());
         !is_limit(child) && schema.fields().iter().all(|field| names.insert(field.name().as_str()))
     };
-    !(is_unsafe_join || has_grouping_sets || any.is::<RecursiveQueryExec>())
+    !(is_unsafe_join || has_grouping_sets || node.is::<RecursiveQueryExec>())
         && node.children().into_iter().all(|child| passes_filters(child) && allows_dynamic_filters(child))
 }
 

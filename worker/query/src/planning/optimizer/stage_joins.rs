@@ -11,7 +11,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode};
-use stevedore_compute::execution::wrapped_exec::Plan;
+use stevedore_compute::execution::wrapped_exec::{Plan, statistics_of};
 
 use crate::scans::stage_scan::StageExec;
 
@@ -30,7 +30,7 @@ impl StageJoins {
     /// Returns the join with its sides exchanged, if that takes less memory.
     fn swapped(&self, node: &Plan, shared_bytes: usize) -> DfResult<Option<Plan>> {
         let [build, probe] = node.children()[..] else { return Ok(None) };
-        if !contains(node, |node| node.as_any().is::<StageExec>()) || contains(probe, multiplies_rows) {
+        if !contains(node, |node| node.is::<StageExec>()) || contains(probe, multiplies_rows) {
             return Ok(None);
         }
         let Some((build_bytes, probe_bytes)) = scanned_bytes(build).zip(scanned_bytes(probe)) else {
@@ -42,15 +42,14 @@ impl StageJoins {
         if !(is_large && is_safe && build_bytes / MIN_RATIO > probe_bytes) {
             return Ok(None);
         }
-        let any = node.as_any();
-        if let Some(join) = any.downcast_ref::<HashJoinExec>() {
+        if let Some(join) = node.downcast_ref::<HashJoinExec>() {
             let mode =
                 if probe_bytes < shared_bytes { PartitionMode::CollectLeft } else { *join.partition_mode() };
             (join.join_type().supports_swap() && !join.null_aware).then(|| join.swap_inputs(mode)).transpose()
-        } else if let Some(join) = any.downcast_ref::<NestedLoopJoinExec>() {
+        } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
             join.join_type().supports_swap().then(|| join.swap_inputs()).transpose()
         } else {
-            any.downcast_ref().map(CrossJoinExec::swap_inputs).transpose()
+            node.downcast_ref().map(CrossJoinExec::swap_inputs).transpose()
         }
     }
 }
@@ -80,24 +79,26 @@ fn contains(node: &Plan, test: fn(&Plan) -> bool) -> bool {
 
 /// Whether this is a join without keys, unless one side is a single row.
 fn multiplies_rows(node: &Plan) -> bool {
-    let is_keyless = node.as_any().is::<CrossJoinExec>() || node.as_any().is::<NestedLoopJoinExec>();
+    let is_keyless = node.is::<CrossJoinExec>() || node.is::<NestedLoopJoinExec>();
     is_keyless
         && !node.children().into_iter().any(|side| matches!(super::cross_joins::has_one_row(side), Ok(true)))
 }
 
 fn may_drop_rows(node: &Plan) -> bool {
-    let any = node.as_any();
-    any.is::<FilterExec>() || any.is::<AggregateExec>() || super::is_limit(node) || node.children().len() > 1
+    node.is::<FilterExec>()
+        || node.is::<AggregateExec>()
+        || super::is_limit(node)
+        || node.children().len() > 1
 }
 
 /// The estimated decoded size of all that a plan reads.
 fn scanned_bytes(node: &Plan) -> Option<usize> {
-    if let Some(stage) = node.as_any().downcast_ref::<StageExec>() {
+    if let Some(stage) = node.downcast_ref::<StageExec>() {
         return Some(stage.decoded_bytes());
     }
     let children = node.children();
     if children.is_empty() {
-        return node.partition_statistics(None).ok()?.total_byte_size.get_value().copied();
+        return statistics_of(node).ok()?.total_byte_size.get_value().copied();
     }
     children.into_iter().try_fold(0, |sum: usize, child| Some(sum.saturating_add(scanned_bytes(child)?)))
 }

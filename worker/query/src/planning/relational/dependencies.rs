@@ -1,4 +1,4 @@
-//! Hides the functional dependencies that DataFusion 53 derives incorrectly.
+//! Hides the functional dependencies that DataFusion derives incorrectly.
 //!
 //! If it believes that some columns determine the others, its planner adds group keys and ignores ties in window frames, and its
 //! optimizer removes group keys. Correct dependencies stay, because they allow selecting a column that the group keys determine.

@@ -1,4 +1,4 @@
-//! Plans the joins, subqueries and set operations for which DataFusion 53 would return other rows than SQL defines.
+//! Plans the joins, subqueries and set operations for which DataFusion would return other rows than SQL defines.
 
 pub(super) mod dependencies;
 mod multisets;
@@ -17,17 +17,14 @@ use datafusion::sql::sqlparser::ast::Statement;
 use stevedore_compute::error::from_datafusion;
 use stevedore_types::Result;
 
-use super::recursive_cte;
 use super::simplifier_guards::SimplifierGuards;
 
 /// Rewrites a statement whose names are resolved, and prepares its session to plan it.
 pub(crate) fn prepare(statement: &mut Statement, state: &mut SessionState) -> Result<()> {
-    recursive_cte::name_columns(statement)?;
     repeated_items::name(statement);
     volatile_ctes::mark(statement, state)?;
     state
         .register_relation_planner(Arc::new(volatile_ctes::VolatileCtes))
-        .and_then(|()| state.register_relation_planner(Arc::new(recursive_cte::NullableAnchors)))
         .and_then(|()| state.register_relation_planner(Arc::new(dependencies::VerifiedRelations::default())))
         .map_err(|e| from_datafusion(&e))
 }

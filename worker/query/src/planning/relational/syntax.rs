@@ -13,7 +13,7 @@ pub(crate) fn quoted(name: &str) -> Ident {
 }
 
 pub(crate) fn alias(name: &str) -> TableAlias {
-    TableAlias { explicit: true, name: quoted(name), columns: Vec::new() }
+    TableAlias { at: None, explicit: true, name: quoted(name), columns: Vec::new() }
 }
 
 pub(crate) fn parse(sql: &str) -> Result<Box<Query>> {
@@ -59,17 +59,20 @@ pub(crate) fn alias_of(item: &SelectItem) -> Option<&str> {
 /// `None` for a `*`.
 pub(crate) fn item_expr(item: &SelectItem) -> Option<&Expr> {
     match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+        SelectItem::UnnamedExpr(expr)
+        | SelectItem::ExprWithAlias { expr, .. }
+        | SelectItem::ExprWithAliases { expr, .. } => Some(expr),
         SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => None,
     }
 }
 
-pub(crate) fn excluded(options: &WildcardAdditionalOptions) -> &[Ident] {
-    match &options.opt_exclude {
+pub(crate) fn excluded(options: &WildcardAdditionalOptions) -> impl Iterator<Item = &Ident> {
+    let names = match &options.opt_exclude {
         Some(ExcludeSelectItem::Single(name)) => std::slice::from_ref(name),
         Some(ExcludeSelectItem::Multiple(names)) => names,
         None => &[],
-    }
+    };
+    names.iter().filter_map(|name| name.0.last()?.as_ident())
 }
 
 /// The names after EXCLUDE and EXCEPT.

@@ -178,7 +178,7 @@ async fn columns_are_found_by_field_id() {
 /// A struct field as stored in a file.
 fn part(id: i32, name: &str, values: ArrayRef) -> (Arc<Field>, ArrayRef) {
     let field = Field::new(name, values.data_type().clone(), true);
-    (Arc::new(field.with_metadata([(FIELD_ID.to_owned(), id.to_string())].into())), values)
+    (Arc::new(field.with_metadata([(FIELD_ID.to_owned(), id.to_string())])), values)
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use arrow::array::{ArrayRef, UInt32Array};
 use arrow::compute::take_arrays;
-use datafusion::common::hash_utils::create_hashes;
+use datafusion::common::hash_utils::{RandomState, create_hashes};
 use stevedore_compute::error::from_datafusion;
 use stevedore_types::Result;
 
@@ -33,8 +33,7 @@ pub(super) struct KeyIndex {
 
 impl Default for KeyIndex {
     fn default() -> Self {
-        // DataFusion does not export the type of the seed.
-        let seed = Default::default();
+        let seed = RandomState::with_seed(uuid::Uuid::new_v4().as_u64_pair().0);
         let hasher = Box::new(move |columns: &[ArrayRef]| {
             let mut hashes = vec![0; columns.first().map_or(0, |column| column.len())];
             create_hashes(columns, &seed, &mut hashes).map_err(|e| from_datafusion(&e))?;

@@ -116,7 +116,7 @@ impl Keyed<'_> {
             files.into_iter().partition(|(_, file)| self.suits_digests(file, pass.keys.len()));
         let mut scanned = Vec::from_iter(small.into_iter().map(|(index, _)| index));
         if !large.is_empty() {
-            let session = self.runner.engine.session_for("", &self.query.settings)?;
+            let session = self.runner.engine.session(&self.query.settings)?;
             let files = Vec::from_iter(large.iter().map(|(_, file)| file.file.clone()));
             let mut may_match = table.table.files_may_match(&session, &bounds, &files).into_iter();
             large.retain(|_| may_match.next() != Some(false));

@@ -161,13 +161,12 @@ fn read(claims: &Map<String, Value>, config: &IssuerConfig) -> Result<Claims, Er
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use aws_lc_rs::rand::SystemRandom;
+    use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
     use base64::Engine as _;
     use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-    use ring::rand::SystemRandom;
-    use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
     use serde_json::json;
 
-    use super::super::signatures;
     use super::*;
 
     const ISSUER: &str = "https://id.example.com/realms/a";
@@ -189,7 +188,7 @@ mod tests {
     fn pair() -> EcdsaKeyPair {
         let random = SystemRandom::new();
         let made = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
-        EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, made.as_ref(), &random).unwrap()
+        EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, made.as_ref()).unwrap()
     }
 
     fn public(pair: &EcdsaKeyPair) -> DecodingKey {
@@ -224,7 +223,6 @@ mod tests {
 
     #[test]
     fn a_good_token_names_a_user_and_the_roles_of_his_groups() {
-        signatures::install();
         let pair = pair();
         let found = |changes| {
             let token = token(&pair, &json!({"alg": "ES256"}), &claims(changes));
@@ -245,7 +243,6 @@ mod tests {
 
     #[test]
     fn invalid_token_error_states_the_reason() {
-        signatures::install();
         let pair = pair();
         let es256 = json!({"alg": "ES256"});
         for (changes, text) in [

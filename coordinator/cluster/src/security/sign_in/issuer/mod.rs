@@ -7,7 +7,6 @@
 
 mod claims;
 mod keys;
-mod signatures;
 mod source;
 
 use std::collections::BTreeSet;
@@ -47,7 +46,6 @@ impl Issuer {
     /// # Errors
     /// Invalid input; not found.
     pub fn new(config: IssuerConfig) -> Result<Self> {
-        signatures::install();
         let keys = Keys::new(KeySource::new(&config)?);
         Ok(Self { config, keys })
     }

@@ -14,9 +14,8 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result, quote};
 
 use super::relations::STREAM_STATUS;
-use super::{Rewriter, functions, legacy, operators};
+use super::{Rewriter, functions, operators};
 use crate::ast::{RelationRef, RelationTarget, TableFunction};
-use crate::legacy::RETYPED_FUNCTIONS;
 use crate::query::names::{fold, is_rendered, line_and_column_of, quoted};
 use crate::query::prepare::{PATH, TYPE};
 use crate::query::{numbers, table_functions};
@@ -54,9 +53,6 @@ impl Rewriter {
 
     /// Applies the changes that must happen before an expression's operands are rewritten.
     pub(super) fn before_operands(&mut self, expr: &mut Expr) -> Result<()> {
-        if self.is_legacy {
-            legacy::rewrite_operator(expr);
-        }
         operators::check(expr)?;
         if let Some(decimal) = numbers::exact(expr) {
             *expr = decimal;
@@ -95,9 +91,9 @@ impl Rewriter {
                 *expr = self.compound(parts);
             }
             Expr::QualifiedWildcard(name, _) => self.qualifier(name),
-            Expr::Cast { kind, expr: inner, data_type, format, array } => {
-                if format.is_some() || *array {
-                    return Err(Error::not_supported("CAST with FORMAT or ARRAY"));
+            Expr::Cast { kind, expr: inner, data_type, format } => {
+                if format.is_some() {
+                    return Err(Error::not_supported("CAST with FORMAT"));
                 }
                 let inner = take(inner);
                 *expr = self.cast(kind, inner, data_type)?;
@@ -114,10 +110,7 @@ impl Rewriter {
             Expr::Function(function) => {
                 if let [ObjectNamePart::Identifier(ident)] = function.name.0.as_mut_slice() {
                     *ident = Ident::new(ident.value.to_lowercase());
-                    // `crate::render` explains this notation.
-                    let name = ident.value.as_str();
-                    function.uses_odbc_syntax =
-                        self.is_legacy && (RETYPED_FUNCTIONS.contains(&name) || name == "arrow_cast");
+                    function.uses_odbc_syntax = false;
                 }
                 match &mut function.over {
                     Some(WindowType::NamedWindow(name)) => fold(name),

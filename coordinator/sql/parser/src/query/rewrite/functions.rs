@@ -8,6 +8,7 @@ use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     BinaryOperator, CaseWhen, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr,
     FunctionArgumentClause, FunctionArguments, Ident, ObjectNamePart, OrderByExpr, OrderByOptions,
+    OrderBySort,
 };
 use stevedore_types::spellings::Kind;
 use stevedore_types::sql_type::SqlType;
@@ -349,7 +350,10 @@ fn extreme(name: &str, function: &mut Function, smallest: bool) -> Result<Option
         list.args = vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(value))];
         list.clauses = vec![FunctionArgumentClause::OrderBy(vec![OrderByExpr {
             expr: by,
-            options: OrderByOptions { asc: Some(smallest), nulls_first: Some(false) },
+            options: OrderByOptions {
+                sort: Some(if smallest { OrderBySort::Asc } else { OrderBySort::Desc }),
+                nulls_first: Some(false),
+            },
             with_fill: None,
         }])];
     }

@@ -5,7 +5,6 @@
 
 mod expressions;
 mod functions;
-mod legacy;
 mod operators;
 mod parentheses;
 pub(super) mod relations;
@@ -14,13 +13,12 @@ mod subqueries;
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
-pub(super) use expressions::literal as string_literal;
 use expressions::{Qualifiers, literal};
-pub(super) use expressions::{call, is_status_name, position_of, string};
+pub(super) use expressions::{call, is_status_name, literal as string_literal, position_of, string};
 pub(crate) use functions::rewritten_functions;
 use sqlparser::ast::{
     Expr, Ident, LimitClause, Offset, OffsetRows, Query, Select, SelectItem, SelectItemQualifiedWildcardKind,
-    SetExpr, Statement, TableFactor, Value, VisitMut, VisitorMut,
+    SetExpr, Statement, TableFactor, Value, ValueWithSpan, VisitMut, VisitorMut,
 };
 use stevedore_types::spellings::Kind;
 use stevedore_types::sql_type::SqlType;
@@ -62,7 +60,6 @@ pub(super) struct Rewriter {
     /// If set, receives the lower-case name of each column reference, by its position in the text.
     pub(super) references: Option<HashMap<(u32, u32), String>>,
     is_view: bool,
-    is_legacy: bool,
     /// How much text the function rewrites have duplicated.
     copied_bytes: usize,
     error: Option<Error>,
@@ -96,7 +93,6 @@ impl Rewriter {
             seen_columns: HashSet::new(),
             references: None,
             is_view: prepared.is_view,
-            is_legacy: prepared.is_legacy,
             copied_bytes: 0,
             error: None,
         }
@@ -243,7 +239,7 @@ impl Rewriter {
                 return Err(Kind::Feature.explain(what, Error::not_supported(what)));
             }
         }
-        select.optimizer_hint = if self.is_legacy { legacy::join_hint(select) } else { None };
+        select.optimizer_hints.clear();
         flatten::name_elements(select);
         for item in &mut select.projection {
             match item {
@@ -255,7 +251,7 @@ impl Rewriter {
                     fold_wildcard(options);
                 }
                 SelectItem::Wildcard(options) => fold_wildcard(options),
-                SelectItem::UnnamedExpr(_) => {}
+                SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAliases { .. } => {}
             }
         }
         for window in &mut select.named_window {
@@ -314,7 +310,7 @@ impl VisitorMut for Rewriter {
         }
     }
 
-    fn pre_visit_value(&mut self, value: &mut Value) -> ControlFlow<()> {
+    fn pre_visit_value(&mut self, ValueWithSpan { value, .. }: &mut ValueWithSpan) -> ControlFlow<()> {
         if let Value::SingleQuotedString(text) = value {
             *value = literal(text);
         }

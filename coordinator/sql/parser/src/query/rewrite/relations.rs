@@ -93,6 +93,7 @@ impl Rewriter {
                         NUMBERS => name_numbers(alias),
                         function if flatten::FUNCTIONS.contains(&function) && alias.is_none() => {
                             *alias = Some(TableAlias {
+                                at: None,
                                 explicit: true,
                                 name: Ident::new(function),
                                 columns: Vec::new(),
@@ -184,7 +185,12 @@ impl Rewriter {
                 no_suffix(&format!("common table expression '{}'", table.value))?;
                 *name = ObjectName(vec![ObjectNamePart::Identifier(self.cte_name(&last.value))]);
                 if self.is_view {
-                    alias.get_or_insert(TableAlias { explicit: true, name: last, columns: Vec::new() });
+                    alias.get_or_insert(TableAlias {
+                        at: None,
+                        explicit: true,
+                        name: last,
+                        columns: Vec::new(),
+                    });
                 }
                 fold_alias(alias.as_mut());
                 return Ok(());
@@ -202,7 +208,7 @@ impl Rewriter {
             Some(_) => fold_alias(alias.as_mut()),
             None => {
                 let name = quoted(&last.value.to_lowercase());
-                *alias = Some(TableAlias { explicit: true, name, columns: Vec::new() });
+                *alias = Some(TableAlias { at: None, explicit: true, name, columns: Vec::new() });
             }
         }
         Ok(())
@@ -338,6 +344,7 @@ impl Rewriter {
 /// Names the column of `numbers(n)`, unless the query does.
 fn name_numbers(alias: &mut Option<TableAlias>) {
     let alias = alias.get_or_insert_with(|| TableAlias {
+        at: None,
         explicit: true,
         name: Ident::new(NUMBERS),
         columns: Vec::new(),

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use sqlparser::ast::{
     BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Join, JoinConstraint,
-    JoinOperator, Query, Select, TableFactor, Value, VisitorMut,
+    JoinOperator, Query, Select, TableFactor, Value, ValueWithSpan, VisitorMut,
 };
 use stevedore_walk::walk_mut;
 
@@ -188,7 +188,7 @@ struct QuoteEscaper;
 impl VisitorMut for QuoteEscaper {
     type Break = ();
 
-    fn pre_visit_value(&mut self, value: &mut Value) -> ControlFlow<()> {
+    fn pre_visit_value(&mut self, ValueWithSpan { value, .. }: &mut ValueWithSpan) -> ControlFlow<()> {
         if let Value::SingleQuotedString(text) = value {
             *value = string_literal(text);
         }

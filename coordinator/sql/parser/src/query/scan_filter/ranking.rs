@@ -66,6 +66,7 @@ fn sort_keys(mention: &Mention<'_>, order_by: &OrderBy) -> Option<Vec<String>> {
                 options.opt_replace.is_some() || options.opt_rename.is_some()
             }
             SelectItem::UnnamedExpr(_) => false,
+            SelectItem::ExprWithAliases { .. } => true,
         })
     };
     let OrderByKind::Expressions(keys) = &order_by.kind else { return None };

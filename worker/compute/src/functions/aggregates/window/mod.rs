@@ -1,12 +1,10 @@
 //! Window functions that replace individual calls in an optimized plan.
 
 mod calendar;
-mod ntile;
 mod segment_tree;
 mod shift;
 mod sliding;
 
-use std::any::Any;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -16,7 +14,6 @@ pub use calendar::with_computed_bounds;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::{PartitionEvaluator, Signature, Volatility, WindowUDF, WindowUDFImpl};
-pub use ntile::ntile;
 pub use shift::shift;
 pub use sliding::sliding;
 
@@ -59,10 +56,6 @@ impl Hash for Call {
 }
 
 impl WindowUDFImpl for Call {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         &self.name
     }

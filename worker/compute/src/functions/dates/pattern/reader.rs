@@ -9,7 +9,7 @@ use stevedore_decode::cast::temporal::{MICROS_PER_DAY, local_to_utc, utc_to_loca
 use stevedore_decode::parse::datetime::Zone;
 use stevedore_decode::parse::pattern::{is_number, scan};
 use stevedore_types::datetime_pattern::{Element, Token};
-use stevedore_types::zone_rules::ZoneRules;
+use stevedore_types::zones;
 
 use super::direct::DirectReader;
 use super::{Checked, items_of, tokens};
@@ -339,10 +339,10 @@ fn fill_missing(parsed: &mut Parsed) -> chrono::ParseResult<()> {
 /// Abbreviations such as `CST` are ambiguous, so only those of the session's zone are accepted.
 fn named_zone(name: &str, local: NaiveDateTime, session: Zone) -> Option<Zone> {
     if name.contains('/') || ["UTC", "GMT", "Zulu"].iter().any(|utc| name.eq_ignore_ascii_case(utc)) {
-        return name.parse().map(Zone::Named).ok().or_else(|| Zone::parse(name).ok());
+        return zones::named(name).map(Zone::Named);
     }
     let Zone::Named(session) = session else { return None };
-    let offset = ZoneRules(session).offset_of_abbreviation(name, &local)?;
+    let offset = zones::offset_of_abbreviation(session, name, &local)?;
     Some(Zone::Fixed(offset.local_minus_utc()))
 }
 

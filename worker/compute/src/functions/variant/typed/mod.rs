@@ -111,7 +111,7 @@ fn is_scalar(field: &Field) -> bool {
 /// A read that returns a VARIANT, and its argument.
 fn as_json_read(expr: &Expr) -> Option<(&TypedRead, &Expr)> {
     let Expr::ScalarFunction(call) = expr else { return None };
-    let read = call.func.inner().as_any().downcast_ref::<TypedRead>()?;
+    let read = call.func.inner().downcast_ref::<TypedRead>()?;
     (read.output == Output::Json).then(|| (read, &call.args[0]))
 }
 

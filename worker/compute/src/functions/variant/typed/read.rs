@@ -1,6 +1,5 @@
 //! The function that follows a VARIANT path through typed arrays.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringBuilder, UInt32Array, new_null_array};
@@ -143,10 +142,6 @@ impl TypedRead {
 }
 
 impl ScalarUDFImpl for TypedRead {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         "__typed_path"
     }

@@ -23,8 +23,7 @@ pub(in crate::planning::coercion) fn keep_exponents_approximate(expr: &mut ast::
     };
     for operand in [left, right].into_iter().filter(|operand| has_exponent(operand)) {
         let (expr, data_type) = (operand.clone(), ast::DataType::DoublePrecision);
-        **operand =
-            ast::Expr::Cast { kind: ast::CastKind::Cast, expr, data_type, array: false, format: None };
+        **operand = ast::Expr::Cast { kind: ast::CastKind::Cast, expr, data_type, format: None };
     }
 }
 
@@ -104,7 +103,7 @@ pub(super) fn written_digits(cx: &Context<'_>, expr: &Expr) -> Option<Digits> {
         Expr::Alias(alias) => of(&alias.expr)?,
         Expr::Negative(inner) => of(inner)?,
         Expr::Cast(cast) if matches!(cast.expr.as_literal(), Some(ScalarValue::Float64(_))) => return None,
-        Expr::Cast(cast) if cast.data_type == DataType::Float64 => of(&cast.expr)?,
+        Expr::Cast(cast) if *cast.field.data_type() == DataType::Float64 => of(&cast.expr)?,
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Multiply, right }) => {
             product(of(right)?, of(left)?)
         }

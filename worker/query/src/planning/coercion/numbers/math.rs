@@ -5,7 +5,7 @@ use datafusion::common::ScalarValue;
 use datafusion::common::utils::take_function_args;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Expr, Operator, lit};
+use datafusion::logical_expr::{Expr, Operator, cast, lit};
 use stevedore_compute::functions::numbers::decimals::{Digits, MAX_DIGITS};
 use stevedore_compute::functions::numbers::powers::DECIMAL_POWER;
 use stevedore_compute::functions::numbers::rounding::{ROUND, TRUNCATE};
@@ -56,7 +56,8 @@ fn to_doubles(cx: &Context<'_>, args: &mut [Expr]) -> DfResult<()> {
 
 fn rounding(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
     let digits = call.args.get(1).map_or(Some(0), literal_digits);
-    let is_coerced = matches!(call.args.get(1), Some(Expr::Cast(_)));
+    let is_coerced =
+        matches!(call.args.get(1), Some(Expr::Cast(cast)) if *cast.field.data_type() == DataType::Int32);
     let value = &mut call.args[0];
     let Some(ty) = cx.type_of(value).filter(DataType::is_numeric) else {
         return Ok(Expr::ScalarFunction(call));
@@ -64,11 +65,18 @@ fn rounding(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
     let is_literal = magnitude(value).is_some();
     let is_written = is_literal || matches!(value, Expr::ScalarFunction(call) if call.name() == NUMBER);
     let is_decimal = ty.is_decimal();
+    let argument_type = ty.clone();
     let is_bigint = Operand { expr: value, ty }.is_bigint();
     let function = match call.func.name() {
         "trunc" => TRUNCATE,
         "round" if is_decimal && (digits.is_none() || has_written_operand(value)) => ROUND,
         "round" if is_decimal && is_coerced => return Ok(settle_round(Expr::ScalarFunction(call))),
+        "round" if is_decimal && !is_written => {
+            if let Some(digits @ Expr::Literal(..)) = call.args.get_mut(1) {
+                *digits = cast(std::mem::take(digits), DataType::Int64);
+            }
+            return Ok(Expr::ScalarFunction(call));
+        }
         "round"
             if is_written
                 || !is_decimal && digits.is_some_and(|digits| digits.unsigned_abs() > EXACT_POWERS) =>
@@ -76,6 +84,12 @@ fn rounding(cx: &Context<'_>, mut call: ScalarFunction) -> DfResult<Expr> {
             ROUND
         }
         _ if is_bigint => ROUND,
+        // DataFusion would return an integer, and a DECIMAL without its scale.
+        "round" if argument_type.is_integer() => {
+            cx.cast(value, &SqlType::Float64)?;
+            return Ok(Expr::ScalarFunction(call));
+        }
+        "floor" | "ceil" if is_decimal => return Ok(cast(Expr::ScalarFunction(call), argument_type)),
         _ => return Ok(Expr::ScalarFunction(call)),
     };
     if is_literal && !is_bigint {
@@ -98,7 +112,7 @@ fn literal_digits(digits: &Expr) -> Option<i32> {
 
 /// Gives `round(decimal, 1)` its final type, so that the next coercion matches the other operands to it.
 ///
-/// DataFusion casts the digits to INT, and reduces the scale of the result only once that cast is folded. Result columns have the
+/// DataFusion reduces the scale of the result only for literal digits, which a cast hides until then. Result columns have the
 /// earlier type, so the typing pass calls this only in its last run.
 pub(crate) fn settle_round(mut expr: Expr) -> Expr {
     if let Expr::ScalarFunction(call) = &mut expr

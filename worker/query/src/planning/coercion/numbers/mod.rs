@@ -7,12 +7,15 @@ mod arithmetic;
 pub(super) mod literals;
 mod math;
 
+use std::sync::Arc;
+
 use arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{BinaryExpr, Expr};
+use datafusion::logical_expr::{AggregateUDF, BinaryExpr, Expr, WindowFunctionDefinition};
 use literals::{as_written, decimal_literal, has_written_operand, magnitude, written_digits};
 pub(crate) use math::settle_round;
 use stevedore_compute::functions::Arithmetic;
+use stevedore_compute::functions::aggregates::decimal_average;
 use stevedore_compute::functions::numbers::AS_DOUBLE;
 use stevedore_compute::functions::numbers::decimals::{Digits, MAX_DIGITS};
 use stevedore_types::sql_type::SqlType;
@@ -51,7 +54,25 @@ pub(super) fn rewrite(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {
             cx.call(Arithmetic::Negate.name(), vec![*inner])
         }
         Expr::ScalarFunction(call) => math::rewrite(cx, call),
+        Expr::AggregateFunction(mut call) => {
+            choose_average(cx, &mut call.func, &call.params.args);
+            Ok(Expr::AggregateFunction(call))
+        }
+        Expr::WindowFunction(mut call) => {
+            if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
+                choose_average(cx, function, &call.params.args);
+            }
+            Ok(Expr::WindowFunction(call))
+        }
         other => Ok(other),
+    }
+}
+
+fn choose_average(cx: &Context<'_>, function: &mut Arc<AggregateUDF>, arguments: &[Expr]) {
+    if let ("avg", [value]) = (function.name(), arguments)
+        && matches!(cx.type_of(value), Some(DataType::Decimal128(..) | DataType::Decimal256(..)))
+    {
+        *function = decimal_average();
     }
 }
 

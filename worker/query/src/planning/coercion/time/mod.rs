@@ -25,7 +25,7 @@ use stevedore_decode::parse::datetime::Zone;
 use stevedore_types::sql_type::SqlType;
 pub(super) use zones::lower_at_time_zone;
 
-use super::{Context, Role, legacy};
+use super::{Context, Role};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -93,13 +93,11 @@ pub(super) fn rewrite(cx: &Context<'_>, expr: Expr) -> DfResult<Expr> {
         Expr::BinaryExpr(binary) if matches!(binary.op, Plus | Minus | Multiply | Divide) => {
             arithmetic::rewrite(cx, binary)
         }
-        Expr::ScalarFunction(mut call) => {
-            legacy::apply_zone_of_type(cx, &mut call)?;
-            functions::rewrite(cx, call)
-        }
+        Expr::ScalarFunction(call) => functions::rewrite(cx, call),
         // Typed literals such as `TIMESTAMPTZ '…'`, and the recursive term of a CTE.
-        Expr::Cast(Cast { expr, data_type: DataType::Timestamp(..) })
-            if matches!(Kind::of(cx, &expr), Kind::Text | Kind::Date) =>
+        Expr::Cast(Cast { expr, field })
+            if matches!(field.data_type(), DataType::Timestamp(..))
+                && matches!(Kind::of(cx, &expr), Kind::Text | Kind::Date) =>
         {
             instant(cx, *expr)
         }

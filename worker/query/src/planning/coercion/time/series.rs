@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
-use datafusion::catalog::{TableFunctionImpl, TableProvider};
+use datafusion::catalog::{TableFunctionArgs, TableFunctionImpl, TableProvider};
 use datafusion::common::{ScalarValue, plan_datafusion_err};
 use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::error::Result as DfResult;
@@ -69,15 +69,16 @@ struct SeriesTable {
 }
 
 impl TableFunctionImpl for SeriesTable {
-    fn call(&self, args: &[Expr]) -> DfResult<Arc<dyn TableProvider>> {
-        let [start, end, step @ Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(interval)), _)] = args
+    fn call_with_args(&self, args: TableFunctionArgs<'_, '_>) -> DfResult<Arc<dyn TableProvider>> {
+        let [start, end, step @ Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(interval)), _)] =
+            args.exprs()
         else {
-            return self.inner.call(args);
+            return self.inner.call_with_args(args);
         };
         let session = Zone::parse(&self.timezone).map_err(to_datafusion)?;
         let clock = if (interval.months, interval.days) == (0, 0) { Zone::Utc } else { session };
-        let times =
-            self.inner.call(&[bound(start, session, clock)?, bound(end, session, clock)?, step.clone()])?;
+        let bounds = [bound(start, session, clock)?, bound(end, session, clock)?, step.clone()];
+        let times = self.inner.call_with_args(TableFunctionArgs::new(&bounds, args.session()))?;
         let instants = Operation::FromLocalTime.function(clock).call(vec![col("value")]).alias("value");
         let plan =
             LogicalPlanBuilder::scan("series", provider_as_source(times), None)?.project([instants])?;

@@ -15,6 +15,7 @@ use stevedore_compute::functions::variant::fields::{contains, is_variant};
 
 use super::{encode, encode_all};
 use crate::planning::coercion::plans::input_schema;
+use crate::planning::rewriting::map_expressions;
 
 /// Runs after DataFusion's rules, which look for the arguments of `grouping` among the group keys.
 #[derive(Debug)]
@@ -34,7 +35,7 @@ impl AnalyzerRule for VariantOrder {
 pub(crate) fn bind_calls(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     plan.transform_up_with_subqueries(|node| {
         let schema = input_schema(&node)?;
-        node.map_expressions(|expr| bind(expr, &schema))
+        map_expressions(node, |expr| bind(expr, &schema))
     })
     .data()
 }

@@ -1,14 +1,16 @@
 //! The operator that runs a [`SharedNode`]. It keeps the rows in the query's memory.
 
-use std::any::Any;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
+use datafusion::catalog::Session;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::{DataFusionError, Result as DfResult, SharedResult};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
-use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{LogicalPlan, UserDefinedLogicalNode};
 use datafusion::physical_expr::EquivalenceProperties;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
@@ -19,7 +21,7 @@ use datafusion::physical_plan::{
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, TryFutureExt, TryStreamExt, stream};
-use stevedore_compute::execution::wrapped_exec::Plan;
+use stevedore_compute::execution::wrapped_exec::{ExpressionVisitor, Plan};
 
 use super::SharedNode;
 
@@ -76,10 +78,6 @@ impl ExecutionPlan for SharedExec {
         "SharedExec"
     }
 
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn properties(&self) -> &Arc<PlanProperties> {
         &self.properties
     }
@@ -94,6 +92,10 @@ impl ExecutionPlan for SharedExec {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> DfResult<Plan> {
         Ok(Self::plan(&children[0], &self.rows))
+    }
+
+    fn apply_expressions(&self, _: ExpressionVisitor<'_>) -> DfResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
     }
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
@@ -116,7 +118,8 @@ impl ExtensionPlanner for SharedPlanner {
         node: &dyn UserDefinedLogicalNode,
         _: &[&LogicalPlan],
         inputs: &[Plan],
-        _: &SessionState,
+        _: &dyn Session,
+        _: &PhysicalPlanningContext,
     ) -> DfResult<Option<Plan>> {
         Ok(node.as_any().downcast_ref::<SharedNode>().map(|node| SharedExec::plan(&inputs[0], &node.rows)))
     }

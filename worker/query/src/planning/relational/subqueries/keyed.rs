@@ -90,13 +90,10 @@ impl Decorrelator<'_> {
         match (plan, self.domain, plan.inputs().as_slice()) {
             (_, None, _) if !is_correlated => Ok(Keyed::new(plan.clone(), Vec::new())),
             (_, Some(domain), _) if !is_correlated => domain.repeat(plan),
-            // DataFusion prefers an outer column to an inner one that is not selected.
             (LogicalPlan::Distinct(Distinct::On(distinct)), ..)
                 if distinct.on_expr.iter().any(Expr::contains_outer) =>
             {
-                Err(unsupported(
-                    "DISTINCT ON a name that an outer query has and the subquery does not select",
-                ))
+                Err(unsupported("DISTINCT ON a column of an outer query"))
             }
             (LogicalPlan::Join(join), None, _) => self.join(join),
             (LogicalPlan::Join(join), Some(domain), _) => domain.join(self, join),

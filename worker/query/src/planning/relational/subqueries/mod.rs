@@ -6,6 +6,7 @@
 
 mod correlation;
 mod domain;
+mod grouping_sets;
 mod keyed;
 mod outer;
 mod predicates;

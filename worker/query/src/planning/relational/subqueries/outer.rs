@@ -11,8 +11,7 @@ use stevedore_compute::functions::aggregates::adapted;
 use super::correlation::Correlation;
 use super::keyed::{Decorrelator, Keyed};
 use super::predicates::Predicate;
-use super::{Planner, domain};
-use crate::planning::grouping::grouping_sets;
+use super::{Planner, domain, grouping_sets};
 use crate::planning::relational::nodes::{self, columns};
 use crate::planning::relational::shared;
 

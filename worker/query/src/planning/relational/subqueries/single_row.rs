@@ -3,7 +3,6 @@
 //! The subquery is aggregated to its value and a flag for a second row, and the expression that reads it fails if the flag is set.
 //! The aggregate itself must not fail, because it is also computed for keys that no outer row has.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, StructArray};
@@ -32,10 +31,6 @@ impl Default for OfSingleRow {
 }
 
 impl ScalarUDFImpl for OfSingleRow {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     fn name(&self) -> &str {
         "__of_single_row"
     }

@@ -1,7 +1,6 @@
-//! Returns the rows of every grouping set.
+//! Gives a correlated subquery the grand total of an outer row that has no matches.
 //!
-//! DataFusion adds up the groups of a repeated set, and omits the grand total of no rows. So each distinct set is computed once,
-//! and the groups are outer-joined to the list of all sets.
+//! Each distinct grouping set is computed once, and the groups are outer-joined to the list of all sets.
 
 use std::collections::HashSet;
 
@@ -10,13 +9,13 @@ use datafusion::common::{Column, JoinType, ScalarValue};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::utils::powerset;
 use datafusion::logical_expr::{
-    Aggregate, Expr, GroupingSet, LogicalPlan, LogicalPlanBuilder, ident, lit, when,
+    Aggregate, Expr, GroupingSet, LogicalPlan, LogicalPlanBuilder, cast, ident, lit, when,
 };
 
 /// The column of the list of sets.
 const LISTED_ID: &str = "__listed_grouping_id";
 
-pub(crate) fn complete(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+pub(super) fn complete(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
     let [Expr::GroupingSet(grouping)] = aggregate.group_expr.as_slice() else {
         return Ok(Transformed::no(plan));
@@ -28,7 +27,7 @@ pub(crate) fn complete(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> 
     if unique.len() == sets.len() && !sets.iter().any(Vec::is_empty) {
         return Ok(Transformed::no(plan));
     }
-    let id_type = Aggregate::grouping_id_type(keys.len());
+    let id_type = Aggregate::grouping_id_type(keys.len(), 0);
     let id = |set: &[Expr]| ScalarValue::from(id_of(set, &keys)).cast_to(&id_type).map(lit);
     let list = sets.iter().map(|set| Ok(vec![id(set)?])).collect::<DfResult<_>>()?;
     let unique = vec![Expr::GroupingSet(GroupingSet::GroupingSets(unique))];
@@ -67,7 +66,9 @@ fn has_group() -> Expr {
 fn output(aggregate: &Aggregate) -> DfResult<Vec<Expr>> {
     let mut columns: Vec<Expr> = aggregate.schema.columns().into_iter().map(Expr::Column).collect();
     let first_call = columns.len() - aggregate.aggr_expr.len();
-    columns[first_call - 1] = ident(LISTED_ID).alias(Aggregate::INTERNAL_GROUPING_ID);
+    // The ids of repeated sets have a wider type.
+    let id_type = aggregate.schema.field(first_call - 1).data_type().clone();
+    columns[first_call - 1] = cast(ident(LISTED_ID), id_type).alias(Aggregate::INTERNAL_GROUPING_ID);
     for (index, call) in (first_call..).zip(&aggregate.aggr_expr) {
         let Expr::AggregateFunction(call) = call.clone().unalias_nested().data else { continue };
         let (qualifier, field) = aggregate.schema.qualified_field(index);

@@ -2,10 +2,13 @@
 //!
 //! Released logs contain that command, so a migration of a released level never changes.
 
+mod cron;
+
 use stevedore_types::Result;
 
 use crate::accounts::{Object, sponsors};
 use crate::catalog::{self, external, imports, views};
+use crate::tasks::Schedule;
 use crate::write_set::{Outcome, WriteSet};
 use crate::{keys, legacy, pipes, rules_upgrade, tasks};
 
@@ -23,6 +26,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, level: u32) -> Outcome<()> {
     }
     if reached.contains(&rules_upgrade::LEVEL) {
         migrate_table_options(writes)?;
+        migrate_schedules(writes)?;
     }
     Ok(())
 }
@@ -56,4 +60,16 @@ fn migrate_table_options(writes: &mut WriteSet<'_>) -> Outcome<()> {
     }
     let now_ms = writes.now_ms;
     Ok(writes.put(keys::rules_upgrade(), &now_ms)?)
+}
+
+fn migrate_schedules(writes: &mut WriteSet<'_>) -> Outcome<()> {
+    for mut task in tasks::tasks(writes.view())? {
+        if let Some(Schedule::Cron { expression, .. }) = &mut task.definition.schedule
+            && let Some(strict) = cron::migrated(expression)
+        {
+            *expression = strict;
+            tasks::define::put_task(writes, &task)?;
+        }
+    }
+    Ok(())
 }
