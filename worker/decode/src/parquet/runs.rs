@@ -75,8 +75,12 @@ pub(super) fn each_run<'a>(
             let mut whole = [0; 4];
             whole[..size].copy_from_slice(value);
             bytes = rest;
+            let value = u32::from_le_bytes(whole);
+            if u64::from(value) >> width != 0 {
+                return None;
+            }
             let length = length.min(left);
-            take(Run::Same(u32::from_le_bytes(whole), length))?;
+            take(Run::Same(value, length))?;
             left -= length;
         } else {
             let packed = Packed { bytes, width };
@@ -116,8 +120,7 @@ pub(super) fn read_bits(bytes: &[u8], count: usize) -> Option<BooleanBuffer> {
     let mut bits = BooleanBufferBuilder::new(count);
     each_run(bytes, 1, count, |run| {
         match run {
-            Run::Same(bit @ (0 | 1), length) => bits.append_n(length, bit == 1),
-            Run::Same(..) => return None,
+            Run::Same(bit, length) => bits.append_n(length, bit == 1),
             Run::Packed(packed, length) => bits.append_packed_range(0..length, packed.bytes),
         }
         Some(())
