@@ -4,6 +4,8 @@
 //! one engine, with one bounded memory pool and its own CPU threads. It spills under the data directory. Dropping a stream
 //! stops its query. Only SELECT (and EXPLAIN of one) is ever planned.
 
+mod amended;
+
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -505,7 +507,7 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
         .map(Arc::new)
         .ok_or_else(|| Error::internal("the VARIANT functions are not registered"))?;
     let theirs = base.scalar_functions().values().filter(|function| !WITHHELD.contains(&function.name()));
-    let scalars: Vec<_> = theirs.cloned().chain(ours).map(functions::bounded).collect();
+    let scalars: Vec<_> = theirs.map(amended::amended).chain(ours).map(functions::bounded).collect();
     let coercion = Arc::new(Coercion::new(&scalars, options));
     let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::clone(&coercion) as _];
     rules.extend(Analyzer::new().rules);

@@ -14,6 +14,8 @@ CORRECTIONS: dict[str, str] = {
     "^list_or_number$": "The list `1,10` became the number 1.1 by a guess.",
     "^nested_object$": "An object became one VARIANT, so a renamed member went unnoticed, while `init` flattened it.",
     "^code_directory$": "`load` refused `0123` for a column that the user had declared as INT, while COPY loaded it.",
+    r"^approx_median\((i|j::BIGINT)\)$": "The estimate for integers was truncated, so 0.75 became 0.",
+    r"^(array|list)_(has|contains)\(\[i, 2\], j\)$": "A NULL element gave NULL, but false if the array was stored.",
 }
 
 
