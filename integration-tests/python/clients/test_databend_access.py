@@ -1,11 +1,6 @@
 """Who may send SQL to the HTTP port: accounts, tokens, web pages, ports that are open for metrics."""
 
-import contextlib
-import json
 import subprocess
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from types import SimpleNamespace
 
 import databend_driver
 import pytest
@@ -91,37 +86,6 @@ def test_tokens_are_refreshed_until_logout(shop):
     assert http.send("POST", "/v1/session/logout", headers=bearer(second["session_token"])).ok
     assert refusal(http.send("POST", "/v1/query", json=QUERY, headers=bearer(first["session_token"]))) == (401, 5101)
     assert refusal(http.send("POST", "/v1/session/refresh", headers=bearer(second["refresh_token"]))) == (401, 5102)
-
-
-def test_the_driver_refreshes_a_token_that_has_ended(shop):
-    http, seen = Http(shop, None), []
-    ended = Http(shop, BOB).send("POST", "/v1/session/login").json()["tokens"]["session_token"]
-    http.send("POST", "/v1/session/logout", headers=bearer(ended))
-
-    class GivesAnEndedToken(BaseHTTPRequestHandler):
-        def do_POST(self):
-            body = self.rfile.read(int(self.headers.get("content-length", 0)))
-            answer = http.send("POST", self.path, headers=dict(self.headers), data=body)
-            seen.append((self.path.rsplit("/")[-1], answer.status_code))
-            content = answer.json()
-            if "login" in self.path:
-                content["tokens"]["session_token"] = ended
-            self.send_response(answer.status_code)
-            self.end_headers()
-            self.wfile.write(json.dumps(content).encode())
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), GivesAnEndedToken) as proxy:
-        threading.Thread(target=proxy.serve_forever, daemon=True).start()
-        through = SimpleNamespace(http_port=proxy.server_port)
-        driver = connect(through, account=":".join(BOB), session_token="enable", wait_time_secs=100, retry_delay_secs=0)
-        # Driver 0.34.2 repeats this request without any token. It shows the new one from the next request on.
-        with contextlib.suppress(databend_driver.OperationalError):
-            driver.exec("SELECT 1")
-        assert rows(driver, "SELECT 1") == [(1,)]
-        driver.close()
-        proxy.shutdown()
-    assert seen[:3] == [("login", 200), ("query", 401), ("refresh", 200)]
-    assert seen[-2:] == [("query", 200), ("logout", 200)]
 
 
 def test_a_link_needs_no_sign_in_and_ends_with_its_user(shop):

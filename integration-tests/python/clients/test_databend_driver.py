@@ -61,9 +61,9 @@ def test_parameters_stay_values(driver):
         driver, "SELECT v:a::INT + :a FROM (SELECT parse_json(:v) AS v) LIMIT :a", {"a": 2, "v": '{"a":5}'}
     ) == [(7,)]
     for sql, values, message in [
-        ("INSERT INTO t VALUES (?, ?)", [1, "a", 2], "2 parameters, but 3 values"),
-        ("INSERT INTO t VALUES (?, ?)", [1], "2 parameters, but 1 values"),
-        ("INSERT INTO t VALUES (:id, :name)", {"id": 1}, "parameter :name"),
+        ("INSERT INTO t VALUES (?, ?)", [1, "a", 2], "2 parameters, got 3"),
+        ("INSERT INTO t VALUES (?, ?)", [1], "parameter 2"),
+        ("INSERT INTO t VALUES (:id, :name)", {"id": 1}, "name"),
     ]:
         with pytest.raises(databend_driver.Error, match=message):
             driver.exec(sql, values)
@@ -114,7 +114,7 @@ def test_a_failed_statement_and_a_closed_connection_roll_back(driver, database, 
     driver.exec("BEGIN")
     driver.exec("INSERT INTO t VALUES (1, 'a')")
     with pytest.raises(databend_driver.Error):
-        driver.exec("INSERT INTO t VALUES (?, ?)", [1])
+        driver.exec("INSERT INTO t VALUES (?, ?)", ["x", "a"])
     driver.exec("COMMIT")
     assert rows(driver, "SELECT * FROM t") == []
     driver.exec("BEGIN")

@@ -145,6 +145,8 @@ def test_bad_requests_are_told_what_is_wrong(http):
         ("SELECT 1", {"session": {"settings": {"tmezone": "UTC"}}}, "unknown setting 'tmezone'"),
         ("SELECT 1", {"session": lasting(0)}, "1 to 3600"),
         ("SELECT ?", {"params": 1}, "'params'"),
+        ("SELECT ?, ?", {"params": [1]}, "2 parameters, but 1 values"),
+        ("SELECT :a, :b", {"params": {"a": 1}}, "parameter :b"),
         ("SELECT ?", {"params": json.loads("[" * 99 + "]" * 99)}, "levels of nested lists"),
         ("SELECT :a, :a", {"params": {"a": "x" * 600_000}}, "longer than"),
         ("INSERT INTO t VALUES", {"stage_attachment": {"location": "@~/a", "copy_options": {"a b": ""}}}, "'a b'"),

@@ -33,7 +33,28 @@ impl ApiError {
 
     /// The `error` field of a response. The message includes the position and the hint, since clients show nothing else.
     pub(super) fn field(&self) -> Value {
-        json!({"code": self.code, "message": self.error.to_string(), "kind": self.error.kind()})
+        let Self { code, error, .. } = self;
+        json!({"code": code, "message": error.to_string(), "kind": error.kind(), "sql_state": sql_state(error)})
+    }
+}
+
+/// Drivers choose the class of their exception by the first two characters.
+fn sql_state(error: &Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::NotFound if error.has_code(&Code::MISSING_TABLE) => "42P01",
+        ErrorKind::NotFound => "42704",
+        ErrorKind::InvalidInput => "42000",
+        ErrorKind::AlreadyExists => "42710",
+        ErrorKind::Conflict => "40001",
+        ErrorKind::Unauthenticated => "28000",
+        ErrorKind::PermissionDenied => "42501",
+        ErrorKind::Unsupported => "0A000",
+        ErrorKind::BadData => "22000",
+        ErrorKind::Cancelled => "57014",
+        ErrorKind::ResourceExhausted => "53000",
+        ErrorKind::Storage | ErrorKind::Unavailable => "58000",
+        ErrorKind::OutcomeUnknown => "40003",
+        ErrorKind::Internal => "XX000",
     }
 }
 
