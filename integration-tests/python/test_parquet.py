@@ -115,8 +115,8 @@ def test_columns_that_cannot_be_null_are_read_by_others(
 
 def test_other_readers_can_prune_by_floats(server, connection, database, files):
     run(connection, "CREATE TABLE t (x DOUBLE, y FLOAT, pair TUPLE(z DOUBLE))")
-    run(connection, "INSERT INTO t VALUES (1.5, 1.5, tuple('NaN'::DOUBLE)), (2.5, 2.5, tuple('NaN'::DOUBLE))")
-    run(connection, "INSERT INTO t VALUES (7.5, 7.5, tuple(1.0))")
+    run(connection, "INSERT INTO t SELECT x, x, named_struct('z', 'NaN'::DOUBLE) FROM (VALUES (1.5), (2.5)) v(x)")
+    run(connection, "INSERT INTO t VALUES (7.5, 7.5, named_struct('z', 1.0::DOUBLE))")
     run(connection, f"COPY INTO @{files.stage}/out.parquet FROM (SELECT x, y FROM t WHERE x < 5) SINGLE = TRUE")
     table = StaticTable.from_metadata(server.newest_metadata(database, "t"))
     [task] = table.scan(row_filter="x < 5 AND y < 5").plan_files()
